@@ -10,7 +10,11 @@ const FIRST_AFTER = 50
 export type Peers = readonly (readonly [NodeId, readonly Address[]])[]
 
 /** What the book does not have to keep itself: where the members are, those left out that have said goodbye. */
-export type Present = () => Iterable<readonly [NodeId, readonly Address[]]>
+export interface Present {
+  peers(): Peers
+  /** About how many they are. */
+  count(): number
+}
 
 /**
  * Where members were last known to be, in this life and earlier ones. Outlasts failure and reaping, so that whoever was cut
@@ -35,23 +39,22 @@ export function createAddressBook(peers: Peers, written: boolean, present: Prese
   const strays = new Map<NodeId, readonly Address[]>(peers.slice(-MAX_KNOWN))
   let writeAt = Number.POSITIVE_INFINITY
   let isWritten = written
-  const all = (): [NodeId, readonly Address[]][] => {
-    const known = new Map(strays)
-    for (const [node, addresses] of present()) {
-      known.delete(node)
-      if (addresses.length > 0) known.set(node, addresses)
-    }
-    return [...known]
+  const all = (): Peers => {
+    const members = present.peers()
+    const others = new Map(strays)
+    if (others.size > 0) for (const [node] of members) others.delete(node)
+    return [...others, ...members.filter(([, addresses]) => addresses.length > 0)]
   }
   const changed = (now: Millis): void => {
-    if (writeAt === Number.POSITIVE_INFINITY) writeAt = now + (isWritten ? WRITE_AFTER + all().length : FIRST_AFTER)
+    if (writeAt === Number.POSITIVE_INFINITY)
+      writeAt = now + (isWritten ? WRITE_AFTER + strays.size + present.count() : FIRST_AFTER)
   }
   return {
     of: node => strays.get(node) ?? [],
     nodes: () => all().map(([node]) => node),
     learn(now, node, addresses, known) {
       if (addresses.length === 0) return false
-      const moved = known.join(' ') !== addresses.join(' ')
+      const moved = known.length !== addresses.length || known.some((address, index) => address !== addresses[index])
       strays.delete(node)
       if (moved) changed(now)
       return moved

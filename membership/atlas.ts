@@ -27,10 +27,10 @@ export interface Atlas {
   /** Index on the ring of the first seat at or after a place. */
   find(ring: number, place: Place): number
   /** The value that comes of another by a statement, or at a time. Where many machines share the atlas, all of them get the one that the first has made. */
-  derived<T extends object>(from: object, by: object | number | string, make: () => T): T
+  derived<T extends object>(from: object, by: object | number, make: () => T): T
 }
 
-/** `shared`: by several machines of one process, as in the simulator. Then seats are kept for ever, and entries are made once. */
+/** `shared`: by several machines of one process, as in the simulator. Then seats are kept for ever, and so is what is derived, which is made once. */
 export function createAtlas({ shared = false } = {}): Atlas {
   const byNode = new Map<NodeId, Seat>()
   const holders: number[] = []
@@ -38,7 +38,7 @@ export function createAtlas({ shared = false } = {}): Atlas {
   const seats: (Seat | undefined)[] = []
   const rings: Seat[][] = Array.from({ length: RINGS }, () => [])
   const buckets: Set<Seat>[] = Array.from({ length: BUCKETS }, () => new Set())
-  const made = new WeakMap<object, Map<object | number | string, object>>()
+  const made = new Map<object, Map<object | number, object>>()
   /** Where each seat was last found, by slot and ring: asked for again and again, and it only moves when somebody sits down before it. */
   let found = new Int32Array(0)
 
@@ -63,7 +63,7 @@ export function createAtlas({ shared = false } = {}): Atlas {
     return low
   }
   const sit = (node: NodeId): Seat => {
-    const seat: Seat = { ...placeOf(node), slot: free.pop() ?? seats.length, bucket: bucketOf(node) }
+    const seat: Seat = { node, at: placeOf(node).at, slot: free.pop() ?? seats.length, bucket: bucketOf(node) }
     byNode.set(node, seat)
     seats[seat.slot] = seat
     found = sized(found, RINGS * (seat.slot + 1) - 1)
@@ -93,7 +93,7 @@ export function createAtlas({ shared = false } = {}): Atlas {
       seats[seat.slot] = undefined
       free.push(seat.slot)
     },
-    derived<T extends object>(from: object, by: object | number | string, make: () => T): T {
+    derived<T extends object>(from: object, by: object | number, make: () => T): T {
       if (!shared) return make()
       let all = made.get(from)
       if (all === undefined) {

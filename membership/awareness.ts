@@ -21,17 +21,15 @@ export interface Awareness {
 }
 
 export function createAwareness(): Awareness {
-  let score = 0
   const move = (by: number): void => {
-    score = Math.min(WORST, Math.max(0, score + by))
+    awareness.score = Math.min(WORST, Math.max(0, awareness.score + by))
   }
-  return {
-    get score() {
-      return score
-    },
+  const awareness = {
+    score: 0,
     probeAnswered: () => move(-1),
     nobodyAnswered: () => move(1),
     refuted: () => move(1),
-    loopDelay: held => move(Math.floor(held / LATE_LOOP)),
+    loopDelay: (held: number) => move(Math.floor(held / LATE_LOOP)),
   }
+  return awareness
 }

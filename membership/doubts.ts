@@ -1,4 +1,5 @@
 import type { Millis, NodeId, Statement, Suspicion } from '../protocol/index.ts'
+import { counts, type Entry } from './table.ts'
 
 /** One observer's suspicion of the version of a record that is known, as this node came to hold it. */
 export interface Doubt {
@@ -51,3 +52,26 @@ export function doubtsOf(by: ReadonlyMap<NodeId, Doubt>): Doubts {
 }
 
 export const NO_DOUBTS: Doubts = doubtsOf(new Map())
+
+/** How doubts differ from what the table holds now. */
+export interface Review {
+  /** Without those that were refuted or taken back. */
+  readonly kept: Doubts
+  /** Suspicions that count and have not been weighed, each with what its observer held before. */
+  readonly unweighed: readonly {
+    readonly observer: NodeId
+    readonly word: Statement<Suspicion>
+    readonly earlier: Doubt | undefined
+  }[]
+}
+
+export function review(doubts: Doubts, { record, suspicions }: Entry): Review {
+  const words = new Map([...suspicions].filter(([, word]) => counts(record, word)))
+  const by = new Map([...doubts.by].filter(([observer, { word }]) => words.has(observer) && counts(record, word)))
+  return {
+    kept: by.size === 0 ? NO_DOUBTS : by.size === doubts.by.size ? doubts : doubtsOf(by),
+    unweighed: [...words]
+      .map(([observer, word]) => ({ observer, word, earlier: by.get(observer) }))
+      .filter(({ word, earlier }) => earlier?.word !== word),
+  }
+}

@@ -11,6 +11,13 @@ import type { Voice } from './voice.ts'
 
 /** So many answers in a row to epochs of ours are a twin's: one alone may be chance. */
 const ANSWERS = 2
+const NOWHERE: readonly Address[] = []
+
+/** What was merged of a member and not concluded from yet. `known`: where it was before. */
+interface Pending extends Change {
+  readonly node: NodeId
+  readonly known: readonly Address[]
+}
 
 export interface HearingInit {
   readonly self: NodeId
@@ -43,32 +50,37 @@ export function createHearing(init: HearingInit): Hearing {
   let answers = 0
 
   const take = (now: Millis, items: readonly Heard[], onNews?: (index: number) => void): number => {
-    const changes = new Map<NodeId, Change & { known: readonly Address[] }>()
     let news = 0
-    for (const [index, item] of items.entries()) {
-      const subject = subjectOf(item)
-      if (subject === self) {
+    // What is said of one member comes in a row, and is concluded from as a whole.
+    let pending: Pending | undefined
+    for (let index = 0; index < items.length; index++) {
+      const item = items[index]!
+      const node = subjectOf(item)
+      if (node === self) {
         hearOfSelf(now, item)
         continue
       }
-      const known = item.kind === 'record' ? addressesOf(item.statement.body.node) : []
+      if (pending !== undefined && pending.node !== node) {
+        conclude(now, pending)
+        pending = undefined
+      }
+      const known = item.kind === 'record' ? addressesOf(item.statement.body.node) : NOWHERE
       if (!merge(item)) continue
       news += 1
       onNews?.(index)
-      if (subject === undefined) continue
-      const change = changes.get(subject) ?? { record: false, vitals: false, known }
-      changes.set(subject, change)
-      if (item.kind === 'record') change.record = true
-      if (item.kind === 'vitals') change.vitals = true
+      if (node === undefined) continue
+      pending ??= { node, record: false, vitals: false, known }
+      if (item.kind === 'record') pending.record = true
+      if (item.kind === 'vitals') pending.vitals = true
     }
-    for (const [node, change] of changes) {
-      roster.reflect(now, node, change)
-      if (!change.record) continue
-      const { record } = table.entries.get(node)!
-      if (record.body.presence === 'left') continue
-      init.place(now, node, record.body.addresses, change.known)
-    }
+    if (pending !== undefined) conclude(now, pending)
     return news
+  }
+  const conclude = (now: Millis, change: Pending): void => {
+    roster.reflect(now, change.node, change)
+    if (!change.record) return
+    const { presence, addresses } = table.entries.get(change.node)!.record.body
+    if (presence === 'here') init.place(now, change.node, addresses, change.known)
   }
   const merge = (item: Heard): boolean => {
     switch (item.kind) {

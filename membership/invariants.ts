@@ -2,7 +2,7 @@ import type { NodeId } from '../protocol/index.ts'
 import { dismissalOf } from './dismissals.ts'
 import type { Overlay } from './overlay.ts'
 import type { Roster } from './roster.ts'
-import { isSuspected, type Table } from './table.ts'
+import type { Table } from './table.ts'
 
 interface Parts {
   readonly self: NodeId
@@ -22,7 +22,7 @@ export function brokenInvariants({ self, leaving, table, roster, overlay, revoke
     const steady = kind !== 'intermittent' && (status === 'alive' || status === 'suspect')
     if (revoked.has(id)) broken.push(`${id} was revoked and is a member`)
     if (overlay.has(id) !== steady) broken.push(`${id} is ${status} and ${overlay.has(id) ? 'on' : 'not on'} the rings`)
-    if ((status === 'suspect' || status === 'failed') && !isSuspected(entry))
+    if ((status === 'suspect' || status === 'failed') && !entry.suspected)
       broken.push(`${id} is ${status} with nobody suspecting it`)
     if (kind === 'intermittent' && (status === 'failed' || status === 'suspect'))
       broken.push(`${id} is intermittent and ${status}`)

@@ -1,13 +1,13 @@
 import { type Millis, millis, type NodeId, type Suspicion } from '../protocol/index.ts'
-import type { Atlas } from './atlas.ts'
+import type { Atlas, Seat } from './atlas.ts'
 import type { Awareness } from './awareness.ts'
-import { type Doubt, type Doubts, doubtsOf, NO_DOUBTS } from './doubts.ts'
+import { createDocket } from './docket.ts'
+import { type Doubt, type Doubts, doubtsOf, NO_DOUBTS, review } from './doubts.ts'
 import { strength } from './evidence.ts'
 import type { Member } from './members.ts'
 import type { Overlay } from './overlay.ts'
 import type { Profile } from './profiles.ts'
 import { ENOUGH, strangerTimeout, suspicionTimeout } from './suspicion.ts'
-import { counts } from './table.ts'
 
 /** How often whoever is in question is looked at again: that the rings have caught up, that this node is well again, or that a witness is gone brings a deadline forward without a word. Milliseconds. */
 const LOOK_AGAIN = 1_000
@@ -21,10 +21,13 @@ const WITNESSES = 3
  * can only say that it is silent. Milliseconds; a subject that ended with its observers is through by then.
  */
 const LATELY = 10_000
-/** Deadlines this close are settled in one go. Milliseconds. */
+/** Deadlines this close are settled in one go, and when a word was heard is rounded up to it. Milliseconds. */
 const GRAIN = 20
 /** Not more often than this are all deadlines worked out anew, which depend on who else is in doubt and how well this node is: a tenth of a fleet may end at once. Milliseconds. */
 const AFRESH = 100
+/** With very many in question it is less often, so that no more than so many deadlines are worked out anew in a second. */
+const AFRESH_PER_SECOND = 2_000
+const NOBODY: readonly NodeId[] = []
 
 /** Decides when a suspect counts as failed, from the suspicions that this node holds: each member does so by itself, and nobody says it of another. */
 export interface Judge {
@@ -33,7 +36,7 @@ export interface Judge {
   /** No longer in question: failed, left or gone. Its doubts are forgotten; the suspicions stay in the table. */
   dismiss(member: Member): void
   /** Those that count as failed now. */
-  settle(now: Millis): NodeId[]
+  settle(now: Millis): readonly NodeId[]
   /** True when it counts as failed by now. */
   hasFailed(now: Millis, member: Member): boolean
   /** When it counts as failed unless it refutes; Infinity with no doubts. */
@@ -51,156 +54,129 @@ export interface Judge {
   nextAt(): number
 }
 
-/** A member in question. */
-interface Case {
-  readonly node: NodeId
-  /** What the doubts are about: a newer word of it refutes them all. */
-  record: Member['entry']['record']
-  doubts: Doubts
-  /** When it is to be looked at again: it does not count as failed before. */
-  lookAt: number
-}
-
 /** `failedAt`: when a member came to count as failed; undefined for one that does not. */
 export function createJudge(
   profile: Profile,
   overlay: Overlay,
   awareness: Awareness,
   atlas: Atlas,
-  failedAt: (node: NodeId) => Millis | undefined,
+  failedAt: (slot: number) => Millis | undefined,
 ): Judge {
-  /** By slot. */
-  const cases = new Map<number, Case>()
+  const docket = createDocket()
   let settleAt = Number.POSITIVE_INFINITY
   let afreshAt = 0
+  let timeouts = timeoutsFor(profile, 0)
 
-  const isDoubted = (node: NodeId): boolean => cases.has(atlas.seatOf(node)?.slot ?? -1)
-  const doubtsAgainst = ({ slot }: Member): Doubts => cases.get(slot)?.doubts ?? NO_DOUBTS
+  const nodeAt = (index: number): NodeId => atlas.seats[docket.slots[index]!]!.node
+  const doubtsAgainst = ({ slot }: Member): Doubts => {
+    const index = docket.indexOf(slot)
+    return index < 0 ? NO_DOUBTS : docket.doubts[index]!
+  }
   /** How many of a member's observers have to say that its host is unreachable: as many as can speak, WITNESSES at most. */
   const witnesses = (now: Millis, node: NodeId): number => {
-    const isGone = (other: NodeId): boolean => now - (failedAt(other) ?? Number.NEGATIVE_INFINITY) < LATELY
+    const isGone = ({ slot }: Seat): boolean => now - (failedAt(slot) ?? Number.NEGATIVE_INFINITY) < LATELY
     let able = 0
-    for (const observer of overlay.observersOf(node, isGone)) {
-      if (!isDoubted(observer)) able += 1
-      if (able === WITNESSES) break
-    }
-    return Math.max(1, able)
+    for (const { slot } of overlay.observersOf(node, isGone)) if (docket.indexOf(slot) < 0) able += 1
+    return Math.max(1, Math.min(WITNESSES, able))
   }
-  /** When it counts as failed whatever the witnesses, and when it does once enough of them agree. */
-  const deadlines = ({ since, observers, silentSince, refusedAt, unreachableAt }: Doubts): [number, number] => {
+  /** When it counts as failed. Counting witnesses is what costs: where that cannot matter before `horizon`, the answer may be too early. */
+  const deadline = (now: Millis, index: number, horizon = Number.POSITIVE_INFINITY): number => {
+    const { since, observers, silentSince, refusedAt, unreachableAt } = docket.doubts[index]!
+    if (timeouts.members !== overlay.size) timeouts = timeoutsFor(profile, overlay.size)
     // A node that is unwell itself gives others the more time (Lifeguard §IV-A).
     const stretch = 1 + awareness.score / 4
-    const timeout = suspicionTimeout(profile, overlay.size, observers - 1)
+    const byStrangers = since + timeouts.stranger * stretch
+    if (observers === 0) return byStrangers
+    const timeout = timeouts.silence[Math.min(ENOUGH, observers - 1)]!
     const alone = Math.min(
       silentSince + timeout * stretch,
       refusedAt + Math.min(profile.refusedGrace, timeout) * stretch,
-      since + strangerTimeout(profile, overlay.size) * stretch,
+      byStrangers,
     )
-    const first = unreachableAt[0] ?? Number.POSITIVE_INFINITY
-    return [alone, first + Math.min(profile.unreachableGrace, timeout) * stretch]
+    if (unreachableAt.length === 0) return alone
+    const together = unreachableAt[0]! + Math.min(profile.unreachableGrace, timeout) * stretch
+    const isAgreed = unreachableAt.length >= WITNESSES && unreachableAt[WITNESSES - 1]! <= together
+    if (together >= alone || together > horizon || isAgreed) return Math.min(alone, together)
+    const needed = witnesses(now, nodeAt(index))
+    return needed > unreachableAt.length ? alone : Math.min(alone, Math.max(unreachableAt[needed - 1]!, together))
   }
-  const deadline = (now: Millis, { node, doubts }: Case): number => {
-    const [alone, together] = deadlines(doubts)
-    if (together >= alone) return alone
-    const agreed = doubts.unreachableAt[witnesses(now, node) - 1] ?? Number.POSITIVE_INFINITY
-    return Math.min(alone, Math.max(agreed, together))
+  /** Sets when to look at it again, at the latest time that is known to be early enough. */
+  const schedule = (now: Millis, index: number): void => {
+    const lookAt = deadline(now, index, now + GRAIN)
+    docket.lookAt[index] = lookAt
+    if (lookAt < settleAt || now + LOOK_AGAIN < settleAt) settleAt = Math.min(lookAt, now + LOOK_AGAIN)
   }
-  /** Sets when to look at it again, at the latest time that this is known to be early enough: no witness is asked before. */
-  const schedule = (now: Millis, each: Case): void => {
-    const [alone, together] = deadlines(each.doubts)
-    let lookAt = Math.min(alone, together)
-    if (lookAt <= now + GRAIN) lookAt = deadline(now, each)
-    each.lookAt = Math.min(lookAt, now + LOOK_AGAIN)
-    settleAt = Math.min(settleAt, each.lookAt)
-  }
+  const withDoubt = (doubts: Doubts, observer: NodeId, doubt: Doubt): Doubts =>
+    atlas.derived(doubt, doubts, () => doubtsOf(new Map(doubts.by).set(observer, doubt)))
   /** Strangers whom the rings have assigned since. */
-  const assign = (each: Case): void => {
-    const { node, doubts } = each
-    const late = [...doubts.by].filter(([observer, { assigned }]) => !assigned && overlay.mayObserve(observer, node))
-    if (late.length === 0) return
-    const by = new Map(doubts.by)
-    for (const [observer, doubt] of late) by.set(observer, { ...doubt, assigned: true })
-    each.doubts = doubtsOf(by)
+  const assign = (index: number): void => {
+    for (const [observer, doubt] of docket.doubts[index]!.by)
+      if (!doubt.assigned && overlay.mayObserve(observer, nodeAt(index))) {
+        const assigned = atlas.derived(doubt, doubt, () => ({ ...doubt, assigned: true }))
+        docket.doubts[index] = withDoubt(docket.doubts[index]!, observer, assigned)
+      }
   }
   /** With what the table holds against it now, and without what was refuted. */
   const weighed = (now: Millis, { id, entry }: Member, known: Doubts, introduced: boolean): Doubts => {
-    const { record, suspicions } = entry
-    const isHeld = (observer: NodeId): boolean => {
-      const suspicion = suspicions.get(observer)
-      return suspicion !== undefined && counts(record, suspicion)
-    }
-    let doubts = known
-    for (const observer of known.by.keys())
-      if (!isHeld(observer)) {
-        doubts = doubtsOf(new Map([...known.by].filter(([by]) => isHeld(by))))
-        break
-      }
-    for (const [observer, suspicion] of suspicions) {
-      if (!counts(record, suspicion)) continue
-      const earlier = doubts.by.get(observer)
-      if (earlier?.word === suspicion) continue
+    const { kept, unweighed } = atlas.derived(entry, known, () => review(known, entry))
+    let doubts = kept
+    for (const each of unweighed) {
+      const { observer, word, earlier } = each
       // Who is lost here may be on the other side of a cut: that he cannot reach somebody says nothing of anybody on this one, who has to be given the time to say so.
       const isBeyond = overlay.isLost(observer)
-      const evidence = isBeyond ? 'silence' : suspicion.body.evidence
+      const evidence = isBeyond ? 'silence' : word.body.evidence
       if (earlier !== undefined && strength(earlier.evidence) >= strength(evidence)) continue
-      const evidentAt = introduced ? millis(Math.min(now, suspicion.clock)) : now
+      const evidentAt = millis(GRAIN * Math.ceil((introduced ? Math.min(now, word.clock) : now) / GRAIN))
       const assigned = overlay.mayObserve(observer, id)
-      const make = (): Doubt => ({ word: suspicion, at: earlier?.at ?? evidentAt, evidentAt, evidence, assigned })
-      // Names what is made. Nearly always a number: there are hundreds of thousands in a large simulation.
-      const taken = isBeyond ? `${evidentAt} ${assigned}` : assigned ? evidentAt : -evidentAt
-      const doubt = earlier === undefined ? atlas.derived(suspicion, taken, make) : make()
-      const before = doubts
-      doubts = atlas.derived(before, doubt, () => doubtsOf(new Map(before.by).set(observer, doubt)))
+      // All in which members that hear the same word can differ, as one small number.
+      const taken = 4 * (evidentAt - word.clock) + (isBeyond ? 2 : 0) + (assigned ? 1 : 0)
+      const make = (): Doubt => ({ word, at: earlier?.at ?? evidentAt, evidentAt, evidence, assigned })
+      doubts = withDoubt(doubts, observer, atlas.derived(each, taken, make))
     }
     return doubts
   }
 
   return {
     weigh(now, member, introduced) {
-      const known = cases.get(member.slot)
-      if (known === undefined && member.entry.suspicions.size === 0) return
-      const { record } = member.entry
-      const doubts = weighed(now, member, known?.record === record ? known.doubts : NO_DOUBTS, introduced)
-      if (doubts.by.size === 0) return void cases.delete(member.slot)
-      const each = known ?? { node: member.id, record, doubts, lookAt: 0 }
-      each.record = record
-      each.doubts = doubts
-      if (known === undefined) cases.set(member.slot, each)
-      schedule(now, each)
+      const doubts = member.entry.suspected ? weighed(now, member, doubtsAgainst(member), introduced) : NO_DOUBTS
+      if (doubts === NO_DOUBTS) docket.close(member.slot)
+      else schedule(now, docket.file(member.slot, doubts))
     },
-    dismiss: member => void cases.delete(member.slot),
+    dismiss: member => docket.close(member.slot),
     settle(now) {
-      if (now < settleAt) return []
-      const failed: [slot: number, node: NodeId][] = []
+      if (now < settleAt) return NOBODY
+      const { slots, doubts, lookAt } = docket
+      const failed: number[] = []
       const afresh = now >= afreshAt
-      if (afresh) afreshAt = now + AFRESH
-      settleAt = Number.POSITIVE_INFINITY
-      for (const [slot, each] of cases) {
-        if (afresh || each.lookAt <= now + GRAIN) {
-          if (each.doubts.strangers) assign(each)
-          schedule(now, each)
-        } else settleAt = Math.min(settleAt, each.lookAt)
-        if (each.lookAt <= now + GRAIN) failed.push([slot, each.node])
+      if (afresh) afreshAt = now + Math.min(LOOK_AGAIN, Math.max(AFRESH, (1_000 * slots.length) / AFRESH_PER_SECOND))
+      let next = now + LOOK_AGAIN
+      for (let index = 0; index < slots.length; index++) {
+        if (afresh || lookAt[index]! <= now + GRAIN) {
+          if (doubts[index]!.strangers) assign(index)
+          lookAt[index] = deadline(now, index, now + GRAIN)
+          if (lookAt[index]! <= now + GRAIN) failed.push(slots[index]!)
+        }
+        if (lookAt[index]! < next) next = lookAt[index]!
       }
-      settleAt = Math.max(settleAt, now + GRAIN)
       // Not before: until all are looked at, those that failed are no witnesses against each other.
-      for (const [slot] of failed) cases.delete(slot)
-      return failed.map(([, node]) => node)
+      for (const slot of failed) docket.close(slot)
+      settleAt = slots.length === 0 ? Number.POSITIVE_INFINITY : Math.max(next, now + GRAIN)
+      return failed.map(slot => atlas.seats[slot]!.node)
     },
     hasFailed(now, { slot }) {
-      const each = cases.get(slot)
-      return each !== undefined && each.lookAt <= now && deadline(now, each) <= now
+      const index = docket.indexOf(slot)
+      return index >= 0 && docket.lookAt[index]! <= now && deadline(now, index) <= now
     },
     failsAt(now, { slot }) {
-      const each = cases.get(slot)
-      return each === undefined ? Number.POSITIVE_INFINITY : deadline(now, each)
+      const index = docket.indexOf(slot)
+      return index < 0 ? Number.POSITIVE_INFINITY : deadline(now, index)
     },
     settled(now, member, evidence) {
       const { by } = doubtsAgainst(member)
       let agreeing = 0
       // Its observers in the strictest sense: whoever else is heard for now may be a stranger to a newcomer.
       for (const observer of overlay.observersOf(member.id)) {
-        const doubt = by.get(observer)
+        const doubt = by.get(observer.node)
         if (doubt !== undefined && strength(doubt.evidence) >= strength(evidence)) agreeing += 1
       }
       const enough = { refused: 2, unreachable: Math.max(2, witnesses(now, member.id)), silence: 1 + ENOUGH }
@@ -210,18 +186,26 @@ export function createJudge(
     postpone(now, by) {
       settleAt = Number.POSITIVE_INFINITY
       const later = (at: Millis): Millis => millis(Math.min(now, at + by))
-      for (const each of cases.values()) {
-        each.doubts = doubtsOf(
+      for (const [index, doubts] of docket.doubts.entries()) {
+        docket.doubts[index] = doubtsOf(
           new Map(
-            [...each.doubts.by].map(([observer, doubt]) => [
+            [...doubts.by].map(([observer, doubt]) => [
               observer,
               { ...doubt, at: later(doubt.at), evidentAt: later(doubt.evidentAt) },
             ]),
           ),
         )
-        schedule(now, each)
+        schedule(now, index)
       }
     },
     nextAt: () => settleAt,
   }
 }
+
+/** How long suspicions last in a fleet of so many; those of silence by how many confirm them. */
+const timeoutsFor = (profile: Profile, members: number) => ({
+  members,
+  silence: CONFIRMATIONS.map(confirmations => suspicionTimeout(profile, members, confirmations)),
+  stranger: strangerTimeout(profile, members),
+})
+const CONFIRMATIONS = Array.from({ length: ENOUGH + 1 }, (_, count) => count)

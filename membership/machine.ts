@@ -29,7 +29,7 @@ import { createRedial } from './redial.ts'
 import { createRelays } from './relays.ts'
 import { createRoster, type Roster } from './roster.ts'
 import { createSyncing } from './syncing.ts'
-import { createTable, isSuspected, type Table } from './table.ts'
+import { createTable, type Table } from './table.ts'
 import type { Effect, Heard, Input, MembershipInit } from './types.ts'
 import { createVoice } from './voice.ts'
 
@@ -83,19 +83,19 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
   if (others !== undefined) table.copy(others.table)
   /** Known from an earlier life, and not among the members. */
   const strays = init.peers.filter(([node]) => node !== self && table.entries.get(node) === undefined)
-  const overlay = createOverlay(self, atlas)
+  const overlay = createOverlay(self, atlas, others?.overlay)
   const awareness = createAwareness()
-  const judge = createJudge(profile, overlay, awareness, atlas, node => {
-    const member = roster.members.get(node)
-    return member?.status === 'failed' ? member.since : undefined
-  })
+  const judge = createJudge(profile, overlay, awareness, atlas, slot => roster.members.failedAt(slot))
   const voice = createVoice(init)
   const book = createAddressBook(
     strays,
     init.peers.some(([node]) => node !== self),
-    function* () {
-      for (const { node, record } of table.entries.values())
-        if (node !== self && record.body.presence === 'here') yield [node, record.body.addresses]
+    {
+      count: () => table.entries.size,
+      peers: () =>
+        [...table.entries.values()]
+          .filter(({ node, record }) => node !== self && record.body.presence === 'here')
+          .map(({ node, record }) => atlas.derived(record, record, () => [node, record.body.addresses] as const)),
     },
   )
   const relays = createRelays(profile)
@@ -321,7 +321,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
         return frame satisfies never
     }
   }
-  const isDoubted = (member: Member | undefined): member is Member => member !== undefined && isSuspected(member.entry)
+  const isDoubted = (member: Member | undefined): member is Member => member?.entry.suspected === true
   /** Whoever is heard while others doubt it is told, so that it can refute: SWIM's buddy system, for any sign of life. */
   const tellDoubted = (now: Millis, peer: NodeId): void => {
     const member = roster.members.get(peer)
@@ -462,10 +462,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       Math.max(now + 5, Math.min(watchedAt(input), redial.nextAt(), roster.nextAt(), voice.nextAt(), book.nextAt())),
     )
 
-  if (others !== undefined) {
-    roster.copy(others.roster)
-    overlay.copy(others.overlay)
-  }
+  if (others !== undefined) roster.copy(others.roster)
   for (const [node] of strays) overlay.put(node, 'lost')
   speak(init.now)
 

@@ -43,6 +43,7 @@ export interface Member {
 }
 
 export const STATUSES: readonly Status[] = ['alive', 'suspect', 'failed', 'left', 'away', 'overdue']
+const FAILED = STATUSES.indexOf('failed')
 const REAPED = 0x80
 const MISSING = 0x40
 const FLAGS = REAPED | MISSING
@@ -69,6 +70,8 @@ export interface Members {
   readonly size: number
   has(node: NodeId): boolean
   get(node: NodeId): Member | undefined
+  /** When the one in this slot came to count as failed; undefined unless it does. */
+  failedAt(slot: number): Millis | undefined
   add(node: NodeId, now: Millis): Member
   delete(member: Member): void
   values(): IterableIterator<Member>
@@ -178,20 +181,18 @@ export function createMembers(atlas: Atlas, table: Table): Members {
     counts: STATUSES.map(() => 0),
   }
   const { counts } = all
-  let size = 0
 
   const handle = (slot: number): Member => new Handle(all, atlas.seats[slot]!)
   const present = (seat: Seat | undefined): seat is Seat => seat !== undefined && (all.marks[seat.slot] ?? 0) !== 0
-  return {
-    get size() {
-      return size
-    },
+  const members: Members & { size: number } = {
+    size: 0,
     columns: all,
     has: node => present(atlas.seatOf(node)),
     get(node) {
       const seat = atlas.seatOf(node)
       return present(seat) ? new Handle(all, seat) : undefined
     },
+    failedAt: slot => (statusAt(all, slot) === FAILED ? millis(all.since[slot]!) : undefined),
     add(node, now) {
       const seat = atlas.hold(node)
       all.marks = sized(all.marks, seat.slot)
@@ -201,14 +202,14 @@ export function createMembers(atlas: Atlas, table: Table): Members {
       all.since[seat.slot] = now
       all.heardAt[seat.slot] = now
       counts[0]! += 1
-      size += 1
+      members.size += 1
       return new Handle(all, seat)
     },
     delete({ id, slot }) {
       counts[statusAt(all, slot)]! -= 1
       all.marks[slot] = 0
       all.rare.delete(slot)
-      size -= 1
+      members.size -= 1
       atlas.release(atlas.seatOf(id)!)
     },
     *values() {
@@ -226,10 +227,11 @@ export function createMembers(atlas: Atlas, table: Table): Members {
       all.marks = other.columns.marks.slice(0, length)
       all.since = other.columns.since.slice(0, length)
       all.heardAt = other.columns.heardAt.slice(0, length)
-      size = other.size
+      members.size = other.size
       for (const [index, status] of STATUSES.entries()) counts[index] = other.count(status)
     },
   }
+  return members
 }
 
 /** A member as people and programs see it. */
@@ -269,9 +271,9 @@ export interface MemberView {
 /** A service of its record, with what it last said of how that does. */
 export type ServiceState = Service & Pick<ServiceVitals, 'health' | 'weight'>
 
-const NO_SERVICES: readonly ServiceState[] = []
+const NONE: readonly never[] = []
 function servicesOf({ record, vitals }: Entry): readonly ServiceState[] {
-  if (record.body.services === undefined) return NO_SERVICES
+  if (record.body.services === undefined) return NONE
   const states = new Map(vitals?.body.services?.map(state => [state.name, state]))
   return record.body.services.map(service => ({
     health: 'unknown',
@@ -294,16 +296,16 @@ export function viewOf(member: Member): MemberView {
     tags: record.body.tags,
     epoch: record.body.epoch,
     version: record.body.version,
-    layers: vitals?.body.layers ?? [],
+    layers: vitals?.body.layers ?? NONE,
     health: vitals?.body.health ?? 'unknown',
     reason: vitals?.body.reason ?? '',
-    taint: vitals?.body.taint ?? [],
+    taint: vitals?.body.taint ?? NONE,
     drained: vitals?.body.drained ?? null,
-    images: vitals?.body.images ?? [],
-    whole: vitals?.body.images.slice(0, vitals.body.whole ?? 0) ?? [],
+    images: vitals?.body.images ?? NONE,
+    whole: vitals?.body.images.slice(0, vitals.body.whole ?? 0) ?? NONE,
     full: vitals?.body.full ?? false,
     services: servicesOf(member.entry),
-    promises: vitals?.body.promises ?? [],
+    promises: vitals?.body.promises ?? NONE,
     replaces: record.body.replaces ?? null,
     rttMs: member.rtt ?? null,
     coordinate: member.coordinate ?? null,

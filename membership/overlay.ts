@@ -1,6 +1,6 @@
 import { type NodeId, sha256 } from '../protocol/index.ts'
-import type { Atlas } from './atlas.ts'
-import { createRings, type Place, placeOf, RINGS, type Rings } from './rings.ts'
+import type { Atlas, Seat } from './atlas.ts'
+import { createRings, type Direction, type Place, placeOf, RINGS, type Rings, type Role } from './rings.ts'
 
 /**
  * Views differ for a moment after every change: somebody at most this far before a node on a ring may be its observer
@@ -11,11 +11,12 @@ const OBSERVER_TOLERANCE = 2 * RINGS
 const EVERYBODY = 2 * RINGS + 1
 /** How many members a node that is no part of the rings attaches to. */
 const ATTACHMENTS = 3
+const BOTH_WAYS: readonly Direction[] = [-1, 1]
 
 /** Who observes whom and who is connected to whom: K hash rings over the live members (DESIGN §4), as seen by `self`. */
 export interface Overlay {
   /** Puts a node on the rings, among the lost, or nowhere. */
-  put(node: NodeId, role: 'live' | 'lost' | 'none'): void
+  put(node: NodeId, role: Role): void
   has(node: NodeId): boolean
   isLost(node: NodeId): boolean
   /** Live members, with ourselves. */
@@ -35,47 +36,42 @@ export interface Overlay {
    * lost one, and each is called by at most 2K, however large the fleet is. All of them when we are alone.
    */
   lostNearby(): readonly NodeId[]
-  /** Those before it on each ring, one after the other: who observes this live member. Where one who `isGone` would be, nobody has taken that place yet. */
-  observersOf(subject: NodeId, isGone?: (node: NodeId) => boolean): Iterable<NodeId>
+  /** Those before it on each ring: who observes this live member. Where one who `isGone` would be, nobody has taken that place yet. */
+  observersOf(subject: NodeId, isGone?: (lost: Seat) => boolean): readonly Seat[]
   /** True when `observer` may be assigned to observe `subject`; either may be gone from the rings by now. */
   mayObserve(observer: NodeId, subject: NodeId): boolean
   /** Who is on the rings, and who is lost. */
-  readonly rings: { readonly live: Rings; readonly lost: Rings }
-  /** Begins with what another that shares the atlas has. */
-  copy(other: Overlay): void
+  readonly rings: Rings
 }
 
-export function createOverlay(self: NodeId, atlas: Atlas): Overlay {
-  const live = createRings(atlas)
-  const lost = createRings(atlas)
+/** Begins with what `like` has, which shares the atlas. */
+export function createOverlay(self: NodeId, atlas: Atlas, like?: Overlay): Overlay {
+  const rings = like?.rings.clone() ?? createRings(atlas)
   const scores = new Map<NodeId, string>()
   const here = placeOf(self)
-  let version = 0
   let attaching = false
-  let arcs: readonly (readonly [before: number, after: number])[] | undefined
+  /** The positions of the neighbour before us and of the one after us, ring after ring. */
+  let arcs: readonly number[] | undefined
 
-  const place = (node: NodeId): Place => (node === self ? here : (atlas.seatOf(node) ?? placeOf(node)))
-  const adjacent = (to: Place, sides: readonly ('after' | 'before')[]): readonly NodeId[] => {
-    const found = new Set<NodeId>()
+  const place = (node: NodeId): Place => atlas.seatOf(node) ?? (node === self ? here : placeOf(node))
+  const adjacent = (directions: readonly Direction[], passing?: (lost: Seat) => void): readonly NodeId[] => {
+    const from = place(self)
+    const found: Seat[] = []
     for (let ring = 0; ring < RINGS; ring++)
-      for (const side of sides) {
-        const other = live[side](to, ring)
-        if (other !== undefined) found.add(other.node)
+      for (const direction of directions) {
+        const other = rings.nearest(from, ring, direction, passing)
+        if (other !== undefined && !found.includes(other)) found.push(other)
       }
-    return [...found]
+    return found.map(({ node }) => node)
   }
-  /** From the neighbour before us to the one after us, on each ring. */
-  const reach = (): readonly (readonly [number, number])[] => {
-    arcs ??= Array.from({ length: RINGS }, (_, ring) => {
-      const [before, after] = [live.before(here, ring), live.after(here, ring)]
-      return [(before ?? here).at[ring]!, (after ?? here).at[ring]!]
-    })
-    return arcs
-  }
-  const concerns = (where: Place): boolean => {
-    if (attaching || live.size <= EVERYBODY + 1 || where.node === self) return true
-    for (const [ring, [before, after]] of reach().entries()) {
+  const concerns = (node: NodeId): boolean => {
+    if (attaching || overlay.size <= EVERYBODY + 1) return true
+    arcs ??= here.at.flatMap((_, ring) => BOTH_WAYS.map(way => rings.nearest(place(self), ring, way)!.at[ring]!))
+    const where = place(node)
+    for (let ring = 0; ring < RINGS; ring++) {
       const at = where.at[ring]!
+      const before = arcs[2 * ring]!
+      const after = arcs[2 * ring + 1]!
       if (before <= after ? before <= at && at <= after : at >= before || at <= after) return true
     }
     return false
@@ -89,38 +85,32 @@ export function createOverlay(self: NodeId, atlas: Atlas): Overlay {
     return known
   }
 
-  return {
-    rings: { live, lost },
+  const overlay: Overlay & { size: number; version: number } = {
+    rings,
+    size: like?.size ?? 0,
+    version: 0,
     put(node, role) {
-      const before = live.has(node) ? 'live' : lost.has(node) ? 'lost' : 'none'
+      const before = rings.roleOf(node)
       if (before === role) return
-      const concerned = concerns(place(node))
-      // Added before it is removed, so that its seat is kept.
-      if (role === 'live') live.add(node)
-      if (role === 'lost') lost.add(node)
-      if (before === 'live') live.remove(node)
-      if (before === 'lost') lost.remove(node)
+      const concerned = concerns(node)
+      rings.put(node, role)
+      if (role === 'live') overlay.size += 1
+      if (before === 'live') overlay.size -= 1
       if (role === 'none') scores.delete(node)
       if (!concerned) return
-      version += 1
+      overlay.version += 1
       arcs = undefined
     },
-    has: node => live.has(node),
-    isLost: node => lost.has(node),
-    get size() {
-      return live.size
-    },
-    get version() {
-      return version
-    },
-    successors: () => adjacent(here, ['after']),
-    predecessors: () => adjacent(here, ['before']),
+    has: node => rings.roleOf(node) === 'live',
+    isLost: node => rings.roleOf(node) === 'lost',
+    successors: () => adjacent([1]),
+    predecessors: () => adjacent([-1]),
     neighbours: () =>
-      live.size <= EVERYBODY ? [...live.nodes()].filter(node => node !== self) : adjacent(here, ['after', 'before']),
+      overlay.size <= EVERYBODY ? [...rings.live()].filter(node => node !== self) : adjacent(BOTH_WAYS),
     attachments() {
       attaching = true
       const best: NodeId[] = []
-      for (const node of live.nodes()) {
+      for (const node of rings.live()) {
         if (node === self) continue
         const index = best.findIndex(other => score(node) < score(other))
         if (index >= 0) best.splice(index, 0, node)
@@ -131,42 +121,25 @@ export function createOverlay(self: NodeId, atlas: Atlas): Overlay {
     },
     lostNearby() {
       const found = new Set<NodeId>()
-      if (lost.size === 0) return []
-      for (let ring = 0; ring < RINGS; ring++) {
-        const previous = live.before(here, ring) ?? here
-        const next = live.after(here, ring) ?? here
-        for (const node of lost.between(previous, here, ring)) found.add(node)
-        for (const node of lost.between(here, next, ring)) found.add(node)
-      }
+      adjacent(BOTH_WAYS, ({ node }) => found.add(node))
       return [...found]
     },
-    // Found as they are asked for: nearly always the first three say all that is to be known.
-    *observersOf(subject, isGone) {
+    observersOf(subject, isGone) {
       const to = place(subject)
-      const found: Place[] = []
-      for (let ring = 0; ring < RINGS; ring++) {
-        const observer = live.before(to, ring)
-        if (observer === undefined || found.includes(observer)) continue
-        if (isGone !== undefined && lost.between(observer, to, ring).some(isGone)) continue
-        found.push(observer)
-        yield observer.node
+      const found: Seat[] = []
+      let isVacant = false
+      const passing = (lost: Seat): void => {
+        isVacant ||= isGone?.(lost) === true
       }
+      for (let ring = 0; ring < RINGS; ring++) {
+        isVacant = false
+        const observer = rings.nearest(to, ring, -1, passing)
+        if (observer !== undefined && !isVacant && !found.includes(observer)) found.push(observer)
+      }
+      return found
     },
-    mayObserve(observer, subject) {
-      if (observer === subject) return false
-      const from = place(observer)
-      const to = place(subject)
-      // Those of whom we know, live or not, say it of nearly all at a glance.
-      for (let ring = 0; ring < RINGS; ring++) if (live.apart(from, to, ring) < OBSERVER_TOLERANCE) return true
-      for (let ring = 0; ring < RINGS; ring++)
-        if (live.distance(from, to, ring, OBSERVER_TOLERANCE) <= OBSERVER_TOLERANCE) return true
-      return false
-    },
-    copy(other) {
-      live.copy(other.rings.live)
-      lost.copy(other.rings.lost)
-      version += 1
-      arcs = undefined
-    },
+    mayObserve: (observer, subject) =>
+      observer !== subject && rings.isNear(place(observer), place(subject), OBSERVER_TOLERANCE),
   }
+  return overlay
 }

@@ -1,5 +1,5 @@
 import { type NodeId, sha256 } from '../protocol/index.ts'
-import type { Atlas } from './atlas.ts'
+import type { Atlas, Seat } from './atlas.ts'
 import { sized } from './slots.ts'
 
 /** Rings of the overlay. Each gives a node one successor and one predecessor; five make a random 10-regular graph, an expander. */
@@ -23,121 +23,90 @@ export function placeOf(node: NodeId): Place {
   }
 }
 
+/** `lost`: it would be on the rings if it had not failed. */
+export type Role = 'none' | 'live' | 'lost'
+/** Along a ring: clockwise, or against it. */
+export type Direction = 1 | -1
+
 /**
- * A set of nodes on K hash rings: the atlas knows the order of all nodes, and this which of them are in the set. Nearly all of
- * them are, so the next one is found in a few steps.
+ * Nodes on K hash rings: the atlas knows the order of all nodes, and this the role of each. Nearly all of them are live, so the
+ * next one is found in a few steps.
  */
 export interface Rings {
-  readonly size: number
-  has(node: NodeId): boolean
-  nodes(): IterableIterator<NodeId>
-  add(node: NodeId): void
-  remove(node: NodeId): void
-  /** The first clockwise after `place` on a ring, and the first before it; never itself. Undefined when there is nobody else. */
-  after(place: Place, ring: number): Place | undefined
-  before(place: Place, ring: number): Place | undefined
-  /** How many of all that the atlas knows are between one and the other clockwise on a ring. */
-  apart(from: Place, to: Place, ring: number): number
-  /** How many are passed from one to the other clockwise on a ring, with the other, be it there or not. Counts no further than `most`. */
-  distance(from: Place, to: Place, ring: number, most?: number): number
-  /** Those clockwise between two places on a ring, both left out. The same place twice means all the way round. */
-  between(from: Place, to: Place, ring: number): NodeId[]
-  /** Begins with the nodes of another that shares the atlas. */
-  copy(other: Rings): void
-  /** A byte for each slot: 1 for those that are in the set. */
-  readonly marks: Uint8Array
+  roleOf(node: NodeId): Role
+  put(node: NodeId, role: Role): void
+  live(): IterableIterator<NodeId>
+  /** The first live one from `place` on, never itself; undefined when there is no other. `passing` is told of the lost on the way. */
+  nearest(place: Place, ring: number, direction: Direction, passing?: (lost: Seat) => void): Seat | undefined
+  /** True when on some ring fewer than `limit` live ones are between two different places, clockwise. */
+  isNear(from: Place, to: Place, limit: number): boolean
+  /** The same roles, over the same shared atlas. */
+  clone(): Rings
 }
 
-export function createRings(atlas: Atlas): Rings {
-  let on = new Uint8Array(0)
-  let size = 0
-  const has = (node: NodeId): boolean => {
-    const seat = atlas.seatOf(node)
-    return seat !== undefined && on[seat.slot] === 1
-  }
-  /** The first in the set from that index on, clockwise or against, that is not the place itself. */
-  const next = (place: Place, ring: number, from: number, by: 1 | -1): Place | undefined => {
-    if (size === 0) return undefined
+const ROLES: readonly Role[] = ['none', 'live', 'lost']
+const LIVE = 1
+const LOST = 2
+
+/** `initial`: by slot, the index of its role. */
+export function createRings(atlas: Atlas, initial = new Uint8Array(0)): Rings {
+  let roles = initial
+  const roleAt = ({ slot }: Seat): number => (slot < roles.length ? roles[slot]! : 0)
+  /** How many seats are between two different places, clockwise, whatever their roles. */
+  const seatsBetween = (from: Place, to: Place, ring: number): number => {
     const order = atlas.rings[ring]!
-    const { length } = order
-    let index = from < 0 ? length - 1 : from
-    for (let step = 0; step < length; step++) {
-      if (index === length) index = 0
-      const seat = order[index]!
-      if (on[seat.slot] === 1 && seat.node !== place.node) return seat
-      index += by
-      if (index < 0) index = length - 1
-    }
-    return undefined
-  }
-  /** The seats clockwise between two places, both left out, whether in the set or not: where they begin, and how many. */
-  const span = (from: Place, to: Place, ring: number): readonly [start: number, count: number] => {
-    const order = atlas.rings[ring]!
-    const { length } = order
-    if (length === 0) return [0, 0]
-    const found = atlas.find(ring, from)
-    const present = order[found]?.node === from.node
-    const start = found + (present ? 1 : 0)
-    if (from.node === to.node) return [start, length - (present ? 1 : 0)]
+    const start = atlas.find(ring, from)
     const end = atlas.find(ring, to)
-    // Both in one gap: the other is just ahead, or all the way round.
-    if (found === end && !present)
-      return [start, precedes(from, to, ring) ? 0 : order[end]?.node === to.node ? length - 1 : length]
-    return [start, (end - start + length) % length]
+    const wraps = start === end ? !precedes(from, to, ring) : end < start
+    return end - start + (wraps ? order.length : 0) - (order[start]?.node === from.node ? 1 : 0)
   }
 
   return {
-    get size() {
-      return size
+    roleOf(node) {
+      const seat = atlas.seatOf(node)
+      return seat === undefined ? 'none' : ROLES[roleAt(seat)]!
     },
-    get marks() {
-      return on
+    put(node, role) {
+      const seat = atlas.hold(node)
+      // One hold stays for as long as it has a role.
+      if (roleAt(seat) !== 0) atlas.release(seat)
+      roles = sized(roles, seat.slot)
+      roles[seat.slot] = ROLES.indexOf(role)
+      if (role === 'none') atlas.release(seat)
     },
-    has,
-    *nodes() {
-      for (const seat of atlas.seats) if (seat !== undefined && on[seat.slot] === 1) yield seat.node
+    *live() {
+      for (const seat of atlas.seats) if (seat !== undefined && roleAt(seat) === LIVE) yield seat.node
     },
-    add(node) {
-      if (has(node)) return
-      const { slot } = atlas.hold(node)
-      on = sized(on, slot)
-      on[slot] = 1
-      size += 1
-    },
-    remove(node) {
-      if (!has(node)) return
-      const seat = atlas.seatOf(node)!
-      on[seat.slot] = 0
-      size -= 1
-      atlas.release(seat)
-    },
-    after: (place, ring) => next(place, ring, atlas.find(ring, place), 1),
-    before: (place, ring) => next(place, ring, atlas.find(ring, place) - 1, -1),
-    apart: (from, to, ring) => span(from, to, ring)[1],
-    distance(from, to, ring, most = Number.POSITIVE_INFINITY) {
-      if (size === 0) return 0
+    nearest(place, ring, direction, passing) {
       const order = atlas.rings[ring]!
-      const [start, count] = span(from, to, ring)
-      let passed = 1
-      for (let step = 0; step < count && passed <= most; step++)
-        if (on[order[(start + step) % order.length]!.slot] === 1) passed += 1
-      return passed
-    },
-    between(from, to, ring) {
-      const order = atlas.rings[ring]!
-      const found: NodeId[] = []
-      if (size === 0) return found
-      const [start, count] = span(from, to, ring)
-      for (let step = 0; step < count; step++) {
-        const seat = order[(start + step) % order.length]!
-        if (on[seat.slot] === 1) found.push(seat.node)
+      const { length } = order
+      const start = atlas.find(ring, place)
+      const isSeated = order[start]?.node === place.node
+      let index = direction === 1 && !isSeated ? start - 1 : start
+      for (let left = isSeated ? length - 1 : length; left > 0; left--) {
+        index += direction
+        if (index === length) index = 0
+        else if (index < 0) index = length - 1
+        const seat = order[index]!
+        const role = roleAt(seat)
+        if (role === LIVE) return seat
+        if (role === LOST) passing?.(seat)
       }
-      return found
+      return undefined
     },
-    copy(other) {
-      on = other.marks.slice(0, atlas.seats.length)
-      size = other.size
+    isNear(from, to, limit) {
+      // The seats alone say it of nearly all, at a glance.
+      for (let ring = 0; ring < RINGS; ring++) if (seatsBetween(from, to, ring) < limit) return true
+      return atlas.rings.some((order, ring) => {
+        const end = atlas.find(ring, to)
+        const count = seatsBetween(from, to, ring)
+        let passed = 0
+        for (let back = 1; back <= count && passed < limit; back++)
+          if (roleAt(order.at(end - back)!) === LIVE) passed += 1
+        return passed < limit
+      })
     },
+    clone: () => createRings(atlas, roles.slice(0, atlas.seats.length)),
   }
 }
 

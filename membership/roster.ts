@@ -6,7 +6,7 @@ import type { Judge } from './judge.ts'
 import { createMembers, type Member, type Members, type MemberView, type Status, viewOf } from './members.ts'
 import type { Overlay } from './overlay.ts'
 import type { Profile } from './profiles.ts'
-import { isSuspected, type Table } from './table.ts'
+import type { Table } from './table.ts'
 import type { MemberEvent } from './types.ts'
 
 /** Failed and departed members are shown this long (Serf: 24 h). */
@@ -100,7 +100,7 @@ export function createRoster(init: RosterInit): Roster {
     if (body.presence === 'left') return 'left'
     if (member.id === self) return 'alive'
     if (body.class === 'intermittent') return presence(now, member)
-    if (!isSuspected(member.entry)) return 'alive'
+    if (!member.entry.suspected) return 'alive'
     if (member.missing || judge.hasFailed(now, member)) return 'failed'
     return judge.suspected(member) ? 'suspect' : 'alive'
   }
@@ -198,7 +198,7 @@ export function createRoster(init: RosterInit): Roster {
         intermittent.add(node)
         judge.dismiss(known)
       } else if (node !== self) {
-        intermittent.delete(node)
+        if (change.record) intermittent.delete(node)
         judge.weigh(now, known, false)
       }
       const before = known.status
@@ -207,7 +207,7 @@ export function createRoster(init: RosterInit): Roster {
       const anew = before === 'left' && known.reaped && change.record
       if (before !== status || anew) become(now, known, status)
       else if (isGone(known)) judge.dismiss(known)
-      place(known)
+      if (before !== status || change.record) place(known)
       // A suspect that turns out to be alive has neither left nor come.
       if ((before !== status || anew) && !(before === 'suspect' && status === 'alive')) notify(EVENT_OF[status], known)
       else if (change.record || change.vitals) notify('update', known)

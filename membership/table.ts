@@ -13,17 +13,23 @@ const MAX_SUSPICIONS = 64
 /** Statements about nodes whose record has not come yet are kept for this many. */
 const MAX_ORPHANS = 1_024
 
+/** Exclusive or of the first two 32-bit words of the ids of some statements: what they add to the digest of their bucket. */
+interface Sum {
+  readonly high: number
+  readonly low: number
+}
+
 /** All that was said of one member. A value: what is said later makes another one. */
-export interface Entry {
+export interface Entry extends Sum {
   readonly node: NodeId
   readonly record: Statement<NodeRecord>
   readonly vitals: Statement<Vitals> | undefined
   /** By observer, none older than the record; those against this very version count. */
   readonly suspicions: ReadonlyMap<NodeId, Statement<Suspicion>>
+  /** Somebody's suspicion of the version that is known is among them. */
+  readonly suspected: boolean
   /** Of each version one at most, none older than the record; the one of this very version counts. */
   readonly dismissals: readonly Statement<Dismissal>[]
-  /** Exclusive or of the first two 32-bit words of their ids: what the entry adds to the digest of its bucket. */
-  readonly sum: readonly [number, number]
 }
 
 /** The entries by node. */
@@ -98,12 +104,6 @@ export const counts = (record: Statement<NodeRecord>, { body }: Statement<Suspic
 
 const compareIds = (a: Digest, b: Digest): number => (a < b ? -1 : a > b ? 1 : 0)
 
-/** True while somebody's suspicion of the version that is known is held. */
-export function isSuspected({ record, suspicions }: Entry): boolean {
-  if (suspicions.size > 0) for (const suspicion of suspicions.values()) if (counts(record, suspicion)) return true
-  return false
-}
-
 /** What is held of a member, or of one whose record has not come yet, besides the record. */
 type Besides = Pick<Entry, 'vitals' | 'suspicions' | 'dismissals'>
 
@@ -112,10 +112,9 @@ const NOTHING: Besides = { vitals: undefined, suspicions: new Map(), dismissals:
 export function createTable(atlas: Atlas): Table {
   /** By slot. */
   let held: (Entry | undefined)[] = []
-  let size = 0
   const orphans = new Map<NodeId, Besides>()
   const documents = new Map<Digest, Uint8Array>()
-  let sums = new Int32Array(2 * BUCKETS)
+  let sums = new Array<number>(2 * BUCKETS).fill(0)
   const documentsIn: (Set<Digest> | undefined)[] = []
   let documentBytes = 0
   let digests: readonly number[] | undefined
@@ -124,10 +123,8 @@ export function createTable(atlas: Atlas): Table {
     const seat = atlas.seatOf(node)
     return seat === undefined ? undefined : held[seat.slot]
   }
-  const entries: Entries = {
-    get size() {
-      return size
-    },
+  const entries: Entries & { size: number } = {
+    size: 0,
     get: at,
     at: slot => held[slot],
     *values() {
@@ -135,15 +132,15 @@ export function createTable(atlas: Atlas): Table {
     },
   }
   /** Puts it into the sum of its bucket, or takes it out: that is the same. */
-  const toggle = (bucket: number, [first, second]: readonly [number, number]): void => {
-    sums[2 * bucket]! ^= first
-    sums[2 * bucket + 1]! ^= second
+  const toggle = (bucket: number, { high, low }: Sum): void => {
+    sums[2 * bucket]! ^= high
+    sums[2 * bucket + 1]! ^= low
     digests = undefined
   }
   const put = ({ slot, bucket }: Seat, entry: Entry): void => {
     const before = held[slot]
-    if (before !== undefined) toggle(bucket, before.sum)
-    toggle(bucket, entry.sum)
+    if (before !== undefined) toggle(bucket, before)
+    toggle(bucket, entry)
     while (held.length < slot) held.push(undefined)
     held[slot] = entry
   }
@@ -174,13 +171,13 @@ export function createTable(atlas: Atlas): Table {
         )
         return true
       }
-      if (size >= MAX_MEMBERS) return false
+      if (entries.size >= MAX_MEMBERS) return false
       const orphaned = orphans.get(node)
-      orphans.delete(node)
+      if (orphaned !== undefined) orphans.delete(node)
       const seat = atlas.hold(node)
       const first = (): Entry => entryOf(statement, orphaned ?? NOTHING)
       put(seat, orphaned === undefined ? atlas.derived(seat, statement, first) : first())
-      size += 1
+      entries.size += 1
       return true
     },
 
@@ -257,9 +254,9 @@ export function createTable(atlas: Atlas): Table {
       const seat = atlas.seatOf(node)
       const entry = seat === undefined ? undefined : held[seat.slot]
       if (seat === undefined || entry === undefined) return
-      toggle(seat.bucket, entry.sum)
+      toggle(seat.bucket, entry)
       held[seat.slot] = undefined
-      size -= 1
+      entries.size -= 1
       atlas.release(seat)
     },
 
@@ -298,8 +295,8 @@ export function createTable(atlas: Atlas): Table {
     stats: () => ({ documents: documents.size, documentBytes, orphans: orphans.size }),
     copy(other) {
       held = atlas.seats.map((_, slot) => other.entries.at(slot))
-      size = other.entries.size
-      sums = Int32Array.from(other.digests())
+      entries.size = other.entries.size
+      sums = [...other.digests()]
       digests = other.digests()
     },
   }
@@ -330,23 +327,25 @@ function entryOf(record: Statement<NodeRecord>, { vitals, ...held }: Besides): E
   let { suspicions, dismissals } = held
   if (suspicions.size > 0) suspicions = new Map([...suspicions].filter(([, suspicion]) => !refutes(record, suspicion)))
   if (dismissals.length > 0) dismissals = dismissals.filter(dismissal => !voids(record, dismissal))
-  const sum: [number, number] = [0, 0]
+  let high = 0
+  let low = 0
   for (const each of [record, vitals, ...suspicions.values(), ...dismissals]) {
     if (each === undefined) continue
-    const [first, second] = sumOf(each.id)
-    sum[0] ^= first
-    sum[1] ^= second
+    high ^= word(each.id, 0)
+    low ^= word(each.id, 1)
   }
   return {
     node: record.body.node,
     record,
     vitals,
     suspicions: suspicions.size === 0 ? NOTHING.suspicions : suspicions,
+    suspected: [...suspicions.values()].some(suspicion => counts(record, suspicion)),
     dismissals: dismissals.length === 0 ? NOTHING.dismissals : dismissals,
-    sum,
+    high,
+    low,
   }
 }
-const sumOf = (id: Digest): readonly [number, number] => [word(id, 0), word(id, 1)]
+const sumOf = (id: Digest): Sum => ({ high: word(id, 0), low: word(id, 1) })
 
 /** Asked for in every sync, and an entry never changes. */
 const keyOf = (entry: Entry): Key => {

@@ -56,11 +56,8 @@ export function createVoice(init: {
 }): Voice {
   const { self, profile } = init
   const never = Number.POSITIVE_INFINITY
-  let { epoch, record } = init
   let vitals: SelfVitals = { health: 'unknown', reason: '', layers: [], images: [], taint: [] }
-  let seq = 0
   let vitalsSeq = 0
-  let leaving = false
   const whereabouts = createWhereabouts()
   let recordAt: number = init.now
   let recordDue: number = init.now
@@ -71,21 +68,13 @@ export function createVoice(init: {
     recordDue = Math.min(recordDue, Math.max(now, recordAt + RECORD_INTERVAL))
   }
 
-  return {
-    get record() {
-      return record
-    },
-    get epoch() {
-      return epoch
-    },
-    get seq() {
-      return seq
-    },
-    get leaving() {
-      return leaving
-    },
+  const voice: { -readonly [K in keyof Voice]: Voice[K] } = {
+    record: init.record,
+    epoch: init.epoch,
+    seq: 0,
+    leaving: false,
     change(now, change) {
-      record = { ...record, ...change }
+      voice.record = { ...voice.record, ...change }
       dueRecord(now)
     },
     setVitals(now, next) {
@@ -99,27 +88,28 @@ export function createVoice(init: {
     },
     refute: dueRecord,
     outdo(now, theirs) {
-      if (theirs < epoch) return
-      epoch = theirs + 1
-      seq = 0
+      if (theirs < voice.epoch) return
+      voice.epoch = theirs + 1
+      voice.seq = 0
       dueRecord(now)
       if (vitalsSeq > 0) vitalsDue = Math.min(vitalsDue, Math.max(now, vitalsAt + profile.vitalsInterval))
     },
     leave(now) {
-      leaving = true
+      voice.leaving = true
       recordDue = now
     },
     say(now) {
+      const { record, epoch, leaving } = voice
       const said: { record: Statement<NodeRecord> | undefined; vitals: Statement<Vitals> | undefined } = {
         record: undefined,
         vitals: undefined,
       }
       if (now >= recordDue) {
-        seq += 1
+        voice.seq += 1
         recordAt = now
         recordDue = never
         const presence = leaving ? ('left' as const) : ('here' as const)
-        said.record = init.sign(RECORD, { ...record, node: self, epoch, seq, presence })
+        said.record = init.sign(RECORD, { ...record, node: self, epoch, seq: voice.seq, presence })
       }
       if (now >= vitalsDue && !leaving) {
         vitalsSeq += 1
@@ -136,6 +126,7 @@ export function createVoice(init: {
       }
       return said
     },
-    nextAt: () => millis(Math.min(recordDue, leaving ? never : vitalsDue)),
+    nextAt: () => millis(Math.min(recordDue, voice.leaving ? never : vitalsDue)),
   }
+  return voice
 }

@@ -27,9 +27,9 @@ export const COORDINATE_BYTES = 4 * FLOATS
 
 /** The bytes in which a coordinate travels: vector, height, error, adjustment. */
 export function packCoordinate({ vector, height, error, adjustment }: Coordinate): Uint8Array {
-  const bytes = new Uint8Array(COORDINATE_BYTES)
-  const view = new DataView(bytes.buffer)
-  for (const [index, value] of [...vector, height, error, adjustment].entries()) view.setFloat32(4 * index, value)
+  const bytes = Buffer.alloc(COORDINATE_BYTES)
+  let at = 0
+  for (const value of [...vector, height, error, adjustment]) at = bytes.writeFloatBE(value, at)
   return bytes
 }
 
@@ -37,7 +37,8 @@ export function packCoordinate({ vector, height, error, adjustment }: Coordinate
 export function unpackCoordinate(bytes: Uint8Array): Coordinate | undefined {
   if (bytes.byteLength !== COORDINATE_BYTES) return undefined
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-  const numbers = Array.from({ length: FLOATS }, (_, index) => view.getFloat32(4 * index))
+  const numbers: number[] = []
+  for (let at = 0; at < COORDINATE_BYTES; at += 4) numbers.push(view.getFloat32(at))
   const vector = numbers.slice(0, COORDINATE_DIMENSIONS)
   const [height, error, adjustment] = numbers.slice(COORDINATE_DIMENSIONS) as [number, number, number]
   const coordinate = { vector, error, adjustment, height }

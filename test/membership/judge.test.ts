@@ -29,7 +29,7 @@ beforeEach(() => {
     size: SIZE,
     mayObserve: (observer: NodeId) => assigned.has(observer),
     isLost: () => false,
-    observersOf: () => [...assigned],
+    observersOf: () => [...assigned].map(atlas.hold),
   }
   const atlas = createAtlas()
   judge = createJudge(profile, overlay as unknown as Overlay, awareness, atlas, () => undefined)
@@ -42,7 +42,9 @@ beforeEach(() => {
       vitals: undefined,
       suspicions: new Map(),
       dismissals: [],
-      sum: [0, 0],
+      suspected: true,
+      high: 0,
+      low: 0,
     },
     status: 'alive',
     since: millis(T0),

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createAtlas } from '../../membership/atlas.ts'
 import { createOverlay } from '../../membership/overlay.ts'
-import { createRings, placeOf, RINGS } from '../../membership/rings.ts'
+import { createRings, placeOf, RINGS, type Role } from '../../membership/rings.ts'
 import type { NodeId } from '../../protocol/index.ts'
 import { nodeNumber } from './support.ts'
 
@@ -15,35 +15,43 @@ const overlayOf = (self: NodeId, live: readonly NodeId[], lost: readonly NodeId[
   return overlay
 }
 
-test('rings answer as a sorted list does, through any adding and removing', () => {
+test('rings answer as a sorted list does, through any change of roles', () => {
+  const change = fc.tuple(fc.constantFrom<Role>('live', 'lost', 'none'), fc.nat({ max: 12 }))
   fc.assert(
-    fc.property(
-      fc.array(fc.tuple(fc.boolean(), fc.nat({ max: 12 })), { maxLength: 60 }),
-      fc.nat({ max: 14 }),
-      (changes, asked) => {
-        const rings = createRings(createAtlas())
-        const model = new Set<NodeId>()
-        for (const [add, index] of changes) {
-          const node = nodeNumber(index)
-          if (add) rings.add(node)
-          else rings.remove(node)
-          if (add) model.add(node)
-          else model.delete(node)
+    fc.property(fc.array(change, { maxLength: 60, size: 'max' }), fc.nat({ max: 14 }), (changes, asked) => {
+      const atlas = createAtlas()
+      const rings = createRings(atlas)
+      const model = new Map<NodeId, Role>()
+      for (const [role, index] of changes) {
+        rings.put(nodeNumber(index), role)
+        model.set(nodeNumber(index), role)
+      }
+      for (const [node, role] of model) expect(atlas.seatOf(node) === undefined).toBe(role === 'none')
+      const isLive = (node: NodeId): boolean => model.get(node) === 'live'
+      const place = placeOf(nodeNumber(asked))
+      const others = nodes(15)
+        .filter(node => node !== place.node)
+        .map(placeOf)
+      const orders = place.at.map((here, ring) => {
+        const ahead = ({ at }: typeof place): number => (at[ring]! - here + 2 ** 48) % 2 ** 48
+        return others.toSorted((a, b) => ahead(a) - ahead(b)).map(({ node }) => node)
+      })
+      for (const [ring, clockwise] of orders.entries())
+        for (const direction of [1, -1] as const) {
+          const order = direction === 1 ? clockwise : clockwise.toReversed()
+          const passed: NodeId[] = []
+          const nearest = rings.nearest(place, ring, direction, ({ node }) => passed.push(node))?.node
+          expect(nearest).toBe(order.find(isLive))
+          const before = nearest === undefined ? order : order.slice(0, order.indexOf(nearest))
+          expect(passed).toEqual(before.filter(node => model.get(node) === 'lost'))
         }
-        const place = placeOf(nodeNumber(asked))
-        for (let ring = 0; ring < RINGS; ring++) {
-          const others = [...model].map(placeOf).filter(other => other.node !== place.node)
-          const clockwise = others.sort((a, b) => {
-            const past = (other: typeof a): number => Number(other.at[ring]! < place.at[ring]!)
-            return past(a) - past(b) || a.at[ring]! - b.at[ring]!
-          })
-          expect(rings.after(place, ring)?.node).toBe(clockwise[0]?.node)
-          expect(rings.before(place, ring)?.node).toBe(clockwise.at(-1)?.node)
-          expect(rings.between(place, place, ring)).toEqual(clockwise.map(other => other.node))
-          for (const [index, other] of clockwise.entries()) expect(rings.distance(place, other, ring)).toBe(index + 1)
-        }
-      },
-    ),
+      for (const other of others) {
+        const between = Math.min(
+          ...orders.map(order => order.slice(0, order.indexOf(other.node)).filter(isLive).length),
+        )
+        expect([between, between + 1].map(limit => rings.isNear(place, other, limit))).toEqual([false, true])
+      }
+    }),
   )
 })
 
