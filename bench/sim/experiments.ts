@@ -2,7 +2,7 @@ import type { MemberEvent } from '../../membership/index.ts'
 import { seededRandom } from '../../protocol/index.ts'
 import { createWorld, type Host, type World } from '../../test/sim/membership/index.ts'
 
-// Each experiment is a fleet of its own under the virtual clock, profile lan, with the latencies of the simulator (1 to 4 ms a hop).
+// Each experiment is a fleet of its own under the virtual clock, profile lan, with the latencies of the simulator (1 to 4 ms a frame).
 // Vitals are not said: they say how a host is and nothing of whether it is there, and ten thousand of them that everybody hears are a
 // hundred million deliveries. What one statement to everybody costs is measured by itself (`load`).
 
@@ -14,6 +14,8 @@ export interface Measured {
 export type Experiment = (nodes: number) => Measured[]
 
 const SEED = 7
+/** What a hop of gossip takes, with its verifying: real daemons hand an event on over two hops in some 40 ms (bench:serf). Milliseconds. */
+const GOSSIP_HOP = 20
 /** The host that gets another tag. */
 const CHANGED = 1
 /** Long enough for the rounds of all nodes to be out of step and for the first probes to be over. Milliseconds. */
@@ -54,7 +56,7 @@ function fleet(nodes: number, loss = 0, assembled = nodes): Fleet {
       wronged.add(of)
     }
   }
-  const world = createWorld({ seed: SEED, nodes, loss, vitals: 'never', onEvent })
+  const world = createWorld({ seed: SEED, nodes, loss, vitals: 'never', gossipGrain: GOSSIP_HOP, onEvent })
   if (assembled > 0) {
     world.startTogether(world.hosts.slice(0, assembled))
     world.run(WARM)
@@ -141,7 +143,7 @@ const lossy =
     const it = fleet(nodes, share)
     const before = { ...it.world.sent }
     it.world.run(LOSS_LASTS * 1_000)
-    const { bytes, gossipBytes } = it.world.sent
+    const { bytes, gossipBytes, statements } = it.world.sent
     const percent = `${share * 100} % of all lost`
     return [
       {
@@ -150,6 +152,7 @@ const lossy =
         unit: `members in ${LOSS_LASTS} s`,
       },
       { what: `${percent}, false failures`, value: it.wrong.both, unit: `pairs in ${LOSS_LASTS} s` },
+      { what: `${percent}, statements to everybody`, value: (statements - before.statements) / LOSS_LASTS, unit: '/s' },
       {
         what: `${percent}, bytes sent`,
         value: (bytes + gossipBytes - before.bytes - before.gossipBytes) / LOSS_LASTS / nodes,

@@ -129,7 +129,7 @@ test('where a quarter of a fleet loses power together, those whose observers wen
   const dark = world.hosts.filter(({ index }) => index % 4 === 1)
   for (const host of dark) world.powerOff(host)
   world.until('failed', () => world.running().every(({ process }) => process!.failed.size === dark.length), 6_000)
-  expect(world.running().some(({ process }) => [...process!.failed.keys()].some(host => host.powered))).toBe(false)
+  expect(world.running().every(({ process }) => dark.every(host => process!.failed.has(host)))).toBe(true)
 })
 
 test('a process that stands still for ten seconds on a host that answers is failed at nobody', () => {

@@ -1,35 +1,37 @@
-import { decodeGossip, type GossipKind, type Heard, type MembershipInput } from '../../../membership/index.ts'
+import { decodeGossip, type Heard, type MembershipInput } from '../../../membership/index.ts'
 import { sha256 } from '../../../protocol/index.ts'
-import type { Host, Link, Process } from './types.ts'
+import { HostSet } from './host-set.ts'
+import type { Statements } from './statements.ts'
+import type { Host, Process, Way, World } from './types.ts'
+import type { Weather } from './weather.ts'
 
 /** gossipsub remembers for so long what it has seen (seenTTL). Milliseconds. */
 const SEEN_FOR = 120_000
 
 /** One message on its way through the fleet. */
 interface Flood {
-  readonly message: Uint8Array
-  readonly item: readonly [GossipKind, Uint8Array]
-  /** A bit for each host that has it. */
-  readonly seen: Uint32Array
+  readonly bytes: number
+  readonly input: { readonly type: 'gossip'; readonly heard: Heard }
+  readonly seen: HostSet
 }
 
-/** Copies that arrive in one millisecond, in the order in which they were sent. */
-interface Arrivals {
-  readonly floods: Flood[]
-  readonly links: Link[]
-  readonly ends: (0 | 1)[]
+/** What one node passed on to another in one moment. */
+interface Parcel {
+  readonly way: Way
+  readonly floods: readonly Flood[]
 }
 
 export interface FloodsInit {
   readonly hosts: number
+  /** Gossip is read at multiples of this. Milliseconds. */
+  readonly grain: number
+  readonly weather: Weather
+  readonly statements: Statements
+  readonly sent: World['sent']
   readonly now: () => number
   later(at: number, run: () => void): void
-  readonly delay: () => number
-  readonly lost: (from: Host, to: Host) => boolean
-  readonly isOpen: (link: Link) => boolean
-  /** What a host makes of a message; undefined when it does not believe it. */
-  readonly believed: (host: Host, kind: GossipKind, bytes: Uint8Array) => Heard | undefined
-  copied(bytes: number): void
+  /** When what is sent now gets to the other end. */
+  arrival(way: Way): number
   tell(to: Process, input: MembershipInput): void
 }
 
@@ -41,84 +43,79 @@ export interface Floods {
 }
 
 /**
- * All copies that arrive in one millisecond are one event, and each host takes its own one after the other: what a machine holds
- * is then read from memory once and not for each of them. Each copy still has its own delay and loss, and each node decides by itself.
+ * Each host takes all that has come for it in one go, and passes on together what was news: what its machine holds is then read
+ * from memory once and not for each message. Each copy is lost or not by itself, and each node decides by itself.
  */
 export function createFloods(init: FloodsInit): Floods {
-  const floods = new Map<string, Flood>()
-  const coming = new Map<number, Arrivals>()
-  const isSeen = ({ seen }: Flood, { index }: Host): boolean => (seen[index >>> 5]! & (1 << (index & 31))) !== 0
-  const mark = ({ seen }: Flood, { index }: Host): void => {
-    seen[index >>> 5]! |= 1 << (index & 31)
-  }
+  const { grain, weather, statements, sent } = init
+  const known = new Map<string, Flood>()
+  const coming = new Map<number, Map<Process, Parcel[]>>()
 
-  const send = (flood: Flood, from: Process, except: Host | undefined): void => {
-    const now = init.now()
-    for (const link of from.links) {
-      const side = link.ends[0] === from ? 0 : 1
-      const end = side === 0 ? 1 : 0
-      const { host } = link.ends[end]
-      if (host === except) continue
-      init.copied(flood.message.byteLength)
-      // It would be thrown away on arrival.
-      if (isSeen(flood, host) || init.lost(from.host, host)) continue
-      const at = Math.max(now + init.delay(), link.lastAt[side])
-      link.lastAt[side] = at
-      expect(flood, at, link, end)
+  /** `spared`: to so many neighbours each of them is not sent, because it came from there. */
+  const send = (from: Process, floods: readonly Flood[], spared: 0 | 1): void => {
+    const copies = Math.max(0, from.links.size - spared)
+    sent.gossip += copies * floods.length
+    for (const { bytes } of floods) sent.gossipBytes += copies * bytes
+    for (const way of from.links.values()) {
+      const { host } = way.to
+      // What it has seen would be thrown away on arrival.
+      if (floods.every(({ seen }) => seen.has(host)) || weather.isBlocked(from.host, host)) continue
+      expect({ way, floods }, init.arrival(way))
     }
   }
-  const expect = (flood: Flood, at: number, link: Link, end: 0 | 1): void => {
-    let arrivals = coming.get(at)
-    if (arrivals === undefined) {
-      arrivals = { floods: [], links: [], ends: [] }
-      coming.set(at, arrivals)
+  const expect = (parcel: Parcel, earliest: number): void => {
+    const at = grain * Math.ceil(earliest / grain)
+    let inboxes = coming.get(at)
+    if (inboxes === undefined) {
+      inboxes = new Map()
+      coming.set(at, inboxes)
       init.later(at, () => arrive(at))
     }
-    arrivals.floods.push(flood)
-    arrivals.links.push(link)
-    arrivals.ends.push(end)
+    const inbox = inboxes.get(parcel.way.to)
+    if (inbox === undefined) inboxes.set(parcel.way.to, [parcel])
+    else inbox.push(parcel)
   }
   const arrive = (at: number): void => {
-    const { floods, links, ends } = coming.get(at)!
+    const inboxes = coming.get(at)!
     coming.delete(at)
-    for (const index of byHost(links, ends)) take(at, floods[index]!, links[index]!, ends[index]!)
+    for (const [process, inbox] of inboxes) {
+      if (process.host.process !== process) continue
+      // Who stands still reads it when he goes on, and passes nothing on before.
+      if (at < process.pausedUntil) for (const parcel of inbox) expect(parcel, process.pausedUntil)
+      else read(process, inbox)
+    }
   }
-  const take = (at: number, flood: Flood, link: Link, end: 0 | 1): void => {
-    const process = link.ends[end]
-    if (isSeen(flood, process.host) || !init.isOpen(link)) return
-    // Who stands still reads it when he goes on, and passes nothing on before.
-    if (at < process.pausedUntil) return expect(flood, process.pausedUntil, link, end)
-    const heard = init.believed(process.host, ...flood.item)
-    if (heard === undefined) return
-    mark(flood, process.host)
-    const news = process.machine.news(heard)
-    init.tell(process, { type: 'gossip', heard })
-    if (news && process.host.process === process) send(flood, process, link.ends[end === 0 ? 1 : 0].host)
+  const read = (process: Process, inbox: readonly Parcel[]): void => {
+    const { host, machine } = process
+    const news: Flood[] = []
+    for (const { way, floods } of inbox)
+      for (const flood of floods) {
+        const { seen, input } = flood
+        if (seen.has(host) || !way.isOpen || weather.dropped(way.from.host, host)) continue
+        if (!statements.believes(host, input.heard)) continue
+        seen.set(host, true)
+        if (machine.news(input.heard)) news.push(flood)
+        init.tell(process, input)
+      }
+    if (news.length > 0) send(process, news, 1)
   }
 
   return {
     begin(from, message) {
       const id = sha256(message)
-      let flood = floods.get(id)
+      let flood = known.get(id)
       if (flood === undefined) {
-        const seen = new Uint32Array(Math.ceil(init.hosts / 32))
-        flood = { message, item: decodeGossip(message), seen }
-        floods.set(id, flood)
-        init.later(init.now() + SEEN_FOR, () => floods.delete(id))
+        const heard = statements.read(...decodeGossip(message))
+        flood = { bytes: message.byteLength, input: { type: 'gossip', heard }, seen: new HostSet(init.hosts) }
+        known.set(id, flood)
+        sent.statements += 1
+        init.later(init.now() + SEEN_FOR, () => known.delete(id))
       }
-      mark(flood, from.host)
-      send(flood, from, undefined)
+      flood.seen.set(from.host, true)
+      send(from, [flood], 0)
     },
     forget(host) {
-      for (const { seen } of floods.values()) seen[host.index >>> 5]! &= ~(1 << (host.index & 31))
+      for (const { seen } of known.values()) seen.set(host, false)
     },
   }
-}
-
-/** The indexes of copies by the host that they come to; those of one host stay in order. */
-function* byHost(links: readonly Link[], ends: readonly (0 | 1)[]): Iterable<number> {
-  const { length } = links
-  // One number for both is sorted much faster than indexes with a comparison.
-  const keys = Float64Array.from(links, ({ ends: both }, index) => both[ends[index]!].host.index * length + index)
-  for (const key of keys.sort()) yield key % length
 }

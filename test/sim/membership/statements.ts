@@ -1,5 +1,6 @@
 import type { GossipKind, Heard } from '../../../membership/index.ts'
 import {
+  type Digest,
   type Dismissal,
   encode,
   type FleetId,
@@ -13,44 +14,50 @@ import {
 } from '../../../protocol/index.ts'
 import type { Host, WorldOptions } from './types.ts'
 
+const KINDS = ['record', 'vitals', 'suspicion', 'dismissal'] as const
+
 /** What hosts say: as good as signed, because only `signer` can make it. */
 export interface Statements {
   signer(host: Host, clock: () => number): <T>(kind: StatementKind<T>, content: T) => Statement<T>
-  /** What a host makes of bytes; undefined when it does not believe them, or does not hear of them. */
-  believed(host: Host, kind: GossipKind, bytes: Uint8Array): Heard | undefined
+  /** What was said in these bytes. */
+  read(kind: GossipKind, bytes: Uint8Array): Heard
+  /** False where a planted fault keeps it from a host. */
+  believes(host: Host, heard: Heard): boolean
 }
 
 export function createStatements(
   options: Pick<WorldOptions, 'vitals' | 'fault'>,
   byId: ReadonlyMap<NodeId, Host>,
 ): Statements {
-  /** By their bytes. */
-  const said = new Map<string, Heard>()
+  /** By the number that their bytes begin with, where a signature would be. */
+  const said: Heard[] = []
+  /** The same words by the same host at the same time are the same statement. */
+  const byWords = new Map<Digest, Statement<unknown>>()
   const signer =
     (host: Host, clock: () => number) =>
     <T>(kind: StatementKind<T>, content: T): Statement<T> => {
       // Of nobody who is a member, so that its own table has no use for them.
       const unsaid = options.vitals === 'never' && kind.domain === VITALS.domain && host.class !== 'intermittent'
       const body = unsaid ? { ...content, node: '' as NodeId } : content
-      const bytes = encode([kind.domain, host.id, clock(), body])
-      const text = textOf(bytes)
-      const again = said.get(text)
-      if (again !== undefined && again.kind !== 'document') return again.statement as unknown as Statement<T>
+      const words = encode([kind.domain, host.id, clock(), body])
+      const id = sha256(words)
+      const again = byWords.get(id)
+      if (again !== undefined) return again as Statement<T>
+      const bytes = Buffer.concat([Buffer.alloc(3), words])
+      bytes.writeUIntBE(said.length, 0, 3)
       const statement: Statement<T> = {
         bytes,
-        id: sha256(bytes),
+        id,
         domain: kind.domain,
         fleet: '' as FleetId | '',
         clock: millis(clock()),
         signers: [],
         body,
       }
-      const tag = kind.domain.split('/')[1]
-      if (tag === 'record' || tag === 'vitals') said.set(text, { kind: tag, statement } as unknown as Heard)
-      else if (tag === 'dismissal') {
-        said.set(text, { kind: tag, statement } as unknown as Heard)
-        notePruning(body as Dismissal)
-      } else said.set(text, { kind: 'suspicion', statement, observer: host.id } as unknown as Heard)
+      const tag = KINDS.find(each => each === kind.domain.split('/')[1])
+      byWords.set(id, statement)
+      said.push({ kind: tag, statement, observer: host.id } as unknown as Heard)
+      if (tag === 'dismissal') notePruning(body as Dismissal)
       if (tag === 'record') host.said = body as NodeRecord
       return statement
     }
@@ -61,18 +68,10 @@ export function createStatements(
     host.pruned ||=
       prune && process === undefined && last?.epoch === epoch && last.seq === seq && last.presence === presence
   }
-  /** A message of gossip comes to every host, and is looked up once. */
-  const found = new WeakMap<Uint8Array, Heard>()
-  const saidIn = (bytes: Uint8Array): Heard | undefined => {
-    let heard = found.get(bytes)
-    if (heard !== undefined) return heard
-    heard = said.get(textOf(bytes))
-    if (heard !== undefined) found.set(bytes, heard)
-    return heard
-  }
-  const believed = (host: Host, kind: GossipKind, bytes: Uint8Array): Heard | undefined => {
-    const heard = kind === 'document' ? { kind, bytes } : saidIn(bytes)
-    if (heard === undefined || heard.kind === 'document') return heard
+  const read = (kind: GossipKind, bytes: Uint8Array): Heard =>
+    kind === 'document' ? { kind, bytes } : said[(bytes[0]! << 16) | (bytes[1]! << 8) | bytes[2]!]!
+  const believes = (host: Host, heard: Heard): boolean => {
+    if (options.fault === undefined || heard.kind === 'document') return true
     const { body } = heard.statement
     const ofItself = ('node' in body ? body.node : body.subject) === host.id
     const saidByOthers = heard.kind === 'suspicion' || heard.kind === 'dismissal'
@@ -80,10 +79,7 @@ export function createStatements(
       (options.fault === 'epoch-not-persisted' && ofItself) ||
       (options.fault === 'never-refutes' && ofItself && saidByOthers) ||
       (options.fault === 'ignores-dismissals' && heard.kind === 'dismissal' && host.index % 2 === 1)
-    return deaf ? undefined : heard
+    return !deaf
   }
-  return { signer, believed }
+  return { signer, read, believes }
 }
-
-const textOf = ({ buffer, byteOffset, byteLength }: Uint8Array): string =>
-  Buffer.from(buffer, byteOffset, byteLength).toString('latin1')

@@ -1,5 +1,6 @@
 import type { MemberEvent, Membership, MembershipInput, MemberView, Profile } from '../../../membership/index.ts'
 import type { Address, NodeId, NodeRecord } from '../../../protocol/index.ts'
+import type { HostSet } from './host-set.ts'
 
 /** A daemon that does not do its part, to show that the checkers notice. */
 export type Fault =
@@ -29,6 +30,8 @@ export interface WorldOptions {
    * not gossiped; `never`: they are not said.
    */
   readonly vitals?: 'gossiped' | 'synced' | 'never'
+  /** A node reads the gossip that has come for it so often, which is then what a hop takes. Milliseconds; 1 unless told. */
+  readonly gossipGrain?: number
   /** Called whenever a host tells of a member. */
   readonly onEvent?: (host: Host, of: Host, event: MemberEvent) => void
 }
@@ -60,9 +63,10 @@ export interface Host {
 export interface Process {
   readonly host: Host
   readonly machine: Membership
-  readonly links: Set<Link>
-  /** Whom it holds for failed, and since when M2 could be asked about that. */
-  readonly failed: Map<Host, number>
+  /** By the peer. */
+  readonly links: Map<NodeId, Way>
+  /** Whom it holds for failed. */
+  readonly failed: HostSet
   wake: number
   pausedUntil: number
   held: MembershipInput[]
@@ -70,10 +74,13 @@ export interface Process {
   readonly dropped: Set<Host>
 }
 
-export interface Link {
-  readonly ends: readonly [Process, Process]
-  /** Frames keep their order, each way. */
-  readonly lastAt: [number, number]
+/** One direction of a link. */
+export interface Way {
+  readonly from: Process
+  readonly to: Process
+  isOpen: boolean
+  /** When the last that was sent arrives: frames keep their order. */
+  lastAt: number
 }
 
 /** Hosts with real membership machines on a virtual clock and a seeded network. The same seed gives the same run. */
@@ -82,8 +89,8 @@ export interface World {
   readonly now: number
   /** Sentences about invariants that did not hold at some time: M2, M3 and the machines' own. */
   readonly violations: readonly string[]
-  /** Frames of links with their bytes, and copies of gossip with theirs. */
-  readonly sent: { frames: number; bytes: number; gossip: number; gossipBytes: number }
+  /** Frames of links with their bytes, statements that were gossiped, and the copies of those with theirs. */
+  readonly sent: { frames: number; bytes: number; statements: number; gossip: number; gossipBytes: number }
   run(milliseconds: number): void
   /** Runs until it holds; throws with the seed when it does not in time. Returns how long it took. */
   until(what: string, holds: () => boolean, within: number): number

@@ -1,4 +1,5 @@
 import type { MemberEvent, Profile } from '../../../membership/index.ts'
+import { HostSet } from './host-set.ts'
 import type { Host, Process, WorldOptions } from './types.ts'
 import type { Weather } from './weather.ts'
 
@@ -23,9 +24,11 @@ export function watch(init: WatchInit): (process: Process, other: Host, event: M
   let examined = 0
   /** By host: until when something was done to it that it may not have got over. */
   const disturbedUntil = new Float64Array(hosts.length)
+  /** Those that somebody may hold for failed. */
+  const accused = new HostSet(hosts.length)
   const told = ({ host, failed }: Process, other: Host, event: MemberEvent): void => {
-    if (event === 'failed') failed.set(other, now())
-    else failed.delete(other)
+    failed.set(other, event === 'failed')
+    if (event === 'failed') accused.set(other, true)
     onEvent?.(host, other, event)
   }
   const examine = (host: Host): void => {
@@ -38,10 +41,22 @@ export function watch(init: WatchInit): (process: Process, other: Host, event: M
     !host.deaf &&
     host.loss.in + host.loss.out === 0 &&
     now() - host.disturbedAt > recoversIn
+  /** M2, for one that answers. */
+  const acquit = (other: Host): void => {
+    const refutedIn = refutationTime(profile, weather.loss())
+    const holders = hosts.filter(({ process }) => process?.failed.has(other))
+    accused.set(other, holders.length > 0)
+    for (const { index, process } of holders) {
+      if (now() < process!.pausedUntil) continue
+      const failedAt = process!.machine.member(other.id)?.since ?? now()
+      const lasted = now() - Math.max(failedAt, disturbedUntil[index]!, disturbedUntil[other.index]!)
+      if (lasted > refutedIn)
+        violations.push(`M2: ${other.index} answers and has been failed at ${index} for ${lasted} ms`)
+    }
+  }
   const inspect = (): void => {
     const revoked = hosts.filter(host => host.revoked)
     const pruned = hosts.filter(host => host.pruned)
-    const refutedIn = refutationTime(profile, weather.loss())
     for (const host of hosts)
       if (!calm(host) || host.process === undefined || host.revoked) disturbedUntil[host.index] = now()
     for (const host of hosts) {
@@ -61,14 +76,8 @@ export function watch(init: WatchInit): (process: Process, other: Host, event: M
         } else if (process.dropped.has(other))
           violations.push(`M3: ${host.index} has ${other.index} as ${status} again though it was pruned`)
       }
-      // In a fleet in two halves that is all of them, and each has half of the fleet for failed.
-      if (disturbedUntil[host.index] === now()) continue
-      for (const [other, failedAt] of process.failed) {
-        const lasted = now() - Math.max(failedAt, disturbedUntil[host.index]!, disturbedUntil[other.index]!)
-        if (lasted > refutedIn)
-          violations.push(`M2: ${other.index} answers and has been failed at ${host.index} for ${lasted} ms`)
-      }
     }
+    for (const other of hosts) if (accused.has(other) && disturbedUntil[other.index] !== now()) acquit(other)
     for (let count = 0; count < Math.min(EXAMINED, hosts.length); count++) examine(hosts[examined++ % hosts.length]!)
     later(1_000, inspect)
   }

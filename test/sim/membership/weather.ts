@@ -5,10 +5,10 @@ import type { Host } from './types.ts'
 export interface Weather {
   /** Share of frames, gossip hops and dials that are lost by chance. */
   loss(): number
-  /** Kept apart, whoever is up. */
-  isCut(from: Host, to: Host): boolean
   isBlocked(from: Host, to: Host): boolean
-  /** Blocked, or lost by chance: ask once for each message. */
+  /** Lost by chance: ask once for each message. */
+  dropped(from: Host, to: Host): boolean
+  /** Blocked or dropped. */
   lost(from: Host, to: Host): boolean
   /** A cut or a partition is between it and others. */
   isSevered(host: Host): boolean
@@ -30,11 +30,12 @@ export function createWeather(count: number, random: Random, share: number): Wea
     (blocked.size > 0 && blocked.has(wayKey(from, to))) || splits.some(side => side[from.index] !== side[to.index])
   const isBlocked = (from: Host, to: Host): boolean => !from.powered || !to.powered || to.deaf || isCut(from, to)
   const happens = (share: number): boolean => share > 0 && random.float() < share
+  const dropped = (from: Host, to: Host): boolean => happens(loss) || happens(from.loss.out) || happens(to.loss.in)
   return {
+    dropped,
     loss: () => loss,
-    isCut,
     isBlocked,
-    lost: (from, to) => isBlocked(from, to) || happens(loss) || happens(from.loss.out) || happens(to.loss.in),
+    lost: (from, to) => isBlocked(from, to) || dropped(from, to),
     isSevered: host => severed.has(host),
     cut(from, to) {
       blocked.add(wayKey(from, to))

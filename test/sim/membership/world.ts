@@ -21,24 +21,20 @@ import {
 import { createWheel } from '../wheel.ts'
 import { createAgreement } from './agreement.ts'
 import { createFloods } from './flood.ts'
+import { HostSet } from './host-set.ts'
+import { createLinks } from './links.ts'
 import { createStatements } from './statements.ts'
-import type { Host, Link, Process, World, WorldOptions } from './types.ts'
+import type { Host, Process, World, WorldOptions } from './types.ts'
 import { watch } from './watch.ts'
 import { createWeather } from './weather.ts'
 
-const LATENCY = 1
-const JITTER = 4
-const DIAL_TIMEOUT = 5_000
-/** A connection over which nothing comes breaks after this long (TCP's retransmission limit, shortened). */
-const BREAKS_AFTER = 15_000
 const START = 1_750_000_000_000
 
 export function createWorld(options: WorldOptions): World {
   const random = seededRandom(options.seed)
   const profile = options.profile ?? lan()
-  const links = new Map<number, Link>()
   const violations: string[] = []
-  const sent = { frames: 0, bytes: 0, gossip: 0, gossipBytes: 0 }
+  const sent = { frames: 0, bytes: 0, statements: 0, gossip: 0, gossipBytes: 0 }
   const queue = createWheel(START)
   const atlas = createAtlas({ shared: true })
   let now = START
@@ -61,126 +57,33 @@ export function createWorld(options: WorldOptions): World {
     loss: { in: 0, out: 0 },
   }))
   const byId = new Map(hosts.map(host => [host.id, host]))
-  const byAddress = new Map(hosts.map(host => [host.address as string, host]))
+  const byAddress = new Map(hosts.map(host => [host.address, host]))
 
   const later = (delay: number, run: () => void): void => queue.add(now + delay, run)
-  const delay = (): number => LATENCY + random.int(JITTER)
-  const pairKey = (a: Host, b: Host): number => Math.min(a.index, b.index) * hosts.length + Math.max(a.index, b.index)
   const weather = createWeather(hosts.length, random, options.loss ?? 0)
-  const { isBlocked, isCut, lost } = weather
   const disturb = (...which: Host[]): void => {
     for (const host of which) host.disturbedAt = now
   }
 
-  // ---- links ----
-
-  const linkOf = (a: Host, b: Host): Link | undefined => links.get(pairKey(a, b))
-  const isOpen = (link: Link): boolean => link.ends[0].links.has(link)
-  const close = (link: Link): void => {
-    const [a, b] = link.ends
-    links.delete(pairKey(a.host, b.host))
-    a.links.delete(link)
-    b.links.delete(link)
-  }
   const tell = (process: Process, input: MembershipInput): void => {
     if (process.host.process !== process) return
     if (now < process.pausedUntil) process.held.push(input)
     else step(process, input)
   }
-  const breakLink = (link: Link, except?: Process): void => {
-    if (!isOpen(link)) return
-    const [a, b] = link.ends
-    close(link)
-    for (const [end, other] of [[a, b] as const, [b, a] as const]) {
-      if (end === except) continue
-      later(delay(), () => tell(end, { type: 'linkDown', peer: other.host.id }))
-    }
-  }
-  const open = (from: Process, to: Process): void => {
-    const link: Link = { ends: [from, to], lastAt: [now, now] }
-    links.set(pairKey(from.host, to.host), link)
-    from.links.add(link)
-    to.links.add(link)
-    tell(to, { type: 'linkUp', peer: from.host.id })
-    tell(from, { type: 'linkUp', peer: to.host.id })
-  }
-  /** A new connection takes the place of one whose other end is gone: that is told before the new one. */
-  const replaceLink = (link: Link): void => {
-    const [a, b] = link.ends
-    close(link)
-    tell(a, { type: 'linkDown', peer: b.host.id })
-    tell(b, { type: 'linkDown', peer: a.host.id })
-  }
-  const breakSoon = (link: Link): void => {
-    later(BREAKS_AFTER, () => {
-      const [a, b] = link.ends
-      if (!isOpen(link)) return
-      if (isBlocked(a.host, b.host) || isBlocked(b.host, a.host)) breakLink(link)
-    })
-  }
-  const deliver = (from: Process, to: Host, input: MembershipInput): void => {
-    const link = linkOf(from.host, to)
-    if (link === undefined || lost(from.host, to)) return
-    const side = link.ends[0] === from ? 0 : 1
-    const at = Math.max(now + delay(), link.lastAt[side])
-    link.lastAt[side] = at
-    queue.add(at, () => {
-      if (isOpen(link)) tell(link.ends[side === 0 ? 1 : 0], input)
-    })
-  }
-  const { signer, believed } = createStatements(options, byId)
+  const statements = createStatements(options, byId)
+  const { signer } = statements
+  const links = createLinks({ random, weather, fault: options.fault, byAddress, now: () => now, later, tell })
   const floods = createFloods({
     hosts: hosts.length,
+    grain: options.gossipGrain ?? 1,
+    weather,
+    statements,
+    sent,
     now: () => now,
-    later: (at, run) => queue.add(at, run),
-    delay,
-    lost,
-    isOpen,
-    believed,
-    copied(bytes) {
-      sent.gossip += 1
-      sent.gossipBytes += bytes
-    },
+    later: queue.add,
+    arrival: links.arrival,
     tell,
   })
-  const dial = (from: Process, effect: Extract<MembershipEffect, { type: 'connect' }>): void => {
-    const target = effect.addresses.map(address => byAddress.get(address)).find(host => host !== undefined)
-    const fail = (after: number, refused: boolean): void =>
-      later(after, () => tell(from, { ...effect, type: 'dialFailed', refused }))
-    if (options.fault === 'forgets-the-dead' && target !== undefined) {
-      // The address that it was told to join is not called either, once who lives there has failed.
-      const status = from.machine.member(target.id)?.status
-      if (status === 'failed' || (status === undefined && effect.peer !== undefined)) return fail(1, false)
-    }
-    if (target === undefined || lost(from.host, target) || isBlocked(target, from.host))
-      return fail(DIAL_TIMEOUT, false)
-    later(2 * delay(), () => {
-      if (from.host.process !== from) return
-      const { process } = target
-      if (process === undefined) return fail(0, true)
-      if (isBlocked(from.host, target) || isBlocked(target, from.host) || now < process.pausedUntil)
-        return fail(DIAL_TIMEOUT, false)
-      if ((effect.peer !== undefined && target.id !== effect.peer) || target === from.host) return fail(0, false)
-      if (options.fault !== 'ignores-revocations' && (target.revoked || from.host.revoked)) return fail(0, false)
-      const known = linkOf(from.host, target)
-      if (known !== undefined && !(known.ends.includes(process) && known.ends.includes(from))) replaceLink(known)
-      else if (known !== undefined) return tell(from, { type: 'linkUp', peer: target.id })
-      open(from, process)
-    })
-  }
-
-  /** Of a host that is up the kernel answers, though its process be paused; of several tries one has to get through, both ways. */
-  const knock = (from: Process, { peer, addresses, timeout }: Extract<MembershipEffect, { type: 'knock' }>): void => {
-    const target = addresses.map(address => byAddress.get(address)).find(host => host !== undefined)
-    const through = (): boolean => target !== undefined && !lost(from.host, target) && !lost(target, from.host)
-    const tries = [0, 1, 2, 3].map(through)
-    const first = tries.indexOf(true)
-    const after = first < 0 ? timeout : (first * timeout) / tries.length + 2 * delay()
-    later(after, () => {
-      const answer = first < 0 ? 'none' : target!.process === undefined ? 'refused' : 'open'
-      tell(from, { type: 'knocked', peer, answer })
-    })
-  }
 
   // ---- processes ----
 
@@ -201,22 +104,19 @@ export function createWorld(options: WorldOptions): World {
       case 'send':
         sent.frames += 1
         sent.bytes += effect.frame.byteLength
-        return deliver(process, byId.get(effect.peer)!, { type: 'frame', peer: host.id, frame: effect.frame })
+        return links.deliver(process, effect.peer, { type: 'frame', peer: host.id, frame: effect.frame })
       case 'beat':
         sent.frames += 1
-        return deliver(process, byId.get(effect.peer)!, { type: 'heard', peer: host.id })
+        return links.deliver(process, effect.peer, { type: 'heard', peer: host.id })
       case 'publish':
         if (options.vitals === 'synced' && host.class !== 'intermittent' && isVitals(effect.message)) return
         return floods.begin(process, effect.message)
       case 'connect':
-        return dial(process, effect)
+        return links.dial(process, effect)
       case 'knock':
-        return knock(process, effect)
-      case 'disconnect': {
-        const link = linkOf(host, byId.get(effect.peer)!)
-        if (link !== undefined) breakLink(link)
-        return
-      }
+        return links.knock(process, effect)
+      case 'disconnect':
+        return links.disconnect(process, effect.peer)
       case 'misbehaved':
         violations.push(`${host.index} took a frame of ${byId.get(effect.peer)!.index} for garbage: ${effect.reason}`)
         return
@@ -253,15 +153,18 @@ export function createWorld(options: WorldOptions): World {
       },
       now: millis(now),
       sign: signer(host, () => now),
-      open: (kind, bytes) => believed(host, kind, bytes),
+      open(kind, bytes) {
+        const heard = statements.read(kind, bytes)
+        return statements.believes(host, heard) ? heard : undefined
+      },
       peers: host.disk.peers,
       atlas,
     }
     return {
       host,
       machine: createMembership(init, like),
-      links: new Set(),
-      failed: new Map(),
+      links: new Map(),
+      failed: new HostSet(hosts.length),
       wake: 0,
       pausedUntil: 0,
       held: [],
@@ -305,21 +208,16 @@ export function createWorld(options: WorldOptions): World {
     for (const { process } of together)
       for (const peer of process!.machine.neighbours()) {
         const other = byId.get(peer)!
-        if (other.index > process!.host.index) open(process!, other.process!)
+        if (other.index > process!.host.index) links.open(process!, other.process!)
       }
     // Whom nobody is linked to yet finds its peers by itself.
     for (const { process } of together) if (process!.links.size === 0) step(process!, { type: 'wake', late: 0 })
   }
-  const stop = (host: Host, rudely: boolean): void => {
+  const stop = (host: Host): void => {
     disturb(host)
     const { process } = host
     host.process = undefined
-    if (process === undefined) return
-    for (const link of [...process.links]) {
-      const other = link.ends[0] === process ? link.ends[1] : link.ends[0]
-      if (rudely && !isBlocked(host, other.host)) breakLink(link, process)
-      else later(BREAKS_AFTER, () => breakLink(link, process))
-    }
+    if (process !== undefined) links.abandon(process)
   }
 
   const watchEvent = watch({
@@ -360,10 +258,10 @@ export function createWorld(options: WorldOptions): World {
     },
     start,
     startTogether,
-    crash: host => stop(host, true),
+    crash: stop,
     powerOff(host) {
       host.powered = false
-      stop(host, false)
+      stop(host)
     },
     pause(host, milliseconds) {
       disturb(host)
@@ -383,7 +281,7 @@ export function createWorld(options: WorldOptions): World {
       if (process === undefined) return
       step(process, { type: 'leave' })
       host.left = true
-      later(500, () => host.process === process && stop(host, true))
+      later(500, () => host.process === process && stop(host))
     },
     dismiss(by, host, prune) {
       if (by.process !== undefined) tell(by.process, { type: 'dismiss', node: host.id, prune })
@@ -420,12 +318,11 @@ export function createWorld(options: WorldOptions): World {
     },
     cut(from, to) {
       weather.cut(from, to)
-      const link = linkOf(from, to)
-      if (link !== undefined) breakSoon(link)
+      links.strain(from)
     },
     partition(sides) {
       weather.part(sides)
-      for (const link of links.values()) if (isCut(link.ends[0].host, link.ends[1].host)) breakSoon(link)
+      for (const host of hosts) links.strain(host)
     },
     heal() {
       disturb(...weather.clear())
@@ -433,7 +330,7 @@ export function createWorld(options: WorldOptions): World {
     deafen(host, deaf) {
       disturb(host)
       host.deaf = deaf
-      if (deaf) for (const link of host.process?.links ?? []) breakSoon(link)
+      links.strain(host)
     },
     lose(share) {
       disturb(...hosts)
