@@ -17,11 +17,18 @@ export interface Run {
   readonly seconds: number
   readonly cpuSeconds: number
   readonly peakBytes: number
+  readonly processor: string
+}
+
+interface Missing {
+  readonly experiment: string
+  readonly nodes: number
+  readonly why: string
 }
 
 interface Results {
   readonly runs: readonly Run[]
-  readonly missing: readonly { readonly experiment: string; readonly nodes: number; readonly why: string }[]
+  readonly missing: readonly Missing[]
 }
 
 const HEAP_MIB = 8_192
@@ -46,54 +53,52 @@ await build({
   outfile: bundle,
 })
 const file = join(results, 'sim.json')
-const known: Results = existsSync(file)
-  ? (JSON.parse(readFileSync(file, 'utf8')) as Results)
-  : { runs: [], missing: [] }
-const runs = new Map(known.runs.map(each => [`${each.experiment} ${each.nodes}`, each]))
-const missing = new Map(known.missing.map(each => [`${each.experiment} ${each.nodes}`, each]))
 mkdirSync(results, { recursive: true })
 try {
   for (const nodes of values.sizes.split(',').map(Number))
     for (const name of values.only?.split(',') ?? Object.keys(EXPERIMENTS)) {
       const most = (values.only === undefined ? EXPERIMENTS[name]!.most : undefined) ?? Number.POSITIVE_INFINITY
       if (nodes <= most) run(name, nodes)
-      else if (!runs.has(`${name} ${nodes}`)) omit(name, nodes, `not run above ${most} nodes unless asked for by name`)
+      else if (!load().runs.some(each => each.experiment === name && each.nodes === nodes))
+        save({ experiment: name, nodes, why: `not run above ${most} nodes unless asked for by name` })
     }
 } finally {
   rmSync(bundle, { force: true })
 }
-print([...runs.values()])
+print(load())
 
 function run(name: string, nodes: number): void {
-  const flags = [`--max-old-space-size=${HEAP_MIB}`, '--max-semi-space-size=64']
+  const flags = [`--max-old-space-size=${HEAP_MIB}`, '--max-semi-space-size=256']
   // CPU and not the clock, which says as much of who else uses the machine.
   const limited = `ulimit -t ${Number(values.minutes) * 60}; exec "$@"`
   const child = spawnSync('sh', ['-c', limited, 'sh', process.execPath, ...flags, bundle, name, String(nodes)], {
+    // Huge pages for the columns of ten thousand tables, which are read all over.
+    env: { ...process.env, GLIBC_TUNABLES: 'glibc.malloc.hugetlb=1' },
     encoding: 'utf8',
     stdio: ['ignore', 'pipe', 'inherit'],
   })
-  if (child.status === 0) {
-    runs.set(`${name} ${nodes}`, JSON.parse(child.stdout) as Run)
-    missing.delete(`${name} ${nodes}`)
-  } else omit(name, nodes, `ended with ${child.signal ?? child.status} within ${values.minutes} min of CPU`)
-  save()
-  process.stderr.write(`${name} ${nodes}: ${child.status === 0 ? 'done' : missing.get(`${name} ${nodes}`)?.why}\n`)
+  const why = `ended with ${child.signal ?? child.status} within ${values.minutes} min of CPU`
+  save(child.status === 0 ? (JSON.parse(child.stdout) as Run) : { experiment: name, nodes, why })
+  process.stderr.write(`${name} ${nodes}: ${child.status === 0 ? 'done' : why}\n`)
 }
 
-function omit(experiment: string, nodes: number, why: string): void {
-  runs.delete(`${experiment} ${nodes}`)
-  missing.set(`${experiment} ${nodes}`, { experiment, nodes, why })
+function load(): Results {
+  return existsSync(file) ? (JSON.parse(readFileSync(file, 'utf8')) as Results) : { runs: [], missing: [] }
 }
 
-/** After each: those at the end of a long list take their time. */
-function save(): void {
-  const all = [...runs.values()].sort((a, b) => a.nodes - b.nodes)
-  const content: Results = { runs: all, missing: [...missing.values()] }
+/** Into the results as they are now: other experiments may be run on other cores meanwhile. */
+function save(outcome: Run | Missing): void {
+  const known = load()
+  const all = [...known.runs, ...known.missing]
+    .filter(({ experiment, nodes }) => experiment !== outcome.experiment || nodes !== outcome.nodes)
+    .concat(outcome)
+    .sort((a, b) => a.nodes - b.nodes || a.experiment.localeCompare(b.experiment))
+  const content: Results = { runs: all.filter(each => 'figures' in each), missing: all.filter(each => 'why' in each) }
   writeFileSync(file, `${JSON.stringify(content, null, 2)}\n`)
-  writeFileSync(join(results, 'sim.svg'), plot(all))
+  writeFileSync(join(results, 'sim.svg'), plot(content.runs))
 }
 
-function print(all: readonly Run[]): void {
+function print({ runs: all, missing }: Results): void {
   const sizes = [...new Set(all.map(({ nodes }) => nodes))].sort((a, b) => a - b)
   const table = new Table({
     head: ['simulated nodes', 'unit', ...sizes.map(size => size.toLocaleString('en'))],
@@ -111,7 +116,7 @@ function print(all: readonly Run[]): void {
       table.push(['  memory at most', 'MB', ...sizes.map(size => shown((of(size)?.peakBytes ?? Number.NaN) / 1e6))])
     }
   }
-  const lines = [...missing.values()].map(({ experiment, nodes, why }) => `${experiment} with ${nodes}: ${why}\n`)
+  const lines = missing.map(({ experiment, nodes, why }) => `${experiment} with ${nodes}: ${why}\n`)
   process.stdout.write(`${table.toString()}\n${lines.join('')}`)
 }
 

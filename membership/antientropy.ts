@@ -1,5 +1,6 @@
 import { type Digest, type Millis, millis, type NodeId } from '../protocol/index.ts'
-import { BUCKETS, type Frame, type Item, type Key, MAX_KEYS, MAX_WANTED, type Rank } from './frames.ts'
+import { BUCKETS, numberOf } from './digest-tree.ts'
+import { type Frame, type Item, type Key, MAX_KEYS, MAX_WANTED, type Rank } from './frames.ts'
 import type { Entry, Table } from './table.ts'
 
 /** What a frame of items carries at most, unless one item alone is larger: verifying it holds the loop for some 20 ms. Well under LIMITS.linkFrame. */
@@ -8,36 +9,66 @@ const FRAME_BYTES = 64 * 1024
 const ANSWER_BYTES = 2 * 1024 * 1024
 /** Keys that a frame is begun with at most; the last bucket may add some. */
 const KEYS_PER_FRAME = 1_000
+/** A bucket with more in it is compared part by part: the digests of its parts weigh as much as seven keys, and cost a frame more. */
+const LISTED = 32
 /** How long a neighbour may take to send what was wanted before it is wanted of another. Milliseconds. */
 const PATIENCE = 5_000
 
-// Anti-entropy (Demers et al., PODC 1987) in four steps: digests by bucket; keys of the buckets that differ; wants and
+// Anti-entropy (Demers et al., PODC 1987) in four steps: digests by bucket, and by part where buckets are full; keys of the buckets that differ; wants and
 // offers; items. Its cost is in proportion to the difference. Everything is pulled, so that a node that many neighbours offer
 // the same thing asks one of them for it, and verifies it once.
 
 type Keys = Extract<Frame, { type: 'keys' }>
+type Parts = Extract<Frame, { type: 'parts' }>
 type Offer = Extract<Frame, { type: 'offer' }>
 interface Names {
   readonly members: readonly NodeId[]
   readonly documents: readonly Digest[]
 }
 
-/** The answer to a neighbour's digests: our keys where they differ. None where they agree. */
-export function keysFor(table: Table, digests: readonly number[]): Keys[] {
+/** The answer to a neighbour's digests: where they differ our keys, or the digests of our parts. None where they agree. */
+export function answerDigests(table: Table, theirs: readonly number[]): (Keys | Parts)[] {
   const ours = table.digests()
+  const listed: number[] = []
+  const buckets: [number, Uint8Array][] = []
+  for (let bucket = 0; bucket < BUCKETS; bucket++) {
+    const high = theirs[2 * bucket]
+    const low = theirs[2 * bucket + 1]
+    if (ours[2 * bucket] === high && ours[2 * bucket + 1] === low) continue
+    // Who has nothing there lacks all of it.
+    const parts = high === 0 && low === 0 ? undefined : table.parts(bucket)
+    if (parts !== undefined && parts.size > LISTED) buckets.push([bucket, parts.digests])
+    else listed.push(bucket)
+  }
+  const keys = keysIn(table, listed)
+  return buckets.length === 0 ? keys : [{ type: 'parts', buckets }, ...keys]
+}
+
+/** The answer to the digests of a neighbour's parts: our keys where they differ. */
+export function answerParts(table: Table, { buckets }: Parts): Keys[] {
+  const differing = new Set<number>()
+  for (const [bucket, theirs] of new Map(buckets)) {
+    const ours = table.parts(bucket).digests
+    for (let at = 0; at < ours.length; at++)
+      if (ours[at] !== theirs[at]) differing.add(numberOf({ bucket, part: at >> 3 }))
+  }
+  return keysIn(table, differing)
+}
+
+function keysIn(table: Table, buckets: Iterable<number>): Keys[] {
   const frames: Keys[] = []
   let frame = { buckets: [] as number[], members: [] as Key[], documents: [] as Digest[] }
   const finish = (): void => {
     if (frame.buckets.length > 0) frames.push({ type: 'keys', ...frame })
     frame = { buckets: [], members: [], documents: [] }
   }
-  for (let bucket = 0; bucket < BUCKETS; bucket++) {
-    if (ours[2 * bucket] === digests[2 * bucket] && ours[2 * bucket + 1] === digests[2 * bucket + 1]) continue
+  for (const bucket of buckets) {
     const keys = table.keys(bucket)
     frame.buckets.push(bucket)
     frame.members.push(...keys.members.slice(0, MAX_KEYS - KEYS_PER_FRAME))
     frame.documents.push(...keys.documents.slice(0, MAX_KEYS - KEYS_PER_FRAME))
-    if (frame.members.length >= KEYS_PER_FRAME || frame.documents.length >= KEYS_PER_FRAME) finish()
+    if (frame.buckets.length === BUCKETS || Math.max(frame.members.length, frame.documents.length) >= KEYS_PER_FRAME)
+      finish()
   }
   finish()
   return frames
@@ -126,7 +157,8 @@ export interface Puller {
   drop(peer: NodeId): void
   /** Gives up on those that took too long. True when something that was asked for has not come, since the last time. */
   missed(now: Millis): boolean
-  busy(): boolean
+  /** How many members and documents are still to come. */
+  backlog(): number
   nextAt(): number
 }
 
@@ -185,7 +217,7 @@ export function createPuller(): Puller {
       missing = false
       return before
     },
-    busy: () => pulls.size > 0,
+    backlog: () => asked.size,
     nextAt() {
       let at = Number.POSITIVE_INFINITY
       for (const { until } of pulls.values()) at = Math.min(at, until)

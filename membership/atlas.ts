@@ -1,13 +1,12 @@
 import type { NodeId } from '../protocol/index.ts'
 import { sha256 } from '../protocol/index.ts'
-import { BUCKETS } from './frames.ts'
+import { createFiling, type Filing, type Leaf, leafOf } from './digest-tree.ts'
 import { type Place, placeOf, RINGS } from './rings.ts'
 import { sized } from './slots.ts'
 
 /** What is true of a node whoever looks: a small number to file it under, its places on the rings, its bucket. */
-export interface Seat extends Place {
+export interface Seat extends Place, Leaf {
   readonly slot: number
-  readonly bucket: number
 }
 
 /**
@@ -23,7 +22,7 @@ export interface Atlas {
   readonly seats: readonly (Seat | undefined)[]
   /** Clockwise, with all nodes that have a seat. */
   readonly rings: readonly (readonly Seat[])[]
-  readonly buckets: readonly ReadonlySet<Seat>[]
+  readonly buckets: Pick<Filing<Seat>, 'in'>
   /** Index on the ring of the first seat at or after a place. */
   find(ring: number, place: Place): number
   /** The value that comes of another by a statement, or at a time. Where many machines share the atlas, all of them get the one that the first has made. */
@@ -37,11 +36,17 @@ export function createAtlas({ shared = false } = {}): Atlas {
   const free: number[] = []
   const seats: (Seat | undefined)[] = []
   const rings: Seat[][] = Array.from({ length: RINGS }, () => [])
-  const buckets: Set<Seat>[] = Array.from({ length: BUCKETS }, () => new Set())
+  const buckets = createFiling<Seat>()
   const made = new Map<object, Map<object | number, object>>()
   /** Where each seat was last found, by slot and ring: asked for again and again, and it only moves when somebody sits down before it. */
   let found = new Int32Array(0)
+  /** One statement has its subject looked up a dozen times in a row. */
+  let last: Seat | undefined
 
+  const seatOf = (node: NodeId): Seat | undefined => {
+    if (last === undefined || last.node !== node) last = byNode.get(node)
+    return last
+  }
   const find = (ring: number, place: Place): number => {
     const order = rings[ring]!
     const { at, node } = place
@@ -63,12 +68,13 @@ export function createAtlas({ shared = false } = {}): Atlas {
     return low
   }
   const sit = (node: NodeId): Seat => {
-    const seat: Seat = { node, at: placeOf(node).at, slot: free.pop() ?? seats.length, bucket: bucketOf(node) }
+    const { bucket, part } = leafOf(sha256(Buffer.from(node)))
+    const seat: Seat = { node, at: placeOf(node).at, slot: free.pop() ?? seats.length, bucket, part }
     byNode.set(node, seat)
     seats[seat.slot] = seat
     found = sized(found, RINGS * (seat.slot + 1) - 1)
     holders[seat.slot] = 0
-    buckets[seat.bucket]!.add(seat)
+    buckets.add(seat, seat)
     for (let ring = 0; ring < RINGS; ring++) rings[ring]!.splice(find(ring, seat), 0, seat)
     return seat
   }
@@ -78,9 +84,9 @@ export function createAtlas({ shared = false } = {}): Atlas {
     rings,
     buckets,
     find,
-    seatOf: node => byNode.get(node),
+    seatOf,
     hold(node) {
-      const seat = byNode.get(node) ?? sit(node)
+      const seat = seatOf(node) ?? sit(node)
       holders[seat.slot]! += 1
       return seat
     },
@@ -88,8 +94,9 @@ export function createAtlas({ shared = false } = {}): Atlas {
       holders[seat.slot]! -= 1
       if (shared || holders[seat.slot]! > 0) return
       for (let ring = 0; ring < RINGS; ring++) rings[ring]!.splice(find(ring, seat), 1)
-      buckets[seat.bucket]!.delete(seat)
+      buckets.delete(seat, seat)
       byNode.delete(seat.node)
+      last = undefined
       seats[seat.slot] = undefined
       free.push(seat.slot)
     },
@@ -109,5 +116,3 @@ export function createAtlas({ shared = false } = {}): Atlas {
     },
   }
 }
-
-const bucketOf = (node: NodeId): number => Number.parseInt(sha256(Buffer.from(node)).slice(-2), 16) % BUCKETS

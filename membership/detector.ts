@@ -1,4 +1,5 @@
 import { type Coordinate, type Millis, millis, type NodeId, type Random, type Suspicion } from '../protocol/index.ts'
+import { createAccrual } from './accrual.ts'
 import type { Awareness } from './awareness.ts'
 import type { Knock } from './evidence.ts'
 import type { Profile } from './profiles.ts'
@@ -35,6 +36,8 @@ interface Probe {
   /** When those others have had their time, so that what the host answers to a knock may be held against it. */
   readonly concludeAt: Millis
   readonly failAt: Millis
+  /** A sign of life that was due over its link has stayed away. */
+  missed: boolean
   /** Its host is knocked at, or was. */
   knocked: boolean
   /** What came of that, where it was no sign of life. */
@@ -60,6 +63,8 @@ export interface DetectorInit {
   readonly profile: Profile
   readonly awareness: Awareness
   readonly random: Random
+  /** How many are on the rings. */
+  readonly members: () => number
   readonly subjects: () => readonly NodeId[]
   /** Peers that are not observed, and whose round trip is wanted all the same. */
   readonly attachments: () => readonly NodeId[]
@@ -113,6 +118,9 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
   const doors = new Map<NodeId, Door>()
   /** Subjects that were suspected and not heard since: how often in a row, and until when they are left to others. */
   const vain = new Map<NodeId, { readonly times: number; readonly until: number }>()
+  /** Subjects that have answered nothing since a probe was sent. */
+  const silences = new Map<NodeId, { readonly since: Millis; probes: number; knocks: number }>()
+  const accrual = createAccrual()
   let serial = random.int(MAX_SERIAL)
   let round = 0
   // A random phase, so that a fleet that was started together does not probe together.
@@ -131,6 +139,7 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
       relayAt: measureOnly ? undefined : millis(relayAt),
       concludeAt: millis(relayAt + patience),
       failAt: millis(now + Math.max(profile.probeInterval, 2 * profile.probeTimeout) * stretch),
+      missed: false,
       knocked: false,
       door: undefined,
       asked: new Set(),
@@ -150,18 +159,37 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
     door.knocking = true
     init.knock(subject)
   }
-  const unheard = (now: Millis, id: number, { subject, asked }: Probe, evidence: Suspicion['evidence']): void => {
+  const answered = (id: number, { missed }: Probe): void => {
     probes.delete(id)
+    if (missed) accrual.falseAlarm()
+  }
+  /** Counts one more probe in vain. True when that is no longer what loss does to somebody in a fleet of this size all the time. */
+  const isTelling = (now: Millis, { subject, sentAt, door }: Probe): boolean => {
+    let silence = silences.get(subject)
+    if (silence === undefined || (init.heardAt(subject) ?? 0) > silence.since)
+      silence = { since: sentAt, probes: 0, knocks: 0 }
+    silences.set(subject, silence)
+    silence.probes += 1
+    silence.knocks = door === 'none' ? silence.knocks + 1 : 0
+    const intervals = 1 + (now - silence.since) / profile.probeInterval
+    return accrual.isTelling({ intervals, probes: silence.probes, knocks: silence.knocks }, init.members())
+  }
+  const unheard = (now: Millis, id: number, outstanding: Probe, evidence: Suspicion['evidence']): void => {
+    const { subject, asked } = outstanding
+    probes.delete(id)
+    if (asked.size > 0) awareness.nobodyAnswered()
+    // A refusal is an answer: no loss brings that about.
+    if (evidence !== 'refused' && !isTelling(now, outstanding)) return
     const times = (vain.get(subject)?.times ?? 0) + 1
     const wait = times < IN_VAIN ? 0 : profile.probeInterval * 2 ** Math.min(times - IN_VAIN, MOST)
     vain.set(subject, { times, until: now + wait })
-    if (asked.size > 0) awareness.nobodyAnswered()
     init.unheard(subject, evidence)
   }
   const expire = (now: Millis): void => {
     for (const [id, outstanding] of probes) {
       const heard = (init.heardAt(outstanding.subject) ?? 0) > outstanding.sentAt
-      if (heard || (outstanding.cleared && now >= outstanding.failAt)) probes.delete(id)
+      if (heard) answered(id, outstanding)
+      else if (outstanding.cleared && now >= outstanding.failAt) probes.delete(id)
       else if (outstanding.cleared) continue
       else if (outstanding.door !== undefined && outstanding.relayAt === undefined && now >= outstanding.concludeAt)
         unheard(now, id, outstanding, outstanding.door === 'none' ? 'unreachable' : 'refused')
@@ -181,6 +209,7 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
   const fresh = (now: Millis, subject: NodeId): boolean =>
     now - (init.heardAt(subject) ?? 0) < FRESH * profile.probeInterval
   const underWay = (subject: NodeId): boolean => {
+    if (probes.size === 0) return false
     for (const outstanding of probes.values()) if (outstanding.subject === subject) return true
     return false
   }
@@ -192,10 +221,12 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
   /** Probes those that were not heard when they should have been. */
   const watch = (now: Millis): void => {
     for (const subject of init.subjects()) {
-      if (now - (init.directAt(subject) ?? 0) < FRESH * profile.probeInterval) vain.delete(subject)
+      if (vain.size > 0 && now - (init.directAt(subject) ?? 0) < FRESH * profile.probeInterval) vain.delete(subject)
       if (fresh(now, subject) || underWay(subject) || now < (vain.get(subject)?.until ?? 0)) continue
+      const outstanding = probe(now, subject)
+      outstanding.missed = init.linked(subject)
       // At once and not when the answer is late: a host that is gone is known to be gone when the others have been asked.
-      probe(now, subject).knocked = true
+      outstanding.knocked = true
       knock(now, subject)
     }
   }
@@ -208,6 +239,8 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
       if (init.linked(observer) && now - (init.saidAt(observer) ?? 0) >= SAID * profile.probeInterval)
         init.sendBeat(observer)
     const subjects = init.subjects()
+    accrual.round(subjects.length)
+    for (const node of silences.keys()) if (!subjects.includes(node)) silences.delete(node)
     const attachments = init.attachments()
     const every = init.measurements() < HURRIED ? HURRY : RTT_EVERY
     for (const subject of subjects) {
@@ -254,7 +287,7 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
     ack(now, id, from, coordinate) {
       const outstanding = probes.get(id)
       if (outstanding === undefined || outstanding.subject !== from) return
-      probes.delete(id)
+      answered(id, outstanding)
       awareness.probeAnswered()
       init.measured(now, from, now - outstanding.sentAt, coordinate)
     },
@@ -288,6 +321,7 @@ export function createDetector(init: DetectorInit, start: Millis): Detector {
     moved: subject => void doors.delete(subject),
     forget(now) {
       probes.clear()
+      silences.clear()
       nextRound = millis(now + profile.probeInterval)
     },
   }

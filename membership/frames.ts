@@ -13,6 +13,7 @@ import {
   packedCoordinate,
   unpackCoordinate,
 } from '../protocol/index.ts'
+import { ALL_BUCKETS, BUCKETS, PARTS_BYTES } from './digest-tree.ts'
 
 /** The kinds of statement that membership passes on. `document`: plans, revocations and policies, which it spreads and does not read. */
 export type GossipKind = 'record' | 'vitals' | 'suspicion' | 'dismissal' | 'document'
@@ -38,8 +39,10 @@ export type Frame =
   | { readonly type: 'relay'; readonly serial: number; readonly subject: NodeId }
   /** `alive` false: it did not answer me either. */
   | { readonly type: 'relayed'; readonly serial: number; readonly alive: boolean }
-  /** The digests of all buckets: two 32-bit numbers each. Answered with keys, or by nothing when they agree. */
+  /** The digests of the buckets at the top: two 32-bit numbers each. Answered with keys or parts, or by nothing when they agree. */
   | { readonly type: 'digest'; readonly digests: readonly number[] }
+  /** Buckets that differ and are too full to be listed, with the digests of their parts. Answered with the keys of the parts that differ. */
+  | { readonly type: 'parts'; readonly buckets: readonly (readonly [bucket: number, digests: Uint8Array])[] }
   /** All that the sender has in these buckets. Answered with what it lacks, and a want for what it has more. */
   | {
       readonly type: 'keys'
@@ -54,7 +57,6 @@ export type Frame =
   | { readonly type: 'items'; readonly items: readonly Item[]; readonly last: boolean }
 export type Item = readonly [kind: GossipKind, bytes: Uint8Array]
 
-export const BUCKETS = 64
 /** Keys in one frame at most: those of a bucket of a full table fit twice. */
 export const MAX_KEYS = 2_048
 /** What one want names at most, which bounds what is sent at once. */
@@ -64,10 +66,8 @@ const MAX_ITEMS = 2_048
 const MAX_CLAIMS = 64 + 4
 
 const serial = z.number().int().min(0).max(0xffff_ffff)
-const node = z
-  .string()
-  .max(64)
-  .transform(text => text as NodeId)
+const isNode = (value: unknown): boolean => typeof value === 'string' && value.length <= 64
+const node = z.custom<NodeId>(isNode, 'expected the id of a node')
 const digest = z
   .string()
   .regex(/^[0-9a-f]{64}$/)
@@ -76,11 +76,6 @@ const digest = z
 // digests are most of what is decoded where nothing differs.
 const within = (value: unknown, min: number, max: number): boolean =>
   Number.isInteger(value) && (value as number) >= min && (value as number) <= max
-const words = (max: number) =>
-  z.custom<number[]>(
-    value => Array.isArray(value) && value.length <= max && value.every(each => within(each, 0, 0xffff_ffff)),
-    `expected at most ${max} numbers of 32 bits`,
-  )
 const sums = z.custom<number[]>(
   value =>
     Array.isArray(value) &&
@@ -88,32 +83,39 @@ const sums = z.custom<number[]>(
     value.every(each => within(each, -0x8000_0000, 0x7fff_ffff)),
   `expected ${2 * BUCKETS} signed numbers of 32 bits`,
 )
-const rank = z.custom<Rank>(
-  value =>
-    Array.isArray(value) &&
-    value.length === 4 &&
-    within(value[0], 0, Number.MAX_SAFE_INTEGER) &&
-    within(value[1], 0, 1) &&
-    within(value[2], 0, Number.MAX_SAFE_INTEGER) &&
-    within(value[3], 0, 0xffff_ffff),
-  'expected a rank: epoch, 0 or 1, seq, and a number of 32 bits',
-)
-const kind = z.enum(['record', 'vitals', 'suspicion', 'dismissal', 'document'])
-const bytes = z.custom<Uint8Array>(value => value instanceof Uint8Array, 'expected bytes')
-const item = z.tuple([kind, bytes])
-const members = z
-  .array(
-    z
-      .tuple([node, rank, rank.nullable(), words(MAX_CLAIMS)])
-      .transform(([id, record, vitals, claims]): Key => ({ node: id, record, vitals, claims })),
+const isWord = (value: unknown): boolean => within(value, 0, 0xffff_ffff)
+const isRank = (value: unknown): boolean =>
+  Array.isArray(value) &&
+  value.length === 4 &&
+  within(value[0], 0, Number.MAX_SAFE_INTEGER) &&
+  within(value[1], 0, 1) &&
+  within(value[2], 0, Number.MAX_SAFE_INTEGER) &&
+  isWord(value[3])
+const isKey = (value: unknown): boolean => {
+  if (!Array.isArray(value) || value.length !== 4) return false
+  const [id, record, vitals, claims] = value as unknown[]
+  const areClaims = Array.isArray(claims) && claims.length <= MAX_CLAIMS && claims.every(isWord)
+  return isNode(id) && isRank(record) && (vitals === null || isRank(vitals)) && areClaims
+}
+const KINDS: readonly GossipKind[] = ['record', 'vitals', 'suspicion', 'dismissal', 'document']
+const isItem = (value: unknown): value is Item =>
+  Array.isArray(value) && value.length === 2 && KINDS.includes(value[0]) && value[1] instanceof Uint8Array
+const isParts = (value: unknown): boolean =>
+  Array.isArray(value) &&
+  value.length === 2 &&
+  within(value[0], 0, BUCKETS - 1) &&
+  value[1] instanceof Uint8Array &&
+  value[1].byteLength === PARTS_BYTES
+const listOf = <T>(max: number, what: string, isOne: (value: unknown) => boolean) =>
+  z.custom<T[]>(
+    value => Array.isArray(value) && value.length <= max && value.every(isOne),
+    `expected at most ${max} ${what}`,
   )
-  .max(MAX_KEYS)
+const members = listOf<[NodeId, Rank, Rank | null, number[]]>(MAX_KEYS, 'keys of members', isKey).transform(keys =>
+  keys.map(([id, record, vitals, claims]): Key => ({ node: id, record, vitals, claims })),
+)
 const documents = z.array(digest).max(MAX_KEYS)
-const bucket = z
-  .number()
-  .int()
-  .min(0)
-  .max(BUCKETS - 1)
+const bucketNumbers = listOf<number>(BUCKETS, 'numbers of buckets', each => within(each, 0, ALL_BUCKETS - 1))
 
 // Keyed by the first element of the frame.
 const SCHEMAS: { readonly [K in Frame['type']]: z.ZodType<Extract<Frame, { type: K }>> } = {
@@ -126,17 +128,23 @@ const SCHEMAS: { readonly [K in Frame['type']]: z.ZodType<Extract<Frame, { type:
     .tuple([z.literal('relayed'), serial, z.boolean()])
     .transform(([type, n, alive]) => ({ type, serial: n, alive })),
   digest: z.tuple([z.literal('digest'), sums]).transform(([type, digests]) => ({ type, digests })),
+  parts: z
+    .tuple([
+      z.literal('parts'),
+      listOf<[number, Uint8Array]>(BUCKETS, 'buckets with the digests of their parts', isParts),
+    ])
+    .transform(([type, buckets]) => ({ type, buckets })),
   keys: z
-    .tuple([z.literal('keys'), z.array(bucket).max(BUCKETS), members, documents])
+    .tuple([z.literal('keys'), bucketNumbers, members, documents])
     .transform(([type, buckets, keys, ids]) => ({ type, buckets, members: keys, documents: ids })),
   offer: z
     .tuple([z.literal('offer'), members, documents])
     .transform(([type, keys, ids]) => ({ type, members: keys, documents: ids })),
   want: z
-    .tuple([z.literal('want'), z.array(node).max(MAX_WANTED), z.array(digest).max(MAX_WANTED)])
+    .tuple([z.literal('want'), listOf<NodeId>(MAX_WANTED, 'ids of nodes', isNode), z.array(digest).max(MAX_WANTED)])
     .transform(([type, nodes, ids]) => ({ type, members: nodes, documents: ids })),
   items: z
-    .tuple([z.literal('items'), z.array(item).max(MAX_ITEMS), z.boolean()])
+    .tuple([z.literal('items'), listOf<Item>(MAX_ITEMS, 'statements with their kinds', isItem), z.boolean()])
     .transform(([type, items, last]) => ({ type, items, last })),
 }
 
@@ -154,6 +162,8 @@ export function encodeFrame(frame: Frame): Uint8Array {
       return encode([frame.type, frame.serial, frame.alive])
     case 'digest':
       return encode([frame.type, frame.digests])
+    case 'parts':
+      return encode([frame.type, frame.buckets])
     case 'keys':
       return encode([frame.type, frame.buckets, keysOf(frame.members), frame.documents])
     case 'offer':
@@ -183,7 +193,7 @@ export const encodeGossip = (gossipKind: GossipKind, statement: Uint8Array): Uin
 
 /** Throws `corrupt` or `too-large`. */
 export function decodeGossip(message: Uint8Array): Item {
-  const parsed = check(item, decode(message, LIMITS.gossip + 1024))
-  if (!parsed.success) throw new FleetError('corrupt', 'not a membership message')
-  return parsed.data
+  const item = decode(message, LIMITS.gossip + 1024)
+  if (!isItem(item)) throw new FleetError('corrupt', 'not a membership message')
+  return item
 }

@@ -64,6 +64,7 @@ export function createJudge(
 ): Judge {
   const docket = createDocket()
   let settleAt = Number.POSITIVE_INFINITY
+  /** When all deadlines were last worked out anew. */
   let afreshAt = 0
   let timeouts = timeoutsFor(profile, 0)
 
@@ -104,7 +105,7 @@ export function createJudge(
   const schedule = (now: Millis, index: number): void => {
     const lookAt = deadline(now, index, now + GRAIN)
     docket.lookAt[index] = lookAt
-    if (lookAt < settleAt || now + LOOK_AGAIN < settleAt) settleAt = Math.min(lookAt, now + LOOK_AGAIN)
+    settleAt = Math.min(settleAt, lookAt, now + LOOK_AGAIN)
   }
   const withDoubt = (doubts: Doubts, observer: NodeId, doubt: Doubt): Doubts =>
     atlas.derived(doubt, doubts, () => doubtsOf(new Map(doubts.by).set(observer, doubt)))
@@ -147,9 +148,10 @@ export function createJudge(
       if (now < settleAt) return NOBODY
       const { slots, doubts, lookAt } = docket
       const failed: number[] = []
-      const afresh = now >= afreshAt
-      if (afresh) afreshAt = now + Math.min(LOOK_AGAIN, Math.max(AFRESH, (1_000 * slots.length) / AFRESH_PER_SECOND))
-      let next = now + LOOK_AGAIN
+      const afresh =
+        now - afreshAt >= Math.min(LOOK_AGAIN, Math.max(AFRESH, (1_000 * slots.length) / AFRESH_PER_SECOND))
+      if (afresh) afreshAt = now
+      let next = afreshAt + LOOK_AGAIN
       for (let index = 0; index < slots.length; index++) {
         if (afresh || lookAt[index]! <= now + GRAIN) {
           if (doubts[index]!.strangers) assign(index)

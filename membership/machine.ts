@@ -205,6 +205,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       profile,
       awareness,
       random,
+      members: () => overlay.size,
       subjects,
       attachments: () => (attached() && !voice.leaving ? [...neighbours()] : []),
       measurements: () => coordinates.observations,
@@ -312,6 +313,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       case 'relayed':
         return detector.relayed(frame.serial, peer, frame.alive)
       case 'digest':
+      case 'parts':
       case 'keys':
       case 'offer':
       case 'want':
@@ -367,8 +369,8 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
         redial.linkUp(now, input.peer)
         roster.heard(now, input.peer)
         linksChanged(wasCutOff)
-        if (!known) syncing.compare(input.peer)
-        return
+        if (!known) syncing.compare(now, input.peer)
+        return tellDoubted(now, input.peer)
       }
       case 'linkDown': {
         const wasCutOff = cutOff()
@@ -404,8 +406,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
         roster.heard(now, input.peer)
         return tellDoubted(now, input.peer)
       case 'gossip':
-        take(now, [input.heard])
-        return
+        return syncing.learned(now, take(now, [input.heard]))
       case 'join':
         if (input.peer !== undefined && (input.peer === self || revoked.has(input.peer) || isElsewhere(input.peer)))
           return

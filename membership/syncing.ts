@@ -1,7 +1,7 @@
-import { type Digest, documentId, type Millis, millis, type NodeId, type Random } from '../protocol/index.ts'
-import { createPuller, itemFrames, keysFor, lackedBy, offerFor } from './antientropy.ts'
+import { type Digest, documentId, type Millis, type NodeId, type Random } from '../protocol/index.ts'
+import { answerDigests, answerParts, createPuller, itemFrames, lackedBy, offerFor } from './antientropy.ts'
 import { type Bucket, createBucket } from './bucket.ts'
-import { encodeFrame, type Frame, type Item } from './frames.ts'
+import { encodeFrame, type Frame, type Item, MAX_WANTED } from './frames.ts'
 import { isOutdated, subjectOf } from './heard.ts'
 import type { Profile } from './profiles.ts'
 import type { Table } from './table.ts'
@@ -11,25 +11,30 @@ import type { Heard, MembershipInit } from './types.ts'
 const FEW = 16
 /** How soon neighbours are compared with after a sync brought much news: between one and two of these. Milliseconds. */
 const EAGER = 400
+/** So much news within EAGER is turmoil: two tables differ by all that is on its way then, and a comparison would list it for nothing. */
+const TURMOIL = 128
 /** Documents that were not believed are not asked for again for so long; what they hang on may come. Milliseconds. */
 const DECLINED_FOR = 5 * 60_000
 const FORGOTTEN_FOR = 24 * 3_600_000
 const MAX_DECLINED = 4_096
 /** Digests of one neighbour that are answered: it says one when the link is made, one every 30 s, and some when much is new. */
 const DIGESTS = { perSecond: 4, burst: 16 }
+const NEVER = Number.POSITIVE_INFINITY
 
-export type SyncFrame = Extract<Frame, { type: 'digest' | 'keys' | 'offer' | 'want' | 'items' }>
+export type SyncFrame = Extract<Frame, { type: 'digest' | 'parts' | 'keys' | 'offer' | 'want' | 'items' }>
 
 /** Keeps this node's table level with its neighbours': whom it compares with when, and what it asks them for. */
 export interface Syncing {
-  /** Tells a peer what we hold, for it to answer with what differs. */
-  compare(peer: NodeId): void
+  /** Tells a peer what we hold, for it to answer with what differs: at once, or in turmoil when that is over, after a third of `unwantedGrace` at the latest. */
+  compare(now: Millis, peer: NodeId): void
+  /** So many statements were news. */
+  learned(now: Millis, count: number): void
   frame(now: Millis, peer: NodeId, frame: SyncFrame): void
   /** A document that is done with: nobody is asked for it for a day. */
   forget(now: Millis, document: Digest): void
   /** What is to be believed has changed: whoever sent what was not is asked for it again, and soon. */
   reconsider(now: Millis): void
-  /** Compares with somebody very soon. */
+  /** Compares with somebody very soon, or when the turmoil is over. */
   hurry(now: Millis): void
   drop(peer: NodeId): void
   wake(now: Millis): void
@@ -63,18 +68,52 @@ export function createSyncing(init: SyncingInit): Syncing {
   /** And those not to ask one peer for, who sent what was not to be believed under that name. */
   const declined = new Map<string, number>()
   const digestsOf = new Map<NodeId, Bucket>()
-  let at: number = init.start + random.int(profile.syncInterval)
-  /** Much was new: everybody else is compared with then. */
-  let eager: { at: Millis; readonly sources: Set<NodeId> } | undefined
+  let roundAt: number = init.start + random.int(profile.syncInterval)
+  /** Comparisons that wait for calm: with these peers; with all but who brought much news, unless several did; with anybody. */
+  const owed = { at: NEVER, latest: NEVER, peers: new Set<NodeId>(), sources: new Set<NodeId>(), anybody: false }
+  const lately = { since: 0, news: 0, calmAt: 0 }
   let digestFrame: { of: readonly number[]; frame: Uint8Array } | undefined
 
-  const compare = (peer: NodeId): void => {
+  const sendDigests = (peer: NodeId): void => {
     const digests = table.digests()
     if (digestFrame?.of !== digests) digestFrame = { of: digests, frame: encodeFrame({ type: 'digest', digests }) }
     init.sendBytes(peer, digestFrame.frame)
   }
+  const learned = (now: Millis, count: number): void => {
+    if (now - lately.since > EAGER) {
+      lately.since = now
+      lately.news = 0
+    }
+    lately.news += count
+    if (lately.news >= TURMOIL) lately.calmAt = now + 2 * EAGER
+  }
+  const isCatchingUp = (): boolean => puller.backlog() > MAX_WANTED
+  const isCalm = (now: Millis): boolean => now >= lately.calmAt && !isCatchingUp()
+  const owe = (now: Millis, wait: number): void => {
+    owed.at = Math.min(owed.at, now + wait)
+    // Any member can keep up turmoil, and a link that the overlay does not want may be the only one between two fleets.
+    owed.latest = Math.min(owed.latest, now + profile.unwantedGrace / 3)
+  }
+  const compare = (now: Millis, peer: NodeId): void => {
+    if (isCalm(now)) return sendDigests(peer)
+    owed.peers.add(peer)
+    owe(now, EAGER)
+  }
   const hurry = (now: Millis): void => {
-    at = Math.min(at, now + random.int(EAGER))
+    if (!owed.anybody) owe(now, random.int(EAGER))
+    owed.anybody = true
+  }
+  const compareOwed = (): void => {
+    const { peers, sources } = owed
+    const links = [...init.links().keys()]
+    const anybody = owed.anybody ? random.pick(links) : undefined
+    for (const peer of links)
+      if (peer === anybody || peers.has(peer) || sources.size > (sources.has(peer) ? 1 : 0)) sendDigests(peer)
+    owed.at = NEVER
+    owed.latest = NEVER
+    owed.anybody = false
+    peers.clear()
+    sources.clear()
   }
   const putOff = (documents: Map<string, number>, id: string, until: number): void => {
     documents.set(id, until)
@@ -108,6 +147,7 @@ export function createSyncing(init: SyncingInit): Syncing {
     }
     const news: number[] = []
     init.take(now, believed, index => news.push(index))
+    learned(now, news.length)
     // Who has been gone for so long that some have forgotten it already must not come back to them, one word of it at a time.
     const isOver = (heard: Heard): boolean => {
       const subject = subjectOf(heard)
@@ -121,13 +161,14 @@ export function createSyncing(init: SyncingInit): Syncing {
     // What was news here may be news to those behind us.
     if (fresh.length <= FEW) for (const item of fresh) init.publish(...item)
     else {
-      eager ??= { at: millis(now + EAGER + random.int(EAGER)), sources: new Set() }
-      eager.sources.add(peer)
+      owe(now, EAGER + random.int(EAGER))
+      owed.sources.add(peer)
     }
   }
 
   return {
     compare,
+    learned,
     hurry,
     forget: (now, document) => putOff(forgotten, document, now + FORGOTTEN_FOR),
     reconsider(now) {
@@ -140,9 +181,16 @@ export function createSyncing(init: SyncingInit): Syncing {
     },
     frame(now, peer, frame) {
       switch (frame.type) {
-        case 'digest':
+        case 'digest': {
+          const isFirst = !digestsOf.has(peer)
           if (!mayCompare(now, peer)) return
-          for (const answer of keysFor(table, frame.digests)) send(peer, answer)
+          // It would list all that is coming from another already. Only once on a link: anybody can offer much and send nothing.
+          if (isFirst && isCatchingUp()) return compare(now, peer)
+          for (const answer of answerDigests(table, frame.digests)) send(peer, answer)
+          return
+        }
+        case 'parts':
+          if (mayCompare(now, peer)) for (const answer of answerParts(table, frame)) send(peer, answer)
           return
         case 'keys': {
           pull(now, peer, frame)
@@ -168,20 +216,14 @@ export function createSyncing(init: SyncingInit): Syncing {
     wake(now) {
       // A pull that broke off is taken up again, with whomever.
       if (puller.missed(now)) hurry(now)
-      if (now >= at) {
-        at = now + profile.syncInterval / 2 + random.int(profile.syncInterval)
-        const peer = random.pick([...init.links().keys()])
-        if (peer !== undefined) compare(peer)
+      if (now >= roundAt) {
+        roundAt = now + profile.syncInterval / 2 + random.int(profile.syncInterval)
+        hurry(now)
       }
-      if (eager === undefined || now < eager.at) return
-      if (puller.busy()) {
-        eager.at = millis(now + EAGER)
-        return
-      }
-      const { sources } = eager
-      eager = undefined
-      for (const peer of init.links().keys()) if (sources.size > 1 || !sources.has(peer)) compare(peer)
+      if (now < owed.at) return
+      if (isCalm(now) || now >= owed.latest) compareOwed()
+      else owed.at = now + EAGER
     },
-    nextAt: () => Math.min(at, puller.nextAt(), eager?.at ?? Number.POSITIVE_INFINITY),
+    nextAt: () => Math.min(roundAt, owed.at, puller.nextAt()),
   }
 }

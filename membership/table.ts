@@ -1,8 +1,9 @@
 import type { Digest, Dismissal, NodeId, NodeRecord, Statement, Suspicion, Vitals } from '../protocol/index.ts'
 import type { Atlas, Seat } from './atlas.ts'
+import { BUCKETS, createFiling, leafOf, PARTS_BYTES } from './digest-tree.ts'
 import { voids, withDismissal } from './dismissals.ts'
 import { strength } from './evidence.ts'
-import { BUCKETS, type Key, type Rank } from './frames.ts'
+import type { Key, Rank } from './frames.ts'
 
 /** What a full table refuses. Bounds what a hostile member can make all others keep. */
 export const MAX_MEMBERS = 20_000
@@ -60,7 +61,9 @@ export interface Table {
   dropSuspicionsBy(observer: NodeId): NodeId[]
   /** Two 32-bit numbers a bucket: the exclusive or of the ids of the statements in it. */
   digests(): readonly number[]
-  /** What is held in a bucket. */
+  /** The digests of the parts of a bucket at the top, PARTS_BYTES in all, and how many entries and documents are in it. */
+  parts(bucket: number): { readonly digests: Buffer; readonly size: number }
+  /** What is held in a bucket of either level. */
   keys(bucket: number): { members: Key[]; documents: Digest[] }
   key(node: NodeId): Key | undefined
   stats(): { documents: number; documentBytes: number; orphans: number }
@@ -115,7 +118,7 @@ export function createTable(atlas: Atlas): Table {
   const orphans = new Map<NodeId, Besides>()
   const documents = new Map<Digest, Uint8Array>()
   let sums = new Array<number>(2 * BUCKETS).fill(0)
-  const documentsIn: (Set<Digest> | undefined)[] = []
+  const filed = createFiling<Digest>()
   let documentBytes = 0
   let digests: readonly number[] | undefined
 
@@ -149,11 +152,6 @@ export function createTable(atlas: Atlas): Table {
     const known = orphans.get(node) ?? NOTHING
     orphans.set(node, { ...known, ...change(known) })
     if (orphans.size > MAX_ORPHANS) orphans.delete(orphans.keys().next().value!)
-  }
-
-  const bucketed = (id: Digest): Set<Digest> => {
-    documentsIn[documentBucket(id)] ??= new Set()
-    return documentsIn[documentBucket(id)]!
   }
 
   const table: Table = {
@@ -237,8 +235,8 @@ export function createTable(atlas: Atlas): Table {
       if (documents.size >= MAX_DOCUMENTS || documentBytes + bytes.byteLength > MAX_DOCUMENT_BYTES) return false
       documents.set(id, bytes)
       documentBytes += bytes.byteLength
-      bucketed(id).add(id)
-      toggle(documentBucket(id), sumOf(id))
+      filed.add(leafOf(id), id)
+      toggle(leafOf(id).bucket, sumOf(id))
       return true
     },
     removeDocument(id) {
@@ -246,8 +244,8 @@ export function createTable(atlas: Atlas): Table {
       if (bytes === undefined) return
       documents.delete(id)
       documentBytes -= bytes.byteLength
-      bucketed(id).delete(id)
-      toggle(documentBucket(id), sumOf(id))
+      filed.delete(leafOf(id), id)
+      toggle(leafOf(id).bucket, sumOf(id))
     },
     remove(node) {
       orphans.delete(node)
@@ -280,13 +278,27 @@ export function createTable(atlas: Atlas): Table {
       digests ??= [...sums]
       return digests
     },
+    parts(bucket) {
+      const digests = Buffer.allocUnsafe(PARTS_BYTES).fill(0)
+      const words = new DataView(digests.buffer, digests.byteOffset, PARTS_BYTES)
+      let size = 0
+      const add = (part: number, sum: Sum | undefined): void => {
+        if (sum === undefined) return
+        words.setInt32(8 * part, words.getInt32(8 * part) ^ sum.high)
+        words.setInt32(8 * part + 4, words.getInt32(8 * part + 4) ^ sum.low)
+        size += 1
+      }
+      for (const { part, slot } of atlas.buckets.in(bucket)) add(part, held[slot])
+      for (const id of filed.in(bucket)) add(leafOf(id).part, sumOf(id))
+      return { digests, size }
+    },
     keys(bucket) {
       const members: Key[] = []
-      for (const { slot } of atlas.buckets[bucket]!) {
+      for (const { slot } of atlas.buckets.in(bucket)) {
         const entry = held[slot]
         if (entry !== undefined) members.push(keyOf(entry))
       }
-      return { members, documents: [...(documentsIn[bucket] ?? [])] }
+      return { members, documents: [...filed.in(bucket)] }
     },
     key(node) {
       const entry = at(node)
@@ -376,4 +388,3 @@ const rankOf = (statement: Statement<NodeRecord | Vitals>): Rank => [
 
 /** The nth 32-bit word of a SHA-256, signed as bit operations have it. */
 const word = (id: Digest, index: number): number => Number.parseInt(id.slice(8 * index, 8 * index + 8), 16) | 0
-const documentBucket = (id: Digest): number => Number.parseInt(id.slice(-2), 16) % BUCKETS

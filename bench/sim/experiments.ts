@@ -116,25 +116,23 @@ const crashOne: Experiment = nodes => {
   ]
 }
 
-const crashed =
-  (share: number, named: string): Experiment =>
-  nodes => {
-    const it = fleet(nodes)
-    const before = { ...it.world.sent }
-    const victims = some(it.world, nodes * share)
-    const [firstAt, lastAt] = end(it, victims, 'crash', 120_000) as [number, number]
-    const { bytes, gossipBytes } = it.world.sent
-    return [
-      { what: `${named} killed, failed at the first`, value: firstAt, unit: 's' },
-      { what: `${named} killed, all failed at all`, value: lastAt, unit: 's' },
-      {
-        what: 'bytes sent by each meanwhile',
-        value: (bytes + gossipBytes - before.bytes - before.gossipBytes) / (nodes - victims.length),
-        unit: 'B/node',
-      },
-      { what: 'healthy members failed meanwhile', value: it.wronged.size, unit: 'members' },
-    ]
-  }
+const crashTenth: Experiment = nodes => {
+  const it = fleet(nodes)
+  const before = { ...it.world.sent }
+  const victims = some(it.world, nodes / 10)
+  const [firstAt, lastAt] = end(it, victims, 'crash', 120_000) as [number, number]
+  const { bytes, gossipBytes } = it.world.sent
+  return [
+    { what: '10 % killed, failed at the first', value: firstAt, unit: 's' },
+    { what: '10 % killed, all failed at all', value: lastAt, unit: 's' },
+    {
+      what: 'bytes sent by each meanwhile',
+      value: (bytes + gossipBytes - before.bytes - before.gossipBytes) / (nodes - victims.length),
+      unit: 'B/node',
+    },
+    { what: 'healthy members failed meanwhile', value: it.wronged.size, unit: 'members' },
+  ]
+}
 
 const LOSS_LASTS = 60
 const lossy =
@@ -275,16 +273,13 @@ export const EXPERIMENTS: Readonly<Record<string, { run: Experiment; about: stri
     about:
       'One node ends: killed, its host resets connections; silent, its host is gone. Until everybody derives failed',
   },
-  'crash-1': { run: crashed(0.01, '1 %'), about: 'One node in a hundred is killed in one moment' },
-  'crash-10': { run: crashed(0.1, '10 %'), about: 'One in ten is killed in one moment', most: 1_000 },
+  'crash-10': { run: crashTenth, about: 'One in ten is killed in one moment' },
   'loss-1': { run: lossy(0.01), about: 'One frame, copy of gossip and dial in a hundred is lost, everywhere' },
   'loss-10': {
     run: lossy(0.1),
     about: 'Every tenth frame, copy of gossip and dial is lost, everywhere; pairs are (who holds, whom)',
-    most: 1_000,
   },
-  'loss-20': { run: lossy(0.2), about: 'Every fifth is lost', most: 1_000 },
-  'loss-30': { run: lossy(0.3), about: 'Three in ten are lost', most: 1_000 },
+  'loss-30': { run: lossy(0.3), about: 'Three in ten are lost' },
   'deaf-1': {
     run: deafTwenty,
     about:
@@ -301,6 +296,6 @@ export const EXPERIMENTS: Readonly<Record<string, { run: Experiment; about: stri
       'Two halves hear nothing of each other until each holds the other for failed, and 10 s more; then all is well again',
     most: 1_000,
   },
-  'join-10': { run: joined(0.1), about: 'One in ten start, a millisecond apart, and join the others', most: 1_000 },
+  'join-10': { run: joined(0.1), about: 'One in ten start, a millisecond apart, and join the others' },
   join: { run: joined(1), about: 'All start, a millisecond apart, and join the first', most: 1_000 },
 }

@@ -1,4 +1,5 @@
 // One experiment with one size, in a process of its own: prints what it measured, how long it took and what memory it needed.
+import { cpus } from 'node:os'
 import { EXPERIMENTS } from './experiments.ts'
 
 const [name, nodes] = [process.argv[2]!, Number(process.argv[3])]
@@ -13,5 +14,6 @@ process.stdout.write(
     cpuSeconds: (process.cpuUsage().user + process.cpuUsage().system) / 1e6,
     // Linux counts in KiB.
     peakBytes: process.resourceUsage().maxRSS * 1_024,
+    processor: cpus()[0]?.model,
   })}\n`,
 )

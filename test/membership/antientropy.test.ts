@@ -1,6 +1,13 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { createPuller, itemFrames, keysFor, lackedBy, offerFor } from '../../membership/antientropy.ts'
+import {
+  answerDigests,
+  answerParts,
+  createPuller,
+  itemFrames,
+  lackedBy,
+  offerFor,
+} from '../../membership/antientropy.ts'
 import { createAtlas } from '../../membership/atlas.ts'
 import { encodeFrame, type Frame, MAX_WANTED } from '../../membership/frames.ts'
 import { createTable, type Table } from '../../membership/table.ts'
@@ -41,7 +48,10 @@ function exchange(
     expect(byteLength).toBeLessThan(LIMITS.linkFrame)
     switch (frame.type) {
       case 'digest':
-        keysFor(table, frame.digests).forEach(reply)
+        answerDigests(table, frame.digests).forEach(reply)
+        break
+      case 'parts':
+        answerParts(table, frame).forEach(reply)
         break
       case 'keys':
         reply(puller.ask(now, other, lackedBy(table, frame)))
@@ -101,8 +111,9 @@ test('two tables are the same after one exchange, whatever either held', () => {
 
 test('what goes over the link is in proportion to the difference, not to the fleet', () => {
   const said = new Map<string, Statement<NodeRecord>>()
-  const [a, b] = [createTable(createAtlas()), createTable(createAtlas())]
-  for (let index = 0; index < 2_000; index++) {
+  const atlas = createAtlas()
+  const [a, b] = [createTable(atlas), createTable(atlas)]
+  for (let index = 0; index < 10_000; index++) {
     const statement = record(nodeNumber(index))
     said.set(documentId(statement.bytes), statement)
     a.mergeRecord(statement)
@@ -114,7 +125,30 @@ test('what goes over the link is in proportion to the difference, not to the fle
   a.mergeRecord(news)
   const { items, bytes } = exchange(a, b, said)
   expect(items).toBe(1)
-  expect(bytes).toBeLessThan(10_000)
+  expect(bytes).toBeLessThan(2_500)
+})
+
+test.each([
+  ['has little', 40, 1],
+  ['has much', 1, 40],
+  ['has other things', 2, 3],
+])('full buckets are made level, when who begins %s', (_what, mine, theirs) => {
+  const said = new Map<string, Statement<NodeRecord>>()
+  const atlas = createAtlas()
+  const [a, b] = [createTable(atlas), createTable(atlas)]
+  for (let index = 0; index < 4_000; index++) {
+    const statement = record(nodeNumber(index))
+    const document = Buffer.from(`document ${index}`)
+    said.set(documentId(statement.bytes), statement)
+    for (const table of [index % mine === 0 ? a : undefined, index % theirs === 0 ? b : undefined]) {
+      table?.mergeRecord(statement)
+      table?.addDocument(documentId(document), document)
+    }
+  }
+  exchange(a, b, said)
+  // An offer names MAX_KEYS at most: who has much is asked in turn, as on every new link.
+  if (mine === 1) exchange(b, a, said)
+  expect(a.digests()).toEqual(b.digests())
 })
 
 test('what two offer is asked of one of them, and of the other once the first is gone', () => {
@@ -134,7 +168,7 @@ test('who does not send what was wanted is given up on', () => {
   const late = millis(puller.nextAt())
   expect(puller.missed(millis(late - 1))).toBe(false)
   expect(puller.missed(late)).toBe(true)
-  expect(puller.busy()).toBe(false)
+  expect(puller.backlog()).toBe(0)
 })
 
 test('much is asked for in small wants, the next when the last has come', () => {
@@ -145,7 +179,7 @@ test('much is asked for in small wants, the next when the last has come', () => 
   expect(first).toMatchObject({ members: members.slice(0, MAX_WANTED) })
   expect(second).toMatchObject({ members: members.slice(MAX_WANTED) })
   expect(puller.answered(now, A)).toBeUndefined()
-  expect(puller.busy()).toBe(false)
+  expect(puller.backlog()).toBe(0)
 })
 
 test('one want is answered with what a link has room for, each thing once, and not as if that were all', () => {

@@ -24,6 +24,7 @@ const world = {
   heardAt: 0,
   saidAt: 0,
   measurements: 0,
+  members: 20,
 }
 let awareness = createAwareness()
 let detector: Detector
@@ -40,6 +41,7 @@ beforeEach(() => {
     heardAt: 0,
     saidAt: 0,
     measurements: 0,
+    members: 20,
   })
   awareness = createAwareness()
   const say =
@@ -51,6 +53,7 @@ beforeEach(() => {
       profile,
       awareness,
       random: seededRandom(1),
+      members: () => world.members,
       subjects: () => world.subjects,
       attachments: () => world.attachments,
       observers: () => world.observers,
@@ -112,6 +115,18 @@ test('an answer from somebody else, or to another probe, is none', () => {
   expect(of('measured')).toEqual([])
   pass(1_100)
   expect(of('unheard')).toEqual([['unheard', SUBJECT, 'silence']])
+})
+
+test('in a large fleet it takes several probes in vain, and any sign of life begins the count anew', () => {
+  world.members = 10_000
+  world.relays = []
+  probed()
+  pass(2_100)
+  world.heardAt = world.now
+  pass(3_000)
+  expect(of('unheard')).toEqual([])
+  pass(1_500)
+  expect(of('unheard')[0]).toEqual(['unheard', SUBJECT, 'silence'])
 })
 
 test('two others are asked when the time for an answer is over, and no earlier', () => {

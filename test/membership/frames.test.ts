@@ -1,6 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { BUCKETS, decodeFrame, decodeGossip, encodeFrame, encodeGossip, type Frame } from '../../membership/frames.ts'
+import { ALL_BUCKETS, BUCKETS, PARTS_BYTES } from '../../membership/digest-tree.ts'
+import { decodeFrame, decodeGossip, encodeFrame, encodeGossip, type Frame } from '../../membership/frames.ts'
 import { type Digest, decode, encode, FleetError, LIMITS } from '../../protocol/index.ts'
 import { nodeNumber } from './support.ts'
 
@@ -44,9 +45,16 @@ const frame: fc.Arbitrary<Frame> = fc.oneof(
   }),
   fc.record({
     type: fc.constant('keys' as const),
-    buckets: fc.array(fc.integer({ min: 0, max: BUCKETS - 1 }), { maxLength: BUCKETS }),
+    buckets: fc.array(fc.integer({ min: 0, max: ALL_BUCKETS - 1 }), { maxLength: BUCKETS }),
     members,
     documents,
+  }),
+  fc.record({
+    type: fc.constant('parts' as const),
+    buckets: fc.array(
+      fc.tuple(fc.nat(BUCKETS - 1), fc.uint8Array({ minLength: PARTS_BYTES, maxLength: PARTS_BYTES })),
+      { maxLength: 3 },
+    ),
   }),
   fc.record({ type: fc.constant('offer' as const), members, documents }),
   fc.record({ type: fc.constant('want' as const), members: fc.array(node), documents }),
@@ -111,7 +119,12 @@ test.each([
   ['a coordinate that is too short', ['ack', 1, new Uint8Array(43)]],
   ['a coordinate of NaN', ['ack', 1, new Uint8Array(44).fill(0xff)]],
   ['too few digests', ['digest', [1, 2]]],
-  ['a bucket that there is not', ['keys', [BUCKETS], [], []]],
+  ['a bucket that there is not', ['keys', [ALL_BUCKETS], [], []]],
+  ['parts of a part', ['parts', [[BUCKETS, new Uint8Array(PARTS_BYTES)]]]],
+  ['too few parts', ['parts', [[0, new Uint8Array(PARTS_BYTES - 8)]]]],
+  ['a key without a record', ['offer', [['x', null, null, []]], []]],
+  ['a claim that is no number', ['offer', [['x', [1, 0, 1, 1], null, ['y']]], []]],
+  ['a statement of no kind', ['items', [['rumour', new Uint8Array(1)]], true]],
   ['a want of thousands', ['want', Array.from({ length: 5_000 }, () => 'x'), []]],
   ['one element too many', ['probe', 1, 2]],
 ])('a frame with %s is corrupt', (_what, value) => {

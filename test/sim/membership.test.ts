@@ -152,6 +152,20 @@ test('with a fifth of all packets lost nobody is failed at anybody in ten minute
   }
 }, 60_000)
 
+test('with three packets of ten lost a fleet is told of few suspicions, and still finds a host that is gone', () => {
+  const world = createWorld({ seed: 1, nodes: 150, profile: lan(), vitals: 'never', loss: 0.3 })
+  world.startTogether()
+  world.run(15_000)
+  const before = world.sent.statements
+  world.run(20_000)
+  // One false suspicion a second and its refutation are aimed at.
+  expect((world.sent.statements - before) / 20).toBeLessThan(4)
+  const victim = world.hosts[7]!
+  world.powerOff(victim)
+  world.until('failed', everywhere(world, victim, 'failed'), 30_000)
+  expect(world.violations).toEqual([])
+}, 60_000)
+
 test('a process that stands still for seconds is failed at nobody in the end, and takes nobody for failed itself', () => {
   const world = fleet(20)
   const [sleeper] = world.hosts.slice(7) as [Host]

@@ -1,6 +1,6 @@
+import { BUCKETS, PARTS_BYTES } from '../../../membership/digest-tree.ts'
 import { decodeEventFrame, type EventFrame, encodeEventFrame } from '../../../membership/events/frames.ts'
 import {
-  BUCKETS,
   decodeFrame,
   decodeGossip,
   encodeFrame,
@@ -38,7 +38,8 @@ export const linkFrame: Target = {
     encodeFrame({ type: 'relay', serial: 7, subject: PEER }),
     encodeFrame({ type: 'relayed', serial: 7, alive: false }),
     encodeFrame({ type: 'digest', digests: Array.from({ length: 2 * BUCKETS }, (_, index) => index - 5) }),
-    encodeFrame({ type: 'keys', buckets: [0, 63], members: [key([]), key([1, 2])], documents: [image('a')] }),
+    encodeFrame({ type: 'parts', buckets: [[63, new Uint8Array(PARTS_BYTES).fill(7)]] }),
+    encodeFrame({ type: 'keys', buckets: [0, 63, 4_159], members: [key([]), key([1, 2])], documents: [image('a')] }),
     encodeFrame({ type: 'offer', members: [key([9])], documents: [image('a')] }),
     encodeFrame({ type: 'want', members: [NODE, PEER], documents: [image('a')] }),
     encodeFrame({

@@ -5,6 +5,8 @@ import type { Weather } from './weather.ts'
 
 /** Machines whose own invariants are looked at in one inspection; in turn. */
 const EXAMINED = 16
+/** From one inspection to the next. Milliseconds. */
+const EVERY = 1_000
 
 export interface WatchInit {
   readonly hosts: readonly Host[]
@@ -26,9 +28,13 @@ export function watch(init: WatchInit): (process: Process, other: Host, event: M
   const disturbedUntil = new Float64Array(hosts.length)
   /** Those that somebody may hold for failed. */
   const accused = new HostSet(hosts.length)
-  const told = ({ host, failed }: Process, other: Host, event: MemberEvent): void => {
+  /** Of those among them that answer: who does, and since when at the earliest. By this clock, for a machine's own word of it may be wrong. */
+  const wronged = new Map<Host, Map<Process, number>>()
+  const told = (process: Process, other: Host, event: MemberEvent): void => {
+    const { host, failed } = process
     failed.set(other, event === 'failed')
     if (event === 'failed') accused.set(other, true)
+    else wronged.get(other)?.delete(process)
     onEvent?.(host, other, event)
   }
   const examine = (host: Host): void => {
@@ -46,9 +52,12 @@ export function watch(init: WatchInit): (process: Process, other: Host, event: M
     const refutedIn = refutationTime(profile, weather.loss())
     const holders = hosts.filter(({ process }) => process?.failed.has(other))
     accused.set(other, holders.length > 0)
+    const since = wronged.get(other) ?? new Map<Process, number>()
+    wronged.set(other, since)
     for (const { index, process } of holders) {
       if (now() < process!.pausedUntil) continue
-      const failedAt = process!.machine.member(other.id)?.since ?? now()
+      const failedAt = since.get(process!) ?? now() - EVERY
+      since.set(process!, failedAt)
       const lasted = now() - Math.max(failedAt, disturbedUntil[index]!, disturbedUntil[other.index]!)
       if (lasted > refutedIn)
         violations.push(`M2: ${other.index} answers and has been failed at ${index} for ${lasted} ms`)
@@ -79,9 +88,9 @@ export function watch(init: WatchInit): (process: Process, other: Host, event: M
     }
     for (const other of hosts) if (accused.has(other) && disturbedUntil[other.index] !== now()) acquit(other)
     for (let count = 0; count < Math.min(EXAMINED, hosts.length); count++) examine(hosts[examined++ % hosts.length]!)
-    later(1_000, inspect)
+    later(EVERY, inspect)
   }
-  later(1_000, inspect)
+  later(EVERY, inspect)
   return told
 }
 

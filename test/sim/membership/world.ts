@@ -12,6 +12,7 @@ import {
   type Address,
   DISMISSAL,
   millis,
+  type NodeId,
   nodeIdOf,
   type PublicKey,
   RECORD,
@@ -28,7 +29,8 @@ import type { Host, Process, World, WorldOptions } from './types.ts'
 import { watch } from './watch.ts'
 import { createWeather } from './weather.ts'
 
-const START = 1_750_000_000_000
+/** Small enough that times are integers to V8, which allocates every other number. */
+const START = 1_000_000_000
 
 export function createWorld(options: WorldOptions): World {
   const random = seededRandom(options.seed)
@@ -41,7 +43,7 @@ export function createWorld(options: WorldOptions): World {
 
   const hosts: Host[] = Array.from({ length: options.nodes }, (_, index) => ({
     index,
-    id: nodeIdOf(sha256(Buffer.from(`node ${options.seed} ${index}`)) as string as PublicKey),
+    id: interned(nodeIdOf(sha256(Buffer.from(`node ${options.seed} ${index}`)) as string as PublicKey)),
     address: `/ip4/10.0.0.${index}/tcp/7946` as Address,
     class: index >= options.nodes - (options.intermittent ?? 0) ? ('intermittent' as const) : ('cloud' as const),
     disk: { epoch: 0, peers: [] },
@@ -341,6 +343,8 @@ export function createWorld(options: WorldOptions): World {
   return world
 }
 
+/** V8 tells names of properties apart by their addresses, and other strings by their characters. */
+const interned = (id: NodeId): NodeId => Object.keys({ [id]: 0 })[0] as NodeId
 const isVitals = (message: Uint8Array): boolean => decodeGossip(message)[0] === 'vitals'
 
 /** Starts all hosts, a little apart, and waits until they agree. Returns how long that took after the last start. */

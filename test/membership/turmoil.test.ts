@@ -1,0 +1,53 @@
+import { expect, test } from 'vitest'
+import { BUCKETS } from '../../membership/digest-tree.ts'
+import { decodeFrame, encodeFrame, type Frame, type Key } from '../../membership/frames.ts'
+import { lan, type MembershipEffect } from '../../membership/index.ts'
+import type { NodeId } from '../../protocol/index.ts'
+import { type Bench, bench, nodeNumber, record, vitals } from './support.ts'
+
+const [PEER, NOISY] = [nodeNumber(1), nodeNumber(2)]
+const sentTo = (peer: NodeId, effects: readonly MembershipEffect[]): string[] =>
+  effects.flatMap(effect => (effect.type === 'send' && effect.peer === peer ? [decodeFrame(effect.frame).type] : []))
+const say = (it: Bench, peer: NodeId, frame: Frame): string[] =>
+  sentTo(peer, it.give({ type: 'frame', peer, frame: encodeFrame(frame) }))
+
+let seq = 0
+function storm(it: Bench): void {
+  it.hear({ kind: 'record', statement: record(NOISY) })
+  for (let count = 0; count < 150; count++) it.hear({ kind: 'vitals', statement: vitals(NOISY, { seq: ++seq }) })
+}
+
+test('a new link is compared over at once, and in turmoil when that is over', () => {
+  expect(sentTo(PEER, bench().give({ type: 'linkUp', peer: PEER }))).toEqual(['digest'])
+  const it = bench()
+  storm(it)
+  expect(sentTo(PEER, it.give({ type: 'linkUp', peer: PEER }))).toEqual([])
+  expect(sentTo(PEER, it.pass(1_500))).toEqual(['digest'])
+})
+
+test('who keeps up turmoil does not keep a link from being compared over before it is given up', () => {
+  const it = bench()
+  storm(it)
+  const effects = it.give({ type: 'linkUp', peer: PEER })
+  for (let passed = 0; passed < lan().unwantedGrace / 2; passed += 500) {
+    storm(it)
+    effects.push(...it.pass(500))
+  }
+  expect(sentTo(PEER, effects)).toContain('digest')
+})
+
+test('a node that catches up leaves the first digests of a link unanswered, and no others', () => {
+  const it = bench()
+  for (const peer of [PEER, NOISY]) it.give({ type: 'linkUp', peer })
+  const invented = (index: number): Key => ({
+    node: nodeNumber(10 + index),
+    record: [1, 0, 1, 1],
+    vitals: null,
+    claims: [],
+  })
+  const members = Array.from({ length: 200 }, (_, index) => invented(index))
+  expect(say(it, NOISY, { type: 'offer', members, documents: [] })).toEqual(['want'])
+  const empty: Frame = { type: 'digest', digests: new Array(2 * BUCKETS).fill(0) }
+  expect(say(it, PEER, empty)).toEqual([])
+  expect(say(it, PEER, empty)).toEqual(['keys'])
+})
