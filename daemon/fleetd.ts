@@ -321,7 +321,8 @@ export async function startFleetd(
         : topic === 'rollouts'
           ? groups.gossip(message)
           : dispatchEvents(message, {
-              ...queries.gossip,
+              query: statement => queries.gossip.query(statement, from),
+              answer: queries.gossip.answer,
               push: holdings.pushes.gossip,
               audit: witness.gossip,
               event: statement => standing.events()?.gossip(statement, from) ?? 'ignore',

@@ -23,7 +23,8 @@ import type { Network, Verdict } from '../network/index.ts'
 import { encodeEvents } from '../topic-events.ts'
 import type { Trust } from '../trust/index.ts'
 import { matcherOf } from './patterns.ts'
-import { ANSWERS, createReplies } from './replies.ts'
+import { createReplies } from './replies.ts'
+import { ANSWERS, BATCHES, decodeBatch } from './wire.ts'
 
 /** Queries that this daemon asks at once. */
 const MAX_ASKED = 64
@@ -63,7 +64,7 @@ export interface Queries {
   /** Lamport time of queries. */
   ltime(): number
   /** Takes a gossiped query, or an answer that could not come directly. */
-  readonly gossip: { query(statement: Uint8Array): Verdict; answer(statement: Uint8Array): Verdict }
+  readonly gossip: { query(statement: Uint8Array, from: NodeId): Verdict; answer(statement: Uint8Array): Verdict }
   stop(): void
 }
 
@@ -79,7 +80,7 @@ export interface QueriesInit {
   readonly log: Logger
 }
 
-/** Registers its service with the network: call before that starts. */
+/** Registers its services with the network: call before that starts. */
 export function createQueries(init: QueriesInit): Queries {
   const { network, trust, now, log } = init
   const inbox = createInbox(now())
@@ -101,6 +102,7 @@ export function createQueries(init: QueriesInit): Queries {
     count: () => members().members().length,
     addresses: node => members().find(node)?.addresses,
     take: answer => void takeAnswer(answer),
+    believed: bytes => believed(bytes),
     now,
     random: init.random,
     stopping: stopping.signal,
@@ -117,6 +119,15 @@ export function createQueries(init: QueriesInit): Queries {
     const answer = openAnswer(trust.demand(), bytes, now())
     return members().knows(answer.body.node) ? answer : undefined
   }
+  /** Nobody on the way back has looked at it: one that is bad says nothing of the others, nor of who brought them. */
+  const believed = (bytes: Uint8Array): Statement<Answer> | undefined => {
+    try {
+      return verifiedAnswer(bytes)
+    } catch (error) {
+      log.debug({ reason: toFleetError(error).message }, 'an answer was not believed')
+      return undefined
+    }
+  }
 
   /** A query that is new here: answers it when it is for us. */
   const receive = async (query: Statement<Query>): Promise<void> => {
@@ -125,7 +136,7 @@ export function createQueries(init: QueriesInit): Queries {
     if (!passes(body, { ...members().record(), id: network.self }, matches)) return
     if (body.ack) void replies.send(query, 'ack', new Uint8Array())
     if (body.name.startsWith('_')) return
-    const deadline = inbox.deadline(now(), query.id)
+    const deadline = inbox.origin(now(), query.id)?.deadline
     if (deadline === undefined) return
     init.tell({
       id: query.id,
@@ -149,6 +160,12 @@ export function createQueries(init: QueriesInit): Queries {
   network.serve(ANSWERS, (_from, bytes) => {
     const answer = verifiedAnswer(bytes)
     if (answer !== undefined) takeAnswer(answer)
+    return new Uint8Array()
+  })
+  network.serve(BATCHES, (_from, bytes) => {
+    const batch = decodeBatch(bytes)
+    if (inbox.origin(now(), batch.query)?.asker !== network.self) replies.pass(batch)
+    else for (const answer of batch.answers.map(believed)) if (answer !== undefined) takeAnswer(answer)
     return new Uint8Array()
   })
 
@@ -240,14 +257,14 @@ export function createQueries(init: QueriesInit): Queries {
     },
     ltime: () => inbox.ltime(),
     gossip: {
-      query: bytes => {
+      query: (bytes, from) => {
         let query: Statement<Query>
         try {
           query = openQuery(trust.demand(), bytes, now())
         } catch (error) {
           return verdictOf(error)
         }
-        if (!members().knows(query.body.node) || inbox.hear(now(), query) !== 'take') return 'ignore'
+        if (!members().knows(query.body.node) || inbox.hear(now(), query, from) !== 'take') return 'ignore'
         receiving(query)
         return 'accept'
       },

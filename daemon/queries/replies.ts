@@ -18,17 +18,21 @@ import type { Network } from '../network/index.ts'
 import { timeLimit } from '../time-limit.ts'
 import { encodeEvents } from '../topic-events.ts'
 import type { Trust } from '../trust/index.ts'
+import { createWayBack } from './way-back.ts'
+import { ANSWERS, BATCHES, type Batch, encodeBatch } from './wire.ts'
 
-/** The service at which an asker takes answers. */
-export const ANSWERS = 'query-answer'
-/** How long the direct way may take, and which part of what is left at most: the way along the overlay needs time as well. Milliseconds. */
-const DIRECT = 4_000
+/** How long one way may take, and half of what is left at most: the next needs time as well. Milliseconds. */
+const PATIENCE = 4_000
+/** So many may dial an asker, each for itself: a quarter of the connections that a daemon takes. */
+const MAX_DIRECT = 256
 
 export interface Replies {
-  /** Says it if it may be said, directly or else along the overlay. Never rejects. */
+  /** Says it if it may be said. Never rejects. */
   send(query: Statement<Query>, type: Answer['type'], payload: Uint8Array): Promise<void>
   /** As IncomingQuery.respond: resolves once the response is taken, rejects `too-large`, `conflict` or `timeout`. */
   respond(query: Statement<Query>, payload: Uint8Array): Promise<void>
+  /** Takes over answers of others on their way back. Throws `not-found` or `unavailable` where it cannot. */
+  pass(batch: Batch): void
 }
 
 export interface RepliesInit {
@@ -40,6 +44,8 @@ export interface RepliesInit {
   readonly addresses: (node: NodeId) => readonly Address[] | undefined
   /** Takes an answer to a query of our own. */
   readonly take: (answer: Statement<Answer>) => void
+  /** Undefined for what is no answer of a member. */
+  readonly believed: (bytes: Uint8Array) => Statement<Answer> | undefined
   readonly now: () => Millis
   readonly random: Random
   readonly stopping: AbortSignal
@@ -50,32 +56,48 @@ export interface RepliesInit {
 export function createReplies(init: RepliesInit): Replies {
   const { network, trust, inbox, now, stopping, log } = init
 
-  const deliver = async (query: Statement<Query>, answer: Statement<Answer>, deadline: Millis): Promise<void> => {
-    const asker = query.body.node
-    if (asker === network.self) return init.take(answer)
-    const linked = network.links().includes(asker)
-    const delay = answerDelay(init.random, init.count(), linked, query.body.timeoutMs)
-    if (delay > 0) await sleep(delay, undefined, { signal: stopping, ref: false })
+  const handOver = async (to: NodeId, service: string, body: Uint8Array, deadline: Millis): Promise<boolean> => {
     const left = deadline - now()
-    if (left <= 0) return
-    const addresses = init.addresses(asker)
+    if (left <= 0 || stopping.aborted) return false
     try {
-      await network.request(asker, ANSWERS, answer.bytes, {
-        signal: timeLimit(Math.ceil(Math.min(DIRECT, left / 2)), stopping),
+      const addresses = init.addresses(to)
+      await network.request(to, service, body, {
+        signal: timeLimit(Math.ceil(Math.min(PATIENCE, left / 2)), stopping),
         ...(addresses === undefined ? {} : { addresses }),
       })
+      return true
     } catch (error) {
-      if (stopping.aborted) return
-      log.debug(
-        { asker, reason: toFleetError(error).message },
-        'an answer goes along the overlay, because its asker cannot be reached',
-      )
-      network.publish('events', encodeEvents('answer', answer.bytes))
+      log.debug({ peer: to, reason: toFleetError(error).message }, 'an answer has to find another way')
+      return false
     }
+  }
+  /** The last resort, which everybody hears. */
+  const gossip = (answer: Statement<Answer> | undefined): void => {
+    if (answer !== undefined && !stopping.aborted && inbox.relay(now(), answer))
+      network.publish('events', encodeEvents('answer', answer.bytes))
+  }
+  const wayBack = createWayBack({
+    inbox,
+    now,
+    handOver: (to, batch, deadline) => handOver(to, BATCHES, encodeBatch(batch), deadline),
+    stranded({ answers }) {
+      for (const bytes of answers) gossip(init.believed(bytes))
+    },
+  })
+
+  const deliver = async (query: Statement<Query>, answer: Statement<Answer>, deadline: Millis): Promise<void> => {
+    const { node: asker, nodes, timeoutMs } = query.body
+    if (asker === network.self) return init.take(answer)
+    const answering = nodes.length || init.count()
+    if (answering > MAX_DIRECT && wayBack.hasRoom([answer.bytes]))
+      return wayBack.pass({ query: query.id, answers: [answer.bytes] })
+    const delay = answerDelay(init.random, answering, network.links().includes(asker), timeoutMs)
+    if (delay > 0) await sleep(delay, undefined, { signal: stopping, ref: false })
+    if (!(await handOver(asker, ANSWERS, answer.bytes, deadline))) gossip(answer)
   }
   /** Throws where it may not be said. Resolves once it is on its way or given up. */
   const say = (query: Statement<Query>, type: Answer['type'], payload: Uint8Array): Promise<void> => {
-    const deadline = inbox.deadline(now(), query.id)
+    const deadline = inbox.origin(now(), query.id)?.deadline
     const may = inbox.say(now(), query.id, type)
     if (deadline === undefined || may === 'late')
       throw new FleetError('timeout', `the query ${query.body.name} is over; nobody waits for an answer any more`)
@@ -85,6 +107,7 @@ export function createReplies(init: RepliesInit): Replies {
   }
 
   return {
+    pass: wayBack.pass,
     async send(query, type, payload) {
       try {
         await say(query, type, payload)

@@ -27,12 +27,20 @@ const RELAYED = { perSecond: 100, burst: 2 * MAX_RELAYED }
 /** `take`: it is new and counts. Everything else is dropped: it came before, it is over, or its author asks too much. */
 export type Verdict = 'take' | 'seen' | 'late' | 'too-often'
 
+/** Where a query came from, and until when its answers are waited for. */
+export interface Origin {
+  readonly asker: NodeId
+  /** Who brought it first. From neighbour to neighbour these lead to the asker, and never in a circle. */
+  readonly via: NodeId
+  readonly deadline: Millis
+}
+
 /** What this node was asked. */
 export interface Inbox {
-  /** Takes a query once. */
-  hear(now: Millis, query: Statement<Query>): Verdict
-  /** After it nobody waits any more; undefined for a query that is not known or over. */
-  deadline(now: Millis, query: Digest): Millis | undefined
+  /** Takes a query once. `via`: the neighbour that brought it, where that is not its asker. */
+  hear(now: Millis, query: Statement<Query>, via?: NodeId): Verdict
+  /** Undefined for a query that is not known or over. */
+  origin(now: Millis, query: Digest): Origin | undefined
   /** Whether this node may say this now: one ack and one response, in time. It counts as said. */
   say(now: Millis, query: Digest, type: Answer['type']): 'go' | 'twice' | 'late'
   /** Whether somebody else's answer, which came along the overlay, is to be passed on. */
@@ -49,9 +57,8 @@ interface Author {
   readonly relays: Bucket
 }
 
-interface Open {
+interface Open extends Origin {
   readonly author: Author
-  readonly deadline: Millis
   readonly said: Set<Answer['type']>
   readonly relayed: Set<string>
   relayedBytes: number
@@ -114,7 +121,7 @@ export function createInbox(start: Millis): Inbox {
   }
 
   return {
-    hear(now, query) {
+    hear(now, query, via = query.body.node) {
       const { body, clock, id, bytes } = query
       if (clock < start || now > clock + body.timeoutMs + LIMITS.clockSkew) return 'late'
       const author = authorOf(body.node, body.epoch)
@@ -124,10 +131,10 @@ export function createInbox(start: Millis): Inbox {
       ltime = Math.max(ltime, Math.min(body.ltime, ltime + MAX_LEAP))
       makeRoom(now)
       const deadline = (now + body.timeoutMs) as Millis
-      open.set(id, { author, deadline, said: new Set(), relayed: new Set(), relayedBytes: 0 })
+      open.set(id, { author, asker: body.node, via, deadline, said: new Set(), relayed: new Set(), relayedBytes: 0 })
       return 'take'
     },
-    deadline: (now, query) => current(now, query)?.deadline,
+    origin: current,
     say(now, query, type) {
       const known = current(now, query)
       if (known === undefined) return 'late'

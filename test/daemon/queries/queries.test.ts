@@ -1,7 +1,8 @@
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import type { IncomingQuery } from '../../../daemon/happenings.ts'
 import { createMemoryHub, type MemoryHub, type Network, type Verdict } from '../../../daemon/network/index.ts'
 import { createQueries, type OutgoingQuery, type Queries, type QueryAnswer } from '../../../daemon/queries/index.ts'
+import { BATCHES, encodeBatch } from '../../../daemon/queries/wire.ts'
 import { dispatchEvents, encodeEvents } from '../../../daemon/topic-events.ts'
 import type { MemberView } from '../../../membership/index.ts'
 import {
@@ -65,15 +66,16 @@ async function peer(name: string): Promise<Peer> {
     random: seededRandom(1),
     log: quiet,
   })
-  const hear = (message: Uint8Array): Verdict => dispatchEvents(message, queries.gossip)
+  const hear = (message: Uint8Array, from = peers[0]!.network.self): Verdict =>
+    dispatchEvents(message, { ...queries.gossip, query: statement => queries.gossip.query(statement, from) })
   await network.start({
     linkUp: () => undefined,
     linkDown: () => undefined,
     frame: () => undefined,
     heard: () => undefined,
     discovered: () => undefined,
-    gossip(_topic, message) {
-      const verdict = hear(message)
+    gossip(_topic, message, from) {
+      const verdict = hear(message, from)
       verdicts.push(verdict)
       return verdict
     },
@@ -190,6 +192,45 @@ test('an answer to one who cannot be dialled comes along the overlay', async () 
   expect(query.seen()).toEqual(['ack a', 'ack b', 'ack c', 'response c'])
   expect(b.verdicts).toContain('accept')
   query.stop()
+})
+
+describe('in a fleet too large for all to dial the asker', () => {
+  const SIZE = 300
+  // A tree behind c: a - b - c < the rest.
+  beforeEach(async () => {
+    while (peers.length < SIZE) {
+      const { network } = peers[2 + Math.floor((peers.length - 3) / 4)]!
+      peers.push(await peer(`n${peers.length}`))
+      await peers.at(-1)!.network.connect(network.self, network.addresses(), soon())
+    }
+  })
+
+  test('every answer comes, and from its neighbour alone', async () => {
+    const [a] = peers as [Peer]
+    const requests = peers.map(({ network }) => vi.spyOn(network, 'request'))
+    expect(await asked(a, { name: '_ping' }).ended).toEqual({ acks: SIZE, responses: 0 })
+    const callers = peers.filter((_, index) => requests[index]!.mock.calls.some(([to]) => to === a.network.self))
+    expect(callers.map(({ name }) => name)).toEqual(['b'])
+  })
+
+  test('an answer gets past a node on its way that is gone, and past a forged one beside it', async () => {
+    const [a, b, c, near] = peers as [Peer, Peer, Peer, Peer]
+    const far = peers.at(-1)!
+    const query = asked(a, { ack: false })
+    const { id, respond } = await eventually('the last to be asked', () => far.incoming[0], { everyMs: 1 })
+    await b.network.stop()
+    const answers = [c, near].map(
+      ({ network }) =>
+        sign(ANSWER, of.id, now(), { node: network.self, query: id as Digest, type: 'response', payload: new Uint8Array() }, [
+          near.key,
+        ]).bytes,
+    )
+    await near.network.request(c.network.self, BATCHES, encodeBatch({ query: id as Digest, answers }), { signal: soon() })
+    await respond(Buffer.from('from afar'))
+    await eventually('both', () => query.answers.length >= 2, { everyMs: 1, seen: query.seen })
+    expect(query.seen()).toEqual([`response ${far.name}`, `response ${near.name}`])
+    query.stop()
+  })
 })
 
 test('nothing counts that is not said by a member, for itself, in time, and once', async () => {

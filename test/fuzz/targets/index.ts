@@ -12,6 +12,7 @@ import { framing, handshake, linkOpen, rpc } from './network.ts'
 import { ociDocument, ociRequest, pushMessage } from './oci.ts'
 import { ociHttp } from './oci-http.ts'
 import { tagPatterns } from './patterns.ts'
+import { answerBatch } from './queries.ts'
 import { reach } from './relay.ts'
 import { serfRpc } from './serf-rpc.ts'
 import { statement } from './statement.ts'
@@ -20,7 +21,7 @@ import { token } from './token.ts'
 
 /** Every decoder of bytes that come from outside. A new one gets its line here. */
 export const TARGETS: readonly Target[] = [
-  ...[framing, handshake, linkOpen, linkFrame, eventFrame, gossip, rpc, mdns, reach],
+  ...[framing, handshake, linkOpen, linkFrame, eventFrame, gossip, rpc, mdns, reach, answerBatch],
   ...[statement, document, token],
   ...[ledgerValue, ledgerRequest, ledgerReply, ledgerProposal, ledgerOutcome],
   ...[swarmMessage, imageDescription, manifest, chunkIndex, chunkPatch, bundle, tar],
