@@ -3,6 +3,7 @@ import {
   type Coordinate,
   type Digest,
   type Health,
+  type Inventory,
   type LayerStatus,
   type Millis,
   millis,
@@ -255,6 +256,8 @@ export interface MemberView {
   readonly images: readonly Digest[]
   /** Of `images`, those that it holds in whole. */
   readonly whole: readonly Digest[]
+  /** What it says of the copies that it keeps, where they are more than `images` names. */
+  readonly inventory: Inventory | null
   /** It has no room for copies of images. */
   readonly full: boolean
   readonly services: readonly ServiceState[]
@@ -303,6 +306,7 @@ export function viewOf(member: Member): MemberView {
     drained: vitals?.body.drained ?? null,
     images: vitals?.body.images ?? NONE,
     whole: vitals?.body.images.slice(0, vitals.body.whole ?? 0) ?? NONE,
+    inventory: vitals?.body.inventory ?? null,
     full: vitals?.body.full ?? false,
     services: servicesOf(member.entry),
     promises: vitals?.body.promises ?? NONE,

@@ -25,7 +25,17 @@ export type SelfRecord = Pick<
   Partial<Pick<NodeRecord, 'contactDeadline' | 'services' | 'replaces'>>
 export type SelfVitals = Pick<
   Vitals,
-  'health' | 'reason' | 'layers' | 'images' | 'taint' | 'drained' | 'services' | 'promises' | 'whole' | 'full'
+  | 'health'
+  | 'reason'
+  | 'layers'
+  | 'images'
+  | 'taint'
+  | 'drained'
+  | 'services'
+  | 'promises'
+  | 'whole'
+  | 'inventory'
+  | 'full'
 >
 
 /** A statement whose signatures and right to be said have been checked. */

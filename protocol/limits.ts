@@ -85,6 +85,9 @@ export const LIMITS = {
   /** Promises that one node keeps. */
   promises: 16,
   images: 64,
+  /** Of those, copies that it keeps for the fleet; and how many a keeper of more can name that it lacks. */
+  namedCopies: 32,
+  lackingCopies: 8,
   /** Members that keep one image because somebody asked for so many. */
   copies: 64,
   /** How far ahead of ours a signer's clock may be before its statement is refused. */

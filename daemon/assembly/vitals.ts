@@ -13,7 +13,7 @@ import type { Roster } from './roster.ts'
 export interface VitalParts {
   readonly layers: readonly Layer[]
   readonly images: Pick<Images, 'get' | 'holdings'>
-  readonly keeper: Pick<Keeper, 'kept' | 'isWhole' | 'isFull'>
+  readonly keeper: Pick<Keeper, 'kept' | 'inventory' | 'isWhole' | 'isFull'>
   readonly services: Pick<Services, 'states'>
   readonly promises: Pick<Promises, 'states'>
   readonly keeping: Pick<Keeping, 'taints'>
@@ -87,9 +87,10 @@ function vitalsOf({ layers, images, keeper, services, promises, keeping, drains 
   const copies = keeper
     .kept()
     .filter(image => images.get(image) !== undefined)
-    .slice(0, LIMITS.images / 2)
+    .slice(0, LIMITS.namedCopies)
   const told = [...new Set<Digest>([...wanted, ...copies, ...images.holdings().toReversed()])].slice(0, LIMITS.images)
   const whole = told.filter(keeper.isWhole)
+  const inventory = keeper.inventory()
   const serviceStates = services.states()
   const promiseStates = promises.states()
   const drain = drains.report()
@@ -101,6 +102,7 @@ function vitalsOf({ layers, images, keeper, services, promises, keeping, drains 
     layers: layers.map(layer => layer.status()),
     images: [...whole, ...told.filter(image => !whole.includes(image))],
     whole: whole.length,
+    ...(inventory === undefined ? {} : { inventory }),
     full: keeper.isFull(),
     taint: keeping.taints(),
     ...(drain === null ? {} : { drained: drain.reason.slice(0, 512) }),

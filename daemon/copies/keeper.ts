@@ -1,8 +1,16 @@
+import { isDeepStrictEqual } from 'node:util'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import type { MemberView } from '../../membership/index.ts'
-import { type Digest, type NodeId, toFleetError } from '../../protocol/index.ts'
-import { createAssignment, type KeeperCandidate, type StoredImage, type WantedCopies } from '../../rollout/index.ts'
+import { type Digest, type Inventory, LIMITS, type NodeId, toFleetError } from '../../protocol/index.ts'
+import {
+  createAssignment,
+  inventoryOf,
+  type KeeperCandidate,
+  type StoredImage,
+  vouchedFor,
+  type WantedCopies,
+} from '../../rollout/index.ts'
 import type { Images } from '../images/index.ts'
 
 /** Members are asked for an image although the last changes of who is here may have made others its keepers. */
@@ -36,6 +44,8 @@ export interface Keeper {
   kept(): readonly Digest[]
   /** Undefined where nobody wants copies of it. */
   standing(image: Digest): Standing | undefined
+  /** For the vitals, where more is kept than they name. */
+  inventory(): Inventory | undefined
   /** Whether all of an image is here. */
   isWhole(image: Digest): boolean
   /** There is no room here for what this node was to keep: others have to. */
@@ -57,7 +67,7 @@ export interface KeeperInit {
   readonly members: () => readonly MemberView[]
   readonly now: () => number
   readonly log: Logger
-  /** What `isWhole` or `isFull` say is another thing now. */
+  /** What `inventory`, `isWhole` or `isFull` say is another thing now. */
   readonly onChange: () => void
 }
 
@@ -68,6 +78,9 @@ interface Survey {
   readonly byImage: ReadonlyMap<Digest, readonly WantedCopies[]>
   readonly keepersOf: ReturnType<typeof createAssignment>
   readonly members: ReadonlyMap<NodeId, MemberView>
+  /** By keeper: the images that are assigned to it, and those of them that its inventory vouches for. */
+  readonly assigned: ReadonlyMap<NodeId, readonly Digest[]>
+  readonly vouched: ReadonlyMap<NodeId, ReadonlySet<Digest>>
   /** Found when somebody asks for it. */
   kept: readonly Digest[] | undefined
 }
@@ -125,13 +138,18 @@ export function createKeeper(init: KeeperInit): Keeper {
       if (others === undefined) byImage.set(wanted.image, [wanted])
       else others.push(wanted)
     }
-    return {
-      at: now(),
-      byImage,
-      keepersOf: assignment(),
-      members: new Map(init.members().map(each => [each.id, each])),
-      kept: undefined,
-    }
+    const keepersOf = assignment()
+    const members = new Map(init.members().map(each => [each.id, each]))
+    const assigned = new Map<NodeId, Digest[]>()
+    for (const [image, wanted] of byImage)
+      for (const node of new Set(wanted.flatMap(each => keepersOf(each)))) {
+        if (!assigned.has(node)) assigned.set(node, [])
+        assigned.get(node)!.push(image)
+      }
+    const vouched = new Map(
+      [...assigned].map(([node, its]) => [node, new Set(vouchedFor(its, members.get(node)?.inventory ?? null))]),
+    )
+    return { at: now(), byImage, keepersOf, members, assigned, vouched, kept: undefined }
   }
   let last: Survey | undefined
   const state = (): Survey => {
@@ -143,12 +161,13 @@ export function createKeeper(init: KeeperInit): Keeper {
     init.onChange()
   }
 
-  const standingOf = (wanted: readonly WantedCopies[], { keepersOf, members }: Survey): Standing => {
+  const standingOf = (wanted: readonly WantedCopies[], { keepersOf, members, vouched }: Survey): Standing => {
     const most = wanted.reduce((a, b) => (b.copies > a.copies ? b : a))
     const holds = (node: NodeId): boolean => {
       const member = members.get(node)
       if (node === self) return isWhole(most.image)
-      return member !== undefined && isHere(member) && member.whole.includes(most.image)
+      if (member === undefined || !isHere(member)) return false
+      return member.whole.includes(most.image) || vouched.get(node)?.has(most.image) === true
     }
     return { wanted: most.copies, keepers: keepersOf(most).map(node => ({ node, whole: holds(node) })) }
   }
@@ -160,6 +179,19 @@ export function createKeeper(init: KeeperInit): Keeper {
     const { keepers } = standingOf(wanted, now)
     return keepers.length > 0 && keepers.filter(({ whole }) => whole).length < Math.max(1, keepers.length - 1)
   }
+  const kept = (): readonly Digest[] => {
+    const now = state()
+    now.kept ??= [...now.byImage]
+      .filter(([image, wanted]) => isMine(wanted, now.keepersOf) || isNeeded(image, wanted, now))
+      .map(([image]) => image)
+    return now.kept
+  }
+  const inventory = (): Inventory | undefined => {
+    const mine = state().assigned.get(self)
+    return mine !== undefined && kept().length > LIMITS.namedCopies ? inventoryOf(mine, isWhole) : undefined
+  }
+  /** What the vitals were given last. */
+  let told: Inventory | undefined
 
   const setFull = (image: StoredImage, lacking: number): void => {
     const { name, version } = image.manifest
@@ -202,7 +234,10 @@ export function createKeeper(init: KeeperInit): Keeper {
   const look = (): void => {
     soon = undefined
     if (stopping.signal.aborted) return
-    const { byImage, keepersOf } = survey()
+    last = survey()
+    const { byImage, keepersOf } = last
+    // It changes also when nothing is fetched: members come and go, and copies are no longer wanted.
+    if (!isDeepStrictEqual(told, inventory())) init.onChange()
     for (const image of completeAt.keys()) if (images.get(image) === undefined) completeAt.delete(image)
     // Who had no room looks again after a while, as if it had some.
     const tried = fullUntil !== undefined && now() >= fullUntil ? assignment(false) : keepersOf
@@ -235,12 +270,10 @@ export function createKeeper(init: KeeperInit): Keeper {
         ),
       ]
     },
-    kept() {
-      const now = state()
-      now.kept ??= [...now.byImage]
-        .filter(([image, wanted]) => isMine(wanted, now.keepersOf) || isNeeded(image, wanted, now))
-        .map(([image]) => image)
-      return now.kept
+    kept,
+    inventory() {
+      told = inventory()
+      return told
     },
     standing(image) {
       const now = state()

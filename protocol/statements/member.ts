@@ -117,6 +117,10 @@ export const promiseVitalsSchema = z.object({
 })
 export type PromiseVitals = z.infer<typeof promiseVitalsSchema>
 
+/** A keeper holds in whole all images that are assigned to it but those `lacking`. `of`: SHA-256 of the digests of all of them, sorted, in hex. */
+const inventorySchema = z.object({ of: digest, lacking: z.array(digest).max(LIMITS.lackingCopies) })
+export type Inventory = z.infer<typeof inventorySchema>
+
 /** The small part of what a node says of itself that changes often. Its version (epoch, seq) is counted apart from the record's. */
 export const vitalsSchema = z.object({
   node: nodeId,
@@ -130,6 +134,8 @@ export const vitalsSchema = z.object({
   images: z.array(digest).max(LIMITS.images),
   /** How many of `images`, the first of them, it holds in whole. */
   whole: counter.optional(),
+  /** Where it keeps more copies than `images` names. */
+  inventory: inventorySchema.optional(),
   /** It has no room for copies of images that it was to keep: others have to. */
   full: z.boolean().optional(),
   /** Marks of a node that was changed by hand or has outlived its image. */

@@ -22,6 +22,7 @@ export const memberView = (name: string, known: Partial<MemberView> = {}): Membe
   drained: null,
   images: [],
   whole: [],
+  inventory: null,
   full: false,
   rttMs: null,
   coordinate: null,

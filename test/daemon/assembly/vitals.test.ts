@@ -25,7 +25,7 @@ test("a layer's steps up to its permit are told with what comes next, everything
       },
     ],
     images: { get: () => undefined, holdings: none },
-    keeper: { kept: none, isWhole: () => false, isFull: () => false },
+    keeper: { kept: none, inventory: () => undefined, isWhole: () => false, isFull: () => false },
     services: { states: () => undefined },
     promises: { states: () => undefined },
     keeping: { taints: none },
