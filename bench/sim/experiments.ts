@@ -57,11 +57,25 @@ function fleet(nodes: number, loss = 0, assembled = nodes): Fleet {
     }
   }
   const world = createWorld({ seed: SEED, nodes, loss, vitals: 'never', gossipGrain: GOSSIP_HOP, onEvent })
+  showProgress(world)
   if (assembled > 0) {
     world.startTogether(world.hosts.slice(0, assembled))
     world.run(WARM)
   }
   return { world, wrong, wronged, right, faulty, gone, updates }
+}
+
+/** Says every half minute how far the virtual clock has come. */
+function showProgress(world: World): void {
+  const began = world.now
+  let shownAt = performance.now()
+  const look = (): void => {
+    world.later(GOSSIP_HOP, look)
+    if (performance.now() - shownAt < 30_000) return
+    shownAt = performance.now()
+    process.stderr.write(`  ${seconds(world.now - began)} s simulated, ${world.sent.statements} statements gossiped\n`)
+  }
+  look()
 }
 
 const some = (world: World, count: number): Host[] =>

@@ -7,15 +7,21 @@ import type { Weather } from './weather.ts'
 
 /** gossipsub remembers for so long what it has seen (seenTTL). Milliseconds. */
 const SEEN_FOR = 120_000
+/** Messages that are carried through the fleet together: what hangs on so many stays in the processor's cache from host to host. */
+const CONVOY = 128
+
+/** The copies of a convoy's messages that are on their way: by when they are read, and by whom. */
+type Convoy = Map<number, Map<Process, Parcel[]>>
 
 /** One message on its way through the fleet. */
 interface Flood {
   readonly bytes: number
   readonly input: { readonly type: 'gossip'; readonly heard: Heard }
   readonly seen: HostSet
+  readonly convoy: Convoy
 }
 
-/** What one node passed on to another in one moment. */
+/** What one node passed on to another in one moment, all of one convoy. */
 interface Parcel {
   readonly way: Way
   readonly floods: readonly Flood[]
@@ -49,7 +55,7 @@ export interface Floods {
 export function createFloods(init: FloodsInit): Floods {
   const { grain, weather, statements, sent } = init
   const known = new Map<string, Flood>()
-  const coming = new Map<number, Map<Process, Parcel[]>>()
+  let newest: Convoy = new Map()
 
   /** `spared`: to so many neighbours each of them is not sent, because it came from there. */
   const send = (from: Process, floods: readonly Flood[], spared: 0 | 1): void => {
@@ -65,19 +71,20 @@ export function createFloods(init: FloodsInit): Floods {
   }
   const expect = (parcel: Parcel, earliest: number): void => {
     const at = grain * Math.ceil(earliest / grain)
-    let inboxes = coming.get(at)
+    const { convoy } = parcel.floods[0]!
+    let inboxes = convoy.get(at)
     if (inboxes === undefined) {
       inboxes = new Map()
-      coming.set(at, inboxes)
-      init.later(at, () => arrive(at))
+      convoy.set(at, inboxes)
+      init.later(at, () => arrive(convoy, at))
     }
     const inbox = inboxes.get(parcel.way.to)
     if (inbox === undefined) inboxes.set(parcel.way.to, [parcel])
     else inbox.push(parcel)
   }
-  const arrive = (at: number): void => {
-    const inboxes = coming.get(at)!
-    coming.delete(at)
+  const arrive = (convoy: Convoy, at: number): void => {
+    const inboxes = convoy.get(at)!
+    convoy.delete(at)
     for (const [process, inbox] of inboxes) {
       if (process.host.process !== process) continue
       // Who stands still reads it when he goes on, and passes nothing on before.
@@ -106,9 +113,15 @@ export function createFloods(init: FloodsInit): Floods {
       let flood = known.get(id)
       if (flood === undefined) {
         const heard = statements.read(...decodeGossip(message))
-        flood = { bytes: message.byteLength, input: { type: 'gossip', heard }, seen: new HostSet(init.hosts) }
+        flood = {
+          bytes: message.byteLength,
+          input: { type: 'gossip', heard },
+          seen: new HostSet(init.hosts),
+          convoy: newest,
+        }
         known.set(id, flood)
         sent.statements += 1
+        if (sent.statements % CONVOY === 0) newest = new Map()
         init.later(init.now() + SEEN_FOR, () => known.delete(id))
       }
       flood.seen.set(from.host, true)

@@ -38,7 +38,8 @@ export function createStatements(
     <T>(kind: StatementKind<T>, content: T): Statement<T> => {
       // Of nobody who is a member, so that its own table has no use for them.
       const unsaid = options.vitals === 'never' && kind.domain === VITALS.domain && host.class !== 'intermittent'
-      const body = unsaid ? { ...content, node: '' as NodeId } : content
+      // Field by field, as a decoder does it: what is made by spreading has a shape of its own each time, and is slow to read.
+      const body = Object.fromEntries(Object.entries(unsaid ? { ...content, node: '' } : (content as object))) as T
       const words = encode([kind.domain, host.id, clock(), body])
       const id = sha256(words)
       const again = byWords.get(id)

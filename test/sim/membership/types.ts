@@ -91,6 +91,8 @@ export interface World {
   readonly violations: readonly string[]
   /** Frames of links with their bytes, statements that were gossiped, and the copies of those with theirs. */
   readonly sent: { frames: number; bytes: number; statements: number; gossip: number; gossipBytes: number }
+  /** Has something done when so much virtual time has passed. */
+  later(milliseconds: number, run: () => void): void
   run(milliseconds: number): void
   /** Runs until it holds; throws with the seed when it does not in time. Returns how long it took. */
   until(what: string, holds: () => boolean, within: number): number

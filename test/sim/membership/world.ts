@@ -241,6 +241,7 @@ export function createWorld(options: WorldOptions): World {
     get now() {
       return now
     },
+    later,
     run(milliseconds) {
       const end = now + milliseconds
       for (let next = queue.next(end); next !== undefined; next = queue.next(end)) {
