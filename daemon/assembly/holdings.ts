@@ -40,8 +40,12 @@ export async function createHoldings(
   isBrought: (image: Digest) => boolean,
 ): Promise<Holdings> {
   const { dataDir, network, trust, roster, vitals, audit, now, random, log } = ground
-  let scrub: Scrub | undefined
-  const store = await openStore(dataDir.path, dataDir.db, { onDamaged: chunk => scrub?.found(chunk) })
+  const onDamage: ((chunk: Digest) => void)[] = []
+  const store = await openStore(dataDir.path, dataDir.db, {
+    onDamaged(chunk) {
+      for (const tell of onDamage) tell(chunk)
+    },
+  })
   function* needed(layers: Iterable<readonly [Digest, KeptFor]>): Generator<readonly [Digest, KeptFor]> {
     yield* layers
     for (const { digest } of store.images()) if (isBrought(digest)) yield [digest, 'wanted']
@@ -121,7 +125,8 @@ export async function createHoldings(
     during: retention.during,
     makeRoomBeside: retention.makeRoomBeside,
   })
-  scrub = await createScrub({ store, mend: images.mend, db: dataDir.db, log, start: random.int(256) })
+  const scrub = await createScrub({ store, mend: images.mend, db: dataDir.db, log, start: random.int(256) })
+  onDamage.push(scrub.found)
   const changed = (): void => {
     vitals.changed()
     keeper.consider()
@@ -157,6 +162,7 @@ export async function createHoldings(
     log,
     onChange: vitals.changed,
   })
+  onDamage.push(keeper.recheck)
   return {
     store,
     images,

@@ -50,6 +50,8 @@ export interface Keeper {
   isWhole(image: Digest): boolean
   /** There is no room here for what this node was to keep: others have to. */
   isFull(): boolean
+  /** A chunk was lost: what was found whole is gone through anew at the next look, since others give up their copies for it. */
+  recheck(): void
   /** Other copies are wanted than before: looks soon. */
   consider(): void
   stop(): Promise<void>
@@ -102,6 +104,7 @@ export function createKeeper(init: KeeperInit): Keeper {
   const fetching = new Map<Digest, Fetching>()
   const completeAt = new Map<Digest, number>()
   let fullUntil: number | undefined
+  let hasLostChunks = false
   let soon: NodeJS.Immediate | undefined
 
   const isWhole = (image: Digest): boolean => {
@@ -234,6 +237,11 @@ export function createKeeper(init: KeeperInit): Keeper {
   const look = (): void => {
     soon = undefined
     if (stopping.signal.aborted) return
+    if (hasLostChunks) {
+      hasLostChunks = false
+      completeAt.clear()
+      changed()
+    }
     last = survey()
     const { byImage, keepersOf } = last
     // It changes also when nothing is fetched: members come and go, and copies are no longer wanted.
@@ -282,6 +290,9 @@ export function createKeeper(init: KeeperInit): Keeper {
     },
     isWhole,
     isFull: () => fullUntil !== undefined,
+    recheck() {
+      hasLostChunks = true
+    },
     consider() {
       last = undefined
       soon ??= setImmediate(look)

@@ -64,3 +64,13 @@ test('a keeper that lacks more than it can name vouches for nothing', async () =
   start('server', ALL, ALL.slice(0, LIMITS.lackingCopies + 1))
   expect(await keptBy(start('laptop', ALL))).toHaveLength(ALL.length)
 })
+
+test('a keeper that has lost a chunk vouches for that image no more', async () => {
+  const lacking: WantedCopies[] = []
+  const keeper = start('server', ALL, lacking)
+  const laptop = start('laptop', ALL)
+  expect(await keptBy(laptop)).toEqual([])
+  lacking.push(version(7))
+  keeper.recheck()
+  expect(await keptBy(laptop)).toEqual([version(7).image])
+})
