@@ -1,7 +1,7 @@
 import { type Digest, type Millis, millis, type NodeId } from '../protocol/index.ts'
 import { BUCKETS, numberOf } from './digest-tree.ts'
 import { type Frame, type Item, type Key, MAX_KEYS, MAX_WANTED, type Rank } from './frames.ts'
-import type { Entry, Table } from './table.ts'
+import { type Entry, MAX_DOCUMENTS, MAX_MEMBERS, type Table } from './table.ts'
 
 /** What a frame of items carries at most, unless one item alone is larger: verifying it holds the loop for some 20 ms. Well under LIMITS.linkFrame. */
 const FRAME_BYTES = 64 * 1024
@@ -11,6 +11,8 @@ const ANSWER_BYTES = 2 * 1024 * 1024
 const KEYS_PER_FRAME = 1_000
 /** A bucket with more in it is compared part by part: the digests of its parts weigh as much as seven keys, and cost a frame more. */
 const LISTED = 32
+/** What waits to be wanted of one neighbour at most: all that a full table holds. Names cost who offers them nothing. */
+const MAX_QUEUED = MAX_MEMBERS + MAX_DOCUMENTS
 /** How long a neighbour may take to send what was wanted before it is wanted of another. Milliseconds. */
 const PATIENCE = 5_000
 
@@ -198,10 +200,11 @@ export function createPuller(): Puller {
   return {
     ask(now, peer, { members, documents }) {
       expire(now)
-      const names = [...documents, ...members].filter(name => !asked.has(name))
+      const pull = pulls.get(peer)
+      const room = MAX_QUEUED - (pull?.queue.length ?? 0)
+      const names = [...documents, ...members].filter(name => !asked.has(name)).slice(0, room)
       if (names.length === 0) return undefined
       for (const name of names) asked.add(name)
-      const pull = pulls.get(peer)
       if (pull !== undefined) {
         pull.queue.push(...names)
         return undefined

@@ -7,7 +7,7 @@ import type { Key, Rank } from './frames.ts'
 
 /** What a full table refuses. Bounds what a hostile member can make all others keep. */
 export const MAX_MEMBERS = 20_000
-const MAX_DOCUMENTS = 20_000
+export const MAX_DOCUMENTS = 20_000
 const MAX_DOCUMENT_BYTES = 64 * 1024 * 1024
 /** Suspicions kept of one subject: K rings of 2K predecessors, and some. Past it those of the smallest observer ids stay. */
 const MAX_SUSPICIONS = 64

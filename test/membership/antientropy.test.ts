@@ -196,3 +196,13 @@ test('one want is answered with what a link has room for, each thing once, and n
   expect(frames.flatMap(frame => (frame.type === 'items' ? frame.items : []))).toHaveLength(8)
   expect(frames.some(frame => frame.type === 'items' && frame.last)).toBe(false)
 })
+
+test('a neighbour that offers without end is asked for no more than a table holds', () => {
+  const puller = createPuller()
+  for (let offer = 0; offer < 50; offer++)
+    puller.ask(now, A, {
+      members: Array.from({ length: 2_000 }, (_, index) => `${offer} ${index}` as NodeId),
+      documents: [],
+    })
+  expect(puller.backlog()).toBe(40_000 + MAX_WANTED)
+})
