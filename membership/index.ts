@@ -19,6 +19,7 @@ export {
   type Filters,
   type Inbox,
   type Labels,
+  type Origin,
   type Outbox,
   passes,
   type Totals,

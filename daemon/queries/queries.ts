@@ -162,9 +162,9 @@ export function createQueries(init: QueriesInit): Queries {
     if (answer !== undefined) takeAnswer(answer)
     return new Uint8Array()
   })
-  network.serve(BATCHES, (_from, bytes) => {
+  network.serve(BATCHES, (from, bytes) => {
     const batch = decodeBatch(bytes)
-    if (inbox.origin(now(), batch.query)?.asker !== network.self) replies.pass(batch)
+    if (inbox.origin(now(), batch.query)?.asker !== network.self) replies.pass(from, batch)
     else for (const answer of batch.answers.map(believed)) if (answer !== undefined) takeAnswer(answer)
     return new Uint8Array()
   })

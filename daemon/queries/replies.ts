@@ -32,7 +32,7 @@ export interface Replies {
   /** As IncomingQuery.respond: resolves once the response is taken, rejects `too-large`, `conflict` or `timeout`. */
   respond(query: Statement<Query>, payload: Uint8Array): Promise<void>
   /** Takes over answers of others on their way back. Throws `not-found` or `unavailable` where it cannot. */
-  pass(batch: Batch): void
+  pass(from: NodeId, batch: Batch): void
 }
 
 export interface RepliesInit {
@@ -90,7 +90,7 @@ export function createReplies(init: RepliesInit): Replies {
     if (asker === network.self) return init.take(answer)
     const answering = nodes.length || init.count()
     if (answering > MAX_DIRECT && wayBack.hasRoom([answer.bytes]))
-      return wayBack.pass({ query: query.id, answers: [answer.bytes] })
+      return wayBack.pass(network.self, { query: query.id, answers: [answer.bytes] })
     const delay = answerDelay(init.random, answering, network.links().includes(asker), timeoutMs)
     if (delay > 0) await sleep(delay, undefined, { signal: stopping, ref: false })
     if (!(await handOver(asker, ANSWERS, answer.bytes, deadline))) gossip(answer)
