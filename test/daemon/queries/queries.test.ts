@@ -221,11 +221,17 @@ describe('in a fleet too large for all to dial the asker', () => {
     await b.network.stop()
     const answers = [c, near].map(
       ({ network }) =>
-        sign(ANSWER, of.id, now(), { node: network.self, query: id as Digest, type: 'response', payload: new Uint8Array() }, [
-          near.key,
-        ]).bytes,
+        sign(
+          ANSWER,
+          of.id,
+          now(),
+          { node: network.self, query: id as Digest, type: 'response', payload: new Uint8Array() },
+          [near.key],
+        ).bytes,
     )
-    await near.network.request(c.network.self, BATCHES, encodeBatch({ query: id as Digest, answers }), { signal: soon() })
+    await near.network.request(c.network.self, BATCHES, encodeBatch({ query: id as Digest, answers }), {
+      signal: soon(),
+    })
     await respond(Buffer.from('from afar'))
     await eventually('both', () => query.answers.length >= 2, { everyMs: 1, seen: query.seen })
     expect(query.seen()).toEqual([`response ${far.name}`, `response ${near.name}`])
