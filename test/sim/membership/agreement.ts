@@ -8,8 +8,8 @@ export function createAgreement(
 ): Pick<World, 'agreed' | 'disagreements' | 'running' | 'view'> {
   const running = (): Host[] => hosts.filter(host => host.process !== undefined)
   const view = (host: Host, of: Host): MemberView | undefined => host.process?.machine.member(of.id)
-  /** Where they differed last: most likely they still do. */
-  let differed: Host | undefined
+  /** Where they differed last: most likely they still do, and those before agree still. */
+  let differed = 0
   const describe = (view: MemberView | undefined): string => {
     if (view === undefined) return 'unknown'
     const { status, epoch, addresses, tags } = view
@@ -40,13 +40,11 @@ export function createAgreement(
       const first = judged[0]?.process?.machine
       if (first === undefined) return true
       const others = hosts.filter(host => !host.revoked)
-      if (differed?.process !== undefined && !differed.revoked) {
-        const { machine } = differed.process
+      const start = differed
+      for (let count = 0; count < judged.length; count++) {
+        differed = (start + count) % judged.length
+        const { machine } = judged[differed]!.process!
         if (others.some(other => differs(other, first, machine))) return false
-      }
-      for (const { process } of judged) {
-        differed = process!.host
-        if (others.some(other => differs(other, first, process!.machine))) return false
       }
       // All see as the first does; what it sees has to be so.
       return others.every(other => untrue(judged[0]!, other) === undefined)
