@@ -1,5 +1,5 @@
 // Who is in the fleet and who is alive: one machine, without clock, socket or promise.
-// It is given statements that have been verified, and gives back what to send, publish, dial and tell.
+// It is given frames that have been decoded and statements that have been verified, and gives back what to send, publish, dial and tell.
 // It may import protocol/ and nothing else of ours, and knows nothing of images and rollouts.
 export { type Atlas, createAtlas } from './atlas.ts'
 export { type Bucket, createBucket } from './bucket.ts'
@@ -7,7 +7,7 @@ export { COALESCE, type CoalescePeriods, type Coalescer, createCoalescer, lastOf
 export { rttBetween } from './coordinates.ts'
 export * from './events/index.ts'
 export type { Knock } from './evidence.ts'
-export { decodeGossip, encodeGossip, type GossipKind } from './frames.ts'
+export { decodeFrame, decodeGossip, encodeFrame, encodeGossip, type Frame, type GossipKind } from './frames.ts'
 export { createMembership, type Membership } from './machine.ts'
 export type { MemberView, Status } from './members.ts'
 export { lan, local, PROFILES, type Profile, wan } from './profiles.ts'

@@ -2,7 +2,6 @@ import {
   type Address,
   DISMISSAL,
   documentId,
-  FleetError,
   type Millis,
   millis,
   type NodeId,
@@ -18,7 +17,7 @@ import { createAwareness } from './awareness.ts'
 import { createCoordinates, isPlaced } from './coordinates.ts'
 import { createDetector } from './detector.ts'
 import { strength } from './evidence.ts'
-import { decodeFrame, encodeFrame, encodeGossip, type Frame, type GossipKind, type Item } from './frames.ts'
+import { encodeGossip, type Frame, type GossipKind, type Item } from './frames.ts'
 import { isNews } from './heard.ts'
 import { createHearing } from './hearing.ts'
 import { brokenInvariants } from './invariants.ts'
@@ -113,7 +112,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
   const directAt = new Map<NodeId, Millis>()
   const send = (peer: NodeId, frame: Frame): void => {
     saidAt.set(peer, stepNow)
-    effects.push({ type: 'send', peer, frame: encodeFrame(frame) })
+    effects.push({ type: 'send', peer, frame })
   }
   const publish = (kind: GossipKind, bytes: Uint8Array): void =>
     void effects.push({ type: 'publish', message: encodeGossip(kind, bytes) })
@@ -130,7 +129,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
     open: init.open,
     links: () => redial.links(),
     send,
-    sendBytes: (peer, frame) => effects.push({ type: 'send', peer, frame }),
+    sendAside: (peer, frame) => effects.push({ type: 'send', peer, frame }),
     publish,
     isReaped: node => roster.members.get(node)?.reaped === true,
     take: (now, items, onNews) => void take(now, items, onNews),
@@ -395,12 +394,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       case 'frame':
         if (revoked.has(input.peer)) return
         roster.heard(now, input.peer)
-        try {
-          takeFrame(now, input.peer, decodeFrame(input.frame))
-        } catch (error) {
-          if (!(error instanceof FleetError)) throw error
-          effects.push({ type: 'misbehaved', peer: input.peer, reason: error.message })
-        }
+        takeFrame(now, input.peer, input.frame)
         return tellDoubted(now, input.peer)
       case 'heard':
         roster.heard(now, input.peer)

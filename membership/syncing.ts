@@ -1,7 +1,7 @@
 import { type Digest, documentId, type Millis, type NodeId, type Random } from '../protocol/index.ts'
 import { answerDigests, answerParts, createPuller, itemFrames, lackedBy, offerFor } from './antientropy.ts'
 import { type Bucket, createBucket } from './bucket.ts'
-import { encodeFrame, type Frame, type Item, MAX_WANTED } from './frames.ts'
+import { type Frame, type Item, MAX_WANTED } from './frames.ts'
 import { isOutdated, subjectOf } from './heard.ts'
 import type { Profile } from './profiles.ts'
 import type { Table } from './table.ts'
@@ -51,8 +51,8 @@ export interface SyncingInit {
   readonly open: MembershipInit['open']
   readonly links: () => ReadonlyMap<NodeId, unknown>
   send(peer: NodeId, frame: Frame): void
-  /** The same for bytes that go to many; it counts as nothing said. */
-  sendBytes(peer: NodeId, frame: Uint8Array): void
+  /** The same, but it counts as nothing said. */
+  sendAside(peer: NodeId, frame: Frame): void
   publish(kind: Item[0], bytes: Uint8Array): void
   /** Whether a member is kept only so that what others still say of it is no news. */
   isReaped(node: NodeId): boolean
@@ -72,13 +72,8 @@ export function createSyncing(init: SyncingInit): Syncing {
   /** Comparisons that wait for calm: with these peers; with all but who brought much news, unless several did; with anybody. */
   const owed = { at: NEVER, latest: NEVER, peers: new Set<NodeId>(), sources: new Set<NodeId>(), anybody: false }
   const lately = { since: 0, news: 0, calmAt: 0 }
-  let digestFrame: { of: readonly number[]; frame: Uint8Array } | undefined
 
-  const sendDigests = (peer: NodeId): void => {
-    const digests = table.digests()
-    if (digestFrame?.of !== digests) digestFrame = { of: digests, frame: encodeFrame({ type: 'digest', digests }) }
-    init.sendBytes(peer, digestFrame.frame)
-  }
+  const sendDigests = (peer: NodeId): void => init.sendAside(peer, { type: 'digest', digests: table.digests() })
   const learned = (now: Millis, count: number): void => {
     if (now - lately.since > EAGER) {
       lately.since = now

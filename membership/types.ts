@@ -13,7 +13,7 @@ import type {
 } from '../protocol/index.ts'
 import type { Atlas } from './atlas.ts'
 import type { Knock } from './evidence.ts'
-import type { GossipKind } from './frames.ts'
+import type { Frame, GossipKind } from './frames.ts'
 import type { MemberView } from './members.ts'
 import type { Profile } from './profiles.ts'
 
@@ -79,7 +79,8 @@ export type Input =
     }
   /** What came of a `knock`. */
   | { readonly type: 'knocked'; readonly peer: NodeId; readonly answer: Knock }
-  | { readonly type: 'frame'; readonly peer: NodeId; readonly frame: Uint8Array }
+  /** As `decodeFrame` gives it, which has looked at its bounds. */
+  | { readonly type: 'frame'; readonly peer: NodeId; readonly frame: Frame }
   | { readonly type: 'heard'; readonly peer: NodeId }
   | { readonly type: 'gossip'; readonly heard: Heard }
   /** Addresses at which some member should be, from the operator or from mDNS. Tried until one answers. */
@@ -101,7 +102,7 @@ export type Input =
 export type Effect =
   /** The next `wake` is wanted then, whatever was said before. Not repeated while it holds. */
   | { readonly type: 'wakeAt'; readonly at: Millis }
-  | { readonly type: 'send'; readonly peer: NodeId; readonly frame: Uint8Array }
+  | { readonly type: 'send'; readonly peer: NodeId; readonly frame: Frame }
   /** A sign of life, which spares the peer a probe: it is told `heard`. Nearly all that a quiet fleet says. */
   | { readonly type: 'beat'; readonly peer: NodeId }
   | { readonly type: 'publish'; readonly message: Uint8Array }
@@ -109,8 +110,6 @@ export type Effect =
   /** Begin a connection to each of these and end it at once: all that is asked is whether the host answers within `timeout` milliseconds. */
   | { readonly type: 'knock'; readonly peer: NodeId; readonly addresses: readonly Address[]; readonly timeout: number }
   | { readonly type: 'disconnect'; readonly peer: NodeId }
-  /** The peer sent what no honest one sends. */
-  | { readonly type: 'misbehaved'; readonly peer: NodeId; readonly reason: string }
   /** Where members are, to be kept on disk in place of what was: the next life begins with it. */
   | { readonly type: 'peers'; readonly peers: readonly (readonly [NodeId, readonly Address[]])[] }
   | { readonly type: 'event'; readonly event: MemberEvent; readonly member: MemberView }

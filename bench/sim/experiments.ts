@@ -1,6 +1,6 @@
 import type { MemberEvent } from '../../membership/index.ts'
 import { seededRandom } from '../../protocol/index.ts'
-import { createWorld, type Host, type World } from '../../test/sim/membership/index.ts'
+import { createWorld, type Host, type World, type WorldOptions } from '../../test/sim/membership/index.ts'
 
 // Each experiment is a fleet of its own under the virtual clock, profile lan, with the latencies of the simulator (1 to 4 ms a frame).
 // Vitals are not said: they say how a host is and nothing of whether it is there, and ten thousand of them that everybody hears are a
@@ -34,8 +34,12 @@ interface Fleet {
   readonly updates: { count: number; last: number }
 }
 
-/** `assembled`: so many are there from the start; the others have not been started. */
-function fleet(nodes: number, loss = 0, assembled = nodes): Fleet {
+interface Setting extends Pick<WorldOptions, 'loss' | 'frames'> {
+  /** So many are there from the start; the others have not been started. */
+  readonly assembled?: number
+}
+
+function fleet(nodes: number, { loss = 0, frames = 'counted', assembled = nodes }: Setting = {}): Fleet {
   const wrong = { both: 0, faulty: 0 }
   const right = { count: 0, first: Number.POSITIVE_INFINITY, last: 0 }
   const updates = { count: 0, last: 0 }
@@ -56,7 +60,7 @@ function fleet(nodes: number, loss = 0, assembled = nodes): Fleet {
       wronged.add(of)
     }
   }
-  const world = createWorld({ seed: SEED, nodes, loss, vitals: 'never', gossipGrain: GOSSIP_HOP, onEvent })
+  const world = createWorld({ seed: SEED, nodes, loss, frames, vitals: 'never', gossipGrain: GOSSIP_HOP, onEvent })
   showProgress(world)
   if (assembled > 0) {
     world.startTogether(world.hosts.slice(0, assembled))
@@ -152,7 +156,7 @@ const LOSS_LASTS = 60
 const lossy =
   (share: number): Experiment =>
   nodes => {
-    const it = fleet(nodes, share)
+    const it = fleet(nodes, { loss: share })
     const before = { ...it.world.sent }
     it.world.run(LOSS_LASTS * 1_000)
     const { bytes, gossipBytes, statements } = it.world.sent
@@ -188,7 +192,7 @@ function heldFailed({ world, faulty }: Fleet): number {
 /** How often it is on and off. What 10 000 nodes hear of one time takes ten minutes. */
 const cyclesFor = (nodes: number): number => (nodes > 1_000 ? 1 : 3)
 const deafTwenty: Experiment = nodes => {
-  const it = fleet(nodes)
+  const it = fleet(nodes, { frames: 'handed' })
   const cycles = cyclesFor(nodes)
   for (const host of some(it.world, nodes / 100)) it.faulty.add(host)
   const held: number[] = []
@@ -208,7 +212,7 @@ const deafTwenty: Experiment = nodes => {
 }
 
 const lossOnOne: Experiment = nodes => {
-  const it = fleet(nodes)
+  const it = fleet(nodes, { frames: 'handed' })
   for (const host of some(it.world, nodes / 100)) {
     host.loss.in = 0.8
     host.loss.out = 0.8
@@ -222,7 +226,7 @@ const lossOnOne: Experiment = nodes => {
 }
 
 const stalls: Experiment = nodes => {
-  const it = fleet(nodes)
+  const it = fleet(nodes, { frames: 'handed' })
   const { world } = it
   const random = seededRandom(SEED)
   for (const host of some(world, nodes / 20)) {
@@ -239,7 +243,7 @@ const stalls: Experiment = nodes => {
 }
 
 const partition: Experiment = nodes => {
-  const { world } = fleet(nodes)
+  const { world } = fleet(nodes, { frames: 'handed' })
   const half = nodes / 2
   const sides = [world.hosts.slice(0, half), world.hosts.slice(half)] as const
   const held = (count: number): boolean => world.hosts.every(host => host.process!.failed.size === count)
@@ -257,7 +261,7 @@ const partition: Experiment = nodes => {
 const joined =
   (share: number): Experiment =>
   nodes => {
-    const { world } = fleet(nodes, 0, nodes * (1 - share))
+    const { world } = fleet(nodes, { assembled: nodes * (1 - share) })
     const before = { ...world.sent }
     for (const host of world.hosts.filter(each => each.process === undefined)) {
       world.start(host)

@@ -4,7 +4,10 @@ import {
   type Bucket,
   createBucket,
   createMembership,
+  decodeFrame,
   decodeGossip,
+  encodeFrame,
+  type Frame,
   type GossipKind,
   type Heard,
   type MemberEvent,
@@ -192,6 +195,17 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     for (const effect of machine.step(exactNow(), next)) perform(effect, step)
   }
 
+  const takeFrame = (peer: NodeId, bytes: Uint8Array): void => {
+    let frame: Frame
+    try {
+      frame = decodeFrame(bytes)
+    } catch (error) {
+      log.warn({ peer }, `peer ${peer} sent garbage and is disconnected: ${toFleetError(error).message}`)
+      return network.disconnect(peer)
+    }
+    input({ type: 'frame', peer, frame })
+  }
+
   const perform = (effect: MembershipEffect, step: number): void => {
     switch (effect.type) {
       case 'wakeAt':
@@ -210,7 +224,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
         )
         return
       case 'send':
-        network.send(effect.peer, effect.frame)
+        network.send(effect.peer, encodeFrame(effect.frame))
         return
       case 'beat':
         network.beat(effect.peer)
@@ -243,10 +257,6 @@ export async function createMembers(init: MembersInit): Promise<Members> {
           .then(answer => input({ type: 'knocked', peer: effect.peer, answer }))
         return
       case 'disconnect':
-        network.disconnect(effect.peer)
-        return
-      case 'misbehaved':
-        log.warn({ peer: effect.peer }, `peer ${effect.peer} sent garbage and is disconnected: ${effect.reason}`)
         network.disconnect(effect.peer)
         return
       case 'peers':
@@ -338,7 +348,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     events: {
       linkUp: peer => input({ type: 'linkUp', peer }),
       linkDown: peer => input({ type: 'linkDown', peer }),
-      frame: (peer, frame) => input({ type: 'frame', peer, frame }),
+      frame: takeFrame,
       heard: peer => input({ type: 'heard', peer }),
       discovered: (peer, addresses) => input({ type: 'join', addresses, peer }),
     },

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createBucket } from '../../membership/bucket.ts'
-import { encodeFrame } from '../../membership/frames.ts'
+import type { Frame } from '../../membership/frames.ts'
 import { millis } from '../../protocol/index.ts'
 import { bench, nodeNumber, record, T0 } from './support.ts'
 
@@ -57,7 +57,7 @@ test('a neighbour that floods its link with digests is answered now and then', (
   const one = bench()
   one.hear({ kind: 'record', statement: record(A) })
   one.give({ type: 'linkUp', peer: A })
-  const digest = encodeFrame({ type: 'digest', digests: Array.from({ length: 128 }, () => 1) })
+  const digest: Frame = { type: 'digest', digests: Array.from({ length: 128 }, () => 1) }
   let answers = 0
   for (let times = 0; times < 1_000; times++)
     if (one.give({ type: 'frame', peer: A, frame: digest }).some(effect => effect.type === 'send')) answers += 1

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { decodeFrame, encodeFrame, type Frame } from '../../membership/frames.ts'
+import type { Frame } from '../../membership/frames.ts'
 import type { MembershipEffect } from '../../membership/index.ts'
 import { documentId, encode, encodeDocument } from '../../protocol/index.ts'
 import { bench, nodeNumber, record } from './support.ts'
@@ -12,7 +12,7 @@ const under = (signature: number): Uint8Array =>
 const [good, varied, forged] = [under(1), under(2), under(3)]
 
 const sent = (effects: readonly MembershipEffect[]): Frame[] =>
-  effects.flatMap(effect => (effect.type === 'send' ? [decodeFrame(effect.frame)] : []))
+  effects.flatMap(effect => (effect.type === 'send' ? [effect.frame] : []))
 
 function linked() {
   const one = bench({
@@ -22,7 +22,7 @@ function linked() {
     one.hear({ kind: 'record', statement: record(node) })
     one.give({ type: 'linkUp', peer: node })
   }
-  const frame = (peer: typeof A, each: Frame) => one.give({ type: 'frame', peer, frame: encodeFrame(each) })
+  const frame = (peer: typeof A, each: Frame) => one.give({ type: 'frame', peer, frame: each })
   return { one, frame }
 }
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { decodeFrame, encodeFrame } from '../../membership/frames.ts'
+import type { Frame } from '../../membership/frames.ts'
 import type { Heard, MembershipEffect } from '../../membership/index.ts'
 import { bench, dismissal, nodeNumber, record, suspicion } from './support.ts'
 
@@ -12,12 +12,12 @@ function answers(kind: 'suspicion' | 'dismissal', version: { epoch: number; seq:
   const at = bench({ epoch: 2, open: () => heard })
   at.hear({ kind: 'record', statement: record(peer) })
   at.give({ type: 'linkUp', peer })
-  const frame = encodeFrame({ type: 'items', items: [[kind, statement.bytes]], last: false })
+  const frame: Frame = { type: 'items', items: [[kind, statement.bytes]], last: false }
   return at.give({ type: 'frame', peer, frame }).flatMap(recordsIn)
 }
 const recordsIn = (effect: MembershipEffect): Uint8Array[] => {
   if (effect.type !== 'send' || effect.peer !== peer) return []
-  const frame = decodeFrame(effect.frame)
+  const { frame } = effect
   return frame.type === 'items' ? frame.items.filter(([kind]) => kind === 'record').map(([, bytes]) => bytes) : []
 }
 

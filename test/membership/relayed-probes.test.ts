@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { ORIGIN } from '../../membership/coordinates.ts'
-import { decodeFrame, decodeGossip, encodeFrame, type Frame } from '../../membership/frames.ts'
+import { decodeGossip, type Frame } from '../../membership/frames.ts'
 import type { MembershipEffect } from '../../membership/index.ts'
 import { type Coordinate, decode, LIMITS, packCoordinate, unpackCoordinate, type Vitals } from '../../protocol/index.ts'
 import { type Bench, bench, nodeNumber, record, vitals } from './support.ts'
@@ -18,9 +18,9 @@ const known = (...links: (typeof PEER)[]): Bench => {
   return one
 }
 const frames = (effects: readonly MembershipEffect[], peer: typeof PEER): Frame[] =>
-  effects.flatMap(effect => (effect.type === 'send' && effect.peer === peer ? [decodeFrame(effect.frame)] : []))
+  effects.flatMap(effect => (effect.type === 'send' && effect.peer === peer ? [effect.frame] : []))
 const hear = (one: Bench, peer: typeof PEER, frame: Frame): MembershipEffect[] =>
-  one.give({ type: 'frame', peer, frame: encodeFrame(frame) })
+  one.give({ type: 'frame', peer, frame })
 
 test('a probe is answered at once, with where this node stands', () => {
   const one = known(PEER)
@@ -70,12 +70,6 @@ test('a place that a member says in its vitals is known to those who never measu
   expect(one.machine.member(SUBJECT)!.coordinate).toEqual(place)
   one.hear({ kind: 'vitals', statement: vitals(SUBJECT, { seq: 2 }) })
   expect(one.machine.member(SUBJECT)!.coordinate).toEqual(place)
-})
-
-test('an answer with a coordinate out of range costs its sender the link', () => {
-  const one = known(PEER)
-  const frame = encodeFrame({ type: 'ack', serial: 1, coordinate: { ...place, height: 11 } })
-  expect(one.give({ type: 'frame', peer: PEER, frame }).map(({ type }) => type)).toContain('misbehaved')
 })
 
 test('some seconds after the first measurement the whole fleet is told where this node stands, and then there is quiet', () => {

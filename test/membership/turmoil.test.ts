@@ -1,15 +1,14 @@
 import { expect, test } from 'vitest'
 import { BUCKETS } from '../../membership/digest-tree.ts'
-import { decodeFrame, encodeFrame, type Frame, type Key } from '../../membership/frames.ts'
+import type { Frame, Key } from '../../membership/frames.ts'
 import { lan, type MembershipEffect } from '../../membership/index.ts'
 import type { NodeId } from '../../protocol/index.ts'
 import { type Bench, bench, nodeNumber, record, vitals } from './support.ts'
 
 const [PEER, NOISY] = [nodeNumber(1), nodeNumber(2)]
 const sentTo = (peer: NodeId, effects: readonly MembershipEffect[]): string[] =>
-  effects.flatMap(effect => (effect.type === 'send' && effect.peer === peer ? [decodeFrame(effect.frame).type] : []))
-const say = (it: Bench, peer: NodeId, frame: Frame): string[] =>
-  sentTo(peer, it.give({ type: 'frame', peer, frame: encodeFrame(frame) }))
+  effects.flatMap(effect => (effect.type === 'send' && effect.peer === peer ? [effect.frame.type] : []))
+const say = (it: Bench, peer: NodeId, frame: Frame): string[] => sentTo(peer, it.give({ type: 'frame', peer, frame }))
 
 let seq = 0
 function storm(it: Bench): void {

@@ -19,6 +19,8 @@ interface Plan {
   readonly assembles: number
   /** In one schedule in so many the vitals of steady members are gossiped as well. */
   readonly vitals: number
+  /** In one schedule in so many frames go through the codec, which then takes a third of the time. */
+  readonly coded: number
   readonly steps: number
   /** After a step: up to `brief`, and one time in `seldom` up to `long`. */
   readonly waits: { readonly brief: number; readonly seldom: number; readonly long: number }
@@ -29,6 +31,7 @@ const SMALL_PLAN: Plan = {
   losses: [0, 0, 0.3],
   assembles: 1,
   vitals: 1,
+  coded: 1,
   steps: 12,
   waits: { brief: 3_000, seldom: 4, long: 60_000 },
   rest: 30_000,
@@ -38,6 +41,7 @@ const LARGE_PLAN: Plan = {
   losses: [0, 0, 0, 0, 0, 0, 0, 0, 0.01, 0.05, 0.1, 0.3],
   assembles: 12,
   vitals: 4,
+  coded: 20,
   steps: 6,
   waits: { brief: 2_500, seldom: 8, long: 20_000 },
   rest: 5_000,
@@ -71,7 +75,8 @@ export function runSchedule(options: Partial<WorldOptions> & { seed: number }): 
   const loss = random.pick(plan.losses)!
   const intermittent = random.int(3)
   const vitals = random.int(plan.vitals) > 0 ? 'synced' : 'gossiped'
-  const world = createWorld({ profile: local(), loss, intermittent, vitals, ...options, nodes })
+  const frames = options.seed % plan.coded === 0 ? 'coded' : 'handed'
+  const world = createWorld({ profile: local(), loss, intermittent, vitals, frames, ...options, nodes })
   const log: string[] = loss === 0 ? [] : [`loss ${loss}`]
   try {
     if (random.int(plan.assembles) === 0) assemble(world)

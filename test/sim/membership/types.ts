@@ -30,6 +30,11 @@ export interface WorldOptions {
    * not gossiped; `never`: they are not said.
    */
   readonly vitals?: 'gossiped' | 'synced' | 'never'
+  /**
+   * What is done to a frame on its way. `coded`, unless told: encoded and decoded, as between daemons; `counted`: handed over as it is, and
+   * its bytes are counted; `handed`: not even that.
+   */
+  readonly frames?: 'coded' | 'counted' | 'handed'
   /** A node reads the gossip that has come for it so often, which is then what a hop takes. Milliseconds; 1 unless told. */
   readonly gossipGrain?: number
   /** Called whenever a host tells of a member. */

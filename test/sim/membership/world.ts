@@ -1,7 +1,10 @@
 import {
   createAtlas,
   createMembership,
+  decodeFrame,
   decodeGossip,
+  encodeFrame,
+  type Frame,
   lan,
   type Membership,
   type MembershipEffect,
@@ -87,6 +90,14 @@ export function createWorld(options: WorldOptions): World {
     tell,
   })
 
+  /** Throws where a daemon would take it for garbage. */
+  const carried = (frame: Frame): Frame => {
+    if (options.frames === 'handed') return frame
+    const bytes = encodeFrame(frame)
+    sent.bytes += bytes.byteLength
+    return options.frames === 'counted' ? frame : decodeFrame(bytes)
+  }
+
   // ---- processes ----
 
   const step = (process: Process, input: MembershipInput): void => {
@@ -105,8 +116,7 @@ export function createWorld(options: WorldOptions): World {
       }
       case 'send':
         sent.frames += 1
-        sent.bytes += effect.frame.byteLength
-        return links.deliver(process, effect.peer, { type: 'frame', peer: host.id, frame: effect.frame })
+        return links.deliver(process, effect.peer, { type: 'frame', peer: host.id, frame: carried(effect.frame) })
       case 'beat':
         sent.frames += 1
         return links.deliver(process, effect.peer, { type: 'heard', peer: host.id })
@@ -119,9 +129,6 @@ export function createWorld(options: WorldOptions): World {
         return links.knock(process, effect)
       case 'disconnect':
         return links.disconnect(process, effect.peer)
-      case 'misbehaved':
-        violations.push(`${host.index} took a frame of ${byId.get(effect.peer)!.index} for garbage: ${effect.reason}`)
-        return
       case 'peers':
         host.disk.peers = effect.peers
         return
