@@ -38,8 +38,8 @@ export function answerDigests(table: Table, theirs: readonly number[]): (Keys | 
     const low = theirs[2 * bucket + 1]
     if (ours[2 * bucket] === high && ours[2 * bucket + 1] === low) continue
     // Who has nothing there lacks all of it.
-    const parts = high === 0 && low === 0 ? undefined : table.parts(bucket)
-    if (parts !== undefined && parts.size > LISTED) buckets.push([bucket, parts.digests])
+    const isEmpty = high === 0 && low === 0
+    if (!isEmpty && table.exceeds(bucket, LISTED)) buckets.push([bucket, table.parts(bucket)])
     else listed.push(bucket)
   }
   const keys = keysIn(table, listed)
@@ -50,7 +50,7 @@ export function answerDigests(table: Table, theirs: readonly number[]): (Keys | 
 export function answerParts(table: Table, { buckets }: Parts): Keys[] {
   const differing = new Set<number>()
   for (const [bucket, theirs] of new Map(buckets)) {
-    const ours = table.parts(bucket).digests
+    const ours = table.parts(bucket)
     for (let at = 0; at < ours.length; at++)
       if (ours[at] !== theirs[at]) differing.add(numberOf({ bucket, part: at >> 3 }))
   }

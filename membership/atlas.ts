@@ -29,7 +29,10 @@ export interface Atlas {
   derived<T extends object>(from: object, by: object | number, make: () => T): T
 }
 
-/** `shared`: by several machines of one process, as in the simulator. Then seats are kept for ever, and so is what is derived, which is made once. */
+/** So many derived values are kept, and then all are let go: nearly all are asked for only while one statement goes round. */
+const MAX_DERIVED = 400_000
+
+/** `shared`: by several machines of one process, as in the simulator. Then seats are kept for ever, and what is derived is made once for all. */
 export function createAtlas({ shared = false } = {}): Atlas {
   const byNode = new Map<NodeId, Seat>()
   const holders: number[] = []
@@ -38,6 +41,7 @@ export function createAtlas({ shared = false } = {}): Atlas {
   const rings: Seat[][] = Array.from({ length: RINGS }, () => [])
   const buckets = createFiling<Seat>()
   const made = new Map<object, Map<object | number, object>>()
+  let madeCount = 0
   /** Where each seat was last found, by slot and ring: asked for again and again, and it only moves when somebody sits down before it. */
   let found = new Int32Array(0)
   /** One statement has its subject looked up a dozen times in a row. */
@@ -111,6 +115,8 @@ export function createAtlas({ shared = false } = {}): Atlas {
       if (entry === undefined) {
         entry = make()
         all.set(by, entry)
+        madeCount += 1
+        if (madeCount % MAX_DERIVED === 0) made.clear()
       }
       return entry
     },

@@ -29,8 +29,10 @@ export const numberOf = ({ bucket, part }: Leaf): number => BUCKETS * (bucket + 
 export interface Filing<T> {
   add(leaf: Leaf, thing: T): void
   delete(leaf: Leaf, thing: T): void
-  in(bucket: number): Iterable<T>
+  in(bucket: number): ReadonlySet<T>
 }
+
+const EMPTY: ReadonlySet<never> = new Set()
 
 export function createFiling<T>(): Filing<T> {
   const buckets = new Map<number, Set<T>>()
@@ -45,6 +47,6 @@ export function createFiling<T>(): Filing<T> {
         if (things?.delete(thing) && things.size === 0) buckets.delete(bucket)
       }
     },
-    in: bucket => buckets.get(bucket) ?? [],
+    in: bucket => buckets.get(bucket) ?? EMPTY,
   }
 }

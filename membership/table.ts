@@ -31,6 +31,8 @@ export interface Entry extends Sum {
   readonly suspected: boolean
   /** Of each version one at most, none older than the record; the one of this very version counts. */
   readonly dismissals: readonly Statement<Dismissal>[]
+  /** All of that as versions, for comparing. */
+  readonly key: Key
 }
 
 /** The entries by node. */
@@ -61,8 +63,10 @@ export interface Table {
   dropSuspicionsBy(observer: NodeId): NodeId[]
   /** Two 32-bit numbers a bucket: the exclusive or of the ids of the statements in it. */
   digests(): readonly number[]
-  /** The digests of the parts of a bucket at the top, PARTS_BYTES in all, and how many entries and documents are in it. */
-  parts(bucket: number): { readonly digests: Buffer; readonly size: number }
+  /** The digests of the parts of a bucket at the top, PARTS_BYTES in all. */
+  parts(bucket: number): Buffer
+  /** Whether more than so many entries and documents are in a bucket. */
+  exceeds(bucket: number, count: number): boolean
   /** What is held in a bucket of either level. */
   keys(bucket: number): { members: Key[]; documents: Digest[] }
   key(node: NodeId): Key | undefined
@@ -281,29 +285,32 @@ export function createTable(atlas: Atlas): Table {
     parts(bucket) {
       const digests = Buffer.allocUnsafe(PARTS_BYTES).fill(0)
       const words = new DataView(digests.buffer, digests.byteOffset, PARTS_BYTES)
-      let size = 0
       const add = (part: number, sum: Sum | undefined): void => {
         if (sum === undefined) return
         words.setInt32(8 * part, words.getInt32(8 * part) ^ sum.high)
         words.setInt32(8 * part + 4, words.getInt32(8 * part + 4) ^ sum.low)
-        size += 1
       }
       for (const { part, slot } of atlas.buckets.in(bucket)) add(part, held[slot])
       for (const id of filed.in(bucket)) add(leafOf(id).part, sumOf(id))
-      return { digests, size }
+      return digests
+    },
+    exceeds(bucket, count) {
+      let size = filed.in(bucket).size
+      for (const { slot } of atlas.buckets.in(bucket)) {
+        if (size > count) break
+        if (held[slot] !== undefined) size += 1
+      }
+      return size > count
     },
     keys(bucket) {
       const members: Key[] = []
       for (const { slot } of atlas.buckets.in(bucket)) {
         const entry = held[slot]
-        if (entry !== undefined) members.push(keyOf(entry))
+        if (entry !== undefined) members.push(entry.key)
       }
       return { members, documents: [...filed.in(bucket)] }
     },
-    key(node) {
-      const entry = at(node)
-      return entry === undefined ? undefined : keyOf(entry)
-    },
+    key: node => at(node)?.key,
     stats: () => ({ documents: documents.size, documentBytes, orphans: orphans.size }),
     copy(other) {
       held = atlas.seats.map((_, slot) => other.entries.at(slot))
@@ -353,30 +360,18 @@ function entryOf(record: Statement<NodeRecord>, { vitals, ...held }: Besides): E
     suspicions: suspicions.size === 0 ? NOTHING.suspicions : suspicions,
     suspected: [...suspicions.values()].some(suspicion => counts(record, suspicion)),
     dismissals: dismissals.length === 0 ? NOTHING.dismissals : dismissals,
+    key: keyOf(record, vitals, [...suspicions.values(), ...dismissals]),
     high,
     low,
   }
 }
 const sumOf = (id: Digest): Sum => ({ high: word(id, 0), low: word(id, 1) })
 
-/** Asked for in every sync, and an entry never changes. */
-const keyOf = (entry: Entry): Key => {
-  let key = keysMade.get(entry)
-  if (key === undefined) {
-    key = makeKey(entry)
-    keysMade.set(entry, key)
-  }
-  return key
-}
-const keysMade = new WeakMap<Entry, Key>()
-const makeKey = ({ node, record, vitals, suspicions, dismissals }: Entry): Key => ({
-  node,
+const keyOf = (record: Entry['record'], vitals: Entry['vitals'], claims: readonly Statement<unknown>[]): Key => ({
+  node: record.body.node,
   record: rankOf(record),
   vitals: vitals === undefined ? null : rankOf(vitals),
-  claims:
-    suspicions.size + dismissals.length === 0
-      ? NO_IDS
-      : [...suspicions.values(), ...dismissals].map(({ id }) => word(id, 0) >>> 0),
+  claims: claims.length === 0 ? NO_IDS : claims.map(({ id }) => word(id, 0) >>> 0),
 })
 const NO_IDS: readonly number[] = []
 const rankOf = (statement: Statement<NodeRecord | Vitals>): Rank => [

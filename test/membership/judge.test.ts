@@ -43,6 +43,7 @@ beforeEach(() => {
       suspicions: new Map(),
       dismissals: [],
       suspected: true,
+      key: { node, record: [1, 0, 1, 0], vitals: null, claims: [] },
       high: 0,
       low: 0,
     },

@@ -23,7 +23,7 @@ export function createWheel(start: number): Wheel {
   let near = 0
 
   const turn = (): void => {
-    slots[now % SPAN] = []
+    if (taken > 0) slots[now % SPAN] = []
     taken = 0
     now += 1
     for (let at = far.peek(); at !== undefined && at < now + SPAN; at = far.peek()) put(far.next()!)
