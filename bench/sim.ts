@@ -1,5 +1,5 @@
-// Fleets of 100, 1 000 and 10 000 simulated nodes: `npm run bench:sim -- [--sizes 100,1000] [--only load,crash-one] [--minutes 10]`.
-// Each experiment is a process of its own with a heap of 8 GiB at most and `--minutes` of CPU to be done in. Named by `--only`, it is run
+// Fleets of 100, 1 000 and 10 000 simulated nodes: `npm run bench:sim -- [--sizes 100,1000] [--only load,crash-one] [--minutes 10] [--gib 8]`.
+// Each experiment is a process of its own with a heap of `--gib` at most and `--minutes` of CPU to be done in. Named by `--only`, it is run
 // with sizes too that are left out by default. What was not run this time stays in the results as it was.
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -18,6 +18,7 @@ export interface Run {
   readonly cpuSeconds: number
   readonly peakBytes: number
   readonly processor: string
+  readonly node: string
 }
 
 interface Missing {
@@ -31,12 +32,12 @@ interface Results {
   readonly missing: readonly Missing[]
 }
 
-const HEAP_MIB = 8_192
 const { values } = parseArgs({
   options: {
     sizes: { type: 'string', default: '100,1000,10000' },
     only: { type: 'string' },
     minutes: { type: 'string', default: '10' },
+    gib: { type: 'string', default: '8' },
   },
 })
 const results = join(import.meta.dirname, 'results')
@@ -68,7 +69,7 @@ try {
 print(load())
 
 function run(name: string, nodes: number): void {
-  const flags = [`--max-old-space-size=${HEAP_MIB}`, '--max-semi-space-size=256']
+  const flags = [`--max-old-space-size=${1_024 * Number(values.gib)}`, '--max-semi-space-size=256']
   // CPU and not the clock, which says as much of who else uses the machine.
   const limited = `ulimit -t ${Number(values.minutes) * 60}; exec "$@"`
   const child = spawnSync('sh', ['-c', limited, 'sh', process.execPath, ...flags, bundle, name, String(nodes)], {

@@ -15,5 +15,6 @@ process.stdout.write(
     // Linux counts in KiB.
     peakBytes: process.resourceUsage().maxRSS * 1_024,
     processor: cpus()[0]?.model,
+    node: process.version,
   })}\n`,
 )
