@@ -13,7 +13,7 @@ const FROM_COMMONJS =
  */
 const DAEMON_LINE =
   '#!/usr/bin/env -S MALLOC_ARENA_MAX=1 MALLOC_MMAP_THRESHOLD_=32768 MALLOC_TRIM_THRESHOLD_=65536 MALLOC_TOP_PAD_=16384 ' +
-  'node --max-semi-space-size=2 --optimize-for-size --no-memory-reducer --interrupt-budget=2000000 --no-sparkplug --single-threaded-gc'
+  'node --max-semi-space-size=2 --optimize-for-size --no-memory-reducer --no-sparkplug --single-threaded-gc'
 // Linux cuts off what is longer and starts the rest without a word (BINPRM_BUF_SIZE; execve(2), since 5.1).
 if (DAEMON_LINE.length > 254) throw new Error(`the daemon's first line has ${DAEMON_LINE.length} characters`)
 

@@ -1,3 +1,4 @@
+import './late-compiling.ts'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
