@@ -17,8 +17,8 @@ const VERSION = typeof __VERSION__ === 'undefined' ? '0.0.0-source' : __VERSION_
 const STOP_LIMIT = 15_000
 /** How long a stop may take that ends the programs too. Milliseconds. */
 const LEAVE_LIMIT = 180_000
-/** A signal that comes again within so long is the same one, by way of the launcher. Milliseconds. */
-const SAME_SIGNAL = 200
+/** A signal that comes again within so long is the same one, by way of the launcher or of npm. Milliseconds. */
+const SAME_SIGNAL = 1_000
 
 async function main(): Promise<void> {
   const loaded = await loadConfig(process.argv.slice(2), process.env, VERSION)
@@ -52,12 +52,12 @@ async function main(): Promise<void> {
       },
     )
   }
-  // A terminal, and a unit with KillMode=control-group, tell the launcher and us: what the launcher passes on is not a second signal.
+  // A terminal, and a unit with KillMode=control-group, tell us and whoever started us: what that one passes on is not a second signal.
   let told = Number.NEGATIVE_INFINITY
   const onSignal = (leave: boolean) => () => {
     const before = told
     told = performance.now()
-    if (process.env.FLEET_LAUNCHER !== undefined && told - before <= SAME_SIGNAL) return
+    if (told - before <= SAME_SIGNAL) return
     // A second signal means now. One that comes while it leaves, because somebody asked for that over the API, is the first.
     if (before !== Number.NEGATIVE_INFINITY) process.exit(1)
     if (stopping === 'leave') notify(`EXTEND_TIMEOUT_USEC=${LEAVE_LIMIT * 1_000}`, log)

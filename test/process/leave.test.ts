@@ -22,3 +22,19 @@ test('a stop that comes while a host leaves does not cut that short, and fleetct
     await box.close()
   }
 }, 120_000)
+
+test('one Ctrl-C that comes twice, from the terminal and by way of npm, lets it leave', async () => {
+  const box = await sandbox()
+  try {
+    const daemon = await box.start({ name: 'n0', init: true })
+    // Not before it has taken the first: the kernel would make one of the two.
+    const again = (line: Buffer): void => {
+      if (line.includes('leaving the fleet')) daemon.kill('SIGINT')
+    }
+    for (const output of [daemon.process.stdout!, daemon.process.stderr!]) output.on('data', again)
+    daemon.kill('SIGINT')
+    expect(await daemon.exited()).toBe(0)
+  } finally {
+    await box.close()
+  }
+}, 120_000)
