@@ -1,5 +1,5 @@
 // Builds dist/fleetd.js and dist/fleetctl.js: one file each, so that they start fast.
-// `--install` first installs the dependencies where the checkout has none.
+// `--install` first installs the dependencies unless the checkout has those of its lock file.
 import { spawnSync } from 'node:child_process'
 import { chmodSync, copyFileSync, cpSync, existsSync, readFileSync, rmSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
@@ -9,7 +9,7 @@ const FROM_COMMONJS =
 
 /**
  * How the daemon is started. It is mostly idle: a small nursery, a malloc that gives network buffers back to the system, a collection now and
- * then (daemon/tidy.ts) in place of V8's own, and late optimization with no step before it. Each with its figures in docs/decisions/0007.
+ * then (daemon/tidy.ts) in place of V8's own, and no baseline code (see also daemon/late-compiling.ts). Each with its figures in docs/decisions/0007.
  */
 const DAEMON_LINE =
   '#!/usr/bin/env -S MALLOC_ARENA_MAX=1 MALLOC_MMAP_THRESHOLD_=32768 MALLOC_TRIM_THRESHOLD_=65536 MALLOC_TOP_PAD_=16384 ' +
@@ -27,8 +27,9 @@ const APART = {
 }
 
 if (import.meta.filename === process.argv[1]) {
-  if (process.argv.includes('--install') && !existsSync('node_modules/.package-lock.json')) {
-    const { status } = spawnSync('npm', ['ci', '--no-audit', '--no-fund'], { stdio: 'inherit' })
+  if (process.argv.includes('--install') && !isInstalled('.')) {
+    // What builds is a dev dependency, which npm leaves out where NODE_ENV is production.
+    const { status } = spawnSync('npm', ['ci', '--include=dev', '--no-audit', '--no-fund'], { stdio: 'inherit' })
     if (status !== 0) process.exit(status ?? 1)
   }
   rmSync('dist', { recursive: true, force: true })
@@ -36,6 +37,20 @@ if (import.meta.filename === process.argv[1]) {
   copyLauncher('dist')
   await bundleControl('dist')
   await bundlePage('dist/page')
+}
+
+/**
+ * Whether npm has installed every package of a checkout's lock file, in its version. Optional ones, which are for other systems, may be absent.
+ * @param {string} checkout
+ */
+export function isInstalled(checkout) {
+  /** @type {(file: string) => Record<string, { version: string, optional?: boolean }>} */
+  const packagesOf = file => (existsSync(file) ? JSON.parse(readFileSync(file, 'utf8')).packages : {})
+  const installed = packagesOf(join(checkout, 'node_modules/.package-lock.json'))
+  return Object.entries(packagesOf(join(checkout, 'package-lock.json'))).every(
+    ([path, { version, optional }]) =>
+      path === '' || (path in installed ? installed[path]?.version === version : optional),
+  )
 }
 
 /**
