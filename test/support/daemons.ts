@@ -5,6 +5,7 @@ import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { stringify } from 'yaml'
+import { unseal } from '../../daemon/drivers/slot-tree.ts'
 import { eventually } from './wait.ts'
 
 /** Real fleetd and fleetctl processes from dist/ on loopback, in a temporary directory of their own. */
@@ -161,6 +162,8 @@ export async function sandbox(): Promise<Sandbox> {
       for (const daemon of running) daemon.kill('SIGKILL')
       await Promise.all([...running].map(daemon => daemon.exited()))
       killOrphans(dir)
+      // Only root may remove what is in a sealed slot.
+      await unseal(dir)
       await rm(dir, { recursive: true, force: true })
     },
   }

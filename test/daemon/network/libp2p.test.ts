@@ -2,6 +2,7 @@ import '../../../daemon/network/promise-with-resolvers.ts'
 import { spawn } from 'node:child_process'
 import { connect, createServer, type Socket } from 'node:net'
 import { createInterface } from 'node:readline'
+import { fileURLToPath } from 'node:url'
 import { afterEach, describe, expect, test } from 'vitest'
 import type { DialError } from '../../../daemon/network/index.ts'
 import { type Address, generateKeyPair, LIMITS } from '../../../protocol/index.ts'
@@ -22,7 +23,7 @@ async function member(fleet = 'fleet-one', options: Parameters<typeof libp2pMemb
 
 /** A member in a process of its own, linked to `addresses`. */
 async function child(...addresses: readonly Address[]) {
-  const script = new URL('./node-child.ts', import.meta.url).pathname
+  const script = fileURLToPath(new URL('./node-child.ts', import.meta.url))
   const process_ = spawn(process.execPath, ['--import', 'tsx', script, 'fleet-one', ...addresses], {
     stdio: ['ignore', 'pipe', 'inherit'],
   })

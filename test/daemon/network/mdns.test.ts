@@ -1,4 +1,5 @@
 import { execFile, spawnSync } from 'node:child_process'
+import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { createManners } from '../../../daemon/network/mdns.ts'
 import { type NodeId, seededRandom } from '../../../protocol/index.ts'
@@ -11,7 +12,7 @@ if (!possible) console.log('skipped: mDNS needs network namespaces (unshare -rn)
 test.skipIf(!possible)(
   'nodes of a fleet find each other by mDNS, and those of another or of none find nobody',
   async () => {
-    const script = new URL('./mdns-child.ts', import.meta.url).pathname
+    const script = fileURLToPath(new URL('./mdns-child.ts', import.meta.url))
     const command = `${ON_LOOPBACK} && exec "${process.execPath}" --import tsx "${script}"`
     const output = await new Promise<string>((resolve, reject) => {
       execFile('unshare', ['-rn', 'sh', '-c', command], { timeout: 25_000 }, (error, stdout, stderr) =>

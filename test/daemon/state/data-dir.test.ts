@@ -92,6 +92,8 @@ describe('a data directory', () => {
 
   it('of another user is left alone by root, who would write what that one can never read', async () => {
     await visit()
+    // Inherited where systemd has started the terminal.
+    vi.stubEnv('INVOCATION_ID', undefined)
     const isRoot = process.geteuid!() === 0
     if (isRoot) chownSync(join(path, 'node.key'), 1234, 1234)
     // Whoever runs this and is not root is the other user, and root is whom they are taken for.

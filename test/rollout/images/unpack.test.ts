@@ -60,7 +60,7 @@ test('a directory comes out as it went in, with long names, links and empty file
   const bytes = await bytesOf(tarOf(source, signal))
   const slot = await unpack(bytes)
   expect(await readFile(join(slot, deep, 'file'), 'utf8')).toBe('content')
-  expect((await lstat(join(slot, 'run.sh'))).mode & 0o777).toBe(0o755)
+  expect((await lstat(join(slot, 'run.sh'))).mode & 0o777).toBe(0o755 & ~process.umask())
   expect(await readlink(join(slot, 'zone'))).toBe('/etc/localtime')
   expect(Buffer.compare(await bytesOf(tarOf(slot, signal)), bytes)).toBe(0)
 })
