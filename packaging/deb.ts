@@ -81,7 +81,7 @@ async function fill(tree: string, architecture: Architecture): Promise<void> {
 function control(tree: string, version: string, architecture: Architecture): void {
   const folder = join(tree, 'DEBIAN')
   mkdirSync(folder)
-  const node = MANIFEST.engines.node.replace('>=', '')
+  const [oldestNode] = MANIFEST.engines.node.match(/[\d.]+/)!
   writeFileSync(
     join(folder, 'control'),
     [
@@ -91,7 +91,7 @@ function control(tree: string, version: string, architecture: Architecture): voi
       'Maintainer: The fleetd project <packages@fleetd.invalid>',
       'Section: admin',
       'Priority: optional',
-      `Depends: nodejs (>= ${node}), adduser, init-system-helpers (>= 1.54), libc6, libstdc++6`,
+      `Depends: nodejs (>= ${oldestNode}), adduser, init-system-helpers (>= 1.54), libc6, libstdc++6`,
       'Description: peer-to-peer daemon for fleets that replace themselves',
       ' Every host of a fleet runs it: the daemons know who is a member and how it is,',
       ' pass images to each other in verified chunks, and replace what they run, a few',
