@@ -17,7 +17,7 @@ const VERSION = typeof __VERSION__ === 'undefined' ? '0.0.0-source' : __VERSION_
 const STOP_LIMIT = 15_000
 /** How long a stop may take that ends the programs too. Milliseconds. */
 const LEAVE_LIMIT = 180_000
-/** A signal that comes again within so long is the same one, by way of the launcher or of npm. Milliseconds. */
+/** A signal that comes within so long of the first is the same one, by way of the launcher or of npm. Milliseconds. */
 const SAME_SIGNAL = 1_000
 
 async function main(): Promise<void> {
@@ -53,13 +53,12 @@ async function main(): Promise<void> {
     )
   }
   // A terminal, and a unit with KillMode=control-group, tell us and whoever started us: what that one passes on is not a second signal.
-  let told = Number.NEGATIVE_INFINITY
+  let toldAt: number | undefined
   const onSignal = (leave: boolean) => () => {
-    const before = told
-    told = performance.now()
-    if (told - before <= SAME_SIGNAL) return
+    if (toldAt !== undefined && performance.now() - toldAt <= SAME_SIGNAL) return
     // A second signal means now. One that comes while it leaves, because somebody asked for that over the API, is the first.
-    if (before !== Number.NEGATIVE_INFINITY) process.exit(1)
+    if (toldAt !== undefined) process.exit(1)
+    toldAt = performance.now()
     if (stopping === 'leave') notify(`EXTEND_TIMEOUT_USEC=${LEAVE_LIMIT * 1_000}`, log)
     stop({ leave })
   }
