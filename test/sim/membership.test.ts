@@ -1,13 +1,19 @@
 import { expect, test } from 'vitest'
 import { lan } from '../../membership/index.ts'
 import { assemble, createWorld, type Fault, type Host, type World, type WorldOptions } from './membership/index.ts'
-import { runSchedule } from './membership/schedule.ts'
+import { runSchedule, sizeBetween } from './membership/schedule.ts'
 
 // A slice of what `npm run sim:membership -- --schedules 1000` runs in full, and the situations that operators know by name.
 
 test('no schedule of crashes, pauses, partitions, moves and restarts breaks M1, M2 or M3', () => {
   for (let seed = 1; seed <= 50; seed++) expect(runSchedule({ seed })).toEqual([])
 }, 120_000)
+
+test.each([806_873, 807_361])(
+  'who has just restarted, and first hears of a member after it was pruned, ends with it pruned too (seed %i)',
+  seed => expect(runSchedule({ seed, nodes: sizeBetween(50, 200, seed) })).toEqual([]),
+  120_000,
+)
 
 // Each check of the harness is seen to notice a daemon that is broken on purpose.
 test.each<[Fault, RegExp]>([

@@ -79,9 +79,9 @@ export function watch(init: WatchInit): (process: Process, other: Host, event: M
       for (const other of process.dropped) if (!other.pruned) process.dropped.delete(other)
       for (const other of pruned) {
         const status = process.machine.status(other.id)
-        // Who never heard of it may yet: a process that has just started does not know that it was pruned.
+        // Who never heard of it may yet: a process that has just started has its address at most, and does not know that it was pruned.
         if (status === undefined) {
-          if (process.machine.knows(other.id)) process.dropped.add(other)
+          if (process.machine.record(other.id) !== undefined) process.dropped.add(other)
         } else if (process.dropped.has(other))
           violations.push(`M3: ${host.index} has ${other.index} as ${status} again though it was pruned`)
       }
