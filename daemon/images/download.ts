@@ -14,7 +14,7 @@ import {
   type StoredImage,
   type SwarmEffect,
   type SwarmInput,
-  verifyChunk,
+  verifyRun,
 } from '../../rollout/index.ts'
 import type { Channel, Network } from '../network/index.ts'
 import { timeLimit } from '../time-limit.ts'
@@ -40,7 +40,7 @@ const MAX_PEERS = 20
  */
 const A_PEER = 1024 * 1024
 /** What may be on its way to the disk before peers are read no further: half of it is written and synced while the other half gathers (docs/decisions/0042). Bytes. */
-const MAX_STORING = 4 * 1024 * 1024
+const MAX_STORING = 12 * 1024 * 1024
 /** What a chunk counts there at least, for what it takes beside its bytes. */
 const A_CHUNK = 64 * 1024
 /** Wrong patches after which a peer is told no more of what is here. Some may be this node's own: what they were made for is gone. */
@@ -282,10 +282,10 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       // Not waited for: a peer that does not read would keep the room of what is on its way to the disk.
       channel.send(encodeMessage({ type: 'request', indexes: [at] })).catch(() => lose(peer))
     }
-    /** It is on this disk, wherever it came from: nobody is asked for it any more, and others may have it, at every place where it occurs. */
-    const arrived = (chunk: Digest): void => {
+    /** It is on this disk, wherever it came from: nobody is asked for it any more, and others may have it, at every place where it occurs. `but`: the swarm knows of that one. */
+    const arrived = (chunk: Digest, but?: number): void => {
       for (const at of lacking.get(chunk) ?? []) {
-        input({ type: 'chunk', peer: network.self, index: at, good: true })
+        if (at !== but) input({ type: 'chunk', peer: network.self, index: at, good: true })
         init.stored(at)
       }
       lacking.delete(chunk)
@@ -298,20 +298,23 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       // It was cancelled, and is what the peer had begun to send.
       if (type === 'patch' && !told && index[at] !== undefined && store.has(index[at].digest)) return
       const plain = type === 'patch' && !told ? undefined : await plainOf(message)
-      const chunk = plain === undefined ? undefined : verifyChunk(index[at]!.digest, plain)
-      if (chunk === undefined && type === 'patch' && told) {
+      const chunks = plain === undefined ? undefined : verifyRun(index, at, plain)
+      if (chunks === undefined && type === 'patch' && told) {
         traffic.at(digest, peer).received += bytes.byteLength
         return mispatched(peer, channel, at)
       }
-      if (chunk === undefined) return input({ type: 'chunk', peer, index: at, good: false })
+      if (chunks === undefined) return input({ type: 'chunk', peer, index: at, good: false })
       traffic.at(digest, peer).received += bytes.byteLength
-      if (type === 'patch') likes.paid(chunk.bytes.byteLength - bytes.byteLength)
+      if (type === 'patch') likes.paid(plain!.byteLength - bytes.byteLength)
       try {
-        await together(chunk.bytes.byteLength)
-        await store.put(chunk)
+        await together(plain!.byteLength)
+        await store.put(...chunks)
         alone.delivered(peer)
-        input({ type: 'chunk', peer, index: at, good: true })
-        arrived(chunk.digest)
+        for (const [behind, chunk] of chunks.entries()) {
+          liked.get(channel)?.delete(at + behind)
+          input({ type: 'chunk', peer, index: at + behind, good: true })
+          arrived(chunk.digest, at + behind)
+        }
       } catch (error) {
         end(toFleetError(error))
       }
@@ -343,7 +346,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
           switch (message.type) {
             case 'bitmap':
               if (message.has.byteLength === 0 && index.length > 0) return alone.wasOfNoUse(peer, init.now())
-              if (message.patches) liked.set(channel, new Set())
+              if (message.patches && likes.isWorthTrying()) liked.set(channel, new Set())
               input({ type: 'peer', peer, has: message.has })
               break
             case 'has':

@@ -21,6 +21,7 @@ export interface ChannelLikes {
   hear(like: Like): void
   /** The chunk as what differs from what is there in its place; undefined where nothing was said of it, nothing is in common, or many patches were made for this peer just now. */
   patch(index: number, chunk: Uint8Array): Uint8Array | undefined
+  has(index: number): boolean
   forget(index: number): void
   close(): void
 }
@@ -71,6 +72,7 @@ export function createHeardLikes(now: () => Millis): HeardLikes {
           if (like === undefined || !peer.bucket.take(now(), chunk.byteLength)) return undefined
           return makePatch(chunk, like.salt, like.names)
         },
+        has: index => likes.has(index),
         forget: index => void take(index),
         close() {
           for (const index of [...likes.keys()]) take(index)

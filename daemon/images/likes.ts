@@ -9,6 +9,8 @@ const TRIAL = 64 * 1024
 
 /** What this node has in the place of chunks that it lacks, for one download. */
 export interface Likes {
+  /** There is another image here. */
+  isWorthTrying(): boolean
   /** What is said of a chunk before it is asked for; undefined where nothing is here that it may be like, or saying so has not paid. */
   like(index: number): Promise<Extract<Message, { type: 'like' }> | undefined>
   /** The bytes that a patch makes; undefined where it makes none of the chunk's length. Not compared with the chunk's digest. */
@@ -37,6 +39,7 @@ export function createLikes(image: StoredImage, store: ImageStore): Likes {
   }
 
   return {
+    isWorthTrying: () => store.images().some(other => other.digest !== image.digest),
     async like(index) {
       if (spent > TRIAL + saved) return undefined
       const pieces = await piecesLike(index)

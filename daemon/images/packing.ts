@@ -14,8 +14,8 @@ const WINDOW = { bits: 18, code: 0b0011 } as const
 /** What does not become smaller than this share of its size travels as it is: unpacking it would cost more than it saves. */
 const WORTH = 0.95
 /** Bytes that are looked at to tell whether a chunk can be packed. */
-const SAMPLE = 4096
-/** Bits of entropy a byte from which on it cannot. A sample of random bytes has 7.95; so has what was compressed before. */
+const SAMPLE = 1024
+/** Bits of collision entropy (Rényi, 1961) a byte from which on it cannot. A sample of random bytes has 8 ± 0.03; so has what was compressed before. */
 const RANDOM = 7.8
 
 /**
@@ -31,13 +31,12 @@ const decompress = promisify(brotliDecompress)
 
 /** Whether there is a point in packing these bytes: a look at some of them, some microseconds. Wrong about what repeats itself over long distances alone. */
 export function looksPackable(bytes: Uint8Array): boolean {
-  const step = Math.max(1, Math.floor(bytes.byteLength / SAMPLE))
+  const looked = Math.min(SAMPLE, bytes.byteLength)
+  const step = Math.floor(bytes.byteLength / looked)
   const counts = new Uint16Array(256)
-  let looked = 0
-  for (let at = 0; at < bytes.byteLength && looked < SAMPLE; at += step, looked++) counts[bytes[at]!]! += 1
-  let entropy = 0
-  for (const count of counts) if (count > 0) entropy -= (count / looked) * Math.log2(count / looked)
-  return entropy < RANDOM && looked > 0
+  let equalPairs = 0
+  for (let at = 0, end = looked * step; at < end; at += step) equalPairs += counts[bytes[at]!]!++
+  return equalPairs > (looked * (looked - 1)) / 2 / 2 ** RANDOM
 }
 
 /** Undefined where it does not pay. The time that it takes has the waiting for its turn in it. */

@@ -18,8 +18,10 @@ const LONGEST_MESSAGE = CHUNK.max + FRAMING
 
 /** Sends messages as the limits allow: whole where there are none. One message at a time. */
 export interface PartSender {
-  /** Resolves when all of it was handed on. `inParts`: the receiver takes parts; `headroom` as of a channel. Rejects when the channel is gone or the signal is aborted. */
-  send(frame: Uint8Array, inParts: boolean, headroom: number): Promise<void>
+  /** Resolves when all of it was handed on. `inParts`: the receiver takes parts. Rejects when the channel is gone or the signal is aborted. */
+  send(frame: Uint8Array, inParts: boolean): Promise<void>
+  /** No limit holds anything back just now, of either end. */
+  isFree(): boolean
   /** The receiver has told how much more it takes; null: as much as there is. */
   credit(bytes: number | null): void
 }
@@ -37,15 +39,16 @@ export function createPartSender(channel: Channel, throttle: Throttle, signal: A
       })
     }
   }
+  const isFree = (): boolean => credit === Number.POSITIVE_INFINITY && !throttle.limits(channel.peer)
   return {
-    async send(frame, inParts, headroom) {
+    isFree,
+    async send(frame, inParts) {
+      if (isFree()) return channel.send(frame)
       if (!inParts) {
         for (let at = 0; at < frame.byteLength; ) at += await throttle.take(channel.peer, frame.byteLength - at, signal)
-        return channel.send(frame, headroom)
+        return channel.send(frame)
       }
       for (let at = 0; at < frame.byteLength; ) {
-        if (at === 0 && credit === Number.POSITIVE_INFINITY && !throttle.limits(channel.peer))
-          return channel.send(frame, headroom)
         await credited()
         const most = Math.min(frame.byteLength - at, credit, LONGEST)
         const end = at + (await throttle.take(channel.peer, most, signal))
@@ -54,7 +57,6 @@ export function createPartSender(channel: Channel, throttle: Throttle, signal: A
         await channel.send(encodeMessage({ type: 'part', last, bytes: frame.subarray(at, end) }))
         at = end
       }
-      if (headroom > 0) channel.memory.giveBack(frame)
     },
     credit(bytes) {
       if (bytes === null) credit = Number.POSITIVE_INFINITY
@@ -153,6 +155,7 @@ export function createCreditor(init: {
   }
   let again = false
   const consider = (): void => {
+    if (unused === undefined && pacer.free && !throttle.limits(channel.peer)) return
     // It may wait for leave to send what nobody waits for any more.
     if (giving && init.asked().bytes === 0) lane.settled(0)
     again = true

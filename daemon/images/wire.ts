@@ -17,13 +17,14 @@ export const SERVICE = { describe: 'image', chunks: 'chunks' } as const
 
 /** What a downloader and whoever serves it say on a chunk channel. The downloader opens it and says `open` first; the other answers with `has`. */
 export type Message =
-  /** `accepts`: how chunks may come packed, and whether they may come in parts. One that says nothing of it, or nothing that this version knows, gets them plain and whole. */
-  | { readonly type: 'open'; readonly image: Digest; readonly accepts: readonly (Packing | 'parts')[] }
+  /** `accepts`: how chunks may come packed, and whether they may come in parts and in runs. One that says nothing of it, or nothing that this version knows, gets them plain and whole. */
+  | { readonly type: 'open'; readonly image: Digest; readonly accepts: readonly Accepted[] }
   /** All that the sender has, as a bitmap. Empty: it does not know the image. `patches`: it understands `like`. */
   | { readonly type: 'bitmap'; readonly has: Uint8Array; readonly patches: boolean }
   | { readonly type: 'has'; readonly indexes: readonly number[] }
   | { readonly type: 'request'; readonly indexes: readonly number[] }
   | { readonly type: 'cancel'; readonly indexes: readonly number[] }
+  /** This chunk, and to who accepts runs any number of those that follow it in the image, end to end: the index tells where each ends. */
   | { readonly type: 'chunk'; readonly index: number; readonly bytes: Uint8Array }
   /** A chunk that is smaller so. Only to who accepts this packing. */
   | { readonly type: 'packed'; readonly index: number; readonly packing: Packing; readonly bytes: Uint8Array }
@@ -37,8 +38,14 @@ export type Message =
   /** From the downloader: from now on no more bytes in parts than it has given credit for, and here are so many more. null: as many as there are. */
   | { readonly type: 'credit'; readonly bytes: number | null }
 
+/** A form that chunks may come in beside plain, whole and one by one. */
+export type Accepted = Packing | 'parts' | 'runs'
+
+/** What is sent in one `chunk` message at most. Bytes. */
+export const LONGEST_RUN = 512 * 1024
+
 /** What a node of this version takes. */
-export const ACCEPTS: readonly (Packing | 'parts')[] = [...PACKINGS, 'parts']
+export const ACCEPTS: readonly Accepted[] = [...PACKINGS, 'parts', 'runs']
 
 /** Bytes of the names in one `like`: of pieces of twice the longest chunk. */
 export const MAX_NAMES = ((2 * CHUNK.max) / PIECE.min + 2) * PIECE_NAME
@@ -67,7 +74,7 @@ const isLength = (value: unknown): value is number =>
 const isPacking = (value: unknown): value is Packing => PACKINGS.includes(value as Packing)
 
 /** What of a peer's ways to take chunks this version knows. */
-const knownOf = (value: unknown): (Packing | 'parts')[] =>
+const knownOf = (value: unknown): Accepted[] =>
   Array.isArray(value) ? ACCEPTS.filter(known => value.includes(known)) : []
 
 export function encodeMessage(message: Message): Uint8Array {

@@ -5,10 +5,10 @@ const SHORT = 4 * 1024
 /** Memory comes in powers of two from here on, with room for what is said beside a chunk. Bytes. */
 const SMALLEST = 32 * 1024
 const BESIDE = 128
-/** The longest chunk; for longer frames memory is taken anew each time. Bytes. */
-const LONGEST = 256 * 1024
+/** The longest run of chunks; for longer frames memory is taken anew each time. Bytes. */
+const LONGEST = 512 * 1024
 /** What may lie here unused: as much as is on its way at both ends of a fast transfer. Bytes. */
-const MOST = 8 * 1024 * 1024
+const MOST = 16 * 1024 * 1024
 /** When nothing was taken for so long the transfer is over, and the memory goes back to the system. Milliseconds. */
 const REST = 3_000
 

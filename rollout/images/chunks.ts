@@ -2,7 +2,7 @@ import { join } from 'node:path'
 import { type ChunkRef, type Digest, FleetError } from '../../protocol/index.ts'
 import { chunkFiles } from './chunk-files.ts'
 import { type Disk, folder } from './packs/disk.ts'
-import { openPacks } from './packs/packs.ts'
+import { openPacks, type Packs } from './packs/packs.ts'
 import { createPlaces } from './packs/places.ts'
 import { type VerifiedChunk, verifyChunk } from './verified.ts'
 
@@ -20,8 +20,9 @@ export interface Chunks {
   put(chunk: VerifiedChunk): Promise<void>
   /** Undefined when it is not here. Throws `corrupt` when the disk gives other bytes back; it is not here any more then. */
   get(chunk: Digest): Promise<VerifiedChunk | undefined>
-  /** As `get`, for whoever compares it with the digest anyway: against rot it has a checksum alone. In `into` where that is large enough: HEADROOM and its length. */
-  read(chunk: Digest, into?: Buffer): Promise<Buffer | undefined>
+  /** As `get`, for whoever compares it with the digest anyway: against rot it has a checksum alone. */
+  read(chunk: Digest): Promise<Buffer | undefined>
+  readonly readMany: Packs['readMany']
   /**
    * They are not here any more from now on, and off the disk, or waste on it, when it resolves, which they leave only once `after` has
    * resolved. What a crash leaves of them is here again at the next start.
@@ -64,9 +65,9 @@ export async function openChunks(
     )
   }
   /** What the disk gives, compared with nothing where it is in a file of its own. */
-  const raw = async (chunk: Digest, into?: Buffer): Promise<Buffer | undefined> => {
+  const raw = async (chunk: Digest): Promise<Buffer | undefined> => {
     if (packs.has(chunk)) {
-      const content = await packs.read(chunk, into)
+      const content = await packs.read(chunk)
       return content === 'damaged' ? lose(chunk) : content
     }
     const place = places.get(chunk)
@@ -89,10 +90,11 @@ export async function openChunks(
     reclaim: packs.reclaim,
     put: packs.put,
     get,
-    async read(chunk, into) {
+    readMany: packs.readMany,
+    async read(chunk) {
       // A file of its own has no checksum.
       if (isInFile(chunk)) return (await get(chunk))?.bytes as Buffer | undefined
-      return raw(chunk, into)
+      return raw(chunk)
     },
     async remove(chunks, after) {
       const inFiles = chunks.filter(isInFile)

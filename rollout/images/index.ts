@@ -20,4 +20,4 @@ export { type Amount, createSpace, mib, type Space, type SpaceInit, type SpaceLi
 export { type Hold, type ImageStore, type Metadata, openStore, type StoredImage } from './store.ts'
 export { tarOf } from './tar.ts'
 export { unpackFile, unpackTree } from './unpack.ts'
-export { type VerifiedChunk, verifyChunk } from './verified.ts'
+export { type VerifiedChunk, verifyChunk, verifyRun } from './verified.ts'

@@ -98,7 +98,8 @@ export function createSpace(init: SpaceInit): Space {
       written += bytes
     }
     try {
-      if (!fits(await use(), reserved) && store.waste() > 0) {
+      if (fits(await use(), reserved)) return done
+      if (store.waste() > 0) {
         await store.reclaim()
         measured = undefined
       }

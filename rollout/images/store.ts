@@ -39,15 +39,17 @@ export interface Hold {
 /** Chunks in packs, named by their digest; everything else in the metadata. What `put` has acknowledged is on disk, whole. */
 export interface ImageStore {
   has(chunk: Digest): boolean
-  /** Idempotent. The bytes have to stay as they are until it resolves. Throws `no-space` when the disk is full, or the guard lets nothing more in. */
-  put(chunk: VerifiedChunk): Promise<void>
+  /** Idempotent. The bytes have to stay as they are until it settles. Throws `no-space` when the disk is full, or the guard lets nothing more in. */
+  put(...chunks: readonly VerifiedChunk[]): Promise<void>
   /** Undefined when it is not here. Throws `corrupt` when the disk gives other bytes back; it is not here any more then. */
   get(chunk: Digest): Promise<VerifiedChunk | undefined>
+  /** As `get`, for whoever compares it with the digest anyway: here against rot with a checksum alone. */
+  read(chunk: Digest): Promise<Uint8Array | undefined>
   /**
-   * As `get`, for whoever compares it with the digest anyway: here against rot with a checksum alone. In `into` where that is large
-   * enough: HEADROOM bytes that may be overwritten, and the chunk behind them.
+   * As `read`, at less cost, into `into`: one after the other, each behind HEADROOM bytes that may be overwritten. Undefined for each that
+   * cannot be had so: `read` gives it, or tells why not. Never rejects.
    */
-  read(chunk: Digest, into?: Buffer): Promise<Uint8Array | undefined>
+  readMany(chunks: readonly ChunkRef[], into: Buffer): Promise<(Uint8Array | undefined)[]>
   /** Makes an image known. The manifest's bytes must have this digest, and the index must be the manifest's. */
   addImage(digest: Digest, manifest: Uint8Array, index: Uint8Array): Promise<StoredImage>
   endorse(digest: Digest, endorsement: Uint8Array): Promise<void>
@@ -141,11 +143,16 @@ export async function openStore(
 
   return {
     has: chunk => chunks.all.has(chunk),
-    async put(chunk) {
-      if (chunks.all.has(chunk.digest)) return
-      const done = await allow(chunk.bytes.byteLength)
-      await chunks.put(chunk).finally(done)
+    async put(...some) {
+      const fresh = some.filter(({ digest }) => !chunks.all.has(digest))
+      if (fresh.length === 0) return
+      const done = await allow(fresh.reduce((sum, { bytes }) => sum + bytes.byteLength, 0))
+      // Not at the first failure: the caller would use memory again that others are still written from.
+      const results = await Promise.allSettled(fresh.map(chunks.put))
+      done()
+      for (const each of results) if (each.status === 'rejected') throw each.reason
     },
+    readMany: chunks.readMany,
     get: chunks.get,
     read: chunks.read,
     async addImage(digest, manifestBytes, indexBytes) {

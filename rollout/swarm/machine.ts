@@ -7,7 +7,7 @@ import { createSpread, type Holdings } from './spread.ts'
  * The most that one peer is asked for at a time: several times the bandwidth-delay product of a fast LAN, and still little to ask anew when it stalls. With 8 MiB a receiver
  * is slower (docs/decisions/0042). Bytes.
  */
-const WINDOW = 4 * 1024 * 1024
+const WINDOW = 16 * 1024 * 1024
 /** The least, and what is asked of a peer whose rate is not known yet. Bytes. */
 const SMALLEST_WINDOW = 96 * 1024
 /**
@@ -211,6 +211,23 @@ export function createSwarm(init: {
     return best ?? (idle ? untimely : undefined)
   }
 
+  /** A chunk that was chosen, and those beside it that are as good a choice, up to so many bytes: they are read, sent and stored in one piece. In the order of the image. */
+  const runAround = (peer: Peer, chosen: number, most: number): number[] => {
+    const isAlike = (index: number): boolean =>
+      index >= 0 &&
+      index < chunks.length &&
+      missing.has(index) &&
+      !asked.has(index) &&
+      holds(peer, index) &&
+      spread.all[index] === spread.all[chosen] &&
+      !owners.isOther(index) &&
+      (peer.near || isOfZone(index) === isOfZone(chosen))
+    let [first, last, bytes] = [chosen, chosen, chunks[chosen]!.length]
+    while (isAlike(last + 1) && bytes + chunks[last + 1]!.length <= most) bytes += chunks[++last]!.length
+    while (isAlike(first - 1) && bytes + chunks[first - 1]!.length <= most) bytes += chunks[--first]!.length
+    return Array.from({ length: last - first + 1 }, (_, at) => first + at)
+  }
+
   const fill = (now: Millis): void => {
     if (finished || missing.indexes.length === 0) return
     owners.regroup(now)
@@ -235,9 +252,11 @@ export function createSwarm(init: {
       while (peer.askedBytes + bytes < window && bytes < reach) {
         const index = choose(peer, !impatient, trusting, peer.askedBytes + bytes === 0)
         if (index === undefined) break
-        picked.push(index)
-        bytes += chunks[index]!.length
-        asked.set(index, new Set([id]))
+        for (const each of runAround(peer, index, Math.min(window / 2, reach - bytes))) {
+          picked.push(each)
+          bytes += chunks[each]!.length
+          asked.set(each, new Set([id]))
+        }
         if (impatient && bytes >= BATCH / 4) break
       }
       if (picked.length > 0) request(now, id, peer, picked)

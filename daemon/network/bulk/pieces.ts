@@ -74,7 +74,7 @@ export function piecesFor(): { readonly onread: OnReadOpts; readonly of: (socket
           looking = true
           setImmediate(rest)
         }
-        full = !take(buffer.subarray(0, length))
+        full = !take(length === PIECE ? buffer : buffer.subarray(0, length))
         return !full
       },
     },

@@ -21,8 +21,8 @@ const SUITES = {
 } as const
 
 const HANDSHAKE_TIMEOUT = 5_000
-/** Bytes that are read before somebody takes them. */
-const READ_AHEAD = 256 * 1024
+/** Bytes that are read before somebody takes them: more than a run of chunks, or each would stop the socket and start it again. */
+const READ_AHEAD = 768 * 1024
 /** What a frame takes in memory beside its bytes. */
 const A_FRAME = 128
 /** Bytes that may wait for the socket before `send` waits as well. */
@@ -183,6 +183,7 @@ function incomingOf(
   const reader = createFrameReader(maxFrame, memory, frame => {
     queue.push(frame)
     queued += frame.byteLength + A_FRAME
+    wake()
   })
   const end = (reason?: unknown): void => {
     if (over) return
@@ -199,7 +200,6 @@ function incomingOf(
       end(error)
       return false
     }
-    wake()
     return queued < READ_AHEAD
   })
   socket.once('end', () =>

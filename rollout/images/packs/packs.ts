@@ -1,10 +1,11 @@
-import { type Digest, FleetError, toFleetError } from '../../../protocol/index.ts'
+import { type ChunkRef, type Digest, FleetError, toFleetError } from '../../../protocol/index.ts'
 import type { VerifiedChunk } from '../verified.ts'
 import { type Disk, endAt } from './disk.ts'
 import { checksumOf, HEAD, readHead } from './format.ts'
 import { createHandles } from './handles.ts'
 import { type InPack, isInPack, type Pack, type Places } from './places.ts'
 import { recover } from './recover.ts'
+import { type Stretch, stretchesOf } from './stretches.ts'
 import { createWriter, type Growing, PACK_SIZE } from './writer.ts'
 
 /** Packs that are opened at the same time. */
@@ -19,11 +20,13 @@ export interface Packs {
   has(chunk: Digest): boolean
   /** Idempotent. The bytes have to stay as they are until it resolves. Rejects with the system's error. */
   put(chunk: VerifiedChunk): Promise<void>
+  /** The bytes of a chunk, compared with their checksum alone. Undefined when it is not here, `damaged` when the disk gives other bytes back. */
+  read(chunk: Digest): Promise<Buffer | 'damaged' | undefined>
   /**
-   * The bytes of a chunk, in `into` where that is large enough: its head and it, HEAD bytes and its length. They are compared with their
-   * checksum alone. Undefined when it is not here, `damaged` when the disk gives other bytes back.
+   * Reads chunks into `into`, one after the other and each behind HEAD bytes, with one call of the system for those that lie together. Undefined
+   * for each that cannot be had so, for whatever reason: `read` tells which. Never rejects.
    */
-  read(chunk: Digest, into?: Buffer): Promise<Buffer | 'damaged' | undefined>
+  readMany(chunks: readonly ChunkRef[], into: Buffer): Promise<(Buffer | undefined)[]>
   /** It was found damaged: it is not here any more, and gone from the disk before long. */
   drop(chunk: Digest): void
   /**
@@ -107,11 +110,9 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
     onPack: pack => packs.add(pack),
   })
 
-  const readAt = (place: InPack, into?: Buffer): Promise<Buffer> =>
+  const readAt = (place: InPack): Promise<Buffer> =>
     handles.use(place.pack.name, async file => {
-      const size = recordOf(place.length)
-      const bytes =
-        into !== undefined && into.byteLength >= size ? into.subarray(0, size) : Buffer.allocUnsafeSlow(size)
+      const bytes = Buffer.allocUnsafeSlow(recordOf(place.length))
       // A sector that cannot be read is damage like any other: what was there comes anew from a peer.
       const read = await file.read(bytes, place.offset).catch((error: NodeJS.ErrnoException) => {
         if (error.code !== 'EIO') throw error
@@ -119,7 +120,7 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
       })
       return bytes.subarray(0, read)
     })
-  const isRecordOf = (bytes: Buffer, chunk: Digest, { length }: InPack): boolean => {
+  const isRecordOf = (bytes: Buffer, chunk: Digest, { length }: { readonly length: number }): boolean => {
     const head = readHead(bytes, 0)
     return (
       head?.digest === chunk &&
@@ -128,11 +129,11 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
     )
   }
 
-  const read: Packs['read'] = async (chunk, into) => {
+  const read: Packs['read'] = async chunk => {
     for (;;) {
       const place = places.get(chunk)
       if (!isInPack(place)) return undefined
-      const bytes = await readAt(place, into).catch((error: NodeJS.ErrnoException) => {
+      const bytes = await readAt(place).catch((error: NodeJS.ErrnoException) => {
         // Its pack was written anew before it could be opened, or it is gone from under us.
         if (error.code !== 'ENOENT') throw error
         return Buffer.alloc(0)
@@ -140,6 +141,22 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
       if (places.get(chunk) !== place) continue
       return isRecordOf(bytes, chunk, place) ? bytes.subarray(HEAD) : 'damaged'
     }
+  }
+  const readMany: Packs['readMany'] = async (chunks, into) => {
+    const found = chunks.map((): Buffer | undefined => undefined)
+    const readStretch = async ({ pack, offset, first, count, start, end }: Stretch): Promise<void> => {
+      const read = await handles.use(pack.name, file => file.read(into.subarray(start, end), offset)).catch(() => 0)
+      // What the memory held before may be a record as well.
+      if (read < end - start) return
+      for (let at = first, from = start; at < first + count; at++) {
+        const ref = chunks[at]!
+        const record = into.subarray(from, from + recordOf(ref.length))
+        if (isRecordOf(record, ref.digest, ref)) found[at] = record.subarray(HEAD)
+        from += record.byteLength
+      }
+    }
+    await Promise.all(stretchesOf(chunks, places).map(readStretch))
+    return found
   }
   const drop = (chunk: Digest): void => {
     const place = places.get(chunk)
@@ -226,6 +243,7 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
       return mine
     },
     read,
+    readMany,
     drop,
     async remove(chunks, after) {
       const going: InPack[] = []

@@ -7,10 +7,10 @@ import type { InPack, Pack } from './places.ts'
 
 /** A pack takes no more once it is so large: small enough to be written anew for the sake of what is garbage in it. Bytes. */
 export const PACK_SIZE = 32 * 1024 * 1024
-/** What is written and synced at a time, at most. Bytes. */
-const BATCH = 4 * 1024 * 1024
+/** What is written and synced at a time, at most, as a share of a pack. */
+const BATCH = 1 / 8
 
-/** Appends chunks to packs, all that wait at a time with one sync for all of them. */
+/** Appends chunks to packs, all that wait at a time with one sync for all of them; the next are written while these are synced. */
 export interface Writer {
   /** On disk when it resolves. The bytes have to stay as they are until then. Rejects with the system's error; nothing of it counts then. */
   append(chunk: { readonly digest: Digest; readonly bytes: Uint8Array }): Promise<InPack>
@@ -25,8 +25,16 @@ export interface Writer {
 interface Waiting {
   readonly digest: Digest
   readonly bytes: Uint8Array
+  readonly checksum: number
   readonly resolve: (place: InPack) => void
   readonly reject: (error: unknown) => void
+}
+
+/** Chunks that are in a pack's file up to `end`, and may not be on the disk. */
+interface Written {
+  readonly batch: readonly Waiting[]
+  readonly to: Growing
+  readonly end: number
 }
 
 /** The pack that is being added to, and what is in it. */
@@ -46,7 +54,9 @@ export function createWriter(init: {
 }): Writer {
   const { disk, handles } = init
   let growing = init.growing
-  let queue: Waiting[] = []
+  const queue: Waiting[] = []
+  /** Told once what was written of them is taken back. */
+  const refused: { readonly batch: readonly Waiting[]; readonly error: unknown }[] = []
   const turning: (() => void)[] = []
   let running: Promise<void> | undefined
 
@@ -73,53 +83,73 @@ export function createWriter(init: {
     await handles.use(name, file => endAt(file, size)).catch(() => undefined)
   }
 
-  const write = async (batch: readonly Waiting[]): Promise<InPack[]> => {
-    if (growing !== undefined && growing.pack.size >= init.packSize) {
-      await seal(growing)
-      growing = undefined
-    }
-    const { pack, entries } = growing ?? (await begin())
-    const heads = Buffer.allocUnsafe(batch.length * HEAD)
-    const parts: Uint8Array[] = []
-    const places: InPack[] = []
-    let offset = pack.size
-    for (const [at, { digest, bytes }] of batch.entries()) {
-      const length = bytes.byteLength
-      writeHead(heads, at * HEAD, { digest, length, synced: pack.size, checksum: checksumOf(bytes) })
-      parts.push(heads.subarray(at * HEAD, (at + 1) * HEAD), bytes)
-      places.push({ pack, offset, length })
-      offset += HEAD + length
-    }
+  const withRoom = async (): Promise<Growing> => {
+    if (growing === undefined) return begin()
+    if (growing.pack.size < init.packSize) return growing
+    await seal(growing)
+    growing = undefined
+    return begin()
+  }
+  /** Of those that wait, behind `before` where that is not synced yet. Undefined where they had to be refused. */
+  const write = async (before?: Written): Promise<Written | undefined> => {
+    const batch = queue.splice(0, countOfBatch(queue, BATCH * init.packSize))
     try {
-      await handles.use(pack.name, async file => {
-        await file.write([...parts, OPEN], pack.size)
-        await file.sync()
+      const to = before?.to ?? (await withRoom())
+      const start = before?.end ?? to.pack.size
+      const heads = Buffer.allocUnsafe(batch.length * HEAD)
+      const parts: Uint8Array[] = []
+      let end = start
+      batch.forEach(({ digest, bytes, checksum }, at) => {
+        writeHead(heads, at * HEAD, { digest, length: bytes.byteLength, synced: to.pack.size, checksum })
+        parts.push(heads.subarray(at * HEAD, (at + 1) * HEAD), bytes)
+        end += HEAD + bytes.byteLength
       })
+      await handles.use(to.pack.name, file => file.write([...parts, OPEN], start))
+      return { batch, to, end }
     } catch (error) {
-      // What a sync that failed has left in memory is not what is on the disk: nothing is added behind it.
-      growing = undefined
-      await giveUp(pack)
-      throw error
+      refused.push({ batch, error })
+      return undefined
     }
-    for (const [at, { digest }] of batch.entries()) entries.push({ ...places[at]!, digest })
-    pack.live += offset - pack.size
-    pack.size = offset
-    return places
+  }
+  const commit = async ({ batch, to: { pack, entries } }: Written): Promise<void> => {
+    try {
+      await handles.use(pack.name, file => file.sync())
+    } catch (error) {
+      return void refused.push({ batch, error })
+    }
+    for (const { digest, bytes, resolve } of batch) {
+      const offset = pack.size
+      const length = bytes.byteLength
+      entries.push({ digest, offset, length })
+      pack.size += HEAD + length
+      pack.live += HEAD + length
+      resolve({ pack, offset, length })
+    }
+  }
+  /** Until nothing waits, the pack is full or is to be left, or something fails. */
+  const writeSome = async (): Promise<void> => {
+    let written = await write()
+    while (written !== undefined && refused.length === 0) {
+      const goesOn = queue.length > 0 && turning.length === 0 && written.end < init.packSize
+      const committed = commit(written)
+      written = goesOn ? await write(written) : undefined
+      await committed
+    }
+    if (refused.length === 0) return
+    // What a sync that failed has left in memory is not what is on the disk: nothing counts that is behind it, and nothing is added.
+    if (written !== undefined) refused.push({ batch: written.batch, error: refused[0]!.error })
+    if (growing !== undefined) await giveUp(growing.pack)
+    growing = undefined
+    for (const { batch, error } of refused.splice(0)) for (const { reject } of batch) reject(error)
   }
 
   const run = async (): Promise<void> => {
     while (queue.length > 0 || turning.length > 0) {
-      if (turning.length > 0) {
+      if (turning.length === 0) await writeSome()
+      else {
         growing = undefined
         for (const turned of turning.splice(0)) turned()
-        continue
       }
-      const batch = take(queue)
-      queue = queue.slice(batch.length)
-      await write(batch).then(
-        places => batch.forEach(({ resolve }, at) => void resolve(places[at]!)),
-        error => batch.forEach(({ reject }) => void reject(error)),
-      )
     }
     running = undefined
   }
@@ -131,7 +161,8 @@ export function createWriter(init: {
   return {
     append: ({ digest, bytes }) =>
       new Promise((resolve, reject) => {
-        queue.push({ digest, bytes, resolve, reject })
+        // Now, while the disk is busy with others, and not when it waits for this one.
+        queue.push({ digest, bytes, checksum: checksumOf(bytes), resolve, reject })
         wake()
       }),
     current: () => growing?.pack,
@@ -146,9 +177,9 @@ export function createWriter(init: {
   }
 }
 
-function take(queue: readonly Waiting[]): readonly Waiting[] {
+function countOfBatch(queue: readonly Waiting[], enough: number): number {
   let bytes = 0
   let count = 0
-  while (count < queue.length && bytes < BATCH) bytes += queue[count++]!.bytes.byteLength
-  return queue.slice(0, count)
+  while (count < queue.length && bytes < enough) bytes += queue[count++]!.bytes.byteLength
+  return count
 }

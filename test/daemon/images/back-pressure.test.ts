@@ -76,11 +76,11 @@ test('a peer that sends chunks faster than the disk takes them is read no furthe
     },
     stop.signal,
   )
-  await eventually('chunks on their way to the disk', () => putting >= 64)
+  await eventually('chunks on their way to the disk', () => putting >= 192)
   for (let turn = 0; turn < 100; turn++) await nextTurn()
-  // 4 MiB, where each counts for 64 KiB at least.
-  expect(putting).toBe(64)
-  expect(flood.read()).toBe(65)
+  // 12 MiB, where each counts for 64 KiB at least.
+  expect(putting).toBe(192)
+  expect(flood.read()).toBe(193)
   stop.abort()
   await expect(done).rejects.toMatchObject({ code: 'timeout' })
 })

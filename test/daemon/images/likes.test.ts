@@ -11,12 +11,12 @@ import { ordinaryMemory } from '../../../daemon/network/frame-memory.ts'
 import type { Channel, Network } from '../../../daemon/network/index.ts'
 import { memoryChannel } from '../../../daemon/network/memory-channel.ts'
 import { type Digest, decode, encode, LIMITS, millis, seededRandom, sha256 } from '../../../protocol/index.ts'
-import { type ImageStore, type StoredImage, type VerifiedChunk, verifyChunk } from '../../../rollout/index.ts'
+import { type ImageStore, type StoredImage, verifyChunk } from '../../../rollout/index.ts'
 import { nodeNumber } from '../../membership/support.ts'
 import { bytesNamed } from '../../support/bytes.ts'
 import { eventually } from '../../support/wait.ts'
 import { quiet } from '../network/support.ts'
-import { unpaced, unthrottled } from './support.ts'
+import { chunksIn, unpaced, unthrottled } from './support.ts'
 
 // A version is here, the next one comes: what is in both travels once, also where a chunk is not the same.
 
@@ -45,9 +45,7 @@ function storeOf(images: readonly StoredImage[], chunks: readonly Uint8Array[]) 
   const store = {
     images: () => images,
     image: (digest: Digest) => images.find(each => each.digest === digest),
-    has: digest => held.has(digest),
-    read: async digest => held.get(digest)?.bytes,
-    put: async (chunk: VerifiedChunk) => void held.set(chunk.digest, chunk),
+    ...chunksIn(held),
   } as Partial<ImageStore> as ImageStore
   return { held, store }
 }

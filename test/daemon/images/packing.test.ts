@@ -12,11 +12,11 @@ import { decodeMessage, encodeMessage, type Message } from '../../../daemon/imag
 import type { Channel, Network } from '../../../daemon/network/index.ts'
 import { memoryChannel } from '../../../daemon/network/memory-channel.ts'
 import { CHUNK, encode, millis, seededRandom, sha256 } from '../../../protocol/index.ts'
-import { type ImageStore, type StoredImage, type VerifiedChunk, verifyChunk } from '../../../rollout/index.ts'
+import { type ImageStore, type StoredImage, verifyChunk } from '../../../rollout/index.ts'
 import { nodeNumber } from '../../membership/support.ts'
 import { eventually } from '../../support/wait.ts'
 import { quiet } from '../network/support.ts'
-import { unpaced, unthrottled } from './support.ts'
+import { chunksIn, unpaced, unthrottled } from './support.ts'
 
 const brotli = (bytes: Uint8Array, window: number): Uint8Array =>
   brotliCompressSync(bytes, { params: { [constants.BROTLI_PARAM_LGWIN]: window, [constants.BROTLI_PARAM_QUALITY]: 4 } })
@@ -138,12 +138,9 @@ describe('chunks on a channel', () => {
   const storeOf = (chunks: readonly Uint8Array[]) => {
     const held = new Map(chunks.map(bytes => [sha256(bytes), verifyChunk(sha256(bytes), bytes)!]))
     const store = {
-      images: () => [image],
       image: () => image,
-      has: digest => held.has(digest),
-      get: async digest => held.get(digest),
-      read: async digest => held.get(digest)?.bytes,
-      put: async (chunk: VerifiedChunk) => void held.set(chunk.digest, chunk),
+      images: () => [image],
+      ...chunksIn(held),
     } as Partial<ImageStore> as ImageStore
     return { held, store }
   }

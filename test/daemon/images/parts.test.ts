@@ -11,10 +11,10 @@ import { decodeMessage, encodeMessage, type Message } from '../../../daemon/imag
 import type { Channel, Network } from '../../../daemon/network/index.ts'
 import { memoryChannel } from '../../../daemon/network/memory-channel.ts'
 import { CHUNK, type ChunkRef, millis, seededRandom, sha256 } from '../../../protocol/index.ts'
-import { type ImageStore, type StoredImage, type VerifiedChunk, verifyChunk } from '../../../rollout/index.ts'
+import { type ImageStore, type StoredImage, verifyChunk } from '../../../rollout/index.ts'
 import { nodeNumber } from '../../membership/support.ts'
 import { quiet } from '../network/support.ts'
-import { throttled, unpaced, unthrottled } from './support.ts'
+import { chunksIn, throttled, unpaced, unthrottled } from './support.ts'
 
 const [SELF, PEER] = [nodeNumber(1), nodeNumber(2)]
 const contents = Array.from({ length: 6 }, () => randomBytes(40_000))
@@ -25,12 +25,9 @@ const index = indexOf(contents)
 const storeOf = (image: StoredImage, chunks: readonly Uint8Array[]) => {
   const held = new Map(chunks.map(bytes => [sha256(bytes), verifyChunk(sha256(bytes), bytes)!]))
   const store = {
-    images: () => [image],
     image: () => image,
-    has: digest => held.has(digest),
-    get: async digest => held.get(digest),
-    read: async digest => held.get(digest)?.bytes,
-    put: async (chunk: VerifiedChunk) => void held.set(chunk.digest, chunk),
+    images: () => [image],
+    ...chunksIn(held),
   } as Partial<ImageStore> as ImageStore
   return { held, store }
 }

@@ -1,7 +1,7 @@
 import type { Pacer } from '../../../daemon/images/pacer.ts'
 import { createThrottle, type ThrottleLimits } from '../../../daemon/images/throttle.ts'
-import { millis } from '../../../protocol/index.ts'
-import { createPurse } from '../../../rollout/index.ts'
+import { type Digest, millis } from '../../../protocol/index.ts'
+import { createPurse, HEADROOM, type ImageStore, type VerifiedChunk } from '../../../rollout/index.ts'
 
 /** A throttle with these limits; every peer is of zone `far`, this node of zone `near`. */
 export const throttled = (limits: () => ThrottleLimits) =>
@@ -22,3 +22,22 @@ export const unpaced: Pacer = {
   lane: () => ({ take: async () => 0, came() {}, settled() {} }),
   heard() {},
 }
+
+/** What a store does with chunks, on these. */
+export const chunksIn = (held: Map<Digest, VerifiedChunk>): Pick<ImageStore, 'has' | 'read' | 'readMany' | 'put'> => ({
+  has: digest => held.has(digest),
+  read: async digest => held.get(digest)?.bytes,
+  async readMany(chunks, into) {
+    let end = 0
+    return chunks.map(({ digest, length }) => {
+      end += HEADROOM + length
+      const chunk = held.get(digest)
+      if (chunk === undefined) return undefined
+      into.set(chunk.bytes, end - length)
+      return into.subarray(end - length, end)
+    })
+  },
+  async put(...chunks) {
+    for (const chunk of chunks) held.set(chunk.digest, chunk)
+  },
+})

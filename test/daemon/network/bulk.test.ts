@@ -142,7 +142,7 @@ describe('a connection with an agreed secret', () => {
         // Not handed on after a while: it waits for its reader.
         waits = !(await Promise.race([sent, later(300).then(() => false)]))
       }
-      expect(to.receivedBytes).toBeLessThan(512 * 1024)
+      expect(to.receivedBytes).toBeLessThan(1024 * 1024)
       for (let taken = 0; taken < given; taken++) expect((await to.incoming.next()).value?.byteLength).toBe(65_000)
     }
     await one.end()

@@ -63,11 +63,13 @@ export function lossyDisk(
       change(content, bytes => Buffer.from(bytes.subarray(0, size)))
     },
     async sync() {
+      // It promises nothing of what is written while it goes on.
+      const [bytes, changes] = [Buffer.from(content.bytes), content.pending.length]
       const error = await allowed('sync')
       if (error !== undefined) throw error
       if (!syncs) return
-      content.synced = Buffer.from(content.bytes)
-      content.pending = []
+      content.synced = bytes
+      content.pending.splice(0, changes)
     },
     close: async () => undefined,
   })

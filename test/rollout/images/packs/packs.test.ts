@@ -85,6 +85,11 @@ async function live(script: readonly Step[], random: Random, first: LossyDisk): 
       if (expected === 'gone' && found !== undefined) throw new Error(`chunk ${at} was never put, or removed`)
       if (found === 'wrong') throw new Error(`chunk ${at} is not what it was`)
     }
+    const refs = CHUNKS.map(({ digest, bytes }) => ({ digest, length: bytes.byteLength }))
+    const together = await opened.packs.readMany(refs, Buffer.alloc(4 * PACK))
+    expect(together.map((bytes, at) => bytes?.equals(CHUNKS[at]!.bytes))).toEqual(
+      refs.map(({ digest }) => opened.packs.has(digest) || undefined),
+    )
     const lengths = [...opened.places.all.values()].map(({ length }) => length)
     expect(opened.places.bytes()).toBe(lengths.reduce((sum, length) => sum + length, 0))
     const onDisk = [...opened.disk.files().values()].reduce((sum, { byteLength }) => sum + byteLength, 0)
