@@ -1,18 +1,19 @@
 // One image from one seed to many receivers behind slow links: fleetd's swarm, BitTorrent and plain HTTP beside the physical limit.
 import { randomBytes } from 'node:crypto'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { cpus, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { cannot } from '../test/support/netns.ts'
 import { type Figure, report } from './report.ts'
 import { aria2, type Contender, fleetd, http } from './swarm/contenders.ts'
-import { BYTES_PER_SECOND, createHosts, RATE, sentBytes } from './swarm/hosts.ts'
+import { createHosts, sentBytes } from './swarm/hosts.ts'
 
 const { values } = parseArgs({
   options: {
     receivers: { type: 'string', default: '8,16' },
     mib: { type: 'string', default: '64' },
+    mbit: { type: 'string', default: '32' },
     only: { type: 'string', default: 'fleetd,aria2,http' },
   },
 })
@@ -21,6 +22,7 @@ if (cannot !== undefined) {
   process.exit(1)
 }
 const size = Number(values.mib) * 2 ** 20
+const mbit = Number(values.mbit)
 /** Chunks of 64 KiB on average: the pieces that the limit counts with. */
 const PIECES = size / (64 * 1024)
 const TARGET = { median: 1.15, slowest: 1.3, upload: 1.3 }
@@ -32,13 +34,13 @@ const figures: Figure[] = []
 try {
   for (const receivers of values.receivers.split(',').map(Number)) {
     // Mundinger, Weber, Weiss: Optimal scheduling of peer-to-peer file dissemination, J. Scheduling 2008.
-    const limit = (size / BYTES_PER_SECOND) * (1 + Math.floor(Math.log2(receivers)) / PIECES)
-    const to = `${values.mib} MiB to ${receivers} at ${RATE}`
+    const limit = (size / ((mbit * 1e6) / 8)) * (1 + Math.floor(Math.log2(receivers)) / PIECES)
+    const to = `${values.mib} MiB to ${receivers} at ${mbit}mbit`
     figures.push({ what: `${to}: the limit T*`, value: limit, unit: 's' })
     for (const contender of [fleetd, aria2, http]) {
       if (!values.only.split(',').includes(contender.name)) continue
       process.stdout.write(`${to}: ${contender.name} ...\n`)
-      const { median, slowest, upload } = await measure(contender, receivers)
+      const { median, slowest, upload, busy } = await measure(contender, receivers)
       const what = `${to}: ${contender.name}`
       const ours = contender === fleetd
       const figure = (name: string, value: number, times: string, unit: string, target: number): void => {
@@ -48,6 +50,8 @@ try {
       figure('median receiver', median / limit, 'T*', ` (${median.toFixed(1)} s)`, TARGET.median)
       figure('slowest receiver', slowest / limit, 'T*', ` (${slowest.toFixed(1)} s)`, TARGET.slowest)
       figure('sent by the seed', upload / size, 'F', '', TARGET.upload)
+      // Near 100 it is this machine that was measured, which plays all hosts and their links.
+      figures.push({ what: `${what}, processors busy`, value: 100 * busy, unit: `% of ${cpus().length}` })
     }
   }
 } finally {
@@ -55,12 +59,19 @@ try {
 }
 report('swarm', figures)
 
+/** Of an average processor, so far. Milliseconds. */
+function idleTime(): number {
+  return cpus().reduce((sum, { times }) => sum + times.idle, 0) / cpus().length
+}
+
 async function measure(contender: Contender, receivers: number) {
-  const hosts = createHosts(receivers)
+  const hosts = createHosts(receivers, mbit)
   try {
-    const started = await contender.start(hosts, file, dir)
+    // A folder for each run: a receiver that found the file of the run before would be a seed.
+    const started = await contender.start(hosts, file, mkdtempSync(join(dir, 'run-')))
     try {
       const before = sentBytes(hosts.seed)
+      const idleBefore = idleTime()
       const began = performance.now()
       const seconds = await Promise.all(
         hosts.receivers.map(async (receiver, index) => {
@@ -73,6 +84,7 @@ async function measure(contender: Contender, receivers: number) {
         median: seconds[Math.floor((seconds.length - 1) / 2)]!,
         slowest: seconds.at(-1)!,
         upload: sentBytes(hosts.seed) - before,
+        busy: 1 - (idleTime() - idleBefore) / (performance.now() - began),
       }
     } finally {
       await started.close()

@@ -1,10 +1,5 @@
 import { createWorld, type Host } from '../../test/support/netns.ts'
 
-/** What a link carries each way. */
-export const RATE = '32mbit'
-/** The same in bytes a second. */
-export const BYTES_PER_SECOND = 32e6 / 8
-
 export interface Node {
   readonly host: Host
   readonly address: string
@@ -16,8 +11,8 @@ export interface Hosts {
   close(): void
 }
 
-/** A seed and its receivers on one LAN, each behind a link of `RATE` each way. */
-export function createHosts(receivers: number): Hosts {
+/** A seed and its receivers on one LAN, each behind a link of so many Mbit/s each way. */
+export function createHosts(receivers: number, mbit = 32): Hosts {
   const world = createWorld()
   try {
     const lan = world.lan()
@@ -25,7 +20,7 @@ export function createHosts(receivers: number): Hosts {
       const host = world.host(`n${index}`)
       const address = `10.9.0.${index + 1}`
       host.plug(lan, 'eth0', [`${address}/24`])
-      host.rateBothWays('eth0', RATE)
+      host.rateBothWays('eth0', `${mbit}mbit`)
       return { host, address }
     })
     return { seed: nodes[0]!, receivers: nodes.slice(1), close: world.close }
