@@ -98,6 +98,7 @@ export async function createHoldings(
         .filter(member => member.images.includes(image) || holders.includes(member.id))
         .map(member => member.id)
     },
+    isSeed: (peer, image) => roster.find(peer)?.whole.includes(image) === true,
     groupSize: () => roster.all().filter(({ group }) => group === ground.present.labels.group).length,
     vouched: image => pushes.naming(image).length > 0,
     tagged(reference) {

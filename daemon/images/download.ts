@@ -18,39 +18,27 @@ import {
 } from '../../rollout/index.ts'
 import type { Channel, Network } from '../network/index.ts'
 import { timeLimit } from '../time-limit.ts'
-import { createGathering } from './gathering.ts'
 import { createLeftAlone } from './left-alone.ts'
 import { createLikes } from './likes.ts'
-import { linkedFirst } from './neighbours.ts'
 import type { Pacer } from './pacer.ts'
 import { unpack } from './packing.ts'
+import { createPartners, MAX_PEERS, PICK_EVERY } from './partners.ts'
 import { type Creditor, createCreditor, createPartReader } from './parts.ts'
+import type { Room } from './room.ts'
 import type { Throttle } from './throttle.ts'
 import type { Traffic } from './traffic.ts'
 import { ACCEPTS, decodeMessage, encodeMessage, MAX_LIKES, type Message, SERVICE } from './wire.ts'
 
 type ChunkMessage = Extract<Message, { type: 'chunk' | 'packed' | 'patch' }>
 
-/** Peers that one download asks at a time. */
-const MAX_PEERS = 20
-/**
- * One is enough for so many bytes that are missing: a handshake costs both ends more than a small image does, and hosts that fetch one at the same moment would all
- * connect to all. One more is allowed when nothing has come for one look, for three and for seven, since more connections make busy hosts busier, and from the twelfth on with every
- * look: then those that there are have nothing of what is missing.
- */
-const A_PEER = 1024 * 1024
-/** What may be on its way to the disk before peers are read no further: half of it is written and synced while the other half gathers (docs/decisions/0042). Bytes. */
-const MAX_STORING = 12 * 1024 * 1024
-/** What a chunk counts there at least, for what it takes beside its bytes. */
-const A_CHUNK = 64 * 1024
 /** Wrong patches after which a peer is told no more of what is here. Some may be this node's own: what they were made for is gone. */
 const MAX_WRONG = 3
 /** How often new providers are looked for, and lost ones tried again. Milliseconds. */
 const LOOK_EVERY = 500
+/** So many more at the beginning, when those who fetch at the same time become known one after the other. */
+const FIRST_LOOKS = 8
 /** Looks that find nothing new until the oldest channel is opened afresh: a minute's. */
 const AFRESH = 120
-/** Peers that are connected to at a time while the link may be a slow one: each handshake takes some kilobytes of it, and probes wait behind them. */
-const SHY = 2
 /** After so many looks in which nothing came, and nobody is asked for anything, one of too many peers makes way for another. */
 const USELESS = 12
 /** What came here by another way is looked for in one of so many looks in which nothing came. */
@@ -63,9 +51,14 @@ export interface DownloadInit {
   readonly traffic: Traffic
   readonly throttle: Throttle
   readonly pacer: Pacer
+  readonly storing: Room
   readonly providers: (image: Digest) => readonly NodeId[]
+  /** Who downloads this image from this node. */
+  readonly takers?: () => readonly NodeId[]
   /** Whether a peer is in this node's zone. */
   readonly isNear: (peer: NodeId) => boolean
+  /** Whether a peer says that it has all of this image. */
+  readonly isSeed?: (peer: NodeId) => boolean
   readonly now: () => Millis
   readonly random: Random
   readonly log: Logger
@@ -80,7 +73,17 @@ export interface DownloadInit {
 
 /** Brings in what is missing of an image, or what is wanted of that. Resolves when all of it is verified and on disk; goes on for as long as it takes. Rejects on `no-space` and when it is cancelled. */
 export function download(init: DownloadInit, signal: AbortSignal): Promise<void> {
-  const { image, store, network, traffic, log, wanted = () => true } = init
+  const {
+    image,
+    store,
+    network,
+    traffic,
+    storing,
+    log,
+    wanted = () => true,
+    takers = () => [],
+    isSeed = () => false,
+  } = init
   const { digest, index } = image
   const swarm = createSwarm({
     self: network.self,
@@ -88,6 +91,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     have: at => !wanted(at) || store.has(index[at]!.digest),
     random: init.random,
     isNear: init.isNear,
+    isFast: () => init.pacer.free,
   })
   /** Chunks that are not known to be here yet, and where each of them occurs: an image may have one many times. */
   const lacking = new Map<Digest, number[]>()
@@ -110,9 +114,8 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
   const saying = new WeakMap<Channel, Promise<void>>()
   const connecting = new Set<NodeId>()
   const alone = createLeftAlone()
+  const partners = createPartners({ ...init, alone, isSeed })
   const banned = new Set<NodeId>()
-  const storing = createRoom(MAX_STORING)
-  const together = createGathering()
   const over = new AbortController()
   const either = AbortSignal.any([signal, over.signal])
 
@@ -122,6 +125,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     let wakesAt: Millis | undefined
     let wakeDue: Millis = millis(0)
     let lookTimer: NodeJS.Timeout | undefined
+    let firstLooks: NodeJS.Timeout[] = []
     /** What was there at the last look, and how many looks have found no more. */
     let found = { done: 0, idle: 0 }
     let inputs: SwarmInput[] = []
@@ -130,6 +134,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       over.abort()
       clearTimeout(wakeTimer)
       clearInterval(lookTimer)
+      firstLooks.forEach(clearTimeout)
       inputs = []
       signal.removeEventListener('abort', cancelled)
       for (const channel of channels.values()) channel.close()
@@ -227,13 +232,14 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       }
     }
     /** In the order in which it is to be said, though a request may have to be read for. */
-    const say = ({ type, peer, indexes }: Extract<SwarmEffect, { type: 'request' | 'cancel' }>): void => {
+    const say = (effect: Extract<SwarmEffect, { type: 'request' | 'cancel' }>): void => {
+      const { type, peer, indexes } = effect
       const channel = channels.get(peer)
       if (channel === undefined) return
       const before = saying.get(channel)
       const told = type === 'request' ? liked.get(channel) : undefined
       const send = async (): Promise<void> => {
-        await channel.send(encodeMessage({ type, indexes }))
+        await channel.send(encodeMessage(effect))
         if (type === 'cancel') for (const at of indexes) liked.get(channel)?.delete(at)
       }
       if (before === undefined && told === undefined) return void send().catch(() => lose(peer))
@@ -298,16 +304,15 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       // It was cancelled, and is what the peer had begun to send.
       if (type === 'patch' && !told && index[at] !== undefined && store.has(index[at].digest)) return
       const plain = type === 'patch' && !told ? undefined : await plainOf(message)
-      const chunks = plain === undefined ? undefined : verifyRun(index, at, plain)
-      if (chunks === undefined && type === 'patch' && told) {
+      const chunks = plain === undefined ? { bad: at } : verifyRun(index, at, plain)
+      if ('bad' in chunks && type === 'patch' && told) {
         traffic.at(digest, peer).received += bytes.byteLength
         return mispatched(peer, channel, at)
       }
-      if (chunks === undefined) return input({ type: 'chunk', peer, index: at, good: false })
+      if ('bad' in chunks) return input({ type: 'chunk', peer, index: chunks.bad, good: false })
       traffic.at(digest, peer).received += bytes.byteLength
       if (type === 'patch') likes.paid(plain!.byteLength - bytes.byteLength)
       try {
-        await together(plain!.byteLength)
         await store.put(...chunks)
         alone.delivered(peer)
         for (const [behind, chunk] of chunks.entries()) {
@@ -350,13 +355,17 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
               input({ type: 'peer', peer, has: message.has })
               break
             case 'has':
-              input({ type: 'has', peer, indexes: message.indexes })
+            case 'given':
+              input({ type: message.type, peer, indexes: message.indexes })
               break
             case 'chunk':
             case 'packed':
             case 'patch':
               // Not awaited: the next chunk is read while this one is unpacked, hashed and written.
-              storing.enter(Math.max(A_CHUNK, message.bytes.byteLength), accept(peer, channel, message))
+              storing.enter(
+                Math.max(index[message.index]?.length ?? 0, message.bytes.byteLength),
+                accept(peer, channel, message),
+              )
               if (storing.isFull()) await storing.hasRoom()
               break
             case 'refused':
@@ -390,25 +399,17 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       lose(idle)
     }
     const look = (): void => {
-      const now = init.now()
-      const candidates = init
-        .providers(digest)
-        .filter(peer => peer !== network.self && !channels.has(peer) && !connecting.has(peer) && !banned.has(peer))
-        .filter(peer => !alone.isLeft(peer, now))
-      const [again, fresh] = [
-        candidates.filter(peer => alone.wasLate(peer)),
-        candidates.filter(peer => !alone.wasLate(peer)),
-      ]
-      // Where the link is the reason, several handshakes at once would each take it from the others.
-      const retried = [...connecting].some(peer => alone.wasLate(peer)) ? [] : init.random.shuffle(again).slice(0, 1)
       const { done, total } = swarm.progress()
-      const enough =
-        Math.ceil((total - done) / A_PEER) + Math.max(Math.floor(Math.log2(1 + found.idle)), found.idle - 8)
-      const room = Math.min(
-        Math.min(MAX_PEERS, enough) - channels.size - connecting.size,
-        init.pacer.free ? MAX_PEERS : SHY - connecting.size,
-      )
-      for (const peer of [...linkedFirst(init, fresh), ...retried].slice(0, Math.max(0, room))) void connect(peer)
+      const standing = {
+        providers: init.providers(digest).filter(peer => peer !== network.self && !banned.has(peer)),
+        takers: takers().filter(peer => !banned.has(peer)),
+        open: channels,
+        connecting,
+        missing: total - done,
+        idle: found.idle,
+        paced: !init.pacer.free,
+      }
+      for (const peer of partners(init.now(), standing)) void connect(peer)
     }
     const connect = async (peer: NodeId): Promise<void> => {
       const patience = alone.patienceWith(peer)
@@ -437,6 +438,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     step()
     if (over.signal.aborted) return
     look()
+    firstLooks = Array.from({ length: FIRST_LOOKS }, (_, at) => setTimeout(look, (at + 1) * PICK_EVERY + 1))
     lookTimer = setInterval(() => {
       const { done } = swarm.progress()
       found = { done, idle: done > found.done ? 0 : found.idle + 1 }
@@ -449,27 +451,4 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       look()
     }, LOOK_EVERY)
   })
-}
-
-/** Counts the bytes of what is going on. */
-function createRoom(most: number): {
-  enter(bytes: number, until: Promise<void>): void
-  isFull(): boolean
-  hasRoom(): Promise<void>
-} {
-  let inside = 0
-  const waiting: (() => void)[] = []
-  return {
-    enter(bytes, until) {
-      inside += bytes
-      void until.finally(() => {
-        inside -= bytes
-        if (inside < most) for (const wake of waiting.splice(0)) wake()
-      })
-    },
-    isFull: () => inside >= most,
-    async hasRoom() {
-      while (inside >= most) await new Promise<void>(resolve => waiting.push(resolve))
-    },
-  }
 }

@@ -14,6 +14,7 @@ import {
   type Built,
   buildImage,
   contentOf,
+  createHandouts,
   type ImageStore,
   type StoredImage,
   unpackFile,
@@ -27,6 +28,7 @@ import { createHeardLikes } from './heard-likes.ts'
 import { createLearning, type Learn } from './learning.ts'
 import { untilNeighbourHas } from './neighbours.ts'
 import { createPacer } from './pacer.ts'
+import { createRoom } from './room.ts'
 import { createSharing } from './sharing.ts'
 import type { Throttle } from './throttle.ts'
 import { createTraffic, type PeerTraffic } from './traffic.ts'
@@ -115,6 +117,8 @@ export interface ImagesInit {
   readonly groupSize: () => number
   /** Members that hold an image or are fetching it. */
   readonly providers: (image: Digest) => readonly NodeId[]
+  /** Whether a member says that it has all of an image. */
+  readonly isSeed: (peer: NodeId, image: Digest) => boolean
   /** True when a publisher of this fleet has signed the image. */
   readonly endorsed: (image: Digest, endorsement: Uint8Array) => boolean
   /** True when this image may be here without an endorsement: it was pushed to a registry of this fleet. */
@@ -134,6 +138,7 @@ export function createImages(init: ImagesInit): Images {
   const { store, network, log } = init
   const traffic = createTraffic()
   const pacer = createPacer(init.now)
+  const storing = createRoom()
   const likes = createHeardLikes(init.now)
   const uploads = new Set<Upload>()
   const stopping = new AbortController()
@@ -158,6 +163,8 @@ export function createImages(init: ImagesInit): Images {
       throttle: init.throttle.up,
       likes,
       log,
+      handoutsOf: ({ digest, index }) =>
+        [...uploads].find(({ image }) => image === digest)?.handouts ?? createHandouts(index.length),
       opened(upload) {
         uploads.add(upload)
         return () => uploads.delete(upload)
@@ -190,11 +197,14 @@ export function createImages(init: ImagesInit): Images {
     traffic,
     throttle: init.throttle.down,
     pacer,
+    storing,
     providers: init.providers,
     isNear: init.isNear,
     now: init.now,
     random: init.random,
     log,
+    isSeed: (peer: NodeId) => init.isSeed(peer, image.digest),
+    takers: () => [...uploads].filter(upload => upload.image === image.digest).map(({ peer }) => peer),
     stored: (index: number) => offer(image, index),
   })
 

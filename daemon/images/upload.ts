@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
-import { type ChunkRef, type Digest, toFleetError } from '../../protocol/index.ts'
-import type { ImageStore } from '../../rollout/index.ts'
+import { type ChunkRef, type Digest, type NodeId, toFleetError } from '../../protocol/index.ts'
+import type { Handouts, ImageStore, StoredImage, Taker } from '../../rollout/index.ts'
 import type { Channel } from '../network/index.ts'
 import { type ChunkSender, createChunkSender } from './chunk-sender.ts'
 import type { HeardLikes } from './heard-likes.ts'
@@ -9,8 +9,7 @@ import type { Throttle } from './throttle.ts'
 import type { Traffic } from './traffic.ts'
 import { decodeMessage, encodeMessage, MAX_INDEXES } from './wire.ts'
 
-/** New chunks are told of together, after so long and no more often than this, milliseconds: with ten peers, telling each of every chunk costs more than the chunks do. */
-const TELL_AFTER = 50
+/** New chunks are told of together, to all peers at one moment and no more often than this, milliseconds: with ten peers, telling each of every chunk costs more than the chunks do. */
 const TELL_EVERY = 100
 /** Chunks that one peer may have waiting; who asks for more at once is not one of ours. */
 const MAX_WAITING = 4_096
@@ -18,6 +17,8 @@ const MAX_WAITING = 4_096
 /** A peer that downloads an image from this node. */
 export interface Upload {
   readonly image: Digest
+  readonly peer: NodeId
+  readonly handouts: Handouts
   /** This node has got these chunks just now. */
   tell(index: number): void
   close(): void
@@ -32,6 +33,8 @@ export async function serve(
     throttle: Throttle
     likes: HeardLikes
     log: Logger
+    /** The same for all who download an image at one time. */
+    handoutsOf: (image: StoredImage) => Handouts
     opened: (upload: Upload) => () => void
   },
 ): Promise<void> {
@@ -39,17 +42,16 @@ export async function serve(
   const likes = init.likes.of(channel.peer)
   let index: readonly ChunkRef[] = []
   let sender: ChunkSender | undefined
+  let taker: Taker | undefined
   const over = new AbortController()
   const parts = createPartSender(channel, init.throttle, over.signal)
   const news: number[] = []
-  let toldAt = Number.NEGATIVE_INFINITY
   let timer: NodeJS.Timeout | undefined
   let closed: (() => void) | undefined
 
   /** One message at a time: to a peer that does not read, news gather as numbers and not as frames. */
   const flush = async (): Promise<void> => {
     while (news.length > 0) await channel.send(encodeMessage({ type: 'has', indexes: news.splice(0, MAX_INDEXES) }))
-    toldAt = performance.now()
     timer = undefined
   }
 
@@ -69,13 +71,17 @@ export async function serve(
             traffic.at(image, channel.peer).sent += bytes
           }
           sender = createChunkSender({ channel, index, accepts, store, parts, likes, log, sent })
+          const handouts = init.handoutsOf(found)
+          taker = handouts.join()
           closed = init.opened({
+            handouts,
+            peer: channel.peer,
             image,
             tell(at) {
               news.push(at)
               timer ??= setTimeout(
                 () => void flush().catch(() => channel.close()),
-                Math.max(TELL_AFTER, toldAt + TELL_EVERY - performance.now()),
+                TELL_EVERY - (Math.floor(performance.now()) % TELL_EVERY),
               )
             },
             close: () => channel.close(),
@@ -83,10 +89,14 @@ export async function serve(
           await channel.send(encodeMessage({ type: 'bitmap', has: bitmapOf(store, index), patches: true }))
           break
         }
-        case 'request':
-          sender?.request(message.indexes)
-          if (sender !== undefined && sender.waiting > MAX_WAITING) return
+        case 'request': {
+          if (sender === undefined || taker === undefined) return
+          const { granted, given } = taker.ask(message.indexes, message.firstCopy === true)
+          sender.request(granted)
+          if (sender.waiting > MAX_WAITING) return
+          if (given.length > 0) await channel.send(encodeMessage({ type: 'given', indexes: given }))
           break
+        }
         case 'credit':
           parts.credit(message.bytes)
           break

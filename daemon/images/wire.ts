@@ -22,7 +22,10 @@ export type Message =
   /** All that the sender has, as a bitmap. Empty: it does not know the image. `patches`: it understands `like`. */
   | { readonly type: 'bitmap'; readonly has: Uint8Array; readonly patches: boolean }
   | { readonly type: 'has'; readonly indexes: readonly number[] }
-  | { readonly type: 'request'; readonly indexes: readonly number[] }
+  /** `firstCopy`: only those that the sender has given to nobody else. One that does not know of it sends them all. */
+  | { readonly type: 'request'; readonly indexes: readonly number[]; readonly firstCopy?: boolean }
+  /** Only in answer to `firstCopy`: these were given to others, and do not come where they were asked for so. */
+  | { readonly type: 'given'; readonly indexes: readonly number[] }
   | { readonly type: 'cancel'; readonly indexes: readonly number[] }
   /** This chunk, and to who accepts runs any number of those that follow it in the image, end to end: the index tells where each ends. */
   | { readonly type: 'chunk'; readonly index: number; readonly bytes: Uint8Array }
@@ -87,8 +90,10 @@ export function encodeMessage(message: Message): Uint8Array {
       return encode([message.type, message.index, message.salt, message.names])
     case 'patch':
       return encode([message.type, message.index, message.length, message.bytes])
-    case 'has':
     case 'request':
+      return encode([message.type, message.indexes, ...(message.firstCopy ? [true] : [])])
+    case 'has':
+    case 'given':
     case 'cancel':
       return encode([message.type, message.indexes])
     case 'chunk':
@@ -128,7 +133,8 @@ export function decodeMessage(frame: Uint8Array): Message {
       return { type, index: first as number, bytes: second }
     if (type === 'packed' && Number.isInteger(first) && isPacking(second) && third instanceof Uint8Array)
       return { type, index: first as number, packing: second, bytes: third }
-    if ((type === 'has' || type === 'request' || type === 'cancel') && isIndexes(first)) return { type, indexes: first }
+    if (type === 'request' && isIndexes(first)) return { type, indexes: first, firstCopy: second === true }
+    if ((type === 'has' || type === 'given' || type === 'cancel') && isIndexes(first)) return { type, indexes: first }
     if (type === 'bitmap' && first instanceof Uint8Array) return { type, has: first, patches: second === true }
     if (type === 'like' && Number.isInteger(first) && isOf(second, SALT) && isNames(third))
       return { type, index: first as number, salt: second, names: third }

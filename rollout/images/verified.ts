@@ -15,14 +15,18 @@ export function verifyChunk(expected: Digest, bytes: Uint8Array): VerifiedChunk 
   return hash('sha256', bytes) === expected ? ({ digest: expected, bytes } as VerifiedChunk) : undefined
 }
 
-/** The chunks from `first` on that `bytes` holds end to end, one at least, as views of it. Undefined unless all of them are whole and match. */
-export function verifyRun(index: readonly ChunkRef[], first: number, bytes: Uint8Array): VerifiedChunk[] | undefined {
+/** The chunks from `first` on that `bytes` holds end to end, one at least, as views of it; or the first that is cut short, does not match, or is not in the index. */
+export function verifyRun(
+  index: readonly ChunkRef[],
+  first: number,
+  bytes: Uint8Array,
+): VerifiedChunk[] | { readonly bad: number } {
   const chunks: VerifiedChunk[] = []
   let start = 0
   do {
     const ref = index[first + chunks.length]
     const chunk = ref && verifyChunk(ref.digest, bytes.subarray(start, start + ref.length))
-    if (chunk === undefined) return undefined
+    if (chunk === undefined) return { bad: first + chunks.length }
     chunks.push(chunk)
     start += chunk.bytes.byteLength
   } while (start < bytes.byteLength)

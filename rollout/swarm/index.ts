@@ -1,4 +1,5 @@
 export * from './allotment.ts'
+export { createHandouts, type Handouts, type Taker } from './handouts.ts'
 export * from './machine.ts'
 export * from './pace.ts'
 export * from './resemblance.ts'

@@ -1,9 +1,9 @@
-import { type ChunkRef, type Millis, type NodeId, sha256 } from '../../protocol/index.ts'
+import { type ChunkRef, type NodeId, sha256 } from '../../protocol/index.ts'
 
 /** Who of a group of downloaders, this node among them, brings a chunk in: by rendezvous hash (Thaler and Ravishankar, 1998), so that all of them agree. */
 export interface Owners {
-  /** The group may be another by now. */
-  regroup(now: Millis): void
+  /** These are the group now, beside this node. */
+  regroup(others: readonly NodeId[]): void
   isOther(index: number): boolean
   /** Whether this node is among the first `places` of those of the group that lack the chunk. */
   isAmongFirst(index: number, places: number, lacks: (node: NodeId) => boolean): boolean
@@ -11,16 +11,11 @@ export interface Owners {
   forget(index: number): void
 }
 
-/** `othersAt`: the downloaders of the group but this node. */
-export function createOwners(
-  self: NodeId,
-  chunks: readonly ChunkRef[],
-  othersAt: (now: Millis) => readonly NodeId[],
-): Owners {
+export function createOwners(self: NodeId, chunks: readonly ChunkRef[]): Owners {
   /** Found out once for each group. */
   const owners = new Map<number, NodeId>()
   // Chunk and node are hashed already: mixing a few bytes of both is all that is needed.
-  const keys = Uint32Array.from(chunks, ({ digest }) => Number.parseInt(digest.slice(0, 8), 16))
+  const keys = new Uint32Array(chunks.length)
   const keyOf = (id: NodeId): number => Number.parseInt(sha256(Buffer.from(id)).slice(0, 8), 16)
   const own = keyOf(self)
   const known = new Map<NodeId, number>([[self, own]])
@@ -28,6 +23,7 @@ export function createOwners(
   let groupKeys = Uint32Array.of(own)
 
   const scoreOf = (index: number, key: number): number => {
+    keys[index] ||= Number.parseInt(chunks[index]!.digest.slice(0, 8), 16)
     const mixed = keys[index]! ^ key
     return (Math.imul(mixed, 0x9e3779b1) ^ (Math.imul(mixed, 0x85ebca6b) >>> 13)) >>> 0
   }
@@ -39,8 +35,8 @@ export function createOwners(
   }
 
   return {
-    regroup(now) {
-      const all = [self, ...othersAt(now)].sort()
+    regroup(others) {
+      const all = [self, ...others]
       if (all.length === group.length && all.every((id, at) => id === group[at])) return
       group = all
       for (const id of all) if (!known.has(id)) known.set(id, keyOf(id))
@@ -48,6 +44,7 @@ export function createOwners(
       owners.clear()
     },
     isOther(index) {
+      if (group.length === 1) return false
       let owner = owners.get(index)
       if (owner === undefined) {
         owner = ownerOf(index)

@@ -6,6 +6,11 @@ const START = 4 * 1024
 const LEAST = 4 * 1024
 /** Where so much is on the way without waiting for long, nobody has to ask: senders send what they were asked for. Bytes. */
 const FREE = 256 * 1024
+/**
+ * A link that has carried so many bytes at a time, at this rate in bytes a millisecond, is believed for so many looks: by then it has to
+ * carry what FREE stands for. Leave costs busy hosts round trips that they take long for.
+ */
+const TRIAL = { window: 64 * 1024, rate: 300, looks: 4 } as const
 /** How long bytes may wait on the link, on top of the quickest that any have come: probes go the same way and wait behind them. Milliseconds. */
 const WAIT = 250
 /** The least that a sender is allowed at a time, unless less is wanted of it: one packet. Bytes. */
@@ -31,7 +36,7 @@ export interface PaceWant<Id> {
  * How many bytes all senders together may have on their way to this node, so that what they send waits a quarter of a second at most in front of the
  * slowest link: with more, probes and handshakes would wait behind them for seconds, and senders starve each other until some seem dead.
  * As in LEDBAT (RFC 6817) it is the delay that tells, and by Little's law what was waiting, over how long it waited, is the rate. On
- * a link that is fast it says so after half a mebibyte, and is out of the way. It grows by half in each round trip and not by as much again, as TCP does: what a shaper lets
+ * a link that is fast it says so after 128 KiB, and is out of the way. It grows by half in each round trip and not by as much again, as TCP does: what a shaper lets
  * pass at once after a rest looks fast, and when that ends no more waits than what came.
  */
 export interface Pace<Id> {
@@ -65,6 +70,8 @@ export function createPace<Id>(): Pace<Id> {
   let window = START
   let quickest = Number.POSITIVE_INFINITY
   let free = false
+  /** Looks that the link has left to prove itself; 0 once it has failed to, undefined before it is tried and after it has. */
+  let trial: number | undefined
   let cameAt: Millis = millis(0)
   /** When the newest leave was given of which all has come. */
   let latest: Millis = millis(0)
@@ -74,6 +81,7 @@ export function createPace<Id>(): Pace<Id> {
     window = START
     quickest = Number.POSITIVE_INFINITY
     free = false
+    if (trial !== undefined) trial = 0
   }
   const isSilent = (sender: Sender, now: Millis): boolean =>
     sender.grants.length > 0 && now - Math.max(sender.heardAt, sender.grants[0]!.at) >= SILENT
@@ -93,21 +101,33 @@ export function createPace<Id>(): Pace<Id> {
     if (took > quickest + WAIT) {
       if (!isOvertaken) window = Math.max(LEAST, window + Math.min(0, room - window) / 2)
     } else if (queue >= window / 2) window += bytes / 2 // What was not made use of proves nothing.
-    if (window < FREE) return
+    if (window >= FREE) trial = undefined
+    else if (trial === undefined && window >= TRIAL.window && queue / took >= TRIAL.rate) trial = TRIAL.looks
+    else return
     free = true
     look = { since: now, bytes: 0 }
     senders.clear()
   }
+  /** Bytes a millisecond. */
+  const judge = (rate: number): void => {
+    if (rate * WAIT >= FREE) trial = undefined
+    else if (rate * 1_000 < SLOW) restart()
+    else if (trial !== undefined && --trial === 0) free = false
+  }
+  const rest = (): void => {
+    trial = undefined
+    restart()
+  }
 
   return {
     free(now) {
-      if (free && now - cameAt > REST) restart()
+      if (free && now - cameAt > REST) rest()
       return free
     },
     grant(now, wants) {
       const given = new Map<Id, number>()
       let queue = onTheWay(now)
-      if (queue === 0 && now - cameAt > REST) restart()
+      if (queue === 0 && now - cameAt > REST) rest()
       const sending = [...senders].filter(([, { grants }]) => grants.length > 0).map(([id]) => id)
       const all = new Set([...sending, ...wants.filter(({ bytes }) => bytes > 0).map(({ id }) => id)])
       /** What one alone may have on the way: it may be the sender that is slow, and not the link. */
@@ -120,7 +140,8 @@ export function createPace<Id>(): Pace<Id> {
         if (Math.min(bytes, room) < Math.min(bytes, QUANTUM)) break
         const own = sender.grants.reduce((sum, { left }) => sum + left, 0)
         const some = Math.min(bytes, room, Math.floor(share - own))
-        if (some < Math.min(bytes, QUANTUM)) continue
+        // Or leave would crumble into packets, each with a message of its own: TCP's silly window syndrome (RFC 813).
+        if (some < Math.min(bytes, Math.max(QUANTUM, share / 3))) continue
         queue += some
         sender.grants.push({ at: now, queue, bytes: some, left: some })
         senders.set(id, sender)
@@ -149,7 +170,7 @@ export function createPace<Id>(): Pace<Id> {
       look.bytes += bytes
       if (!busy) look = { since: now, bytes: 0 }
       if (now - look.since < LOOK) return
-      if (free && (look.bytes * 1_000) / (now - look.since) < SLOW) restart()
+      if (free) judge(look.bytes / (now - look.since))
       look = { since: now, bytes: 0 }
     },
   }

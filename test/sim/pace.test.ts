@@ -195,3 +195,14 @@ test.each([
   }
   expect(came).toBeGreaterThan(0.8 * rates.reduce((sum, rate) => sum + rate) * 10_000)
 })
+
+test.each([
+  [500, false],
+  [2_000, true],
+])('a link of %i KB/s is believed early, and after four seconds only if it is fast', (rate, isFast) => {
+  const pace = createPace<number>()
+  const { took, free } = run(pace, { rate, roundTrip: 2, burst: 0 }, 200_000)
+  expect(free).toBe(true)
+  for (let second = 1; second <= 4; second++) pace.heard(millis(Math.ceil(took) + 1_000 * second), 1_000 * rate, true)
+  expect(pace.free(millis(Math.ceil(took) + 4_000))).toBe(isFast)
+})

@@ -1,5 +1,5 @@
 import { type ChunkRef, type Digest, millis, type NodeId, seededRandom } from '../../protocol/index.ts'
-import { createSwarm, type Swarm, type SwarmEffect, type SwarmInput } from '../../rollout/index.ts'
+import { createHandouts, createSwarm, type Swarm, type SwarmEffect, type SwarmInput } from '../../rollout/index.ts'
 
 /*
  * One image from one seed to many receivers, in virtual time: the swarm machine of each, with links that carry `rate` each way.
@@ -25,6 +25,10 @@ export interface SwarmWorldInit {
   readonly idlers?: number
   /** The zone of a peer, by its number; the seed is 0. All are of one where it is left out. */
   readonly zoneOf?: (peer: number) => number
+  /** Whether a receiver is connected to a peer; each is to all where it is left out. */
+  readonly sees?: (receiver: number, peer: number) => boolean
+  /** False: senders know nothing of first copies, as older daemons. */
+  readonly handouts?: boolean
 }
 
 export interface SwarmResult {
@@ -55,7 +59,16 @@ interface Peer {
 }
 
 export function runSwarm(init: SwarmWorldInit): SwarmResult {
-  const { chunks, rate, seedRate = rate, lastRate = rate, latency, zoneOf = () => 0, idlers = 0 } = init
+  const {
+    chunks,
+    rate,
+    seedRate = rate,
+    lastRate = rate,
+    latency,
+    zoneOf = () => 0,
+    idlers = 0,
+    sees = () => true,
+  } = init
   const rateOf = (peer: number): number => (peer === 0 ? seedRate : peer === init.receivers ? lastRate : rate)
   const lacking = new Set(chunks.keys())
   let spread = 0
@@ -96,12 +109,17 @@ export function runSwarm(init: SwarmWorldInit): SwarmResult {
             chunks,
             have: holds,
             random: seededRandom(init.seed * 1_000 + index),
+            isFast: () => rateOf(index) > 256,
             isNear: peer => zoneOf(indexOf.get(peer)!) === zoneOf(index),
           })
     const rest = { turn: 0, sending: false, downFreeAt: 0, wakeAt: Number.POSITIVE_INFINITY, finishedAt: undefined }
     return { id, swarm, has, waiting: new Map(), news: [], ...rest }
   })
   const indexOf = new Map(peers.map(({ id }, index) => [id, index]))
+  const takers = peers.map(() => {
+    const handouts = createHandouts(chunks.length)
+    return peers.map(() => handouts.join())
+  })
 
   const input = (self: number, next: SwarmInput): void => {
     const peer = peers[self]!
@@ -111,12 +129,21 @@ export function runSwarm(init: SwarmWorldInit): SwarmResult {
     switch (effect.type) {
       case 'request':
       case 'cancel': {
-        const { type, indexes } = effect
         const from = indexOf.get(effect.peer)!
         return at(now + latency, () => {
           const waiting = peers[from]!.waiting.get(self) ?? new Set()
           peers[from]!.waiting.set(self, waiting)
-          for (const chunk of indexes) type === 'request' ? waiting.add(chunk) : waiting.delete(chunk)
+          if (effect.type === 'cancel') {
+            for (const chunk of effect.indexes) waiting.delete(chunk)
+            return
+          }
+          const { granted, given } = takers[from]![self]!.ask(
+            effect.indexes,
+            effect.firstCopy && init.handouts !== false,
+          )
+          for (const chunk of granted) waiting.add(chunk)
+          if (given.length > 0)
+            at(now + latency, () => input(self, { type: 'given', peer: effect.peer, indexes: given }))
           send(from)
         })
       }
@@ -177,12 +204,13 @@ export function runSwarm(init: SwarmWorldInit): SwarmResult {
     const indexes = peers[from]!.news
     peers[from]!.news = []
     for (let to = 1; to < peers.length; to++)
-      if (to !== from) at(now + latency, () => input(to, { type: 'has', peer: peers[from]!.id, indexes }))
+      if (to !== from && sees(to, from))
+        at(now + latency, () => input(to, { type: 'has', peer: peers[from]!.id, indexes }))
   }
 
   for (let self = 1; self <= init.receivers; self++)
     for (let other = 0; other < peers.length; other++)
-      if (other !== self)
+      if (other !== self && sees(self, other))
         at(2 * latency, () => input(self, { type: 'peer', peer: peers[other]!.id, has: peers[other]!.has.slice() }))
 
   for (let time = times.pop(); time !== undefined; time = times.pop()) {

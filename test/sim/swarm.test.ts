@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { runSwarm, someChunks } from './swarm-world.ts'
 
 /** 32 Mbit/s. Bytes per millisecond. */
@@ -92,4 +92,23 @@ test('into each zone comes little more than one copy, however many there want it
       `over the borders: ${[1, 2].map(zone => (crossed.get(zone)! / size).toFixed(3))} times the image; ${((finished.at(-1)! / size) * RATE).toFixed(2)} of the limit`,
     )
   }
+})
+
+describe('receivers that each see the seed and six of 23 others', () => {
+  const size = 32 * 2 ** 20
+  const world = {
+    ...{ seed: 1, receivers: 24, chunks: someChunks(1, size), rate: RATE, latency: 1, tellEvery: 100 },
+    sees: (receiver: number, peer: number) => peer === 0 || [1, 4, 10, 14, 20, 23].includes(Math.abs(receiver - peer)),
+  }
+  test('have all of it between them when the seed has sent it once', () => {
+    const { spread, finished, uploaded } = runSwarm(world)
+    expect((spread / size) * RATE).toBeLessThanOrEqual(1.1)
+    expect((finished.at(-1)! / size) * RATE).toBeLessThanOrEqual(1.3)
+    expect(uploaded / size).toBeLessThanOrEqual(1.3)
+  })
+  test('wait longer for a seed that does not say what it has given to others, and get all of it', () => {
+    const { spread, finished } = runSwarm({ ...world, handouts: false })
+    expect((spread / size) * RATE).toBeGreaterThan(1.1)
+    expect((finished.at(-1)! / size) * RATE).toBeLessThanOrEqual(2)
+  })
 })

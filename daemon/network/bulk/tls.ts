@@ -1,7 +1,15 @@
 import { once } from 'node:events'
 import type { OnReadOpts } from 'node:net'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { type ConnectionOptions, connect, createServer, type Server, type TLSSocket } from 'node:tls'
+import {
+  type ConnectionOptions,
+  connect,
+  createSecureContext,
+  createServer,
+  type SecureContext,
+  type Server,
+  type TLSSocket,
+} from 'node:tls'
 import type { Endpoint } from '../address.ts'
 import { FRAMES_A_TURN, type Frames } from '../frames.ts'
 import type { FrameMemory } from '../network.ts'
@@ -18,6 +26,10 @@ const SUITES = {
   minVersion: 'TLSv1.3',
   maxVersion: 'TLSv1.3',
   ciphers: 'TLS_AES_128_GCM_SHA256:TLS_CHACHA20_POLY1305_SHA256',
+  // As in noise. Left to itself Node.js 20 may take P-384, for which OpenSSL has no fast code: a tenth of all that a swarm does as it begins.
+  ecdhCurve: 'X25519:P-256:P-384',
+  // No authority is trusted. Left out, Node.js would parse those that it comes with.
+  ca: [] as string[],
 } as const
 
 const HANDSHAKE_TIMEOUT = 5_000
@@ -51,12 +63,16 @@ export function bulkServer(
   return server
 }
 
+/** Nothing of any one connection is in it, and making it costs as much as a handshake. */
+let secureContext: SecureContext | undefined
+
 /** Connects and proves to know the secret. Rejects when nobody answers, or one who does not know it. */
 export async function bulkConnect({ host, port }: Endpoint, offer: Offer, signal: AbortSignal): Promise<End> {
+  secureContext ??= createSecureContext(SUITES)
   const { onread, of } = piecesFor()
   // Node.js takes `onread` as for any socket (net.md, "new net.Socket"); its declared type lacks it.
   const options: ConnectionOptions & { readonly onread: OnReadOpts } = {
-    ...SUITES,
+    secureContext,
     host,
     port,
     onread,

@@ -2,13 +2,14 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { download } from '../../../daemon/images/download.ts'
 import { createHeardLikes } from '../../../daemon/images/heard-likes.ts'
+import { createRoom } from '../../../daemon/images/room.ts'
 import { createTraffic } from '../../../daemon/images/traffic.ts'
 import { serve, type Upload } from '../../../daemon/images/upload.ts'
 import { decodeMessage, encodeMessage, MAX_INDEXES, type Message } from '../../../daemon/images/wire.ts'
 import { ordinaryMemory } from '../../../daemon/network/frame-memory.ts'
 import type { Channel, Network } from '../../../daemon/network/index.ts'
 import { type ChunkRef, type Digest, millis, seededRandom, sha256 } from '../../../protocol/index.ts'
-import type { ImageStore, StoredImage } from '../../../rollout/index.ts'
+import { createHandouts, type ImageStore, type StoredImage } from '../../../rollout/index.ts'
 import { nodeNumber } from '../../membership/support.ts'
 import { eventually } from '../../support/wait.ts'
 import { quiet } from '../network/support.ts'
@@ -66,6 +67,7 @@ test('a peer that sends chunks faster than the disk takes them is read no furthe
       traffic: createTraffic(),
       throttle: unthrottled,
       pacer: unpaced,
+      storing: createRoom(),
       providers: () => [PEER],
       isNear: () => true,
       now: () => millis(Date.now()),
@@ -106,6 +108,7 @@ test.each([
       throttle: unthrottled,
       likes: createHeardLikes(() => millis(Date.now())),
       log: quiet,
+      handoutsOf: ({ index }) => createHandouts(index.length),
       opened: () => () => {},
     })
     expect(bad.read()).toBe(open ? 2 : 1)
@@ -129,6 +132,7 @@ test('a peer that does not read is told of new chunks in one message, when it re
     throttle: unthrottled,
     likes: createHeardLikes(() => millis(Date.now())),
     log: quiet,
+    handoutsOf: ({ index }) => createHandouts(index.length),
     opened(given) {
       upload = given
       return () => {}

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { download } from '../../../daemon/images/download.ts'
+import { createRoom } from '../../../daemon/images/room.ts'
 import { createTraffic } from '../../../daemon/images/traffic.ts'
 import { encodeMessage, type Message } from '../../../daemon/images/wire.ts'
 import { ordinaryMemory } from '../../../daemon/network/frame-memory.ts'
@@ -45,6 +46,7 @@ function fetched(contents: readonly string[], says: readonly Message[]) {
       traffic: createTraffic(),
       throttle: unthrottled,
       pacer: unpaced,
+      storing: createRoom(),
       providers: (): NodeId[] => (says.length === 0 ? [] : [PEER]),
       isNear: () => true,
       now: () => millis(Date.now()),

@@ -4,6 +4,7 @@ import { describe, expect, test } from 'vitest'
 import { download } from '../../../daemon/images/download.ts'
 import { createHeardLikes } from '../../../daemon/images/heard-likes.ts'
 import { createLikes } from '../../../daemon/images/likes.ts'
+import { createRoom } from '../../../daemon/images/room.ts'
 import { createTraffic } from '../../../daemon/images/traffic.ts'
 import { serve } from '../../../daemon/images/upload.ts'
 import { decodeMessage, encodeMessage, MAX_LIKES, type Message } from '../../../daemon/images/wire.ts'
@@ -11,7 +12,7 @@ import { ordinaryMemory } from '../../../daemon/network/frame-memory.ts'
 import type { Channel, Network } from '../../../daemon/network/index.ts'
 import { memoryChannel } from '../../../daemon/network/memory-channel.ts'
 import { type Digest, decode, encode, LIMITS, millis, seededRandom, sha256 } from '../../../protocol/index.ts'
-import { type ImageStore, type StoredImage, verifyChunk } from '../../../rollout/index.ts'
+import { createHandouts, type ImageStore, type StoredImage, verifyChunk } from '../../../rollout/index.ts'
 import { nodeNumber } from '../../membership/support.ts'
 import { bytesNamed } from '../../support/bytes.ts'
 import { eventually } from '../../support/wait.ts'
@@ -72,7 +73,13 @@ async function fetchNext(
   const shared = { log, throttle: unthrottled }
   const image = imageOf('2', after)
   void serve(tapped(theirs), {
-    ...{ ...shared, store: storeOf([image], after).store, traffic: createTraffic(), opened: () => () => {} },
+    ...{
+      ...shared,
+      store: storeOf([image], after).store,
+      traffic: createTraffic(),
+      handoutsOf: ({ index }) => createHandouts(index.length),
+      opened: () => () => {},
+    },
     likes: createHeardLikes(() => millis(Date.now())),
   })
   const traffic = createTraffic()
@@ -80,7 +87,14 @@ async function fetchNext(
     {
       ...{ ...shared, image, store: local.store, traffic, pacer: unpaced, random: seededRandom(1) },
       network: { self: SELF, links: () => [], openChannel: async () => tapped(ours) } as unknown as Network,
-      ...{ providers: () => [PEER], isNear: () => true, now: () => millis(Date.now()), stored() {}, progressed() {} },
+      ...{
+        storing: createRoom(),
+        providers: () => [PEER],
+        isNear: () => true,
+        now: () => millis(Date.now()),
+        stored() {},
+        progressed() {},
+      },
     },
     AbortSignal.timeout(20_000),
   )
@@ -145,10 +159,11 @@ const spoilt = (message: Message): Message => {
 }
 
 test('a peer whose patches are wrong is told of nothing more after some, and named', async () => {
-  const before = Array.from({ length: 40 }, () => randomBytes(60_000))
+  const before = Array.from({ length: 120 }, () => randomBytes(60_000))
   const { types, warnings, banned } = await fetchNext(before, spoilt, nextOf(before, 2))
   expect(types.filter(type => type === 'like').length).toBeGreaterThanOrEqual(3)
-  expect(types.filter(type => type === 'like').length).toBeLessThanOrEqual(8)
+  // Of sixty: those that were on their way, a mebibyte and some.
+  expect(types.filter(type => type === 'like').length).toBeLessThanOrEqual(30)
   expect(warnings).toEqual([expect.stringMatching(/has sent 3 patches that do not make their chunks/)])
   expect(banned).toBeUndefined()
 })
@@ -219,7 +234,14 @@ describe('a peer that answers nothing', () => {
         ...{ image, store: storeOf([imageOf('1', before), image], before).store, traffic: createTraffic() },
         ...{ log: quiet, throttle: unthrottled, pacer: unpaced, random: seededRandom(1) },
         network: { self: SELF, links: () => [], openChannel: async () => channel } as unknown as Network,
-        ...{ providers: () => [PEER], isNear: () => true, now: () => millis(Date.now()), stored() {}, progressed() {} },
+        ...{
+          storing: createRoom(),
+          providers: () => [PEER],
+          isNear: () => true,
+          now: () => millis(Date.now()),
+          stored() {},
+          progressed() {},
+        },
       },
       stop.signal,
     )

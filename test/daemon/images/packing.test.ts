@@ -6,13 +6,14 @@ import { download } from '../../../daemon/images/download.ts'
 import { createHeardLikes } from '../../../daemon/images/heard-likes.ts'
 import { looksPackable, pack, unpack } from '../../../daemon/images/packing.ts'
 import { createPays } from '../../../daemon/images/pays.ts'
+import { createRoom } from '../../../daemon/images/room.ts'
 import { createTraffic } from '../../../daemon/images/traffic.ts'
 import { serve } from '../../../daemon/images/upload.ts'
 import { decodeMessage, encodeMessage, type Message } from '../../../daemon/images/wire.ts'
 import type { Channel, Network } from '../../../daemon/network/index.ts'
 import { memoryChannel } from '../../../daemon/network/memory-channel.ts'
 import { CHUNK, encode, millis, seededRandom, sha256 } from '../../../protocol/index.ts'
-import { type ImageStore, type StoredImage, verifyChunk } from '../../../rollout/index.ts'
+import { createHandouts, type ImageStore, type StoredImage, verifyChunk } from '../../../rollout/index.ts'
 import { nodeNumber } from '../../membership/support.ts'
 import { eventually } from '../../support/wait.ts'
 import { quiet } from '../network/support.ts'
@@ -160,6 +161,7 @@ describe('chunks on a channel', () => {
           progressed() {},
         },
         network: { self: SELF, links: () => [], openChannel: async () => channel } as unknown as Network,
+        storing: createRoom(),
         providers: () => [PEER],
         isNear: () => true,
         now: () => millis(Date.now()),
@@ -178,6 +180,7 @@ describe('chunks on a channel', () => {
       throttle: unthrottled,
       likes: createHeardLikes(() => millis(Date.now())),
       log: quiet,
+      handoutsOf: ({ index }) => createHandouts(index.length),
       opened: () => () => {},
     })
     const { held, store } = storeOf([])
@@ -199,6 +202,7 @@ describe('chunks on a channel', () => {
       throttle: unthrottled,
       likes: createHeardLikes(() => millis(Date.now())),
       log: quiet,
+      handoutsOf: ({ index }) => createHandouts(index.length),
       opened: () => () => {},
     })
     await ours.send(encode(['open', image.digest]))

@@ -4,6 +4,7 @@ import { download } from '../../../daemon/images/download.ts'
 import { createHeardLikes } from '../../../daemon/images/heard-likes.ts'
 import { createPacer, type Pacer } from '../../../daemon/images/pacer.ts'
 import { createPartReader } from '../../../daemon/images/parts.ts'
+import { createRoom } from '../../../daemon/images/room.ts'
 import type { Throttle, ThrottleLimits } from '../../../daemon/images/throttle.ts'
 import { createTraffic } from '../../../daemon/images/traffic.ts'
 import { serve } from '../../../daemon/images/upload.ts'
@@ -11,7 +12,7 @@ import { decodeMessage, encodeMessage, type Message } from '../../../daemon/imag
 import type { Channel, Network } from '../../../daemon/network/index.ts'
 import { memoryChannel } from '../../../daemon/network/memory-channel.ts'
 import { CHUNK, type ChunkRef, millis, seededRandom, sha256 } from '../../../protocol/index.ts'
-import { type ImageStore, type StoredImage, verifyChunk } from '../../../rollout/index.ts'
+import { createHandouts, type ImageStore, type StoredImage, verifyChunk } from '../../../rollout/index.ts'
 import { nodeNumber } from '../../membership/support.ts'
 import { quiet } from '../network/support.ts'
 import { chunksIn, throttled, unpaced, unthrottled } from './support.ts'
@@ -57,6 +58,7 @@ async function transfer(
     store: storeOf(image, chunks).store,
     throttle: up,
     likes: createHeardLikes(() => millis(Date.now())),
+    handoutsOf: ({ index }) => createHandouts(index.length),
     opened: () => () => {},
   })
   const { held, store } = storeOf(image, [])
@@ -64,6 +66,7 @@ async function transfer(
     {
       ...{ ...shared, image, store, throttle: down, pacer, random: seededRandom(1), stored() {}, progressed() {} },
       network: { self: SELF, links: () => [], openChannel: async () => tapped(ours) } as unknown as Network,
+      storing: createRoom(),
       providers: () => [PEER],
       isNear: () => true,
       now: () => millis(Date.now()),
@@ -125,7 +128,7 @@ test('of a link that nothing is known of little is asked at first, and all of it
     expect(message.type).not.toBe('chunk')
     most = Math.max(most, credit)
   }
-  expect(most).toBeGreaterThan(64 * 1024)
+  expect(most).toBeGreaterThan(32 * 1024)
   expect(said.find(message => message.type === 'credit' && message.bytes !== 0)).toEqual({
     type: 'credit',
     bytes: 1_400,

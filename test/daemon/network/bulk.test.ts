@@ -54,6 +54,7 @@ describe('a connection with an agreed secret', () => {
     const { socket, pieces, other } = await connected()
     expect(socket.getProtocol()).toBe('TLSv1.3')
     expect(socket.getCipher().name).toBe('TLS_AES_128_GCM_SHA256')
+    expect(socket.getEphemeralKeyInfo()).toMatchObject({ name: 'X25519' })
     const came = new Promise<string>(resolve =>
       pieces.to(piece => {
         resolve(String(piece))

@@ -83,6 +83,7 @@ export async function registryWorld(
       network,
       throttle: { up: unthrottled, down: unthrottled },
       isNear: () => true,
+      isSeed: () => false,
       now,
       random,
       log: quiet,

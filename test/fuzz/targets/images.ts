@@ -31,12 +31,14 @@ import { manifestOf } from '../../support/manifest.ts'
 import { assertSame, Broken, crowd, HOSTILE, nils, type Target } from '../target.ts'
 
 const MESSAGES: readonly Message[] = [
-  { type: 'open', image: image('v1'), accepts: ['br', 'parts'] },
+  { type: 'open', image: image('v1'), accepts: ['br', 'parts', 'runs'] },
   { type: 'bitmap', has: Uint8Array.of(0xff, 1), patches: true },
   { type: 'like', index: 6, salt: new Uint8Array(8), names: new Uint8Array(24) },
   { type: 'patch', index: 6, length: 99, bytes: new Uint8Array(30) },
   { type: 'has', indexes: [0, 1, 65_535] },
   { type: 'request', indexes: [3] },
+  { type: 'request', indexes: [3, 4], firstCopy: true },
+  { type: 'given', indexes: [4] },
   { type: 'cancel', indexes: [] },
   { type: 'chunk', index: 4, bytes: new Uint8Array(99) },
   { type: 'packed', index: 4, packing: 'br', bytes: new Uint8Array(9) },

@@ -1,0 +1,26 @@
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import { sha256 } from '../../../protocol/index.ts'
+import { verifyRun } from '../../../rollout/index.ts'
+
+test('a run is its chunks, and of one that is spoilt, cut or too long the first bad chunk is named', () => {
+  const contents = fc.array(fc.uint8Array({ minLength: 2 }), { minLength: 1 })
+  fc.assert(
+    fc.property(contents, fc.nat(), fc.nat(), (chunks, a, b) => {
+      const index = chunks.map(bytes => ({ digest: sha256(bytes), length: bytes.byteLength }))
+      const first = a % chunks.length
+      const bad = first + (b % (chunks.length - first))
+      const bytes = Buffer.concat(chunks.slice(first))
+      const start = Buffer.concat(chunks.slice(first, bad)).byteLength
+      expect(verifyRun(index, first, bytes)).toEqual(
+        chunks.slice(first).map(each => ({ digest: sha256(each), bytes: Buffer.from(each) })),
+      )
+      expect(verifyRun(index, first, Buffer.alloc(0))).toEqual({ bad: first })
+      expect(verifyRun(index, -1, bytes)).toEqual({ bad: -1 })
+      expect(verifyRun(index, first, bytes.subarray(0, start + 1))).toEqual({ bad })
+      expect(verifyRun(index, first, Buffer.concat([bytes, Buffer.of(0)]))).toEqual({ bad: chunks.length })
+      bytes[start]! ^= 1
+      expect(verifyRun(index, first, bytes)).toEqual({ bad })
+    }),
+  )
+})

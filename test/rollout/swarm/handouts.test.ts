@@ -1,0 +1,44 @@
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import { millis, type NodeId, seededRandom } from '../../../protocol/index.ts'
+import { createHandouts, createSwarm } from '../../../rollout/index.ts'
+import { someChunks } from '../../sim/swarm-world.ts'
+
+test('a first copy goes to one taker, any other to whoever asks, and nobody is left without an answer', () => {
+  const asking = fc.record({ by: fc.nat(2), indexes: fc.uniqueArray(fc.nat(24)), firstCopy: fc.boolean() })
+  fc.assert(
+    fc.property(fc.array(asking), askings => {
+      const handouts = createHandouts(20)
+      const takers = [handouts.join(), handouts.join(), handouts.join()]
+      const first = new Map<number, number>()
+      for (const { by, indexes, firstCopy } of askings) {
+        const { granted, given } = takers[by]!.ask(indexes, firstCopy)
+        const real = indexes.filter(index => index < 20)
+        for (const index of real) if (!first.has(index)) first.set(index, by)
+        expect(granted).toEqual(real.filter(index => !firstCopy || first.get(index) === by))
+        expect([...granted, ...given]).toEqual(expect.arrayContaining(real))
+        for (const index of given) expect(first.get(index) ?? by).not.toBe(by)
+        // An older daemon would close the channel on it.
+        if (!firstCopy) expect(given).toEqual([])
+      }
+    }),
+  )
+})
+
+test('a downloader whose seed has given everything to somebody out of reach loses one round trip', () => {
+  const chunks = someChunks(1, 2 ** 24)
+  const handouts = createHandouts(chunks.length)
+  handouts.join().ask([...chunks.keys()], true)
+  const taker = handouts.join()
+  const peer = 'seed' as NodeId
+  const swarm = createSwarm({ self: 'self' as NodeId, chunks, have: () => false, random: seededRandom(1) })
+  const [first] = swarm.step(millis(0), { type: 'peer', peer, has: new Uint8Array(99).fill(0xff) })
+  if (first?.type !== 'request') throw new Error('nothing was asked for')
+  const { granted, given } = taker.ask(first.indexes, first.firstCopy)
+  expect(granted).toEqual([])
+  expect(swarm.step(millis(1), { type: 'given', peer, indexes: given })).toMatchObject([
+    { type: 'cancel' },
+    { type: 'request', firstCopy: false },
+    { type: 'wakeAt' },
+  ])
+})
