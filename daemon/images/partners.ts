@@ -76,17 +76,17 @@ export function createPartners(init: {
         Math.floor(age / ANOTHER) +
         (idle > STUCK ? more : 0)
       : MAX_PEERS
+    // Where places are few, a taker may be the very one that has what is missing.
     const others = linkedFirst(
       init,
-      fresh.filter(peer => !takers.includes(peer)),
+      enough < PLENTY || idle > STUCK ? fresh : fresh.filter(peer => !takers.includes(peer)),
     )
+    // Where the link is the reason, several handshakes at once would each take it from the others.
+    const late = [...connecting].some(alone.wasLate) ? [] : init.random.shuffle(candidates.filter(alone.wasLate))
+    const retried = [...late.filter(init.isSeed), ...late].slice(0, 1)
     // Neither for a small image nor by a crowd is a seed called in place of a neighbour.
     const wantsSeed = enough >= PLENTY && providers.length <= MAX_PEERS && ![...picked].some(init.isSeed)
-    const seed = wantsSeed ? others.filter(init.isSeed).slice(0, 1) : []
-    // Where the link is the reason, several handshakes at once would each take it from the others.
-    const retried = [...connecting].some(alone.wasLate)
-      ? []
-      : init.random.shuffle(candidates.filter(alone.wasLate)).slice(0, 1)
+    const seed = wantsSeed ? [...others, ...retried].filter(init.isSeed).slice(0, 1) : []
     const own = [...new Set([...seed, ...others, ...retried])].slice(
       0,
       Math.min(room, Math.max(seed.length, picks - picked.size)),
@@ -95,6 +95,6 @@ export function createPartners(init: {
     // Takers leave the places of its own picks free, but where nobody is left to pick.
     const kept = Math.min(Math.max(0, OWN - picked.size), others.filter(peer => !picked.has(peer)).length)
     const places = Math.min(room, enough - kept - open.size - connecting.size) - own.length
-    return [...own, ...calledBack.slice(0, Math.max(0, places))]
+    return [...own, ...calledBack.filter(peer => !picked.has(peer)).slice(0, Math.max(0, places))]
   }
 }

@@ -52,7 +52,7 @@ export interface Choice {
   /** Whether a chunk has no business to cross the border to this node. */
   isOfZone(index: number): boolean
   /** A peer has given it to another downloader. */
-  given(index: number): void
+  given(now: Millis, index: number): void
   /** The chunk is here. */
   forget(index: number): void
 }
@@ -68,7 +68,9 @@ export function createChoice(init: {
 }): Choice {
   const { self, chunks, peers, asked, missing, spread, random } = init
   const { holds, complete } = spread
-  const given = new Uint8Array(chunks.length)
+  /** Until when what was given to another is waited for: that one may be gone, or out of reach. 0: it was not given. */
+  const awaited = new Float64Array(chunks.length)
+  let time = 0
   let isEnding = false
   const owners = createOwners(self, chunks)
   const gateways = createOwners(self, chunks)
@@ -103,8 +105,8 @@ export function createChoice(init: {
     if (!complete(peer)) return !isEnding || isTurn(index) ? RANK.timely : idle ? RANK.untimely : RANK.never
     // A complete peer is the only source of something: what downloaders hold is asked of them.
     if (spread.among[index] === 0) {
-      if (given[index] === 0) return owners.isOther(index) ? RANK.firstCopy : RANK.ownFirstCopy
-      if (!owners.isOther(index)) return RANK.timely
+      if (awaited[index] === 0) return owners.isOther(index) ? RANK.firstCopy : RANK.ownFirstCopy
+      if (time > awaited[index]! || !owners.isOther(index)) return RANK.timely
     }
     return idle && !canCome(index) ? RANK.untimely : RANK.never
   }
@@ -138,6 +140,7 @@ export function createChoice(init: {
 
   return {
     regroup(now) {
+      time = now
       isEnding = missing.total - missing.done <= LAST
       const active: NodeId[] = []
       const bringing: NodeId[] = []
@@ -170,8 +173,8 @@ export function createChoice(init: {
       }
     },
     isOfZone,
-    given(index) {
-      given[index] = 1
+    given(now, index) {
+      awaited[index] ||= now + IDLE
     },
     forget(index) {
       owners.forget(index)

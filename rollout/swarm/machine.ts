@@ -309,8 +309,8 @@ export function createSwarm(init: {
       case 'given': {
         const peer = peers.get(input.peer)
         if (peer === undefined) return
-        for (const index of input.indexes) choice.given(index)
-        const declined = input.indexes.filter(index => peer.asked.get(index)?.firstCopy === true)
+        for (const index of input.indexes) choice.given(now, index)
+        const declined = [...new Set(input.indexes)].filter(index => peer.asked.get(index)?.firstCopy === true)
         for (const index of declined) withdraw(input.peer, peer, index)
         // Both ends may keep what was said along with the request.
         if (declined.length > 0) effects.push({ type: 'cancel', peer: input.peer, indexes: declined })

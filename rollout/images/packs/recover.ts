@@ -30,11 +30,10 @@ export async function recover(file: DiskFile): Promise<Found> {
     whole &&= sure
     if (!sure || offset >= synced) {
       unsure = true
-      const good = await isGood(file, offset, head)
-      // Writing got as far as here: nothing behind it was acknowledged.
-      if (!good && sure) break
-      if (!good) continue
+      if (!(await isGood(file, offset, head))) continue
     }
+    // Behind one that is torn nothing was acknowledged, but behind one that has rotted it was.
+    whole &&= offset === end
     entries.push({ digest: head.digest, offset, length: head.length })
     end = offset + HEAD + head.length
   }

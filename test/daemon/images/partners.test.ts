@@ -9,8 +9,9 @@ const SEED = 'seed' as NodeId
 /** A download to which everybody opens at once; it has links to all but the seed. */
 function downloading(providers: readonly NodeId[], isNear = (_: NodeId) => true) {
   const open = new Set<NodeId>()
+  const alone = createLeftAlone()
   const partners = createPartners({
-    ...{ random: seededRandom(1), alone: createLeftAlone(), isNear, isSeed: peer => peer === SEED },
+    ...{ random: seededRandom(1), alone, isNear, isSeed: peer => peer === SEED },
     network: { links: () => providers.filter(peer => peer !== SEED) },
   })
   const look = (now: number, change: Partial<Standing> = {}): NodeId[] => {
@@ -27,7 +28,7 @@ function downloading(providers: readonly NodeId[], isNear = (_: NodeId) => true)
     for (const peer of called) open.add(peer)
     return called
   }
-  return { open, look }
+  return { open, look, alone }
 }
 
 test('a seed is called first, then others by and by until they are eight, and who is lost is replaced', () => {
@@ -63,4 +64,16 @@ test('across zones all are called at once, but over a link that may be slow two 
   const far = (peer: NodeId) => peer !== SEED
   expect(downloading([...nodes(15), SEED], far).look(0)).toHaveLength(16)
   expect(downloading([...nodes(15), SEED], far).look(0, { paced: true })).toHaveLength(2)
+})
+
+test('a seed that was not reached in time is called again as soon as it may be', () => {
+  const { look, alone } = downloading([...nodes(15), SEED])
+  alone.late(SEED, millis(0))
+  expect([...look(0), ...look(4_000)]).not.toContain(SEED)
+  expect(look(5_500)).toEqual([SEED])
+})
+
+test('who lacks one chunk asks a neighbour first, though that one downloads from here', () => {
+  const takers = nodes(1)
+  expect(downloading([SEED, ...takers]).look(0, { takers, missing: 1 })).toEqual(takers)
 })

@@ -37,8 +37,23 @@ test('a downloader whose seed has given everything to somebody out of reach lose
   const { granted, given } = taker.ask(first.indexes, first.firstCopy)
   expect(granted).toEqual([])
   expect(swarm.step(millis(1), { type: 'given', peer, indexes: given })).toMatchObject([
-    { type: 'cancel' },
+    { type: 'cancel', indexes: first.indexes },
     { type: 'request', firstCopy: false },
     { type: 'wakeAt' },
   ])
+})
+
+test('what was given to somebody and does not turn up is not left to a slow owner', () => {
+  const chunks = someChunks(1, 2 ** 24).map(({ digest }) => ({ digest, length: 100 }))
+  const [seed, slow] = ['seed', 'slow'] as NodeId[] as [NodeId, NodeId]
+  const swarm = createSwarm({ self: 'self' as NodeId, chunks, have: () => false, random: seededRandom(1) })
+  swarm.step(
+    millis(0),
+    { type: 'peer', peer: seed, has: new Uint8Array(99).fill(0xff) },
+    { type: 'peer', peer: slow, has: new Uint8Array() },
+    { type: 'given', peer: seed, indexes: [...chunks.keys()] },
+  )
+  expect(swarm.asked(seed).chunks).toBeLessThan(0.7 * chunks.length)
+  swarm.step(millis(3_500), { type: 'has', peer: slow, indexes: [0] })
+  expect(swarm.asked(seed).chunks).toBeGreaterThanOrEqual(chunks.length - 1)
 })

@@ -329,3 +329,27 @@ test('a sector that cannot be read costs what was in it, and not the start', asy
   const found = await Promise.all(CHUNKS.slice(0, 8).map((_, at) => given(again.packs, at)))
   expect(found.filter(each => each === 'right').length).toBeGreaterThanOrEqual(6)
 })
+
+test('a chunk that rots among the last that were written costs none behind it', async () => {
+  const { disk, packs } = await openOn(lossyDisk())
+  await all(packs, CHUNKS.slice(0, 4))
+  for (const bytes of disk.files().values()) bytes[bytes.indexOf(CHUNKS[1]!.bytes)]! ^= 1
+  const again = await openOn(disk.crash('process', seededRandom(1)))
+  expect(await Promise.all([0, 1, 2, 3].map(at => given(again.packs, at)))).toEqual([
+    'right',
+    undefined,
+    'right',
+    'right',
+  ])
+})
+
+test('what was written while a sync failed is refused with it', async () => {
+  const { disk, packs } = await openOn(lossyDisk())
+  await packs.put(CHUNKS[0]!)
+  let syncs = 0
+  disk.onCall = call => (call === 'sync' && syncs++ === 0 ? new Error('EIO') : undefined)
+  // Each of them is a batch.
+  const results = await Promise.allSettled(CHUNKS.slice(4, 7).map(packs.put))
+  expect(results.map(({ status }) => status)).toEqual(['rejected', 'rejected', 'fulfilled'])
+  expect(await given(packs, 6)).toBe('right')
+})
