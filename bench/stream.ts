@@ -4,6 +4,7 @@ import { spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { createWriteStream, readFileSync } from 'node:fs'
+import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { pipeline } from 'node:stream/promises'
@@ -28,10 +29,12 @@ try {
   const limit = await beside('gcm')
   const https = await beside('https')
   const ours = await fetched()
+  const disk = await written()
   const ratio = ours.megabytesPerSecond / limit.megabytesPerSecond
   report('stream', [
     ...figuresOf('raw TCP with AES-GCM', limit),
     ...figuresOf('node:https', https),
+    { what: 'the disk alone, written and synced', value: disk, unit: 'MB/s' },
     ...figuresOf('fleetd, verified and stored', ours),
     { what: 'fleetd of the limit', value: ratio, unit: 'x', target: `at least ${TARGET}`, held: ratio >= TARGET },
   ])
@@ -77,9 +80,13 @@ async function beside(kind: 'gcm' | 'https'): Promise<Transfer> {
 async function fetched(): Promise<Transfer> {
   const [sender, receiver] = (await box.fleet(2, () => ({ flags: ['--log-level', 'info'] }))) as [Daemon, Daemon]
   const file = join(box.dir, 'disk.img')
-  await pipeline(function* () {
-    for (let at = 0; at < SIZE; at += 2 ** 20) yield randomBytes(2 ** 20)
-  }, createWriteStream(file))
+  await pipeline(
+    function* () {
+      for (let at = 0; at < SIZE; at += 2 ** 20) yield randomBytes(2 ** 20)
+      // Or the system would write it while the receiver needs the disk.
+    },
+    createWriteStream(file, { flush: true }),
+  )
   const image = ['--name', 'disk', '--version', '1', '--kind', 'file']
   const { digest } = await sender.json<{ digest: string }>('--timeout', '300s', 'image', 'build', file, ...image)
   const before = [sender, receiver].map(cpuOf)
@@ -93,6 +100,20 @@ async function fetched(): Promise<Transfer> {
   return {
     megabytesPerSecond: SIZE / 1e6 / seconds,
     cpuSeconds: perGiB(after[0]! + after[1]! - before[0]! - before[1]!),
+  }
+}
+
+/** As many bytes from memory into a file, with one sync at the end: what the limit leaves out. MB/s. */
+async function written(): Promise<number> {
+  const piece = randomBytes(2 ** 20)
+  const file = await open(join(box.dir, 'plain'), 'w')
+  try {
+    const start = performance.now()
+    for (let at = 0; at < SIZE; at += piece.byteLength) await file.writeFile(piece)
+    await file.datasync()
+    return SIZE / 1e3 / (performance.now() - start)
+  } finally {
+    await file.close()
   }
 }
 
