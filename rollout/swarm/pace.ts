@@ -7,10 +7,10 @@ const LEAST = 4 * 1024
 /** Where so much is on the way without waiting for long, nobody has to ask: senders send what they were asked for. Bytes. */
 const FREE = 256 * 1024
 /**
- * A link that has carried so many bytes at a time, at this rate in bytes a millisecond, is believed for so many looks: by then it has to
- * carry what FREE stands for. Leave costs busy hosts round trips that they take long for.
+ * A link that has brought so many bytes in about the time of WAIT is believed for so many looks: by then it has to
+ * carry `proof` bytes a millisecond. Leave costs busy hosts round trips that they take long for.
  */
-const TRIAL = { window: 64 * 1024, rate: 300, looks: 4 } as const
+const TRIAL = { bytes: 128 * 1024, looks: 4, proof: 750 } as const
 /** How long bytes may wait on the link, on top of the quickest that any have come: probes go the same way and wait behind them. Milliseconds. */
 const WAIT = 250
 /** The least that a sender is allowed at a time, unless less is wanted of it: one packet. Bytes. */
@@ -75,6 +75,9 @@ export function createPace<Id>(): Pace<Id> {
   let cameAt: Millis = millis(0)
   /** When the newest leave was given of which all has come. */
   let latest: Millis = millis(0)
+  /** The same, of those that did not wait for long. */
+  let latestInTime: Millis = millis(0)
+  let lately = { bytes: 0, at: millis(0) }
   let look = { since: millis(0), bytes: 0 }
 
   const restart = (): void => {
@@ -94,15 +97,17 @@ export function createPace<Id>(): Pace<Id> {
   const learn = (now: Millis, { at, queue, bytes }: Grant): void => {
     const took = Math.max(1, now - at)
     quickest = Math.min(quickest, took)
-    const room = (queue / took) * (quickest + WAIT)
+    const allowed = quickest + WAIT
+    const room = (queue / took) * allowed
     // The link is a queue: where another was allowed to send later and was quicker, it was the sender that these bytes waited for.
     const isOvertaken = at < latest
     latest = millis(Math.max(latest, at))
-    if (took > quickest + WAIT) {
+    if (took <= allowed) latestInTime = millis(Math.max(latestInTime, at))
+    if (took > allowed && at >= latestInTime) {
       if (!isOvertaken) window = Math.max(LEAST, window + Math.min(0, room - window) / 2)
     } else if (queue >= window / 2) window += bytes / 2 // What was not made use of proves nothing.
     if (window >= FREE) trial = undefined
-    else if (trial === undefined && window >= TRIAL.window && queue / took >= TRIAL.rate) trial = TRIAL.looks
+    else if (trial === undefined && lately.bytes >= TRIAL.bytes) trial = TRIAL.looks
     else return
     free = true
     look = { since: now, bytes: 0 }
@@ -110,7 +115,7 @@ export function createPace<Id>(): Pace<Id> {
   }
   /** Bytes a millisecond. */
   const judge = (rate: number): void => {
-    if (rate * WAIT >= FREE) trial = undefined
+    if (rate >= TRIAL.proof) trial = undefined
     else if (rate * 1_000 < SLOW) restart()
     else if (trial !== undefined && --trial === 0) free = false
   }
@@ -151,6 +156,7 @@ export function createPace<Id>(): Pace<Id> {
     },
     came(now, id, bytes) {
       cameAt = now
+      lately = { bytes: bytes + lately.bytes * Math.exp((lately.at - now) / WAIT), at: now }
       const sender = senders.get(id)
       if (sender === undefined) return
       sender.heardAt = now

@@ -197,12 +197,16 @@ test.each([
 })
 
 test.each([
-  [500, false],
+  [700, false],
   [2_000, true],
 ])('a link of %i KB/s is believed early, and after four seconds only if it is fast', (rate, isFast) => {
   const pace = createPace<number>()
-  const { took, free } = run(pace, { rate, roundTrip: 2, burst: 0 }, 200_000)
+  const { took, free } = run(pace, { rate, roundTrip: 2, burst: 0 }, 300_000)
   expect(free).toBe(true)
   for (let second = 1; second <= 4; second++) pace.heard(millis(Math.ceil(took) + 1_000 * second), 1_000 * rate, true)
   expect(pace.free(millis(Math.ceil(took) + 4_000))).toBe(isFast)
+})
+
+test('the burst of a shaper does not make a link of 250 KB/s pass for a fast one', () => {
+  expect(run(createPace(), { rate: 250, roundTrip: 2, burst: 32_768 }, 2 ** 22).free).toBe(false)
 })
