@@ -96,7 +96,7 @@ export function createEvents(init: EventsInit): EventsMachine {
     without: ({ body: { node, seq } }, cause, at) => effects.push({ type: 'without', node, seq, cause, at }),
   })
   const { vector } = order
-  order.hold(fresh)
+  if (fresh) order.hold()
 
   const send = (peer: NodeId, frame: EventFrame | undefined): void => {
     if (frame !== undefined) effects.push({ type: 'send', peer, frame: encodeEventFrame(frame) })
@@ -179,7 +179,7 @@ export function createEvents(init: EventsInit): EventsMachine {
     const floors = [...(known?.floors ?? [])]
     effects.push({ type: 'settled', floors })
     for (const [node, floor] of floors) order.skip(node, floor)
-    order.hold(false)
+    order.release(now)
     soon(now, links)
     for (const [peer, digests] of unanswered) if (links.has(peer)) answerDigest(now, peer, digests)
     unanswered.clear()

@@ -58,8 +58,10 @@ export interface Order {
   skip(node: NodeId, seq: number): void
   /** Its events are not waited for any more. */
   expel(node: NodeId): void
-  /** Delivers nothing while true. */
-  hold(held: boolean): void
+  /** Nothing is delivered, asked for or given up until `release`. */
+  hold(): void
+  /** What has waited meanwhile has all of PATIENCE from now on: nobody was asked for what it lacks. */
+  release(now: Millis): void
   /** What is waited for, and the neighbour to ask first; undefined when that one was asked already. */
   missing(): { range: Range; peer: NodeId | undefined }[]
   /** An event of this author came that a neighbour was asked for: what is still to come of him is on its way. */
@@ -228,8 +230,12 @@ export function createOrder(self: NodeId, initial: OrderState, hooks: OrderHooks
       for (const waiting of [...(byAuthor.get(node)?.values() ?? [])]) remove(waiting)
       settle([node])
     },
-    hold(next) {
-      held = next
+    hold() {
+      held = true
+    },
+    release(now) {
+      held = false
+      postponedTo = now + PATIENCE
       settle([...byAuthor.keys()])
     },
     missing() {

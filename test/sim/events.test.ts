@@ -23,7 +23,8 @@ test('under loss, doubles, reordering, crashes and cuts each event is delivered 
       expect(run.broken).toEqual([])
       expect(lost(run)).toBe(0)
     }),
-    { numRuns: 25 },
+    // In this one the founder forgets that it is, and for half a minute all wait for somebody who is not new.
+    { numRuns: 25, examples: [[173102728]] },
   )
 }, 120_000)
 

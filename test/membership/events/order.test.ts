@@ -52,3 +52,15 @@ test('what neighbours are bringing is not given up, however long that takes; wha
   expect([delivered, lost]).toEqual([[1, 2, 3, 4, 9], [[5, 8]]])
   expect(order.expiresAt()).toBe(Number.POSITIVE_INFINITY)
 })
+
+test('the time in which nothing could be asked for does not count as waiting', () => {
+  const { order, delivered, lost } = ordered()
+  order.hold()
+  order.take(at(0), event(2), peer)
+  order.release(at(30))
+  order.giveUp(at(39), nobody)
+  expect([delivered, lost]).toEqual([[], []])
+  expect(order.missing().map(({ range }) => range)).toEqual([[author, 1, 1]])
+  order.giveUp(at(40), nobody)
+  expect([delivered, lost]).toEqual([[2], [[1, 1]]])
+})
