@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest'
 import { lan } from '../../membership/index.ts'
+import { millis } from '../../protocol/index.ts'
 import { assemble, createWorld, type Fault, type Host, type World, type WorldOptions } from './membership/index.ts'
-import { runSchedule, sizeBetween } from './membership/schedule.ts'
+import { runSchedule } from './membership/schedule.ts'
 
 // A slice of what `npm run sim:membership -- --schedules 1000` runs in full, and the situations that operators know by name.
 
@@ -9,11 +10,26 @@ test('no schedule of crashes, pauses, partitions, moves and restarts breaks M1, 
   for (let seed = 1; seed <= 50; seed++) expect(runSchedule({ seed })).toEqual([])
 }, 120_000)
 
-test.each([806_873, 807_361])(
-  'who has just restarted, and first hears of a member after it was pruned, ends with it pruned too (seed %i)',
-  seed => expect(runSchedule({ seed, nodes: sizeBetween(50, 200, seed) })).toEqual([]),
-  120_000,
-)
+test('who has just restarted, and first hears of a member after it was pruned, ends with it pruned too', () => {
+  const world = fleet(10)
+  const [witness, late, victim] = world.hosts.slice(2) as [Host, Host, Host]
+  world.run(5_000)
+  world.crash(victim)
+  world.until('failed', everywhere(world, victim, 'failed'), 60_000)
+  world.crash(late)
+  world.dismiss(witness, victim, true)
+  world.partition([[late]])
+  world.start(late)
+  world.run(2_000)
+  const { machine } = late.process!
+  expect(machine.knows(victim.id)).toBe(true)
+  const statement = witness.process!.machine.record(victim.id)!
+  machine.step(millis(world.now), { type: 'gossip', heard: { kind: 'record', statement } })
+  world.run(2_000)
+  world.heal()
+  agree(world)
+  expect([machine.status(victim.id), world.violations]).toEqual([undefined, []])
+})
 
 // Each check of the harness is seen to notice a daemon that is broken on purpose.
 test.each<[Fault, RegExp]>([

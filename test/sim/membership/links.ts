@@ -26,8 +26,8 @@ export interface Links {
   /** Of a host that is up the kernel answers, though its process be paused; of several tries one has to get through, both ways. */
   knock(from: Process, effect: Extract<MembershipEffect, { type: 'knock' }>): void
   deliver(from: Process, to: NodeId, input: MembershipInput): void
-  /** When what is sent now gets to the other end: never before what was sent earlier. */
-  arrival(way: Way): number
+  /** How long something that is sent now is on its way. Milliseconds. */
+  delay(): number
   disconnect(from: Process, peer: NodeId): void
   /** The process is gone. Its host resets its connections where it can; the others time out. */
   abandon(process: Process): void
@@ -45,6 +45,8 @@ export function createLinks({ random, weather, fault, byAddress, now, later, tel
   const open = (from: Process, to: Process): void => {
     from.links.set(to.host.id, { from, to, isOpen: true, lastAt: now() })
     to.links.set(from.host.id, { from: to, to: from, isOpen: true, lastAt: now() })
+    from.peers.push(to.host.index)
+    to.peers.push(from.host.index)
     tell(to, { type: 'linkUp', peer: from.host.id })
     tell(from, { type: 'linkUp', peer: to.host.id })
   }
@@ -55,6 +57,7 @@ export function createLinks({ random, weather, fault, byAddress, now, later, tel
     for (const each of both) {
       each.isOpen = false
       each.from.links.delete(each.to.host.id)
+      each.from.peers.splice(each.from.peers.indexOf(each.to.host.index), 1)
     }
     for (const { from, to } of both) {
       const down = (): void => tell(from, { type: 'linkDown', peer: to.host.id })
@@ -62,6 +65,7 @@ export function createLinks({ random, weather, fault, byAddress, now, later, tel
       else later(delay(), down)
     }
   }
+  /** When what is sent now gets to the other end: never before what was sent earlier. */
   const arrival = (way: Way): number => {
     way.lastAt = Math.max(now() + delay(), way.lastAt)
     return way.lastAt
@@ -69,7 +73,7 @@ export function createLinks({ random, weather, fault, byAddress, now, later, tel
 
   return {
     open,
-    arrival,
+    delay,
     dial(from, { peer, addresses }) {
       const target = hostAt(addresses)
       const fail = (after: number, refused: boolean): void =>

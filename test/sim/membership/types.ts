@@ -70,6 +70,8 @@ export interface Process {
   readonly machine: Membership
   /** By the peer. */
   readonly links: Map<NodeId, Way>
+  /** The same, as indexes of hosts. */
+  readonly peers: number[]
   /** Whom it holds for failed. */
   readonly failed: HostSet
   wake: number

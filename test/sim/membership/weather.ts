@@ -6,6 +6,8 @@ export interface Weather {
   /** Share of frames, gossip hops and dials that are lost by chance. */
   loss(): number
   isBlocked(from: Host, to: Host): boolean
+  /** Whether anything is lost by chance on this way. */
+  isLossy(from: Host, to: Host): boolean
   /** Lost by chance: ask once for each message. */
   dropped(from: Host, to: Host): boolean
   /** Blocked or dropped. */
@@ -33,6 +35,7 @@ export function createWeather(count: number, random: Random, share: number): Wea
   const dropped = (from: Host, to: Host): boolean => happens(loss) || happens(from.loss.out) || happens(to.loss.in)
   return {
     dropped,
+    isLossy: (from, to) => loss + from.loss.out + to.loss.in > 0,
     loss: () => loss,
     isBlocked,
     lost: (from, to) => isBlocked(from, to) || dropped(from, to),

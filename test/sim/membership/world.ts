@@ -79,14 +79,14 @@ export function createWorld(options: WorldOptions): World {
   const { signer } = statements
   const links = createLinks({ random, weather, fault: options.fault, byAddress, now: () => now, later, tell })
   const floods = createFloods({
-    hosts: hosts.length,
+    hosts,
     grain: options.gossipGrain ?? 1,
     weather,
     statements,
     sent,
     now: () => now,
     later: queue.add,
-    arrival: links.arrival,
+    delay: links.delay,
     tell,
   })
 
@@ -173,6 +173,7 @@ export function createWorld(options: WorldOptions): World {
       host,
       machine: createMembership(init, like),
       links: new Map(),
+      peers: [],
       failed: new HostSet(hosts.length),
       wake: 0,
       pausedUntil: 0,
