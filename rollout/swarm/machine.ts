@@ -21,6 +21,8 @@ const AHEAD = 150
 const FIRST = 32 * 1024
 /** In its place where the link has shown to be a fast one. Bytes. */
 const FIRST_WHEN_FAST = 1024 * 1024
+/** So many peers are asked for a chunk all the same: whether it is the link that is slow, or one sender, shows only beside others. */
+const SOURCES = 3
 /** What came so long ago counts half. Milliseconds. */
 const LATELY = 1_000
 /** What is waited for of a peer of which not a byte has come for so long keeps nobody from asking others. Milliseconds. */
@@ -134,6 +136,8 @@ export function createSwarm(init: {
     const impatient = now < impatientUntil
     let busy = false
     let reach = 2 * latelyAt(now) + (isFast() ? FIRST_WHEN_FAST : FIRST) - onTheWay(now)
+    let sources = 0
+    for (const peer of peers.values()) if (peer.asked.size > 0) sources += 1
     for (const [id, peer] of random.shuffle([...peers])) {
       const early =
         complete(peer) && now - beganAt > BEGINNING && missing.total - missing.done > EARLY * peers.size * peer.window
@@ -141,9 +145,10 @@ export function createSwarm(init: {
       const before = peer.askedBytes
       // Asking in batches keeps requests few; a peer whose window is nearly full waits for room.
       const hasRoom = window <= BATCH || window - before >= Math.min(BATCH, window / 2)
-      while (hasRoom && peer.askedBytes < window && reach > 0) {
+      while (hasRoom && peer.askedBytes < window && (reach > 0 || (peer.askedBytes === 0 && sources < SOURCES))) {
         const run = choice.next(peer, { patient: !impatient, trusting }, Math.min(window / 2, BATCH, reach))
         if (run === undefined) break
+        if (peer.askedBytes === 0) sources += 1
         reach -= request(now, id, peer, run)
         if (impatient && peer.askedBytes - before >= BATCH / 4) break
       }

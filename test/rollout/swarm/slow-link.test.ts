@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { type ChunkRef, millis, type NodeId, seededRandom, sha256 } from '../../../protocol/index.ts'
 import { createSwarm, type SwarmEffect, type SwarmInput } from '../../../rollout/index.ts'
+import { someChunks } from '../../sim/swarm-world.ts'
 
 // One downloader whose link carries far less than its peers could send: what they send at once shares it, byte by byte.
 
@@ -82,8 +83,8 @@ test('a link of 10 KB/s gets there with five peers of which each could fill it, 
     expect(dropped).toEqual([])
     expect(took / ideal).toBeLessThan(1.1)
     expect(sent).toBeLessThan(1.1)
-    // A chunk that is asked for while there is room for a part of it, and what comes in a few seconds.
-    expect(mostWaiting).toBeLessThan(192 * 1024)
+    // One chunk each of three of the five.
+    expect(mostWaiting).toBeLessThanOrEqual(3 * 64 * 1024)
   }
 })
 
@@ -93,4 +94,13 @@ test('peers that take requests and never answer hold nothing up for long, though
     expect(new Set(dropped)).toEqual(new Set(['peer 0', 'peer 1', 'peer 2']))
     expect(took / ideal).toBeLessThan(1.3)
   }
+})
+
+test('while the first chunk trickles in from one peer, two more are asked: it may be that peer and not the link', () => {
+  const chunks = someChunks(1, 2 ** 24).map(({ digest }) => ({ digest, length: 64 * 1024 }))
+  const swarm = createSwarm({ self: 'self' as NodeId, chunks, have: () => false, random: seededRandom(1) })
+  const peers = ['a', 'b', 'c', 'd', 'e'] as NodeId[]
+  for (const [at, peer] of peers.entries())
+    swarm.step(millis(100 * at), { type: 'peer', peer, has: new Uint8Array(99).fill(0xff) })
+  expect(peers.map(peer => swarm.asked(peer).chunks)).toEqual([1, 1, 1, 0, 0])
 })
