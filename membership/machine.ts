@@ -32,8 +32,8 @@ import { createTable, type Table } from './table.ts'
 import type { Effect, Heard, Input, MembershipInit } from './types.ts'
 import { createVoice } from './voice.ts'
 
-/** After so long a sleep others have forgotten members that this node still lists. Milliseconds. */
-const SLEPT_LONG = 24 * 3_600_000
+/** After so long an absence others may have forgotten members that this node still lists, and must not be told of them anew. Milliseconds. */
+const AWAY_LONG = 24 * 3_600_000
 /** A member that is doubted is shown the suspicions this often at most, so that it can refute what gossip did not bring it. Milliseconds. */
 const TELL_EVERY = 1_000
 
@@ -104,6 +104,8 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
   let stepNow = init.now
   let askedToWake: number = init.now
   let armedAt: number | undefined
+  /** When this node last could have learned who is gone: an intermittent one observes nobody, and has to be told. */
+  let informedAt = init.now
   /** Counts what changes whom we want besides the overlay itself. */
   let turn = 0
 
@@ -144,6 +146,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
     }
   }
   const attached = (): boolean => voice.record.class === 'intermittent'
+  const isIntermittent = (node: NodeId): boolean => table.entries.get(node)?.record.body.class === 'intermittent'
   const neighbours = whenChanged(
     (): ReadonlySet<NodeId> => new Set(voice.leaving ? [] : attached() ? overlay.attachments() : overlay.neighbours()),
   )
@@ -173,7 +176,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       lost,
       version,
       addressesOf,
-      keep: node => !attached() && table.entries.get(node)?.record.body.class === 'intermittent',
+      keep: node => !attached() && isIntermittent(node),
       cutOff,
       connect: (peer, addresses) => effects.push({ type: 'connect', peer, addresses }),
       disconnect: peer => effects.push({ type: 'disconnect', peer }),
@@ -334,6 +337,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
   // ---- inputs ----
 
   const wake = (now: Millis): void => {
+    if (!attached() || !cutOff()) informedAt = now
     detector.wake(now)
     redial.wake(now)
     for (const { asker, serial } of relays.expired(now)) send(asker, { type: 'relayed', serial, alive: false })
@@ -341,11 +345,15 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
     const peers = book.due(now)
     if (peers !== undefined) effects.push({ type: 'peers', peers })
   }
+  const relearn = (now: Millis): void => {
+    informedAt = now
+    roster.relearn()
+  }
   /** Standing still, we heard nothing: it was us, not they, and nobody is judged by it. */
   const resume = (now: Millis, stoodStill: number): void => {
     detector.forget(now)
     judge.postpone(now, stoodStill + profile.probeInterval)
-    if (stoodStill >= SLEPT_LONG) roster.relearn()
+    if (stoodStill >= AWAY_LONG) relearn(now)
     else roster.postpone(now, stoodStill)
   }
   /** It is alive, and others are its neighbours: on a LAN all see all, and would be connected to all. */
@@ -363,6 +371,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
         return wake(now)
       case 'linkUp': {
         if (revoked.has(input.peer)) return void effects.push({ type: 'disconnect', peer: input.peer })
+        if (now - informedAt >= AWAY_LONG && !isIntermittent(input.peer)) relearn(now)
         const known = redial.linked(input.peer)
         const wasCutOff = cutOff()
         redial.linkUp(now, input.peer)

@@ -136,8 +136,10 @@ export function createRoster(init: RosterInit): Roster {
     if (!absent && suspicions.size > 0) judge.weigh(now, member, true)
     const failsAt = judge.failsAt(now, member)
     const status = conclude(now, member)
-    const since =
-      status === 'left' || status === 'overdue' ? saidAt : status === 'failed' ? millis(Math.min(now, failsAt)) : now
+    // A member that is at rest says nothing for days: who was dismissed has left when that was said.
+    const leftAt = record.body.presence === 'left' ? saidAt : Math.max(saidAt, dismissal(member)?.clock ?? 0)
+    const began = { left: leftAt, overdue: saidAt, failed: failsAt, alive: now, suspect: now, away: now }
+    const since = millis(Math.min(now, began[status]))
     become(now, member, status, since)
     const isOver = now - since - patience(status) >= REAP_AFTER
     member.reaped = isGone(member) ? isOver || dismissal(member)?.body.prune === true : status === 'overdue' && isOver
@@ -192,7 +194,8 @@ export function createRoster(init: RosterInit): Roster {
       const known = members.get(node)
       if (known === undefined) return introduce(now, node)
       const { body } = known.entry.record
-      if (change.record || change.vitals) known.heardAt = now
+      // Vitals of one that was dismissed may be its last words, come late. If it lives, it answers the dismissal with a record.
+      if (change.record || (change.vitals && known.status !== 'left')) known.heardAt = now
       if (change.vitals && known.entry.vitals?.body.coordinate !== undefined) known.coordinate = undefined
       if (body.class === 'intermittent') {
         intermittent.add(node)
