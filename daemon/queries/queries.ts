@@ -20,9 +20,9 @@ import {
 import type { IncomingQuery } from '../happenings.ts'
 import type { Members } from '../members/index.ts'
 import type { Network, Verdict } from '../network/index.ts'
+import { matcherOf } from '../patterns.ts'
 import { encodeEvents } from '../topic-events.ts'
 import type { Trust } from '../trust/index.ts'
-import { matcherOf } from './patterns.ts'
 import { createReplies } from './replies.ts'
 import { ANSWERS, BATCHES, decodeBatch } from './wire.ts'
 
@@ -132,7 +132,7 @@ export function createQueries(init: QueriesInit): Queries {
   /** A query that is new here: answers it when it is for us. */
   const receive = async (query: Statement<Query>): Promise<void> => {
     const { body } = query
-    const matches = await matcherOf(body.tags)
+    const matches = await matcherOf(Object.values(body.tags), LIMITS.tagPattern)
     if (!passes(body, { ...members().record(), id: network.self }, matches)) return
     if (body.ack) void replies.send(query, 'ack', new Uint8Array())
     if (body.name.startsWith('_')) return
@@ -219,7 +219,7 @@ export function createQueries(init: QueriesInit): Queries {
       if (outbox.size >= MAX_ASKED)
         throw new FleetError('unavailable', `this daemon has ${MAX_ASKED} queries running; wait until one has ended`)
       const query = compose(outgoing)
-      const matches = await matcherOf(query.body.tags)
+      const matches = await matcherOf(Object.values(query.body.tags), LIMITS.tagPattern)
       signal.throwIfAborted()
       // Only what the fleet itself answers is over when everybody has: a handler may take all the time that it is given.
       const awaited = query.body.name.startsWith('_')

@@ -27,8 +27,6 @@ export const SERF_LIMITS = {
   filters: 64,
   /** A regular expression in a filter of members. */
   pattern: 512,
-  /** Instructions that all expressions of one filter compile to together. */
-  program: 500,
   /** Members that are filtered and put into records in one go: about 10 ms at the very worst. */
   batch: 200,
   /** How long a client may take to receive what was sent to it before the daemon stops. */

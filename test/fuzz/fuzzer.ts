@@ -53,7 +53,7 @@ export async function fuzz(target: Target, { seconds, seed, coverage, tell }: Op
   let executions = 0
   let taken = 0
   let slowest = 0
-  /** What takes longer than this while it is watched is timed unwatched. Sinks slowly, so that one hiccup does not blind us. */
+  /** What takes longer than this while it is watched is timed unwatched. It sinks slowly, so that the slowest of the harmless is found too. */
   let bar = 1
   let before: number | undefined
 
@@ -67,7 +67,7 @@ export async function fuzz(target: Target, { seconds, seed, coverage, tell }: Op
         // The watched time says little: the coverage slows code down, and collections and other programs come in between.
         const best = await coverage.without(() => fastest(target, input))
         slowest = Math.max(slowest, best)
-        bar = Math.max(outcome.held, STALL)
+        bar = STALL
         if (best > STALL) throw new Broken(`held the loop for ${Math.round(best)} ms`)
       }
       return outcome.refusal !== undefined && refusals.add(outcome.refusal)

@@ -12,7 +12,7 @@ export const members: Command = bare(
 export const membersFiltered: Command = command(
   z.object({ Tags: textMap, Status: text, Name: text }),
   async ({ Tags, Status, Name }, { backend }) => ({
-    body: { Members: await recordsOf(backend.members(), filterOf({ tags: Tags, status: Status, name: Name })) },
+    body: { Members: await recordsOf(backend.members(), await filterOf({ tags: Tags, status: Status, name: Name })) },
   }),
   { Members: [] },
 )

@@ -4,7 +4,8 @@ import type { MemberView } from '../../../membership/index.ts'
 import { type Address, generateKeyPair, nodeIdOf } from '../../../protocol/index.ts'
 import { memberView } from '../../support/members.ts'
 
-const filtered = (members: MemberView[], filter: MemberFilter): MemberView[] => members.filter(filterOf(filter))
+const filtered = async (members: MemberView[], filter: MemberFilter): Promise<MemberView[]> =>
+  members.filter(await filterOf(filter))
 const names = (list: { name: string }[]): string[] => list.map(({ name }) => name)
 const node = nodeIdOf(generateKeyPair().publicKey)
 const all = { tags: {}, status: '', name: '' }
@@ -25,21 +26,21 @@ test('a member is told with its first numeric address, in 4 or 16 bytes', () => 
   expect(at(relayed)).toMatchObject({ Addr: new Uint8Array(16), Port: 0 })
 })
 
-test('filters match the whole text, in the syntax of RE2', () => {
+test('filters match the whole text, in the syntax of RE2', async () => {
   const fleet = [
     memberView('web-1', { tags: { role: 'web' } }),
     memberView('web-10', { tags: { role: 'webserver' } }),
     memberView('db-1', { status: 'failed' }),
   ]
-  expect(names(filtered(fleet, { ...all, name: 'web-1' }))).toEqual(['web-1'])
-  expect(names(filtered(fleet, { ...all, name: 'db-1|web-1' }))).toEqual(['web-1', 'db-1'])
-  expect(names(filtered(fleet, { ...all, name: '(?i)WEB-\\d+' }))).toEqual(['web-1', 'web-10'])
-  expect(names(filtered(fleet, { ...all, tags: { role: 'web' } }))).toEqual(['web-1'])
-  expect(names(filtered(fleet, { ...all, tags: { role: '' } }))).toEqual(['db-1'])
-  expect(names(filtered(fleet, { ...all, status: 'alive' }))).toEqual(['web-1', 'web-10'])
-  expect(() => filtered(fleet, { ...all, name: '[' })).toThrow('Failed to compile regex')
-  expect(() => filtered(fleet, { ...all, name: 'a'.repeat(513) })).toThrow('longer than 512')
-  expect(() => filtered(fleet, { ...all, name: '(a{0,30}){0,30}' })).toThrow('too large together')
+  expect(names(await filtered(fleet, { ...all, name: 'web-1' }))).toEqual(['web-1'])
+  expect(names(await filtered(fleet, { ...all, name: 'db-1|web-1' }))).toEqual(['web-1', 'db-1'])
+  expect(names(await filtered(fleet, { ...all, name: '(?i)WEB-\\d+' }))).toEqual(['web-1', 'web-10'])
+  expect(names(await filtered(fleet, { ...all, tags: { role: 'web' } }))).toEqual(['web-1'])
+  expect(names(await filtered(fleet, { ...all, tags: { role: '' } }))).toEqual(['db-1'])
+  expect(names(await filtered(fleet, { ...all, status: 'alive' }))).toEqual(['web-1', 'web-10'])
+  await expect(filtered(fleet, { ...all, name: '[' })).rejects.toThrow('missing closing ]')
+  await expect(filtered(fleet, { ...all, name: 'a'.repeat(513) })).rejects.toThrow('at most 512')
+  await expect(filtered(fleet, { ...all, name: '(a{0,30}){0,30}' })).rejects.toThrow('too large together')
 })
 
 test('states are told in the words that Serf has', () => {
@@ -49,10 +50,10 @@ test('states are told in the words that Serf has', () => {
   expect(told).toEqual(['alive', 'alive', 'alive', 'failed', 'left', 'failed'])
 })
 
-test('an expression that would keep a backtracking engine busy for years is answered', () => {
-  const [found] = filtered([memberView('a'.repeat(100))], { ...all, name: '(a+)+(a+)+(a+)+(a+)+b?' })
+test('an expression that would keep a backtracking engine busy for years is answered', async () => {
+  const [found] = await filtered([memberView('a'.repeat(100))], { ...all, name: '(a+)+(a+)+(a+)+(a+)+b?' })
   expect(found).toBeDefined()
-  expect(filtered([memberView('a'.repeat(100))], { ...all, name: '(a+)+(a+)+(a+)+(a+)+b' })).toEqual([])
+  expect(await filtered([memberView('a'.repeat(100))], { ...all, name: '(a+)+(a+)+(a+)+(a+)+b' })).toEqual([])
 })
 
 test('a large fleet is told whole and in order, and other work goes on meanwhile', async () => {
@@ -64,7 +65,7 @@ test('a large fleet is told whole and in order, and other work goes on meanwhile
     if (!over) setImmediate(counting)
   }
   setImmediate(counting)
-  const records = await recordsOf(fleet, filterOf({ ...all, name: 'n\\d*[02468]' }))
+  const records = await recordsOf(fleet, await filterOf({ ...all, name: 'n\\d*[02468]' }))
   over = true
   expect(records.map(({ Name }) => Name)).toEqual(fleet.filter((_, i) => i % 2 === 0).map(({ name }) => name))
   expect(turns).toBeGreaterThan(1)

@@ -53,7 +53,7 @@ describe.skipIf(!serfInstalled)('the serf program', () => {
     expect(names(await prints('members', '-name', '(alpha|gamma)'))).toEqual(['alpha', 'gamma'])
     expect(names(await prints('members', '-status', 'failed|left'))).toEqual(['beta', 'gamma'])
     expect(names(await prints('members', '-tag', 'role=w.b', '-tag', 'dc=east'))).toEqual(['alpha'])
-    expect((await run('members', '-role', 'db')).stdout).toContain('beta')
+    expect((await run('members', '-role', 'db')).stdout.match(/alpha|beta|gamma/g)).toEqual(['beta'])
     expect(await complains('members', '-name', '[')).toContain('missing closing ]')
   })
 

@@ -1,4 +1,4 @@
-import { matcherOf } from '../../../daemon/queries/patterns.ts'
+import { matcherOf } from '../../../daemon/patterns.ts'
 import { LIMITS } from '../../../protocol/index.ts'
 import { Broken, type Target } from '../target.ts'
 
@@ -18,6 +18,9 @@ export const tagPatterns: Target = {
       '(.*)(.*)(.*)(.*)(.*)(.*)c',
       '((a{1,10}){1,10}){1,10}',
       'a{1000}',
+      '.{1000}'.repeat(36),
+      '(?i)[B-\u{1e900}B-\\x{1e900}]',
+      '^\\pL{400}$',
       '(?i)[[:alpha:]]+\\pL\\x{10ffff}',
       '(?P<name>a)(?:b)|\\Qa.b\\E',
       '[^\\d\\s]*\\bweb\\b',
@@ -27,7 +30,7 @@ export const tagPatterns: Target = {
     ].map(text => Buffer.from(text)),
   async run(input) {
     const patterns = Buffer.from(input).toString().split('\n').slice(0, LIMITS.tagPatterns)
-    const matches = await matcherOf(Object.fromEntries(patterns.map((pattern, at) => [`tag${at}`, pattern])))
+    const matches = await matcherOf(patterns, LIMITS.tagPattern)
     return patterns.map(pattern => VALUES.map(value => matches(pattern, value)))
   },
   verify(matched: boolean[][]) {
