@@ -103,16 +103,20 @@ export async function announce(init: Announcement): Promise<() => Promise<void>>
     init.discovered(peer, found)
   })
   let hush = async (): Promise<void> => {}
+  // As soon as the library has made its socket: it asks its first question in the same breath.
+  let voice: MulticastDNS | undefined
+  Object.defineProperty(discovery, 'mdns', {
+    get: () => voice,
+    set(made: MulticastDNS | undefined) {
+      voice = made
+      if (made !== undefined) hush = speakEverywhere(made, manners, lanOnly, log)
+    },
+  })
   const speak = async (): Promise<void> => {
     // On another LAN there are others.
     manners = createManners(Math.random, init.linked)
     try {
       await start(discovery)
-      const { mdns: voice } = discovery as { mdns?: MulticastDNS }
-      if (voice === undefined) return
-      hush = speakEverywhere(voice, manners, lanOnly, log)
-      // Its first question went where the kernel sends multicast by itself.
-      voice.query({ questions: [{ name: serviceTag(fleet), type: 'PTR' }] })
     } catch (error) {
       log.info({ reason: String(error) }, 'mDNS cannot be used on this host; nodes are found by address alone')
     }

@@ -19,6 +19,8 @@ export function speakEverywhere(
   log: Logger,
 ): () => Promise<void> {
   const mouths = endpoints(interfaceAddresses(), lanOnly).map(endpoint => open(endpoint, voice, log))
+  // It would join the group on every interface, and the kernel tell each of them. It hears what the others have joined (ip(7), IP_MULTICAST_ALL).
+  Object.assign(voice, { update() {} })
   voice.query = (packet: string | QueryOutgoingPacket | QueryOutgoingPacket['questions']) => {
     if (manners.mayAsk(performance.now())) for (const mouth of mouths) mouth.query(packet)
   }

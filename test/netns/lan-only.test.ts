@@ -5,8 +5,8 @@ import { createWorld, type Host, skipped, type World } from '../support/netns.ts
 import { eventually } from '../support/wait.ts'
 import { allSee, allSeeAlive, hostsOn, lasting, on, passed } from './support.ts'
 
-/** What leaves by an interface for a single host, or asks who that host is. Multicast stays on the link. */
-const OUTWARD = '(arp or (ip and not dst net 224.0.0.0/4) or (ip6 and not dst net ff00::/8))'
+/** All but the IPv6 multicast that the kernel sends by itself on a link that has come up. */
+const OUTWARD = '(arp or ip or udp or (ip6 and not dst net ff00::/8))'
 
 async function capture(host: Host, iface: string): Promise<{ packets(): string[]; stop(): void }> {
   const [program, ...args] = [...host.within, 'tcpdump', '-l', '-n', '-Q', 'out', '-i', iface, OUTWARD]
