@@ -15,7 +15,7 @@ const WORTH = 0.9
 export interface ChunkSender {
   /** What the image does not have is passed over. Closes the channel where sending fails. */
   request(indexes: readonly number[]): void
-  /** Of no effect on what has begun to leave. */
+  /** Of no effect on what has begun to leave, and maybe of none on what is being read. */
   cancel(indexes: readonly number[]): void
   /** Chunks that were asked for and have not begun to leave. */
   readonly waiting: number
@@ -46,6 +46,8 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
   const waiting = new Set<number>()
   const pays = createPays(performance.now())
   let sending = false
+  /** All of the run before was cancelled while it was read. */
+  let wasInVain = false
 
   /** The run that is next after `current`; undefined where nothing else waits. Never rejects. */
   const readNext = (current?: Run): Promise<Run> | undefined => {
@@ -74,6 +76,7 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
 
   /** In one frame, from where it was read. */
   const sendWhole = async ({ first, chunks, memory }: Run): Promise<void> => {
+    wasInVain = false
     let end = HEADROOM
     for (const [at, bytes] of chunks.entries()) {
       waiting.delete(first + at)
@@ -119,6 +122,9 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
       return undefined
     })
   const sendEach = async ({ first, chunks, memory }: Run): Promise<void> => {
+    // Not twice in a row: who asks and cancels would have the disk read without end, and nothing would wait for him to take it.
+    if (wasInVain) waiting.add(first)
+    wasInVain = !chunks.some((_, at) => waiting.has(first + at))
     for (let at = first; at < first + chunks.length; at++) {
       if (!waiting.delete(at)) continue
       const bytes = chunks[at - first] ?? (await readAlone(index[at]!))

@@ -75,3 +75,13 @@ test('a peer that asks for all and reads nothing holds two runs', async () => {
   await nextTurn()
   expect(borrowed).toHaveLength(2)
 })
+
+test('nor is more read for one that cancels all that it asks for', async () => {
+  const { sender, borrowed } = sending(['runs'], new Promise(() => {}))
+  for (let times = 0; times < 20; times++) {
+    sender.request([3, 4, 5])
+    sender.cancel([3, 4, 5])
+    await nextTurn()
+  }
+  expect(borrowed).toHaveLength(2)
+})
