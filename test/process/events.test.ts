@@ -70,7 +70,7 @@ test('a daemon that joins later can replay what was before it, and is told of no
   const { token } = await daemons[0]!.json<{ token: string }>('invite')
   daemons.push(await box.start({ name: 'late', join: [token] }))
   await allHave(26)
-  await fire(daemons[5]!, 'hello', 'x'.repeat(60_000))
+  await fire(daemons[5]!, 'hello', 'x'.repeat(64 * 1024))
   await allHave(27)
   for (const daemon of daemons) expect(new Set(identities(await eventsOf(daemon))).size).toBe(27)
 }, 60_000)

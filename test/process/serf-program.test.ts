@@ -49,6 +49,8 @@ describe.skipIf(!serfInstalled)('the serf program and real daemons', () => {
       daemons.map(({ name, port }) => [name, `127.0.0.1:${port}`, 'alive', { role: name === 'n0' ? 'web' : 'db' }]),
     )
     expect(await prints('members', '-tag', 'role=d.', '-name', 'n1')).toMatch(/^n1 .* alive {2}role=db\s*$/)
+    expect((await prints('members', '-role', 'db')).match(/^n\d/gm)).toEqual(['n1', 'n2'])
+    expect((await prints('members', '-detailed')).match(/Protocol Version: 5/g)).toHaveLength(3)
   })
 
   test('info and rtt', async () => {
@@ -63,6 +65,8 @@ describe.skipIf(!serfInstalled)('the serf program and real daemons', () => {
       return code === 0 && stdout
     })
     expect(estimate).toMatch(/^Estimated n1 <-> n0 rtt: \d+\.\d{3} ms\n$/)
+    expect(await prints('rtt', 'n0', 'n1')).toMatch(/^Estimated n0 <-> n1 rtt: /)
+    expect(await prints('info')).toMatch(/agent:\n\s+name = n0/)
   })
 
   test('an event that is fired here is streamed there, and a monitor shows it', async () => {
@@ -72,8 +76,11 @@ describe.skipIf(!serfInstalled)('the serf program and real daemons', () => {
         expect(await prints('event', 'deploy', 'v2')).toContain("Event 'deploy' dispatched!")
         return monitor.text().includes('Name: "deploy"')
       })
-      const { stdout } = await daemons[1]!.ctl('--format', 'json', 'events')
-      expect(stdout).toContain('"deploy"')
+      await prints('event', '-coalesce=false', 'restart')
+      await eventually('n1 to have both', async () => {
+        const { stdout } = await daemons[1]!.ctl('--format', 'json', 'events')
+        return stdout.includes('"deploy"') && /"restart".*"coalesce":false/.test(stdout)
+      })
       await eventually('the monitor to show log lines', async () => {
         await run('join', `127.0.0.1:${await freePort()}`)
         return monitor.text().includes('[DEBUG] fleetd: ')
@@ -120,16 +127,21 @@ describe.skipIf(!serfInstalled)('the serf program and real daemons', () => {
 
   test('join counts who was reached, and says why when nobody was', async () => {
     expect(await prints('join', `127.0.0.1:${daemons[1]!.port}`)).toContain('by contacting 1 nodes')
+    expect(await prints('join', '-replay', `127.0.0.1:${daemons[2]!.port}`)).toContain('by contacting 1 nodes')
     const nobody = await run('join', `127.0.0.1:${await freePort()}`)
     expect(nobody.code).toBe(1)
     expect(nobody.stdout + nobody.stderr).toContain('no member answered')
   })
 
-  test('keys says that there are none', async () => {
-    const { code, stdout, stderr } = await run('keys', '-list')
-    expect(code).toBe(1)
-    expect(stdout + stderr).toContain('this fleet has no symmetric keys')
-  })
+  const key = Buffer.alloc(16).toString('base64')
+  test.each(['-list', `-install=${key}`, `-use=${key}`, `-remove=${key}`])(
+    'keys %s says that there are none',
+    async flag => {
+      const { code, stdout, stderr } = await run('keys', flag)
+      expect(code).toBe(1)
+      expect(stdout + stderr).toContain('this fleet has no symmetric keys')
+    },
+  )
 
   test('-rpc-auth opens a daemon that asks for a token, and nothing else does', async () => {
     const [, theirs] = /Serf clients are served at (127\.0\.0\.1:\d+)/.exec(daemons[2]!.log())!
