@@ -1,14 +1,19 @@
+import type { CtlResult } from '../support/daemons.ts'
 import type { Fleet } from './fleet.ts'
 
 /** One thing that happens to a fleet on an ordinary bad day. `weight`: how often it is chosen, next to the others. */
 export interface Action {
   readonly name: string
   readonly weight: number
-  /** Gives false when it could not be done now. What it does to the fleet has to hold at the end; how fast it was does not count. */
+  /** Gives false when it could not be done now, and rejects when a daemon refuses it. What it does to the fleet has to hold at the end; how fast it was does not count. */
   run(fleet: Fleet, serial: number): Promise<boolean>
 }
 
-const succeeded = ({ code }: { code: number }): boolean => code === 0
+/** A daemon that runs takes them whatever the network does. */
+function succeeded({ code, stderr }: CtlResult): true {
+  if (code !== 0) throw new Error(`fleetctl exited with ${code}: ${stderr}`)
+  return true
+}
 
 export const ACTIONS: readonly Action[] = [
   {
@@ -24,9 +29,8 @@ export const ACTIONS: readonly Action[] = [
     weight: 8,
     async run(fleet, serial) {
       const [daemon] = fleet.shuffled()
-      const done = succeeded(await daemon!.ctl('event', `soak-${serial}`, 'x'.repeat(fleet.random.int(2_000))))
-      if (done) fleet.fired.add(`soak-${serial}`)
-      return done
+      fleet.fired.add(`soak-${serial}`)
+      return succeeded(await daemon!.ctl('event', `soak-${serial}`, 'x'.repeat(fleet.random.int(2_000))))
     },
   },
   {

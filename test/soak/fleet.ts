@@ -37,7 +37,11 @@ export async function startFleet(count: number, random: Random): Promise<Fleet> 
   const hosts = hostsOn(world, world.lan(), count)
   const daemons = await box.fleet(count, index => ({
     ...on(hosts[index]!),
-    within: [...hosts[index]!.within, 'env', 'NODE_OPTIONS=--trace-warnings'],
+    within: [
+      ...hosts[index]!.within,
+      'env',
+      `NODE_OPTIONS=--trace-warnings --import=${import.meta.resolve('./listeners.mjs')}`,
+    ],
     flags: ['--profile', 'lan', '--log-level', 'info'],
   }))
   const started = new Map(daemons.map(({ name }) => [name, performance.now()]))

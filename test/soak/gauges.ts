@@ -14,6 +14,8 @@ export interface Gauges {
   readonly files: number
   /** Sockets, timers and the like. */
   readonly resources: number
+  /** Of all emitters and event targets (listeners.mjs). */
+  readonly listeners: number
   /** Resident bytes; reported, and held against nobody: what the allocator keeps is not a leak. */
   readonly resident: number
 }
@@ -21,7 +23,12 @@ export interface Gauges {
 /** Has the daemon collect its garbage, and reads what is left. */
 export async function gaugesOf(daemon: Daemon): Promise<Gauges> {
   const before = (await metricsOf(daemon)).get('fleet_collections_total') ?? 0
+  const logged = daemon.log().length
   daemon.kill('SIGUSR2')
+  const [, listeners] = await eventually(
+    `${daemon.name} to count its listeners`,
+    () => /^listeners: (\d+)$/m.exec(daemon.log().slice(logged)) ?? undefined,
+  )
   const metrics = await eventually(`${daemon.name} to have collected its garbage`, async () => {
     const now = await metricsOf(daemon)
     return (now.get('fleet_collections_total') ?? 0) > before ? now : undefined
@@ -41,6 +48,7 @@ export async function gaugesOf(daemon: Daemon): Promise<Gauges> {
     heap: read('fleet_heap_after_collection_bytes'),
     files: read('process_open_fds'),
     resources: read('nodejs_active_resources'),
+    listeners: Number(listeners),
     resident: read('process_resident_memory_bytes'),
   }
 }

@@ -2,8 +2,8 @@ import type { Gauges } from './gauges.ts'
 
 /** Heap after a collection may be this many times what it was. */
 const HEAP = 1.1
-/** Files and other resources come and go with links that are made anew; more than these are a leak. */
-const SLACK = 10
+/** They come and go with connections, each of which has eleven listeners; more than those of ten are a leak. */
+const SLACK = { files: 10, resources: 10, listeners: 110 }
 
 /** What a process held in a quiet moment, and how long it had run then, in milliseconds. */
 export interface Sample {
@@ -39,8 +39,8 @@ export function faultsOf({ daemon, from, to }: Growth): string[] {
   const since = `between minute ${minutes(from.age)} and minute ${minutes(to.age)} of its life`
   if (to.gauges.heap > from.gauges.heap * HEAP)
     faults.push(`the heap of ${daemon} grew from ${mib(from.gauges.heap)} to ${mib(to.gauges.heap)} MiB ${since}`)
-  for (const what of ['files', 'resources'] as const)
-    if (to.gauges[what] > from.gauges[what] + SLACK)
+  for (const what of ['files', 'resources', 'listeners'] as const)
+    if (to.gauges[what] > from.gauges[what] + SLACK[what])
       faults.push(`${daemon} had ${from.gauges[what]} ${what} and has ${to.gauges[what]}, ${since}`)
   return faults
 }

@@ -86,7 +86,7 @@ function printLife({ daemon, samples }: Life): void {
     first === last ? String(read(first)) : `${read(first)} -> ${read(last)}`
   console.log(
     `  ${daemon.padEnd(8)} ${of(({ age }) => minutesOf(age)).padEnd(13)} ${of(({ gauges }) => mib(gauges.heap)).padEnd(14)} ` +
-      `${of(({ gauges }) => gauges.files).padEnd(9)} ${of(({ gauges }) => gauges.resources).padEnd(9)} ` +
+      `${of(({ gauges }) => gauges.files).padEnd(9)} ${of(({ gauges }) => gauges.resources).padEnd(9)} ${of(({ gauges }) => gauges.listeners).padEnd(11)} ` +
       `${of(({ gauges }) => mib(gauges.resident)).padEnd(16)} ${samples.map(({ gauges }) => mib(gauges.heap)).join(' ')}`,
   )
 }
@@ -112,7 +112,7 @@ try {
   for (const [name, { done: times, failed }] of done)
     console.log(`  ${name.padEnd(10)} ${times} done, ${failed} not possible`)
   console.log('  each process that was seen in a pause, from the first to the last of them, and its heap in each:')
-  console.log('  daemon   minutes old   heap MiB       files     resources resident MiB')
+  console.log('  daemon   minutes old   heap MiB       files     resources listeners   resident MiB')
   for (const life of lives.values()) printLife(life)
   const judged = growths([...lives.values()], every * 60_000)
   for (const growth of judged) faults.push(...faultsOf(growth))
