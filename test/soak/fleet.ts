@@ -3,7 +3,7 @@ import { addressOf, hostsOn, on } from '../netns/support.ts'
 import { type Daemon, sandbox } from '../support/daemons.ts'
 import { createWorld } from '../support/netns.ts'
 import { eventually } from '../support/wait.ts'
-import { metricsOf } from './gauges.ts'
+import { GAUGED, metricsOf } from './gauges.ts'
 import { complaintsIn } from './log.ts'
 
 /** A fleet under fire, and what was done to it. */
@@ -37,11 +37,7 @@ export async function startFleet(count: number, random: Random): Promise<Fleet> 
   const hosts = hostsOn(world, world.lan(), count)
   const daemons = await box.fleet(count, index => ({
     ...on(hosts[index]!),
-    within: [
-      ...hosts[index]!.within,
-      'env',
-      `NODE_OPTIONS=--trace-warnings --import=${import.meta.resolve('./listeners.mjs')}`,
-    ],
+    within: [...hosts[index]!.within, ...GAUGED],
     flags: ['--profile', 'lan', '--log-level', 'info'],
   }))
   const started = new Map(daemons.map(({ name }) => [name, performance.now()]))

@@ -20,7 +20,10 @@ export interface Gauges {
   readonly resident: number
 }
 
-/** Has the daemon collect its garbage, and reads what is left. */
+/** What a daemon has to be started within, for its gauges to be read. */
+export const GAUGED = ['env', `NODE_OPTIONS=--trace-warnings --import=${new URL('listeners.mjs', import.meta.url)}`]
+
+/** Has a daemon that is `GAUGED` collect its garbage, and reads what is left. */
 export async function gaugesOf(daemon: Daemon): Promise<Gauges> {
   const before = (await metricsOf(daemon)).get('fleet_collections_total') ?? 0
   const logged = daemon.log().length
