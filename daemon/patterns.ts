@@ -11,6 +11,8 @@ const A_PATTERN = 20
 const UNICODE_CLASS = { once: 200, repeated: 20 } as const
 /** Where case is ignored, each character of a range is looked up. */
 const WIDE_RANGE = 3_000
+/** `\x{2019}` is a character, and `\\x{2019}` a count. */
+const ESCAPE_OR_COUNT = /\\x\{\d+\}|\\.|\{(\d+)(?:,(\d+))?,?\}/g
 
 /** Tells whether a pattern matches a whole value. */
 export type Matcher = (pattern: string, value: string) => boolean
@@ -54,10 +56,12 @@ export async function matcherOf(patterns: readonly string[], longest: number): P
 /** From its text alone, and rather too much than too little: a count behind a group is taken to repeat all that stands before it. */
 function effortOf(pattern: string): number {
   const classes = pattern.match(/\\p/gi)?.length ?? 0
-  const wideRanges = /\(\?[a-z-]*i/i.test(pattern) ? (pattern.match(/-(\\x\{|[^\0-\u07ff])/g)?.length ?? 0) : 0
+  const fromFirstClass = pattern.replace(/^[^[]*/, '')
+  const wideRanges = /\(\?[a-z-]*i/i.test(pattern) ? (fromFirstClass.match(/-(\\x\{|[^\0-\u07ff])/g)?.length ?? 0) : 0
   let steps = 0
   let at = 0
-  for (const { 0: text, 1: least, 2: most, index } of pattern.matchAll(/\{(\d+)(?:,(\d+))?,?\}/g)) {
+  for (const { 0: text, 1: least, 2: most, index } of pattern.matchAll(ESCAPE_OR_COUNT)) {
+    if (least === undefined) continue
     const times = Math.max(1, Number(most ?? least))
     steps += index - at
     // An empty quotation, \Q\E, may stand between a group and its count.
