@@ -298,6 +298,10 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
 
   // ---- frames ----
 
+  /** Then it speaks only for those at hand: another intermittent member may carry what it is told to a fleet that has forgotten the rest. */
+  const isStale = (now: Millis): boolean => now - informedAt >= AWAY_LONG
+  const isAtHand = (node: NodeId): boolean => node === self || redial.linked(node)
+
   const takeFrame = (now: Millis, peer: NodeId, frame: Frame): void => {
     switch (frame.type) {
       case 'probe':
@@ -318,9 +322,10 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       case 'parts':
       case 'keys':
       case 'offer':
-      case 'want':
       case 'items':
         return syncing.frame(now, peer, frame)
+      case 'want':
+        return syncing.frame(now, peer, isStale(now) ? { ...frame, members: frame.members.filter(isAtHand) } : frame)
       default:
         return frame satisfies never
     }
@@ -371,7 +376,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
         return wake(now)
       case 'linkUp': {
         if (revoked.has(input.peer)) return void effects.push({ type: 'disconnect', peer: input.peer })
-        if (now - informedAt >= AWAY_LONG && !isIntermittent(input.peer)) relearn(now)
+        if (isStale(now) && !isIntermittent(input.peer)) relearn(now)
         const known = redial.linked(input.peer)
         const wasCutOff = cutOff()
         redial.linkUp(now, input.peer)

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { Heard, MembershipInit } from '../../membership/index.ts'
-import { DISMISSAL } from '../../protocol/index.ts'
+import type { Heard, MembershipEffect, MembershipInit } from '../../membership/index.ts'
+import { DISMISSAL, type NodeId } from '../../protocol/index.ts'
 import { bench, dismissal, eventsOf, nodeNumber, record, suspicion, T0, unsigned, vitals } from './support.ts'
 
 // Who is gone, over hours and days.
@@ -9,6 +9,8 @@ const HOUR = 3_600_000
 const DAY = 24 * HOUR
 const [a, b] = [nodeNumber(1), nodeNumber(2)]
 const ship: Partial<MembershipInit> = { record: record(nodeNumber(0), { class: 'intermittent' }).body }
+const tellsAnything = (effects: readonly MembershipEffect[]): boolean =>
+  effects.some(each => each.type === 'send' && each.frame.type === 'items' && each.frame.items.length > 0)
 
 test('one that has left is listed for a day, and an old record does not bring it back for a week', () => {
   const at = bench()
@@ -59,13 +61,27 @@ test.each([
     expect(at.status(a)).toBe('alive')
     at.give({ type: 'linkUp', peer: b })
     const answer = at.give({ type: 'frame', peer: b, frame: { type: 'want', members: [a], documents: [] } })
-    expect(
-      answer.some(each => each.type === 'send' && each.frame.type === 'items' && each.frame.items.length > 0),
-    ).toBe(tells)
+    expect(tellsAnything(answer)).toBe(tells)
     expect(at.machine.invariants()).toEqual([])
   },
   60_000,
 )
+
+test('among its own kind one that has been away for a day keeps its table, and tells only of those at hand', () => {
+  const at = bench(ship)
+  const [self, c] = [nodeNumber(0), nodeNumber(3)]
+  const ships = [b, c].map(node => record(node, { class: 'intermittent', contactDeadline: 7 * DAY }))
+  for (const statement of [record(a), ...ships]) at.hear({ kind: 'record', statement })
+  for (const peer of [b, c]) at.give({ type: 'linkUp', peer })
+  const toldOf = (): NodeId[] =>
+    [self, a, c].filter(node =>
+      tellsAnything(at.give({ type: 'frame', peer: b, frame: { type: 'want', members: [node], documents: [] } })),
+    )
+  expect(toldOf()).toEqual([self, a, c])
+  at.pass(DAY + HOUR)
+  expect(toldOf()).toEqual([self, c])
+  expect(at.status(a)).toBe('alive')
+}, 60_000)
 
 test('one that has had a link all the time keeps its table', () => {
   const at = bench(ship)
