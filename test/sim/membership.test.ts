@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { lan } from '../../membership/index.ts'
+import { lan, wan } from '../../membership/index.ts'
 import { millis } from '../../protocol/index.ts'
 import { assemble, createWorld, type Fault, type Host, type World, type WorldOptions } from './membership/index.ts'
 import { runSchedule } from './membership/schedule.ts'
@@ -9,6 +9,17 @@ import { runSchedule } from './membership/schedule.ts'
 test('no schedule of crashes, pauses, partitions, moves and restarts breaks M1, M2 or M3', () => {
   for (let seed = 1; seed <= 50; seed++) expect(runSchedule({ seed })).toEqual([])
 }, 120_000)
+
+test.each([
+  ['lan', lan()],
+  ['wan', wan()],
+])(
+  'nor does one with the longer waits of profile %s',
+  (_, profile) => {
+    for (let seed = 1; seed <= 10; seed++) expect(runSchedule({ seed, profile })).toEqual([])
+  },
+  120_000,
+)
 
 test('who has just restarted, and first hears of a member after it was pruned, ends with it pruned too', () => {
   const world = fleet(10)
