@@ -298,8 +298,9 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
 
   // ---- frames ----
 
-  /** Then it speaks only for those at hand: another intermittent member may carry what it is told to a fleet that has forgotten the rest. */
+  /** The table may list members that the fleet has forgotten. */
   const isStale = (now: Millis): boolean => now - informedAt >= AWAY_LONG
+  /** A stale table is shown only for these: another intermittent member would carry the rest back to the fleet. */
   const isAtHand = (node: NodeId): boolean => node === self || redial.linked(node)
 
   const takeFrame = (now: Millis, peer: NodeId, frame: Frame): void => {
