@@ -147,10 +147,7 @@ export async function openStore(
       const fresh = some.filter(({ digest }) => !chunks.all.has(digest))
       if (fresh.length === 0) return
       const done = await allow(fresh.reduce((sum, { bytes }) => sum + bytes.byteLength, 0))
-      // Not at the first failure: the caller would use memory again that others are still written from.
-      const results = await Promise.allSettled(fresh.map(chunks.put))
-      done()
-      for (const each of results) if (each.status === 'rejected') throw each.reason
+      await chunks.put(fresh).finally(done)
     },
     readMany: chunks.readMany,
     get: chunks.get,

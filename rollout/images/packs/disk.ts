@@ -2,7 +2,7 @@ import fs from 'node:fs'
 import { mkdir, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { OPEN } from './format.ts'
+import { type Entry, encodeTable, OPEN } from './format.ts'
 
 /** The few things that packs ask of a file system, so that tests can lose what was not synced. Everything rejects with the system's error. */
 export interface Disk {
@@ -129,4 +129,12 @@ export async function readSound(file: DiskFile, position: number, length: number
 export async function endAt(file: DiskFile, end: number): Promise<void> {
   await file.write([OPEN], end)
   await file.truncate(end + OPEN.byteLength)
+}
+
+/** Gives a pack that ends there its table. Never rejects: without one it is as good, and takes longer to open. */
+export async function seal(file: DiskFile, entries: readonly Entry[], end: number): Promise<void> {
+  await file
+    .write([encodeTable(entries)], end)
+    .then(() => file.sync())
+    .catch(() => undefined)
 }

@@ -18,8 +18,8 @@ const REWRITE = 1024 * 1024
 /** Chunks in pack files. What `put` has acknowledged is on the disk, and nothing else is ever said to be here. */
 export interface Packs {
   has(chunk: Digest): boolean
-  /** Idempotent. The bytes have to stay as they are until it resolves. Rejects with the system's error. */
-  put(chunk: VerifiedChunk): Promise<void>
+  /** Idempotent. The bytes have to stay as they are until it settles. Rejects with the system's error. */
+  put(chunks: readonly VerifiedChunk[]): Promise<void>
   /** The bytes of a chunk, compared with their checksum alone. Undefined when it is not here, `damaged` when the disk gives other bytes back. */
   read(chunk: Digest): Promise<Buffer | 'damaged' | undefined>
   /**
@@ -195,7 +195,7 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
       drop(chunk)
       return onDamaged(chunk)
     }
-    const moved = await writer.append({ digest: chunk, bytes: bytes.subarray(HEAD) })
+    const [moved] = (await writer.append([{ digest: chunk, bytes: bytes.subarray(HEAD) }])) as [InPack]
     if (places.get(chunk) === place) settle(chunk, moved)
     else release(moved)
   }
@@ -223,24 +223,35 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
     return rewriting
   }
 
+  const add = (chunks: readonly VerifiedChunk[]): Promise<void> => {
+    const writing = writer.append(chunks).then(
+      written =>
+        chunks.forEach(({ digest }, at) => {
+          pending.delete(digest)
+          settle(digest, written[at]!)
+        }),
+      error => {
+        for (const { digest } of chunks) pending.delete(digest)
+        throw toFleetError(error)
+      },
+    )
+    for (const { digest } of chunks) pending.set(digest, writing)
+    return writing
+  }
+
   return {
     has: chunk => isInPack(places.get(chunk)),
-    put(chunk) {
-      if (places.get(chunk.digest) !== undefined) return Promise.resolve()
-      const waiting = pending.get(chunk.digest)
-      if (waiting !== undefined) return waiting
-      const mine = writer.append(chunk).then(
-        place => {
-          pending.delete(chunk.digest)
-          settle(chunk.digest, place)
-        },
-        error => {
-          pending.delete(chunk.digest)
-          throw toFleetError(error)
-        },
-      )
-      pending.set(chunk.digest, mine)
-      return mine
+    async put(chunks) {
+      const fresh = new Map<Digest, VerifiedChunk>()
+      const begun = new Set<Promise<void>>()
+      for (const chunk of chunks) {
+        const writing = pending.get(chunk.digest)
+        if (writing !== undefined) begun.add(writing)
+        else if (places.get(chunk.digest) === undefined) fresh.set(chunk.digest, chunk)
+      }
+      // Its own first: the caller uses their memory again as soon as this rejects.
+      if (fresh.size > 0) await add([...fresh.values()])
+      for (const writing of begun) await writing
     },
     read,
     readMany,

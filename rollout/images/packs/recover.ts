@@ -1,5 +1,5 @@
 import { sha256 } from '../../../protocol/index.ts'
-import { type DiskFile, endAt, readSound as read } from './disk.ts'
+import { type DiskFile, endAt, readSound as read, seal } from './disk.ts'
 import { decodeTable, type Entry, HEAD, type Head, nextRecord, OPEN, readHead, TRAILER, tableSize } from './format.ts'
 
 /** What a pack holds, as it is found at the start. */
@@ -46,6 +46,8 @@ export async function recover(file: DiskFile): Promise<Found> {
       .catch(() => false))
   // Good as it is read, it may still be in memory alone.
   if (unsure || !isEnded) await file.sync()
+  // What was found out is written down: the next start need not look again, and an older fleetd would cut it off at the first gap.
+  if (!whole && ended) await seal(file, entries, end)
   return { entries, end, full: !whole || !ended }
 }
 

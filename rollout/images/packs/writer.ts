@@ -1,7 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { Digest } from '../../../protocol/index.ts'
-import { type Disk, endAt } from './disk.ts'
-import { checksumOf, type Entry, encodeTable, HEAD, OPEN, writeHead } from './format.ts'
+import { type Disk, endAt, seal } from './disk.ts'
+import { checksumOf, type Entry, HEAD, OPEN, writeHead } from './format.ts'
 import type { Handles } from './handles.ts'
 import type { InPack, Pack } from './places.ts'
 
@@ -12,8 +12,11 @@ const BATCH = 1 / 8
 
 /** Appends chunks to packs, all that wait at a time with one sync for all of them; the next are written while these are synced. */
 export interface Writer {
-  /** On disk when it resolves. The bytes have to stay as they are until then. Rejects with the system's error; nothing of it counts then. */
-  append(chunk: { readonly digest: Digest; readonly bytes: Uint8Array }): Promise<InPack>
+  /**
+   * On disk when it resolves, one behind the other, with where each is. The bytes have to stay as they are until then. Rejects with the system's
+   * error; none of them counts then.
+   */
+  append(chunks: readonly Chunk[]): Promise<InPack[]>
   /** The pack that is added to; nobody else may touch it. */
   current(): Pack | undefined
   /** Nothing is added to the current pack any more when it resolves. */
@@ -22,11 +25,15 @@ export interface Writer {
   settled(): Promise<void>
 }
 
-interface Waiting {
+interface Chunk {
   readonly digest: Digest
   readonly bytes: Uint8Array
-  readonly checksum: number
-  readonly resolve: (place: InPack) => void
+}
+
+interface Waiting {
+  readonly chunks: readonly Chunk[]
+  readonly checksums: readonly number[]
+  readonly resolve: (places: InPack[]) => void
   readonly reject: (error: unknown) => void
 }
 
@@ -69,15 +76,6 @@ export function createWriter(init: {
     init.onPack(begun.pack)
     return begun
   }
-  /** A pack without its table is as good, and takes longer to open. */
-  const seal = async ({ pack, entries }: Growing): Promise<void> => {
-    await handles
-      .use(pack.name, async file => {
-        await file.write([encodeTable(entries)], pack.size)
-        await file.sync()
-      })
-      .catch(() => undefined)
-  }
   /** What was begun and did not get to the disk is taken back. Where that fails, the next start does it. */
   const giveUp = async ({ name, size }: Pack): Promise<void> => {
     await handles.use(name, file => endAt(file, size)).catch(() => undefined)
@@ -86,7 +84,8 @@ export function createWriter(init: {
   const withRoom = async (): Promise<Growing> => {
     if (growing === undefined) return begin()
     if (growing.pack.size < init.packSize) return growing
-    await seal(growing)
+    const { pack, entries } = growing
+    await handles.use(pack.name, file => seal(file, entries, pack.size)).catch(() => undefined)
     growing = undefined
     return begin()
   }
@@ -96,14 +95,17 @@ export function createWriter(init: {
     try {
       const to = before?.to ?? (await withRoom())
       const start = before?.end ?? to.pack.size
-      const heads = Buffer.allocUnsafe(batch.length * HEAD)
+      const heads = Buffer.allocUnsafe(HEAD * batch.reduce((sum, { chunks }) => sum + chunks.length, 0))
       const parts: Uint8Array[] = []
+      let head = 0
       let end = start
-      batch.forEach(({ digest, bytes, checksum }, at) => {
-        writeHead(heads, at * HEAD, { digest, length: bytes.byteLength, synced: to.pack.size, checksum })
-        parts.push(heads.subarray(at * HEAD, (at + 1) * HEAD), bytes)
-        end += HEAD + bytes.byteLength
-      })
+      for (const { chunks, checksums } of batch)
+        chunks.forEach(({ digest, bytes }, at) => {
+          writeHead(heads, head, { digest, length: bytes.byteLength, synced: to.pack.size, checksum: checksums[at]! })
+          parts.push(heads.subarray(head, head + HEAD), bytes)
+          head += HEAD
+          end += HEAD + bytes.byteLength
+        })
       await handles.use(to.pack.name, file => file.write([...parts, OPEN], start))
       return { batch, to, end }
     } catch (error) {
@@ -117,14 +119,15 @@ export function createWriter(init: {
     } catch (error) {
       return void refused.push({ batch, error })
     }
-    for (const { digest, bytes, resolve } of batch) {
+    const place = ({ digest, bytes }: Chunk): InPack => {
       const offset = pack.size
       const length = bytes.byteLength
       entries.push({ digest, offset, length })
       pack.size += HEAD + length
       pack.live += HEAD + length
-      resolve({ pack, offset, length })
+      return { pack, offset, length }
     }
+    for (const { chunks, resolve } of batch) resolve(chunks.map(place))
   }
   /** Until nothing waits, the pack is full or is to be left, or something fails. */
   const writeSome = async (): Promise<void> => {
@@ -159,10 +162,10 @@ export function createWriter(init: {
   }
 
   return {
-    append: ({ digest, bytes }) =>
+    append: chunks =>
       new Promise((resolve, reject) => {
         // Now, while the disk is busy with others, and not when it waits for this one.
-        queue.push({ digest, bytes, checksum: checksumOf(bytes), resolve, reject })
+        queue.push({ chunks, checksums: chunks.map(({ bytes }) => checksumOf(bytes)), resolve, reject })
         wake()
       }),
     current: () => growing?.pack,
@@ -180,6 +183,7 @@ export function createWriter(init: {
 function countOfBatch(queue: readonly Waiting[], enough: number): number {
   let bytes = 0
   let count = 0
-  while (count < queue.length && bytes < enough) bytes += queue[count++]!.bytes.byteLength
+  while (count < queue.length && bytes < enough)
+    for (const chunk of queue[count++]!.chunks) bytes += chunk.bytes.byteLength
   return count
 }

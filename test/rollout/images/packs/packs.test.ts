@@ -36,7 +36,8 @@ async function openOn(disk: LossyDisk): Promise<Opened> {
 }
 
 type Step =
-  | { readonly type: 'put'; readonly chunks: readonly number[] }
+  /** All runs at the same time; they may have chunks in common. */
+  | { readonly type: 'put'; readonly runs: readonly (readonly number[])[] }
   | { readonly type: 'remove'; readonly chunks: readonly number[] }
   | { readonly type: 'reclaim' }
   | { readonly type: 'look' }
@@ -45,9 +46,13 @@ type Step =
   | { readonly type: 'crash'; readonly after: number; readonly of: 'process' | 'host' }
 
 const some = fc.uniqueArray(fc.nat(CHUNKS.length - 1), { minLength: 1, maxLength: 5 })
+const runs = fc.array(fc.array(fc.nat(CHUNKS.length - 1), { minLength: 1, maxLength: 3 }), {
+  minLength: 1,
+  maxLength: 4,
+})
 const steps: fc.Arbitrary<Step[]> = fc.array(
   fc.oneof(
-    { weight: 5, arbitrary: fc.record({ type: fc.constant('put' as const), chunks: some }) },
+    { weight: 5, arbitrary: fc.record({ type: fc.constant('put' as const), runs }) },
     { weight: 3, arbitrary: fc.record({ type: fc.constant('remove' as const), chunks: some }) },
     { weight: 1, arbitrary: fc.record({ type: fc.constant('reclaim' as const) }) },
     { weight: 1, arbitrary: fc.record({ type: fc.constant('look' as const) }) },
@@ -101,12 +106,15 @@ async function live(script: readonly Step[], random: Random, first: LossyDisk): 
     switch (step.type) {
       case 'put':
         await Promise.all(
-          step.chunks.map(async at => {
-            if (model.get(at) !== 'here') model.set(at, 'unknown')
-            await opened.packs.put(CHUNKS[at]!).then(
-              () => model.set(at, 'here'),
-              () => opened.places.get(digestOf(at)) === undefined && model.set(at, 'gone'),
+          step.runs.map(async run => {
+            for (const at of run) if (model.get(at) !== 'here') model.set(at, 'unknown')
+            const isPut = await opened.packs.put(run.map(at => CHUNKS[at]!)).then(
+              () => true,
+              () => false,
             )
+            for (const at of run)
+              if (isPut) model.set(at, 'here')
+              else if (opened.places.get(digestOf(at)) === undefined) model.set(at, 'gone')
           }),
         )
         return
@@ -178,7 +186,8 @@ test('the same examination finds a store that does not sync', async () => {
   expect(String(found.errorInstance)).toContain('which was acknowledged, is lost')
 })
 
-const all = (packs: Packs, chunks: readonly VerifiedChunk[] = CHUNKS) => Promise.all(chunks.map(packs.put))
+const all = (packs: Packs, chunks: readonly VerifiedChunk[] = CHUNKS) =>
+  Promise.all(chunks.map(chunk => packs.put([chunk])))
 const bytesOn = (disk: LossyDisk): number =>
   [...disk.files().values()].reduce((sum, { byteLength }) => sum + byteLength, 0)
 
@@ -190,7 +199,7 @@ test('what is removed frees the disk, also while chunks are read and put', async
   const reading = CHUNKS.filter((_, at) => at % 3 === 0).map(async ({ digest, bytes }) => {
     for (let round = 0; round < 20; round++) expect(await packs.read(digest)).toEqual(bytes)
   })
-  const again = packs.put(CHUNKS[1]!).then(() => packs.read(digestOf(1)))
+  const again = packs.put([CHUNKS[1]!]).then(() => packs.read(digestOf(1)))
   await Promise.all([packs.remove(going, Promise.resolve()), ...reading])
   await again
   await packs.reclaim()
@@ -221,13 +230,13 @@ test('a chunk leaves the disk only once what is to go before it has gone', async
 test('a rotten head of the newest pack costs its own chunk and none behind it, and a record inside of a chunk is not taken for one', async () => {
   const forged = noise(300, 77)
   const { disk, packs } = await openOn(lossyDisk())
-  await packs.put(CHUNKS[0]!)
+  await packs.put([CHUNKS[0]!])
   const pack = [...disk.files().values()][0]!
   // A chunk whose content is a record: the same head, and other bytes behind it.
   const inside = Buffer.concat([pack.subarray(0, HEAD), forged])
   const carrier = verifyChunk(sha256(inside), inside)!
-  await packs.put(carrier)
-  await packs.put(CHUNKS[2]!)
+  await packs.put([carrier])
+  await packs.put([CHUNKS[2]!])
   for (const bytes of disk.files().values()) {
     bytes[10]! ^= 1
     bytes[bytes.indexOf(inside) - 20]! ^= 1
@@ -238,11 +247,21 @@ test('a rotten head of the newest pack costs its own chunk and none behind it, a
   expect(await again.read(digestOf(2))).toEqual(CHUNKS[2]!.bytes)
 })
 
+test('a pack with a gap in it is given its table, and is not walked a second time', async () => {
+  const { disk, packs } = await openOn(lossyDisk())
+  await packs.put(CHUNKS.slice(0, 3))
+  for (const bytes of disk.files().values()) bytes[bytes.indexOf(CHUNKS[1]!.bytes)]! ^= 1
+  const walked = await openOn(disk.crash('process', seededRandom(1)))
+  const last = await openOn(walked.disk.crash('host', seededRandom(2)))
+  expect([...last.disk.files().values()].map(bytes => bytes.subarray(-8).toString())).toEqual(['FLCTABLE'])
+  expect(await Promise.all([0, 1, 2].map(at => given(last.packs, at)))).toEqual(['right', undefined, 'right'])
+})
+
 test('a table that does not match is not believed: the pack is walked', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await all(packs)
   const extra = noise(100, 99)
-  await packs.put(verifyChunk(sha256(extra), extra)!)
+  await packs.put([verifyChunk(sha256(extra), extra)!])
   const sealed = [...disk.files().values()].filter(bytes => bytes.includes('FLCTABLE'))
   expect(sealed.length).toBeGreaterThan(0)
   for (const bytes of sealed) bytes[bytes.byteLength - 30]! ^= 1
@@ -274,7 +293,7 @@ test('the bytes of a chunk do not pass for the table of their pack', async () =>
   // Whoever may push content may push this: a table that has all the others begin where it does.
   const table = encodeTable(CHUNKS.slice(0, 4).map(({ digest }) => ({ digest, offset: 0, length: 10 })))
   const crafted = verifyChunk(sha256(table), table)!
-  await packs.put(crafted)
+  await packs.put([crafted])
   await packs.close()
   const { packs: again } = await openOn(disk.crash('process', seededRandom(1)))
   for (const { digest, bytes } of [...CHUNKS.slice(0, 4), crafted]) expect(await again.read(digest)).toEqual(bytes)
@@ -345,11 +364,11 @@ test('a chunk that rots among the last that were written costs none behind it', 
 
 test('what was written while a sync failed is refused with it', async () => {
   const { disk, packs } = await openOn(lossyDisk())
-  await packs.put(CHUNKS[0]!)
+  await packs.put([CHUNKS[0]!])
   let syncs = 0
   disk.onCall = call => (call === 'sync' && syncs++ === 0 ? new Error('EIO') : undefined)
   // Each of them is a batch.
-  const results = await Promise.allSettled(CHUNKS.slice(4, 7).map(packs.put))
+  const results = await Promise.allSettled(CHUNKS.slice(4, 7).map(chunk => packs.put([chunk])))
   expect(results.map(({ status }) => status)).toEqual(['rejected', 'rejected', 'fulfilled'])
   expect(await given(packs, 6)).toBe('right')
 })
