@@ -8,7 +8,7 @@ export { rttBetween } from './coordinates.ts'
 export * from './events/index.ts'
 export type { Knock } from './evidence.ts'
 export { decodeFrame, decodeGossip, encodeFrame, encodeGossip, type Frame, type GossipKind } from './frames.ts'
-export { createMembership, type Membership } from './machine.ts'
+export { createMembership } from './machine.ts'
 export type { MemberView, Status } from './members.ts'
 export { lan, local, PROFILES, type Profile, wan } from './profiles.ts'
 export {
@@ -30,6 +30,7 @@ export type {
   Heard,
   Input as MembershipInput,
   MemberEvent,
+  Membership,
   MembershipInit,
   SelfRecord,
   SelfVitals,

@@ -5,13 +5,12 @@ import {
   type Millis,
   millis,
   type NodeId,
-  type NodeRecord,
-  type Statement,
   SUSPICION,
   type Suspicion,
 } from '../protocol/index.ts'
+import { createAbsence } from './absence.ts'
 import { createAddressBook } from './address-book.ts'
-import { claimItems } from './antientropy.ts'
+import { createAnswering, isDoubted } from './answering.ts'
 import { createAtlas } from './atlas.ts'
 import { createAwareness } from './awareness.ts'
 import { createCoordinates, isPlaced } from './coordinates.ts'
@@ -22,51 +21,15 @@ import { isNews } from './heard.ts'
 import { createHearing } from './hearing.ts'
 import { brokenInvariants } from './invariants.ts'
 import { createJudge } from './judge.ts'
-import { type Member, type MemberView, type Status, viewOf } from './members.ts'
+import { viewOf } from './members.ts'
 import { createOverlay, type Overlay } from './overlay.ts'
 import { createRedial } from './redial.ts'
 import { createRelays } from './relays.ts'
 import { createRoster, type Roster } from './roster.ts'
 import { createSyncing } from './syncing.ts'
 import { createTable, type Table } from './table.ts'
-import type { Effect, Heard, Input, MembershipInit } from './types.ts'
+import type { Effect, Input, Membership, MembershipInit } from './types.ts'
 import { createVoice } from './voice.ts'
-
-/** After so long an absence others may have forgotten members that this node still lists, and must not be told of them anew. Milliseconds. */
-const AWAY_LONG = 24 * 3_600_000
-/** A member that is doubted is shown the suspicions this often at most, so that it can refute what gossip did not bring it. Milliseconds. */
-const TELL_EVERY = 1_000
-
-export interface Membership {
-  /** Takes one input at time `now`, which never goes back, and returns what is to be done, in order. */
-  step(now: Millis, input: Input): Effect[]
-  members(): readonly MemberView[]
-  member(node: NodeId): MemberView | undefined
-  /** Its status alone, and the record that it is known by: for who asks about very many. */
-  status(node: NodeId): Status | undefined
-  record(node: NodeId): Statement<NodeRecord> | undefined
-  /** Peers with a link right now. */
-  links(): readonly NodeId[]
-  /** Peers that the overlay gives this node as neighbours. */
-  neighbours(): readonly NodeId[]
-  /** Whether a gossiped statement is worth passing on. */
-  news(heard: Heard): boolean
-  /** True for a node whose record has been accepted here, in this life or an earlier one, and that is not revoked. */
-  knows(node: NodeId): boolean
-  stats(): {
-    /** 0 is well, 8 is worst: how much longer this node waits before it calls others sick. */
-    readonly healthScore: number
-    readonly alive: number
-    readonly failed: number
-    readonly left: number
-    readonly documents: number
-    readonly documentBytes: number
-    /** How often this node's network coordinate went out of range and began anew. */
-    readonly coordinateResets: number
-  }
-  /** What must hold at any time, as sentences about what does not. */
-  invariants(): string[]
-}
 
 /**
  * Who is in the fleet and who is alive, as one machine without clock or socket (DESIGN §5, docs/membership.md). It keeps a
@@ -104,8 +67,6 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
   let stepNow = init.now
   let askedToWake: number = init.now
   let armedAt: number | undefined
-  /** When this node last could have learned who is gone: an intermittent one observes nobody, and has to be told. */
-  let informedAt = init.now
   /** Counts what changes whom we want besides the overlay itself. */
   let turn = 0
 
@@ -256,6 +217,18 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
     twin: addresses => effects.push({ type: 'twin', addresses }),
     document: bytes => effects.push({ type: 'document', bytes }),
   })
+  const absence = createAbsence(roster, init.now)
+  const answering = createAnswering({
+    self,
+    roster,
+    relays,
+    detector,
+    syncing,
+    coordinates,
+    absence,
+    linked: redial.linked,
+    send,
+  })
 
   // ---- what is said ----
 
@@ -296,54 +269,10 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
     voice.locate(now, own)
   }
 
-  // ---- frames ----
-
-  /** The table may list members that the fleet has forgotten. */
-  const isStale = (now: Millis): boolean => now - informedAt >= AWAY_LONG
-  /** A stale table is shown only for these: another intermittent member would carry the rest back to the fleet. */
-  const isAtHand = (node: NodeId): boolean => node === self || redial.linked(node)
-
-  const takeFrame = (now: Millis, peer: NodeId, frame: Frame): void => {
-    switch (frame.type) {
-      case 'probe':
-        return send(peer, { type: 'ack', serial: frame.serial, coordinate: coordinates.own })
-      case 'ack': {
-        const relay = relays.answered(frame.serial, peer)
-        if (relay !== undefined) return send(relay.asker, { type: 'relayed', serial: relay.serial, alive: true })
-        return detector.ack(now, frame.serial, peer, frame.coordinate)
-      }
-      case 'relay': {
-        const serial = redial.linked(frame.subject) ? relays.begin(now, peer, frame.serial, frame.subject) : undefined
-        if (serial === undefined) return send(peer, { type: 'relayed', serial: frame.serial, alive: false })
-        return send(frame.subject, { type: 'probe', serial })
-      }
-      case 'relayed':
-        return detector.relayed(frame.serial, peer, frame.alive)
-      case 'digest':
-      case 'parts':
-      case 'keys':
-      case 'offer':
-      case 'items':
-        return syncing.frame(now, peer, frame)
-      case 'want':
-        return syncing.frame(now, peer, isStale(now) ? { ...frame, members: frame.members.filter(isAtHand) } : frame)
-      default:
-        return frame satisfies never
-    }
-  }
-  const isDoubted = (member: Member | undefined): member is Member => member?.entry.suspected === true
-  /** Whoever is heard while others doubt it is told, so that it can refute: SWIM's buddy system, for any sign of life. */
-  const tellDoubted = (now: Millis, peer: NodeId): void => {
-    const member = roster.members.get(peer)
-    if (!isDoubted(member) || now - member.toldAt < TELL_EVERY) return
-    member.toldAt = now
-    send(peer, { type: 'items', items: claimItems(member.entry), last: false })
-  }
-
   // ---- inputs ----
 
   const wake = (now: Millis): void => {
-    if (!attached() || !cutOff()) informedAt = now
+    if (!attached() || !cutOff()) absence.informed(now)
     detector.wake(now)
     redial.wake(now)
     for (const { asker, serial } of relays.expired(now)) send(asker, { type: 'relayed', serial, alive: false })
@@ -351,16 +280,11 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
     const peers = book.due(now)
     if (peers !== undefined) effects.push({ type: 'peers', peers })
   }
-  const relearn = (now: Millis): void => {
-    informedAt = now
-    roster.relearn()
-  }
   /** Standing still, we heard nothing: it was us, not they, and nobody is judged by it. */
   const resume = (now: Millis, stoodStill: number): void => {
     detector.forget(now)
     judge.postpone(now, stoodStill + profile.probeInterval)
-    if (stoodStill >= AWAY_LONG) relearn(now)
-    else roster.postpone(now, stoodStill)
+    absence.stoodStill(now, stoodStill)
   }
   /** It is alive, and others are its neighbours: on a LAN all see all, and would be connected to all. */
   const isElsewhere = (peer: NodeId): boolean =>
@@ -377,14 +301,14 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
         return wake(now)
       case 'linkUp': {
         if (revoked.has(input.peer)) return void effects.push({ type: 'disconnect', peer: input.peer })
-        if (isStale(now) && !isIntermittent(input.peer)) relearn(now)
+        if (!isIntermittent(input.peer)) absence.met(now)
         const known = redial.linked(input.peer)
         const wasCutOff = cutOff()
         redial.linkUp(now, input.peer)
         roster.heard(now, input.peer)
         linksChanged(wasCutOff)
         if (!known) syncing.compare(now, input.peer)
-        return tellDoubted(now, input.peer)
+        return answering.tellDoubted(now, input.peer)
       }
       case 'linkDown': {
         const wasCutOff = cutOff()
@@ -409,11 +333,11 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       case 'frame':
         if (revoked.has(input.peer)) return
         roster.heard(now, input.peer)
-        takeFrame(now, input.peer, input.frame)
-        return tellDoubted(now, input.peer)
+        answering.frame(now, input.peer, input.frame)
+        return answering.tellDoubted(now, input.peer)
       case 'heard':
         roster.heard(now, input.peer)
-        return tellDoubted(now, input.peer)
+        return answering.tellDoubted(now, input.peer)
       case 'gossip':
         return syncing.learned(now, take(now, [input.heard]))
       case 'join':

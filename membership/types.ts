@@ -14,7 +14,7 @@ import type {
 import type { Atlas } from './atlas.ts'
 import type { Knock } from './evidence.ts'
 import type { Frame, GossipKind } from './frames.ts'
-import type { MemberView } from './members.ts'
+import type { MemberView, Status } from './members.ts'
 import type { Profile } from './profiles.ts'
 
 /** What this node says of itself, without what the machine adds. */
@@ -119,3 +119,35 @@ export type Effect =
   | { readonly type: 'twin'; readonly addresses: readonly Address[] | undefined }
 
 export type MemberEvent = 'join' | 'update' | 'suspect' | 'failed' | 'leave' | 'away' | 'overdue' | 'reap'
+
+/** The machine of machine.ts. */
+export interface Membership {
+  /** Takes one input at time `now`, which never goes back, and returns what is to be done, in order. */
+  step(now: Millis, input: Input): Effect[]
+  members(): readonly MemberView[]
+  member(node: NodeId): MemberView | undefined
+  /** Its status alone, and the record that it is known by: for who asks about very many. */
+  status(node: NodeId): Status | undefined
+  record(node: NodeId): Statement<NodeRecord> | undefined
+  /** Peers with a link right now. */
+  links(): readonly NodeId[]
+  /** Peers that the overlay gives this node as neighbours. */
+  neighbours(): readonly NodeId[]
+  /** Whether a gossiped statement is worth passing on. */
+  news(heard: Heard): boolean
+  /** True for a node whose record has been accepted here, in this life or an earlier one, and that is not revoked. */
+  knows(node: NodeId): boolean
+  stats(): {
+    /** 0 is well, 8 is worst: how much longer this node waits before it calls others sick. */
+    readonly healthScore: number
+    readonly alive: number
+    readonly failed: number
+    readonly left: number
+    readonly documents: number
+    readonly documentBytes: number
+    /** How often this node's network coordinate went out of range and began anew. */
+    readonly coordinateResets: number
+  }
+  /** What must hold at any time, as sentences about what does not. */
+  invariants(): string[]
+}
