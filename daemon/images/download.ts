@@ -32,8 +32,8 @@ export interface DownloadInit
   readonly random: Random
   /** Which chunks are to be brought in; all of them where it is left out. */
   readonly wanted?: (index: number) => boolean
-  /** A chunk is verified and on disk: others may have it. */
-  stored(index: number): void
+  /** A chunk is verified and on disk: others may have it. `holds`: whether a peer is known to have it already. */
+  stored(index: number, holds: (peer: NodeId) => boolean): void
   progressed(progress: { done: number; total: number; peers: number }): void
 }
 
@@ -187,7 +187,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     const arrived = (chunk: Digest, but?: number): void => {
       for (const at of lacking.get(chunk) ?? []) {
         if (at !== but) input({ type: 'chunk', peer: network.self, index: at, good: true })
-        init.stored(at)
+        init.stored(at, peer => swarm.holds(peer, at))
       }
       lacking.delete(chunk)
     }

@@ -184,8 +184,8 @@ export function createImages(init: ImagesInit): Images {
     init.onHoldings()
     return store.image(digest)!
   }
-  const offer: Images['offer'] = (image, index) => {
-    for (const upload of uploads) if (upload.image === image.digest) upload.tell(index)
+  const offer = (image: StoredImage, index: number, holds?: (peer: NodeId) => boolean): void => {
+    for (const upload of uploads) if (upload.image === image.digest) upload.tell(index, holds?.(upload.peer) === true)
   }
 
   const learn = createLearning({ ...init, assertTrusted, admit })
@@ -205,7 +205,7 @@ export function createImages(init: ImagesInit): Images {
     log,
     isSeed: (peer: NodeId) => init.isSeed(peer, image.digest),
     takers: () => [...uploads].filter(upload => upload.image === image.digest).map(({ peer }) => peer),
-    stored: (index: number) => offer(image, index),
+    stored: (index: number, holds: (peer: NodeId) => boolean) => offer(image, index, holds),
   })
 
   const transfer = async (

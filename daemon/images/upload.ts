@@ -4,13 +4,12 @@ import type { Handouts, ImageStore, StoredImage, Taker } from '../../rollout/ind
 import type { Channel } from '../network/index.ts'
 import { type ChunkSender, createChunkSender } from './chunk-sender.ts'
 import type { HeardLikes } from './heard-likes.ts'
+import { createNews, type News } from './news.ts'
 import { createPartSender } from './parts.ts'
 import type { Throttle } from './throttle.ts'
 import type { Traffic } from './traffic.ts'
-import { decodeMessage, encodeMessage, MAX_INDEXES } from './wire.ts'
+import { decodeMessage, encodeMessage } from './wire.ts'
 
-/** New chunks are told of together, to all peers at one moment and no more often than this, milliseconds: with ten peers, telling each of every chunk costs more than the chunks do. */
-const TELL_EVERY = 100
 /** Chunks that one peer may have waiting; who asks for more at once is not one of ours. */
 const MAX_WAITING = 4_096
 
@@ -19,8 +18,7 @@ export interface Upload {
   readonly image: Digest
   readonly peer: NodeId
   readonly handouts: Handouts
-  /** This node has got these chunks just now. */
-  tell(index: number): void
+  readonly tell: News['tell']
   close(): void
 }
 
@@ -45,15 +43,8 @@ export async function serve(
   let taker: Taker | undefined
   const over = new AbortController()
   const parts = createPartSender(channel, init.throttle, over.signal)
-  const news: number[] = []
-  let timer: NodeJS.Timeout | undefined
+  const news = createNews(channel)
   let closed: (() => void) | undefined
-
-  /** One message at a time: to a peer that does not read, news gather as numbers and not as frames. */
-  const flush = async (): Promise<void> => {
-    while (news.length > 0) await channel.send(encodeMessage({ type: 'has', indexes: news.splice(0, MAX_INDEXES) }))
-    timer = undefined
-  }
 
   try {
     for await (const frame of channel.frames) {
@@ -77,13 +68,7 @@ export async function serve(
             handouts,
             peer: channel.peer,
             image,
-            tell(at) {
-              news.push(at)
-              timer ??= setTimeout(
-                () => void flush().catch(() => channel.close()),
-                TELL_EVERY - (Math.floor(performance.now()) % TELL_EVERY),
-              )
-            },
+            tell: news.tell,
             close: () => channel.close(),
           })
           await channel.send(encodeMessage({ type: 'bitmap', has: bitmapOf(store, index), patches: true }))
@@ -117,7 +102,7 @@ export async function serve(
   } finally {
     over.abort()
     likes.close()
-    clearTimeout(timer)
+    news.close()
     closed?.()
     channel.close()
   }

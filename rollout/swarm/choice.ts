@@ -2,6 +2,7 @@ import type { ChunkRef, Millis, NodeId, Random } from '../../protocol/index.ts'
 import type { Missing } from './missing.ts'
 import { createOwners } from './owners.ts'
 import type { Peer } from './peer.ts'
+import { segmentsOf } from './segments.ts'
 import type { Spread } from './spread.ts'
 
 /** How many candidates are looked at when choosing a chunk: a random sample of what is missing is as good as all of it. */
@@ -27,6 +28,8 @@ export interface Mood {
   readonly patient: boolean
   /** False: also what others of the zone are meant to bring over its border. */
   readonly trusting: boolean
+  /** False: the link may be a slow one, which a whole segment would hold for long. */
+  readonly fast: boolean
 }
 
 /** Chunks that follow each other in the image. */
@@ -39,7 +42,7 @@ export interface Run {
 /**
  * Which chunks to ask a peer for. Rarest first with random ties, as in BitTorrent (Legout et al., IMC 2006). A complete peer is asked for
  * what it has given to nobody, as long as there is such a thing, so that it sends everything once before it sends anything twice (the aim
- * of BEP 16). Each chunk has an owner among the downloaders, by rendezvous hash, so that they seldom ask for the same.
+ * of BEP 16). Each segment has an owner among the downloaders, by rendezvous hash, so that they seldom ask for the same.
  *
  * Zones: what a peer of this zone has is not asked of one of another. Of a chunk that only other zones have, one of the downloaders of this
  * zone is the gateway, by the same hash, and the others of the zone wait for it: a zone pays once for what crosses its border.
@@ -47,7 +50,10 @@ export interface Run {
 export interface Choice {
   /** Those who download may be others by now. */
   regroup(now: Millis): void
-  /** The best chunk, with those beside it that are as good up to `most` bytes; undefined where the peer is to be asked for nothing. */
+  /**
+   * The best chunk, with those beside it that are as good up to `most` bytes; on a fast link in whole segments, and one of them however long it is.
+   * Undefined where the peer is to be asked for nothing.
+   */
   next(peer: Peer, mood: Mood, most: number): Run | undefined
   /** Whether a chunk has no business to cross the border to this node. */
   isOfZone(index: number): boolean
@@ -72,7 +78,11 @@ export function createChoice(init: {
   const awaited = new Float64Array(chunks.length)
   let time = 0
   let isEnding = false
-  const owners = createOwners(self, chunks)
+  const segments = segmentsOf(chunks)
+  const owners = createOwners(
+    self,
+    chunks.map((_, index) => chunks[segments.firsts[index]!]!),
+  )
   const gateways = createOwners(self, chunks)
 
   const isOfZone = (index: number): boolean => spread.near[index]! > 0 || gateways.isOther(index)
@@ -159,14 +169,18 @@ export function createChoice(init: {
       let first = best.index
       let last = best.index
       let bytes = chunks[best.index]!.length
-      const fits = (index: number): boolean =>
-        best.rank !== RANK.untimely &&
-        chunks[index] !== undefined &&
-        bytes + chunks[index].length <= most &&
-        missing.has(index) &&
-        rankOf(peer, index, mood) <= Math.max(best.rank, RANK.firstCopy)
-      while (fits(last + 1)) bytes += chunks[++last]!.length
-      while (fits(first - 1)) bytes += chunks[--first]!.length
+      // At the end there are fewer segments than peers who could bring them.
+      const whole = mood.fast && !isEnding
+      const fits = (index: number, beside: number): boolean => {
+        if (chunks[index] === undefined || !missing.has(index)) return false
+        if (rankOf(peer, index, mood) > Math.max(best.rank, RANK.firstCopy)) return false
+        if (whole && segments.firsts[index] === segments.firsts[beside]) return true
+        return (
+          best.rank !== RANK.untimely && bytes + Math.max(chunks[index].length, whole ? segments.longest : 0) <= most
+        )
+      }
+      while (fits(last + 1, last)) bytes += chunks[++last]!.length
+      while (fits(first - 1, first)) bytes += chunks[--first]!.length
       return {
         indexes: Array.from({ length: last - first + 1 }, (_, at) => first + at),
         firstCopy: best.rank <= RANK.firstCopy,

@@ -80,6 +80,8 @@ export interface Swarm {
   step(now: Millis, ...inputs: readonly SwarmInput[]): SwarmEffect[]
   /** What a peer has been asked for and has not sent. */
   asked(peer: NodeId): { readonly bytes: number; readonly chunks: number }
+  /** Whether a peer has said that it has a chunk. */
+  holds(peer: NodeId, index: number): boolean
   progress(): { readonly done: number; readonly total: number; readonly missing: number; readonly peers: number }
 }
 
@@ -133,9 +135,9 @@ export function createSwarm(init: {
     cameAt ??= now
     const trusting = now - cameAt < BORDER_YIELD
     if (idleSince !== null && now - idleSince >= YIELD) impatientUntil = millis(now + IMPATIENCE)
-    const impatient = now < impatientUntil
+    const mood = { patient: now >= impatientUntil, trusting, fast: isFast() }
     let busy = false
-    let reach = 2 * latelyAt(now) + (isFast() ? FIRST_WHEN_FAST : FIRST) - onTheWay(now)
+    let reach = 2 * latelyAt(now) + (mood.fast ? FIRST_WHEN_FAST : FIRST) - onTheWay(now)
     let sources = 0
     for (const peer of peers.values()) if (peer.asked.size > 0) sources += 1
     for (const [id, peer] of random.shuffle([...peers])) {
@@ -146,11 +148,11 @@ export function createSwarm(init: {
       // Asking in batches keeps requests few; a peer whose window is nearly full waits for room.
       const hasRoom = window <= BATCH || window - before >= Math.min(BATCH, window / 2)
       while (hasRoom && peer.askedBytes < window && (reach > 0 || (peer.askedBytes === 0 && sources < SOURCES))) {
-        const run = choice.next(peer, { patient: !impatient, trusting }, Math.min(window / 2, BATCH, reach))
+        const run = choice.next(peer, mood, Math.min(window / 2, BATCH, reach))
         if (run === undefined) break
         if (peer.askedBytes === 0) sources += 1
         reach -= request(now, id, peer, run)
-        if (impatient && peer.askedBytes - before >= BATCH / 4) break
+        if (!mood.patient && peer.askedBytes - before >= BATCH / 4) break
       }
       if (peer.asked.size > 0) busy = true
     }
@@ -368,6 +370,10 @@ export function createSwarm(init: {
     asked(id) {
       const peer = peers.get(id)
       return { bytes: peer?.askedBytes ?? 0, chunks: peer?.asked.size ?? 0 }
+    },
+    holds(id, index) {
+      const peer = peers.get(id)
+      return peer !== undefined && holds(peer, index)
     },
     progress: () => ({
       done: missing.done,

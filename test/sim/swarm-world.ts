@@ -1,9 +1,10 @@
+import { LONGEST_RUN } from '../../daemon/images/wire.ts'
 import { type ChunkRef, type Digest, millis, type NodeId, seededRandom } from '../../protocol/index.ts'
 import { createHandouts, createSwarm, type Swarm, type SwarmEffect, type SwarmInput } from '../../rollout/index.ts'
 
 /*
  * One image from one seed to many receivers, in virtual time: the swarm machine of each, with links that carry `rate` each way.
- * A sender gives its peers a chunk by turns, as TCP shares a link; a chunk takes its time on the sender's link and on the receiver's,
+ * A sender gives its peers a run of chunks by turns, as TCP shares a link; a run takes its time on the sender's link and on the receiver's,
  * both at once. Left out: headers, loss, and whatever a processor needs.
  */
 
@@ -19,7 +20,7 @@ export interface SwarmWorldInit {
   readonly lastRate?: number
   /** One way, milliseconds. */
   readonly latency: number
-  /** New chunks are told of together this often, milliseconds: daemon/images/upload.ts. */
+  /** New chunks are told of together this often, milliseconds: daemon/images/news.ts. */
   readonly tellEvery: number
   /** So many more say that they want the image, and ask nobody for anything. */
   readonly idlers?: number
@@ -40,6 +41,8 @@ export interface SwarmResult {
   readonly spread: number
   /** Bytes that arrived at somebody who had them already. */
   readonly twice: number
+  /** Messages with chunks in them, of all senders. */
+  readonly runs: number
   /** Bytes that came into each zone from others. */
   readonly crossed: ReadonlyMap<number, number>
 }
@@ -78,6 +81,7 @@ export function runSwarm(init: SwarmWorldInit): SwarmResult {
   let now = 0
   let uploaded = 0
   let twice = 0
+  let runs = 0
 
   const at = (time: number, what: () => void): void => {
     const when = Math.max(time, now)
@@ -121,9 +125,9 @@ export function runSwarm(init: SwarmWorldInit): SwarmResult {
     return peers.map(() => handouts.join())
   })
 
-  const input = (self: number, next: SwarmInput): void => {
+  const input = (self: number, ...next: readonly SwarmInput[]): void => {
     const peer = peers[self]!
-    for (const effect of peer.swarm?.step(millis(Math.floor(now)), next) ?? []) perform(self, peer, effect)
+    for (const effect of peer.swarm?.step(millis(Math.floor(now)), ...next) ?? []) perform(self, peer, effect)
   }
   const perform = (self: number, peer: Peer, effect: SwarmEffect): void => {
     switch (effect.type) {
@@ -172,9 +176,15 @@ export function runSwarm(init: SwarmWorldInit): SwarmResult {
     if (order.length === 0) return
     const [to, waiting] = order.find(([index]) => index > sender.turn) ?? order[0]!
     sender.turn = to
-    const [chunk] = waiting as Set<number>
-    waiting.delete(chunk!)
-    const { length } = chunks[chunk!]!
+    const run: number[] = []
+    let length = 0
+    for (const chunk of waiting) {
+      if (run.length > 0 && (chunk !== run.at(-1)! + 1 || length + chunks[chunk]!.length > LONGEST_RUN)) break
+      waiting.delete(chunk)
+      run.push(chunk)
+      length += chunks[chunk]!.length
+    }
+    runs += 1
     sender.sending = true
     const takes = length / rateOf(from)
     if (from === 0) uploaded += length
@@ -185,20 +195,19 @@ export function runSwarm(init: SwarmWorldInit): SwarmResult {
       sender.sending = false
       send(from)
     })
-    at(through + latency, () => arrive(from, to, chunk!))
+    at(through + latency, () => arrive(from, to, run))
   }
-  const arrive = (from: number, to: number, chunk: number): void => {
+  const arrive = (from: number, to: number, run: readonly number[]): void => {
     const receiver = peers[to]!
-    const bit = 1 << (chunk & 7)
-    const news = (receiver.has[chunk >> 3]! & bit) === 0
-    if (zoneOf(from) !== zoneOf(to)) crossed.set(zoneOf(to), (crossed.get(zoneOf(to)) ?? 0) + chunks[chunk]!.length)
-    if (lacking.delete(chunk) && lacking.size === 0) spread = now
-    if (!news) twice += chunks[chunk]!.length
-    receiver.has[chunk >> 3] = receiver.has[chunk >> 3]! | bit
-    input(to, { type: 'chunk', peer: peers[from]!.id, index: chunk, good: true })
-    if (!news) return
-    if (receiver.news.length === 0) at(now + init.tellEvery, () => tell(to))
-    receiver.news.push(chunk)
+    for (const chunk of run) {
+      const bit = 1 << (chunk & 7)
+      if (zoneOf(from) !== zoneOf(to)) crossed.set(zoneOf(to), (crossed.get(zoneOf(to)) ?? 0) + chunks[chunk]!.length)
+      if (lacking.delete(chunk) && lacking.size === 0) spread = now
+      if ((receiver.has[chunk >> 3]! & bit) !== 0) twice += chunks[chunk]!.length
+      else if (receiver.news.push(chunk) === 1) at(now + init.tellEvery, () => tell(to))
+      receiver.has[chunk >> 3] = receiver.has[chunk >> 3]! | bit
+    }
+    input(to, ...run.map((index): SwarmInput => ({ type: 'chunk', peer: peers[from]!.id, index, good: true })))
   }
   const tell = (from: number): void => {
     const indexes = peers[from]!.news
@@ -229,6 +238,7 @@ export function runSwarm(init: SwarmWorldInit): SwarmResult {
     uploaded,
     spread,
     twice,
+    runs,
     crossed,
   }
 }

@@ -31,6 +31,12 @@ test.each([
   },
 )
 
+test('chunks stay together from hop to hop: three or more travel in one message', () => {
+  const chunks = someChunks(1, 64 * 2 ** 20)
+  const { runs } = runSwarm({ seed: 1, receivers: 8, chunks, rate: RATE, latency: 1, tellEvery: 100 })
+  expect((8 * chunks.length) / runs).toBeGreaterThanOrEqual(3)
+})
+
 test.each([250, 1_000])(
   'receivers whose links carry %i kB/s have all of it between them long before one of them has: a fast seed may go',
   rate => {
