@@ -1,6 +1,7 @@
 import { resolve } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { bundleDaemon } from '../../../build.mjs'
+import { allSeeAlive } from '../../netns/support.ts'
 import type { Daemon } from '../../support/daemons.ts'
 import { skipped } from '../../support/netns.ts'
 import { eventually } from '../../support/wait.ts'
@@ -48,6 +49,10 @@ describe.skipIf(skipped('slow-peers.long.ts'))('an image on its way to four rece
   }, 600_000)
 
   test('is with the fast ones while one of 10 KB/s has hardly begun, and comes to that one without being sent in vain', async () => {
+    // For five seconds it would go on taking its link for the fast one of the test before, and the builds take now less, now more.
+    await site.kill(2)
+    slow = await site.revive(2)
+    await allSeeAlive(site.daemons)
     const before = slow.log().length
     site.hosts[2]!.rateBothWays('eth0', `${(8 * RATE) / 1_000}kbit`)
     const large = await site.build(0, 'large', noise(MIB))
