@@ -79,11 +79,10 @@ export function createChoice(init: {
   let time = 0
   let isEnding = false
   const segments = segmentsOf(chunks)
-  const owners = createOwners(
-    self,
-    chunks.map((_, index) => chunks[segments.firsts[index]!]!),
-  )
-  const gateways = createOwners(self, chunks)
+  /** A segment goes by the digest of its first chunk. */
+  const named = chunks.map((_, index) => chunks[segments.firsts[index]!]!)
+  const owners = createOwners(self, named)
+  const gateways = createOwners(self, named)
 
   const isOfZone = (index: number): boolean => spread.near[index]! > 0 || gateways.isOther(index)
 

@@ -31,9 +31,12 @@ test.each([
   },
 )
 
-test('chunks stay together from hop to hop: three or more travel in one message', () => {
+test.each([
+  ['in one zone', () => 0],
+  ['behind the border of a zone', (peer: number) => Math.sign(peer)],
+])('chunks stay together from hop to hop %s: three or more travel in one message', (_, zoneOf) => {
   const chunks = someChunks(1, 64 * 2 ** 20)
-  const { runs } = runSwarm({ seed: 1, receivers: 8, chunks, rate: RATE, latency: 1, tellEvery: 100 })
+  const { runs } = runSwarm({ seed: 1, receivers: 8, chunks, rate: RATE, latency: 1, tellEvery: 100, zoneOf })
   expect((8 * chunks.length) / runs).toBeGreaterThanOrEqual(3)
 })
 
