@@ -15,7 +15,16 @@ export interface Found {
  * Reads what is in a pack. One without a table, because it was being written when the process or the host ended, is walked from head to
  * head; only what may not have been on the disk then is compared with its digest, and what is behind the last good record is cut off. What it gives is on the disk.
  */
-export async function recover(file: DiskFile): Promise<Found> {
+export async function recover(opened: DiskFile): Promise<Found> {
+  let isAllRead = true
+  const file: DiskFile = {
+    ...opened,
+    read: (into, position) =>
+      opened.read(into, position).catch(error => {
+        isAllRead = false
+        throw error
+      }),
+  }
   const size = await file.size()
   const table = await tableOf(file, size)
   if (table !== undefined) return { entries: table.entries, end: table.at, full: true }
@@ -47,7 +56,8 @@ export async function recover(file: DiskFile): Promise<Found> {
   // Good as it is read, it may still be in memory alone.
   if (unsure || !isEnded) await file.sync()
   // What was found out is written down: the next start need not look again, and an older fleetd would cut it off at the first gap.
-  if (!whole && ended) await seal(file, entries, end)
+  // Not where a sector could not be read: it may be another time.
+  if (!whole && ended && isAllRead) await seal(file, entries, end)
   return { entries, end, full: !whole || !ended }
 }
 

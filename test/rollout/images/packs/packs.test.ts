@@ -257,6 +257,23 @@ test('a pack with a gap in it is given its table, and is not walked a second tim
   expect(await Promise.all([0, 1, 2].map(at => given(last.packs, at)))).toEqual(['right', undefined, 'right'])
 })
 
+test('a chunk that could not be read at one start is there at the next', async () => {
+  const { disk, packs } = await openOn(lossyDisk())
+  await packs.put(CHUNKS.slice(0, 3))
+  const after = disk.crash('process', seededRandom(1))
+  const second = HEAD + CHUNKS[0]!.bytes.byteLength + HEAD
+  const unreadable = Object.assign(new Error('EIO'), { code: 'EIO' })
+  const once = await openOn({
+    ...after,
+    async open(name) {
+      const file = await after.open(name)
+      return { ...file, read: (into, at) => (at === second ? Promise.reject(unreadable) : file.read(into, at)) }
+    },
+  })
+  expect([0, 1, 2].map(at => once.packs.has(digestOf(at)))).toEqual([true, false, true])
+  expect(await given((await openOn(after.crash('process', seededRandom(2)))).packs, 1)).toBe('right')
+})
+
 test('a table that does not match is not believed: the pack is walked', async () => {
   const { disk, packs } = await openOn(lossyDisk())
   await all(packs)
