@@ -7,7 +7,7 @@ import { parseArgs } from 'node:util'
 import { cannot } from '../test/support/netns.ts'
 import { type Figure, report } from './report.ts'
 import { aria2, type Contender, fleetd, http } from './swarm/contenders.ts'
-import { createHosts, sentBytes } from './swarm/hosts.ts'
+import { createHosts, offload, sentBytes } from './swarm/hosts.ts'
 
 const { values } = parseArgs({
   options: {
@@ -15,6 +15,7 @@ const { values } = parseArgs({
     mib: { type: 'string', default: '64' },
     mbit: { type: 'string', default: '32' },
     only: { type: 'string', default: 'fleetd,aria2,http' },
+    offload: { type: 'boolean', default: false },
   },
 })
 if (cannot !== undefined) {
@@ -57,7 +58,7 @@ try {
 } finally {
   rmSync(dir, { recursive: true, force: true })
 }
-report('swarm', figures)
+report(values.offload ? 'swarm-offload' : 'swarm', figures)
 
 /** Of an average processor, so far. Milliseconds. */
 function idleTime(): number {
@@ -67,6 +68,7 @@ function idleTime(): number {
 async function measure(contender: Contender, receivers: number) {
   const hosts = createHosts(receivers, mbit)
   try {
+    if (values.offload) for (const node of [hosts.seed, ...hosts.receivers]) offload(node)
     // A folder for each run: a receiver that found the file of the run before would be a seed.
     const started = await contender.start(hosts, file, mkdtempSync(join(dir, 'run-')))
     try {

@@ -38,7 +38,17 @@ export function passedBytes({ host }: Node): number {
   return sent! + received!
 }
 
-/** Bytes that have left a host since it was made, with all headers. */
+/**
+ * Has a host's packets pass its shapers sixteen at a time, as network cards with segmentation offload take them. Rate and headers count as
+ * before; the kernel, which plays every link on the processors that the hosts need, has a third of the work (docs/decisions/0062).
+ */
+export function offload({ host }: Node): void {
+  // Fewer than the shaper's burst holds, or it would cut them apart again (tc-tbf(8)).
+  host.run('ip', 'link', 'set', 'eth0', 'gso_max_segs', '16')
+}
+
+/** Bytes that have left a host since it was made, with the headers of every packet: the interface's own count has one for all that pass together. */
 export function sentBytes({ host }: Node): number {
-  return Number(host.run('cat', '/sys/class/net/eth0/statistics/tx_bytes'))
+  const [shaper] = JSON.parse(host.run('tc', '-s', '-j', 'qdisc', 'show', 'dev', 'eth0')) as [{ bytes: number }]
+  return shaper.bytes
 }
