@@ -3,7 +3,7 @@ import { encodeMessage, MAX_INDEXES } from './wire.ts'
 
 /** New chunks are told of together, to all peers at one moment and no more often than this: with ten peers, telling each of every chunk costs more than the chunks do. Milliseconds. */
 const TELL_EVERY = 100
-/** What a peer has itself it will not ask for; it only learns from it that this node gets on, which it doubts after 3 s. Milliseconds. */
+/** For chunks that the peer has itself. It needs them only as a sign that this node still downloads, which it doubts after 3 s. Milliseconds. */
 const AT_LEISURE = 1_000
 
 /** What one peer that downloads from this node is yet to hear of. */

@@ -169,13 +169,14 @@ export function createChoice(init: {
       let last = best.index
       let bytes = chunks[best.index]!.length
       // At the end there are fewer segments than peers who could bring them.
-      const whole = mood.fast && !isEnding
+      const inSegments = mood.fast && !isEnding
       const fits = (index: number, beside: number): boolean => {
         if (chunks[index] === undefined || !missing.has(index)) return false
         if (rankOf(peer, index, mood) > Math.max(best.rank, RANK.firstCopy)) return false
-        if (whole && segments.firsts[index] === segments.firsts[beside]) return true
+        if (inSegments && segments.firsts[index] === segments.firsts[beside]) return true
         return (
-          best.rank !== RANK.untimely && bytes + Math.max(chunks[index].length, whole ? segments.longest : 0) <= most
+          best.rank !== RANK.untimely &&
+          bytes + Math.max(chunks[index].length, inSegments ? segments.longest : 0) <= most
         )
       }
       while (fits(last + 1, last)) bytes += chunks[++last]!.length

@@ -8,7 +8,7 @@ const LONGEST = 500 * 1024
 /**
  * An image cut into segments: chunks that follow each other, and that are asked for together. All downloaders cut at the same places, so a
  * segment stays whole from hop to hop; runs that each of them cut where it liked would crumble into single chunks (docs/decisions/0062).
- * Nothing of it is on the wire: a peer that cuts elsewhere, or not at all, only costs more messages.
+ * Nothing of it is on the wire: a peer that cuts elsewhere, or not at all, costs more messages, and names other gateways for its zone.
  */
 export interface Segments {
   /** For each chunk, the first of its segment. */
