@@ -47,7 +47,7 @@ export function lossyDisk(
     async read(into, position) {
       await Promise.resolve()
       if (dead) return never
-      return content.bytes.copy(into, 0, position)
+      return content.bytes.subarray(position).copy(into)
     },
     async write(parts, position) {
       const error = await allowed('write')
@@ -132,6 +132,8 @@ function survived({ synced, bytes, pending }: Content, random: Random): Buffer {
   const size = [synced.byteLength, bytes.byteLength, random.int(bytes.byteLength + 1)][random.int(3)]!
   const left = Buffer.alloc(Math.max(size, synced.byteLength))
   synced.copy(left)
-  for (let at = 0; at < left.byteLength; at += SECTOR) if (random.int(2) === 0) bytes.copy(left, at, at, at + SECTOR)
+  // After a truncation that was not synced, what is left is longer than what was in memory.
+  for (let at = 0; at < left.byteLength; at += SECTOR)
+    if (random.int(2) === 0) bytes.subarray(at, at + SECTOR).copy(left, at)
   return left
 }

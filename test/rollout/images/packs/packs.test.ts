@@ -112,11 +112,12 @@ async function live(script: readonly Step[], random: Random, first: LossyDisk): 
               () => true,
               () => false,
             )
-            for (const at of run)
-              if (isPut) model.set(at, 'here')
-              else if (opened.places.get(digestOf(at)) === undefined) model.set(at, 'gone')
+            if (isPut) for (const at of run) model.set(at, 'here')
           }),
         )
+        // Not before all have ended: a chunk of a run that was refused may still be on its way in another.
+        for (const at of step.runs.flat())
+          if (model.get(at) === 'unknown' && opened.places.get(digestOf(at)) === undefined) model.set(at, 'gone')
         return
       case 'remove':
         for (const at of step.chunks) model.set(at, 'unknown')
@@ -183,7 +184,7 @@ test('the same examination finds a store that does not sync', async () => {
     { numRuns: 400, endOnFailure: true },
   )
   expect(found.failed).toBe(true)
-  expect(String(found.errorInstance)).toContain('which was acknowledged, is lost')
+  expect(String(found.errorInstance)).toMatch(/which was acknowledged, is lost|is not what it was/)
 })
 
 const all = (packs: Packs, chunks: readonly VerifiedChunk[] = CHUNKS) =>
