@@ -1,7 +1,7 @@
 // How long `fleetctl members` takes beside `node -e 0`, in one run: the price of asking a daemon over and above starting Node.
 import { execFileSync } from 'node:child_process'
 import { FLEETCTL, sandbox } from '../test/support/daemons.ts'
-import { report } from './report.ts'
+import { median, report } from './report.ts'
 
 const ROUNDS = 10
 const TARGET = 1.6
@@ -31,9 +31,4 @@ try {
   ])
 } finally {
   await box.close()
-}
-
-function median(samples: readonly number[]): number {
-  const sorted = [...samples].sort((a, b) => a - b)
-  return (sorted[(sorted.length - 1) >> 1]! + sorted[sorted.length >> 1]!) / 2
 }

@@ -26,3 +26,9 @@ export function report(name: string, figures: readonly Figure[]): void {
   mkdirSync(dir, { recursive: true })
   writeFileSync(join(dir, `${name}.json`), `${JSON.stringify({ node: process.version, figures }, null, 2)}\n`)
 }
+
+/** Of at least one. */
+export function median(samples: readonly number[]): number {
+  const sorted = [...samples].sort((a, b) => a - b)
+  return (sorted[(sorted.length - 1) >> 1]! + sorted[sorted.length >> 1]!) / 2
+}

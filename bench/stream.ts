@@ -11,9 +11,12 @@ import { pipeline } from 'node:stream/promises'
 import { parseArgs } from 'node:util'
 import { build } from 'esbuild'
 import { type Daemon, sandbox } from '../test/support/daemons.ts'
-import { type Figure, report } from './report.ts'
+import { fetcherOf } from './fetching.ts'
+import { type Figure, median, report } from './report.ts'
 
-const { values } = parseArgs({ options: { mib: { type: 'string', default: '1024' } } })
+const { values } = parseArgs({
+  options: { mib: { type: 'string', default: '1024' }, rounds: { type: 'string', default: '5' } },
+})
 const SIZE = Number(values.mib) * 2 ** 20
 /** What is reached of the limit at least: issue "Images: a swarm close to the physical limit". */
 const TARGET = 0.5
@@ -26,27 +29,41 @@ interface Transfer {
 
 const box = await sandbox()
 try {
-  const limit = await beside('gcm')
-  const https = await beside('https')
-  const ours = await fetched()
-  const disk = await written()
-  const ratio = ours.megabytesPerSecond / limit.megabytesPerSecond
+  const file = join(box.dir, 'disk.img')
+  await pipeline(
+    function* () {
+      for (let at = 0; at < SIZE; at += 2 ** 20) yield randomBytes(2 ** 20)
+      // Or the system would write it while the receiver needs the disk.
+    },
+    createWriteStream(file, { flush: true }),
+  )
+  // By turns, and each beside the limit of its own minute: the speed of a shared machine changes by a half within some.
+  const rounds: { https: Transfer; limit: Transfer; ours: Transfer; share: number }[] = []
+  while (rounds.length < Number(values.rounds)) {
+    const [https, limit, ours] = [await beside('https'), await beside('gcm'), await fetched(file)]
+    const share = ours.megabytesPerSecond / limit.megabytesPerSecond
+    rounds.push({ https, limit, ours, share })
+    const [of, to] = [ours, limit].map(({ megabytesPerSecond }) => megabytesPerSecond.toFixed(0))
+    process.stdout.write(`round ${rounds.length}: ${of} of ${to} MB/s, ${share.toFixed(2)}\n`)
+  }
+  const figuresOf = (what: string, whose: 'https' | 'limit' | 'ours'): Figure[] => [
+    { what, value: median(rounds.map(round => round[whose].megabytesPerSecond)), unit: 'MB/s' },
+    {
+      what: `${what}: processor, both ends`,
+      value: median(rounds.map(round => round[whose].cpuSeconds)),
+      unit: 's a GiB',
+    },
+  ]
+  const share = median(rounds.map(round => round.share))
   report('stream', [
-    ...figuresOf('raw TCP with AES-GCM', limit),
-    ...figuresOf('node:https', https),
-    { what: 'the disk alone, written and synced', value: disk, unit: 'MB/s' },
-    ...figuresOf('fleetd, verified and stored', ours),
-    { what: 'fleetd of the limit', value: ratio, unit: 'x', target: `at least ${TARGET}`, held: ratio >= TARGET },
+    ...figuresOf('raw TCP with AES-GCM', 'limit'),
+    ...figuresOf('node:https', 'https'),
+    { what: 'the disk alone, through the cache', value: await written(), unit: 'MB/s' },
+    ...figuresOf('fleetd, verified and stored', 'ours'),
+    { what: 'fleetd of the limit', value: share, unit: 'x', target: `at least ${TARGET}`, held: share >= TARGET },
   ])
 } finally {
   await box.close()
-}
-
-function figuresOf(what: string, { megabytesPerSecond, cpuSeconds }: Transfer): Figure[] {
-  return [
-    { what, value: megabytesPerSecond, unit: 'MB/s' },
-    { what: `${what}: processor, both ends`, value: cpuSeconds, unit: 's a GiB' },
-  ]
 }
 
 /** Two processes of bench/stream/limit.ts. */
@@ -77,29 +94,23 @@ async function beside(kind: 'gcm' | 'https'): Promise<Transfer> {
   }
 }
 
-async function fetched(): Promise<Transfer> {
-  const [sender, receiver] = (await box.fleet(2, () => ({ flags: ['--log-level', 'info'] }))) as [Daemon, Daemon]
-  const file = join(box.dir, 'disk.img')
-  await pipeline(
-    function* () {
-      for (let at = 0; at < SIZE; at += 2 ** 20) yield randomBytes(2 ** 20)
-      // Or the system would write it while the receiver needs the disk.
-    },
-    createWriteStream(file, { flush: true }),
-  )
-  const image = ['--name', 'disk', '--version', '1', '--kind', 'file']
-  const { digest } = await sender.json<{ digest: string }>('--timeout', '300s', 'image', 'build', file, ...image)
-  const before = [sender, receiver].map(cpuOf)
-  const start = performance.now()
-  const { code, stderr } = await receiver.ctl('--timeout', '600s', 'image', 'fetch', digest)
-  if (code !== 0) throw new Error(stderr)
-  const seconds = (performance.now() - start) / 1000
-  const after = [sender, receiver].map(cpuOf)
-  for (const [index, name] of ['sender', 'receiver'].entries())
-    process.stdout.write(`${name}: ${perGiB(after[index]! - before[index]!).toFixed(2)} s of processor a GiB\n`)
-  return {
-    megabytesPerSecond: SIZE / 1e6 / seconds,
-    cpuSeconds: perGiB(after[0]! + after[1]! - before[0]! - before[1]!),
+/** Between two daemons that have just started. */
+async function fetched(file: string): Promise<Transfer> {
+  const pair = await sandbox()
+  try {
+    const [sender, receiver] = (await pair.fleet(2, () => ({ flags: ['--log-level', 'info'] }))) as [Daemon, Daemon]
+    const fetch = await fetcherOf(receiver)
+    const image = ['--name', 'disk', '--version', '1', '--kind', 'file']
+    const { digest } = await sender.json<{ digest: string }>('--timeout', '300s', 'image', 'build', file, ...image)
+    const before = cpuOf(sender) + cpuOf(receiver)
+    const start = performance.now()
+    await fetch(digest)
+    return {
+      megabytesPerSecond: SIZE / 1e3 / (performance.now() - start),
+      cpuSeconds: perGiB(cpuOf(sender) + cpuOf(receiver) - before),
+    }
+  } finally {
+    await pair.close()
   }
 }
 

@@ -2,9 +2,9 @@ import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { mkdirSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { createClient } from '../../cli/client.ts'
 import { sandbox } from '../../test/support/daemons.ts'
 import { eventually } from '../../test/support/wait.ts'
+import { type Fetcher, fetcherOf } from '../fetching.ts'
 import type { Hosts, Node } from './hosts.ts'
 import { torrent } from './torrent.ts'
 
@@ -38,21 +38,9 @@ export const fleetd: Contender = {
       }))
       const image = ['image', 'build', file, '--name', 'bench', '--version', '1', '--kind', 'file']
       const { digest } = await daemons[0]!.json<{ digest: string }>('--timeout', '120s', ...image)
-      const clientOf = ({ socket }: { readonly socket: string }, timeout: number) =>
-        createClient({ door: { address: `unix:${socket}` }, timeout, signal: AbortSignal.timeout(timeout) })
-      // The first question that a daemon is asked loads its HTTP server, which other hosts would do on processors of their own.
-      for (const daemon of daemons) await clientOf(daemon, 10_000).call('GET /v1/info')
-      return {
-        // What `fleetctl image fetch` asks for, without eight starts of Node.js at the same moment on the processors that the daemons need.
-        fetch(_, index) {
-          return clientOf(daemons[index + 1]!, LONG.timeout).stream(
-            'POST /v1/images/:ref/fetch',
-            { params: { ref: digest } },
-            () => undefined,
-          )
-        },
-        close: () => box.close(),
-      }
+      const fetchers: Fetcher[] = []
+      for (const daemon of daemons) fetchers.push(await fetcherOf(daemon))
+      return { fetch: (_, index) => fetchers[index + 1]!(digest), close: () => box.close() }
     } catch (error) {
       await box.close()
       throw error

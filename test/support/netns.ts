@@ -94,6 +94,15 @@ export function createWorld(): World {
       const lan = { space: space(`lan${spaces.length}`) }
       ip('-n', lan.space, 'link', 'add', 'br0', 'type', 'bridge', 'forward_delay', '0', 'mcast_snooping', '0')
       ip('-n', lan.space, 'link', 'set', 'br0', 'up')
+      // A switch has no firewall. Where br_netfilter is loaded, every packet would pass one on the processors that the hosts need.
+      ip(
+        'netns',
+        'exec',
+        lan.space,
+        'sh',
+        '-c',
+        'for f in /proc/sys/net/bridge/bridge-nf-call-*; do echo 0 >$f; done; true',
+      )
       return lan
     },
     host(name) {
