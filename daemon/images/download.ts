@@ -195,6 +195,8 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       ...init,
       signal: either,
       asked: swarm.asked,
+      // Whoever wants some chunks alone waits to read them.
+      isCold: () => init.wanted === undefined && takers().length === 0,
       input,
       delivered(peer, first, count) {
         alone.delivered(peer)

@@ -41,6 +41,8 @@ export interface SourcesInit {
   readonly signal: AbortSignal
   /** What a peer has been asked for and has not sent. */
   asked(peer: NodeId): { readonly bytes: number; readonly chunks: number }
+  /** Nobody is about to read what comes now. */
+  isCold(): boolean
   /** What the swarm has to know, but for chunks that were stored. */
   input(input: SwarmInput): void
   /** So many chunks from `first` on are verified and on disk. */
@@ -124,7 +126,7 @@ export function createSources(init: SourcesInit): (channel: Channel) => Source {
       traffic.at(digest, peer).received += bytes.byteLength
       if (type === 'patch') likes.paid(plain!.byteLength - bytes.byteLength)
       try {
-        await store.put(...chunks)
+        await (init.isCold() ? store.putCold(...chunks) : store.put(...chunks))
       } catch (error) {
         return init.failed(toFleetError(error))
       }

@@ -16,8 +16,7 @@ export interface Chunks {
   waste(): number
   /** Gives nearly all of them back. */
   reclaim(): Promise<void>
-  /** Idempotent. The bytes have to stay as they are until it settles. Throws `no-space`. */
-  put(chunks: readonly VerifiedChunk[]): Promise<void>
+  readonly put: Packs['put']
   /** Undefined when it is not here. Throws `corrupt` when the disk gives other bytes back; it is not here any more then. */
   get(chunk: Digest): Promise<VerifiedChunk | undefined>
   /** As `get`, for whoever compares it with the digest anyway: against rot it has a checksum alone. */

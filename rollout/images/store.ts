@@ -41,6 +41,8 @@ export interface ImageStore {
   has(chunk: Digest): boolean
   /** Idempotent. The bytes have to stay as they are until it settles. Throws `no-space` when the disk is full, or the guard lets nothing more in. */
   put(...chunks: readonly VerifiedChunk[]): Promise<void>
+  /** As `put`, of chunks that nobody is about to read: they need not push other programs' files out of the system's cache. */
+  putCold(...chunks: readonly VerifiedChunk[]): Promise<void>
   /** Undefined when it is not here. Throws `corrupt` when the disk gives other bytes back; it is not here any more then. */
   get(chunk: Digest): Promise<VerifiedChunk | undefined>
   /** As `get`, for whoever compares it with the digest anyway: here against rot with a checksum alone. */
@@ -140,15 +142,17 @@ export async function openStore(
     for (const hold of holds) if (hold.has(chunk)) return true
     return false
   }
+  const put = async (some: readonly VerifiedChunk[], cold: boolean): Promise<void> => {
+    const fresh = some.filter(({ digest }) => !chunks.all.has(digest))
+    if (fresh.length === 0) return
+    const done = await allow(fresh.reduce((sum, { bytes }) => sum + bytes.byteLength, 0))
+    await chunks.put(fresh, cold).finally(done)
+  }
 
   return {
     has: chunk => chunks.all.has(chunk),
-    async put(...some) {
-      const fresh = some.filter(({ digest }) => !chunks.all.has(digest))
-      if (fresh.length === 0) return
-      const done = await allow(fresh.reduce((sum, { bytes }) => sum + bytes.byteLength, 0))
-      await chunks.put(fresh).finally(done)
-    },
+    put: (...some) => put(some, false),
+    putCold: (...some) => put(some, true),
     readMany: chunks.readMany,
     get: chunks.get,
     read: chunks.read,

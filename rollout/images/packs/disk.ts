@@ -2,6 +2,7 @@ import fs from 'node:fs'
 import { mkdir, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
+import { directEndOf } from './direct.ts'
 import { type Entry, encodeTable, OPEN } from './format.ts'
 
 /** The few things that packs ask of a file system, so that tests can lose what was not synced. Everything rejects with the system's error. */
@@ -22,6 +23,8 @@ export interface DiskFile {
   read(into: Uint8Array, position: number): Promise<number>
   /** All of it, or it rejects; a part may have been written then. */
   write(parts: readonly Uint8Array[], position: number): Promise<void>
+  /** As `write`, at the end of the file, of what nobody is about to read: it may pass the system's cache by, and have up to a block of zeros behind it. */
+  writeCold(parts: readonly Uint8Array[], position: number): Promise<void>
   size(): Promise<number>
   truncate(size: number): Promise<void>
   /** What was written is on disk when it resolves. */
@@ -45,8 +48,8 @@ export async function folder(path: string): Promise<Disk> {
   await mkdir(path, { recursive: true, mode: 0o700 })
   return {
     list: () => readdir(path),
-    open: async name => fileOf(await open(join(path, name), 'r+')),
-    create: async name => fileOf(await open(join(path, name), 'wx+', 0o600)),
+    open: async name => openFile(join(path, name), 'r+'),
+    create: async name => openFile(join(path, name), 'wx+'),
     remove: name => rm(join(path, name), { force: true }),
     async sync() {
       const fd = await open(path, 'r')
@@ -60,7 +63,9 @@ export async function folder(path: string): Promise<Disk> {
 }
 
 /** Numbers and callbacks: a FileHandle costs twice the time for a chunk. */
-function fileOf(fd: number): DiskFile {
+async function openFile(path: string, flags: 'r+' | 'wx+'): Promise<DiskFile> {
+  const fd = await open(path, flags, 0o600)
+  const direct = directEndOf(path)
   const readOnce = (into: Uint8Array, position: number): Promise<number> =>
     new Promise((resolve, reject) => {
       fs.read(fd, into, 0, into.byteLength, position, (error, count) =>
@@ -71,6 +76,14 @@ function fileOf(fd: number): DiskFile {
     new Promise((resolve, reject) => {
       fs.writev(fd, parts, position, (error, count) => (error === null ? resolve(count) : reject(error)))
     })
+  const write: DiskFile['write'] = async (parts, position) => {
+    direct.changed()
+    for (let left = parts, at = position; left.length > 0; ) {
+      const count = await writeOnce(left.slice(0, MAX_PARTS), at)
+      at += count
+      left = behind(left, count)
+    }
+  }
   return {
     async read(into, position) {
       let done = 0
@@ -81,17 +94,17 @@ function fileOf(fd: number): DiskFile {
       }
       return done
     },
-    async write(parts, position) {
-      for (let left = parts, at = position; left.length > 0; ) {
-        const count = await writeOnce(left.slice(0, MAX_PARTS), at)
-        at += count
-        left = behind(left, count)
-      }
+    write,
+    async writeCold(parts, position) {
+      if (!(await direct.write(parts, position))) await write(parts, position)
     },
     size: async () => (await fstat(fd)).size,
-    truncate: size => ftruncate(fd, size),
+    truncate(size) {
+      direct.changed()
+      return ftruncate(fd, size)
+    },
     sync: () => fdatasync(fd),
-    close: () => close(fd),
+    close: () => direct.close().finally(() => close(fd)),
   }
 }
 
@@ -133,8 +146,10 @@ export async function endAt(file: DiskFile, end: number): Promise<void> {
 
 /** Gives a pack that ends there its table. Never rejects: without one it is as good, and takes longer to open. */
 export async function seal(file: DiskFile, entries: readonly Entry[], end: number): Promise<void> {
+  const table = encodeTable(entries)
   await file
-    .write([encodeTable(entries)], end)
+    .write([table], end)
+    .then(() => file.truncate(end + table.byteLength)) // it is looked for at the very end
     .then(() => file.sync())
     .catch(() => undefined)
 }

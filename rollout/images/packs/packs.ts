@@ -18,8 +18,8 @@ const REWRITE = 1024 * 1024
 /** Chunks in pack files. What `put` has acknowledged is on the disk, and nothing else is ever said to be here. */
 export interface Packs {
   has(chunk: Digest): boolean
-  /** Idempotent. The bytes have to stay as they are until it settles. Rejects with the system's error. */
-  put(chunks: readonly VerifiedChunk[]): Promise<void>
+  /** Idempotent. The bytes have to stay as they are until it settles. `cold`: nobody is about to read them. Rejects with the system's error. */
+  put(chunks: readonly VerifiedChunk[], cold?: boolean): Promise<void>
   /** The bytes of a chunk, compared with their checksum alone. Undefined when it is not here, `damaged` when the disk gives other bytes back. */
   read(chunk: Digest): Promise<Buffer | 'damaged' | undefined>
   /**
@@ -223,8 +223,8 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
     return rewriting
   }
 
-  const add = (chunks: readonly VerifiedChunk[]): Promise<void> => {
-    const writing = writer.append(chunks).then(
+  const add = (chunks: readonly VerifiedChunk[], cold: boolean): Promise<void> => {
+    const writing = writer.append(chunks, cold).then(
       written =>
         chunks.forEach(({ digest }, at) => {
           pending.delete(digest)
@@ -241,7 +241,7 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
 
   return {
     has: chunk => isInPack(places.get(chunk)),
-    async put(chunks) {
+    async put(chunks, cold = false) {
       const fresh = new Map<Digest, VerifiedChunk>()
       const begun = new Set<Promise<void>>()
       for (const chunk of chunks) {
@@ -250,7 +250,7 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
         else if (places.get(chunk.digest) === undefined) fresh.set(chunk.digest, chunk)
       }
       // Its own first: the caller uses their memory again as soon as this rejects.
-      if (fresh.size > 0) await add([...fresh.values()])
+      if (fresh.size > 0) await add([...fresh.values()], cold)
       for (const writing of begun) await writing
     },
     read,

@@ -9,14 +9,16 @@ import type { InPack, Pack } from './places.ts'
 export const PACK_SIZE = 32 * 1024 * 1024
 /** What is written and synced at a time, at most, as a share of a pack. */
 const BATCH = 1 / 8
+/** Less than this share of a pack goes through the system's cache though it is cold: it comes slowly, and its blocks would be written twice. */
+const COLD = 1 / 128
 
 /** Appends chunks to packs, all that wait at a time with one sync for all of them; the next are written while these are synced. */
 export interface Writer {
   /**
    * On disk when it resolves, one behind the other, with where each is. The bytes have to stay as they are until then. Rejects with the system's
-   * error; none of them counts then.
+   * error; none of them counts then. `cold`: nobody is about to read them.
    */
-  append(chunks: readonly Chunk[]): Promise<InPack[]>
+  append(chunks: readonly Chunk[], cold?: boolean): Promise<InPack[]>
   /** The pack that is added to; nobody else may touch it. */
   current(): Pack | undefined
   /** Nothing is added to the current pack any more when it resolves. */
@@ -33,6 +35,7 @@ interface Chunk {
 interface Waiting {
   readonly chunks: readonly Chunk[]
   readonly checksums: readonly number[]
+  readonly cold: boolean
   readonly resolve: (places: InPack[]) => void
   readonly reject: (error: unknown) => void
 }
@@ -106,7 +109,9 @@ export function createWriter(init: {
           head += HEAD
           end += HEAD + bytes.byteLength
         })
-      await handles.use(to.pack.name, file => file.write([...parts, OPEN], start))
+      const isCold = end - start >= COLD * init.packSize && batch.every(({ cold }) => cold)
+      parts.push(OPEN)
+      await handles.use(to.pack.name, file => (isCold ? file.writeCold(parts, start) : file.write(parts, start)))
       return { batch, to, end }
     } catch (error) {
       refused.push({ batch, error })
@@ -162,10 +167,10 @@ export function createWriter(init: {
   }
 
   return {
-    append: chunks =>
+    append: (chunks, cold = false) =>
       new Promise((resolve, reject) => {
         // Now, while the disk is busy with others, and not when it waits for this one.
-        queue.push({ chunks, checksums: chunks.map(({ bytes }) => checksumOf(bytes)), resolve, reject })
+        queue.push({ chunks, checksums: chunks.map(({ bytes }) => checksumOf(bytes)), cold, resolve, reject })
         wake()
       }),
     current: () => growing?.pack,

@@ -62,7 +62,7 @@ test('a peer that sends chunks faster than the disk takes them is read no furthe
   const done = download(
     {
       image,
-      store: { has: () => false, put } as unknown as ImageStore,
+      store: { has: () => false, putCold: put } as unknown as ImageStore,
       network: { self: SELF, links: () => [], openChannel: async () => flood.channel } as unknown as Network,
       traffic: createTraffic(),
       throttle: unthrottled,

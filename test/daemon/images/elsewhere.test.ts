@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { download } from '../../../daemon/images/download.ts'
+import { type DownloadInit, download } from '../../../daemon/images/download.ts'
 import { createRoom } from '../../../daemon/images/room.ts'
 import { createTraffic } from '../../../daemon/images/traffic.ts'
 import { encodeMessage, type Message } from '../../../daemon/images/wire.ts'
@@ -16,8 +16,9 @@ import { unpaced, unthrottled } from './support.ts'
 const [SELF, PEER] = [nodeNumber(1), nodeNumber(2)]
 
 /** Fetches an image of these contents from a peer that says this much. `here` is the disk, `told` what others hear of. */
-function fetched(contents: readonly string[], says: readonly Message[]) {
+function fetched(contents: readonly string[], says: readonly Message[], more: Partial<DownloadInit> = {}) {
   const here = new Set<Digest>()
+  const cached = new Set<Digest>()
   const told: number[] = []
   const index = contents.map(text => ({ digest: sha256(Buffer.from(text)), length: text.length }))
   const channel: Channel = {
@@ -40,7 +41,11 @@ function fetched(contents: readonly string[], says: readonly Message[]) {
       } as unknown as StoredImage,
       store: {
         has: (chunk: Digest) => here.has(chunk),
-        put: async ({ digest }: VerifiedChunk) => void here.add(digest),
+        put: async ({ digest }: VerifiedChunk) => {
+          here.add(digest)
+          cached.add(digest)
+        },
+        putCold: async ({ digest }: VerifiedChunk) => void here.add(digest),
       } as unknown as ImageStore,
       network: { self: SELF, links: () => [], openChannel: async () => channel } as unknown as Network,
       traffic: createTraffic(),
@@ -54,10 +59,11 @@ function fetched(contents: readonly string[], says: readonly Message[]) {
       log: quiet,
       stored: at => void told.push(at),
       progressed() {},
+      ...more,
     },
     AbortSignal.timeout(20_000),
   )
-  return { done, here, told, index }
+  return { done, here, cached, told, index }
 }
 
 test('a fetch that nobody serves ends when a bundle has brought the image', async () => {
@@ -73,4 +79,15 @@ test('a chunk that an image has twice comes once, and others are told of both pl
   const { done, told } = fetched(['zeros', 'b', 'zeros'], [whole, chunk(0, 'zeros'), chunk(1, 'b')])
   await done
   expect(told.toSorted()).toEqual([0, 1, 2])
+})
+
+test.each([
+  ['nobody', {}, 0],
+  ['a peer', { takers: () => [PEER] }, 1],
+  ['whoever wants this part', { wanted: () => true }, 1],
+])('where %s is about to read a chunk, the system is told so', async (_, more, inCache) => {
+  const whole: Message = { type: 'bitmap', has: Uint8Array.of(0xff), patches: false }
+  const { done, cached } = fetched(['a'], [whole, { type: 'chunk', index: 0, bytes: Buffer.from('a') }], more)
+  await done
+  expect(cached.size).toBe(inCache)
 })

@@ -24,7 +24,9 @@ export const unpaced: Pacer = {
 }
 
 /** What a store does with chunks, on these. */
-export const chunksIn = (held: Map<Digest, VerifiedChunk>): Pick<ImageStore, 'has' | 'read' | 'readMany' | 'put'> => ({
+export const chunksIn = (
+  held: Map<Digest, VerifiedChunk>,
+): Pick<ImageStore, 'has' | 'read' | 'readMany' | 'put' | 'putCold'> => ({
   has: digest => held.has(digest),
   read: async digest => held.get(digest)?.bytes,
   async readMany(chunks, into) {
@@ -36,6 +38,9 @@ export const chunksIn = (held: Map<Digest, VerifiedChunk>): Pick<ImageStore, 'ha
       into.set(chunk.bytes, end - length)
       return into.subarray(end - length, end)
     })
+  },
+  putCold(...chunks) {
+    return this.put(...chunks)
   },
   async put(...chunks) {
     for (const chunk of chunks) held.set(chunk.digest, chunk)

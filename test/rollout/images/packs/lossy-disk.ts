@@ -1,4 +1,5 @@
 import type { Random } from '../../../../protocol/index.ts'
+import { BLOCK } from '../../../../rollout/images/packs/direct.ts'
 import type { Disk, DiskFile } from '../../../../rollout/images/packs/disk.ts'
 
 /** What a call asks for, so that a test can have it fail. */
@@ -55,6 +56,10 @@ export function lossyDisk(
       const written = error === undefined ? all : all.subarray(0, all.byteLength / 2)
       change(content, bytes => overwrite(bytes, written, position))
       if (error !== undefined) throw error
+    },
+    writeCold(parts, position) {
+      const end = parts.reduce((sum, { byteLength }) => sum + byteLength, position)
+      return this.write([...parts, Buffer.alloc(Math.ceil(end / BLOCK) * BLOCK - end)], position)
     },
     size: async () => content.bytes.byteLength,
     async truncate(size) {

@@ -1,191 +1,12 @@
-import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { CHUNK, type Digest, type Random, seededRandom, sha256 } from '../../../../protocol/index.ts'
+import { CHUNK, seededRandom, sha256 } from '../../../../protocol/index.ts'
 import { encodeTable, HEAD } from '../../../../rollout/images/packs/format.ts'
 import { openPacks, type Packs } from '../../../../rollout/images/packs/packs.ts'
-import { createPlaces, type Places } from '../../../../rollout/images/packs/places.ts'
+import { createPlaces } from '../../../../rollout/images/packs/places.ts'
 import { type VerifiedChunk, verifyChunk } from '../../../../rollout/index.ts'
 import { noise } from '../support.ts'
 import { type LossyDisk, lossyDisk } from './lossy-disk.ts'
-
-const PACK = 4_000
-const CHUNKS: readonly VerifiedChunk[] = Array.from({ length: 12 }, (_, at) => {
-  const bytes = noise(200 + at * 97, at + 1)
-  return verifyChunk(sha256(bytes), bytes)!
-})
-const digestOf = (at: number): Digest => CHUNKS[at]!.digest
-
-/** What reading a chunk gives. */
-async function given(packs: Packs, at: number): Promise<'right' | 'wrong' | undefined> {
-  const bytes = await packs.read(digestOf(at))
-  if (bytes === undefined) return undefined
-  return bytes !== 'damaged' && bytes.equals(CHUNKS[at]!.bytes) ? 'right' : 'wrong'
-}
-
-interface Opened {
-  readonly disk: LossyDisk
-  readonly packs: Packs
-  readonly places: Places
-  readonly damaged: Digest[]
-}
-async function openOn(disk: LossyDisk): Promise<Opened> {
-  const places = createPlaces()
-  const damaged: Digest[] = []
-  const onDamaged = (chunk: Digest) => void damaged.push(chunk)
-  return { disk, places, damaged, packs: await openPacks({ disk, places, onDamaged, packSize: PACK }) }
-}
-
-type Step =
-  /** All runs at the same time; they may have chunks in common. */
-  | { readonly type: 'put'; readonly runs: readonly (readonly number[])[] }
-  | { readonly type: 'remove'; readonly chunks: readonly number[] }
-  | { readonly type: 'reclaim' }
-  | { readonly type: 'look' }
-  /** The call that comes after so many others fails. */
-  | { readonly type: 'fail'; readonly after: number; readonly code: 'ENOSPC' | 'EIO' }
-  | { readonly type: 'crash'; readonly after: number; readonly of: 'process' | 'host' }
-
-const some = fc.uniqueArray(fc.nat(CHUNKS.length - 1), { minLength: 1, maxLength: 5 })
-const runs = fc.array(fc.array(fc.nat(CHUNKS.length - 1), { minLength: 1, maxLength: 3 }), {
-  minLength: 1,
-  maxLength: 4,
-})
-const steps: fc.Arbitrary<Step[]> = fc.array(
-  fc.oneof(
-    { weight: 5, arbitrary: fc.record({ type: fc.constant('put' as const), runs }) },
-    { weight: 3, arbitrary: fc.record({ type: fc.constant('remove' as const), chunks: some }) },
-    { weight: 1, arbitrary: fc.record({ type: fc.constant('reclaim' as const) }) },
-    { weight: 1, arbitrary: fc.record({ type: fc.constant('look' as const) }) },
-    {
-      weight: 1,
-      arbitrary: fc.record({
-        type: fc.constant('fail' as const),
-        after: fc.nat(4),
-        code: fc.constantFrom('ENOSPC' as const, 'EIO' as const),
-      }),
-    },
-    {
-      weight: 2,
-      arbitrary: fc.record({
-        type: fc.constant('crash' as const),
-        after: fc.nat(9),
-        of: fc.constantFrom('process' as const, 'host' as const),
-      }),
-    },
-  ),
-  { minLength: 2, maxLength: 30 },
-)
-
-/** Does what a daemon might do, with crashes anywhere in it, and throws when something that was acknowledged is lost, or something wrong is given. */
-async function live(script: readonly Step[], random: Random, first: LossyDisk): Promise<void> {
-  /** `here`: acknowledged. `unknown`: it was being put or removed when the end came. */
-  const model = new Map<number, 'here' | 'gone' | 'unknown'>()
-  let opened = await openOn(first)
-
-  const look = async (): Promise<void> => {
-    for (const at of CHUNKS.keys()) {
-      const expected = model.get(at) ?? 'gone'
-      const found = await given(opened.packs, at)
-      if (expected === 'here' && found === undefined) throw new Error(`chunk ${at}, which was acknowledged, is lost`)
-      if (expected === 'gone' && found !== undefined) throw new Error(`chunk ${at} was never put, or removed`)
-      if (found === 'wrong') throw new Error(`chunk ${at} is not what it was`)
-    }
-    const refs = CHUNKS.map(({ digest, bytes }) => ({ digest, length: bytes.byteLength }))
-    const together = await opened.packs.readMany(refs, Buffer.alloc(4 * PACK))
-    expect(together.map((bytes, at) => bytes?.equals(CHUNKS[at]!.bytes))).toEqual(
-      refs.map(({ digest }) => opened.packs.has(digest) || undefined),
-    )
-    const lengths = [...opened.places.all.values()].map(({ length }) => length)
-    expect(opened.places.bytes()).toBe(lengths.reduce((sum, length) => sum + length, 0))
-    const onDisk = [...opened.disk.files().values()].reduce((sum, { byteLength }) => sum + byteLength, 0)
-    const used = opened.places.bytes() + lengths.length * HEAD + opened.packs.waste()
-    expect(opened.packs.waste()).toBeGreaterThanOrEqual(0)
-    expect(onDisk, 'what is said to be used is about what the disk holds').toBeGreaterThanOrEqual(used)
-  }
-  const perform = async (step: Step): Promise<void> => {
-    switch (step.type) {
-      case 'put':
-        await Promise.all(
-          step.runs.map(async run => {
-            for (const at of run) if (model.get(at) !== 'here') model.set(at, 'unknown')
-            const isPut = await opened.packs.put(run.map(at => CHUNKS[at]!)).then(
-              () => true,
-              () => false,
-            )
-            if (isPut) for (const at of run) model.set(at, 'here')
-          }),
-        )
-        // Not before all have ended: a chunk of a run that was refused may still be on its way in another.
-        for (const at of step.runs.flat())
-          if (model.get(at) === 'unknown' && opened.places.get(digestOf(at)) === undefined) model.set(at, 'gone')
-        return
-      case 'remove':
-        for (const at of step.chunks) model.set(at, 'unknown')
-        await opened.packs.remove(step.chunks.map(digestOf), Promise.resolve())
-        for (const at of step.chunks) model.set(at, 'gone')
-        return
-      case 'reclaim':
-        return opened.packs.reclaim()
-      case 'look':
-        return look()
-      default:
-    }
-  }
-  /** After a crash what was removed may be back: nobody was promised that it would not. */
-  const reopen = async (of: 'process' | 'host'): Promise<void> => {
-    opened = await openOn(opened.disk.crash(of, random))
-    for (const at of CHUNKS.keys()) if (model.get(at) !== 'here') model.set(at, 'unknown')
-    await look()
-    for (const at of CHUNKS.keys()) model.set(at, opened.places.get(digestOf(at)) === undefined ? 'gone' : 'here')
-  }
-
-  let halted: Promise<void> = new Promise(() => undefined)
-  let crash: Extract<Step, { type: 'crash' }> | undefined
-  for (const step of script) {
-    if (step.type === 'fail') {
-      let left = step.after
-      opened.disk.onCall = () => (left-- === 0 ? Object.assign(new Error(step.code), { code: step.code }) : undefined)
-    } else if (step.type === 'crash') {
-      let left = step.after
-      crash = step
-      halted = new Promise(resolve => {
-        opened.disk.onCall = () => {
-          if (left-- > 0) return undefined
-          resolve()
-          return 'halt'
-        }
-      })
-    } else {
-      const done = await Promise.race([perform(step).then(() => true), halted.then(() => false)])
-      if (!done) {
-        await reopen(crash!.of)
-        halted = new Promise(() => undefined)
-        crash = undefined
-      }
-    }
-  }
-  opened.disk.onCall = () => undefined
-  await look()
-  await reopen('host')
-}
-
-test('whatever fails and wherever the process or the host ends, what was acknowledged is there and right, and nothing else is said to be', async () => {
-  await fc.assert(
-    fc.asyncProperty(steps, fc.integer(), (script, seed) => live(script, seededRandom(seed), lossyDisk())),
-    { numRuns: 600 },
-  )
-})
-
-test('the same examination finds a store that does not sync', async () => {
-  const found = await fc.check(
-    fc.asyncProperty(steps, fc.integer(), (script, seed) =>
-      live(script, seededRandom(seed), lossyDisk({ syncs: false })),
-    ),
-    { numRuns: 400, endOnFailure: true },
-  )
-  expect(found.failed).toBe(true)
-  expect(String(found.errorInstance)).toMatch(/which was acknowledged, is lost|is not what it was/)
-})
+import { CHUNKS, digestOf, given, openOn } from './support.ts'
 
 const all = (packs: Packs, chunks: readonly VerifiedChunk[] = CHUNKS) =>
   Promise.all(chunks.map(chunk => packs.put([chunk])))
@@ -256,6 +77,15 @@ test('a pack with a gap in it is given its table, and is not walked a second tim
   const last = await openOn(walked.disk.crash('host', seededRandom(2)))
   expect([...last.disk.files().values()].map(bytes => bytes.subarray(-8).toString())).toEqual(['FLCTABLE'])
   expect(await Promise.all([0, 1, 2].map(at => given(last.packs, at)))).toEqual(['right', undefined, 'right'])
+})
+
+test('a full pack ends in its table, though zeros were behind its last record', async () => {
+  const { disk, packs } = await openOn(lossyDisk())
+  await packs.put(CHUNKS.slice(7), true)
+  const [name, before] = [...disk.files()][0]!
+  expect(before.subarray(-8)).toEqual(Buffer.alloc(8))
+  await packs.put([CHUNKS[0]!], true)
+  expect(disk.files().get(name)!.subarray(-8).toString()).toBe('FLCTABLE')
 })
 
 test('a chunk that could not be read at one start is there at the next', async () => {

@@ -1,0 +1,102 @@
+import { constants, readFileSync } from 'node:fs'
+import { open } from 'node:fs/promises'
+import { join } from 'node:path'
+import fc from 'fast-check'
+import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
+import { BLOCK, directEndOf } from '../../../../rollout/images/packs/direct.ts'
+import { type Disk, folder } from '../../../../rollout/images/packs/disk.ts'
+import { noise, type Scratch, scratch } from '../support.ts'
+
+// Files of the real file system, written past its cache and through it by turns.
+
+vi.mock('node:fs/promises', { spy: true })
+
+const MIB = 2 ** 20
+const NOISE = noise(12 * MIB, 1)
+
+let place: Scratch
+let disk: Disk
+let files = 0
+beforeAll(async () => {
+  place = await scratch()
+  disk = await folder(place.dir)
+})
+afterEach(() => void vi.mocked(open).mockReset())
+afterAll(() => place.close())
+
+const length = fc.oneof(fc.nat(3 * BLOCK), fc.constantFrom(BLOCK - 1, BLOCK, 2 * BLOCK))
+/** `back`: so far before the end it begins, as a record does in place of the mark behind the last one. */
+const change = fc.record({
+  how: fc.constantFrom('writeCold', 'writeCold', 'write', 'truncate'),
+  back: fc.oneof(fc.nat(8), length),
+  lengths: fc.array(length, { minLength: 1, maxLength: 3 }),
+})
+
+test('a file holds what was written in whichever way, and behind it zeros at most, whoever reads it meanwhile', async () => {
+  await fc.assert(
+    fc.asyncProperty(fc.array(change, { maxLength: 12, size: 'max' }), async changes => {
+      const name = String(++files)
+      const file = await disk.create(name)
+      let expected = Buffer.alloc(0)
+      let used = 0
+      const next = (bytes: number): Uint8Array => {
+        used += bytes
+        return NOISE.subarray(used - bytes, used)
+      }
+      for (const { how, back, lengths } of changes) {
+        const position = Math.max(0, expected.byteLength - back)
+        // No less than is there: a write is not a truncation.
+        const parts = how === 'truncate' ? [] : [...lengths, back].map(next)
+        await Promise.all([
+          how === 'truncate' ? file.truncate(position) : file[how](parts, position),
+          file.read(Buffer.alloc(position + BLOCK), 0),
+        ])
+        expected = Buffer.concat([expected.subarray(0, position), ...parts])
+      }
+      await file.close()
+      const found = readFileSync(join(place.dir, name))
+      expect(found.byteLength - expected.byteLength).toBeLessThan(BLOCK)
+      expect(found.equals(Buffer.concat([expected], found.byteLength))).toBe(true)
+      expect(found.byteLength).toBeGreaterThanOrEqual(expected.byteLength)
+    }),
+    { numRuns: 300 },
+  )
+})
+
+test('two files that are written at once, each with more than goes out at a time, get their own bytes', async () => {
+  const contents = [NOISE.subarray(0, 11 * MIB + 5), NOISE.subarray(7, 10 * MIB + 7)]
+  await Promise.all(
+    contents.map(async (bytes, at) => {
+      const file = await disk.create(`large-${at}`)
+      await file.writeCold([bytes.subarray(0, 100)], 0)
+      await file.writeCold([bytes.subarray(100, 4 * MIB), bytes.subarray(4 * MIB)], 100)
+      await file.close()
+      expect(
+        readFileSync(join(place.dir, `large-${at}`))
+          .subarray(0, bytes.byteLength)
+          .equals(bytes),
+      ).toBe(true)
+    }),
+  )
+})
+
+test('memory and positions are such that a file system which has direct writes takes them', async ({ skip }) => {
+  const path = join(place.dir, 'direct')
+  const probe = await open(path, constants.O_CREAT | constants.O_WRONLY | constants.O_DIRECT).catch(() => undefined)
+  skip(probe === undefined || constants.O_DIRECT === undefined, `${place.dir} has no direct writes`)
+  await probe?.close()
+  const end = directEndOf(path)
+  expect(await end.write([NOISE.subarray(0, 5_000)], 0)).toBe(true)
+  expect(await end.write([NOISE.subarray(0, 5_000)], 4_992)).toBe(true)
+  await end.close()
+})
+
+test('a file system without them is written through its cache, and asked once', async () => {
+  const file = await disk.create('cached')
+  vi.mocked(open).mockRejectedValue(Object.assign(new Error('invalid argument'), { code: 'EINVAL' }))
+  await file.writeCold([NOISE.subarray(0, 5_000)], 0)
+  await file.writeCold([NOISE.subarray(5_000, 9_000)], 5_000)
+  await file.close()
+  expect(readFileSync(join(place.dir, 'cached')).equals(NOISE.subarray(0, 9_000))).toBe(true)
+  expect(vi.mocked(open).mock.calls.length).toBeLessThanOrEqual(1)
+})
