@@ -22,6 +22,8 @@ const MAX_OFFERS = 32
 const MAX_OPEN = 64
 /** How long all addresses together may take, in milliseconds; the channel is opened over libp2p then. */
 const CONNECT_TIMEOUT = 2_000
+/** Or so many times as long as the offer took to come, if that is more: TCP and TLS take two round trips, and the queue of a slow link may grow meanwhile. */
+const OFFER_TIMES = 4
 /** Addresses that are tried. */
 const MAX_TRIED = 3
 /** How long a peer that could not be reached in this way is not tried again, in milliseconds. */
@@ -131,11 +133,13 @@ export function createBulk(init: BulkInit): Bulk {
   }
 
   const connectTo = async (session: Session, signal: AbortSignal): Promise<End> => {
+    const askedAt = performance.now()
     const offer = decodeOffer(await init.ask(session, BULK_SERVICE, signal))
+    const patience = Math.max(CONNECT_TIMEOUT, OFFER_TIMES * (performance.now() - askedAt))
     const failures: unknown[] = []
     const endpoints = await candidates(session, offer)
     for (const endpoint of endpoints) {
-      const turn = timeLimit(CONNECT_TIMEOUT / endpoints.length, signal)
+      const turn = timeLimit(patience / endpoints.length, signal)
       try {
         return await bulkConnect(endpoint, offer, turn)
       } catch (error) {
@@ -161,7 +165,7 @@ export function createBulk(init: BulkInit): Bulk {
       if (isRelayed(session.connection) || (unreached.get(session.peer) ?? 0) > performance.now()) return undefined
       let socket: TLSSocket | undefined
       try {
-        const end = await connectTo(session, timeLimit(2 * CONNECT_TIMEOUT, signal))
+        const end = await connectTo(session, signal)
         socket = end.socket
         if (session.closed.aborted) throw new Error('the connection that it was agreed on over is gone')
         keep(session, socket)

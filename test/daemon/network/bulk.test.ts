@@ -310,6 +310,30 @@ describe('two nodes', () => {
     expect(text((await other!.frames[Symbol.asyncIterator]().next()).value)).toBe('over libp2p')
   })
 
+  test('wait longer for a handshake where the offer was long in coming: the link is slow, not closed', async () => {
+    const port = await freePort()
+    const delays = { libp2p: 0, tls: 0 }
+    const middle = await listening(
+      createServer(near => {
+        const far = connect(port, '127.0.0.1')
+        closing.push(() => near.destroy())
+        near.on('error', () => far.destroy())
+        far.on('error', () => near.destroy()).pipe(near)
+        let kind: keyof typeof delays | undefined
+        near.on('data', piece => {
+          kind ??= piece[0] === 0x13 ? 'libp2p' : 'tls'
+          setTimeout(() => far.write(piece), delays[kind])
+        })
+      }),
+    )
+    const a = await member()
+    const b = await member(`127.0.0.1:${port}`, [`127.0.0.1:${endpoint(middle).port}`])
+    await a.network.connect(b.network.self, b.network.addresses(), soon())
+    Object.assign(delays, { libp2p: 1_200, tls: 2_200 })
+    const channel = await a.network.openChannel(b.network.self, 'chunks', { signal: AbortSignal.timeout(20_000) })
+    expect(channel.memory, 'memory of a channel over libp2p').not.toBe(ordinaryMemory)
+  })
+
   test('a stranger who begins a handshake where nothing was offered is cut off', async () => {
     const a = await member()
     const { port } = /\/tcp\/(?<port>\d+)/.exec(a.network.addresses()[0]!)!.groups as { port: string }
