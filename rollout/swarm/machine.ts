@@ -1,5 +1,5 @@
-import { type ChunkRef, type Millis, millis, type NodeId, type Random } from '../../protocol/index.ts'
-import { createChoice, type Run } from './choice.ts'
+import { type ChunkRef, LIMITS, type Millis, millis, type NodeId, type Random } from '../../protocol/index.ts'
+import { createChoice, type Mood, type Run } from './choice.ts'
 import { createMissing } from './missing.ts'
 import type { Peer } from './peer.ts'
 import { createSpread } from './spread.ts'
@@ -158,7 +158,7 @@ export function createSwarm(init: {
     }
     if (!busy && asked.size === 0) idleSince ??= now
     else idleSince = null
-    if (missing.indexes.length === asked.size && asked.size > 0) endgame(now, trusting)
+    if (missing.indexes.length === asked.size && asked.size > 0) endgame(now, mood)
   }
 
   const latelyAt = (now: Millis): number => lately.bytes * 2 ** ((lately.at - now) / LATELY)
@@ -196,7 +196,9 @@ export function createSwarm(init: {
   }
 
   /** All that is missing is on its way: what a slow peer was asked for is asked of an idle one as well. */
-  const endgame = (now: Millis, trusting: boolean): void => {
+  const endgame = (now: Millis, { trusting, fast }: Mood): void => {
+    // On a slow link it is this node that senders wait for, and a second copy would take its time from the first.
+    const [silence, longest] = fast ? [YIELD, LATE] : [SILENT, Number.POSITIVE_INFINITY]
     for (const [id, peer] of peers) {
       if (peer.asked.size > 0) continue
       let bytes = 0
@@ -204,11 +206,12 @@ export function createSwarm(init: {
         const by = asked.get(index)
         if (by === undefined || by.size >= ENDGAME_COPIES || by.has(id) || !holds(peer, index)) continue
         if (trusting && !peer.near && choice.isOfZone(index)) continue
-        // Who is slow beside this one, though bytes of it come.
-        const late = Math.min(LATE, 4 * Math.max(YIELD, peer.quickest))
         const slow = [...by].some(other => {
           const { heardAt, asked } = peers.get(other)!
-          return now - heardAt > YIELD || now - asked.get(index)!.at > late
+          const { at, queue } = asked.get(index)!
+          // Who is slow beside this one, though bytes of it come.
+          const late = Math.min(longest, 4 * Math.max(YIELD, queue / peer.rate))
+          return now - heardAt > silence || now - at > late
         })
         if (!slow) continue
         bytes += request(now, id, peer, { indexes: [index], firstCopy: false })
@@ -244,7 +247,8 @@ export function createSwarm(init: {
     const took = Math.max(1, now - asked.at)
     peer.quickest = Math.min(peer.quickest, took)
     // Little's law: what was waiting, over how long it waited, is its rate.
-    const room = (asked.queue / took) * (peer.quickest + AHEAD)
+    peer.rate = asked.queue / took
+    const room = peer.rate * (peer.quickest + AHEAD)
     const window = peer.window + (room - peer.window) / 4
     peer.window = Math.min(WINDOW, Math.max(SMALLEST_WINDOW, window))
   }
@@ -292,6 +296,7 @@ export function createSwarm(init: {
           askedBytes: 0,
           window: SMALLEST_WINDOW,
           quickest: Number.POSITIVE_INFINITY,
+          rate: LIMITS.lowestRate / 1_000,
           heardAt: now,
           newsAt: now,
           broughtAt: now,

@@ -11,6 +11,8 @@ export interface Peer extends Holdings {
   window: number
   /** The shortest that something it was asked for has taken: a round trip, or little more. Milliseconds. */
   quickest: number
+  /** At which its last chunk came; before the first, the lowest that a link may have. Bytes a millisecond. */
+  rate: number
   heardAt: Millis
   /** When it was last known to have got a chunk, or was first heard of. */
   newsAt: Millis

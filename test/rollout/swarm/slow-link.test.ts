@@ -6,12 +6,20 @@ import { someChunks } from '../../sim/swarm-world.ts'
 // One downloader whose link carries far less than its peers could send: what they send at once shares it, byte by byte.
 
 const TICK = 50
+/** What a sender is given leave for at a time, and is heard with. Bytes. */
+const PART = 1_400
 
-function fetchOver(link: { rate: number; peers: number; mute?: number; chunks: number; seed: number }) {
-  const chunks: ChunkRef[] = Array.from({ length: link.chunks }, (_, index) => ({
-    digest: sha256(Buffer.from(`chunk ${index}`)),
-    length: 64 * 1024,
-  }))
+function fetchOver(link: {
+  rate: number
+  peers: number
+  mute?: number
+  crawling?: number
+  lengths: readonly number[]
+  seed: number
+}) {
+  const chunks = link.lengths.map(
+    (length, index): ChunkRef => ({ digest: sha256(Buffer.from(`chunk ${index}`)), length }),
+  )
   const has = new Uint8Array(Math.ceil(chunks.length / 8)).fill(0xff)
   const have = new Set<number>()
   const swarm = createSwarm({
@@ -57,11 +65,11 @@ function fetchOver(link: { rate: number; peers: number; mute?: number; chunks: n
   for (; !done && now < 3_600_000; now += TICK) {
     const active = [...sending].filter(([, queue]) => queue.length > 0)
     for (const [peer, queue] of active) {
-      const bytes = (link.rate * TICK) / active.length
+      const bytes = peer === `peer ${link.crawling}` ? TICK : (link.rate * TICK) / active.length
       received += bytes
       const [first] = queue
       first!.left -= bytes
-      feed({ type: 'heard', peer })
+      if (first!.left % PART < bytes) feed({ type: 'heard', peer })
       if (first!.left > 0) continue
       queue.shift()
       have.add(first!.index)
@@ -73,13 +81,15 @@ function fetchOver(link: { rate: number; peers: number; mute?: number; chunks: n
     )
     if (now >= wakeAt) feed({ type: 'wake' })
   }
-  const size = chunks.length * 64 * 1024
+  const size = link.lengths.reduce((sum, length) => sum + length)
   return { took: now, ideal: size / link.rate, sent: received / size, mostWaiting, dropped }
 }
 
+const EVEN = Array.from({ length: 20 }, () => 64 * 1024)
+
 test('a link of 10 KB/s gets there with five peers of which each could fill it, none of them given up and nothing sent twice', () => {
   for (const seed of [1, 2, 3]) {
-    const { took, ideal, sent, mostWaiting, dropped } = fetchOver({ rate: 10, peers: 5, chunks: 20, seed })
+    const { took, ideal, sent, mostWaiting, dropped } = fetchOver({ rate: 10, peers: 5, lengths: EVEN, seed })
     expect(dropped).toEqual([])
     expect(took / ideal).toBeLessThan(1.1)
     expect(sent).toBeLessThan(1.1)
@@ -88,9 +98,22 @@ test('a link of 10 KB/s gets there with five peers of which each could fill it, 
   }
 })
 
+test('a long chunk that shares such a link with others is not asked for a second time when the short ones are there', () => {
+  const lengths = [20_000, 30_000, 40_000, 50_000, 180_000, 200_000]
+  for (let seed = 1; seed <= 10; seed++)
+    expect(fetchOver({ rate: 10, peers: 4, lengths, seed }).sent, `seed ${seed}`).toBeLessThan(1.1)
+})
+
+test('what a sender of 1 KB/s was asked for comes from another, over a link of 100', () => {
+  for (const seed of [1, 2, 3]) {
+    const { took, ideal } = fetchOver({ rate: 100, peers: 3, crawling: 0, lengths: EVEN, seed })
+    expect(took / ideal).toBeLessThan(2)
+  }
+})
+
 test('peers that take requests and never answer hold nothing up for long, though they are more than those that do', () => {
   for (const seed of [1, 2, 3]) {
-    const { took, ideal, dropped } = fetchOver({ rate: 10, peers: 5, mute: 3, chunks: 20, seed })
+    const { took, ideal, dropped } = fetchOver({ rate: 10, peers: 5, mute: 3, lengths: EVEN, seed })
     expect(new Set(dropped)).toEqual(new Set(['peer 0', 'peer 1', 'peer 2']))
     expect(took / ideal).toBeLessThan(1.3)
   }
