@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { cannot } from '../test/support/netns.ts'
 import { type Figure, report } from './report.ts'
-import { aria2, type Contender, fleetd, http } from './swarm/contenders.ts'
+import { aria2, type Contender, fleetd, http, links } from './swarm/contenders.ts'
 import { createHosts, offload, sentBytes } from './swarm/hosts.ts'
 
 const { values } = parseArgs({
@@ -14,7 +14,7 @@ const { values } = parseArgs({
     receivers: { type: 'string', default: '8,16' },
     mib: { type: 'string', default: '64' },
     mbit: { type: 'string', default: '32' },
-    only: { type: 'string', default: 'fleetd,aria2,http' },
+    only: { type: 'string', default: 'links,fleetd,aria2,http' },
     offload: { type: 'boolean', default: false },
   },
 })
@@ -38,7 +38,7 @@ try {
     const limit = (size / ((mbit * 1e6) / 8)) * (1 + Math.floor(Math.log2(receivers)) / PIECES)
     const to = `${values.mib} MiB to ${receivers} at ${mbit}mbit`
     figures.push({ what: `${to}: the limit T*`, value: limit, unit: 's' })
-    for (const contender of [fleetd, aria2, http]) {
+    for (const contender of [links, fleetd, aria2, http]) {
       if (!values.only.split(',').includes(contender.name)) continue
       process.stdout.write(`${to}: ${contender.name} ...\n`)
       const { median, slowest, upload, busy } = await measure(contender, receivers)

@@ -99,16 +99,36 @@ export const http: Contender = {
     const server = serve(seed, file)
     await reachable(receivers[0]!, `http://${seed.address}:8080/ready`)
     return {
-      fetch: ({ host }, index) => {
-        const [program, ...args] = [...host.within, 'curl', '-sSf', '-o', join(dir, `http-${index}`)]
-        return run(program!, [...args, `http://${seed.address}:8080/file`], LONG)
-      },
+      fetch: (receiver, index) => curl(receiver, `http://${seed.address}:8080/file`, join(dir, `http-${index}`)),
       close: () => end([server]),
     }
   },
 }
 
-/** The tracker and the HTTP server, in one program on the seed's host. */
+/**
+ * No way to spread a file, but what this machine leaves of the limit: every host has the file already, and sends it to the next one, which throws
+ * it away. The links carry what a perfect swarm would put on them, and nothing is encrypted, checked or stored.
+ */
+export const links: Contender = {
+  name: 'links',
+  async start({ seed, receivers }, file) {
+    const senders = [seed, ...receivers.slice(0, -1)]
+    const servers = senders.map(sender => serve(sender, file))
+    const urlOf = (index: number, path: string): string => `http://${senders[index]!.address}:8080/${path}`
+    for (const [index, receiver] of receivers.entries()) await reachable(receiver, urlOf(index, 'ready'))
+    return {
+      fetch: (receiver, index) => curl(receiver, urlOf(index, 'file'), '/dev/null'),
+      close: () => end(servers),
+    }
+  },
+}
+
+function curl({ host }: Node, url: string, to: string): Promise<unknown> {
+  const [program, ...args] = [...host.within, 'curl', '-sSf', '-o', to, url]
+  return run(program!, args, LONG)
+}
+
+/** The tracker and the HTTP server, in one program. */
 function serve({ host }: Node, file: string): ChildProcess {
   const [program, ...args] = [
     ...host.within,
