@@ -17,8 +17,9 @@ export interface DirectEnd {
    * written then. Rejects with any other error of the system.
    */
   write(parts: readonly Uint8Array[], position: number): Promise<boolean>
-  /** The file was changed in another way. */
+  /** The file was written in another way. */
   changed(): void
+  /** Until the next write. */
   close(): Promise<void>
 }
 
@@ -37,15 +38,19 @@ function takeStage(): Buffer<ArrayBuffer> | undefined {
 }
 
 export function directEndOf(path: string): DirectEnd {
-  let file: FileHandle | undefined
+  let opened: FileHandle | undefined
   let isPossible = constants.O_DIRECT !== undefined
   /** The last blocks that were written: the next write begins in one of them, and has to bring all of it. */
   let last: { readonly position: number; readonly bytes: Buffer } | undefined
 
-  const writeThrough = async (stage: Buffer, parts: readonly Uint8Array[], position: number): Promise<void> => {
+  const writeThrough = async (
+    file: FileHandle,
+    stage: Buffer,
+    parts: readonly Uint8Array[],
+    position: number,
+  ): Promise<void> => {
     const known = last
     last = undefined
-    file ??= await open(path, constants.O_RDWR | constants.O_DIRECT)
     let filled = position % BLOCK
     let start = position - filled
     if (known !== undefined && start >= known.position && position <= known.position + known.bytes.byteLength)
@@ -72,13 +77,15 @@ export function directEndOf(path: string): DirectEnd {
 
   return {
     async write(parts, position) {
-      const stage = isPossible ? takeStage() : undefined
-      if (stage === undefined) {
+      if (!isPossible) return false
+      opened ??= await open(path, constants.O_RDWR | constants.O_DIRECT).catch(() => undefined)
+      const stage = opened && takeStage()
+      if (opened === undefined || stage === undefined) {
         isPossible = false
         return false
       }
       try {
-        await writeThrough(stage, parts, position)
+        await writeThrough(opened, stage, parts, position)
       } catch (error) {
         if ((error as NodeJS.ErrnoException).code !== 'EINVAL') throw error
         isPossible = false
@@ -90,7 +97,12 @@ export function directEndOf(path: string): DirectEnd {
     changed() {
       last = undefined
     },
-    close: async () => file?.close(),
+    async close() {
+      const file = opened
+      opened = undefined
+      last = undefined
+      await file?.close()
+    },
   }
 }
 

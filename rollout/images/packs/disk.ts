@@ -99,10 +99,8 @@ async function openFile(path: string, flags: 'r+' | 'wx+'): Promise<DiskFile> {
       if (!(await direct.write(parts, position))) await write(parts, position)
     },
     size: async () => (await fstat(fd)).size,
-    truncate(size) {
-      direct.changed()
-      return ftruncate(fd, size)
-    },
+    // A pack that is cut is seldom added to again.
+    truncate: size => direct.close().then(() => ftruncate(fd, size)),
     sync: () => fdatasync(fd),
     close: () => direct.close().finally(() => close(fd)),
   }

@@ -8,7 +8,7 @@ import { CHUNK, type Digest } from '../../../protocol/index.ts'
  *   record   head and the bytes of one chunk
  *   head     "FLC1", SHA-256 of the chunk, its length, `synced`, checksum of the chunk, checksum of the head up to here
  *   table    for each record that is good: SHA-256, offset, length; then their number, checksum of all before, "FLCTABLE"
- *   open     "FLC-OPEN" behind the last record of a pack that has no table: else the bytes of a chunk could pass for one
+ *   open     "FLC-OPEN" behind the last record of a pack that has no table: else the bytes of a chunk could pass for one. Zeros may follow, to the end of a block
  */
 export const HEAD = 52
 const RECORD = Buffer.from('FLC1')

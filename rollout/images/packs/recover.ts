@@ -1,4 +1,5 @@
 import { sha256 } from '../../../protocol/index.ts'
+import { BLOCK } from './direct.ts'
 import { type DiskFile, endAt, readSound as read, seal } from './disk.ts'
 import { decodeTable, type Entry, HEAD, type Head, nextRecord, OPEN, readHead, TRAILER, tableSize } from './format.ts'
 
@@ -62,7 +63,8 @@ export async function recover(opened: DiskFile): Promise<Found> {
 }
 
 async function tableOf(file: DiskFile, size: number): Promise<{ entries: Entry[]; at: number } | undefined> {
-  if (size < TRAILER) return undefined
+  // Where a host died, a file may end with a block in the middle of a chunk, whose bytes can be anybody's.
+  if (size < TRAILER || size % BLOCK === 0) return undefined
   const length = tableSize(await read(file, size - TRAILER, TRAILER), size)
   if (length === undefined) return undefined
   const entries = decodeTable(await read(file, size - length, length), size)

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { CHUNK, seededRandom, sha256 } from '../../../../protocol/index.ts'
-import { encodeTable, HEAD } from '../../../../rollout/images/packs/format.ts'
+import { encodeTable, HEAD, TRAILER } from '../../../../rollout/images/packs/format.ts'
 import { openPacks, type Packs } from '../../../../rollout/images/packs/packs.ts'
 import { createPlaces } from '../../../../rollout/images/packs/places.ts'
 import { type VerifiedChunk, verifyChunk } from '../../../../rollout/index.ts'
@@ -145,6 +145,16 @@ test('the bytes of a chunk do not pass for the table of their pack', async () =>
   await packs.close()
   const { packs: again } = await openOn(disk.crash('process', seededRandom(1)))
   for (const { digest, bytes } of [...CHUNKS.slice(0, 4), crafted]) expect(await again.read(digest)).toEqual(bytes)
+})
+
+test('nor where a host dies when they have taken the place of the zeros behind the last record', async () => {
+  const { disk, packs } = await openOn(lossyDisk())
+  await packs.put(CHUNKS.slice(0, 3), true)
+  const [pack] = [...disk.files().values()] as [Buffer]
+  // The block has reached the disk, and the new size of the file has not.
+  pack.set(encodeTable([]), pack.byteLength - TRAILER)
+  const { packs: again } = await openOn(disk.crash('process', seededRandom(1)))
+  expect(await Promise.all([0, 1, 2].map(at => given(again, at)))).toEqual(['right', 'right', 'right'])
 })
 
 test('a disk that is nearly full has room enough for what is collected to leave it', async () => {
