@@ -197,8 +197,8 @@ export function createSwarm(init: {
 
   /** All that is missing is on its way: what a slow peer was asked for is asked of an idle one as well. */
   const endgame = (now: Millis, { trusting, fast }: Mood): void => {
-    // On a slow link it is this node that senders wait for, and a second copy would take its time from the first.
-    const [silence, longest] = fast ? [YIELD, LATE] : [SILENT, Number.POSITIVE_INFINITY]
+    // It may be this node's link that senders wait for, each beside others, and a second copy would take its time from the first.
+    const [silence, longest] = fast ? [YIELD, LATE] : [SILENT, SOURCES * LATE]
     for (const [id, peer] of peers) {
       if (peer.asked.size > 0) continue
       let bytes = 0

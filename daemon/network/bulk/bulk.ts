@@ -14,7 +14,7 @@ import { isRelayed } from '../relay/index.ts'
 import type { SessionRequestHandler } from '../rpc.ts'
 import type { Session } from '../sessions.ts'
 import { BULK_SERVICE, decodeOffer, encodeOffer, OFFER_LIFETIME, type Offer, SIZES } from './offer.ts'
-import { bulkConnect, bulkServer, type End, socketFrames } from './tls.ts'
+import { bulkConnect, bulkServer, type End, HANDSHAKE_TIMEOUT, socketFrames } from './tls.ts'
 
 /** Offers that one peer may hold open, which is also how many of its connections may be on their way. */
 const MAX_OFFERS = 32
@@ -22,7 +22,7 @@ const MAX_OFFERS = 32
 const MAX_OPEN = 64
 /** How long all addresses together may take, in milliseconds; the channel is opened over libp2p then. */
 const CONNECT_TIMEOUT = 2_000
-/** Or so many times as long as the offer took to come, if that is more: TCP and TLS take two round trips, and the queue of a slow link may grow meanwhile. */
+/** Or so many times as long as the offer took to come, up to what the other end waits: TCP and TLS take two round trips, and the queue of a slow link may grow meanwhile. */
 const OFFER_TIMES = 4
 /** Addresses that are tried. */
 const MAX_TRIED = 3
@@ -36,7 +36,7 @@ const UNREACHED = 60_000
 export interface Bulk {
   /** A connection that a TLS handshake has come in on. */
   take(socket: Socket): void
-  /** Undefined where the peer cannot be reached in this way; the channel goes over libp2p then. Never rejects. */
+  /** Undefined where the peer cannot be reached in this way, or `signal` is aborted first. Never rejects. */
   open(session: Session, service: string, signal: AbortSignal): Promise<Channel | undefined>
   /** Whether a session has bulk connections, and must not be closed as idle. */
   uses(session: Session): boolean
@@ -135,7 +135,7 @@ export function createBulk(init: BulkInit): Bulk {
   const connectTo = async (session: Session, signal: AbortSignal): Promise<End> => {
     const askedAt = performance.now()
     const offer = decodeOffer(await init.ask(session, BULK_SERVICE, signal))
-    const patience = Math.max(CONNECT_TIMEOUT, OFFER_TIMES * (performance.now() - askedAt))
+    const patience = Math.min(HANDSHAKE_TIMEOUT, Math.max(CONNECT_TIMEOUT, OFFER_TIMES * (performance.now() - askedAt)))
     const failures: unknown[] = []
     const endpoints = await candidates(session, offer)
     for (const endpoint of endpoints) {

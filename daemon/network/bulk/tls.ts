@@ -32,7 +32,8 @@ const SUITES = {
   ca: [] as string[],
 } as const
 
-const HANDSHAKE_TIMEOUT = 5_000
+/** Milliseconds. */
+export const HANDSHAKE_TIMEOUT = 5_000
 /** Bytes that are read before somebody takes them: more than a run of chunks, or each would stop the socket and start it again. */
 const READ_AHEAD = 768 * 1024
 /** What a frame takes in memory beside its bytes. */

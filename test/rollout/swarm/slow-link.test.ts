@@ -127,3 +127,14 @@ test('while the first chunk trickles in from one peer, two more are asked: it ma
     swarm.step(millis(100 * at), { type: 'peer', peer, has: new Uint8Array(99).fill(0xff) })
   expect(peers.map(peer => swarm.asked(peer).chunks)).toEqual([1, 1, 1, 0, 0])
 })
+
+test('what trickles in for ever is asked of a peer that has shown nothing yet, after a minute and a half at most', () => {
+  const chunks = [{ digest: sha256(Buffer.from('long')), length: 256 * 1024 }]
+  const swarm = createSwarm({ self: 'self' as NodeId, chunks, have: () => false, random: seededRandom(1) })
+  const [crawling, late] = ['a', 'b'] as [NodeId, NodeId]
+  for (const peer of [crawling, late]) swarm.step(millis(0), { type: 'peer', peer, has: Uint8Array.of(1) })
+  let seconds = 0
+  while (swarm.asked(late).chunks === 0 && seconds < 600)
+    swarm.step(millis(1_000 * ++seconds), { type: 'heard', peer: crawling }, { type: 'wake' })
+  expect(seconds).toBe(91)
+})
