@@ -4,7 +4,7 @@ import { type FileHandle, open } from 'node:fs/promises'
 /** Position, length and memory of a direct write are multiples of the disk's block (open(2), "O_DIRECT"), and this is one of all that are usual. Bytes. */
 export const BLOCK = 4096
 /** What is written at a time: a batch of the writer's, and the run that filled it. Bytes. */
-const STAGE = 5 * 1024 * 1024
+const AT_A_TIME = 5 * 1024 * 1024
 /** Of WebAssembly's memory (core specification, 4.2.8). Bytes. */
 const PAGE = 64 * 1024
 
@@ -27,11 +27,11 @@ export interface DirectEnd {
 let spare: WeakRef<ArrayBuffer> | undefined
 
 /** The one kind of memory in Node.js that begins where a page does. Undefined where there is none to be had, as under a limit on address space. */
-function takeStage(): Buffer<ArrayBuffer> | undefined {
+function takeAligned(): Buffer<ArrayBuffer> | undefined {
   const kept = spare?.deref()
   spare = undefined
   try {
-    return Buffer.from(kept ?? new WebAssembly.Memory({ initial: STAGE / PAGE, maximum: STAGE / PAGE }).buffer)
+    return Buffer.from(kept ?? new WebAssembly.Memory({ initial: AT_A_TIME / PAGE, maximum: AT_A_TIME / PAGE }).buffer)
   } catch {
     return undefined
   }
@@ -43,9 +43,9 @@ export function directEndOf(path: string): DirectEnd {
   /** The last blocks that were written: the next write begins in one of them, and has to bring all of it. */
   let last: { readonly position: number; readonly bytes: Buffer } | undefined
 
-  const writeThrough = async (
+  const writeBlocks = async (
     file: FileHandle,
-    stage: Buffer,
+    aligned: Buffer,
     parts: readonly Uint8Array[],
     position: number,
   ): Promise<void> => {
@@ -54,43 +54,43 @@ export function directEndOf(path: string): DirectEnd {
     let filled = position % BLOCK
     let start = position - filled
     if (known !== undefined && start >= known.position && position <= known.position + known.bytes.byteLength)
-      known.bytes.copy(stage, 0, start - known.position)
-    else if (filled > 0) await file.read(stage.fill(0, 0, BLOCK), 0, BLOCK, start)
+      known.bytes.copy(aligned, 0, start - known.position)
+    else if (filled > 0) await file.read(aligned.fill(0, 0, BLOCK), 0, BLOCK, start)
 
     for (const part of parts)
       for (let at = 0; at < part.byteLength; ) {
-        if (filled === STAGE) {
-          await writeAll(file, stage, start)
-          start += STAGE
+        if (filled === AT_A_TIME) {
+          await writeAll(file, aligned, start)
+          start += AT_A_TIME
           filled = 0
         }
-        const some = Math.min(part.byteLength - at, STAGE - filled)
-        stage.set(some === part.byteLength ? part : part.subarray(at, at + some), filled)
+        const some = Math.min(part.byteLength - at, AT_A_TIME - filled)
+        aligned.set(some === part.byteLength ? part : part.subarray(at, at + some), filled)
         at += some
         filled += some
       }
     const end = Math.ceil(filled / BLOCK) * BLOCK
-    await writeAll(file, stage.fill(0, filled, end).subarray(0, end), start)
+    await writeAll(file, aligned.fill(0, filled, end).subarray(0, end), start)
     const from = Math.max(0, end - 2 * BLOCK)
-    last = { position: start + from, bytes: Buffer.from(stage.subarray(from, end)) }
+    last = { position: start + from, bytes: Buffer.from(aligned.subarray(from, end)) }
   }
 
   return {
     async write(parts, position) {
       if (!isPossible) return false
       opened ??= await open(path, constants.O_RDWR | constants.O_DIRECT).catch(() => undefined)
-      const stage = opened && takeStage()
-      if (opened === undefined || stage === undefined) {
+      const aligned = opened && takeAligned()
+      if (opened === undefined || aligned === undefined) {
         isPossible = false
         return false
       }
       try {
-        await writeThrough(opened, stage, parts, position)
+        await writeBlocks(opened, aligned, parts, position)
       } catch (error) {
         if ((error as NodeJS.ErrnoException).code !== 'EINVAL') throw error
         isPossible = false
       } finally {
-        spare = new WeakRef(stage.buffer)
+        spare = new WeakRef(aligned.buffer)
       }
       return isPossible
     },
