@@ -1,12 +1,12 @@
 import type { Logger } from 'pino'
 import type { ChunkRef } from '../../protocol/index.ts'
-import { HEADROOM, type ImageStore } from '../../rollout/index.ts'
+import { checksumBefore, HEADROOM, type ImageStore } from '../../rollout/index.ts'
 import type { Channel } from '../network/index.ts'
 import type { ChannelLikes } from './heard-likes.ts'
 import { looksPackable, pack } from './packing.ts'
 import type { PartSender } from './parts.ts'
 import { createPays } from './pays.ts'
-import { type Accepted, CHUNK_HEAD, encodeChunkBefore, encodeMessage, LONGEST_RUN, type Message } from './wire.ts'
+import { type Accepted, encodeMessage, encodeRunAround, LONGEST_RUN, type Message, RUN_HEAD, runTail } from './wire.ts'
 
 /** What a patch has to be smaller than, as a share of its chunk. */
 const WORTH = 0.9
@@ -63,7 +63,8 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
       bytes += HEADROOM + ref.length
     }
     if (refs.length === 0) return undefined
-    const memory = channel.memory.take(bytes)
+    // The room before each further chunk is more than its checksum takes.
+    const memory = channel.memory.take(bytes + runTail(1))
     return store.readMany(refs, memory).then(chunks => ({ first, chunks, memory }))
   }
 
@@ -77,13 +78,14 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
   /** In one frame, from where it was read. */
   const sendWhole = async ({ first, chunks, memory }: Run): Promise<void> => {
     wasInVain = false
+    const checksums = chunks.map(bytes => checksumBefore(bytes!))
     let end = HEADROOM
     for (const [at, bytes] of chunks.entries()) {
       waiting.delete(first + at)
       if (at > 0) memory.set(bytes!, end)
       end += bytes!.byteLength
     }
-    await channel.send(encodeChunkBefore(first, memory.subarray(HEADROOM, end)), HEADROOM - CHUNK_HEAD)
+    await channel.send(encodeRunAround(first, memory.subarray(HEADROOM, end), checksums), HEADROOM - RUN_HEAD)
     pays.sent(performance.now(), { bytes: end - HEADROOM, packing: 0 })
     init.sent(end - HEADROOM)
   }

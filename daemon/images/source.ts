@@ -117,7 +117,8 @@ export function createSources(init: SourcesInit): (channel: Channel) => Source {
       // It was cancelled, and is what the peer had begun to send.
       if (type === 'patch' && !told && index[at] !== undefined && store.has(index[at].digest)) return
       const plain = type === 'patch' && !told ? undefined : await plainOf(message)
-      const chunks = plain === undefined ? { bad: at } : verifyRun(index, at, plain)
+      const checksums = type === 'chunk' ? message.checksums : undefined
+      const chunks = plain === undefined ? { bad: at } : verifyRun(index, at, plain, checksums)
       if ('bad' in chunks && type === 'patch' && told) {
         traffic.at(digest, peer).received += bytes.byteLength
         return mispatched(at)

@@ -27,8 +27,11 @@ export type Message =
   /** Only in answer to `firstCopy`: these were given to others, and do not come where they were asked for so. */
   | { readonly type: 'given'; readonly indexes: readonly number[] }
   | { readonly type: 'cancel'; readonly indexes: readonly number[] }
-  /** This chunk, and to who accepts runs any number of those that follow it in the image, end to end: the index tells where each ends. */
-  | { readonly type: 'chunk'; readonly index: number; readonly bytes: Uint8Array }
+  /**
+   * This chunk, and to who accepts runs any number of those that follow it in the image, end to end: the index tells where each ends.
+   * `checksums`: the CRC-32 of each, 4 bytes big-endian, where the sender has them at hand. They prove nothing, and spare the receiver working them out.
+   */
+  | { readonly type: 'chunk'; readonly index: number; readonly bytes: Uint8Array; readonly checksums?: Uint8Array }
   /** A chunk that is smaller so. Only to who accepts this packing. */
   | { readonly type: 'packed'; readonly index: number; readonly packing: Packing; readonly bytes: Uint8Array }
   /** Before a request: what the downloader has in the place of this chunk, as names of its pieces. To who understands it. */
@@ -97,7 +100,7 @@ export function encodeMessage(message: Message): Uint8Array {
     case 'cancel':
       return encode([message.type, message.indexes])
     case 'chunk':
-      return encode([message.type, message.index, message.bytes])
+      return encode([message.type, message.index, message.bytes, ...(message.checksums ? [message.checksums] : [])])
     case 'packed':
       return encode([message.type, message.index, message.packing, message.bytes])
     case 'refused':
@@ -111,16 +114,22 @@ export function encodeMessage(message: Message): Uint8Array {
   }
 }
 
-/** The longest head of a chunk message: an array of three, "chunk", the index and the length of the bytes (msgpack spec, "Formats"). */
-export const CHUNK_HEAD = 1 + 6 + 5 + 5
+/** What stands before the bytes of a run: an array of four, "chunk", the index and their length (msgpack spec, "Formats"). */
+export const RUN_HEAD = 1 + 6 + 5 + 5
+/** What stands behind the bytes of a run of so many chunks: their checksums, and the length of these. */
+export const runTail = (chunks: number): number => 5 + 4 * chunks
 
-/** A chunk message around bytes that lie behind CHUNK_HEAD others in memory, which are overwritten: nothing is copied. */
-export function encodeChunkBefore(index: number, bytes: Uint8Array): Uint8Array {
-  const frame = Buffer.from(bytes.buffer, bytes.byteOffset - CHUNK_HEAD, CHUNK_HEAD + bytes.byteLength)
-  frame.write('\x93\xa5chunk\xce', 'latin1')
+/** A chunk message around bytes that have room for RUN_HEAD before them in memory and for `runTail` behind, which is overwritten: nothing is copied. */
+export function encodeRunAround(index: number, bytes: Uint8Array, checksums: readonly number[]): Uint8Array {
+  const end = RUN_HEAD + bytes.byteLength
+  const frame = Buffer.from(bytes.buffer, bytes.byteOffset - RUN_HEAD, end + runTail(checksums.length))
+  frame.write('\x94\xa5chunk\xce', 'latin1')
   frame.writeUInt32BE(index, 8)
   frame[12] = 0xc6
   frame.writeUInt32BE(bytes.byteLength, 13)
+  frame[end] = 0xc6
+  let at = frame.writeUInt32BE(4 * checksums.length, end + 1)
+  for (const checksum of checksums) at = frame.writeUInt32BE(checksum, at)
   return frame
 }
 
@@ -130,7 +139,7 @@ export function decodeMessage(frame: Uint8Array): Message {
   if (Array.isArray(raw)) {
     const [type, first, second, third] = raw as unknown[]
     if (type === 'chunk' && Number.isInteger(first) && second instanceof Uint8Array)
-      return { type, index: first as number, bytes: second }
+      return { type, index: first as number, bytes: second, ...(third instanceof Uint8Array && { checksums: third }) }
     if (type === 'packed' && Number.isInteger(first) && isPacking(second) && third instanceof Uint8Array)
       return { type, index: first as number, packing: second, bytes: third }
     if (type === 'request' && isIndexes(first)) return { type, indexes: first, firstCopy: second === true }

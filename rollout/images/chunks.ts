@@ -30,7 +30,7 @@ export interface Chunks {
   close(): Promise<void>
 }
 
-export { HEAD as HEADROOM } from './packs/format.ts'
+export { checksumBefore, HEAD as HEADROOM } from './packs/format.ts'
 
 /** `refOf`: what an index says of a chunk, which saves a look at its file, and a copy of its digest in memory. */
 export async function openChunks(

@@ -10,7 +10,7 @@ export {
   readBundle,
 } from './bundle.ts'
 export { openBundleFile } from './bundle-file.ts'
-export { HEADROOM } from './chunks.ts'
+export { checksumBefore, HEADROOM } from './chunks.ts'
 export { type Collection, type CollectOptions, decideCollection, RECENT, type StoreState } from './collect.ts'
 export { differenceOf, type ImageChange, type ImageDifference, MAX_CHANGES } from './difference.ts'
 export { type Difference, type Drift, driftOf } from './drift.ts'

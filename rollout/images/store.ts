@@ -48,7 +48,7 @@ export interface ImageStore {
   /** As `get`, for whoever compares it with the digest anyway: here against rot with a checksum alone. */
   read(chunk: Digest): Promise<Uint8Array | undefined>
   /**
-   * As `read`, at less cost, into `into`: one after the other, each behind HEADROOM bytes that may be overwritten. Undefined for each that
+   * As `read`, at less cost, into `into`: one after the other, each behind HEADROOM bytes that may be overwritten, and until then tell its checksum (`checksumBefore`). Undefined for each that
    * cannot be had so: `read` gives it, or tells why not. Never rejects.
    */
   readMany(chunks: readonly ChunkRef[], into: Buffer): Promise<(Uint8Array | undefined)[]>

@@ -3,7 +3,8 @@ import { CHUNK, type Digest } from '../../../protocol/index.ts'
 
 /**
  * What is in a pack file: records one behind the other, and once nothing more is added a table of them, so that it can be opened without
- * being read. Numbers are unsigned, of 4 bytes and big-endian; checksums are CRC-32 (RFC 1952, section 8).
+ * being read. Numbers are unsigned, of 4 bytes and big-endian; checksums are CRC-32 (RFC 1952, section 8). That of a chunk may be
+ * a peer's word: where it does not match, the digest decides (docs/decisions/0064).
  *
  *   record   head and the bytes of one chunk
  *   head     "FLC1", SHA-256 of the chunk, its length, `synced`, checksum of the chunk, checksum of the head up to here
@@ -12,6 +13,7 @@ import { CHUNK, type Digest } from '../../../protocol/index.ts'
  */
 export const HEAD = 52
 const RECORD = Buffer.from('FLC1')
+const MARK = RECORD.readUInt32BE()
 const ENTRY = 40
 const TABLE = Buffer.from('FLCTABLE')
 export const OPEN = Buffer.from('FLC-OPEN')
@@ -35,27 +37,36 @@ export interface Entry {
 
 export const checksumOf = (bytes: Uint8Array): number => crc32(bytes)
 
+/** What the head says of a chunk that lies behind its head in memory, as `readMany` leaves it. */
+export const checksumBefore = ({ buffer, byteOffset }: Uint8Array): number =>
+  new DataView(buffer).getUint32(byteOffset - HEAD + 44)
+
+/** Through a DataView: what Buffer does to check its arguments takes longer than all the rest. */
 export function writeHead(into: Buffer, at: number, { digest, length, synced, checksum }: Head): void {
-  RECORD.copy(into, at)
+  const view = new DataView(into.buffer, into.byteOffset + at, HEAD)
+  view.setUint32(0, MARK)
   into.write(digest, at + 4, 'hex')
-  into.writeUInt32BE(length, at + 36)
-  into.writeUInt32BE(synced, at + 40)
-  into.writeUInt32BE(checksum, at + 44)
-  into.writeUInt32BE(crc32(into.subarray(at, at + 48)), at + 48)
+  view.setUint32(36, length)
+  view.setUint32(40, synced)
+  view.setUint32(44, checksum)
+  view.setUint32(48, checksumOfHead(view))
 }
 
 /** Undefined where there is no head. */
 export function readHead(from: Buffer, at: number): Head | undefined {
-  if (from.byteLength - at < HEAD || from.compare(RECORD, 0, 4, at, at + 4) !== 0) return undefined
-  const length = from.readUInt32BE(at + 36)
-  if (from.readUInt32BE(at + 48) !== crc32(from.subarray(at, at + 48)) || length > CHUNK.max) return undefined
+  if (from.byteLength - at < HEAD) return undefined
+  const view = new DataView(from.buffer, from.byteOffset + at, HEAD)
+  const length = view.getUint32(36)
+  if (view.getUint32(0) !== MARK || view.getUint32(48) !== checksumOfHead(view) || length > CHUNK.max) return undefined
   return {
     digest: from.toString('hex', at + 4, at + 36) as Digest,
     length,
-    synced: from.readUInt32BE(at + 40),
-    checksum: from.readUInt32BE(at + 44),
+    synced: view.getUint32(40),
+    checksum: view.getUint32(44),
   }
 }
+
+const checksumOfHead = ({ buffer, byteOffset }: DataView): number => crc32(new Uint8Array(buffer, byteOffset, 48))
 
 /** The next place, from `at` on, where a record can begin; -1 when there is none. */
 export const nextRecord = (from: Buffer, at: number): number => from.indexOf(RECORD, at)

@@ -1,5 +1,5 @@
 import { type ChunkRef, type Digest, FleetError, toFleetError } from '../../../protocol/index.ts'
-import type { VerifiedChunk } from '../verified.ts'
+import { type VerifiedChunk, verifyChunk } from '../verified.ts'
 import { type Disk, endAt } from './disk.ts'
 import { checksumOf, HEAD, readHead } from './format.ts'
 import { createHandles } from './handles.ts'
@@ -20,7 +20,7 @@ export interface Packs {
   has(chunk: Digest): boolean
   /** Idempotent. The bytes have to stay as they are until it settles. `cold`: nobody is about to read them. Rejects with the system's error. */
   put(chunks: readonly VerifiedChunk[], cold?: boolean): Promise<void>
-  /** The bytes of a chunk, compared with their checksum alone. Undefined when it is not here, `damaged` when the disk gives other bytes back. */
+  /** The bytes of a chunk, compared with their checksum alone where that matches. Undefined when it is not here, `damaged` when the disk gives other bytes back. */
   read(chunk: Digest): Promise<Buffer | 'damaged' | undefined>
   /**
    * Reads chunks into `into`, one after the other and each behind HEAD bytes, with one call of the system for those that lie together. Undefined
@@ -64,9 +64,12 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
   const pending = new Map<Digest, Promise<void>>()
   let newest = 0
   let growing: Growing | undefined
+  /** Of all packs, size less live. It is asked for with every run that is stored, and a large store has thousands of packs. */
+  let waste = 0
 
   const release = (place: InPack): void => {
     place.pack.live -= recordOf(place.length)
+    waste += recordOf(place.length)
   }
   const settle = (digest: Digest, place: InPack): void => {
     const before = places.get(digest)
@@ -74,7 +77,7 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
     places.set(digest, place)
   }
   const forget = async (pack: Pack): Promise<void> => {
-    packs.delete(pack)
+    if (packs.delete(pack)) waste -= pack.size
     handles.forget(pack.name)
     await disk.remove(pack.name)
   }
@@ -88,9 +91,11 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
     for (const [index, { entries, end, full }] of found.entries()) {
       const pack: Pack = { name: some[index]!, size: end, live: 0, leaving: 0, damaged: false }
       packs.add(pack)
+      waste += end
       newest = Number.parseInt(pack.name, 10)
       for (const { digest, offset, length } of entries) {
         pack.live += recordOf(length)
+        waste -= recordOf(length)
         settle(known(digest), { pack, offset, length })
       }
       growing = full || end >= packSize ? undefined : { pack, entries: [...entries] }
@@ -128,6 +133,10 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
       head.checksum === checksumOf(bytes.subarray(HEAD))
     )
   }
+  /** The checksum may have been wrong from the beginning. */
+  const isSound = (bytes: Buffer, chunk: Digest, place: InPack): boolean =>
+    isRecordOf(bytes, chunk, place) ||
+    (readHead(bytes, 0)?.digest === chunk && verifyChunk(chunk, bytes.subarray(HEAD)) !== undefined)
 
   const read: Packs['read'] = async chunk => {
     for (;;) {
@@ -139,7 +148,7 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
         return Buffer.alloc(0)
       })
       if (places.get(chunk) !== place) continue
-      return isRecordOf(bytes, chunk, place) ? bytes.subarray(HEAD) : 'damaged'
+      return isSound(bytes, chunk, place) ? bytes.subarray(HEAD) : 'damaged'
     }
   }
   const readMany: Packs['readMany'] = async (chunks, into) => {
@@ -183,6 +192,7 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
       if (last === undefined || pack.leaving > 0) continue
       const end = last.offset + recordOf(last.length)
       await handles.use(pack.name, file => endAt(file, end))
+      waste -= pack.size - end
       pack.size = end
     }
     if (pack.live === 0) await forget(pack)
@@ -191,7 +201,7 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
     if (places.get(chunk) !== place) return
     const bytes = await readAt(place)
     if (places.get(chunk) !== place) return
-    if (!isRecordOf(bytes, chunk, place)) {
+    if (!isSound(bytes, chunk, place)) {
       drop(chunk)
       return onDamaged(chunk)
     }
@@ -272,7 +282,7 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
       }
       await rewrite(GARBAGE.usual)
     },
-    waste: () => [...packs].reduce((sum, { size, live }) => sum + size - live, 0),
+    waste: () => waste,
     reclaim: () => rewrite(GARBAGE.pressed),
     async close() {
       await rewriting

@@ -30,6 +30,8 @@ export interface Writer {
 interface Chunk {
   readonly digest: Digest
   readonly bytes: Uint8Array
+  /** Worked out where it is not given. */
+  readonly checksum?: number | undefined
 }
 
 interface Waiting {
@@ -170,7 +172,8 @@ export function createWriter(init: {
     append: (chunks, cold = false) =>
       new Promise((resolve, reject) => {
         // Now, while the disk is busy with others, and not when it waits for this one.
-        queue.push({ chunks, checksums: chunks.map(({ bytes }) => checksumOf(bytes)), cold, resolve, reject })
+        const checksums = chunks.map(({ bytes, checksum }) => checksum ?? checksumOf(bytes))
+        queue.push({ chunks, checksums, cold, resolve, reject })
         wake()
       }),
     current: () => growing?.pack,

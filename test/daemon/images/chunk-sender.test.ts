@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import { crc32 } from 'node:zlib'
 import { expect, test } from 'vitest'
 import { createChunkSender } from '../../../daemon/images/chunk-sender.ts'
 import { createHeardLikes } from '../../../daemon/images/heard-likes.ts'
@@ -20,6 +21,7 @@ const index = contents.map(bytes => ({ digest: sha256(bytes), length: bytes.byte
 function sending(accepts: readonly Accepted[], taken = Promise.resolve()) {
   const held = new Map(contents.map(bytes => [sha256(bytes), verifyChunk(sha256(bytes), bytes)!]))
   const sent: (number[] | string)[] = []
+  const checksums: (number | undefined)[] = []
   const borrowed: number[] = []
   const take = (bytes: number): Buffer => {
     borrowed.push(bytes)
@@ -30,7 +32,8 @@ function sending(accepts: readonly Accepted[], taken = Promise.resolve()) {
     memory: { ...ordinaryMemory, take },
     send(frame) {
       const message = decodeMessage(frame)
-      const run = message.type === 'chunk' && verifyRun(index, message.index, message.bytes)
+      const run = message.type === 'chunk' && verifyRun(index, message.index, message.bytes, message.checksums)
+      if (Array.isArray(run)) checksums.push(...run.map(({ checksum }) => checksum))
       sent.push(
         Array.isArray(run) ? run.map(({ digest }) => index.findIndex(ref => ref.digest === digest)) : message.type,
       )
@@ -43,7 +46,7 @@ function sending(accepts: readonly Accepted[], taken = Promise.resolve()) {
     parts: createPartSender(channel, unthrottled, new AbortController().signal),
     likes: createHeardLikes(() => millis(0)).of(channel.peer),
   })
-  return { sender, sent, held, borrowed }
+  return { sender, sent, checksums, held, borrowed }
 }
 
 test('chunks that follow each other go together, up to half a mebibyte', async () => {
@@ -51,6 +54,13 @@ test('chunks that follow each other go together, up to half a mebibyte', async (
   sender.request([3, 4, 5, 6, 7, 8, 9, 1, 12, 13])
   await nextTurn()
   expect(sent).toEqual([[3, 4, 5, 6, 7], [8, 9], [1], [12, 13]])
+})
+
+test('with the checksum of each', async () => {
+  const { sender, checksums } = sending(['runs'])
+  sender.request([3, 4, 5, 1])
+  await nextTurn()
+  expect(checksums).toEqual([3, 4, 5, 1].map(at => crc32(contents[at]!)))
 })
 
 test('to a peer that knows nothing of runs they go one by one', async () => {

@@ -1,6 +1,7 @@
 import type { Pacer } from '../../../daemon/images/pacer.ts'
 import { createThrottle, type ThrottleLimits } from '../../../daemon/images/throttle.ts'
 import { type Digest, millis } from '../../../protocol/index.ts'
+import { checksumOf, writeHead } from '../../../rollout/images/packs/format.ts'
 import { createPurse, HEADROOM, type ImageStore, type VerifiedChunk } from '../../../rollout/index.ts'
 
 /** A throttle with these limits; every peer is of zone `far`, this node of zone `near`. */
@@ -35,6 +36,7 @@ export const chunksIn = (
       end += HEADROOM + length
       const chunk = held.get(digest)
       if (chunk === undefined) return undefined
+      writeHead(into, end - length - HEADROOM, { digest, length, synced: 0, checksum: checksumOf(chunk.bytes) })
       into.set(chunk.bytes, end - length)
       return into.subarray(end - length, end)
     })

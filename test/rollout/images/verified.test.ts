@@ -24,3 +24,12 @@ test('a run is its chunks, and of one that is spoilt, cut or too long the first 
     }),
   )
 })
+
+test('each chunk of a run has the checksum that was told of it, as far as they go', () => {
+  const chunks = [1, 2, 3].map(byte => Buffer.of(byte))
+  const index = chunks.map(bytes => ({ digest: sha256(bytes), length: 1 }))
+  const told = Buffer.from('99fffffffe000000000102', 'hex').subarray(1)
+  expect(verifyRun(index, 0, Buffer.concat(chunks), told)).toMatchObject(
+    [0xffff_fffe, 0, undefined].map(checksum => ({ checksum })),
+  )
+})

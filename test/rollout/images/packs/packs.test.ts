@@ -1,6 +1,7 @@
+import { crc32 } from 'node:zlib'
 import { expect, test } from 'vitest'
 import { CHUNK, seededRandom, sha256 } from '../../../../protocol/index.ts'
-import { encodeTable, HEAD, TRAILER } from '../../../../rollout/images/packs/format.ts'
+import { checksumBefore, encodeTable, HEAD, TRAILER } from '../../../../rollout/images/packs/format.ts'
 import { openPacks, type Packs } from '../../../../rollout/images/packs/packs.ts'
 import { createPlaces } from '../../../../rollout/images/packs/places.ts'
 import { type VerifiedChunk, verifyChunk } from '../../../../rollout/index.ts'
@@ -28,6 +29,45 @@ test('what is removed frees the disk, also while chunks are read and put', async
   expect(packs.waste()).toBeLessThan(full / 32)
   expect(bytesOn(disk)).toBeLessThan(places.bytes() + full / 8)
   expect(bytesOn(disk)).toBeLessThan(full / 2)
+})
+
+test('what is said to be waste is what a new start finds beside the chunks that were kept', async () => {
+  const used = ({ packs, places }: Awaited<ReturnType<typeof openOn>>): number =>
+    places.bytes() + places.all.size * HEAD + packs.waste()
+  for (const every of [1, 2, 3, 9]) {
+    const opened = await openOn(lossyDisk())
+    await all(opened.packs)
+    const going = CHUNKS.filter((_, at) => at % every === 0).map(({ digest }) => digest)
+    await opened.packs.remove(going, Promise.resolve())
+    await all(opened.packs, CHUNKS.slice(0, 4))
+    await opened.packs.close()
+    expect(used(opened)).toBe(used(await openOn(opened.disk)))
+  }
+})
+
+test('a checksum that a peer has lied about costs no chunk, is told to nobody, and hides no rot', async () => {
+  const { disk, packs } = await openOn(lossyDisk())
+  const [moved, other, rotten] = CHUNKS.slice(0, 3).map(({ digest, bytes }) => verifyChunk(digest, bytes, 7)!) as [
+    VerifiedChunk,
+    VerifiedChunk,
+    VerifiedChunk,
+  ]
+  const toSend = async ({ digest, bytes }: VerifiedChunk) =>
+    (await packs.readMany([{ digest, length: bytes.byteLength }], Buffer.alloc(HEAD + bytes.byteLength)))[0]
+  await packs.put([moved, other])
+  expect(await packs.read(moved.digest)).toEqual(moved.bytes)
+  expect(await toSend(moved)).toBeUndefined()
+
+  await packs.remove([other.digest], Promise.resolve())
+  await packs.reclaim()
+  expect(checksumBefore((await toSend(moved))!)).toBe(crc32(moved.bytes))
+
+  await packs.put([rotten])
+  for (const file of disk.files().values()) {
+    const at = Buffer.from(file.buffer, file.byteOffset, file.byteLength).indexOf(rotten.bytes)
+    if (at !== -1) file[at]! ^= 1
+  }
+  expect(await packs.read(rotten.digest)).toBe('damaged')
 })
 
 test('a chunk leaves the disk only once what is to go before it has gone', async () => {
