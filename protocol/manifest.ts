@@ -189,31 +189,34 @@ export function indexBytes(manifest: Manifest): number {
 }
 
 /** Throws `corrupt` unless these bytes are the index that the manifest names, and add up to its size. */
-export function openIndex(bytes: Uint8Array, manifest: Manifest): ChunkRef[] {
+export function assertIndex(bytes: Uint8Array, manifest: Manifest): void {
   if (sha256(bytes) !== manifest.index)
     throw new FleetError('corrupt', `the chunk index of ${manifest.name}:${manifest.version} does not match its digest`)
-  const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   if (view.byteLength !== manifest.chunks * INDEX_ENTRY)
     throw new FleetError(
       'corrupt',
       `the chunk index of ${manifest.name}:${manifest.version} has another length than its manifest says`,
     )
-  const refs: ChunkRef[] = []
   let size = 0
   for (let at = 0; at < view.byteLength; at += INDEX_ENTRY) {
-    const length = view.readUInt32BE(at + 32)
+    const length = view.getUint32(at + 32)
     if (length < 1 || length > CHUNK.max)
       throw new FleetError(
         'corrupt',
         `the chunk index of ${manifest.name}:${manifest.version} has a chunk of ${length} bytes`,
       )
     size += length
-    refs.push({ digest: view.toString('hex', at, at + 32) as Digest, length })
   }
   if (size !== manifest.size)
     throw new FleetError(
       'corrupt',
       `the chunks of ${manifest.name}:${manifest.version} add up to ${size} bytes, not ${manifest.size}`,
     )
-  return refs
+}
+
+/** The chunks of an image. Throws as `assertIndex`. */
+export function openIndex(bytes: Uint8Array, manifest: Manifest): ChunkRef[] {
+  assertIndex(bytes, manifest)
+  return decodeEntries(bytes)
 }

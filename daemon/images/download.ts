@@ -125,10 +125,12 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       init.pacer.heard(sources, came, busy)
       for (const effect of swarm.step(init.now(), ...news)) perform(effect)
       let progressed = false
+      const answered = new Set<NodeId>()
       for (const each of news) {
-        if (each.type === 'chunk' || each.type === 'refused') sources.get(each.peer)?.creditor.consider()
+        if (each.type === 'chunk' || each.type === 'refused') answered.add(each.peer)
         progressed ||= each.type === 'chunk' && each.good
       }
+      for (const peer of answered) sources.get(peer)?.creditor.consider()
       if (progressed) init.progressed(swarm.progress())
     }
     const wind = (at: Millis): void => {

@@ -1,5 +1,6 @@
 import type { Logger } from 'pino'
 import {
+  assertIndex,
   type ChunkRef,
   chunksNamed,
   type Digest,
@@ -11,7 +12,6 @@ import {
   indexBytes,
   type Manifest,
   type NodeId,
-  openIndex,
   openManifest,
   type Random,
   sha256,
@@ -98,7 +98,7 @@ export function createLearning(init: LearningInit): Learn {
     assertTrusted(digest, first.endorsement, `${manifest.name}:${manifest.version}`)
     const size = indexBytes(manifest)
     const index = (first.short ? await inShort(ask, first, manifest) : undefined) ?? (await inFull(ask, first, size))
-    openIndex(index, manifest)
+    assertIndex(index, manifest)
     return { manifest: first.manifest, index, endorsement: first.endorsement }
   }
 

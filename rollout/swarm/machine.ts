@@ -146,7 +146,7 @@ export function createSwarm(init: {
       const window = early ? Math.min(WINDOW, 2 * peer.window) : peer.window
       const before = peer.askedBytes
       // Asking in batches keeps requests few; a peer whose window is nearly full waits for room.
-      const hasRoom = window <= BATCH || window - before >= Math.min(BATCH, window / 2)
+      const hasRoom = window <= BATCH || window - before >= Math.max(Math.min(BATCH, window / 2), window / 4)
       while (hasRoom && peer.askedBytes < window && (reach > 0 || (peer.askedBytes === 0 && sources < SOURCES))) {
         const run = choice.next(peer, mood, Math.min(window / 2, BATCH, reach))
         if (run === undefined) break

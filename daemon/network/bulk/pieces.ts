@@ -2,8 +2,11 @@ import type { OnReadOpts, Socket } from 'node:net'
 
 /** The bytes that come in over a socket, as they come. */
 export interface Pieces {
-  /** Gives each piece to `take`, which may not keep it; where that says false, none more comes until `resume`. To be called once. */
-  to(take: (piece: Uint8Array) => boolean): void
+  /**
+   * Gives each piece to `take`, which may not keep it; where that says false, none more comes until `resume`. `heard` is called in each turn of
+   * the loop in which any comes, once or more. To be called once.
+   */
+  to(take: (piece: Uint8Array) => boolean, heard: () => void): void
   resume(): void
 }
 
@@ -13,8 +16,9 @@ const PIECE = 16 * 1024
 /** Of a socket that somebody else has made, as a stream. */
 export function piecesOf(socket: Socket): Pieces {
   return {
-    to(take) {
+    to(take, heard) {
       socket.on('data', piece => {
+        heard()
         if (!take(piece)) socket.pause()
       })
     },
@@ -36,6 +40,7 @@ const SETTLED = 512 * 1024
  */
 export function piecesFor(): { readonly onread: OnReadOpts; readonly of: (socket: Socket) => Pieces } {
   let take: (piece: Uint8Array) => boolean = () => true
+  let heard = (): void => {}
   let socket: Socket | undefined
   let total = 0
   let lately = 0
@@ -68,11 +73,12 @@ export function piecesFor(): { readonly onread: OnReadOpts; readonly of: (socket
     onread: {
       buffer,
       callback(length) {
-        total += length
         lately += length
-        if (!looking && total > SETTLED) {
-          looking = true
-          setImmediate(rest)
+        if (!looking) {
+          heard()
+          total += length
+          looking = total > SETTLED
+          if (looking) setImmediate(rest)
         }
         full = !take(length === PIECE ? buffer : buffer.subarray(0, length))
         return !full
@@ -81,8 +87,9 @@ export function piecesFor(): { readonly onread: OnReadOpts; readonly of: (socket
     of(made) {
       socket = made
       return {
-        to(next) {
-          take = next
+        to(taker, hearer) {
+          take = taker
+          heard = hearer
         },
         resume() {
           full = false

@@ -98,12 +98,12 @@ export async function bulkConnect({ host, port }: Endpoint, offer: Offer, signal
   }
 }
 
-/** A TLS connection as length-prefixed frames, in this memory. `onBytes` is called for every piece that arrives. */
+/** A TLS connection as length-prefixed frames, in this memory. `heard` is called in each turn of the loop in which bytes arrive. */
 export function socketFrames(
   { socket, pieces }: End,
   maxFrame: number,
   memory: FrameMemory,
-  onBytes: () => void,
+  heard: () => void,
 ): Frames {
   socket.setNoDelay(true)
   socket.on('error', () => undefined) // shows as the end of what comes in, and of `send`
@@ -135,17 +135,13 @@ export function socketFrames(
     queued = 0
     for (const { failed } of waiting.splice(0)) failed(new Error('the connection was closed'))
   })
-  let receivedBytes = 0
-  const came = (bytes: number): void => {
-    receivedBytes += bytes
-    onBytes()
-  }
+  const received = { bytes: 0, heard }
   return {
-    incoming: incomingOf({ socket, pieces }, maxFrame, memory, came),
+    incoming: incomingOf({ socket, pieces }, maxFrame, memory, received),
     memory,
     over,
     get receivedBytes() {
-      return receivedBytes
+      return received.bytes
     },
     get queuedBytes() {
       return queued
@@ -190,7 +186,7 @@ function incomingOf(
   { socket, pieces }: End,
   maxFrame: number,
   memory: FrameMemory,
-  came: (bytes: number) => void,
+  received: { bytes: number; readonly heard: () => void },
 ): Frames['incoming'] {
   const queue: Uint8Array[] = []
   let queued = 0
@@ -210,7 +206,7 @@ function incomingOf(
   }
   pieces.to(piece => {
     if (over) return false
-    came(piece.byteLength)
+    received.bytes += piece.byteLength
     try {
       reader.take(piece)
     } catch (error) {
@@ -218,7 +214,7 @@ function incomingOf(
       return false
     }
     return queued < READ_AHEAD
-  })
+  }, received.heard)
   socket.once('end', () =>
     end(reader.inTheMiddle ? new Error('the connection ended in the middle of a frame') : undefined),
   )

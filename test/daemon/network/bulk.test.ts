@@ -56,10 +56,13 @@ describe('a connection with an agreed secret', () => {
     expect(socket.getCipher().name).toBe('TLS_AES_128_GCM_SHA256')
     expect(socket.getEphemeralKeyInfo()).toMatchObject({ name: 'X25519' })
     const came = new Promise<string>(resolve =>
-      pieces.to(piece => {
-        resolve(String(piece))
-        return true
-      }),
+      pieces.to(
+        piece => {
+          resolve(String(piece))
+          return true
+        },
+        () => undefined,
+      ),
     )
     other.write('hello')
     expect(await came).toBe('hello')
@@ -71,6 +74,7 @@ describe('a connection with an agreed secret', () => {
     let came = 0
     let turns = 0
     let looked = false
+    const heard = vi.fn()
     pieces.to(piece => {
       hash.update(piece)
       came += piece.byteLength
@@ -84,7 +88,7 @@ describe('a connection with an agreed secret', () => {
       if (came % 17 !== 0) return true
       setTimeout(() => pieces.resume(), came % 3)
       return false
-    })
+    }, heard)
     other.setNoDelay(true)
     // Enough for it to be taken for a bulk transfer, then a packet at a time.
     const all = [randomBytes(600_000), ...Array.from({ length: 300 }, () => randomBytes(1_000))]
@@ -96,16 +100,20 @@ describe('a connection with an agreed secret', () => {
     await eventually('all of it', () => came === bytes.byteLength, { everyMs: 5, seen: () => came })
     expect(hash.digest()).toEqual(createHash('sha256').update(bytes).digest())
     expect(turns).toBeLessThan(150)
+    expect(heard.mock.calls.length).toBeGreaterThanOrEqual(turns)
   })
 
   test('that brings much is read without a rest, however little comes in one turn of the loop', async () => {
     const { socket, pieces, other } = await connected()
     const rests = vi.spyOn(socket, 'pause')
     let came = 0
-    pieces.to(piece => {
-      came += piece.byteLength
-      return true
-    })
+    pieces.to(
+      piece => {
+        came += piece.byteLength
+        return true
+      },
+      () => undefined,
+    )
     const part = randomBytes(16 * 1024)
     // Never more at a time: what had gathered during a rest would look like much.
     for (let sent = 1; sent <= 100; sent++) {
