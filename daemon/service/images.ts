@@ -16,7 +16,8 @@ import type { Scope } from './scope.ts'
 
 /** How long a member that offers an image is looked for: who has just built it may not have said so to everybody yet. Milliseconds. */
 const SOUGHT = 30_000
-const LOOK_EVERY = 250
+/** The pause between two looks, as a share of how long it has been sought, and in milliseconds at least and at most. */
+const LOOK = { share: 0.1, least: 10, most: 250 } as const
 
 /** Images as the API offers them. */
 export function imageAnswers({ fleetd, members, nameOf, noted }: Scope) {
@@ -61,11 +62,12 @@ export function imageAnswers({ fleetd, members, nameOf, noted }: Scope) {
   }
   /** Throws `unavailable` when nobody offers an image that is not even known here. */
   const offered = async (image: StoredImage['digest'], signal: AbortSignal): Promise<void> => {
-    const end = performance.now() + SOUGHT
+    const began = performance.now()
     while (images.get(image) === undefined && !images.isOffered(image)) {
-      if (performance.now() > end)
+      const sought = performance.now() - began
+      if (sought > SOUGHT)
         throw new FleetError('unavailable', `no member that can be reached has image ${image.slice(0, 12)}`)
-      await pause(LOOK_EVERY, signal)
+      await pause(Math.min(LOOK.most, LOOK.least + LOOK.share * sought), signal)
       signal.throwIfAborted()
     }
   }
