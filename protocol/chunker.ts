@@ -2,7 +2,7 @@ import { sha256 } from './keys.ts'
 
 /**
  * Content-defined chunking: FastCDC (Xia et al., USENIX ATC 2016) with normalised chunking. Sizes in bytes. Part of the
- * wire format: peers only share chunks when they cut alike, so every constant here is frozen, with golden vectors in test/golden.
+ * wire format: peers only share chunks when they cut alike, so every constant here is frozen, with golden vectors in test/protocol/chunker.test.ts.
  */
 export const CHUNK = { min: 16 * 1024, target: 64 * 1024, max: 256 * 1024 } as const
 
@@ -36,27 +36,34 @@ export function cut(data: Uint8Array, from = 0): number {
   return end - from
 }
 
-/** Cuts a stream into chunks. Where the pieces of the input begin and end makes no difference to the result. */
+/** What is cut at a time. Bytes. */
+const WINDOW = 4 * CHUNK.max
+
+/**
+ * Cuts a stream into chunks. Where the pieces of the input begin and end makes no difference to the result. A chunk is there until the next
+ * is asked for, and so long a piece has to be: all go through the same memory, since fresh pages cost more than cutting does.
+ */
 export async function* chunks(input: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  let held: Buffer = Buffer.alloc(0)
-  for await (const piece of input) {
-    held =
-      held.byteLength === 0
-        ? Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength)
-        : Buffer.concat([held, piece])
+  const window = Buffer.allocUnsafeSlow(WINDOW)
+  let filled = 0
+  /** Cuts as long as so many bytes are left, and keeps the rest. */
+  function* cutDownTo(least: number): Generator<Uint8Array> {
+    const held = window.subarray(0, filled)
     let at = 0
-    while (held.byteLength - at >= CHUNK.max) {
+    while (filled - at >= least) {
       const length = cut(held, at)
       yield held.subarray(at, at + length)
       at += length
     }
-    // What is kept outlives this turn, and the source may use its buffer again.
-    held = Buffer.from(held.subarray(at))
+    filled = held.copy(window, 0, at)
   }
-  let at = 0
-  while (at < held.byteLength) {
-    const length = cut(held, at)
-    yield held.subarray(at, at + length)
-    at += length
-  }
+  for await (const piece of input)
+    for (let at = 0; at < piece.byteLength; ) {
+      const some = piece.subarray(at, at + WINDOW - filled)
+      window.set(some, filled)
+      at += some.byteLength
+      filled += some.byteLength
+      if (filled === WINDOW) yield* cutDownTo(CHUNK.max)
+    }
+  yield* cutDownTo(1)
 }

@@ -1,5 +1,4 @@
-import { createReadStream } from 'node:fs'
-import { stat } from 'node:fs/promises'
+import { open, stat } from 'node:fs/promises'
 import {
   type ChunkRef,
   chunks,
@@ -13,7 +12,7 @@ import {
 } from '../../protocol/index.ts'
 import type { Hold, ImageStore } from './store.ts'
 import { tarOf } from './tar.ts'
-import { type VerifiedChunk, verifyChunk } from './verified.ts'
+import { chunkOf, type VerifiedChunk } from './verified.ts'
 
 export interface BuildRequest {
   /** A directory for kind `tree`, a file for kind `file`. */
@@ -35,8 +34,10 @@ export interface Built {
   readonly newChunks: number
 }
 
-/** Chunk writes under way at once while building: enough to keep the disk busy while the next is hashed. */
-const WRITERS = 8
+/** New chunks are stored together up to this size: a sync for every few of them took longer than all the rest. Bytes. */
+const RUN = 1024 * 1024
+/** Runs that are being gathered, written and synced at one time. */
+const RUNS = 3
 
 /** Chunks, hashes and stores a directory or file, and makes the image known. The same input gives the same digest anywhere. */
 export async function buildImage(
@@ -55,10 +56,7 @@ export async function buildImage(
     throw new FleetError('bad-input', `${path} is no directory; use --kind file for a file`)
   if (kind === 'file' && !info.isFile())
     throw new FleetError('bad-input', `${path} is no file; use --kind tree for a directory`)
-  const input =
-    kind === 'tree'
-      ? tarOf(path, options.signal)
-      : createReadStream(path, { highWaterMark: 1024 * 1024, signal: options.signal })
+  const input = kind === 'tree' ? tarOf(path, options.signal) : piecesOf(path)
   const hold = store.hold()
   try {
     const { refs, size, newChunks } = await storeContent(store, input, hold, options)
@@ -86,6 +84,21 @@ export async function buildImage(
   }
 }
 
+/** The bytes of a file, each piece in the memory of the one before. */
+async function* piecesOf(path: string): AsyncGenerator<Uint8Array> {
+  const file = await open(path)
+  try {
+    const memory = Buffer.allocUnsafeSlow(RUN)
+    for (;;) {
+      const { bytesRead } = await file.read(memory, 0, RUN)
+      if (bytesRead === 0) return
+      yield memory.subarray(0, bytesRead)
+    }
+  } finally {
+    await file.close()
+  }
+}
+
 /** Content that is in the store. */
 export interface Stored {
   readonly refs: readonly ChunkRef[]
@@ -102,33 +115,45 @@ export async function storeContent(
   options: { signal: AbortSignal; onProgress?: (bytes: number) => void },
 ): Promise<Stored> {
   const refs: ChunkRef[] = []
-  const writing = new Set<Promise<void>>()
-  let newChunks = 0
+  /** The oldest first; each gives its memory back once it is on disk. */
+  const writing: Promise<Buffer>[] = []
+  let run = { chunks: [] as VerifiedChunk[], memory: Buffer.allocUnsafeSlow(RUN) as Buffer, filled: 0 }
+  const storeRun = (): void => {
+    const { chunks, memory } = run
+    const write = store.put(...chunks).then(() => memory)
+    write.catch(() => undefined) // each is waited for below: a hole in an image must not pass for the whole
+    writing.push(write)
+  }
+  const fresh = new Set<Digest>()
   let size = 0
   try {
     for await (const bytes of chunks(input)) {
       options.signal.throwIfAborted()
-      const digest = sha256(bytes)
+      if (run.filled + bytes.byteLength > RUN) {
+        storeRun()
+        const memory = writing.length < RUNS ? Buffer.allocUnsafeSlow(RUN) : await writing.shift()!
+        run = { chunks: [], memory, filled: 0 }
+      }
+      // The chunker uses its memory again.
+      run.memory.set(bytes, run.filled)
+      const chunk = chunkOf(run.memory.subarray(run.filled, run.filled + bytes.byteLength))
+      const { digest } = chunk
       refs.push({ digest, length: bytes.byteLength })
       size += bytes.byteLength
       options.onProgress?.(size)
       hold.keep(digest)
-      if (store.has(digest)) continue
-      newChunks += 1
-      // One that fails stays among them, for whoever waits next to throw: a hole in an image must not pass for the whole.
-      const write = store
-        .put(verifyChunk(digest, Uint8Array.from(bytes)) as VerifiedChunk)
-        .then(() => void writing.delete(write))
-      write.catch(() => undefined) // it is waited for below
-      writing.add(write)
-      if (writing.size >= WRITERS) await Promise.race(writing)
+      if (store.has(digest) || fresh.has(digest)) continue
+      fresh.add(digest)
+      run.chunks.push(chunk)
+      run.filled += bytes.byteLength
     }
+    storeRun()
     await Promise.all(writing)
   } catch (error) {
     await Promise.allSettled(writing)
     throw toFleetError(error)
   }
-  return { refs, size, newChunks }
+  return { refs, size, newChunks: fresh.size }
 }
 
 /** The content of an image from its chunks, in order. Throws `not-found` at a chunk that is not here. */

@@ -2,7 +2,7 @@ import { hash } from 'node:crypto'
 import type { ChunkRef, Digest } from '../../protocol/index.ts'
 
 declare const verified: unique symbol
-/** Bytes that match their digest. Only `verifyChunk` makes one, so an unverified chunk cannot be stored or passed on. */
+/** Bytes that match their digest. Only this module makes one, so an unverified chunk cannot be stored or passed on. */
 export interface VerifiedChunk {
   readonly digest: Digest
   readonly bytes: Uint8Array
@@ -10,6 +10,9 @@ export interface VerifiedChunk {
   readonly checksum?: number | undefined
   readonly [verified]: true
 }
+
+/** A chunk that is made here: its digest is what its bytes have. */
+export const chunkOf = (bytes: Uint8Array): VerifiedChunk => ({ digest: hash('sha256', bytes), bytes }) as VerifiedChunk
 
 /** Undefined when the bytes are not those that the digest names. */
 export function verifyChunk(expected: Digest, bytes: Uint8Array, checksum?: number): VerifiedChunk | undefined {
