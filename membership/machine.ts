@@ -140,7 +140,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       keep: node => !attached() && isIntermittent(node),
       cutOff,
       connect: (peer, addresses) => effects.push({ type: 'connect', peer, addresses }),
-      disconnect: peer => effects.push({ type: 'disconnect', peer }),
+      release: peer => effects.push({ type: 'release', peer }),
     },
     init.now,
   )

@@ -57,7 +57,7 @@ export interface RedialInit {
   /** No link leads to the fleet. */
   readonly cutOff: () => boolean
   connect(peer: NodeId | undefined, addresses: readonly Address[]): void
-  disconnect(peer: NodeId): void
+  release(peer: NodeId): void
 }
 
 export interface Redial {
@@ -184,7 +184,7 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
         continue
       }
       link.unwantedSince = now
-      init.disconnect(peer)
+      init.release(peer)
     }
     for (const [peer, at] of brokeAt) if (now - at > LATELY) brokeAt.delete(peer)
   }

@@ -110,6 +110,8 @@ export type Effect =
   /** Begin a connection to each of these and end it at once: all that is asked is whether the host answers within `timeout` milliseconds. */
   | { readonly type: 'knock'; readonly peer: NodeId; readonly addresses: readonly Address[]; readonly timeout: number }
   | { readonly type: 'disconnect'; readonly peer: NodeId }
+  /** The link is not wanted any more, and nothing is wrong with it: it is closed unless it is of use to others. Said again while it is there. */
+  | { readonly type: 'release'; readonly peer: NodeId }
   /** Where members are, to be kept on disk in place of what was: the next life begins with it. */
   | { readonly type: 'peers'; readonly peers: readonly (readonly [NodeId, readonly Address[]])[] }
   | { readonly type: 'event'; readonly event: MemberEvent; readonly member: MemberView }

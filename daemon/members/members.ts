@@ -256,6 +256,9 @@ export async function createMembers(init: MembersInit): Promise<Members> {
           .knock(effect.addresses, effect.timeout)
           .then(answer => input({ type: 'knocked', peer: effect.peer, answer }))
         return
+      case 'release':
+        network.release(effect.peer)
+        return
       case 'disconnect':
         network.disconnect(effect.peer)
         return

@@ -50,6 +50,9 @@ export async function openOver(session: Session, service: string, signal: AbortS
   }
 }
 
+export const carriesChannel = ({ connection }: Session): boolean =>
+  connection.streams.some(({ protocol }) => protocol === CHANNEL_PROTOCOL)
+
 /** The opener's side: names the service. */
 export async function beginChannel(peer: NodeId, over: Frames, service: string): Promise<Channel> {
   await over.send(Buffer.from(service))

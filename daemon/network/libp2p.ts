@@ -4,7 +4,7 @@ import type { Logger } from 'pino'
 import { type Address, FleetError, type KeyPair, LIMITS, type NodeId, nodeIdOf } from '../../protocol/index.ts'
 import type { Endpoint } from './address.ts'
 import { type Bulk, createBulk } from './bulk/index.ts'
-import { acceptFrom, openOver } from './channels.ts'
+import { acceptFrom, carriesChannel, openOver } from './channels.ts'
 import { answersAt, dial, untilAborted, usableEndpoints } from './dial.ts'
 import { contained, throttled } from './events.ts'
 import { createGossip, type Gossip } from './gossip.ts'
@@ -352,6 +352,11 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
       return endpoints.length === 0 || running === undefined ? 'none' : knockAt(endpoints, timeout)
     },
     disconnect: node => void (running !== undefined && disconnect(node)),
+    release(node) {
+      if (running === undefined) return
+      const { sessions, bulk } = running
+      if (!sessions.of(node).some(session => bulk.uses(session) || carriesChannel(session))) void disconnect(node)
+    },
     links: () => running?.links.peers() ?? [],
     send: (node, frame) => running?.links.send(node, frame) ?? false,
     beat: node => linked.get(node)?.beat(),

@@ -103,8 +103,10 @@ export interface Network {
    * daemon does. `refused` only when every address that can be used refused; `none` when nothing was heard for `timeout` milliseconds. Never rejects.
    */
   knock(addresses: readonly Address[], timeout: number): Promise<'open' | 'refused' | 'none'>
-  /** Closes the connection to a peer that is not wanted any more. */
+  /** Closes the connection to a peer, and ends all that goes over it. */
   disconnect(node: NodeId): void
+  /** As `disconnect`, but of no effect while a channel to or from that peer would end with it. */
+  release(node: NodeId): void
   /** Peers with an open link. */
   links(): readonly NodeId[]
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { MembershipEffect } from '../../membership/index.ts'
+import { lan, type MembershipEffect } from '../../membership/index.ts'
 import type { Address, NodeId } from '../../protocol/index.ts'
 import { bench, eventsOf, nodeNumber, record } from './support.ts'
 
@@ -39,6 +39,21 @@ test('who is seen on the LAN is not called where others are its neighbours, or a
   expect(neighbours.length).toBeLessThan(20)
   expect(seen(others[far]!, at(far))).toBe(0)
   expect(seen(nodeNumber(99), at(99)), 'a stranger').toBe(1)
+})
+
+test('a link to one who is no neighbour is released and not cut, again and again while it is there', () => {
+  const one = bench()
+  const others = Array.from({ length: 40 }, (_, index) => nodeNumber(index + 1))
+  for (const node of others) one.hear({ kind: 'record', statement: record(node) })
+  const peer = others.find(node => !one.machine.neighbours().includes(node))!
+  one.give({ type: 'linkUp', peer })
+  const told: string[] = []
+  for (let passed = 0; passed < 2.5 * lan().unwantedGrace; passed += 500) {
+    one.give({ type: 'heard', peer })
+    for (const effect of one.pass(500))
+      if ((effect.type === 'release' || effect.type === 'disconnect') && effect.peer === peer) told.push(effect.type)
+  }
+  expect(told).toEqual(['release', 'release'])
 })
 
 test('an address that was to be joined and has answered is tried again while somebody is lost, whom it may lead to', () => {

@@ -286,6 +286,26 @@ describe('two nodes', () => {
     await eventually('the connections to be gone', async () => (await connectionsTo(b.network)) === 0)
   })
 
+  /** Neither end lets go of the link while the channel is open, and one does when it is closed. */
+  async function expectKeptFor(channel: Channel, a: Network, b: Network): Promise<void> {
+    a.release(b.self)
+    b.release(a.self)
+    expect([a.links(), b.links()]).toEqual([[b.self], [a.self]])
+    channel.close()
+    await eventually('the link to be closed', () => {
+      b.release(a.self)
+      return a.links().length === 0
+    })
+  }
+
+  test('keep a link that is not wanted for as long as a channel needs it', async () => {
+    const [a, b] = [await member(), await member()]
+    await a.network.connect(b.network.self, b.network.addresses(), soon())
+    const channel = await a.network.openChannel(b.network.self, 'chunks', { signal: soon() })
+    await eventually('the other end', () => b.channels.length > 0)
+    await expectKeptFor(channel, a.network, b.network)
+  })
+
   test('go on over libp2p where nothing but that gets through', async () => {
     const port = await freePort()
     // Lets libp2p's first byte through, and nothing that begins with another.
@@ -316,6 +336,7 @@ describe('two nodes', () => {
     await channel.send(bytes('over libp2p'))
     const [other] = await eventually('the other end', () => (b.channels.length > 0 ? b.channels : undefined))
     expect(text((await other!.frames[Symbol.asyncIterator]().next()).value)).toBe('over libp2p')
+    await expectKeptFor(channel, a.network, b.network)
   })
 
   test('wait longer for a handshake where the offer was long in coming: the link is slow, not closed', async () => {

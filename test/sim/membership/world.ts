@@ -127,6 +127,7 @@ export function createWorld(options: WorldOptions): World {
         return links.dial(process, effect)
       case 'knock':
         return links.knock(process, effect)
+      case 'release':
       case 'disconnect':
         return links.disconnect(process, effect.peer)
       case 'peers':
