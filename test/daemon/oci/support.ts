@@ -174,6 +174,7 @@ export async function registryWorld(
         await node.keeper.stop()
         await node.pushes.stop()
         await node.images.stop()
+        await node.store.close()
         if (alive.has(node.id)) await node.network.stop()
       }
       // A chunk that came last may still be on its way to the disk.
