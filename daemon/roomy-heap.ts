@@ -1,7 +1,7 @@
 import { setFlagsFromString } from 'node:v8'
 
 /** How much the heap may grow between two full collections, of what the first left. Percent. */
-const GROWTH = 60
+const GROWTH = 100
 
 let users = 0
 

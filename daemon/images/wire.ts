@@ -119,22 +119,44 @@ export const RUN_HEAD = 1 + 6 + 5 + 5
 /** What stands behind the bytes of a run of so many chunks: their checksums, and the length of these. */
 export const runTail = (chunks: number): number => 5 + 4 * chunks
 
+const RUN_BEGINS = Buffer.from('\x94\xa5chunk\xce', 'latin1')
+const BIN_32 = 0xc6
+
 /** A chunk message around bytes that have room for RUN_HEAD before them in memory and for `runTail` behind, which is overwritten: nothing is copied. */
 export function encodeRunAround(index: number, bytes: Uint8Array, checksums: readonly number[]): Uint8Array {
   const end = RUN_HEAD + bytes.byteLength
   const frame = Buffer.from(bytes.buffer, bytes.byteOffset - RUN_HEAD, end + runTail(checksums.length))
-  frame.write('\x94\xa5chunk\xce', 'latin1')
+  frame.set(RUN_BEGINS)
   frame.writeUInt32BE(index, 8)
-  frame[12] = 0xc6
+  frame[12] = BIN_32
   frame.writeUInt32BE(bytes.byteLength, 13)
-  frame[end] = 0xc6
+  frame[end] = BIN_32
   let at = frame.writeUInt32BE(4 * checksums.length, end + 1)
   for (const checksum of checksums) at = frame.writeUInt32BE(checksum, at)
   return frame
 }
 
+/** What `encodeRunAround` makes, read as msgpack would in a fifth of the time. Undefined where it is anything else. */
+function runIn(frame: Uint8Array): Message | undefined {
+  if (frame.byteLength < RUN_HEAD + runTail(0) || frame.byteLength > LIMITS.channelFrame) return undefined
+  for (let at = 0; at < RUN_BEGINS.byteLength; at++) if (frame[at] !== RUN_BEGINS[at]) return undefined
+  const view = new DataView(frame.buffer, frame.byteOffset, frame.byteLength)
+  const end = RUN_HEAD + view.getUint32(13)
+  const told = end + runTail(0)
+  if (frame[12] !== BIN_32 || told > frame.byteLength || frame[end] !== BIN_32) return undefined
+  if (told + view.getUint32(end + 1) !== frame.byteLength) return undefined
+  return {
+    type: 'chunk',
+    index: view.getUint32(8),
+    bytes: frame.subarray(RUN_HEAD, end),
+    checksums: frame.subarray(told),
+  }
+}
+
 /** Throws `corrupt` or `too-large` on what is no message. */
 export function decodeMessage(frame: Uint8Array): Message {
+  const run = runIn(frame)
+  if (run !== undefined) return run
   const raw = decode(frame, LIMITS.channelFrame)
   if (Array.isArray(raw)) {
     const [type, first, second, third] = raw as unknown[]

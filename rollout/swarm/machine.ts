@@ -101,7 +101,8 @@ export function createSwarm(init: {
   const banned = new Set<NodeId>()
   const spread = createSpread(chunks.length)
   const { holds, complete } = spread
-  const asked = new Map<number, Set<NodeId>>()
+  /** Of whom each chunk is asked. The chunks of a run share one list, which is never changed. */
+  const asked = new Map<number, readonly NodeId[]>()
   const missing = createMissing(chunks, init.have, random)
   const choice = createChoice({ self, chunks, peers, asked, missing, spread, random })
   let beganAt: Millis | undefined
@@ -122,10 +123,14 @@ export function createSwarm(init: {
     for (const index of peer.asked.keys()) unask(index, id)
   }
   const unask = (index: number, id: NodeId): void => {
-    const set = asked.get(index)
-    if (set === undefined) return
-    set.delete(id)
-    if (set.size === 0) asked.delete(index)
+    const of = asked.get(index)
+    if (of === undefined || !of.includes(id)) return
+    if (of.length === 1) asked.delete(index)
+    else
+      asked.set(
+        index,
+        of.filter(other => other !== id),
+      )
   }
 
   const fill = (now: Millis): void => {
@@ -179,9 +184,10 @@ export function createSwarm(init: {
     peer.askedBytes += bytes
     // They come together: each waits for the last of them.
     const asking = { at: now, queue: peer.askedBytes, firstCopy }
+    const alone = [id]
     for (const index of indexes) {
       peer.asked.set(index, asking)
-      asked.set(index, (asked.get(index) ?? new Set<NodeId>()).add(id))
+      asked.set(index, asked.get(index)?.concat(id) ?? alone)
     }
     const last = effects.at(-1)
     if (last?.type === 'request' && last.peer === id && last.firstCopy === firstCopy)
@@ -204,9 +210,9 @@ export function createSwarm(init: {
       let bytes = 0
       for (const index of missing.indexes) {
         const by = asked.get(index)
-        if (by === undefined || by.size >= ENDGAME_COPIES || by.has(id) || !holds(peer, index)) continue
+        if (by === undefined || by.length >= ENDGAME_COPIES || by.includes(id) || !holds(peer, index)) continue
         if (trusting && !peer.near && choice.isOfZone(index)) continue
-        const slow = [...by].some(other => {
+        const slow = by.some(other => {
           const { heardAt, asked } = peers.get(other)!
           const { at, queue } = asked.get(index)!
           // Who is slow beside this one, though bytes of it come.

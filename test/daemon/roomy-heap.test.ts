@@ -14,8 +14,8 @@ test('the heap has room from the first work on until the last has ended, in what
       }),
   )
   expect(await withRoomyHeap(async () => 'done')).toBe('done')
-  expect(flags()).toEqual(['--heap-growing-percent=60'])
+  expect(flags()).toEqual(['--heap-growing-percent=100'])
   fail(new Error('no space'))
   await expect(longer).rejects.toThrow('no space')
-  expect(flags()).toEqual(['--heap-growing-percent=60', '--heap-growing-percent=0'])
+  expect(flags()).toEqual(['--heap-growing-percent=100', '--heap-growing-percent=0'])
 })
