@@ -184,6 +184,7 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
         continue
       }
       link.unwantedSince = now
+      soon(now + profile.unwantedGrace) // it may be kept for a channel
       init.release(peer)
     }
     for (const [peer, at] of brokeAt) if (now - at > LATELY) brokeAt.delete(peer)

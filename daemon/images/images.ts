@@ -22,7 +22,7 @@ import {
   unpackTree,
 } from '../../rollout/index.ts'
 import type { Network } from '../network/index.ts'
-import { withRoomyHeap } from '../roomy-heap.ts'
+import { giveHeapRoom } from '../roomy-heap.ts'
 import { answerOf } from './describing.ts'
 import { download } from './download.ts'
 import { createHeardLikes } from './heard-likes.ts'
@@ -214,6 +214,7 @@ export function createImages(init: ImagesInit): Images {
     say: (progress: FetchProgress) => void,
     signal: AbortSignal,
   ): Promise<StoredImage> => {
+    giveHeapRoom()
     const image = await learn(digest, signal)
     const reused = held(store, image.index)
     const rate = rateMeter(init.now)
@@ -325,9 +326,7 @@ export function createImages(init: ImagesInit): Images {
     },
     async fetch(digest, { signal, withAll = false, onProgress }) {
       if (withAll && store.image(digest) === undefined) await untilNeighbourHas(init, digest, signal)
-      return share(digest, signal, onProgress, (say, ended) =>
-        init.during(digest, () => withRoomyHeap(() => transfer(digest, say, ended))),
-      )
+      return share(digest, signal, onProgress, (say, ended) => init.during(digest, () => transfer(digest, say, ended)))
     },
     learn: (digest, signal, onPart) => learn(digest, AbortSignal.any([signal, stopping.signal]), onPart),
     fetchPart: (image, { from, to }, signal) =>

@@ -19,7 +19,7 @@ export interface Chunks {
   readonly put: Packs['put']
   /** Undefined when it is not here. Throws `corrupt` when the disk gives other bytes back; it is not here any more then. */
   get(chunk: Digest): Promise<VerifiedChunk | undefined>
-  /** As `get`, for whoever compares it with the digest anyway: against rot it has a checksum alone. */
+  /** As `get`, for whoever compares it with the digest anyway: against rot it has a checksum alone, where that matches. */
   read(chunk: Digest): Promise<Buffer | undefined>
   readonly readMany: Packs['readMany']
   /**

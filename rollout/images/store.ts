@@ -45,7 +45,7 @@ export interface ImageStore {
   putCold(...chunks: readonly VerifiedChunk[]): Promise<void>
   /** Undefined when it is not here. Throws `corrupt` when the disk gives other bytes back; it is not here any more then. */
   get(chunk: Digest): Promise<VerifiedChunk | undefined>
-  /** As `get`, for whoever compares it with the digest anyway: here against rot with a checksum alone. */
+  /** As `get`, for whoever compares it with the digest anyway: here against rot with a checksum alone, where that matches. */
   read(chunk: Digest): Promise<Uint8Array | undefined>
   /**
    * As `read`, at less cost, into `into`: one after the other, each behind HEADROOM bytes that may be overwritten, and until then tell its checksum (`checksumBefore`). Undefined for each that

@@ -46,10 +46,12 @@ test('a link to one who is no neighbour is released and not cut, again and again
   const others = Array.from({ length: 40 }, (_, index) => nodeNumber(index + 1))
   for (const node of others) one.hear({ kind: 'record', statement: record(node) })
   const peer = others.find(node => !one.machine.neighbours().includes(node))!
-  one.give({ type: 'linkUp', peer })
+  // With a link to every neighbour nothing else is due.
+  const linked = [...one.machine.neighbours(), peer]
+  for (const node of linked) one.give({ type: 'linkUp', peer: node })
   const told: string[] = []
   for (let passed = 0; passed < 2.5 * lan().unwantedGrace; passed += 500) {
-    one.give({ type: 'heard', peer })
+    for (const node of linked) one.give({ type: 'heard', peer: node })
     for (const effect of one.pass(500))
       if ((effect.type === 'release' || effect.type === 'disconnect') && effect.peer === peer) told.push(effect.type)
   }
