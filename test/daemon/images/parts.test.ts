@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto'
+import { crc32 } from 'node:zlib'
 import { expect, test } from 'vitest'
 import { download } from '../../../daemon/images/download.ts'
 import { createHeardLikes } from '../../../daemon/images/heard-likes.ts'
@@ -82,6 +83,11 @@ test('without limits chunks come whole, and nobody speaks of credit', async () =
   const { said, held } = await transfer(unthrottled, unthrottled)
   expect([...held.keys()].sort()).toEqual(index.map(({ digest }) => digest).sort())
   expect(new Set(said.map(({ type }) => type))).toEqual(new Set(['open', 'bitmap', 'request', 'chunk']))
+})
+
+test('and are stored with the checksums that came with them', async () => {
+  const { held } = await transfer(unthrottled, unthrottled)
+  expect(index.map(({ digest }) => held.get(digest)?.checksum)).toEqual(contents.map(bytes => crc32(bytes)))
 })
 
 test.each([

@@ -1,6 +1,6 @@
 import { setImmediate as turn } from 'node:timers/promises'
 import { expect, test } from 'vitest'
-import { FleetError } from '../../../protocol/index.ts'
+import { FleetError, sha256 } from '../../../protocol/index.ts'
 import { storeContent } from '../../../rollout/images/build.ts'
 import type { ImageStore, VerifiedChunk } from '../../../rollout/index.ts'
 import { noise } from './support.ts'
@@ -26,4 +26,25 @@ test('a chunk that cannot be written fails the image, also when that was long be
   })
   await expect(stored).rejects.toMatchObject({ code: 'no-space' })
   expect(puts).toBeGreaterThanOrEqual(2)
+})
+
+test('the memory of a chunk is used again only when a slow store has done with it, and what repeats itself is stored once', async () => {
+  const half = noise(6 * 1024 * 1024, 2)
+  const stored: string[] = []
+  const store = {
+    has: () => false,
+    async put(...chunks: VerifiedChunk[]) {
+      await turn()
+      stored.push(...chunks.map(({ bytes }) => sha256(bytes)))
+    },
+  } as unknown as ImageStore
+  const twice = async function* () {
+    yield* [half, half]
+  }
+  const { refs, newChunks } = await storeContent(store, twice(), { keep: () => undefined } as never, {
+    signal: new AbortController().signal,
+  })
+  expect(stored).toEqual([...new Set(refs.map(({ digest }) => digest))])
+  expect(newChunks).toBe(stored.length)
+  expect(newChunks).toBeLessThan(0.6 * refs.length)
 })
