@@ -4,7 +4,7 @@ export interface Tally {
   requests: number
   /** Requests that failed on the first host that was asked. */
   firstFailures: number
-  /** Requests that failed on a second host as well: what a user would have seen. */
+  /** Requests that failed on the hosts that were asked next as well: what a user would have seen. */
   failed: number
   /** The most hosts that did not answer well at one look. */
   maxDown: number
@@ -36,10 +36,13 @@ export const answersOf = (ports: readonly number[]): Promise<string[]> =>
   Promise.all(ports.map(port => get(port).catch(() => get(port))))
 
 /**
- * A client as a front end would be: it asks the hosts in turn, and where one fails it tries one other, once. Beside it
- * runs a look at all hosts together, for the largest number down at once.
+ * A client as a front end would be: it asks the hosts in turn, and where one fails it tries once more, at the next `mayBeDown` together: any
+ * one of them may be stopped in that very moment, and not all. Beside it runs a look at all hosts together, for the largest number down at once.
  */
-export function startClient(ports: readonly number[]): {
+export function startClient(
+  ports: readonly number[],
+  mayBeDown: number,
+): {
   readonly tally: Tally
   reset(): Tally
   stop(): Promise<void>
@@ -53,13 +56,9 @@ export function startClient(ports: readonly number[]): {
       count(await get(ports[turn % ports.length]!))
     } catch {
       tally.firstFailures += 1
-      // The other host is not the neighbour in turn: with two down at once those may well be the two.
-      const down = await look(ports)
-      const other =
-        ports.find((_, index) => index !== turn % ports.length && !down.includes(index)) ??
-        ports[(turn + 1) % ports.length]!
+      const others = Array.from({ length: mayBeDown }, (_, at) => ports[(turn + 1 + at) % ports.length]!)
       try {
-        count(await get(other))
+        count(await Promise.any(others.map(port => get(port))))
       } catch {
         tally.failed += 1
       }

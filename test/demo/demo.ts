@@ -92,7 +92,7 @@ async function story(): Promise<void> {
   await imageBytes(daemons, images.v1, 'all of it')
 
   act(`3. v2 rolled out under load, at most ${K} down`)
-  const client = startClient(ports)
+  const client = startClient(ports, K)
   await eventually('the client to be under way', () => client.tally.requests > 50)
   client.reset()
   const v2Began = performance.now()
@@ -107,7 +107,7 @@ async function story(): Promise<void> {
   record('most down at once during v2', String(v2.maxDown), `at most ${K}`, v2.maxDown <= K)
   record(
     'failed requests during v2',
-    `${v2.failed} (${v2.firstFailures} needed the one retry on another host)`,
+    `${v2.failed} (${v2.firstFailures} needed the one retry, at ${K} other hosts)`,
     '0',
     v2.failed === 0,
   )
