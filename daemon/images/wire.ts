@@ -136,7 +136,7 @@ export function encodeRunAround(index: number, bytes: Uint8Array, checksums: rea
   return frame
 }
 
-/** What `encodeRunAround` makes, read as msgpack would in a fifth of the time. Undefined where it is anything else. */
+/** What `encodeRunAround` makes, read as msgpack would in a quarter of the time. Undefined where it is anything else. */
 function runIn(frame: Uint8Array): Message | undefined {
   if (frame.byteLength < RUN_HEAD + runTail(0) || frame.byteLength > LIMITS.channelFrame) return undefined
   for (let at = 0; at < RUN_BEGINS.byteLength; at++) if (frame[at] !== RUN_BEGINS[at]) return undefined

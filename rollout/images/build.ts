@@ -56,7 +56,7 @@ export async function buildImage(
     throw new FleetError('bad-input', `${path} is no directory; use --kind file for a file`)
   if (kind === 'file' && !info.isFile())
     throw new FleetError('bad-input', `${path} is no file; use --kind tree for a directory`)
-  const input = kind === 'tree' ? tarOf(path, options.signal) : piecesOf(path)
+  const input = kind === 'tree' ? tarOf(path, options.signal) : readInPieces(path)
   const hold = store.hold()
   try {
     const { refs, size, newChunks } = await storeContent(store, input, hold, options)
@@ -85,7 +85,7 @@ export async function buildImage(
 }
 
 /** The bytes of a file, each piece in the memory of the one before. */
-async function* piecesOf(path: string): AsyncGenerator<Uint8Array> {
+async function* readInPieces(path: string): AsyncGenerator<Uint8Array> {
   const file = await open(path)
   try {
     const memory = Buffer.allocUnsafeSlow(RUN)

@@ -1,7 +1,8 @@
 import { cp, mkdir, readdir, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { type Digest, FleetError, millis, sha256 } from '../../../protocol/index.ts'
+import { type Digest, FleetError, millis } from '../../../protocol/index.ts'
+import { chunkOf } from '../../../rollout/images/verified.ts'
 import {
   createSpace,
   decideCollection,
@@ -10,7 +11,6 @@ import {
   openStore,
   type SpaceInit,
   type VerifiedChunk,
-  verifyChunk,
 } from '../../../rollout/index.ts'
 import { rotChunk } from '../../support/store.ts'
 import { imageOf, isWhole, memoryMetadata, noise, type Scratch, scratch } from './support.ts'
@@ -22,7 +22,6 @@ beforeEach(async () => {
 })
 afterEach(() => box.close())
 
-const chunkOf = (bytes: Uint8Array): VerifiedChunk => verifyChunk(sha256(bytes), bytes)!
 function spaceOf(store: ImageStore, change: Partial<SpaceInit> = {}) {
   const collected: number[] = []
   const space = createSpace({
