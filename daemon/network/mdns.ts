@@ -1,3 +1,4 @@
+import './ed25519-only.ts'
 import './mdns-packets.ts'
 import './promise-with-resolvers.ts'
 import { createHash } from 'node:crypto'

@@ -1,3 +1,4 @@
+import './ed25519-only.ts'
 import './promise-with-resolvers.ts'
 import type { Socket } from 'node:net'
 import { privateKeyFromRaw } from '@libp2p/crypto/keys'
