@@ -66,7 +66,8 @@ export function createClient({ door, timeout, signal }: ClientInit): Client {
     const limit = patience === undefined ? UNLIMITED : limitOf(patience, address)
     const stop = AbortSignal.any([signal, ...limit.signals])
     const [method, path] = name.split(' ') as [string, string]
-    const body = parts.body === undefined ? undefined : JSON.stringify(parts.body)
+    const body = parts.body === undefined || parts.body instanceof Uint8Array ? parts.body : JSON.stringify(parts.body)
+    const type = typeof body === 'string' ? 'application/json' : 'application/octet-stream'
     try {
       const socket = isTls(where) ? await (await import('./tls.ts')).connectTls(where, stop) : connect(where)
       // A host that vanishes says nothing, and whoever follows something would wait for ever.
@@ -82,9 +83,7 @@ export function createClient({ door, timeout, signal }: ClientInit): Client {
             ...(bearer === undefined ? {} : { authorization: `Bearer ${bearer}` }),
             // RFC 7240: the daemon can then say why it has no answer, where the caller would only know that none came.
             ...(patience === undefined ? {} : { prefer: `wait=${Math.max(1, Math.ceil(patience / 1_000))}` }),
-            ...(body === undefined
-              ? {}
-              : { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) }),
+            ...(body === undefined ? {} : { 'content-type': type, 'content-length': Buffer.byteLength(body) }),
           },
         })
         const onAbort = (): void => void request.destroy(stop.reason as Error)

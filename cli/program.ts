@@ -2,15 +2,17 @@ import { Command, Option } from 'commander'
 import { FLEET } from './commands/fleet.ts'
 import { IMAGE } from './commands/image.ts'
 import { AUDIT, EVIDENCE, HOTFIX, KEEP } from './commands/keep.ts'
+import { LOGS } from './commands/logs.ts'
 import { COMPLETION, KEY, LEDGER, NODE, POLICY } from './commands/other.ts'
 import { QUERIES } from './commands/queries.ts'
 import { ROLLOUT } from './commands/rollout.ts'
+import { SECRET } from './commands/secret.ts'
 import type { GlobalOptions } from './context.ts'
 import type { Group, Spec } from './spec.ts'
 import { duration, oneOf } from './values.ts'
 
-const GROUPS: readonly Group[] = [IMAGE, ROLLOUT, NODE, LEDGER, HOTFIX, EVIDENCE, AUDIT, POLICY, KEY]
-const COMMANDS: readonly Spec[] = [...FLEET, ...QUERIES, ...KEEP, COMPLETION]
+const GROUPS: readonly Group[] = [SECRET, IMAGE, ROLLOUT, NODE, LEDGER, HOTFIX, EVIDENCE, AUDIT, POLICY, KEY]
+const COMMANDS: readonly Spec[] = [...LOGS, ...FLEET, ...QUERIES, ...KEEP, COMPLETION]
 
 /** Every command as data: --help, the man page and docs/reference.md are made of it. */
 export const TREE = { commands: COMMANDS, groups: GROUPS } as const

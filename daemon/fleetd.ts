@@ -16,6 +16,7 @@ import {
   toFleetError,
 } from '../protocol/index.ts'
 import type { ImageStore } from '../rollout/index.ts'
+import type { AppPeers } from './apps/index.ts'
 import {
   assertOpenable,
   createGround,
@@ -42,6 +43,7 @@ import type { Images, Retention, Scrub } from './images/index.ts'
 import { createKeepOrders, type Keeping, type KeepOrders } from './keep/index.ts'
 import type { Ledgers, Survey } from './ledgers.ts'
 import type { LogTap } from './log.ts'
+import type { Logs } from './logs/index.ts'
 import type { Members } from './members/index.ts'
 import { type Network, parseAddress } from './network/index.ts'
 import { operatorKey } from './operator-key.ts'
@@ -57,6 +59,7 @@ import {
   type Rollouts,
   recoveryOf,
 } from './rollout/index.ts'
+import type { Secrets } from './secrets/index.ts'
 import type { DataDir } from './state/index.ts'
 import { dispatchEvents } from './topic-events.ts'
 import type { Labels, Trust } from './trust/index.ts'
@@ -95,6 +98,9 @@ export interface Fleetd {
   readonly keepOrders: KeepOrders
   readonly evidence: EvidenceKeeper
   readonly promises: Promises
+  readonly secrets: Secrets
+  readonly logs: Logs
+  readonly appPeers: AppPeers
   /** Undefined while the daemon belongs to no fleet. */
   members(): Members | undefined
   /** Undefined while the daemon belongs to no fleet. */
@@ -188,6 +194,7 @@ export async function startFleetd(
     plans,
     local,
     layers,
+    onRuling: host.observe,
     drains,
     members: roster,
     group: () => labels().group,
@@ -252,6 +259,9 @@ export async function startFleetd(
     keepOrders,
     evidence,
     promises,
+    secrets: host.secrets,
+    logs: host.logs,
+    appPeers: host.appPeers,
     members: roster.members,
     events: standing.events,
     enter: standing.enter,
@@ -303,6 +313,7 @@ export async function startFleetd(
       standing.events()?.network.linkUp(peer)
       holdings.pushes.linkUp(peer)
       witness.linkUp()
+      host.secrets.linkUp(peer)
       // Who was away has something to tell, or to hear.
       local.look()
     },

@@ -247,6 +247,7 @@ export interface MemberView {
   readonly tags: Readonly<Record<string, string>>
   readonly epoch: number
   readonly version: string
+  readonly features: readonly string[]
   readonly layers: readonly LayerStatus[]
   readonly health: Health
   readonly reason: string
@@ -299,6 +300,7 @@ export function viewOf(member: Member): MemberView {
     tags: record.body.tags,
     epoch: record.body.epoch,
     version: record.body.version,
+    features: record.body.features ?? NONE,
     layers: vitals?.body.layers ?? NONE,
     health: vitals?.body.health ?? 'unknown',
     reason: vitals?.body.reason ?? '',

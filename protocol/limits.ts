@@ -80,6 +80,11 @@ export const LIMITS = {
   tagValue: 512,
   addresses: 16,
   layers: 16,
+  /** Slots of one layer, named a to i. */
+  slots: 9,
+  /** Secrets that one release uses, and bytes of one value. */
+  releaseSecrets: 64,
+  secretValue: 64 * 1024,
   /** Services that one node offers. */
   services: 16,
   /** Promises that one node keeps. */

@@ -5,6 +5,7 @@ import { FleetError } from './errors.ts'
 import type { Digest } from './ids.ts'
 import { sha256 } from './keys.ts'
 import { LIMITS } from './limits.ts'
+import { releaseSchema } from './release.ts'
 import { check } from './schema.ts'
 import type { StatementKind } from './statement.ts'
 import { digest, label, repository, tag } from './statements/fields.ts'
@@ -31,7 +32,8 @@ export const blobSchema = z.tuple([digest, z.number().int().nonnegative().max(Nu
 
 /** What an image is. Its name is the SHA-256 of these bytes. It holds no time and no signature; see Endorsement. */
 export const manifestSchema = z.object({
-  format: z.literal(1),
+  /** 2 for a release, so that a daemon which would ignore its run settings refuses it. 1 for any other image. */
+  format: z.literal([1, 2]),
   name: imageName,
   version: imageVersion,
   /** `tree`: a directory as a canonical tar. `file`: any blob. `oci`: what was pushed to a registry, to the byte. */
@@ -54,6 +56,7 @@ export const manifestSchema = z.object({
   barrier: z.boolean(),
   /** False when there is no way back past this image, e.g. after a migration of state. */
   reversible: z.boolean(),
+  release: releaseSchema.optional(),
 })
 export type Manifest = z.infer<typeof manifestSchema>
 
@@ -69,11 +72,19 @@ export const ENDORSEMENT: StatementKind<Endorsement> = {
 const sorted = <T>(record: Readonly<Record<string, T>>): Record<string, T> =>
   Object.fromEntries(Object.entries(record).sort(([a], [b]) => (a < b ? -1 : 1)))
 
+/** A plain value with the keys of all its maps sorted, and undefined entries left out. */
+function canonical(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(canonical)
+  if (typeof value !== 'object' || value === null) return value
+  const entries = Object.entries(value).filter(([, item]) => item !== undefined)
+  return sorted(Object.fromEntries(entries.map(([key, item]) => [key, canonical(item)])))
+}
+
 /** The canonical bytes: fields in this order, the keys of maps sorted, what is absent left out. */
 export function encodeManifest(manifest: Manifest): Uint8Array {
   const { configRevision, appRevision, dependencies, builder, source } = manifest.provenance
   return encode({
-    format: 1,
+    format: manifest.format,
     name: manifest.name,
     version: manifest.version,
     kind: manifest.kind,
@@ -92,6 +103,7 @@ export function encodeManifest(manifest: Manifest): Uint8Array {
     requires: sorted(manifest.requires),
     barrier: manifest.barrier,
     reversible: manifest.reversible,
+    ...(manifest.release === undefined ? {} : { release: canonical(manifest.release) }),
   })
 }
 
@@ -121,7 +133,11 @@ export function openManifest(bytes: Uint8Array, expected: Digest): Manifest {
       `image ${expected.slice(0, 12)}: more labels, requirements or dependencies than a manifest may have`,
     )
   const parsed = check(manifestSchema, raw)
-  if (!parsed.success || !hasItsBlobs(parsed.data))
+  if (
+    !parsed.success ||
+    !hasItsBlobs(parsed.data) ||
+    (parsed.data.format === 2) !== (parsed.data.release !== undefined)
+  )
     throw new FleetError('corrupt', `image ${expected.slice(0, 12)}: not a manifest that this version understands`)
   return parsed.data
 }

@@ -11,6 +11,7 @@ import {
   PROBLEM_TYPE,
   ROUTES,
   type Route,
+  type RouteName,
   type StreamName,
   toFleetError,
   toProblem,
@@ -18,8 +19,9 @@ import {
 import { timeLimit } from '../time-limit.ts'
 import type { ApiInit } from './api.ts'
 import { sendDownload } from './download.ts'
+import type { Handler } from './handlers.ts'
 import { openapi } from './openapi.ts'
-import { type Answers, answersOf, type Downloads, downloadsOf, type Streams, streamsOf } from './routes.ts'
+import { handlersOf } from './routes.ts'
 import { serveStream } from './stream.ts'
 
 const MAX_BODY = 16 * 1024
@@ -55,13 +57,17 @@ export async function createApp({ service, log, metrics }: ApiInit): Promise<App
     ),
   )
 
-  const answers: Answers = answersOf(service)
-  for (const name of Object.keys(answers) as PlainName[]) serveAnswer(app, name, answers)
-  const streams: Streams = streamsOf(service)
-  for (const name of Object.keys(streams) as StreamName[]) serveStreamAt(app, name, streams)
+  app.addContentTypeParser('application/octet-stream', { parseAs: 'buffer' }, (_request, body, done) =>
+    done(null, body),
+  )
 
-  const downloads: Downloads = downloadsOf(service)
-  for (const name of Object.keys(downloads) as DownloadName[]) serveDownload(app, name, downloads, log)
+  const handlers = handlersOf(service)
+  for (const [name, route] of Object.entries<Route>(ROUTES)) {
+    const handler = handlers[name as RouteName]
+    if (route.download === true) serveDownload(app, name, route, handler as Handler<DownloadName>, log)
+    else if (route.events !== undefined) serveStreamAt(app, name, route, handler as Handler<StreamName>)
+    else serveAnswer(app, name, route, handler as Handler<PlainName>)
+  }
 
   app.get('/healthz', () => ({ ok: true }))
   app.get('/readyz', async (_request, reply) => {
@@ -76,23 +82,21 @@ export async function createApp({ service, log, metrics }: ApiInit): Promise<App
   return { answer: app.routing, routes, close: () => app.close() }
 }
 
-function serveAnswer<N extends PlainName>(app: FastifyInstance, name: N, answers: Answers): void {
-  const route: Route = ROUTES[name]
+function serveAnswer(app: FastifyInstance, name: string, route: Route, answer: Handler<PlainName>): void {
   app.route({
     ...place(name, route),
-    handler: async (request, reply) => answers[name](receive(route, request) as never, patienceOf(request, reply)),
+    handler: async (request, reply) => answer(receive(route, request) as never, patienceOf(request, reply)),
   })
 }
 
-function serveStreamAt<N extends StreamName>(app: FastifyInstance, name: N, streams: Streams): void {
-  const route: Route = ROUTES[name]
+function serveStreamAt(app: FastifyInstance, name: string, route: Route, stream: Handler<StreamName>): void {
   app.route({
     ...place(name, route),
     handler: async (request, reply) => {
       const received = receive(route, resumed(route, request))
       const signal = goneSignal(reply)
       reply.hijack()
-      await serveStream(reply.raw, signal, update => streams[name](received as never, update as never, signal), {
+      await serveStream(reply.raw, signal, update => stream(received as never, update as never, signal), {
         lossless: route.lossless === true,
         ...(route.resume === undefined ? {} : { idOf: data => (data as { cursor?: number }).cursor }),
       })
@@ -108,13 +112,18 @@ function resumed({ resume }: Route, request: FastifyRequest): Pick<FastifyReques
   return { params, query: { ...(query as object), [resume]: last }, body }
 }
 
-function serveDownload<N extends DownloadName>(app: FastifyInstance, name: N, downloads: Downloads, log: Logger): void {
-  const route: Route = ROUTES[name]
+function serveDownload(
+  app: FastifyInstance,
+  name: string,
+  route: Route,
+  open: Handler<DownloadName>,
+  log: Logger,
+): void {
   app.route({
     ...place(name, route),
     handler: async (request, reply) => {
       const signal = goneSignal(reply)
-      const download = await downloads[name](receive(route, request) as never, signal)
+      const download = await open(receive(route, request) as never, signal)
       reply.hijack()
       await sendDownload(reply.raw, download, signal, log)
     },

@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
 import type { Logger } from 'pino'
 import { toFleetError } from '../../protocol/index.ts'
-import type { Download } from './service.ts'
+import type { Download } from './handlers.ts'
 
 /**
  * Sends bytes no faster than they are read. What goes wrong on the way cannot be said any more: the connection is cut, and whoever reads sees that

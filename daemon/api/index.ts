@@ -3,5 +3,6 @@
 export { type Access, openAccess } from './access.ts'
 export { type Api, type ApiInit, createApi } from './api.ts'
 export { assertNotFromAPage } from './guard.ts'
+export type { Download, Handlers } from './handlers.ts'
 export { listen } from './listen.ts'
-export type { Download, FleetService } from './service.ts'
+export type { FleetService } from './service.ts'

@@ -57,7 +57,15 @@ function operation(name: string, route: Route): Json {
     parameters: [...parameters('path', route.params), ...parameters('query', route.query)],
     ...(route.body === undefined
       ? {}
-      : { requestBody: { required: true, content: { 'application/json': { schema: schemaOf(route.body) } } } }),
+      : {
+          requestBody: {
+            required: true,
+            content:
+              route.upload === true
+                ? { 'application/octet-stream': {} }
+                : { 'application/json': { schema: schemaOf(route.body) } },
+          },
+        }),
     responses: {
       200: {
         description:

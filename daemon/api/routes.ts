@@ -2,34 +2,22 @@ import {
   type DownloadName,
   type PlainName,
   type PolicyView,
-  type Received,
-  type Result,
+  type RouteName,
   type StreamName,
   toDocument,
-  type Update,
 } from '../../protocol/index.ts'
-import type { Download, FleetService } from './service.ts'
+import type { Handlers, KeyedName } from './handlers.ts'
+import type { FleetService } from './service.ts'
 
-/** How each question that has one answer is put to the service. */
-export type Answers = {
-  readonly [N in PlainName]: (received: Received<N>, signal: AbortSignal) => Result<N> | Promise<Result<N>>
-}
-/** How each stream is made; what it returns in the end is its result. */
-export type Streams = {
-  readonly [N in StreamName]: (
-    received: Received<N>,
-    /** Awaited, it holds back until the caller has taken what came before; only a lossless stream has to be. */
-    update: (update: Update<N>) => Promise<void>,
-    signal: AbortSignal,
-  ) => Promise<Result<N>>
-}
+/** The handler of every route. */
+export const handlersOf = (service: FleetService): Handlers<RouteName> => ({
+  ...answersOf(service),
+  ...streamsOf(service),
+  ...downloadsOf(service),
+  ...service.handlers,
+})
 
-/** How each answer is made that is bytes. */
-export type Downloads = {
-  readonly [N in DownloadName]: (received: Received<N>, signal: AbortSignal) => Promise<Download>
-}
-
-export function answersOf(service: FleetService): Answers {
+function answersOf(service: FleetService): Handlers<Exclude<PlainName, KeyedName>> {
   const policy = async (): Promise<PolicyView> => {
     const view = await service.policy()
     return { ...view, chain: view.chain.map(toDocument) }
@@ -93,7 +81,7 @@ export function answersOf(service: FleetService): Answers {
   }
 }
 
-export function streamsOf(service: FleetService): Streams {
+function streamsOf(service: FleetService): Handlers<Exclude<StreamName, KeyedName>> {
   return {
     'POST /v1/queries': ({ body }, update, signal) => service.query(body, update, signal),
     'GET /v1/members/watch': async (_received, update, signal) => {
@@ -124,7 +112,7 @@ export function streamsOf(service: FleetService): Streams {
   }
 }
 
-export function downloadsOf(service: FleetService): Downloads {
+function downloadsOf(service: FleetService): Handlers<DownloadName> {
   return {
     'GET /v1/images/:ref/bundle': ({ params, query: { since, plan } }) =>
       service.exportImage(params.ref, { since, withPlan: plan === 'true' }),

@@ -55,17 +55,9 @@ import type {
   VersionInfo,
   Why,
 } from '../../protocol/index.ts'
+import type { Download, Handlers, KeyedName } from './handlers.ts'
 
 type Answer<T> = T | Promise<T>
-
-/** Bytes that are ready to be sent. */
-export interface Download {
-  /** What a file of it is best called. */
-  readonly name: string
-  readonly size: number
-  /** Gives all of them to `write`, one piece after the other. */
-  send(write: (bytes: Uint8Array) => Promise<void>, signal: AbortSignal): Promise<void>
-}
 
 /**
  * What the daemon can be asked, with no word of HTTP. Everything that it is given has the right shape; whether it is
@@ -73,6 +65,7 @@ export interface Download {
  * `progress` may be called as often as is handy: what the caller cannot take in time is skipped, never queued. Other callbacks tell everything.
  */
 export interface FleetService {
+  readonly handlers: Handlers<KeyedName>
   info(): Answer<Info>
   version(): Answer<VersionInfo>
   readiness(): Answer<Readiness>

@@ -1,8 +1,10 @@
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import { decode, encode, recordSchema } from '../../protocol/index.ts'
-import { changedTags } from '../config/index.ts'
+import { changedTags, DEFAULT_LABELS } from '../config/index.ts'
 import type { DataDir } from '../state/index.ts'
+import type { Labels } from '../trust/index.ts'
+import type { Ground } from './ground.ts'
 
 const FILE = 'tags'
 type Tags = Readonly<Record<string, string>>
@@ -23,3 +25,9 @@ export async function recallTags(store: Pick<DataDir, 'readFile' | 'writeDurably
 /** On disk when it resolves. */
 export const keepTags = (store: Pick<DataDir, 'writeDurably'>, configured: Tags, tags: Tags): Promise<void> =>
   store.writeDurably(FILE, encode([configured, tags]))
+
+/** This host's labels as its record has them or, for programs that start before it has rejoined its fleet, will have them. */
+export async function boundLabels({ roster, trust, present, dataDir }: Ground): Promise<Labels> {
+  if (roster.members() !== undefined || trust.authority() === undefined) return present.labels
+  return trust.bound({ ...present.labels, tags: await recallTags(dataDir, present.labels.tags) }, DEFAULT_LABELS)
+}

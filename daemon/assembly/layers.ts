@@ -1,5 +1,6 @@
 import { join } from 'node:path'
 import {
+  assertMayRun,
   type Digest,
   decode,
   encode,
@@ -11,11 +12,21 @@ import {
   type Plan,
   type Statement,
 } from '../../protocol/index.ts'
-import { type Intent, markOf } from '../../rollout/index.ts'
-import { createDriver, type Driver, endForgotten } from '../drivers/index.ts'
+import { type Intent, type LedgerValue, markOf } from '../../rollout/index.ts'
+import {
+  type AppPeers,
+  createAppPeers,
+  createPreflight,
+  createProgramHost,
+  createReleaseLayers,
+  storedReleaseLayers,
+} from '../apps/index.ts'
+import { createDriver, type Driver, endForgotten, isRoot, type LayerConfig } from '../drivers/index.ts'
 import { createEvidence, type EvidenceKeeper } from '../evidence/index.ts'
 import type { KeptFor } from '../images/index.ts'
-import { createKeeping, type Keeping } from '../keep/index.ts'
+import { createKeeping, type Keeping, type KeptSlot } from '../keep/index.ts'
+import { createLogs, type Logs } from '../logs/index.ts'
+import { addressed } from '../network/index.ts'
 import { createPromises, type Promises } from '../promises/index.ts'
 import {
   askForConfirmation,
@@ -33,10 +44,12 @@ import {
   predecessors,
   type Reboots,
 } from '../rollout/index.ts'
+import { createSecrets, type Secrets } from '../secrets/index.ts'
 import { createServices, type Services } from '../services/index.ts'
-import type { DataDir } from '../state/index.ts'
+import { type DataDir, LAYERS, share, shareWithPrograms } from '../state/index.ts'
 import type { Ground } from './ground.ts'
 import type { Holdings } from './holdings.ts'
+import { boundLabels } from './kept-tags.ts'
 import { createKin } from './kin.ts'
 
 /** What a daemon is asked to end with. `restart`: another fleetd is started in its place. */
@@ -58,6 +71,11 @@ export interface Layers {
   readonly reboots: Reboots
   readonly drains: Drains
   readonly consents: Consents
+  readonly secrets: Secrets
+  readonly logs: Logs
+  readonly appPeers: AppPeers
+  /** The ledger that is in force on this host says this. */
+  observe(value: LedgerValue, plan: Statement<Plan> | undefined): void
   /** The images that the layers need, and what for. */
   inUse(): Generator<readonly [Digest, KeptFor]>
   /** What the host may be out of service for, in a sentence. */
@@ -76,9 +94,9 @@ export async function createLayers(
   handOnVotes: (heir: NodeId | undefined, signal: AbortSignal) => Promise<void>,
   requestStop: (options: StopRequest) => void,
 ): Promise<Layers> {
-  const { config, dataDir, network, roster, vitals, audit, now, random, log } = ground
+  const { config, dataDir, network, trust, roster, vitals, audit, now, random, log } = ground
   const layers: Layer[] = []
-  const drivers: Driver[] = []
+  const drivers = new Map<string, Driver>()
   const evidence = await createEvidence({
     directory: dataDir.path,
     network,
@@ -114,6 +132,7 @@ export async function createLayers(
   })
   /** Layers and drains say how the host is, and whether it has to keep what it promises. */
   const hostChanged = (): void => {
+    for (const [name, driver] of drivers) services.release(name, driver.settings())
     vitals.changed()
     promises.reconsider()
   }
@@ -141,12 +160,32 @@ export async function createLayers(
       onProgress: ({ done, total }) => progress(total === 0 ? 1 : done / total),
     })
   }
-  const supervised = Object.entries(config.layers).flatMap(([name, { driver }]) => (driver === 'process' ? [name] : []))
-  await endForgotten(join(dataDir.path, 'layers'), new Set(supervised), { random, log })
-  for (const [name, layerConfig] of Object.entries(config.layers)) {
+  const keeping = createKeeping({
+    node: network.self,
+    name: config.name,
+    store: holdings.store,
+    note: audit.note,
+    during: holdings.retention.during,
+    now,
+    latest: ground.latest,
+    random,
+    log,
+  })
+  const { images } = holdings
+  const group = (): string => ground.present.labels.group
+  const peerNetwork = addressed(network, node => roster.find(node)?.addresses ?? [])
+  const secrets = await createSecrets({ dataDir, network: peerNetwork, trust, roster, audit, group, now, log })
+  const host = createProgramHost({ config, labels: () => boundLabels(ground), images, secrets })
+  const root = join(dataDir.path, LAYERS)
+  const acceptsReleases = config.releases ?? dataDir.acceptsReleases
+
+  /** Without `layerConfig` the layer runs releases. */
+  const addLayer = async (name: string, layerConfig?: LayerConfig): Promise<Layer> => {
+    if (isRoot() && isShared(name)) await share(join(root, name))
     const driver = createDriver(layerConfig, {
+      host,
       layer: name,
-      directory: join(dataDir.path, 'layers', name),
+      directory: join(root, name),
       node: network.self,
       random,
       log: log.child({ layer: name }),
@@ -158,92 +197,123 @@ export async function createLayers(
         (image, signal) => fetch(image, signal),
       ),
     })
+    const intent = await loadIntent(dataDir, name)
     await driver.start()
-    drivers.push(driver)
-    layers.push(
-      createLayer({
-        layer: name,
-        node: network.self,
-        zone: config.zone,
-        driver,
-        ledger,
-        intent: await loadIntent(dataDir, name),
-        turns,
-        async persistIntent(intent) {
-          // First: a host that goes down for one plan is not let go down for another by the same word.
-          const asks = intent?.act === 'replace' && (intent.kind === 'replace' || isOwnMark(driver, ground.latest()))
-          if (asks) await consents.use(intent.plan)
-          // It was for one replacement, however often that was tried.
-          if (intent?.act === 'release' && (intent.outcome === 'ok' || intent.outcome === 'rolledback'))
-            await consents.end()
-          await dataDir.intent.save(name, intent === null ? null : encode(intent))
-        },
-        consent: consents.current,
-        fetch,
-        seat(plan) {
-          const inherited = seatOn(ground, plan)
-          seat = inherited ?? network.self
-          return inherited
-        },
-        async depart(heir, signal) {
-          await handOnVotes(heir, signal)
-          await roster.members()?.leave()
-        },
-        onRetired: () => requestStop({ leave: true }),
-        unpack: (image, directory, signal) => holdings.images.unpack(image, directory, signal),
-        unavailable: renewing =>
-          renewing
-            ? roster.outOfService(ground.present.labels.group, network.self)
-            : roster.down(ground.present.labels.group),
-        confirm: (node, signal) =>
-          askForConfirmation(network, node, roster.alivePeers(), signal, {
-            alone: ledger.isOwn(),
-            hasQuorum: async () => (await ledger.read(null, signal).catch(() => null)) !== null,
-          }),
-        labelOf(image) {
-          const manifest = holdings.images.get(image)?.manifest
-          return manifest === undefined ? null : `${manifest.name}:${manifest.version}`
-        },
-        conditionsOf: image => holdings.images.get(image)?.manifest,
-        beside: () =>
-          Object.fromEntries(
-            layers.flatMap(other => (other.name === name ? [] : [[other.name, other.status().digest]])),
-          ),
-        onFlip() {
-          for (const other of layers) if (other.name !== name) other.besideChanged()
-        },
-        now: ground.latest,
-        random,
-        log,
-        note: audit.note,
-        async witness(cause, reason, signal) {
-          const found = await keeping.evidence(name, cause, reason, signal)
-          if (found !== undefined) await evidence.keep(found)
-        },
-        witnessed: () => evidence.copied(COPY_PATIENCE),
-        onChange: hostChanged,
-        quiesce: signal => services.quiesce(driver.surge === undefined ? name : null, signal),
-      }),
-    )
+    const layer = createLayer({
+      layer: name,
+      node: network.self,
+      zone: config.zone,
+      driver,
+      ledger,
+      intent,
+      turns,
+      async persistIntent(intent) {
+        // First: a host that goes down for one plan is not let go down for another by the same word.
+        const asks = intent?.act === 'replace' && (intent.kind === 'replace' || isOwnMark(driver, ground.latest()))
+        if (asks) await consents.use(intent.plan)
+        // It was for one replacement, however often that was tried.
+        if (intent?.act === 'release' && (intent.outcome === 'ok' || intent.outcome === 'rolledback'))
+          await consents.end()
+        await dataDir.intent.save(name, intent === null ? null : encode(intent))
+      },
+      consent: consents.current,
+      fetch,
+      seat(plan) {
+        const inherited = seatOn(ground, plan)
+        seat = inherited ?? network.self
+        return inherited
+      },
+      async depart(heir, signal) {
+        await handOnVotes(heir, signal)
+        await roster.members()?.leave()
+      },
+      onRetired: () => requestStop({ leave: true }),
+      authorize(image, plan) {
+        const { manifest, endorsement } = images.resolve(image)
+        const own = plan?.body.layer === name && plan.body.image === image ? plan : undefined
+        assertMayRun(trust.demand(), { manifest, endorsement, layer: name, group: group(), plan: own })
+      },
+      unpack: (image, directory, signal) => holdings.images.unpack(image, directory, signal),
+      unavailable: renewing =>
+        renewing
+          ? roster.outOfService(ground.present.labels.group, network.self)
+          : roster.down(ground.present.labels.group),
+      confirm: (node, signal) =>
+        askForConfirmation(network, node, roster.alivePeers(), signal, {
+          alone: ledger.isOwn(),
+          layer:
+            node === network.self
+              ? { name, isKnownTo: peer => roster.find(peer)?.features.includes('releases') === true }
+              : undefined,
+          hasQuorum: async () => (await ledger.read(null, signal).catch(() => null)) !== null,
+        }),
+      labelOf(image) {
+        const manifest = holdings.images.get(image)?.manifest
+        return manifest === undefined ? null : `${manifest.name}:${manifest.version}`
+      },
+      conditionsOf: image => holdings.images.get(image)?.manifest,
+      beside: () =>
+        Object.fromEntries(layers.flatMap(other => (other.name === name ? [] : [[other.name, other.status().digest]]))),
+      onFlip() {
+        keeping.watch(watches.get(name)!)
+        for (const other of layers) if (other.name !== name) other.besideChanged()
+      },
+      now: ground.latest,
+      random,
+      log,
+      note: audit.note,
+      async witness(cause, reason, signal) {
+        const found = await keeping.evidence(name, cause, reason, signal)
+        if (found !== undefined) await evidence.keep(found)
+      },
+      witnessed: () => evidence.copied(COPY_PATIENCE),
+      onChange: hostChanged,
+      quiesce: signal => services.quiesce(driver.surge === undefined ? name : null, signal),
+    })
+    drivers.set(name, driver)
+    layers.push(layer)
+    watches.set(name, { name, driver, labelOf: () => layer.status().version, marked: () => layer.marked() })
+    return layer
   }
-  const keeping = createKeeping({
+  const watches = new Map<string, KeptSlot>()
+  const startLayer = (layer: Layer): void => {
+    layer.start()
+    keeping.watch(watches.get(layer.name)!)
+  }
+
+  const isShared = (name: string): boolean => acceptsReleases || 'user' in (config.layers[name] ?? {})
+  if (isRoot() && (acceptsReleases || Object.keys(config.layers).some(isShared)))
+    await shareWithPrograms(dataDir.path, isShared)
+  const released = acceptsReleases
+    ? (await storedReleaseLayers(root)).filter(name => config.layers[name] === undefined)
+    : []
+  const supervised = Object.entries(config.layers).flatMap(([name, { driver }]) =>
+    driver === 'process' || driver === 'container' ? [name] : [],
+  )
+  await endForgotten(root, new Set([...supervised, ...released]), { random, log })
+  for (const [name, layerConfig] of Object.entries(config.layers)) await addLayer(name, layerConfig)
+  for (const name of released) await addLayer(name)
+
+  const appPeers = createAppPeers({
+    ...{ network: peerNetwork, members: roster.all, store: holdings.store, layers, random },
+    preflight: createPreflight({ node: network.self, config, acceptsReleases, host, layers, services, log }),
+  })
+  let ruling: Parameters<Layer['observe']> | undefined
+  const releaseLayers = createReleaseLayers({
     node: network.self,
-    name: config.name,
-    slots: Object.entries(config.layers).map(([name, { drift, maxAge }], at) => ({
-      name,
-      driver: drivers[at]!,
-      drift,
-      maxAge,
-      labelOf: () => layers[at]!.status().version,
-      marked: () => layers[at]!.marked(),
-    })),
-    store: holdings.store,
-    note: audit.note,
-    during: holdings.retention.during,
-    now,
-    latest: ground.latest,
-    random,
+    peers: appPeers,
+    tags: () => ground.present.labels.tags,
+    has: name => drivers.has(name),
+    async create(name) {
+      const layer = await addLayer(name)
+      startLayer(layer)
+      if (ruling !== undefined) layer.observe(...ruling)
+    },
     log,
+  })
+  const logs = createLogs({
+    ...{ network: peerNetwork, roster, redact: secrets.redact, now, log },
+    layer: name => (drivers.has(name) ? { driver: drivers.get(name)!, directory: join(root, name) } : undefined),
   })
   const permits = createHostPermits({
     node: network.self,
@@ -288,9 +358,17 @@ export async function createLayers(
     reboots,
     drains,
     consents,
+    secrets,
+    logs,
+    appPeers,
+    observe(value, plan) {
+      ruling = [value, plan]
+      for (const layer of layers) layer.observe(value, plan)
+      if (acceptsReleases) releaseLayers.observe(value, plan)
+    },
     bound: turns.reason,
     *inUse() {
-      for (const driver of drivers) {
+      for (const driver of drivers.values()) {
         const { digest, previous } = driver.current()
         if (digest !== undefined) yield [digest, 'running']
         if (previous !== undefined) yield [previous, 'previous']
@@ -302,20 +380,23 @@ export async function createLayers(
       }
     },
     start() {
-      for (const layer of layers) layer.start()
+      for (const layer of layers) startLayer(layer)
+      secrets.start()
       drains.start()
       services.start()
       promises.start()
-      keeping.start()
     },
     async stop({ leave }) {
-      services.stop()
+      await releaseLayers.stop()
+      await logs.stop()
+      await secrets.stop()
       await promises.stop()
       await drains.stop()
       await keeping.stop()
       await evidence.stop()
       for (const layer of layers) await layer.stop()
-      await Promise.all(drivers.map(driver => driver.stop({ leaveRunning: !leave })))
+      await Promise.all([...drivers.values()].map(driver => driver.stop({ leaveRunning: !leave })))
+      services.stop()
     },
   }
 }

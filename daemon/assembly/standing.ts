@@ -5,6 +5,7 @@ import {
   type DocumentKind,
   decodeDocument,
   encodeDocument,
+  FEATURES,
   FleetError,
   genesisVotersOf,
   type InviteToken,
@@ -17,7 +18,7 @@ import {
   toFleetError,
 } from '../../protocol/index.ts'
 import { refusals } from '../audit/index.ts'
-import { type Config, changedTags } from '../config/index.ts'
+import { type Config, changedTags, DEFAULT_LABELS } from '../config/index.ts'
 import type { Orders } from '../copies/index.ts'
 import { createEvents, type Events } from '../events/index.ts'
 import type { Handlers } from '../handlers/index.ts'
@@ -30,8 +31,6 @@ import { boundBy, type Labels } from '../trust/index.ts'
 import type { Ground } from './ground.ts'
 import { enterGroup } from './home-group.ts'
 import { keepTags, recallTags } from './kept-tags.ts'
-
-const DEFAULTS: Labels = { class: 'cloud', group: 'default', zone: 'default', tags: {} }
 
 /** This node's standing in its fleet: how it becomes a member, what it says of itself, and which of the fleet's documents it obeys. */
 export interface Standing {
@@ -158,7 +157,7 @@ export function createStanding(
       // Before it is a member for good: with another invite it can still become one.
       const known = trust.authority()
       if (known === undefined)
-        assertKept(present.labels.tags, boundBy(token.invite.body, present.labels, DEFAULTS).tags)
+        assertKept(present.labels.tags, boundBy(token.invite.body, present.labels, DEFAULT_LABELS).tags)
       // A host that was away while operators changed meets nobody who believes the old ones.
       else if (known.fleet === token.fleet)
         for (const policy of token.chain.slice(known.chain.length)) await standing.acceptPolicy(policy)
@@ -175,11 +174,12 @@ export function createStanding(
     },
     async takePart() {
       const tags = await recallTags(dataDir, present.labels.tags)
-      const labels = trust.bound({ ...present.labels, tags }, DEFAULTS)
+      const labels = trust.bound({ ...present.labels, tags }, DEFAULT_LABELS)
       const overruled = overruledIn(tags, labels.tags)
       if (overruled !== undefined) log.warn(overruled)
       await enterGroup(dataDir, labels.group, bound())
       present.labels = labels
+      const offered = services.offered()
       const record = {
         name: config.name,
         addresses: [...network.addresses()],
@@ -188,9 +188,10 @@ export function createStanding(
         group: labels.group,
         tags: labels.tags,
         version,
+        features: [...FEATURES],
         certificate: trust.credentials()!.certificate,
         ...(launched === undefined ? {} : { replaces: replacedBy(launched) }),
-        ...(services.offered === undefined ? {} : { services: [...services.offered] }),
+        ...(offered === undefined ? {} : { services: offered }),
       } as SelfRecord
       const members = await createMembers({
         network,
@@ -269,7 +270,8 @@ export function createStanding(
       const members = roster.members()
       const tags = changedTags(settings.tag, next.tag, members?.record().tags ?? labels.tags)
       // Checked first: what is refused must leave all as it was.
-      const bound = trust.authority() === undefined ? { ...labels, tags } : trust.bound({ ...labels, tags }, DEFAULTS)
+      const bound =
+        trust.authority() === undefined ? { ...labels, tags } : trust.bound({ ...labels, tags }, DEFAULT_LABELS)
       assertKept(tags, bound.tags)
       if (!isDeepStrictEqual(settings.tag, next.tag)) {
         members?.changeRecord({ tags: bound.tags })

@@ -14,7 +14,7 @@ export interface VitalParts {
   readonly layers: readonly Layer[]
   readonly images: Pick<Images, 'get' | 'holdings'>
   readonly keeper: Pick<Keeper, 'kept' | 'inventory' | 'isWhole' | 'isFull'>
-  readonly services: Pick<Services, 'states'>
+  readonly services: Pick<Services, 'states' | 'offered'>
   readonly promises: Pick<Promises, 'states'>
   readonly keeping: Pick<Keeping, 'taints'>
   readonly drains: Pick<Drains, 'report'>
@@ -53,6 +53,10 @@ export function createVitals(roster: Roster): Vitals {
       setImmediate(() => {
         looking = false
         if (parts === undefined) return
+        const members = roster.members()
+        const services = parts.services.offered() ?? []
+        if (members !== undefined && !isDeepStrictEqual(services, members.record().services ?? []))
+          members.changeRecord({ services })
         const vitals = vitalsOf(parts)
         if (told === undefined || !isDeepStrictEqual(withoutSteps(vitals), withoutSteps(told))) return tell(vitals)
         if (later !== undefined) return
@@ -75,7 +79,9 @@ const withoutSteps = (vitals: SelfVitals): unknown => ({
   })),
 })
 
-function vitalsOf({ layers, images, keeper, services, promises, keeping, drains }: VitalParts): SelfVitals {
+function vitalsOf(parts: VitalParts): SelfVitals {
+  const { images, keeper, services, promises, keeping, drains } = parts
+  const layers = parts.layers.filter(layer => !layer.isGone()).slice(0, LIMITS.layers)
   const states = layers.map(layer => layer.health())
   const failing = states.find(state => state.health === 'failing')
   const allPass = states.length > 0 && states.every(state => state.health === 'passing')

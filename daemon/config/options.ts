@@ -42,6 +42,24 @@ export const OPTIONS = {
       kind: 'switch',
       help: 'its disks hold what must not be lost: no layer of it may have the driver instance',
     },
+    {
+      key: 'releases',
+      flags: '--releases',
+      kind: 'switch',
+      help: 'run what "fleetctl deploy" sends to the group (default, unless fleetd 0.1 made the data directory)',
+    },
+    {
+      key: 'releases',
+      flags: '--no-releases',
+      kind: 'switch',
+      help: "run only the layers of this host's configuration",
+    },
+    {
+      key: 'releaseUsers',
+      flags: '--release-users <user>',
+      kind: 'list',
+      help: 'a user that releases may run as; "root" also lets containers mount host paths (repeatable; default: any unprivileged user)',
+    },
   ],
   Fleet: [
     { key: 'init', flags: '--init', kind: 'switch', help: 'make a fleet when the data directory belongs to none' },

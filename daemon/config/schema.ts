@@ -2,14 +2,24 @@ import { isIP } from 'node:net'
 import { homedir, hostname } from 'node:os'
 import { join, resolve } from 'node:path'
 import * as z from 'zod'
-import { FleetError, isToken, LIMITS, parseLaunchToken, recordSchema, toFleetError } from '../../protocol/index.ts'
+import {
+  FleetError,
+  isToken,
+  LIMITS,
+  parseLaunchToken,
+  recordSchema,
+  settings,
+  toFleetError,
+} from '../../protocol/index.ts'
 import type { Amount, ByteBudget } from '../../rollout/index.ts'
-import { duration, layerSchema } from '../drivers/index.ts'
+import { layerSchema } from '../drivers/index.ts'
 import { type HandlerSpec, parseHandlerSpec } from '../handlers/spec.ts'
 // Not through the folder's index: --help and --check-config need no libp2p.
 import { endpointOf, parseAddress } from '../network/address.ts'
 import { promisesSchema } from '../promises/config.ts'
 import { servicesSchema } from '../services/config.ts'
+
+const { duration } = settings
 
 /** `text` as host and port, or undefined. */
 function endpoint(text: string): { host: string; port: number } | undefined {
@@ -193,6 +203,8 @@ export const configSchema = z.strictObject({
   join: z.array(joinTarget).max(256).default([]),
   replaces: launchToken.optional(),
   stateful: z.boolean().default(false),
+  releases: z.boolean().optional(),
+  releaseUsers: z.array(z.string().min(1).max(129)).max(256).optional(),
   class: nodeClass.default(DEFAULT_LABELS.class),
   zone: zone.default(DEFAULT_LABELS.zone),
   group: group.default(DEFAULT_LABELS.group),
@@ -245,8 +257,8 @@ export type Config = Omit<z.infer<typeof configSchema>, 'api'> & {
 }
 
 /** Turns checked settings into the configuration. Throws a ZodError on what is wrong with them, and `bad-input` on what does not go together. */
-export function complete(settings: Readonly<Record<string, unknown>>): Config {
-  const { api, ...config } = configSchema.parse(settings)
+export function complete(given: Readonly<Record<string, unknown>>): Config {
+  const { api, ...config } = configSchema.parse(given)
   const open = config.apiTokenFile === undefined && api?.find(address => !isUnix(address) && !isLoopback(address))
   if (open)
     throw new FleetError(

@@ -52,7 +52,7 @@ export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver
         refused = undefined
       },
 
-      async flip(image, signal, within) {
+      async flip(image, signal, { within = 0 }) {
         const slot = slots.find(image)!
         if (refused?.slot === slot) throw new FleetError('refused', `the new fleetd was taken back: ${refused.reason}`)
         const trial = await launch.trial()

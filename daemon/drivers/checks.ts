@@ -1,13 +1,13 @@
-import type { Health } from '../../protocol/index.ts'
+import type { CheckConfig, Health } from '../../protocol/index.ts'
 import { pause } from '../time-limit.ts'
-import type { CheckConfig } from './config.ts'
+import type { Shell } from './command.ts'
 import { healthOf, type Tally, tallied, UNKNOWN } from './health.ts'
-import { type ProbeSetting, probe } from './probes.ts'
+import { probe } from './probes.ts'
 
 /** Looks at a running program, each check at its own interval. */
 export interface Checks {
   /** Forgets what it knew and begins to look. */
-  reset(setting: ProbeSetting): void
+  reset(setting: Shell): void
   /** Ends every look; `health` stays what it was. */
   stop(): void
   health(): { readonly health: Health; readonly reason: string }
@@ -21,7 +21,7 @@ export function createChecks(configs: readonly CheckConfig[], onChange: () => vo
   const health = (): { health: Health; reason: string } =>
     healthOf(configs.map(({ name }, index) => ({ name, tally: tallies[index]! })))
 
-  const repeat = async (index: number, setting: ProbeSetting, signal: AbortSignal): Promise<void> => {
+  const repeat = async (index: number, setting: Shell, signal: AbortSignal): Promise<void> => {
     const config = configs[index]!
     while (!signal.aborted) {
       const problem = await probe(config, setting, signal)

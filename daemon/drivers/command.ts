@@ -7,11 +7,23 @@ const LAST_OUTPUT = 500
 /** Bytes that are read of an output file. */
 const END = 4 * 1024
 
-export interface CommandRun {
-  /** A shell command line. */
-  readonly command: string
+/** Where, as whom and with which environment a command runs. */
+export interface Shell {
   readonly cwd: string
   readonly env: Readonly<Record<string, string>>
+  /** It does not inherit the daemon's environment. */
+  readonly isolated?: boolean
+  /** The daemon's own user if absent. */
+  readonly account?: { readonly uid: number; readonly gid: number } | undefined
+  /** What gets the command line as its last argument. The default is `/bin/sh -c`. */
+  readonly interpreter?: readonly [string, ...string[]]
+  /** Removes secrets from its output before that is logged or reported. */
+  readonly redact?: (output: string) => string
+}
+
+export interface CommandRun extends Shell {
+  /** A shell command line. */
+  readonly command: string
   /** Milliseconds until it and all that it started is killed. */
   readonly timeout: number
   readonly signal: AbortSignal
@@ -42,9 +54,12 @@ export function runCommand(run: CommandRun): Promise<CommandEnd> {
     let child: ChildProcess
     try {
       if (outputFile !== undefined) output = openSync(outputFile, 'w+', 0o640)
-      child = spawn('/bin/sh', ['-c', command], {
+      const [interpreter, ...flags] = run.interpreter ?? ['/bin/sh', '-c']
+      child = spawn(interpreter, [...flags, command], {
         cwd,
-        env: environmentWith(env),
+        env: environmentWith(env, run.isolated),
+        uid: run.account?.uid,
+        gid: run.account?.gid,
         stdio: [stdin === undefined ? 'ignore' : 'pipe', output, output],
         detached: true,
       })

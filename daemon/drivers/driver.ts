@@ -1,5 +1,14 @@
-import { type Digest, FleetError, type Health, type Millis, type NodeId, toFleetError } from '../../protocol/index.ts'
+import {
+  type Digest,
+  FleetError,
+  type Health,
+  type Millis,
+  type NodeId,
+  type RunSettings,
+  toFleetError,
+} from '../../protocol/index.ts'
 import type { SlotMark } from '../../rollout/index.ts'
+import type { Shell } from './command.ts'
 
 /** A hook's word. `busy`: ask again later (exit 75, EX_TEMPFAIL of sysexits.h). */
 export interface HookAnswer {
@@ -23,6 +32,41 @@ export interface SlotInfo {
   readonly digest: Digest | undefined
   readonly role: 'current' | 'previous' | 'kept' | 'empty'
 }
+
+/** What a flip does besides making a slot current. */
+export interface FlipOptions {
+  /** How long the image will have to become healthy, in milliseconds. */
+  readonly within?: number
+  /** An image that ran here before gets the run settings that it had then, and not those that are configured now. */
+  readonly keepSettings?: boolean
+  /** The id of a restart plan. The program is restarted once for it, even if nothing else changes. */
+  readonly restartFor?: Digest | undefined
+}
+
+/** The settings in force for the current slot, as far as they matter outside the driver. */
+export interface ActiveSettings extends Pick<RunSettings, 'drift' | 'maxAge'> {
+  /** The services that a release declares. */
+  readonly services: RunSettings['services']
+  /** How the checks of those services run. Undefined while the program is not started. */
+  readonly shell: Shell | undefined
+  /** They come from a release, and not from the host's configuration. */
+  readonly fromRelease: boolean
+  /** The host's configuration has other run settings by now. The next rollout or restart applies them. */
+  readonly changed: boolean
+  /** The app was undeployed, and nothing runs. */
+  readonly undeployed: boolean
+}
+
+/** The settings of a layer whose configuration applies to every image. */
+export const fixedSettings = ({ drift, maxAge }: Pick<RunSettings, 'drift' | 'maxAge'>): ActiveSettings => ({
+  drift,
+  maxAge,
+  services: {},
+  shell: undefined,
+  fromRelease: false,
+  changed: false,
+  undeployed: false,
+})
 
 /** How a layer of this host is replaced. Every step may be repeated: a daemon that was killed in the middle of one does it again. */
 export interface Driver {
@@ -49,11 +93,16 @@ export interface Driver {
   /**
    * Makes the slot with this image current and runs it; resolves when the program was started, which does not yet make it
    * healthy. A no-op where it is current and running. Once begun it is not cancelled: half a flip helps nobody. Where the new
-   * slot cannot be made current, the program that ran before is started again. `within`: how long the image will be given to prove itself,
-   * in milliseconds. Throws `not-found` when no slot holds the image, `refused` when it is no use to try it again, and what `busy` makes
+   * slot cannot be made current, the program that ran before is started again.
+   * Throws `not-found` when no slot holds the image, `refused` when it is no use to try it again, and what `busy` makes
    * when it is to be tried again later.
    */
-  flip(image: Digest, signal: AbortSignal, within?: number): Promise<void>
+  flip(image: Digest, signal: AbortSignal, options?: FlipOptions): Promise<void>
+  /** Undoes a flip that changed only the run settings. */
+  restoreSettings(): Promise<void>
+  settings(): ActiveSettings
+  /** The last restart plan that was carried out. */
+  restartedFor(): Digest | undefined
   /**
    * What runs now is to stay: nothing may go back by itself any more. Before the permit is given back, and again when nothing is bound. `failed`: it is
    * not well, and there was nothing before it to go back to.

@@ -3,8 +3,11 @@
 const OWN =
   /^(FLEETD_.*|FLEETCTL_.*|NOTIFY_SOCKET|WATCHDOG_(PID|USEC)|LISTEN_(FDS|PID|FDNAMES)|JOURNAL_STREAM|FLEET_LAUNCHE[RD]|NODE_OPTIONS|NODE_CHANNEL_.*|MALLOC_.*)$/
 
-/** The environment of a program, hook or check: the daemon's, without what is meant for the daemon alone, and `added`. */
-export function environmentWith(added: Readonly<Record<string, string>>): NodeJS.ProcessEnv {
-  const inherited = Object.entries(process.env).filter(([name]) => !OWN.test(name))
+/** All that an isolated program inherits. */
+const HARMLESS = /^(PATH|LANG|TZ)$/
+
+/** The environment of a program, hook or check: what it inherits from the daemon, and `added`. */
+export function environmentWith(added: Readonly<Record<string, string>>, isolated = false): NodeJS.ProcessEnv {
+  const inherited = Object.entries(process.env).filter(([name]) => (isolated ? HARMLESS.test(name) : !OWN.test(name)))
   return { ...Object.fromEntries(inherited), ...added }
 }

@@ -1,6 +1,6 @@
 import { StringDecoder } from 'node:string_decoder'
 import type { Logger } from 'pino'
-import { type CommandEnd, type CommandRun, runCommand } from './command.ts'
+import { type CommandEnd, type CommandRun, runCommand, type Shell } from './command.ts'
 import type { CommonConfig } from './config.ts'
 import type { HookAnswer } from './driver.ts'
 
@@ -20,6 +20,7 @@ export async function runHook(run: HookRun): Promise<HookAnswer & { readonly out
       output = (output + decoders[stream].write(chunk)).slice(-KEPT_OUTPUT)
     },
   })
+  output = run.redact?.(output) ?? output
   const lastLine = output.trimEnd().split('\n').at(-1) ?? ''
   const why = explain(ended, run)
   return { answer: answerOf(ended), reason: lastLine === '' ? why : `${why}: ${lastLine}`, output }
@@ -29,7 +30,7 @@ export async function runHook(run: HookRun): Promise<HookAnswer & { readonly out
 export async function askHook(
   name: 'ready' | 'drain' | 'undrain',
   hooks: CommonConfig['hooks'],
-  setting: Pick<HookRun, 'cwd' | 'env' | 'signal'>,
+  setting: Shell & Pick<HookRun, 'signal'>,
   log: Logger,
 ): Promise<HookAnswer> {
   const command = hooks[name]

@@ -6,22 +6,38 @@ import type { LayerConfig } from './config.ts'
 import type { Driver } from './driver.ts'
 import { createExecDriver } from './exec.ts'
 import { createInstanceDriver } from './instance.ts'
-import { createProcessDriver } from './process.ts'
 import { createServiceDriver } from './service.ts'
-import type { DriverInit } from './slotted.ts'
+import { createSupervisedDriver, type SupervisedInit } from './supervised.ts'
+import { configuredWorkload } from './workload.ts'
 
-export { type CommandEnd, type CommandRun, runCommand } from './command.ts'
-export { duration, type LayerConfig, layerSchema } from './config.ts'
-export { type Driver, flipFailure, type HookAnswer, type ProgramState, type SlotInfo } from './driver.ts'
+export { isRoot } from './accounts.ts'
+export { type CommandEnd, type CommandRun, runCommand, type Shell } from './command.ts'
+export { type LayerConfig, layerSchema } from './config.ts'
+export {
+  type ActiveSettings,
+  type Driver,
+  type FlipOptions,
+  flipFailure,
+  type HookAnswer,
+  type ProgramState,
+  type SlotInfo,
+} from './driver.ts'
 export { endForgotten } from './forgotten.ts'
 export { explain } from './hooks.ts'
 export { createLane, type Lane } from './lane.ts'
+export { PINNED_SETTINGS, readPins } from './pinned-settings.ts'
+export type { ProgramHost } from './runtime.ts'
+export { createRuntimes } from './runtimes.ts'
 export type { DriverInit, Kin } from './slotted.ts'
+export { releaseWorkload } from './workload.ts'
 
-export function createDriver(config: LayerConfig, init: DriverInit): Driver {
+/** Without `config` the layer runs releases, which bring their own settings. */
+export function createDriver(config: LayerConfig | undefined, init: SupervisedInit): Driver {
+  if (config === undefined) return createSupervisedDriver(undefined, init)
   switch (config.driver) {
     case 'process':
-      return createProcessDriver(config, init)
+    case 'container':
+      return createSupervisedDriver(configuredWorkload(config), init)
     case 'service':
       return createServiceDriver(config, init)
     case 'exec':

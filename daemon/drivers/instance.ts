@@ -6,6 +6,7 @@ import { type Digest, FleetError, type Health, type NodeId, toFleetError } from 
 import { createChecks } from './checks.ts'
 import type { InstanceConfig } from './config.ts'
 import type { Driver, HookAnswer } from './driver.ts'
+import { fixedSettings } from './driver.ts'
 import { askHook } from './hooks.ts'
 import { type InstanceFile, openInstanceFile } from './instance-record.ts'
 import { createLane } from './lane.ts'
@@ -26,7 +27,7 @@ const PATIENCE = 20_000
 export function createInstanceDriver(config: InstanceConfig, init: DriverInit): Driver {
   const { directory, layer, log } = init
   const kin = init.kin as Kin
-  const slots = createSlots(directory, config.keep)
+  const slots = createSlots(directory, () => config.keep)
   const life = new AbortController()
   const staging = createLane()
   const turns = createLane()
@@ -188,6 +189,9 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
         watch()
       }),
     settle: async () => undefined,
+    restoreSettings: async () => undefined,
+    settings: () => fixedSettings(config),
+    restartedFor: () => undefined,
 
     current: () => ({
       digest: made,

@@ -1,25 +1,16 @@
 import http from 'node:http'
 import https from 'node:https'
 import { connect } from 'node:net'
+import type { CheckConfig } from '../../protocol/index.ts'
 import { withDeadline } from '../time-limit.ts'
-import type { CheckConfig } from './config.ts'
+import type { Shell } from './command.ts'
 import { runHook } from './hooks.ts'
 
 /** Bytes of an answer that are read; what comes after them does not matter. */
 const MAX_BODY = 16 * 1024
 
-/** Where and with what the commands of a check run. */
-export interface ProbeSetting {
-  readonly cwd: string
-  readonly env: Readonly<Record<string, string>>
-}
-
 /** One look: resolves, never later than its timeout, with what is wrong in one sentence, or undefined when it passed. Never throws. */
-export async function probe(
-  check: CheckConfig,
-  { cwd, env }: ProbeSetting,
-  signal: AbortSignal,
-): Promise<string | undefined> {
+export async function probe(check: CheckConfig, shell: Shell, signal: AbortSignal): Promise<string | undefined> {
   const { timeout } = check
   if (check.http !== undefined) {
     const url = check.http
@@ -29,7 +20,7 @@ export async function probe(
     const target = check.tcp
     return withDeadline(signal, timeout, bounded => probeTcp(target, timeout, bounded))
   }
-  const result = await runHook({ command: check.exec!, cwd, env, timeout, signal })
+  const result = await runHook({ ...shell, command: check.exec!, timeout, signal })
   return result.answer === 'ok' ? undefined : `${check.exec}: ${result.reason}`
 }
 

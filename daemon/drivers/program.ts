@@ -6,6 +6,7 @@ import type { Logger } from 'pino'
 import { millis, type Random } from '../../protocol/index.ts'
 import { identify, isAlive, type ProcessIdentity } from '../state/index.ts'
 import { pause } from '../time-limit.ts'
+import type { Shell } from './command.ts'
 import type { ProgramState } from './driver.ts'
 import { environmentWith } from './environment.ts'
 import { isGroupAlive, signalGroup } from './process-group.ts'
@@ -18,10 +19,15 @@ const ADOPTED_POLL = 250
 /** Looks at whether a process group is gone: soon at first, as most programs end at once. Milliseconds. */
 const GONE_POLL = { first: 5, last: 100 }
 
-export interface ProgramSpec {
+export interface Invocation extends Pick<Shell, 'env' | 'isolated' | 'account'> {
+  /** The program and its arguments. */
   readonly command: readonly string[]
-  readonly env: Readonly<Record<string, string>>
+}
+
+export interface ProgramSpec {
   readonly cwd: string
+  /** Called before each start. If it rejects, the start has failed and is retried. */
+  invocation(): Promise<Invocation>
 }
 
 /** One program of this host and its watch. */
@@ -121,20 +127,23 @@ export function createProgram(init: {
       look()
     })
 
-  const launch = async (run: number, { command, env, cwd }: ProgramSpec): Promise<void> => {
+  const launch = async (run: number, { invocation, cwd }: ProgramSpec): Promise<void> => {
     const name = randomUUID()
     // A full disk must not keep the program down. Without a record a daemon that is killed could not adopt it: said, and risked.
     const recorded = (work: Promise<void>): Promise<void> =>
       work.catch(error => log.error({ err: error }, 'which process the program is could not be written down'))
     await recorded(record.begin(name, cwd))
-    const [file, ...args] = command
     let child: ChildProcess
     try {
+      const { command, env, isolated, account } = await invocation()
+      const [file, ...args] = command
       const descriptor = await output.open()
       try {
         child = spawn(file!, args, {
           cwd,
-          env: environmentWith({ ...env, [RUN_VARIABLE]: name }),
+          env: environmentWith({ ...env, [RUN_VARIABLE]: name }, isolated),
+          uid: account?.uid,
+          gid: account?.gid,
           stdio: ['ignore', descriptor, descriptor],
           detached: true,
         })

@@ -1,16 +1,13 @@
 import { randomUUID } from 'node:crypto'
-import { lstat, mkdir, readdir, readFile, rename, rm } from 'node:fs/promises'
+import { chmod, lstat, mkdir, readdir, readFile, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import * as z from 'zod'
-import { type Digest, FleetError, type Millis, parseDigest } from '../../protocol/index.ts'
+import { type Digest, FleetError, LIMITS, type Millis, parseDigest } from '../../protocol/index.ts'
 import { type SlotMark, slotMarkSchema } from '../../rollout/index.ts'
 import { syncDirectory, writeDurably } from '../state/index.ts'
 import type { SlotInfo } from './driver.ts'
 import { createLane } from './lane.ts'
 import { seal, unseal } from './slot-tree.ts'
-
-/** More slots than this have no name. `keep` in the configuration stays below it. */
-export const MAX_SLOTS = 9
 
 const MAX_MARKS = 16
 
@@ -61,13 +58,19 @@ export interface Slots {
   }
   /** The slot that holds the image: one without marks where there is one. */
   find(image: Digest): string | undefined
+  /** The directory of the slot that `find` gives. */
+  directoryOf(image: Digest): string | undefined
+  /** Empties every slot but the current one. */
+  clearOthers(): Promise<void>
   /** Sets the marks of the current slot. On disk when it resolves. */
   mark(change: (marks: readonly SlotMark[]) => readonly SlotMark[]): Promise<void>
   list(): readonly SlotInfo[]
 }
 
-export function createSlots(directory: string, keep: number): Slots {
-  const names = Array.from({ length: Math.min(keep + 1, MAX_SLOTS) }, (_, index) => String.fromCharCode(97 + index))
+/** `keep`: how many slots stay besides the current one. */
+export function createSlots(directory: string, keep: () => number): Slots {
+  const names = (): string[] =>
+    Array.from({ length: Math.min(keep() + 1, LIMITS.slots) }, (_, index) => String.fromCharCode(97 + index))
   const file = join(directory, 'slots.json')
   const root = join(directory, 'slots')
   const path = (slot: string): string => join(root, slot)
@@ -108,6 +111,18 @@ export function createSlots(directory: string, keep: number): Slots {
 
   return {
     find,
+    directoryOf(image) {
+      const slot = find(image)
+      return slot === undefined ? undefined : path(slot)
+    },
+    async clearOthers() {
+      let others: string[] = []
+      await commit(now => {
+        others = Object.keys(now.slots).filter(slot => slot !== now.current)
+        return others.reduce(without, now)
+      })
+      for (const slot of others) await remove(slot)
+    },
     current: () => ({
       digest: held(state.current),
       slot: state.current ?? undefined,
@@ -117,7 +132,7 @@ export function createSlots(directory: string, keep: number): Slots {
       marks: state.current === null ? [] : (state.slots[state.current]?.marks ?? []),
     }),
     list: () =>
-      [...new Set([...names, ...Object.keys(state.slots)])].sort().map(name => {
+      [...new Set([...names(), ...Object.keys(state.slots)])].sort().map(name => {
         const digest = held(name)
         if (digest === undefined) return { name, digest, role: 'empty' }
         return {
@@ -142,7 +157,7 @@ export function createSlots(directory: string, keep: number): Slots {
     async sweep() {
       await commit(now =>
         Object.keys(now.slots)
-          .filter(slot => !names.includes(slot) && slot !== now.current && slot !== now.previous)
+          .filter(slot => !names().includes(slot) && slot !== now.current && slot !== now.previous)
           .reduce(without, now),
       )
       const left: string[] = []
@@ -159,13 +174,15 @@ export function createSlots(directory: string, keep: number): Slots {
       if (holding(image).some(isClean)) return
       // Said to be empty before it is touched, and to be full only after all of it is on disk.
       await commit(now => {
-        filling = victim(names, now)
+        filling = victim(names(), now)
         return without(now, filling)
       })
       const slot = filling!
       try {
         await remove(slot)
-        await mkdir(path(slot), { mode: 0o755 })
+        await mkdir(path(slot))
+        // Whatever the umask is: the program may run as another user.
+        for (const each of [root, path(slot)]) await chmod(each, 0o755)
         await unpack(path(slot))
         await seal(path(slot), signal)
         await syncDirectory(root)

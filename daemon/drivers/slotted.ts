@@ -1,4 +1,5 @@
-import { mkdir } from 'node:fs/promises'
+import { mkdir, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import type { Logger } from 'pino'
 import {
   type Digest,
@@ -9,9 +10,12 @@ import {
   type NodeId,
   type Random,
 } from '../../protocol/index.ts'
-import { createChecks } from './checks.ts'
+import { writeDurably } from '../state/index.ts'
+import { type Checks, createChecks } from './checks.ts'
+import type { Shell } from './command.ts'
 import type { CommonConfig } from './config.ts'
-import type { Driver, HookAnswer, ProgramState } from './driver.ts'
+import type { ActiveSettings, Driver, FlipOptions, HookAnswer, ProgramState } from './driver.ts'
+import { fixedSettings } from './driver.ts'
 import { askHook } from './hooks.ts'
 import { createLane } from './lane.ts'
 import { makeWritable } from './slot-tree.ts'
@@ -67,7 +71,9 @@ export interface Runner {
   /** Runs what is current afresh. */
   restart(): Promise<void>
   /** Makes the slot with this image current, by `slots.use`, and runs it. A slot holds it. */
-  flip(image: Digest, signal: AbortSignal, within: number): Promise<void>
+  flip(image: Digest, signal: AbortSignal, options: FlipOptions): Promise<void>
+  /** For a runner whose settings depend on the image. Without it, the layer's configuration always applies. */
+  readonly perImage?: PerImageSettings
   settle?(failed: boolean): Promise<void>
   /** Ends what a flip has begun and not done: `image` is still current, and is to stay. */
   mend?(image: Digest): Promise<void>
@@ -78,13 +84,28 @@ export interface Runner {
   output(bytes: number): Promise<string>
 }
 
+export interface PerImageSettings {
+  /** Those of the current slot. */
+  active(): ActiveSettings & Pick<CommonConfig, 'checks' | 'hooks' | 'keep'>
+  /** How hooks and checks about `image` run. Undefined until the program's user and secrets were found. */
+  shell(image: Digest): Shell | undefined
+  /** Rejects if this host cannot run the image, before a slot is given up for it. */
+  verify(image: Digest, signal: AbortSignal): Promise<void>
+  restore(): Promise<void>
+  healthChanged(health: Health): void
+}
+
 /** What a runner is given. */
 export interface Surroundings {
   readonly slots: Slots
-  /** Of commands about an image. */
+  /** The FLEET_ variables that describe the layer, for commands about an image. */
+  variables(image: Digest | undefined): Record<string, string>
+  /** The same, and the `env` of the layer's configuration. */
   environment(image: Digest | undefined): Record<string, string>
   /** `state` says something else than before. */
   changed(): void
+  /** Runs a step that the runner starts by itself, after those that are under way. */
+  inTurn(step: () => Promise<void>): Promise<void>
 }
 
 /** The part of a driver that is the same for all: slots, staging, hooks, checks, and that one step waits for the other. */
@@ -94,7 +115,7 @@ export function createSlotted(
   createRunner: (surroundings: Surroundings) => Runner,
 ): Driver {
   const { directory, layer, log } = init
-  const slots = createSlots(directory, config.keep)
+  const slots = createSlots(directory, () => active().keep)
   const life = new AbortController()
   // Fetching and unpacking may take an hour; going back must not wait for it.
   const staging = createLane()
@@ -102,31 +123,56 @@ export function createSlotted(
   let listener: () => void = () => undefined
   let checkedRun: number | undefined
 
-  const environment = (image: Digest | undefined): Record<string, string> => ({
-    ...config.env,
+  const restartFile = join(directory, 'restarted-for')
+  let restartedFor: Digest | undefined
+
+  const variables = (image: Digest | undefined): Record<string, string> => ({
     FLEET_NODE: init.node,
     FLEET_LAYER: layer,
     FLEET_IMAGE: image ?? '',
     FLEET_IMAGE_CURRENT: slots.current().digest ?? '',
     FLEET_SLOT: slots.current().slot ?? '',
   })
+  const environment = (image: Digest | undefined): Record<string, string> => ({ ...config.env, ...variables(image) })
 
-  const checks = createChecks(config.checks, () => listener())
+  const configured = { ...config, ...fixedSettings(config) }
+  const active: PerImageSettings['active'] = () => runner.perImage?.active() ?? configured
+  const shellFor = (image: Digest, cwd: string): Shell | undefined =>
+    runner.perImage === undefined ? { cwd, env: environment(image) } : runner.perImage.shell(image)
+
+  const health: Driver['health'] = () => {
+    if (slots.current().digest === undefined) return { health: 'unknown', reason: 'nothing is installed' }
+    const { state, reason } = runner.state()
+    if (state !== 'running') return { health: 'failing', reason }
+    return checks?.health() ?? { health: 'unknown', reason: "its checks cannot run; see the daemon's log" }
+  }
+  const notify = (): void => {
+    runner.perImage?.healthChanged(health().health)
+    listener()
+  }
+
+  let checks: Checks | undefined
   const runner = createRunner({
     slots,
+    variables,
     environment,
+    inTurn: step => inTurn(undefined, step),
     changed() {
       const { state, run } = runner.state()
       const { directory: cwd, digest } = slots.current()
-      // What was seen of an earlier run says nothing of this one.
-      if (state !== 'running') {
-        checks.stop()
+      // The results of an earlier run say nothing about this one.
+      if (state !== 'running' || run !== checkedRun) {
+        checks?.stop()
+        checks = undefined
         checkedRun = undefined
-      } else if (run !== checkedRun && cwd !== undefined) {
-        checkedRun = run
-        checks.reset({ cwd, env: environment(digest) })
       }
-      listener()
+      const shell = cwd === undefined || digest === undefined ? undefined : shellFor(digest, cwd)
+      if (state === 'running' && checks === undefined && shell !== undefined) {
+        checkedRun = run
+        checks = createChecks(active().checks, notify)
+        checks.reset(shell)
+      }
+      notify()
     },
   })
 
@@ -141,13 +187,16 @@ export function createSlotted(
   const hook = async (name: 'ready' | 'drain' | 'undrain', image: Digest, signal: AbortSignal): Promise<HookAnswer> => {
     const { directory: cwd } = slots.current()
     if (cwd === undefined) return { answer: 'ok', reason: 'nothing is installed yet' }
-    return askHook(name, config.hooks, { cwd, env: environment(image), signal }, log)
+    const shell = shellFor(image, cwd)
+    if (shell === undefined) return { answer: 'ok', reason: 'the program cannot be started, so it has no hooks' }
+    return askHook(name, active().hooks, { ...shell, signal }, log)
   }
 
   return {
     start: () =>
       inTurn(undefined, async () => {
         await mkdir(directory, { recursive: true, mode: 0o755 })
+        restartedFor = (await readFile(restartFile, 'utf8').catch(() => undefined)) as Digest | undefined
         for (const slot of await slots.load()) {
           log.error({ slot }, `slot ${slot} of layer ${layer} is gone from ${directory}; it counts as empty`)
         }
@@ -160,7 +209,7 @@ export function createSlotted(
       life.abort()
       await staging(async () => undefined)
       await turns(async () => {
-        checks.stop()
+        checks?.stop()
         await runner.stop(leaveRunning)
       })
     },
@@ -173,6 +222,7 @@ export function createSlotted(
         for (const end of ends) end.addEventListener('abort', abort, { once: true })
         try {
           for (const end of ends) end.throwIfAborted()
+          await runner.perImage?.verify(digest, either.signal)
           const fill = async (target: string): Promise<void> => {
             await unpack(target, either.signal)
             await runner.prepare?.(digest, target, either.signal)
@@ -190,21 +240,30 @@ export function createSlotted(
       inTurn(signal, async () => {
         const { digest } = slots.current()
         if (digest !== undefined) await runner.mend?.(digest)
-        if (config.hooks.undrain !== undefined && digest !== undefined) {
+        const { hooks } = active()
+        if (hooks.undrain !== undefined && digest !== undefined) {
           const { answer, reason } = await hook('undrain', digest, signal)
           if (answer !== 'ok') throw new FleetError('unavailable', reason)
-        } else if (config.hooks.drain !== undefined && digest !== undefined) await runner.restart()
+        } else if (hooks.drain !== undefined && digest !== undefined) await runner.restart()
       }),
 
-    flip: (image, signal, within = 0) =>
+    flip: (image, signal, options = {}) =>
       inTurn(signal, async () => {
         if (slots.find(image) === undefined) {
           const name = `image ${image.slice(0, 12)}`
           throw new FleetError('not-found', `no slot of layer ${layer} holds ${name}; it has to be staged first`)
         }
-        if (slots.current().slot === slots.find(image) && runner.state().state === 'running') return
-        await runner.flip(image, signal, within)
+        const { keepSettings = false, restartFor = restartedFor } = options
+        const runs = slots.current().slot === slots.find(image) && runner.state().state === 'running'
+        if (!runs || (active().changed && !keepSettings)) await runner.flip(image, signal, options)
+        else if (restartFor !== restartedFor) await runner.restart()
+        if (restartFor === undefined || restartFor === restartedFor) return
+        await writeDurably(restartFile, restartFor)
+        restartedFor = restartFor
       }),
+    restoreSettings: () => inTurn(undefined, async () => runner.perImage?.restore()),
+    settings: active,
+    restartedFor: () => restartedFor,
     settle: (failed = false) => inTurn(undefined, async () => runner.settle?.(failed)),
 
     current: () => slots.current(),
@@ -221,11 +280,7 @@ export function createSlotted(
       const { state, reason, pid } = runner.state()
       return { state, reason, pid }
     },
-    health() {
-      if (slots.current().digest === undefined) return { health: 'unknown', reason: 'nothing is installed' }
-      const { state, reason } = runner.state()
-      return state === 'running' ? checks.health() : { health: 'failing', reason }
-    },
+    health,
     onHealth(next) {
       listener = next
       next()

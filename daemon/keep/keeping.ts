@@ -30,8 +30,6 @@ const LONGEST_HOTFIX = 7 * 86_400_000
 export interface KeptSlot {
   readonly name: string
   readonly driver: Driver
-  readonly drift: { readonly every: number; readonly ignore: readonly string[] }
-  readonly maxAge: number | undefined
   labelOf(): string | null
   /** The marks of its slot have changed. */
   marked(): void
@@ -39,7 +37,8 @@ export interface KeptSlot {
 
 /** Looks after what runs: compares slots with their images, ages them, and marks them when an operator says so. It replaces nothing itself. */
 export interface Keeping {
-  start(): void
+  /** Begins to watch a slot, or takes up its new settings. */
+  watch(slot: KeptSlot): void
   /** Marks what a layer runs, so that it is put in place afresh. Throws `not-found` where nothing is installed. */
   mark(layer: string, mark: Omit<SlotMark, 'at'>): Promise<void>
   /** Carries out an operator's order, which was found to be one, to be for this node, and to be about what it runs. Throws `refused` or `not-found`. */
@@ -57,7 +56,6 @@ export interface Keeping {
 export function createKeeping(init: {
   readonly node: NodeId
   readonly name: string
-  readonly slots: readonly KeptSlot[]
   readonly store: ImageStore
   readonly note: Noting
   /** Keeps an image from being collected while the work goes on. */
@@ -68,7 +66,8 @@ export function createKeeping(init: {
   readonly random: Random
   readonly log: Logger
 }): Keeping {
-  const { node, slots, note, now, latest, log } = init
+  const slots: KeptSlot[] = []
+  const { node, note, now, latest, log } = init
   const stopping = new AbortController()
   const one = pLimit(1)
   const compared = new Map<string, NonNullable<KeptLayer['compared']>>()
@@ -101,7 +100,7 @@ export function createKeeping(init: {
         const drift = await init.during(digest, () =>
           driftOf(init.store, digest, directory, {
             signal,
-            ignore: slot.drift.ignore,
+            ignore: slot.driver.settings().drift.ignore,
             pace: createReadPace(RATE, signal),
           }),
         )
@@ -111,10 +110,14 @@ export function createKeeping(init: {
         compared.set(slot.name, { at: now(), ...drift, differences: [...drift.differences], error: null })
         if (drift.total === 0) return
         const some = drift.differences.slice(0, 4).map(({ path, what }) => `${path} (${what})`)
+        const writes = drift.differences.some(({ what }) => what === 'extra')
+        const advice = writes
+          ? '; a program keeps its data in $FLEET_DATA, and scratch files in its "writable" paths'
+          : ''
         const more = drift.total > some.length ? ` and ${drift.total - some.length} more` : ''
         await mark(slot, {
           why: 'drift',
-          reason: `slot ${name} differs from its image: ${some.join(', ')}${more}`.slice(0, 1024),
+          reason: `slot ${name} differs from its image: ${some.join(', ')}${more}${advice}`.slice(0, 1024),
           by: '',
           due: millis(0),
         })
@@ -129,8 +132,9 @@ export function createKeeping(init: {
 
   const until = (slot: KeptSlot): Millis | null => {
     const { since, digest } = slot.driver.current()
-    if (slot.maxAge === undefined || since === undefined || digest === undefined) return null
-    return tooOldAt(since, slot.maxAge, node, slot.name)
+    const { maxAge } = slot.driver.settings()
+    if (maxAge === undefined || since === undefined || digest === undefined) return null
+    return tooOldAt(since, maxAge, node, slot.name)
   }
 
   const ageOf = async (slot: KeptSlot): Promise<void> => {
@@ -149,7 +153,7 @@ export function createKeeping(init: {
     await ageOf(slot)
     if (now() >= nextScan.get(slot.name)!) {
       await compare(slot, stopping.signal)
-      nextScan.set(slot.name, now() + slot.drift.every)
+      nextScan.set(slot.name, now() + slot.driver.settings().drift.every)
     }
   }
   const schedule = (slot: KeptSlot): void => {
@@ -164,6 +168,7 @@ export function createKeeping(init: {
           .finally(() => schedule(slot)),
       Math.min(LOOK_AGAIN, Math.max(1_000, next - now())),
     )
+    clearTimeout(timers.get(slot.name))
     timers.set(slot.name, timer.unref())
   }
 
@@ -191,12 +196,12 @@ export function createKeeping(init: {
   }
 
   return {
-    start() {
-      for (const slot of slots) {
-        // Nodes that were started together do not read all their disks together.
-        nextScan.set(slot.name, now() + init.random.int(slot.drift.every))
-        schedule(slot)
-      }
+    watch(slot) {
+      if (!slots.includes(slot)) slots.push(slot)
+      // Nodes that were started together do not read all their disks together.
+      const soon = now() + init.random.int(slot.driver.settings().drift.every)
+      nextScan.set(slot.name, Math.min(soon, nextScan.get(slot.name) ?? soon))
+      schedule(slot)
     },
     mark: async (layer, added) => mark(slotOf(layer), added),
     async order({ body, signers }) {
@@ -235,7 +240,7 @@ export function createKeeping(init: {
       for (const slot of slots) await compare(slot, either)
     },
     async evidence(layer, cause, reason, signal) {
-      const { driver, labelOf, drift: config } = slots.find(({ name }) => name === layer)!
+      const { driver, labelOf } = slots.find(({ name }) => name === layer)!
       const { digest, directory, slot } = driver.current()
       if (digest === undefined || (driver.surge === undefined && slot === undefined)) return undefined
       let drift: Evidence['drift'] = null
@@ -244,7 +249,7 @@ export function createKeeping(init: {
           .during(digest, () =>
             driftOf(init.store, digest, directory, {
               signal,
-              ignore: config.ignore,
+              ignore: driver.settings().drift.ignore,
               pace: createReadPace(RATE, signal),
             }),
           )

@@ -8,9 +8,10 @@ const decode = PublicKey.decode
  * claims, so seven bytes from a stranger can cost gigabytes (js-libp2p pull request 3587). Noise handshakes, peer ids from
  * mDNS and relay records all pass through this one function, and the library has no hook before it.
  */
-PublicKey.decode = (bytes, options) => {
+const decodeEd25519: typeof decode = (bytes, options) => {
   const key = decode(bytes, options)
   if (key.Type !== KeyType.Ed25519)
     throw new Error(`only Ed25519 keys are accepted, not ${key.Type ?? 'an unknown type'}`)
   return key
 }
+Object.assign(PublicKey, { decode: decodeEd25519 })

@@ -1,6 +1,7 @@
 import * as z from 'zod'
-import { fields, LIMITS, serviceName } from '../../protocol/index.ts'
-import { checkFields, commandLine, duration, longDuration } from '../drivers/config.ts'
+import { fields, LIMITS, serviceName, settings } from '../../protocol/index.ts'
+
+const { checkFields, commandLine, duration, longDuration } = settings
 
 const repairSchema = z.strictObject({
   /** A shell command line. How it ends is written down; whether it helped, the check says. */

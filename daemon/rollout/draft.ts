@@ -1,4 +1,4 @@
-import type { Coordination, Digest, NodeId } from '../../protocol/index.ts'
+import type { Coordination, Digest, LayerStatus, NodeId } from '../../protocol/index.ts'
 import { type LedgerValue, settled } from '../../rollout/index.ts'
 import type { MemberLookup } from './member-lookup.ts'
 
@@ -45,25 +45,32 @@ export interface Scope {
   /** Tags that a member must have, as regular expressions. */
   readonly select: Readonly<Record<string, string>>
   readonly coordination: Coordination
+  /** Set for a release, for which a selected host creates the layer if it lacks it. */
+  readonly release?: { selects(tags: Member['tags']): boolean } | undefined
 }
+
+const EMPTY_LAYER: Pick<LayerStatus, 'digest' | 'version' | 'surges'> = { digest: null, version: null }
 
 /** What a plan for this layer would be, if it were signed now. */
 export function draftOf(
   ledger: LedgerValue,
-  { layer, select, coordination }: Scope,
+  { layer, select, coordination, release }: Scope,
   members: ReturnType<MemberLookup['all']>,
 ): Draft {
   const value = settled(ledger)
   const { group } = value
   const patterns = Object.entries(select).map(([key, pattern]) => [key, new RegExp(`^(?:${pattern})$`)] as const)
+  const isSelected = (tags: Member['tags']): boolean =>
+    patterns.every(([key, pattern]) => pattern.test(tags[key] ?? '')) && (release?.selects(tags) ?? true)
   const isDrained = (id: NodeId): boolean => value.permits.some(({ node, kind }) => node === id && kind === 'drain')
   const roster: Draft['roster'][number][] = []
   const excluded: Draft['excluded'][number][] = []
   let unselected = 0
   for (const member of members) {
     if (member.group !== group || member.status === 'left') continue
-    const running = member.layers.find(status => status.layer === layer)
-    if (!patterns.every(([key, pattern]) => pattern.test(member.tags[key] ?? ''))) {
+    const canCreate = release !== undefined && member.features.includes('releases')
+    const running = member.layers.find(status => status.layer === layer) ?? (canCreate ? EMPTY_LAYER : undefined)
+    if (!isSelected(member.tags)) {
       if (running !== undefined && !value.fenced.includes(member.id)) unselected += 1
       continue
     }

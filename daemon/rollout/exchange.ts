@@ -1,8 +1,9 @@
 import { type Digest, type Millis, toFleetError } from '../../protocol/index.ts'
 import type { ReplacementInput } from '../../rollout/index.ts'
-import { flipFailure } from '../drivers/index.ts'
+import { type Driver, type FlipOptions, flipFailure, type HookAnswer } from '../drivers/index.ts'
 import { timeLimit } from '../time-limit.ts'
 import type { LayerInit, Standing } from './layer-init.ts'
+import { restartPlanOf } from './layer-mark.ts'
 import type { LayerNotes } from './layer-notes.ts'
 
 /** How long a node that goes back may take to keep what it leaves behind. Milliseconds. */
@@ -22,13 +23,12 @@ export interface Exchange {
   retire(): Promise<ReplacementInput | undefined>
 }
 
-/** `onOther`: another slot is current. */
 export function createExchange(
   init: LayerInit,
   standing: Readonly<Standing>,
   notes: LayerNotes,
   keepMarked: (signal: AbortSignal) => Promise<void>,
-  onOther: () => void,
+  onFlipped: () => void,
   signal: AbortSignal,
 ): Exchange {
   const { layer, node, driver, now, log } = init
@@ -42,10 +42,13 @@ export function createExchange(
         await init.quiesce(signal)
       // A hook that was busy is asked again, and nobody has come in the meantime.
       quiet = token
-      return { type: 'drained', ...(await driver.drain(image, signal)) }
+      return { type: 'drained', ...forced(await driver.drain(image, signal), driver, standing) }
     },
     async undrain() {
       try {
+        const { bound } = standing
+        if (bound?.act === 'replace' && bound.reconfigures === true && bound.failure !== null)
+          await driver.restoreSettings()
         await driver.undrain(signal)
         return { type: 'undrained' }
       } catch (error) {
@@ -61,12 +64,10 @@ export function createExchange(
         // What is not well is seen for the last time: its slot is given up, and with it how its program ended.
         if (standing.bound?.act === 'replace' && standing.bound.failure !== null)
           await init.witness('failed', standing.bound.failure, timeLimit(WITNESS))
-        await driver.flip(image, signal, standing.bound?.act === 'replace' ? standing.bound.deadline : 0)
+        await driver.flip(image, signal, flipOptions(standing, layer))
         notes.flipped(image, from)
-        if (driver.current().slot !== slot) {
-          notes.unmarked(marks)
-          onOther()
-        }
+        if (driver.current().slot !== slot) notes.unmarked(marks)
+        onFlipped()
         return { type: 'flipped', image }
       } catch (error) {
         return { type: 'flip-failed', image, ...flipFailure(error) }
@@ -91,4 +92,22 @@ export function createExchange(
       }
     },
   }
+}
+
+/** Only a step forward applies the configured run settings. Going back, or repairing a slot, keeps those that the image had. */
+function flipOptions({ bound, plan }: Readonly<Standing>, layer: string): FlipOptions {
+  if (bound?.act !== 'replace') return {}
+  const own = plan?.id === bound.plan ? plan : undefined
+  const isForward = bound.kind === 'replace' && bound.failure === null
+  return {
+    within: bound.deadline,
+    keepSettings: !isForward || own?.body.purpose === 'rollback',
+    restartFor: isForward ? restartPlanOf(own, layer) : undefined,
+  }
+}
+
+/** The hooks of a release can only be fixed by another release, which they would block. A forced plan overrides them. */
+export function forced(hook: HookAnswer, driver: Driver, { plan }: Readonly<Standing>): HookAnswer {
+  const isOverridden = hook.answer === 'failed' && plan?.body.force === true && driver.settings().fromRelease
+  return isOverridden ? { ...hook, answer: 'ok' } : hook
 }

@@ -21,9 +21,10 @@ export function createExplanations(init: {
   const explainSelf = (): string => {
     const drain = drains.report()
     if (drain !== null) return drainText(drain)
-    return layers.length === 0
+    const present = layers.filter(layer => !layer.isGone())
+    return present.length === 0
       ? 'it has no layers to replace'
-      : layers.map(layer => `${layer.name}: ${layer.explain()}`).join('; ')
+      : present.map(layer => `${layer.name}: ${layer.explain()}`).join('; ')
   }
   network.serve(SERVICE, () => encode(explainSelf()))
 

@@ -19,6 +19,8 @@ export interface LayerInit {
   persistIntent(intent: Intent | null): Promise<void>
   /** Brings all of the image to this host, verified. */
   fetch(image: Digest, signal: AbortSignal, progress: (fraction: number) => void): Promise<void>
+  /** Throws `unauthorized` unless those who signed the image, and the plan, may run it in this layer. */
+  authorize(image: Digest, plan: Statement<Plan> | undefined): void
   /** Unpacks an image that is here into the directory. */
   unpack(image: Digest, directory: string, signal: AbortSignal): Promise<void>
   /** Members of the group that this node believes to be down, or ill as well where it is only `renewing` what it runs: they count against the budget. */

@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import {
   type Digest,
   type Health,
+  type HostProgress,
   type LayerStatus,
   type Plan,
   type Statement,
@@ -12,17 +13,18 @@ import {
   createReplacement,
   type Intent,
   type LedgerValue,
-  markOf,
   nextDue,
   type Permit,
   type ReplacementEffect,
   type ReplacementInput,
 } from '../../rollout/index.ts'
 import type { HookAnswer } from '../drivers/index.ts'
-import { createExchange } from './exchange.ts'
+import { createExchange, forced } from './exchange.ts'
 import type { LayerInit, Standing } from './layer-init.ts'
 import { createLayerLedger } from './layer-ledger.ts'
+import { markOfLayer, restartPlanOf } from './layer-mark.ts'
 import { createLayerNotes } from './layer-notes.ts'
+import { createLayerProgress } from './layer-progress.ts'
 import { createMarkedSlot } from './marked-slot.ts'
 import { createStaging } from './staging.ts'
 
@@ -41,6 +43,10 @@ export interface Layer {
   status(): LayerStatus
   health(): { health: Health; reason: string }
   explain(): string
+  /** What it has done for its group's newest plan. */
+  progress(): { readonly plan: Digest | null; readonly progress: HostProgress }
+  /** It was made for a release, and has nothing to run: the host no longer reports it. */
+  isGone(): boolean
   /** The marks of its slot have changed, or the time of one has come. */
   marked(): void
   /** The operators' leave to replace this host, or whether it is needed, may have changed. */
@@ -69,7 +75,7 @@ export function createLayer(init: LayerInit): Layer {
     surges: driver.surge !== undefined,
     current: driver.current().digest ?? null,
     intent: init.intent,
-    mark: markOf(driver.current().marks, now()),
+    mark: markOfLayer(driver, undefined, now()),
     random: init.random,
   })
   const stopping = new AbortController()
@@ -104,7 +110,7 @@ export function createLayer(init: LayerInit): Layer {
     clearTimeout(due)
     const next = nextDue(marks, now())
     if (next !== undefined) due = setTimeout(look, Math.min(LOOK_AGAIN, next - now())).unref()
-    input({ type: 'marked', mark: markOf(marks, now()) })
+    input({ type: 'marked', mark: markOfLayer(driver, restartPlanOf(standing.plan, layer), now()) })
     init.onChange()
   }
   const consentChanged = (): void => {
@@ -118,13 +124,14 @@ export function createLayer(init: LayerInit): Layer {
   const standing: Standing = { bound: init.intent, plan: undefined, seated: {} }
   const notes = createLayerNotes(init, standing)
   const keepMarked = createMarkedSlot(init)
-  const staging = createStaging(init, notes, keepMarked, signal)
+  const progress = createLayerProgress(driver, now)
+  const staging = createStaging(init, standing, { notes, progress, keepMarked }, signal)
   const ledger = createLayerLedger(init, standing, notes, signal)
-  const onOther = (): void => {
+  const onFlipped = (): void => {
     look()
     init.onFlip()
   }
-  const exchange = createExchange(init, standing, notes, keepMarked, onOther, signal)
+  const exchange = createExchange(init, standing, notes, keepMarked, onFlipped, signal)
 
   /** The slot that was last said to stay. */
   let settled: string | undefined
@@ -154,6 +161,7 @@ export function createLayer(init: LayerInit): Layer {
       case 'state':
         state = effect.state
         reason = effect.reason
+        progress.entered(state, reason)
         log.info({ layer, state, token: machine.view().token ?? undefined, reason }, `layer ${layer}: ${reason}`)
         init.onChange()
         return
@@ -165,7 +173,10 @@ export function createLayer(init: LayerInit): Layer {
           return result
         })
       case 'ask-ready':
-        return own(async () => ({ type: 'ready', ...(await driver.ready(effect.image, signal)) }))
+        return own(async () => ({
+          type: 'ready',
+          ...forced(await driver.ready(effect.image, signal), driver, standing),
+        }))
       case 'ask-permit':
         return own(() => askPermit(effect.renew))
       case 'persist-intent':
@@ -177,7 +188,10 @@ export function createLayer(init: LayerInit): Layer {
       case 'reread':
         return own(() => ledger.reread(machine.view().token, effect.asked))
       case 'flip':
-        return own(() => exchange.flip(effect.image, effect.actBy))
+        return own(async () => {
+          await progress.flipping()
+          return exchange.flip(effect.image, effect.actBy)
+        })
       case 'confirm':
         return own(exchange.confirm)
       case 'release':
@@ -186,7 +200,10 @@ export function createLayer(init: LayerInit): Layer {
         return own(() => ledger.tell(effect))
       case 'unwell':
         log.warn({ layer, reason: effect.reason }, `layer ${layer}: not well since its replacement: ${effect.reason}`)
-        return own(() => ledger.tell({ ...effect, reason: effect.reason.slice(0, 512) }))
+        return own(async () => {
+          await progress.failed(effect.reason)
+          return ledger.tell({ ...effect, reason: effect.reason.slice(0, 512) })
+        })
       case 'retire':
         return own(exchange.retire)
       default:
@@ -204,6 +221,8 @@ export function createLayer(init: LayerInit): Layer {
   const persist = async (intent: Intent | null): Promise<ReplacementInput | undefined> => {
     try {
       if (intent === null) await driver.settle()
+      const failure = failureIn(intent)
+      if (failure !== null) await progress.failed(failure)
       await init.persistIntent(intent)
       standing.bound = intent
       return intent === null ? undefined : { type: 'intent-persisted' }
@@ -241,7 +260,12 @@ export function createLayer(init: LayerInit): Layer {
       await Promise.allSettled(running)
     },
     observe(value, plan) {
+      const isNew = plan?.id !== standing.plan?.id
       standing.plan = plan
+      if (isNew) {
+        progress.reset()
+        input({ type: 'marked', mark: markOfLayer(driver, restartPlanOf(plan, layer), now()) })
+      }
       consentChanged()
       const seat = init.seat(plan)
       standing.seated = seat === undefined ? {} : { seat }
@@ -249,9 +273,17 @@ export function createLayer(init: LayerInit): Layer {
     },
     status() {
       const digest = driver.current().digest ?? null
-      const surges = driver.surge === undefined ? {} : ({ surges: true } as const)
-      const progress = staging.progress()
-      return { layer, digest, version: digest === null ? null : init.labelOf(digest), state, progress, ...surges }
+      return {
+        ...{ layer, digest, state, progress: staging.progress(), health: driver.health().health },
+        version: digest === null ? null : init.labelOf(digest),
+        ...(driver.surge === undefined ? {} : { surges: true }),
+        ...(driver.settings().changed ? { settingsChanged: true } : {}),
+      }
+    },
+    progress: () => ({ plan: standing.plan?.id ?? null, progress: progress.report() }),
+    isGone() {
+      const { fromRelease, undeployed } = driver.settings()
+      return fromRelease && (undeployed || driver.current().digest === undefined) && machine.view().stage === 'idle'
     },
     health: () => driver.health(),
     marked: look,
@@ -262,7 +294,7 @@ export function createLayer(init: LayerInit): Layer {
     giveBack(permit) {
       if (turns.take(layer) === undefined) input({ type: 'forgotten', permit })
     },
-    explain: () => machine.view().waitingFor || reason,
+    explain: () => progress.report().problem ?? (machine.view().waitingFor || reason),
     async drain(signal) {
       const { digest } = driver.current()
       return digest === undefined ? { answer: 'ok', reason: 'nothing is installed yet' } : driver.drain(digest, signal)
@@ -270,4 +302,9 @@ export function createLayer(init: LayerInit): Layer {
     undrain: signal => driver.undrain(signal),
     wanted: () => machine.view().wanted,
   }
+}
+
+function failureIn(intent: Intent | null): string | null {
+  if (intent?.act === 'release') return intent.outcome === 'rolledback' ? intent.reason : null
+  return intent?.failure ?? null
 }

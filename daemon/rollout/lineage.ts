@@ -1,4 +1,5 @@
-import type { Digest, Manifest, RolloutDraft } from '../../protocol/index.ts'
+import { type Digest, fields, type Manifest, type RolloutDraft } from '../../protocol/index.ts'
+import type { StoredImage } from '../../rollout/index.ts'
 import type { Images } from '../images/index.ts'
 import { timeLimit } from '../time-limit.ts'
 import type { Draft } from './draft.ts'
@@ -18,6 +19,17 @@ export const lineageOf = (
       return { image, version, barrier: manifest?.barrier ?? false, reversible: manifest?.reversible ?? null }
     }),
   )
+
+/** An image of this host, or one that a peer has if `reference` is a whole digest. Throws `not-found` or `conflict`. */
+export async function findImage(
+  images: Pick<Images, 'get' | 'learn' | 'resolve'>,
+  reference: string,
+  signal: AbortSignal,
+): Promise<StoredImage> {
+  const digest = fields.digest.safeParse(reference).data
+  if (digest !== undefined) await manifestOf(images, digest, signal)
+  return images.resolve(reference)
+}
 
 async function manifestOf(
   images: Pick<Images, 'get' | 'learn'>,

@@ -11,6 +11,7 @@ export interface MemberLookup {
     zone: string
     tags: Record<string, string>
     class: string
+    features: readonly string[]
     layers: readonly LayerStatus[]
     taint: readonly string[]
     addresses: readonly string[]

@@ -82,6 +82,8 @@ export interface RolloutsInit {
   readonly plans: Plans
   readonly local: Local
   readonly layers: readonly Layer[]
+  /** The ledger that is in force on this host says this. */
+  readonly onRuling: (value: LedgerValue, plan: Statement<Plan> | undefined) => void
   readonly drains: Pick<Drains, 'observe' | 'report'>
   readonly members: MemberLookup
   readonly group: () => string
@@ -152,7 +154,7 @@ export function createRollouts(init: RolloutsInit): Rollouts {
     const ruling = local.ruling()
     if (ruling === undefined) return
     tell(ruling.value, ruling.plan)
-    for (const layer of layers) layer.observe(ruling.value, ruling.plan)
+    init.onRuling(ruling.value, ruling.plan)
   }
 
   /** Tells the audit log of a plan once the ledger names it, and of every phase since. */

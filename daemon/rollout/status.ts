@@ -37,8 +37,16 @@ export function statusOf(
     })),
     ...(plan === undefined ? {} : { strategy: plan.body.strategy }),
     waves: plan === undefined ? [] : wavesOf(value, plan.body),
-    reason: value.reason,
+    reason: plan === undefined ? value.reason : withHostName(value, plan.body, nameOf),
   }
+}
+
+/** The ledger knows a host that failed by its position in the roster. All voters must write the same text, so the name is put in here. */
+function withHostName({ reason, failed }: LedgerValue, { roster }: Plan, nameOf: (node: NodeId) => string): string {
+  return reason.replace(/^(?:node (\d+) of the roster|the canary) failed/, (text, position: string | undefined) => {
+    const node = position === undefined ? roster.find((_, at) => hasBit(failed, at)) : roster[Number(position) - 1]
+    return node === undefined ? text : `${position === undefined ? 'the canary ' : ''}${nameOf(node)} failed`
+  })
 }
 
 /** The stages of a plan that has more than one: its canaries and the rest, or its waves. */

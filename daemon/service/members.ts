@@ -36,6 +36,7 @@ export function memberAnswers({ fleetd, members, find }: Scope) {
         ...(member.replaces === null ? {} : { replaces: member.replaces.node }),
         estimatedRttMs: estimatedRtt(me, member),
         version: member.version,
+        features: member.features,
         since: member.since,
       }),
     )

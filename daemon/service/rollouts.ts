@@ -1,7 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { FleetError, type NodeId, openRecovery, type RolloutStatusView, toFleetError } from '../../protocol/index.ts'
 import type { FleetService } from '../api/index.ts'
-import { lackingOf, lineageOf } from '../rollout/index.ts'
+import { selectorOf } from '../apps/index.ts'
+import { findImage, lackingOf, lineageOf } from '../rollout/index.ts'
 import { timeLimit } from '../time-limit.ts'
 import type { Scope } from './scope.ts'
 
@@ -20,14 +21,16 @@ export function rolloutAnswers({ fleetd, members, find, nameOf, noted }: Scope) 
   return {
     async draft(group, { image, ...scope }, signal) {
       members()
-      const stored = images.resolve(image)
+      const stored = await findImage(images, image, signal)
       if (stored.endorsement === undefined)
         throw new FleetError(
           'refused',
           `image ${image} is not signed by a publisher yet; build it with fleetctl, which signs it`,
         )
-      const { past, roster, ...draft } = await rollouts.draft(group, scope, signal)
-      const { name, version, reversible, requires } = stored.manifest
+      const { name, version, reversible, requires, release } = stored.manifest
+      const createsLayer = release?.layer === scope.layer && release.undeploy === undefined
+      const selection = createsLayer ? { selects: await selectorOf(release) } : undefined
+      const { past, roster, ...draft } = await rollouts.draft(group, { ...scope, release: selection }, signal)
       return {
         ...draft,
         image: { digest: stored.digest, version: `${name}:${version}`, reversible },

@@ -4,11 +4,15 @@ import { createAuditQuestions } from '../audit/index.ts'
 import type { Fleetd } from '../fleetd.ts'
 import { createKeepQuestions } from '../keep/index.ts'
 import { monitor } from '../monitor.ts'
+import { appHandlers } from './apps.ts'
 import { fleetAnswers } from './fleet.ts'
 import { imageAnswers } from './images.ts'
+import { logHandlers } from './logs.ts'
 import { memberAnswers } from './members.ts'
 import { rolloutAnswers } from './rollouts.ts'
 import { isAlive, scopeOf } from './scope.ts'
+import { secretHandlers } from './secrets.ts'
+import { uploadHandlers } from './uploads.ts'
 
 /** What the API offers, carried out by the parts of the daemon. */
 export function createService(fleetd: Fleetd): FleetService {
@@ -16,6 +20,7 @@ export function createService(fleetd: Fleetd): FleetService {
   const scope = scopeOf(fleetd)
   const { members, events, find, nameOf } = scope
   return {
+    handlers: { ...appHandlers(scope), ...logHandlers(scope), ...secretHandlers(scope), ...uploadHandlers(scope) },
     ...fleetAnswers(scope),
     ...memberAnswers(scope),
     ...imageAnswers(scope),

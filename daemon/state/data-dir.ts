@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { mkdir, stat } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import type { Logger } from 'pino'
@@ -5,7 +6,7 @@ import { FleetError, type KeyPair } from '../../protocol/index.ts'
 import type { Database } from './database.ts'
 import { diskError } from './disk-error.ts'
 import { type Files, openFiles } from './files.ts'
-import { openIdentity, readFormat } from './identity.ts'
+import { ACCEPTS_RELEASES, openIdentity, readFormat } from './identity.ts'
 import { lock } from './lock.ts'
 import { createStores, FOLDERS, type Stores } from './stores.ts'
 
@@ -17,6 +18,8 @@ import { createStores, FOLDERS, type Stores } from './stores.ts'
  *   state/        what this node alone can know, a file each with a checksum (Files, Stores), `epoch` among them
  *   db/           what others can give again, in LevelDB; its lock is the directory's lock
  *   events/       user events: what was fired, delivered and is kept, in a journal (daemon/events)
+ *   layers/       the slots of each layer, its run settings and its program's output
+ *   data/         FLEET_DATA of each layer
  *   fleetd.pid    who has the directory open, for messages
  *
  * format, node.key and state/ are one identity. They live and die together: a node that lost any of it has forgotten promises
@@ -30,6 +33,8 @@ export interface DataDir extends Stores, Pick<Files, 'readFile' | 'writeDurably'
   /** This start's number: greater than that of every earlier one, and on disk before it is known. */
   readonly epoch: number
   readonly db: Database
+  /** What the setting `releases` defaults to. */
+  readonly acceptsReleases: boolean
   /** Waits for writes under way and gives the directory free. */
   close(): Promise<void>
 }
@@ -46,7 +51,8 @@ export async function openDataDir(dir: string, log?: Logger): Promise<DataDir> {
     await assertOwn(path)
     await mkdir(path, { recursive: true, mode: 0o700 })
     const { mode } = await stat(path)
-    if ((mode & 0o077) !== 0)
+    // Search permission alone is what programs need that run as another user (./sharing.ts).
+    if ((mode & 0o066) !== 0)
       log?.warn({ path, mode: (mode & 0o777).toString(8) }, `other users can look into ${path}; run: chmod 700 ${path}`)
   } catch (error) {
     const found = diskError(error, path)
@@ -67,6 +73,7 @@ export async function openDataDir(dir: string, log?: Logger): Promise<DataDir> {
       key,
       epoch,
       db: database,
+      acceptsReleases: existsSync(join(path, ACCEPTS_RELEASES)),
       readFile: files.readFile,
       writeDurably: files.writeDurably,
       ...createStores(files, root),

@@ -10,6 +10,12 @@ import { FOLDERS } from './stores.ts'
 /** The layout of a data directory that this build understands. */
 export const FORMAT = 1
 
+/**
+ * An empty file in every directory that was made since releases exist. Upgrading fleetd must not give operators new power
+ * over a host, so a directory without it refuses releases by default.
+ */
+export const ACCEPTS_RELEASES = 'accepts-releases'
+
 const EPOCH_LIMIT = 1024
 const epochSchema = z.tuple([z.string(), z.number().int().nonnegative()])
 
@@ -58,6 +64,7 @@ async function create(path: string, files: Files): Promise<void> {
   const key = generateKeyPair()
   await writeDurably(join(path, 'node.key'), key.seed)
   await files.writeDurably('epoch', encode([key.publicKey, 0]))
+  await writeDurably(join(path, ACCEPTS_RELEASES), '')
   await writeDurably(file, `${FORMAT}\n`)
 }
 

@@ -34,6 +34,8 @@ export const READABLE: readonly RouteName[] = [
   'GET /v1/audit/verify',
   'GET /v1/why/:node',
   'GET /v1/promises',
+  'GET /v1/apps',
+  'GET /v1/rollouts/:group/hosts',
 ]
 
 /** What the page may hand in: documents that are worth what their signatures are, whoever brings them. */

@@ -78,6 +78,8 @@ export const memberSchema = z.object({
   /** Round trip in milliseconds as network coordinates estimate it; null for this node itself and where a coordinate is missing. */
   estimatedRttMs: z.number().nullable(),
   version: z.string(),
+  /** What its fleetd can do, such as `releases`. */
+  features: list(z.string()).optional(),
   /** Since when this daemon sees it in this status, by its own clock. */
   since: time,
 })

@@ -1,48 +1,30 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
 import { label } from '../statements/fields.ts'
+import { APP_ROUTES } from './apps.ts'
 import * as audit from './audit.ts'
 import * as checkup from './checkup.ts'
 import * as events from './events.ts'
 import * as evidence from './evidence.ts'
-import { imageRef, nodeRef, statementOf } from './fields.ts'
+import { imageRef, nodeRef } from './fields.ts'
 import * as fleet from './fleet.ts'
 import * as images from './images.ts'
 import * as keep from './keep.ts'
+import { LOG_ROUTES } from './logs.ts'
 import * as promises from './promises.ts'
 import * as queries from './queries.ts'
 import * as rollouts from './rollouts.ts'
+import { type Route, sized } from './route.ts'
+import { SECRET_ROUTES } from './secrets.ts'
 import * as services from './services.ts'
-
-/**
- * One thing that the daemon can be asked. `events` makes it a stream of Server-Sent Events: `update` carries
- * `events`, `result` (for what ends by itself) carries `result` and is the last, and `problem` is a problem document and is the last.
- */
-export interface Route {
-  readonly summary: string
-  readonly params?: z.ZodObject
-  readonly query?: z.ZodObject
-  readonly body?: z.ZodType
-  readonly result?: z.ZodType
-  readonly events?: z.ZodType
-  /** No update may be left out: a caller that falls too far behind is cut off. Otherwise it gets the newest. */
-  readonly lossless?: true
-  /**
-   * The query parameter that says where to go on. Each update carries a `cursor`, which is also its SSE id, and a caller that
-   * reconnects with `Last-Event-ID` goes on behind it.
-   */
-  readonly resume?: string
-  /** The answer is bytes and no JSON: all of them, of a length that is said beforehand, or the connection is cut. */
-  readonly download?: true
-  /** Largest body, in bytes. Default 16 KiB. */
-  readonly maxBody?: number
-}
+import { UPLOAD_ROUTES } from './uploads.ts'
 
 const image = z.strictObject({ ref: imageRef })
 const group = z.strictObject({ group: label })
-/** A statement of at most `max` bytes in base64url, with the JSON around it. */
-const sized = (max: number) => ({ body: statementOf(max), maxBody: Math.ceil((max * 4) / 3) + 1024 })
 const MIB = 1024 * 1024
+
+/** Routes that are declared beside their schemas, and whose handlers are keyed by route. */
+export const KEYED_ROUTES = { ...APP_ROUTES, ...LOG_ROUTES, ...SECRET_ROUTES, ...UPLOAD_ROUTES } as const
 
 /** The local API: `METHOD PATH` and what goes in and comes out. The server, the client's types and the OpenAPI description are all made from this. */
 export const ROUTES = {
@@ -324,6 +306,7 @@ export const ROUTES = {
     ...sized(LIMITS.recovery),
     result: z.object({}),
   },
+  ...KEYED_ROUTES,
 } as const satisfies Record<string, Route>
 
 export type Routes = typeof ROUTES

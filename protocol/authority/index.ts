@@ -1,4 +1,5 @@
 export * from './authority.ts'
 export { assertNotFromTheFuture } from './checks.ts'
+export * from './deployers.ts'
 export * from './nodes.ts'
 export * from './operators.ts'

@@ -42,6 +42,8 @@ export const recordSchema = z.object({
   tags,
   /** fleetd's version. */
   version: z.string().max(64),
+  /** What this fleetd can do (`FEATURES`). Names that the reader does not know are kept. */
+  features: z.array(z.string().max(32)).max(32).optional(),
   /** For class intermittent: how long it may be away before it is overdue. Milliseconds. */
   contactDeadline: counter.optional(),
   /** The CERTIFICATE envelope, so that the record can be trusted by nodes that never met its author. */
@@ -72,6 +74,10 @@ export const layerState = z.enum([
 ])
 export type LayerState = z.infer<typeof layerState>
 
+/** `failing`: a check of a layer is past its failure threshold. `unknown`: none has run yet. */
+export const health = z.enum(['passing', 'failing', 'unknown'])
+export type Health = z.infer<typeof health>
+
 export const layerStatusSchema = z.object({
   layer: label,
   /** The image in the current slot. */
@@ -86,12 +92,12 @@ export const layerStatusSchema = z.object({
   progress: z.number().min(0).max(1),
   /** The layer is the host itself: another is made beside it before it goes, so that replacing it takes nothing out of service. */
   surges: z.literal(true).optional(),
+  /** The health of this layer alone. An older daemon reports only that of the whole host. */
+  health: health.optional(),
+  /** The host's configuration has other run settings than those that the program runs with. */
+  settingsChanged: z.literal(true).optional(),
 })
 export type LayerStatus = z.infer<typeof layerStatusSchema>
-
-/** `failing`: a check of a layer is past its failure threshold. `unknown`: none has run yet. */
-export const health = z.enum(['passing', 'failing', 'unknown'])
-export type Health = z.infer<typeof health>
 
 export const serviceVitalsSchema = z.object({ name: serviceName, health, weight })
 export type ServiceVitals = z.infer<typeof serviceVitalsSchema>

@@ -115,6 +115,11 @@ export const planSchema = z
     notAfter: time,
     /** Activates the image even where its digest was denied before. */
     force: z.boolean(),
+    /**
+     * `restart`: hosts that already run the image restart it. `rollback`: a host that ran the image before runs it with the
+     * settings that it had then. Absent on an ordinary rollout.
+     */
+    purpose: z.enum(['restart', 'rollback']).optional(),
     reason,
   })
   .refine(plan => new Set(plan.roster).size === plan.roster.length, 'the roster names a node twice')

@@ -45,6 +45,8 @@ export async function driftOf(
 ): Promise<Drift> {
   const { signal, pace } = options
   const ignored = (path: string): boolean => options.ignore.some(each => path === each || path.startsWith(`${each}/`))
+  // The program can create entries in the directory above an ignored path, and that directory may not be in the image.
+  const isAboveIgnored = (path: string): boolean => options.ignore.some(each => each.startsWith(`${path}/`))
   const expected = new Set<string>()
   const found: Difference[] = []
   let files = 0
@@ -56,7 +58,7 @@ export async function driftOf(
     if (info === undefined) return 'missing'
     if (typeOf(info) !== entry.type) return 'type'
     if (entry.type === 'symlink') return (await readlink(path)) === entry.target ? undefined : 'link'
-    if (entry.type === 'directory') return isSealed(info, true) ? undefined : 'mode'
+    if (entry.type === 'directory') return isSealed(info, true) || isAboveIgnored(entry.path) ? undefined : 'mode'
     const hash = createHash('sha256')
     try {
       for await (const piece of createReadStream(path, { highWaterMark: 256 * 1024, signal })) {
@@ -85,7 +87,7 @@ export async function driftOf(
   }
   for await (const path of pathsIn(directory, '')) {
     signal.throwIfAborted()
-    if (!expected.has(path) && !ignored(path)) found.push({ path, what: 'extra' })
+    if (!expected.has(path) && !ignored(path) && !isAboveIgnored(path)) found.push({ path, what: 'extra' })
   }
   found.sort((a, b) => (a.path < b.path ? -1 : a.path > b.path ? 1 : 0))
   return { files, bytes, differences: found.slice(0, MAX_DIFFERENCES), total: found.length }

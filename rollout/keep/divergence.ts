@@ -6,7 +6,7 @@ export interface Runner {
   readonly id: NodeId
   readonly name: string
   readonly status: string
-  readonly layers: readonly Pick<LayerStatus, 'layer' | 'digest' | 'version'>[]
+  readonly layers: readonly Pick<LayerStatus, 'layer' | 'digest' | 'version' | 'settingsChanged'>[]
 }
 
 /** A member that does not run what its group's ledger says. */
@@ -63,7 +63,12 @@ export function divergenceOf(value: LedgerValue, members: readonly Runner[]): La
       const { digest, version } = status
       const count = counts.get(digest)
       counts.set(digest, { version: version ?? count?.version ?? null, nodes: (count?.nodes ?? 0) + 1 })
-      if (wanted === null || digest === wanted || (digest !== null && digest === coming)) continue
+      if (wanted === null || digest === wanted || (digest !== null && digest === coming)) {
+        const reason = `its configuration has other run settings than it runs with; apply them with "fleetctl restart ${layer}"`
+        if (status.settingsChanged === true)
+          stragglers.push({ node: member.id, name: member.name, digest, version, since: null, reason })
+        continue
+      }
       stragglers.push({
         ...{ node: member.id, name: member.name, digest, version },
         since: brought === undefined ? null : (brought.end?.at ?? value.progressAt),

@@ -205,6 +205,9 @@ export function bind(m: Self, permit: Permit, wanted: Wanted): void {
     minHealthy: wanted.minHealthy,
     deadline: wanted.deadline,
     failure: null,
+    ...(m.mark?.reconfigures === true && permit.kind === 'replace' && m.current === wanted.image
+      ? { reconfigures: true }
+      : {}),
     ...(wanted.passing ? { passing: true } : {}),
     ...(m.conditions.reversible || permit.kind !== 'replace' ? {} : { oneWay: true }),
   }

@@ -77,7 +77,8 @@ export function revert(m: Self, intent: ReplaceIntent, failure: string): void {
   if (!m.surges) {
     if (failed.oneWay === true && m.current === failed.to)
       return release(m, failed, 'rolledback', `${failure}; it stays on an image that has no way back`)
-    if (failed.from === null || failed.from === failed.to) return release(m, failed, 'rolledback', failure)
+    if (failed.from === null || (failed.from === failed.to && failed.reconfigures !== true))
+      return release(m, failed, 'rolledback', failure)
   }
   m.stage = { at: 'reverting', intent: failed, again: null }
   // Where nothing else is about to run, what its checks say holds, and is not said again.

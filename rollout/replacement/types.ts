@@ -23,6 +23,8 @@ export interface ReplaceIntent {
   readonly passing?: true
   /** There is no way back past `to`: a node that fails with it stays on it. */
   readonly oneWay?: true
+  /** `to` is the image that runs, with other run settings. Going back restores the old ones. */
+  readonly reconfigures?: true
 }
 
 /** What an image says of itself that matters on the way to it (see the manifest). */
@@ -50,6 +52,8 @@ export interface Mark {
   readonly ordered: boolean
   /** False for a hotfix whose time is not over: a rollout replaces it like any other, and nobody asks for one. */
   readonly due: boolean
+  /** Other run settings are waiting to be applied. */
+  readonly reconfigures?: true
 }
 
 /** In a protected group: the leave of operators to replace this node. */

@@ -13,6 +13,7 @@ export const memberView = (name: string, known: Partial<MemberView> = {}): Membe
   tags: {},
   epoch: 1,
   version: '1.0.0',
+  features: [],
   layers: [],
   services: [],
   promises: [],

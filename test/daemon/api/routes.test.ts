@@ -7,18 +7,19 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { type Api, createApi, type FleetService } from '../../../daemon/api/index.ts'
 import { problemSchema } from '../../../protocol/api/problem.ts'
 import {
+  type RouteName as AnyRoute,
   auditGenesis,
   type Call,
   type ErrorCode,
   FleetError,
   formatToken,
   HTTP_STATUS,
+  KEYED_ROUTES,
   type KeyPair,
   type Millis,
   nextEntry,
   ROUTES,
   type Route,
-  type RouteName,
   sha256,
   sign,
   toDocument,
@@ -34,6 +35,7 @@ import { plan } from '../../rollout/ledger/fixtures.ts'
 import { type Ask, ask } from './ask.ts'
 import { type Fake, fakeService, keptPromise, member, RECOVERED } from './fake/index.ts'
 
+type RouteName = Exclude<AnyRoute, keyof typeof KEYED_ROUTES>
 /** What a route is asked, of a daemon that belongs to a fleet, unless `before` changes that. */
 type Asked<N extends RouteName> = Partial<Call<N>> & { readonly before?: (fake: Fake) => void }
 /** Each route is shown to do its work, and to refuse what it should with the code that callers rely on. */
@@ -289,7 +291,7 @@ async function put(name: RouteName, { before, ...parts }: Asked<RouteName>, unti
   })
 }
 
-const NAMES = Object.keys(ROUTES) as RouteName[]
+const NAMES = Object.keys(ROUTES).filter(name => !(name in KEYED_ROUTES)) as RouteName[]
 
 describe('every route', () => {
   test.each(NAMES)('%s does its work, and its answer is what the description says', async name => {

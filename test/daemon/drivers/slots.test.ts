@@ -25,7 +25,7 @@ describe('slots', () => {
   afterEach(() => place.close())
 
   const open = async (keep = 1): Promise<Slots> => {
-    const slots = createSlots(place.directory, keep)
+    const slots = createSlots(place.directory, () => keep)
     await slots.load()
     await slots.sweep()
     return slots
@@ -170,7 +170,7 @@ describe('slots', () => {
     await install(await open(), 'v1')
     await unseal(path('a'))
     await rm(path('a'), { recursive: true })
-    const slots = createSlots(place.directory, 1)
+    const slots = createSlots(place.directory, () => 1)
     expect(await slots.load()).toEqual(['a'])
     expect(slots.current().digest).toBeUndefined()
   })
@@ -206,7 +206,7 @@ describe('slots', () => {
     ['holds no digest', '{"slots":{"a":{"image":"xyz","order":1}},"current":null,"previous":null}'],
   ])('are not made up from a state that %s', async (_, text) => {
     await writeFile(join(place.directory, 'slots.json'), text)
-    await expect(createSlots(place.directory, 1).load()).rejects.toMatchObject({ code: 'corrupt' })
+    await expect(createSlots(place.directory, () => 1).load()).rejects.toMatchObject({ code: 'corrupt' })
   })
 
   it('refuse to make an image current that none holds', async () => {

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import pino from 'pino'
 import * as z from 'zod'
-import { createDriver, type Driver, layerSchema } from '../../../daemon/drivers/index.ts'
+import { createDriver, type Driver, layerSchema, type ProgramHost } from '../../../daemon/drivers/index.ts'
 import { unseal } from '../../../daemon/drivers/slot-tree.ts'
 import { type Digest, generateKeyPair, nodeIdOf, seededRandom, sha256 } from '../../../protocol/index.ts'
 
@@ -82,8 +82,18 @@ export const serverConfig = (port: number, more: Record<string, unknown> = {}): 
 })
 
 export function driverOf(directory: string, config: Record<string, unknown>): Driver {
-  return createDriver(parse(config), { layer: 'app', directory, node, random: seededRandom(7), log: quiet })
+  const init = { layer: 'app', directory, node, random: seededRandom(7), log: quiet }
+  return createDriver(parse(config), { ...init, host: hostIn(directory) })
 }
+
+/** A host without tags, secrets or releases. */
+export const hostIn = (directory: string): ProgramHost => ({
+  variables: async () => ({ FLEET_ADDRESS: '127.0.0.1' }),
+  dataDirectory: layer => join(directory, 'data', layer),
+  manifestOf: () => undefined,
+  releaseUsers: undefined,
+  secrets: { resolve: async () => ({}), redact: text => text },
+})
 
 export function parse(config: unknown): z.infer<typeof layerSchema> {
   const parsed = layerSchema.safeParse(config)

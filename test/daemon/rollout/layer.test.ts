@@ -50,6 +50,7 @@ function host() {
       },
       persistIntent: async () => undefined,
       fetch: async () => undefined,
+      authorize: () => undefined,
       unpack: async () => undefined,
       unavailable: () => [],
       confirm: async () => ({ enough: true, reason: '' }),

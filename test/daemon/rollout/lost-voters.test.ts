@@ -112,7 +112,7 @@ const draft = (found: Awaited<ReturnType<typeof survey>>, plans = createPlans(()
     members: () =>
       [1, 2, 3, 4, 5].map(at => ({
         ...{ id: ids[at]!, name: `n${at}`, status: 'alive', health: 'passing' as const, group: 'web', zone: 'z' },
-        ...{ tags: {}, class: 'server', layers: [], taint: [], addresses: [] },
+        ...{ tags: {}, class: 'server', layers: [], features: [], taint: [], addresses: [] },
       })),
     plans,
     now,

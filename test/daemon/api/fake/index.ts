@@ -6,6 +6,7 @@ import {
   FleetError,
   type ImageDetail,
   type Info,
+  KEYED_ROUTES,
   type Millis,
 } from '../../../../protocol/index.ts'
 import { eventCalls } from './events.ts'
@@ -19,6 +20,10 @@ import { CHECKUP, IDLE, member, nodeId } from './samples.ts'
 
 export type { Fake } from './fake.ts'
 export { keptPromise, member, nodeId, RECOVERED } from './samples.ts'
+
+const notFaked = (): never => {
+  throw new FleetError('not-found', 'the fake daemon has nothing for this route')
+}
 
 /** A daemon's service whose state the test sets. */
 export function fakeService(): Fake {
@@ -123,6 +128,8 @@ export function fakeService(): Fake {
   }
   const ground: Ground = { fake, tags, listeners, trip, demand, find, info }
   const service: FleetService = {
+    // These routes are tested against real daemons. Here they only have to exist.
+    handlers: Object.fromEntries(Object.keys(KEYED_ROUTES).map(name => [name, notFaked])) as never,
     ...nodeCalls(ground),
     ...memberCalls(ground),
     ...eventCalls(ground),

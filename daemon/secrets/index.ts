@@ -1,0 +1,3 @@
+// The secrets of this host's group. They are signed by an operator, never gossiped, and passed only to hosts that an
+// operator admitted to the group.
+export { createSecrets, type Secrets } from './secrets.ts'

@@ -1,0 +1,109 @@
+import * as z from 'zod'
+import { LIMITS } from '../limits.ts'
+import { manifestSchema } from '../manifest.ts'
+import { PHASES } from '../phase.ts'
+import { releaseSchema } from '../release.ts'
+import { counter, digest, label, nodeId, time } from '../statements/fields.ts'
+import { health } from '../statements/member.ts'
+import { list } from './fields.ts'
+import type { Route } from './route.ts'
+
+/** Steps that a host remembers of one rollout, and characters of a failed program's output. */
+export const MAX_STEPS = 32
+export const MAX_OUTPUT = 8 * 1024
+
+const reason = z.string().max(LIMITS.reason)
+const image = z.object({ digest, version: z.string().nullable() })
+
+const hostStage = z.enum(['fetching', 'unpacking', 'waiting', 'draining', 'starting', 'checking', 'reverting'])
+export type HostStage = z.infer<typeof hostStage>
+
+/** What one host has done for its group's newest plan. */
+export const hostProgressSchema = z.object({
+  /** Oldest first. `seq` grows by one with each step. */
+  steps: z.array(z.object({ seq: counter, stage: hostStage, reason, at: time })).max(MAX_STEPS),
+  /** Why it cannot fetch or unpack the image. It keeps trying. */
+  problem: reason.nullable(),
+  /** Why the new program failed, and the last lines that it wrote. */
+  failure: z.object({ reason, output: z.string().max(MAX_OUTPUT) }).nullable(),
+})
+export type HostProgress = z.infer<typeof hostProgressSchema>
+
+const rolloutHostSchema = hostProgressSchema.extend({
+  node: nodeId,
+  name: z.string(),
+  outcome: z.enum(['pending', 'ok', 'failed', 'written-off']),
+})
+export type RolloutHost = z.infer<typeof rolloutHostSchema>
+
+const appHostSchema = z.object({
+  node: nodeId,
+  name: z.string(),
+  /** What it runs. */
+  digest: digest.nullable(),
+  version: z.string().nullable(),
+  health,
+  /** Why it is not healthy on the target; null if it is. */
+  problem: z.string().nullable(),
+})
+export type AppHost = z.infer<typeof appHostSchema>
+
+const appSchema = z.object({
+  /** The name of its layer. */
+  app: label,
+  group: label,
+  /** The image of the last rollout that completed; null before the first. */
+  target: image.nullable(),
+  /** The group's newest rollout, if it is of this app and has not completed. */
+  rollout: z.object({ generation: counter, phase: z.enum(PHASES), image, reason: z.string() }).nullable(),
+  /** How many of `hosts` run the target, and how many of those are healthy. */
+  onTarget: counter,
+  healthy: counter,
+  hosts: list(appHostSchema),
+})
+export type AppView = z.infer<typeof appSchema>
+
+/** What would stand in the way of a release on one host. */
+export const hostVerdictSchema = z.object({
+  problem: reason.nullable(),
+  /** What the host would do differently from what the release says. */
+  notes: z.array(reason).max(8),
+})
+export type HostVerdict = z.infer<typeof hostVerdictSchema>
+
+/** `release` is absent for an image that has no run settings. */
+export const preflightSchema = z.strictObject({
+  layer: label,
+  kind: manifestSchema.shape.kind,
+  release: releaseSchema.optional(),
+  restart: z.boolean().default(false),
+})
+export type Preflight = z.infer<typeof preflightSchema>
+
+const group = z.strictObject({ group: label })
+
+export const APP_ROUTES = {
+  'GET /v1/apps': {
+    summary: 'For each app and group: the target, and how each host is doing',
+    query: z.strictObject({ app: label.optional(), group: label.optional() }),
+    /** `unknown`: groups whose ledger could not be read. */
+    result: z.object({ apps: list(appSchema), unknown: list(label) }),
+  },
+  'GET /v1/manifests/:digest': {
+    summary: "An image's manifest, from this daemon or from a member that has the image",
+    params: z.strictObject({ digest }),
+    result: manifestSchema,
+  },
+  'POST /v1/rollouts/:group/preflight': {
+    summary: 'Asks each host of a group whether it could run a release. Nothing is started or stopped',
+    params: group,
+    body: preflightSchema,
+    maxBody: 2 * LIMITS.manifest,
+    result: z.object({ hosts: list(hostVerdictSchema.extend({ node: nodeId, name: z.string() })) }),
+  },
+  'GET /v1/rollouts/:group/hosts': {
+    summary: "Each host's stage in a group's newest rollout, and the output of programs that failed",
+    params: group,
+    result: z.object({ generation: counter, hosts: list(rolloutHostSchema) }),
+  },
+} as const satisfies Record<string, Route>

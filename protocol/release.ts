@@ -1,0 +1,38 @@
+import * as z from 'zod'
+import { FleetError } from './errors.ts'
+import { LIMITS } from './limits.ts'
+import { check, objectionText } from './schema.ts'
+import { type RunSettings, runSchema } from './settings/index.ts'
+import { digest, label, recordOf } from './statements/fields.ts'
+import { secretName } from './statements/secret.ts'
+
+/** The part of a manifest that makes an image a release: where it runs, and how. */
+export const releaseSchema = z.strictObject({
+  layer: label,
+  /**
+   * The `run` section as its author wrote it. It is parsed only where it is run (`runSettingsOf`), so a host can store and
+   * pass on a release with settings that it does not know.
+   */
+  run: recordOf(z.string().max(64), z.unknown(), 64),
+  /** The version of each secret that the program gets as an environment variable. */
+  secrets: recordOf(secretName, digest, LIMITS.releaseSecrets),
+  /** Tags that a host must have, as regular expressions. It binds hosts that join later too. */
+  select: recordOf(z.string().max(LIMITS.tagKey), z.string().max(LIMITS.tagPattern), LIMITS.tagPatterns),
+  /** Set on the empty release that `undeploy` rolls out. It says what becomes of FLEET_DATA. */
+  undeploy: z.enum(['keep-data', 'purge']).optional(),
+})
+export type Release = z.infer<typeof releaseSchema>
+
+/** Throws `refused` for settings that this version cannot honour in full. */
+export function runSettingsOf({ run }: Release): RunSettings {
+  const parsed = check(runSchema, run)
+  if (parsed.success) return parsed.data
+  throw new FleetError(
+    'refused',
+    `this version of fleetd cannot apply the release's run settings (${objectionText(parsed.objection)}); upgrade fleetd on this host`,
+  )
+}
+
+/** What a daemon announces that it can do. One that announces nothing is from before releases existed. */
+export const FEATURES = ['releases'] as const
+export type Feature = (typeof FEATURES)[number]

@@ -1,0 +1,84 @@
+import * as z from 'zod'
+import { duration } from './durations.ts'
+import { commandLine, text } from './text.ts'
+import { expand } from './variables.ts'
+
+const threshold = z.number().int().min(1).max(100)
+
+/** Variables get their values on each host. Until then `1` stands in for them: it is valid as a host and as a port. */
+const withSamples = (template: string): string => expand(template, () => '1')
+
+function isHostAndPort(template: string): boolean {
+  const port = /^(?:\[[^\]]+\]|[^:]+):(\d{1,5})$/.exec(withSamples(template))?.[1]
+  return port !== undefined && Number(port) >= 1 && Number(port) <= 65_535
+}
+
+const httpUrl = z.url({ protocol: /^https?$/ })
+
+export const checkFields = {
+  /** A URL. Passes on a 2xx or 3xx response. */
+  http: z
+    .string()
+    .trim()
+    .refine(
+      url => httpUrl.safeParse(withSamples(url)).success,
+      'Invalid URL; expected one such as http://127.0.0.1:8080/',
+    )
+    .optional(),
+  /** How an `https:` URL is verified. The default is the system's CAs and the URL's host name. */
+  tls: z
+    .strictObject({
+      /** A PEM file with the CAs to trust, absolute or relative to the slot. */
+      ca: text.min(1).optional(),
+      /** The name to send and to expect in the certificate. */
+      serverName: z.string().min(1).max(253).optional(),
+      skipVerify: z.boolean().optional(),
+    })
+    .optional(),
+  /** HOST:PORT, with an IPv6 host in brackets. Passes when a connection is accepted. */
+  tcp: z.string().refine(isHostAndPort, 'expected HOST:PORT').optional(),
+  /** A shell command, run in the slot. Passes on exit 0. */
+  exec: commandLine.optional(),
+  /** From the end of one check to the start of the next. */
+  interval: duration.default(1_000),
+  timeout: duration.default(1_000),
+  /** Consecutive failures after which the check is failing. */
+  failures: threshold.default(3),
+  /** Consecutive successes after which the check is passing. */
+  successes: threshold.default(1),
+}
+
+const KINDS = ['http', 'tcp', 'exec'] as const
+
+const checkSchema = z
+  .strictObject({ name: z.string().min(1).max(64).optional(), ...checkFields })
+  .refine(
+    check => KINDS.filter(kind => check[kind] !== undefined).length === 1,
+    'a check has one of http, tcp and exec',
+  )
+  .refine(check => check.tls === undefined || /^https:/i.test(check.http ?? ''), {
+    path: ['tls'],
+    message: 'tls applies only to a check with an https:// URL',
+  })
+type GivenCheck = z.infer<typeof checkSchema>
+export type CheckConfig = GivenCheck & { name: string }
+
+/** A check without a name is called after its kind: `http`, then `http-2`. */
+function named(checks: GivenCheck[]): CheckConfig[] {
+  const taken = new Set(checks.map(({ name }) => name))
+  return checks.map(check => {
+    if (check.name !== undefined) return { ...check, name: check.name }
+    const kind = KINDS.find(each => check[each] !== undefined) ?? 'check'
+    let name: string = kind
+    for (let count = 2; taken.has(name); count++) name = `${kind}-${count}`
+    taken.add(name)
+    return { ...check, name }
+  })
+}
+
+export const checksSchema = z
+  .array(checkSchema)
+  .max(32)
+  .transform(named)
+  .refine(checks => new Set(checks.map(({ name }) => name)).size === checks.length, 'two checks have the same name')
+  .default([])

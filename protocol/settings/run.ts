@@ -1,0 +1,86 @@
+import * as z from 'zod'
+import { LIMITS } from '../limits.ts'
+import { port, serviceName, serviceSchema, weight } from '../statements/member.ts'
+import { checksSchema } from './checks.ts'
+import { containerFields } from './container.ts'
+import { duration, longDuration } from './durations.ts'
+import { commandLine, relativePath, text, variableName, writablePath } from './text.ts'
+
+/** What every driver has. Times are milliseconds after parsing. */
+export const layerFields = {
+  /** Added to the daemon's own environment, for all that is run. */
+  env: z.record(variableName, text).default({}),
+  hooks: z
+    .strictObject({
+      /** Shell command lines, run inside the current slot. Exit 0: yes; 75: busy, ask later; otherwise no. */
+      ready: commandLine.optional(),
+      drain: commandLine.optional(),
+      /** Puts back in service what was drained and does not go down after all; without it what runs is started afresh, where that is fleetd's to do. */
+      undrain: commandLine.optional(),
+      /** How long each may take. */
+      timeout: duration.default(60_000),
+    })
+    .prefault({}),
+  checks: checksSchema,
+  /** Slots besides the current one that stay for going back. */
+  keep: z
+    .number()
+    .int()
+    .min(1)
+    .max(LIMITS.slots - 1)
+    .default(1),
+  /** How the slot is compared with its image, and how old it may become. */
+  drift: z
+    .strictObject({
+      /** From the end of one comparison to the beginning of the next. Each reads the slot and the image once, at 8 MiB a second. */
+      every: longDuration(1_000).default(3_600_000),
+      /** Paths within the slot that the program may write to, with all below them. */
+      ignore: z.array(relativePath).max(64).default([]),
+    })
+    .prefault({}),
+  /** After so long a slot is replaced by its image afresh. Up to a tenth less, by node and slot, so that not all are due at once. */
+  maxAge: longDuration(1_000).optional(),
+}
+
+/** A list is run as it is. A string is run by /bin/sh. */
+export const command = z.union([z.array(text).min(1), commandLine], {
+  error: 'expected a command line, or a list of the program and its arguments',
+})
+
+/** What a layer has whose program fleetd runs and supervises, as a process or in a container. */
+export const programFields = {
+  ...layerFields,
+  /** A name or a numeric id, optionally followed by `:group`. For a container, a user inside it. */
+  user: z
+    .string()
+    .regex(/^[A-Za-z0-9_][A-Za-z0-9_.$-]{0,63}(:[A-Za-z0-9_][A-Za-z0-9_.$-]{0,63})?$/, 'expected USER or USER:GROUP')
+    .optional(),
+  /** Scratch space within the slot. It does not count as drift, and does not outlive the slot. */
+  writable: z.array(writablePath).max(64).default([]),
+  /** How long the program has after SIGTERM before it gets SIGKILL. */
+  stopTimeout: duration.default(10_000),
+}
+
+export const serviceFields = {
+  port,
+  protocol: serviceSchema.shape.protocol.default('tcp'),
+  /** This instance's share of the callers. */
+  weight: weight.default(100),
+  /** How long the service is out of discovery before its program stops. Must exceed the time for which callers cache. */
+  drain: duration.default(2_000),
+  /** Checks that must pass besides those of the layer. */
+  checks: checksSchema,
+}
+
+/** The `run` section of a release. Times are milliseconds after parsing. */
+export const runSchema = z.strictObject({
+  /** Optional for a container, whose image has one. */
+  command: command.optional(),
+  ...programFields,
+  ...containerFields,
+  services: z
+    .record(serviceName, z.strictObject(serviceFields))
+    .refine(services => Object.keys(services).length <= LIMITS.services, `expected at most ${LIMITS.services} services`)
+    .default({}),
+})
+export type RunSettings = z.infer<typeof runSchema>

@@ -1,0 +1,23 @@
+import * as z from 'zod'
+
+const noNul = (text: string): boolean => !text.includes('\0')
+
+/** Text that can be an argument or the value of an environment variable. */
+export const text = z.string().refine(noNul, 'expected text without NUL characters')
+
+/** A command line for /bin/sh. */
+export const commandLine = text.min(1)
+
+export const variableName = z.string().regex(/^[^=\0]+$/, 'expected the name of a variable')
+
+const staysInside = (path: string): boolean =>
+  path.split('/').every(part => part !== '' && part !== '.' && part !== '..')
+const NOT_INSIDE = 'expected a path within the slot, such as var/cache'
+
+export const relativePath = text.min(1).max(1024).refine(staysInside, NOT_INSIDE)
+
+/** Like `relativePath`, and may start with `./` or end with a slash. */
+export const writablePath = text
+  .max(1024)
+  .transform(path => path.replace(/^\.\//, ''))
+  .refine(path => staysInside(path.replace(/\/$/, '')), NOT_INSIDE)
