@@ -1,5 +1,22 @@
 import { FleetError } from '../../protocol/errors.ts'
-import { type Authority, authorityFrom, type FleetId, type PublicKey } from '../../protocol/index.ts'
+import {
+  type Authority,
+  authorityFrom,
+  covers,
+  type Digest,
+  ENDORSEMENT,
+  type Endorsement,
+  type FleetId,
+  grantsOf,
+  type KeyPair,
+  type Manifest,
+  type Millis,
+  type PublicKey,
+  type Statement,
+  sign,
+  type Use,
+  useOf,
+} from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 
 /** The fleet as its policy chain proves it: what is signed for it names exactly this fleet, whatever the daemon says. */
@@ -15,4 +32,45 @@ export async function readAuthority({ client }: Context): Promise<Authority> {
 export function assertOperator({ policy }: Authority, key: PublicKey, keyFile: string): void {
   if (!policy.operators.includes(key))
     throw new FleetError('refused', `the key ${keyFile} is no operator of this fleet; name the right one with --key`)
+}
+
+/** Throws `refused` unless the key is an operator's, or a deployer's whose grant covers this deployment. */
+export function assertMayDeploy({ policy }: Authority, key: PublicKey, use: Required<Use>, keyFile: string): void {
+  const grants = grantsOf(policy, [key])
+  if (policy.operators.includes(key) || grants.some(grant => covers(grant, use))) return
+  const { app, layer, group, secrets } = use
+  const nearest = grants.find(grant => covers(grant, { app, layer, group }))
+  const cause =
+    grants.length === 0
+      ? 'is neither an operator nor a deployer of this fleet'
+      : nearest === undefined
+        ? `may only deploy ${grants.map(({ apps, groups }) => `${apps.join(', ')} to ${groups.join(', ')}`).join('; ')}`
+        : `may not use the secret ${secrets.filter(name => !nearest.secrets.includes(name)).join(', ')}`
+  const flags = [
+    `--add-deployer ${key}`,
+    `--apps ${[...new Set([app, layer])].join(',')}`,
+    `--groups ${group}`,
+    ...(secrets.length === 0 ? [] : [`--secrets ${secrets.join(',')}`]),
+  ]
+  throw new FleetError(
+    'refused',
+    `cannot deploy ${app} to group ${group}: the key ${keyFile} ${cause}; use another key, or have an operator run: fleetctl policy edit ${flags.join(' ')}`,
+  )
+}
+
+/** Signs an image. Throws `refused` unless the key is a publisher's, or that of a deployer of this release. */
+export function endorsementOf(
+  { fleet, policy }: Authority,
+  key: KeyPair,
+  image: Digest,
+  manifest: Manifest,
+): Statement<Endorsement> {
+  const use = useOf(manifest)
+  const isDeployer = use !== undefined && grantsOf(policy, [key.publicKey]).some(grant => covers(grant, use))
+  if (!isDeployer && !policy.publishers.includes(key.publicKey))
+    throw new FleetError(
+      'refused',
+      `cannot sign ${manifest.name}:${manifest.version}: the key ${key.publicKey.slice(0, 12)} is neither a publisher nor a deployer of this release; see "fleetctl policy show", and name another key with --key`,
+    )
+  return sign(ENDORSEMENT, fleet, Date.now() as Millis, { image }, [key])
 }

@@ -7,6 +7,7 @@ import type { NodeRecord } from '../statements/member.ts'
 import { POLICY, type Policy } from '../statements/policy.ts'
 import type { Plan } from '../statements/rollout.ts'
 import { assertOperator, isOperators, keyOf, missing, wasEverOperator } from './checks.ts'
+import { planGrants } from './grants.ts'
 
 /**
  * Who may say what. A value: every change gives a new one. Holds the whole policy chain from policy 1, because older
@@ -122,9 +123,9 @@ export function assertWithinInvite(
   }
 }
 
-/** How many more operators have to sign a plan before it counts; 0 when it does. */
+/** How many more operators have to sign a plan before it counts; 0 when it does, or when a deployer of its app has signed. */
 export const approvalsMissing = ({ policy }: Pick<Authority, 'policy'>, plan: Statement<Plan>): number =>
-  missing(policy, plan)
+  planGrants(policy, plan).length > 0 ? 0 : missing(policy, plan)
 
 /** How many more operators have to sign a policy before it follows the current one: of those whom that names, and of those whom it names itself. */
 export const policyApprovalsMissing = (

@@ -1,5 +1,6 @@
 export * from './authority.ts'
 export { assertNotFromTheFuture } from './checks.ts'
 export * from './deployers.ts'
+export * from './grants.ts'
 export * from './nodes.ts'
 export * from './operators.ts'

@@ -2,6 +2,7 @@ import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
 import type { StatementKind } from '../statement.ts'
 import { counter, digest, label, nodeId, publicKey, recordOf } from './fields.ts'
+import { secretName } from './secret.ts'
 
 export const policyGroupSchema = z.object({
   /** The most members that may be voluntarily down at once, whatever a plan asks: a count or `"25%"` of the group. Absent: the plan alone decides. */
@@ -17,6 +18,17 @@ export const policyGroupSchema = z.object({
     .refine(voters => new Set(voters).size === voters.length, 'the genesis voters name a node twice'),
 })
 
+/** A key that may deploy some apps to some groups, and do nothing else. */
+export const deployerSchema = z.object({
+  key: publicKey,
+  /** The names of the releases that it may sign, and of the layers that they may run in. */
+  apps: z.array(label).min(1).max(64),
+  groups: z.array(label).min(1).max(64),
+  /** The secrets that its releases may use. Whoever deploys a program can read them. */
+  secrets: z.array(secretName).max(256).default([]),
+})
+export type Deployer = z.infer<typeof deployerSchema>
+
 /**
  * The root of trust. Policy 1 names the fleet: the fleet id is its digest. Policy N+1 counts only when signed by the
  * threshold of policy N's operators and by the threshold of its own (the two-sided root rotation of TUF, spec §5.3).
@@ -30,6 +42,8 @@ export const policySchema = z.object({
   threshold: z.number().int().min(1).max(16),
   /** Keys that may endorse images. */
   publishers: z.array(publicKey).max(64),
+  /** A key may have several entries. Each is a grant of its own: they do not combine. */
+  deployers: z.array(deployerSchema).max(64).optional(),
   /** Whose registry (`--oci`) takes pushes: that of any member, which is what absence means, or of those alone whose node key is a publisher's. */
   pushes: z.enum(['members', 'publishers']).optional(),
   /** Budgets by group; `*` holds for groups that are not named. */
