@@ -35,6 +35,7 @@ export const READABLE: readonly RouteName[] = [
   'GET /v1/why/:node',
   'GET /v1/promises',
   'GET /v1/apps',
+  'GET /v1/logs/:group/:app',
   'GET /v1/rollouts/:group/hosts',
 ]
 

@@ -1,3 +1,52 @@
+import * as z from 'zod'
+import { counter, label, nodeId, time } from '../statements/fields.ts'
+import { list, nodeRef } from './fields.ts'
 import type { Route } from './route.ts'
 
-export const LOG_ROUTES = {} as const satisfies Record<string, Route>
+/** Characters of one line. A longer line arrives as several. */
+export const MAX_LOG_LINE = 16 * 1024
+
+const wholeNumber = (what: string) =>
+  z
+    .string()
+    .regex(/^\d{1,15}$/, `expected ${what}`)
+    .transform(Number)
+
+const logLineSchema = z.object({
+  node: nodeId,
+  name: z.string(),
+  /** When the line was written, by its host's clock. */
+  at: time,
+  /** Without the newline. Secrets are redacted; control characters are not, so escape it before you display it. */
+  text: z.string().max(MAX_LOG_LINE),
+})
+export type LogLine = z.infer<typeof logLineSchema>
+
+const logUpdateSchema = z.discriminatedUnion('type', [
+  z.object({ type: z.literal('lines'), lines: list(logLineSchema) }),
+  /** Output is missing, or a host is back. `message` is a sentence that names the host. */
+  z.object({ type: z.literal('notice'), node: nodeId.nullable(), message: z.string() }),
+])
+export type LogUpdate = z.infer<typeof logUpdateSchema>
+
+/** How many hosts have the app, and how many of them gave their output. */
+const logTotalsSchema = z.object({ hosts: counter, answered: counter })
+export type LogTotals = z.infer<typeof logTotalsSchema>
+
+export const LOG_ROUTES = {
+  'GET /v1/logs/:group/:app': {
+    summary: "An app's output from every host of a group, merged by time",
+    params: z.strictObject({ group: label, app: label }),
+    query: z.strictObject({
+      node: nodeRef.optional(),
+      /** Keeps the stream open for new lines. It then has no result. */
+      follow: z.enum(['true', 'false']).optional(),
+      since: wholeNumber('milliseconds since 1970').optional(),
+      /** The last so many lines of each host. Absent: all that are kept. */
+      tail: wholeNumber('a number of lines').optional(),
+    }),
+    events: logUpdateSchema,
+    lossless: true,
+    result: logTotalsSchema,
+  },
+} as const satisfies Record<string, Route>
