@@ -1,0 +1,180 @@
+import pLimit from 'p-limit'
+import * as z from 'zod'
+import { check, FleetError, LIMITS, objectionText } from '../../protocol/index.ts'
+import type { BlobStore } from './container-blobs.ts'
+import type { Blob } from './content.ts'
+
+export const MEDIA_TYPE = {
+  manifest: 'application/vnd.oci.image.manifest.v1+json',
+  index: 'application/vnd.oci.image.index.v1+json',
+  config: 'application/vnd.oci.image.config.v1+json',
+  layer: 'application/vnd.oci.image.layer.v1.tar',
+  dockerManifest: 'application/vnd.docker.distribution.manifest.v2+json',
+  dockerList: 'application/vnd.docker.distribution.manifest.list.v2+json',
+  dockerConfig: 'application/vnd.docker.container.image.v1+json',
+} as const
+
+/** What is kept of a multi-platform image. It does not depend on the caller's machine, so all callers get one result. */
+const DEFAULT_PLATFORMS = ['linux/amd64', 'linux/arm64']
+const MAX_INDEX_DEPTH = 3
+const MAX_MANIFESTS = 1024
+const PARALLEL_DOWNLOADS = 4
+
+const word = z.string().regex(/^[\w.-]{0,32}$/)
+const platformSchema = z.object({ architecture: word, os: word, variant: word.optional() })
+type Platform = z.infer<typeof platformSchema>
+
+const descriptorSchema = z.object({
+  mediaType: z.string().regex(/^[\w.+/-]{1,255}$/),
+  digest: z.string().regex(/^sha256:[0-9a-f]{64}$/, 'expected a SHA-256 digest'),
+  size: z.number().int().nonnegative(),
+  platform: platformSchema.optional(),
+  annotations: z.record(z.string(), z.string()).nullish(),
+})
+export type Descriptor = z.infer<typeof descriptorSchema>
+
+export const indexSchema = z.object({ manifests: z.array(descriptorSchema).max(MAX_MANIFESTS).nullable() })
+const manifestSchema = z.object({ config: descriptorSchema, layers: z.array(descriptorSchema).max(LIMITS.blobs) })
+
+/** An archive or a registry. */
+export interface Origin {
+  /** The manifest or index of the image. */
+  readonly root: Blob
+  /** False for a platform that an archive lists and does not hold. */
+  has(descriptor: Descriptor): boolean
+  /** Throws unless the bytes match the digest. */
+  fetch(descriptor: Descriptor, kind: 'manifests' | 'blobs'): Promise<Blob>
+}
+
+/** One platform's image, without its layers yet. */
+interface Image {
+  readonly descriptor: Descriptor & { readonly platform: Platform }
+  readonly documents: readonly Blob[]
+  readonly layers: readonly Descriptor[]
+}
+
+export function parseAs<T>(schema: z.ZodType<T>, raw: unknown, what: string): T {
+  const parsed = check(schema, raw)
+  if (!parsed.success) throw new FleetError('corrupt', `${what} is malformed: ${objectionText(parsed.objection)}`)
+  return parsed.data
+}
+
+export const describe = (mediaType: string, { digest, size }: Blob): Descriptor => ({
+  mediaType,
+  digest: `sha256:${digest}`,
+  size,
+})
+
+export const addJson = (store: BlobStore, value: unknown): Promise<Blob> =>
+  store.add([Buffer.from(JSON.stringify(value))])
+
+export function parsePlatforms(text: string): string[] {
+  const platforms = text.split(',').map(each => each.trim().replace(/^(?!linux\/)/, 'linux/'))
+  if (platforms.every(each => /^linux\/\w+(\/v[\d.]+)?$/.test(each))) return platforms
+  throw new FleetError('bad-input', 'expected Linux platforms after ?platform=, such as linux/amd64,linux/arm/v7')
+}
+
+const nameOf = ({ os, architecture, variant }: Platform): string =>
+  [os, architecture, variant].filter(Boolean).join('/')
+const matches = (platform: Platform, wanted: string): boolean => `${nameOf(platform)}/`.startsWith(`${wanted}/`)
+const isIndex = (raw: unknown): boolean => typeof raw === 'object' && raw !== null && 'manifests' in raw
+
+/** The objects of the wanted platforms, the root first. One platform gives its manifest, several give a new index. */
+export async function collectImage(
+  origin: Origin,
+  store: BlobStore,
+  wanted: readonly string[] | undefined,
+): Promise<{ blobs: Blob[]; warnings: string[] }> {
+  const offered = await listImages(origin, store, origin.root, { depth: 0, visited: new Set() })
+  const images: Image[] = []
+  for (const descriptor of choose(offered, wanted)) images.push(await readImage(origin, store, descriptor))
+  const layers = [...new Map(images.flatMap(image => image.layers).map(layer => [layer.digest, layer])).values()]
+  if (layers.length + 2 * images.length >= LIMITS.blobs)
+    throw new FleetError('too-large', `it has over ${LIMITS.blobs} objects; choose fewer platforms with ?platform=`)
+  const manifests = images.map(image => image.descriptor)
+  const index = { schemaVersion: 2, mediaType: MEDIA_TYPE.index, manifests }
+  const blobs = [
+    ...(images.length > 1 ? [await addJson(store, index)] : []),
+    ...images.flatMap(image => image.documents),
+    ...(await fetchLayers(origin, layers)),
+  ]
+  const kept = manifests.map(({ platform }) => nameOf(platform))
+  const isNarrowed = wanted === undefined && offered.filter(isLinux).length > images.length
+  return {
+    blobs: [...new Map(blobs.map(blob => [blob.digest, blob])).values()],
+    warnings: isNarrowed ? [`kept only ${kept.join(' and ')} of the image; choose others with ?platform=`] : [],
+  }
+}
+
+type Offer = Image['descriptor']
+const isLinux = ({ platform }: Offer): boolean => platform.os === 'linux'
+
+async function listImages(
+  origin: Origin,
+  store: BlobStore,
+  blob: Blob,
+  { depth, visited }: { readonly depth: number; readonly visited: Set<string> },
+): Promise<Offer[]> {
+  const raw = await store.json(blob, 'the manifest')
+  if (!isIndex(raw)) return [(await readImage(origin, store, describe(MEDIA_TYPE.manifest, blob))).descriptor]
+  const offers: Offer[] = []
+  for (const entry of parseAs(indexSchema, raw, 'the image index').manifests ?? []) {
+    if (visited.has(entry.digest) || !origin.has(entry)) continue
+    visited.add(entry.digest)
+    if (depth >= MAX_INDEX_DEPTH || visited.size > MAX_MANIFESTS)
+      throw new FleetError('too-large', 'the image index is nested too deeply or lists too many images')
+    const { platform, mediaType } = entry
+    const isNested = mediaType === MEDIA_TYPE.index || mediaType === MEDIA_TYPE.dockerList
+    if (platform !== undefined && !isNested) offers.push({ ...entry, platform })
+    else {
+      const nested = await origin.fetch(entry, 'manifests')
+      offers.push(...(await listImages(origin, store, nested, { depth: depth + 1, visited })))
+    }
+  }
+  return offers
+}
+
+function choose(offered: readonly Offer[], wanted: readonly string[] | undefined): Offer[] {
+  const linux = offered.filter(isLinux)
+  const first = (name: string): Offer[] => linux.filter(({ platform }) => matches(platform, name)).slice(0, 1)
+  const missing = linux.length === 0 ? 'Linux' : wanted?.find(name => first(name).length === 0)
+  if (missing !== undefined) {
+    const names = offered.map(({ platform }) => nameOf(platform)).filter(name => name !== 'unknown/unknown')
+    throw new FleetError(
+      'bad-input',
+      `it has no image for ${missing}; its platforms are: ${names.join(', ') || 'none'}`,
+    )
+  }
+  const chosen = new Set((wanted ?? DEFAULT_PLATFORMS).flatMap(first))
+  return chosen.size === 0 ? linux : linux.filter(offer => chosen.has(offer))
+}
+
+async function readImage(origin: Origin, store: BlobStore, entry: Descriptor): Promise<Image> {
+  const manifest = await origin.fetch(entry, 'manifests')
+  const raw = await store.json(manifest, 'the manifest')
+  const { schemaVersion, mediaType } = parseAs(headSchema, raw, 'the manifest')
+  if (schemaVersion !== 2 || isIndex(raw))
+    throw new FleetError('bad-input', 'its manifest is in an unsupported format; push it again with a current tool')
+  const { config, layers } = parseAs(manifestSchema, raw, 'the manifest')
+  if (config.mediaType !== MEDIA_TYPE.config && config.mediaType !== MEDIA_TYPE.dockerConfig)
+    throw new FleetError('bad-input', `it is not a container image, but an artifact of type ${config.mediaType}`)
+  const configBlob = await origin.fetch(config, 'blobs')
+  const what = 'the image configuration'
+  const platform = entry.platform ?? parseAs(platformSchema, await store.json(configBlob, what), what)
+  const descriptor = { ...describe(mediaType ?? MEDIA_TYPE.manifest, manifest), platform }
+  return { descriptor, documents: [manifest, configBlob], layers }
+}
+
+const headSchema = z.object({
+  schemaVersion: z.number(),
+  mediaType: z.enum([MEDIA_TYPE.manifest, MEDIA_TYPE.dockerManifest]).optional(),
+})
+
+async function fetchLayers(origin: Origin, layers: readonly Descriptor[]): Promise<Blob[]> {
+  const limit = pLimit(PARALLEL_DOWNLOADS)
+  try {
+    return await Promise.all(layers.map(layer => limit(() => origin.fetch(layer, 'blobs'))))
+  } finally {
+    limit.clearQueue()
+  }
+}
