@@ -25,12 +25,17 @@ module.exports = {
     arrow('cli', ['protocol']),
     surface('membership'),
     surface('rollout'),
+    surface('protocol/tree'),
     {
       name: 'decisions-hold-no-io',
       comment:
         'protocol/, membership/ and the machines of rollout/ take (now, input) and return effects: no clock, socket or file; what only computes is let in',
       severity: 'error',
-      from: { path: '^(protocol|membership|rollout/(audit|keep|ledger|local|replacement|swarm))/' },
+      from: {
+        path: '^(protocol|membership|rollout/(audit|keep|ledger|local|replacement|swarm))/',
+        // It reads directories, for fleetctl and the daemon alike.
+        pathNot: '^protocol/tree/',
+      },
       to: { dependencyTypes: ['core'], pathNot: '^(node:)?(crypto|assert|util|buffer|zlib)$' },
     },
     {

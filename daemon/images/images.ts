@@ -7,6 +7,7 @@ import {
   type NodeId,
   openManifest,
   type Random,
+  sha256,
   toFleetError,
 } from '../../protocol/index.ts'
 import {
@@ -53,6 +54,8 @@ export interface FetchProgress {
 
 export interface Images {
   build(request: BuildRequest, options: { signal: AbortSignal; onProgress?: (bytes: number) => void }): Promise<Built>
+  /** Adds an unsigned image whose chunks are all in the store. */
+  add(manifest: Uint8Array, index: Uint8Array): Promise<StoredImage>
   endorse(image: Digest, endorsement: Uint8Array): Promise<void>
   /** Throws `unauthorized` unless an image may be here: a publisher has signed it, or it was pushed to a registry of this fleet. */
   assertTrusted(image: Digest, endorsement: Uint8Array, title: string): void
@@ -69,6 +72,8 @@ export interface Images {
   get(image: Digest): StoredImage | undefined
   /** The image that `name:version` or an unambiguous prefix of a digest stands for. Throws `not-found` or `conflict`. */
   resolve(reference: string): StoredImage
+  /** The image that was last pushed to any member's registry as `REPOSITORY:TAG`. It need not be on this host. */
+  tagged(reference: string): Digest | undefined
   /** Brings an image in, verified. Callers for the same image share one transfer. `withAll`: the whole group does so at the same moment. */
   fetch(
     image: Digest,
@@ -285,6 +290,16 @@ export function createImages(init: ImagesInit): Images {
       init.onHoldings()
       return built
     },
+    async add(manifest, index) {
+      const digest = sha256(manifest)
+      const isNew = store.image(digest) === undefined
+      const image = await store.addImage(digest, manifest, index)
+      store.use(digest)
+      if (isNew) init.onComplete?.(image, 'built')
+      init.onHoldings()
+      return image
+    },
+    tagged: init.tagged,
     async endorse(digest, endorsement) {
       if (!init.endorsed(digest, endorsement))
         throw new FleetError(

@@ -112,7 +112,8 @@ export function imageAnswers({ fleetd, members, nameOf, noted }: Scope) {
         { signal, onProgress: done => progress({ done, total: done }) },
       )
       const { name, version, size, chunks } = built.manifest
-      return { digest: built.digest, name, version, size, chunks, newChunks: built.newChunks }
+      const { digest, newChunks, warnings } = built
+      return { digest, name, version, size, chunks, newChunks, ...(warnings.length > 0 ? { warnings } : {}) }
     },
     endorseImage: (reference, statement) => images.endorse(images.resolve(reference).digest, statement),
     async fetchImage(reference, progress, signal) {

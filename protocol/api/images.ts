@@ -34,6 +34,8 @@ export const builtSchema = z.object({
   chunks: counter,
   /** Those that the store did not have yet. */
   newChunks: counter,
+  /** What the image cannot keep, and what will not work on a host. Absent if there is nothing to say. */
+  warnings: list(z.string()).optional(),
 })
 export type Built = z.infer<typeof builtSchema>
 

@@ -1,3 +1,82 @@
+import * as z from 'zod'
+import { LIMITS } from '../limits.ts'
+import { INDEX_ENTRY, manifestSchema } from '../manifest.ts'
+import { counter, digest } from '../statements/fields.ts'
+import { document, imageRef, list } from './fields.ts'
+import { builtSchema, progressSchema } from './images.ts'
 import type { Route } from './route.ts'
 
-export const UPLOAD_ROUTES = {} as const satisfies Record<string, Route>
+export const UPLOAD_LIMITS = {
+  /** Index entries in one request. */
+  indexEntries: 4096,
+  /** Chunks and their positions in one request. */
+  batchBytes: 4 * 1024 * 1024,
+  /** Uploads that a daemon has open at one time. */
+  open: 32,
+  /** An upload that gets no request for this long is dropped. */
+  idleMs: 5 * 60_000,
+} as const
+
+/** In a batch, each chunk follows its position in the index, a big-endian number of this many bytes. */
+export const POSITION_BYTES = 4
+
+const upload = z.strictObject({ id: z.string().regex(/^[0-9a-f]{32}$/, 'expected the id of an upload') })
+const bytes = z.custom<Uint8Array>(value => value instanceof Uint8Array, 'expected application/octet-stream')
+const indexPart = {
+  upload: true,
+  body: bytes,
+  maxBody: UPLOAD_LIMITS.indexEntries * INDEX_ENTRY,
+  events: progressSchema,
+  /** Positions, among the entries that were sent, of the chunks that the daemon lacks. */
+  result: z.object({ missing: list(counter) }),
+} as const
+const manifest = document(LIMITS.manifest)
+
+// Routes that carry bytes or read a whole image answer with a stream, so that clients apply no answer timeout to them.
+export const UPLOAD_ROUTES = {
+  'POST /v1/uploads/missing': {
+    summary: 'Which chunks of a part of a chunk index this daemon lacks. Nothing is stored',
+    ...indexPart,
+  },
+  'POST /v1/uploads/open': {
+    summary: 'Starts the upload of an image with this many chunks',
+    body: z.strictObject({ chunks: counter }),
+    result: upload,
+  },
+  'POST /v1/uploads/:id/index': {
+    summary: "Appends entries to an upload's chunk index, and says which of their chunks this daemon lacks",
+    params: upload,
+    ...indexPart,
+  },
+  'POST /v1/uploads/:id/chunks': {
+    summary: "Stores chunks of an upload. Each follows its position in the upload's index (4 bytes, big-endian)",
+    params: upload,
+    upload: true,
+    body: bytes,
+    maxBody: UPLOAD_LIMITS.batchBytes,
+    events: progressSchema,
+    result: z.object({}),
+  },
+  'POST /v1/uploads/:id/commit': {
+    summary: 'Ends an upload with its manifest, and adds the image, unsigned',
+    params: upload,
+    body: z.strictObject({ manifest }),
+    maxBody: 2 * LIMITS.manifest,
+    events: progressSchema,
+    result: builtSchema,
+  },
+  'POST /v1/uploads/:id/cancel': { summary: 'Drops an upload', params: upload, result: z.object({}) },
+  'GET /v1/uploads/source': {
+    summary: 'Finds an image that is on this daemon or was pushed to any member, to reuse or sign it',
+    query: z.strictObject({ image: imageRef }),
+    events: progressSchema,
+    result: z.object({ digest, manifest: manifestSchema }),
+  },
+  'POST /v1/uploads/reuse': {
+    summary: 'Adds an unsigned image that has the content of another one, which is fetched first if need be',
+    body: z.strictObject({ source: digest, manifest }),
+    maxBody: 2 * LIMITS.manifest,
+    events: progressSchema,
+    result: builtSchema,
+  },
+} as const satisfies Record<string, Route>

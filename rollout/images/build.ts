@@ -1,4 +1,4 @@
-import { open, stat } from 'node:fs/promises'
+import { realpath, stat } from 'node:fs/promises'
 import {
   type ChunkRef,
   chunks,
@@ -10,8 +10,8 @@ import {
   sha256,
   toFleetError,
 } from '../../protocol/index.ts'
+import { readDirectory, readFileEntry } from '../../protocol/tree/index.ts'
 import type { Hold, ImageStore } from './store.ts'
-import { tarOf } from './tar.ts'
 import { chunkOf, type VerifiedChunk } from './verified.ts'
 
 export interface BuildRequest {
@@ -32,6 +32,8 @@ export interface Built {
   readonly manifest: Manifest
   /** Chunks that the store did not have before. */
   readonly newChunks: number
+  /** What the image cannot keep. */
+  readonly warnings: readonly string[]
 }
 
 /** New chunks are stored together up to this size: a sync for every few of them took longer than all the rest. Bytes. */
@@ -56,7 +58,8 @@ export async function buildImage(
     throw new FleetError('bad-input', `${path} is no directory; use --kind file for a file`)
   if (kind === 'file' && !info.isFile())
     throw new FleetError('bad-input', `${path} is no file; use --kind tree for a directory`)
-  const input = kind === 'tree' ? tarOf(path, options.signal) : readInPieces(path)
+  const tree = kind === 'tree' ? await readDirectory(path, options.signal) : undefined
+  const input = tree?.bytes() ?? readFileEntry(await realpath(path), 'image', info).read()
   const hold = store.hold()
   try {
     const { refs, size, newChunks } = await storeContent(store, input, hold, options)
@@ -78,24 +81,9 @@ export async function buildImage(
     const bytes = encodeManifest(manifest)
     const digest = sha256(bytes)
     await store.addImage(digest, bytes, index)
-    return { digest, manifest, newChunks }
+    return { digest, manifest, newChunks, warnings: tree?.warnings ?? [] }
   } finally {
     hold.release()
-  }
-}
-
-/** The bytes of a file, each piece in the memory of the one before. */
-async function* readInPieces(path: string): AsyncGenerator<Uint8Array> {
-  const file = await open(path)
-  try {
-    const memory = Buffer.allocUnsafeSlow(RUN)
-    for (;;) {
-      const { bytesRead } = await file.read(memory, 0, RUN)
-      if (bytesRead === 0) return
-      yield memory.subarray(0, bytesRead)
-    }
-  } finally {
-    await file.close()
   }
 }
 

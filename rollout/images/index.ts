@@ -18,6 +18,6 @@ export { addOciImage, type Blob, type Span, spansOf, unpackLayout } from './oci.
 export { type Descriptor, MAX_DOCUMENT, MEDIA_TYPE, type OciDocument, parseDocument } from './oci-document.ts'
 export { type Amount, createSpace, mib, type Space, type SpaceInit, type SpaceLimits, type SpaceUse } from './space.ts'
 export { type Hold, type ImageStore, type Metadata, openStore, type StoredImage } from './store.ts'
-export { tarOf } from './tar.ts'
 export { unpackFile, unpackTree } from './unpack.ts'
+export { parseIndexPart, Uploads } from './uploads.ts'
 export { type VerifiedChunk, verifyChunk, verifyRun } from './verified.ts'

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { mkdir, open } from 'node:fs/promises'
+import { chmod, mkdir, open } from 'node:fs/promises'
 import { join } from 'node:path'
 import {
   type ChunkRef,
@@ -84,6 +84,7 @@ export async function unpackLayout(
 ): Promise<void> {
   const folder = join(directory, 'blobs/sha256')
   await mkdir(folder, { recursive: true })
+  for (const path of [folder, join(directory, 'blobs')]) await chmod(path, 0o755)
   const spans = spansOf(image)
   for (const span of spans) {
     const hash = createHash('sha256')
@@ -131,6 +132,7 @@ async function write(path: string, content: Iterable<Uint8Array> | (() => AsyncI
   const file = await open(path, 'wx', 0o644)
   try {
     for await (const piece of typeof content === 'function' ? content() : content) await file.writeFile(piece)
+    await file.chmod(0o644)
     await file.sync()
   } finally {
     await file.close()

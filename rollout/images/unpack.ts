@@ -1,16 +1,11 @@
-import { createWriteStream } from 'node:fs'
-import { lstat, mkdir, open, symlink } from 'node:fs/promises'
+import { chmod, lstat, mkdir, open, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Readable, type Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { extract, type Header } from 'tar-stream'
 import { FleetError } from '../../protocol/index.ts'
+import { isPrivate, MAX_ENTRIES, MAX_NAME_BYTES, MAX_PATH_BYTES } from '../../protocol/tree/index.ts'
 import { guardTar } from './tar-guard.ts'
-
-const MAX_ENTRIES = 1_000_000
-/** Bytes of one name and of a whole path (Linux: NAME_MAX, PATH_MAX); longer ones could be written nowhere. */
-const MAX_NAME = 255
-const MAX_PATH = 4_000
 
 /**
  * Unpacks a canonical tar into an empty directory, and has all of it on disk when it resolves. Throws `refused`, with nothing written outside, on whatever
@@ -41,7 +36,8 @@ export async function unpackTree(
       const target = await placeOf(directory, header)
       switch (header.type) {
         case 'directory':
-          await once(header, mkdir(target, { mode: 0o755 }))
+          await once(header, mkdir(target, { mode: 0o700 }))
+          if (!isPrivate('directory', header.mode ?? 0o755)) await chmod(target, 0o755)
           directories.add(target)
           entry.resume()
           break
@@ -50,14 +46,7 @@ export async function unpackTree(
           entry.resume()
           break
         case 'file':
-          await once(
-            header,
-            pipeline(
-              entry as never,
-              createWriteStream(target, { flags: 'wx', mode: (header.mode ?? 0o644) & 0o777, flush: true }),
-              { signal },
-            ),
-          )
+          await once(header, writeNew(target, entry as AsyncIterable<Uint8Array>, header, signal))
           break
         default:
           throw new FleetError(
@@ -96,7 +85,7 @@ async function once(header: Header, made: Promise<unknown>): Promise<void> {
 }
 
 function linkOf({ name, linkname }: Header): string {
-  if (linkname == null || linkname === '' || linkname.includes('\0') || Buffer.byteLength(linkname) > MAX_PATH)
+  if (linkname == null || linkname === '' || linkname.includes('\0') || Buffer.byteLength(linkname) > MAX_PATH_BYTES)
     throw new FleetError(
       'refused',
       `the image holds the symbolic link ${JSON.stringify(name)}, which leads to nothing that could be`,
@@ -110,12 +99,26 @@ export async function unpackFile(
   directory: string,
   signal: AbortSignal,
 ): Promise<void> {
-  await pipeline(
-    Readable.from(content, { objectMode: false }),
-    createWriteStream(join(directory, 'image'), { flags: 'wx', mode: 0o644, flush: true }),
-    { signal },
-  )
+  await writeNew(join(directory, 'image'), content, {}, signal)
   await sync(directory)
+}
+
+/** Writes a file down to the disk, with a mode that does not depend on the umask. An mtime of zero stands for none. */
+async function writeNew(
+  path: string,
+  content: AsyncIterable<Uint8Array>,
+  { mode = 0o644, mtime }: Partial<Pick<Header, 'mode' | 'mtime'>>,
+  signal: AbortSignal,
+): Promise<void> {
+  const file = await open(path, 'wx', 0o600)
+  try {
+    await writeFile(file, content, { signal })
+    await file.chmod(mode & 0o755)
+    if (mtime !== undefined && mtime.getTime() > 0) await file.utimes(mtime, mtime)
+    await file.sync()
+  } finally {
+    await file.close()
+  }
 }
 
 async function placeOf(directory: string, header: Header): Promise<string> {
@@ -127,7 +130,7 @@ async function placeOf(directory: string, header: Header): Promise<string> {
     throw refused('leads out of its directory')
   // What was no UTF-8 has become this character, and no path of ours has it.
   if (name.includes('\ufffd')) throw refused('is no UTF-8')
-  if (Buffer.byteLength(name) > MAX_PATH || parts.some(part => Buffer.byteLength(part) > MAX_NAME))
+  if (Buffer.byteLength(name) > MAX_PATH_BYTES || parts.some(part => Buffer.byteLength(part) > MAX_NAME_BYTES))
     throw refused('is longer than a disk takes')
   let path = directory
   for (const part of parts.slice(0, -1)) {

@@ -4,7 +4,8 @@ import fc from 'fast-check'
 import { pack } from 'tar-stream'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { FleetError } from '../../../protocol/index.ts'
-import { tarOf, unpackTree } from '../../../rollout/index.ts'
+import { readDirectory } from '../../../protocol/tree/index.ts'
+import { unpackTree } from '../../../rollout/index.ts'
 import { tarHeader } from '../../support/tar-header.ts'
 import { type Scratch, scratch } from './support.ts'
 
@@ -57,12 +58,12 @@ test('a directory comes out as it went in, with long names, links and empty file
   await writeFile(join(source, 'run.sh'), '#!/bin/sh', { mode: 0o755 })
   await writeFile(join(source, 'empty'), '')
   await symlink('/etc/localtime', join(source, 'zone'))
-  const bytes = await bytesOf(tarOf(source, signal))
+  const bytes = await bytesOf((await readDirectory(source, signal)).bytes())
   const slot = await unpack(bytes)
   expect(await readFile(join(slot, deep, 'file'), 'utf8')).toBe('content')
-  expect((await lstat(join(slot, 'run.sh'))).mode & 0o777).toBe(0o755 & ~process.umask())
+  expect((await lstat(join(slot, 'run.sh'))).mode & 0o777).toBe(0o755)
   expect(await readlink(join(slot, 'zone'))).toBe('/etc/localtime')
-  expect(Buffer.compare(await bytesOf(tarOf(slot, signal)), bytes)).toBe(0)
+  expect(Buffer.compare(await bytesOf((await readDirectory(slot, signal)).bytes()), bytes)).toBe(0)
 })
 
 const OUT = 'leads out of its directory'

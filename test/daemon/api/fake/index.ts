@@ -21,8 +21,8 @@ import { CHECKUP, IDLE, member, nodeId } from './samples.ts'
 export type { Fake } from './fake.ts'
 export { keptPromise, member, nodeId, RECOVERED } from './samples.ts'
 
-const notFaked = (): never => {
-  throw new FleetError('not-found', 'the fake daemon has nothing for this route')
+const notFaked = (route: string) => (): never => {
+  throw new FleetError('not-found', `there is no ${route} here`)
 }
 
 /** A daemon's service whose state the test sets. */
@@ -129,7 +129,7 @@ export function fakeService(): Fake {
   const ground: Ground = { fake, tags, listeners, trip, demand, find, info }
   const service: FleetService = {
     // These routes are tested against real daemons. Here they only have to exist.
-    handlers: Object.fromEntries(Object.keys(KEYED_ROUTES).map(name => [name, notFaked])) as never,
+    handlers: Object.fromEntries(Object.keys(KEYED_ROUTES).map(name => [name, notFaked(name)])) as never,
     ...nodeCalls(ground),
     ...memberCalls(ground),
     ...eventCalls(ground),

@@ -1,0 +1,21 @@
+import ignore from 'ignore'
+import type { Selection } from '../../protocol/tree/index.ts'
+
+/** Applies gitignore-style patterns. `include` wins over `exclude`, also below a directory that is excluded. */
+export function selectionOf(exclude: readonly string[] = [], include: readonly string[] = []): Selection {
+  const isExcluded = matcherOf(exclude)
+  const isIncluded = matcherOf(include)
+  return (path, isDirectory) => {
+    const name = isDirectory ? `${path}/` : path
+    if (!isExcluded(name) || isIncluded(name)) return 'keep'
+    return isDirectory && include.length > 0 ? 'search' : 'skip'
+  }
+}
+
+function matcherOf(patterns: readonly string[]): (path: string) => boolean {
+  if (patterns.length === 0) return () => false
+  // To git, "./build" matches nothing. People who write it mean "/build".
+  const rules = patterns.map(pattern => pattern.replace(/^(!?)\.\//, '$1/'))
+  const matcher = ignore({ ignorecase: false, allowRelativePaths: true }).add(rules)
+  return path => matcher.ignores(path)
+}

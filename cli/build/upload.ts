@@ -1,0 +1,140 @@
+import {
+  type Built,
+  type ChunkRef,
+  chunks,
+  type Digest,
+  encodeIndex,
+  encodeManifest,
+  FleetError,
+  LIMITS,
+  type Manifest,
+  sha256,
+  toDocument,
+  UPLOAD_LIMITS,
+} from '../../protocol/index.ts'
+import type { Context } from '../context.ts'
+import { Batches } from './batches.ts'
+import type { Measured, Part } from './measure.ts'
+import { createMeter } from './meter.ts'
+import { explainUnknownRoute } from './unsupported.ts'
+
+/** Chunks that the daemon lacks, with their lengths. */
+type Missing = Map<Digest, number>
+
+const ignore = (): void => undefined
+const totalOf = (missing: Missing): number => [...missing.values()].reduce((sum, length) => sum + length, 0)
+
+/** How many bytes `upload` would send. */
+export async function missingBytes({ client }: Context, measured: Measured): Promise<number> {
+  if ('stored' in measured) return 0
+  return totalOf(
+    await findMissing(measured.parts, body =>
+      client.stream('POST /v1/uploads/missing', { body }, ignore).catch(explainUnknownRoute),
+    ),
+  )
+}
+
+/** Adds an image to the daemon, unsigned. Throws `conflict` if the content is no longer what was measured. */
+export async function upload(context: Context, measured: Measured, manifest: Manifest): Promise<Built> {
+  const { client } = context
+  const encoded = encodeBounded(manifest)
+  if ('stored' in measured) return reuse(context, measured.stored, encoded)
+  const params = await client
+    .call('POST /v1/uploads/open', { body: { chunks: measured.fields.chunks } })
+    .catch(explainUnknownRoute)
+  try {
+    const missing = await findMissing(measured.parts, body =>
+      client.stream('POST /v1/uploads/:id/index', { params, body }, ignore),
+    )
+    await sendChunks(context, params.id, measured, missing)
+    return await client.stream('POST /v1/uploads/:id/commit', { params, body: { manifest: encoded } }, ignore)
+  } catch (error) {
+    // If this fails too, the upload expires by itself.
+    await client.call('POST /v1/uploads/:id/cancel', { params }).catch(ignore)
+    throw error
+  }
+}
+
+function encodeBounded(manifest: Manifest): string {
+  const bytes = encodeManifest(manifest)
+  if (bytes.byteLength > LIMITS.manifest)
+    throw new FleetError(
+      'too-large',
+      `the manifest of ${manifest.name}:${manifest.version} has ${bytes.byteLength} bytes, and the limit is ` +
+        `${LIMITS.manifest}; shorten its labels, provenance or run settings`,
+    )
+  return toDocument(bytes)
+}
+
+function reuse(context: Context, source: Digest, manifest: string): Promise<Built> {
+  const meter = createMeter(context, 'fetching')
+  return context.client
+    .stream('POST /v1/uploads/reuse', { body: { source, manifest } }, ({ done, total }) => meter.update(done, total))
+    .finally(meter.clear)
+}
+
+async function findMissing(
+  parts: readonly Part[],
+  ask: (index: Uint8Array) => Promise<{ missing: readonly number[] }>,
+): Promise<Missing> {
+  const refs = parts.flatMap(part => part.refs)
+  const missing: Missing = new Map()
+  for (let at = 0; at < refs.length; at += UPLOAD_LIMITS.indexEntries) {
+    const some = refs.slice(at, at + UPLOAD_LIMITS.indexEntries)
+    for (const position of (await ask(encodeIndex(some))).missing) {
+      const ref = some[position]
+      if (ref !== undefined) missing.set(ref.digest, ref.length)
+    }
+  }
+  return missing
+}
+
+async function sendChunks(
+  context: Context,
+  id: string,
+  { fields, parts }: Extract<Measured, { parts: unknown }>,
+  missing: Missing,
+): Promise<void> {
+  const meter = createMeter(context, 'uploading')
+  const total = totalOf(missing)
+  const batches = new Batches(
+    body => context.client.stream('POST /v1/uploads/:id/chunks', { params: { id }, body }, ignore),
+    sent => meter.update(sent, total),
+  )
+  try {
+    let position = 0
+    for (const part of parts) {
+      // A blob is named by its digest and cannot change. Files can, so they are read again even if nothing is missing.
+      if (fields.kind === 'oci' && !part.refs.some(({ digest }) => missing.has(digest))) {
+        position += part.refs.length
+        continue
+      }
+      for await (const [ref, chunk] of reread(part)) {
+        context.signal.throwIfAborted()
+        if (missing.delete(ref.digest)) await batches.add(position, chunk)
+        await batches.keepAlive()
+        position += 1
+      }
+    }
+    await batches.finish()
+  } finally {
+    meter.clear()
+  }
+}
+
+/** The chunks of a part. Throws `conflict` unless they are those that were measured. */
+async function* reread(part: Part): AsyncGenerator<[ChunkRef, Uint8Array]> {
+  let count = 0
+  let isSame = true
+  // After a difference the rest is still read, because the source can then name the file that changed.
+  for await (const chunk of chunks(part.bytes())) {
+    const ref = part.refs[count++]
+    isSame &&= ref?.digest === sha256(chunk)
+    if (isSame) yield [ref!, chunk]
+  }
+  if (!isSame || count !== part.refs.length)
+    throw new FleetError(
+      'conflict',
+      'the source changed while the image was being built; wait until nothing writes to it, then try again',
+    )
+}

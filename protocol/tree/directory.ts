@@ -1,0 +1,107 @@
+import { isUtf8 } from 'node:buffer'
+import type { Dirent, Stats } from 'node:fs'
+import { lstat, readdir, readlink, realpath } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
+import { FleetError } from '../errors.ts'
+import { warnOfCapabilities } from './capabilities.ts'
+import { assertPath, type Entry, MAX_ENTRIES } from './entry.ts'
+import { cannotRead, changed, lost, readFileEntry, stampOf } from './file.ts'
+import { warnOfReferences } from './references.ts'
+import { openTree, type Tree } from './tree.ts'
+import { quote, Warnings } from './warnings.ts'
+
+/** `search` leaves a directory out, except for what is kept below it. */
+export type Selection = (path: string, isDirectory: boolean) => 'keep' | 'skip' | 'search'
+
+interface Walk {
+  readonly root: string
+  readonly select: Selection
+  readonly signal: AbortSignal
+  readonly found: Map<string, { readonly entry: Entry; readonly stamp: string }>
+}
+
+/** Lists a directory. Reading the tree throws `conflict`, naming the path, once the directory differs from that list. */
+export async function readDirectory(
+  directory: string,
+  signal: AbortSignal,
+  select: Selection = () => 'keep',
+): Promise<Tree> {
+  const root = resolve(directory)
+  const list = async (): Promise<Walk['found']> => {
+    const walk: Walk = { root, select, signal, found: new Map() }
+    await visit(walk, '', false)
+    return walk.found
+  }
+  const first = await list()
+  const entries = [...first.values()].map(({ entry }) => entry)
+  const warnings = new Warnings()
+  await warnOfReferences(entries, [root, await realpath(root)], warnings)
+  await warnOfCapabilities(root, entries, warnings, signal)
+  const tree = await openTree(entries, warnings, signal)
+  return {
+    warnings: tree.warnings,
+    async *bytes() {
+      yield* tree.bytes()
+      assertSame(root, first, await list())
+    },
+  }
+}
+
+function assertSame(root: string, before: Walk['found'], after: Walk['found']): void {
+  for (const [path, { stamp }] of before) {
+    if (!after.has(path)) throw changed(join(root, path), 'was removed')
+    if (after.get(path)?.stamp !== stamp) throw changed(join(root, path))
+  }
+  for (const path of after.keys()) if (!before.has(path)) throw changed(join(root, path), 'was added')
+}
+
+async function visit(walk: Walk, below: string, isExcluded: boolean): Promise<void> {
+  for (const child of await childrenOf(join(walk.root, below), isExcluded)) {
+    walk.signal.throwIfAborted()
+    const path = below === '' ? child.name : `${below}/${child.name}`
+    const verdict = walk.select(path, child.isDirectory())
+    if (verdict === 'skip') continue
+    if (verdict === 'keep') await add(walk, path)
+    if (!child.isDirectory()) continue
+    const known = walk.found.size
+    await visit(walk, path, verdict === 'search')
+    if (verdict === 'search' && walk.found.size > known) await add(walk, path)
+  }
+}
+
+async function childrenOf(directory: string, isExcluded: boolean): Promise<Dirent[]> {
+  try {
+    return await readdir(directory, { withFileTypes: true })
+  } catch (error) {
+    // Excluding a directory is the remedy for one that cannot be read.
+    if (isExcluded) return []
+    throw cannotRead(directory, error)
+  }
+}
+
+async function add({ root, found }: Walk, path: string): Promise<void> {
+  const location = join(root, path)
+  assertPath(path, location)
+  if (found.size >= MAX_ENTRIES)
+    throw new FleetError('too-large', `${quote(root)} has more than ${MAX_ENTRIES} entries; leave some out`)
+  try {
+    const info = await lstat(location)
+    const entry = await entryOf(location, path, info)
+    // A directory's times change with files that are left out, too.
+    found.set(path, { entry, stamp: info.isDirectory() ? String(info.mode) : stampOf(info) })
+  } catch (error) {
+    throw lost(location, error)
+  }
+}
+
+async function entryOf(location: string, path: string, info: Stats): Promise<Entry> {
+  if (info.isFile()) return readFileEntry(location, path, info)
+  if (info.isDirectory()) return { type: 'directory', path, mode: info.mode }
+  const refused = (why: string): FleetError =>
+    new FleetError('refused', `an image cannot hold ${quote(location)}: ${why}; remove it or leave it out`)
+  if (!info.isSymbolicLink())
+    throw refused(`it is ${info.isSocket() ? 'a socket' : info.isFIFO() ? 'a named pipe' : 'a device'}`)
+  const target = await readlink(location, { encoding: 'buffer' })
+  if (!isUtf8(target)) throw refused('it links to a name that is not valid UTF-8')
+  return { type: 'symlink', path, target: target.toString() }
+}

@@ -1,0 +1,18 @@
+// Turns files into the content of an image. fleetctl and the daemon share this code, so a tree has one digest whoever
+// builds it. It is the only part of protocol/ that does I/O, and protocol/index.ts does not export it.
+
+export { CAPABILITY_KEY, CAPABILITY_LOST, warnOfCapabilities } from './capabilities.ts'
+export { readDirectory, type Selection } from './directory.ts'
+export {
+  assertPath,
+  type Entry,
+  type FileEntry,
+  headOf,
+  isPrivate,
+  MAX_ENTRIES,
+  MAX_NAME_BYTES,
+  MAX_PATH_BYTES,
+} from './entry.ts'
+export { cannotRead, readFileEntry } from './file.ts'
+export { openTree, type Tree } from './tree.ts'
+export { quote, Warnings } from './warnings.ts'

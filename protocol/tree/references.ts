@@ -1,0 +1,31 @@
+import { type Entry, headOf } from './entry.ts'
+import type { Warnings } from './warnings.ts'
+
+const SHEBANG_BYTES = 1024
+const LINK = 'an absolute symbolic link into the source directory will not resolve on a host; make it relative'
+const SCRIPT =
+  'the #! line names an interpreter in the source directory, which a host does not have; ' +
+  'start it through the interpreter, as in "venv/bin/python -m MODULE"'
+
+/** Warns about links and scripts that work only where they were built. `roots` are the names of the source directory. */
+export async function warnOfReferences(
+  entries: readonly Entry[],
+  roots: readonly string[],
+  warnings: Warnings,
+): Promise<void> {
+  for (const entry of entries) {
+    if (entry.type === 'symlink' && roots.some(root => `${entry.target}/`.startsWith(`${root}/`)))
+      warnings.add(LINK, entry.path)
+    if (entry.type !== 'file' || (entry.mode & 0o100) === 0) continue
+    const interpreter = interpreterOf((await headOf(entry, SHEBANG_BYTES)).toString())
+    if (roots.some(root => ['!', ' ', '"', "'"].some(before => interpreter.includes(`${before}${root}/`))))
+      warnings.add(SCRIPT, entry.path)
+  }
+}
+
+/** The lines that say what runs a script. pip moves a path that is long or has spaces to a second line. */
+function interpreterOf(head: string): string {
+  const [first = '', second = ''] = head.split('\n', 2)
+  if (!first.startsWith('#!')) return ''
+  return second.startsWith("'''exec'") ? `${first} ${second}` : first
+}

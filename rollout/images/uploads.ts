@@ -1,0 +1,181 @@
+import { createHash, randomBytes } from 'node:crypto'
+import {
+  assertIndex,
+  CHUNK,
+  type ChunkRef,
+  type Digest,
+  decodeEntries,
+  encodeIndex,
+  FleetError,
+  INDEX_ENTRY,
+  indexBytes,
+  LIMITS,
+  type Manifest,
+  POSITION_BYTES,
+  UPLOAD_LIMITS,
+} from '../../protocol/index.ts'
+import { spansOf } from './oci.ts'
+import type { Hold, ImageStore } from './store.ts'
+import { type VerifiedChunk, verifyChunk } from './verified.ts'
+
+/** Chunks that all open uploads together may list: as many as the largest image has. */
+const MAX_CHUNKS = Math.floor(LIMITS.chunkIndex / INDEX_ENTRY)
+
+/** An image that a client is sending: first its index, then the chunks that the store lacks. */
+export class Upload {
+  readonly #store: ImageStore
+  readonly #hold: Hold
+  readonly #index: ChunkRef[] = []
+  readonly #missing = new Set<Digest>()
+  readonly chunks: number
+  /** Size of the chunks that the store lacked when they were listed. */
+  missingBytes = 0
+
+  constructor(store: ImageStore, chunks: number) {
+    this.#store = store
+    this.#hold = store.hold()
+    this.chunks = chunks
+  }
+
+  get hasIndex(): boolean {
+    return this.#index.length === this.chunks
+  }
+
+  get newChunks(): number {
+    return this.#missing.size
+  }
+
+  /** Keeps these chunks from being collected, and returns the positions of those that have to be sent. */
+  appendIndex(bytes: Uint8Array): number[] {
+    const refs = parseIndexPart(bytes)
+    if (this.#index.length + refs.length > this.chunks)
+      throw new FleetError('bad-input', `the index has more than the ${this.chunks} chunks that were announced`)
+    return refs.flatMap((ref, position) => {
+      this.#index.push(ref)
+      this.#hold.keep(ref.digest)
+      if (this.#store.has(ref.digest) || this.#missing.has(ref.digest)) return []
+      this.#missing.add(ref.digest)
+      this.missingBytes += ref.length
+      return [position]
+    })
+  }
+
+  /** Stores a batch of chunks, or none of them if one does not match the index. */
+  async put(batch: Uint8Array): Promise<void> {
+    const view = Buffer.from(batch.buffer, batch.byteOffset, batch.byteLength)
+    const chunks = new Map<Digest, VerifiedChunk>()
+    for (let at = 0; at < view.byteLength; ) {
+      const start = at + POSITION_BYTES
+      const ref = start <= view.byteLength ? this.#index[view.readUInt32BE(at)] : undefined
+      if (ref === undefined) throw new FleetError('bad-input', "a chunk was sent that is not in the upload's index")
+      at = start + ref.length
+      const chunk = verifyChunk(ref.digest, view.subarray(start, at))
+      if (chunk === undefined)
+        throw new FleetError('corrupt', `uploaded chunk ${ref.digest.slice(0, 12)} does not match its digest`)
+      chunks.set(chunk.digest, chunk)
+    }
+    await this.#store.put(...chunks.values())
+  }
+
+  /** The encoded index. Throws unless the store holds exactly the content that the manifest describes. */
+  async verify(manifest: Manifest, signal: AbortSignal): Promise<Uint8Array> {
+    const index = encodeIndex(this.#index)
+    indexBytes(manifest)
+    assertIndex(index, manifest)
+    const stored = this.#store.state().chunks
+    for (const { digest, length } of this.#index)
+      if (stored.get(digest)?.length !== length)
+        throw new FleetError('bad-input', `the upload is incomplete: chunk ${digest.slice(0, 12)} was not sent`)
+    await verifyBlobs(this.#store, manifest, this.#index, signal)
+    return index
+  }
+
+  release(): void {
+    this.#hold.release()
+  }
+}
+
+/** Throws `bad-input` unless the bytes are whole entries of a chunk index. */
+export function parseIndexPart(bytes: Uint8Array): ChunkRef[] {
+  const refs = decodeEntries(bytes)
+  if (bytes.byteLength % INDEX_ENTRY !== 0 || refs.some(({ length }) => length < 1 || length > CHUNK.max))
+    throw new FleetError('bad-input', `expected index entries of ${INDEX_ENTRY} bytes: a SHA-256 and a chunk's length`)
+  return refs
+}
+
+/** The registry serves blobs by their digests, so an image must not claim a digest for other bytes. */
+async function verifyBlobs(
+  store: ImageStore,
+  manifest: Manifest,
+  index: readonly ChunkRef[],
+  signal: AbortSignal,
+): Promise<void> {
+  for (const { digest, from, to } of spansOf({ manifest, index })) {
+    const hash = createHash('sha256')
+    for (const ref of index.slice(from, to)) {
+      signal.throwIfAborted()
+      hash.update((await store.read(ref.digest)) ?? '')
+    }
+    if (hash.digest('hex') !== digest)
+      throw new FleetError('corrupt', `uploaded blob ${digest.slice(0, 12)} does not match its digest`)
+  }
+}
+
+interface Slot {
+  readonly upload: Upload
+  readonly idle: NodeJS.Timeout
+  requests: number
+}
+
+/** The uploads that are under way. They live in memory; after a restart a client starts again. */
+export class Uploads {
+  readonly #store: ImageStore
+  readonly #idleMs: number
+  readonly #open = new Map<string, Slot>()
+
+  constructor(store: ImageStore, idleMs: number = UPLOAD_LIMITS.idleMs) {
+    this.#store = store
+    this.#idleMs = idleMs
+  }
+
+  /** Returns the id of a new upload. */
+  open(chunks: number): string {
+    if (chunks > MAX_CHUNKS)
+      throw new FleetError('too-large', `the image has ${chunks} chunks, and the limit is ${MAX_CHUNKS}`)
+    const listed = [...this.#open.values()].reduce((sum, { upload }) => sum + upload.chunks, chunks)
+    if (this.#open.size >= UPLOAD_LIMITS.open || listed > MAX_CHUNKS)
+      throw new FleetError(
+        'unavailable',
+        `the daemon is busy with ${this.#open.size} other uploads; try again in a few minutes`,
+      )
+    const id = randomBytes(16).toString('hex')
+    const expire = (): void => (slot.requests === 0 ? this.close(id) : undefined)
+    const idle = setTimeout(expire, this.#idleMs).unref()
+    const slot: Slot = { upload: new Upload(this.#store, chunks), idle, requests: 0 }
+    this.#open.set(id, slot)
+    return id
+  }
+
+  /** The upload does not expire while `work` runs. */
+  async with<T>(id: string, work: (upload: Upload) => Promise<T>): Promise<T> {
+    const slot = this.#open.get(id)
+    if (slot === undefined)
+      throw new FleetError('not-found', 'the upload has expired, or the daemon was restarted; run the command again')
+    slot.requests += 1
+    try {
+      return await work(slot.upload)
+    } finally {
+      slot.requests -= 1
+      if (this.#open.has(id)) slot.idle.refresh()
+      else if (slot.requests === 0) slot.upload.release()
+    }
+  }
+
+  close(id: string): void {
+    const slot = this.#open.get(id)
+    if (slot === undefined) return
+    this.#open.delete(id)
+    clearTimeout(slot.idle)
+    if (slot.requests === 0) slot.upload.release()
+  }
+}
