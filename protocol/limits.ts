@@ -85,6 +85,13 @@ export const LIMITS = {
   /** Secrets that one release uses, and bytes of one value. */
   releaseSecrets: 64,
   secretValue: 64 * 1024,
+  /** A secret's statement, the extra hosts that it names, and the older versions that it keeps. */
+  secret: 24 * 1024,
+  secretHosts: 256,
+  secretVersions: 96,
+  /** Versions and removals of secrets that one host stores, and their bytes. */
+  storedSecrets: 4096,
+  storedSecretBytes: 16 * 1024 * 1024,
   /** Services that one node offers. */
   services: 16,
   /** Promises that one node keeps. */

@@ -29,6 +29,8 @@ export const AUDIT_KINDS = [
   'force-leave',
   'drain',
   'consent',
+  'secret',
+  'secret-refused',
   // what keeps immutable honest
   'taint',
   'drift',
