@@ -4,6 +4,7 @@ import { FleetError } from '../protocol/errors.ts'
 import type { RolloutPhase } from '../protocol/phase.ts'
 import type { Context } from './context.ts'
 import { fitted } from './fit.ts'
+import { describeFailure, type Failure, watchHostStages } from './host-stages.ts'
 import type { Tint } from './paint.ts'
 import { bar } from './progress.ts'
 import { plain, stamp } from './text.ts'
@@ -41,11 +42,14 @@ export interface Followed {
   readonly generation: number | undefined
   /** Whether a pause ends it, with exit code 4. */
   readonly untilPaused: boolean
+  /** An end other than `done` that the caller has asked for, and that is not reported as a failure. */
+  readonly wanted?: RolloutPhase
 }
 
 /** Shows a rollout until it ends, and gives the exit code: 0 done, 1 aborted, 3 rolled back, 4 paused. */
 export async function follow(context: Context, followed: Followed): Promise<number> {
-  const show = createView(context)
+  const view = createView(context)
+  const stages = watchHostStages(context, followed.group, view.note)
   let { generation } = followed
   /** Since when the daemon has not been heard; undefined while it speaks, or is silent because nothing changes. */
   let awaySince: number | undefined
@@ -59,7 +63,8 @@ export async function follow(context: Context, followed: Followed): Promise<numb
         // One that is waited for, where there was none yet.
         if (status.phase !== 'idle') generation ??= status.generation
         if (status.generation < (generation ?? 0)) continue // the daemon has not heard yet of what was submitted
-        show(status)
+        await stages.poll(status.generation)
+        view.show(status)
         const outcome = outcomeOf(status, generation ?? status.generation, followed.untilPaused)
         if (outcome !== undefined) return outcome
       }
@@ -76,13 +81,16 @@ export async function follow(context: Context, followed: Followed): Promise<numb
         if (!away || context.signal.aborted || performance.now() - awaySince! > AWAY) throw error
         return undefined
       })
-      if (outcome !== undefined) return conclude(context, outcome)
+      if (outcome?.status.phase === followed.wanted && outcome?.superseded === false) return 0
+      if (outcome !== undefined) return conclude(context, outcome, stages.failures())
       await wait(RETRY, undefined, { signal: context.signal })
     }
   } catch (error) {
     if (context.signal.aborted)
       context.hint(`The rollout goes on; follow it with: fleetctl rollout status --group ${followed.group} --watch`)
     throw error
+  } finally {
+    stages.stop()
   }
 }
 
@@ -99,22 +107,32 @@ function outcomeOf(status: RolloutStatusView, generation: number, untilPaused: b
   return code === undefined ? undefined : { code, status, superseded: false }
 }
 
-/** For a terminal the view is drawn over itself; for a file or pipe every change is a line. */
-function createView(context: Context): (status: RolloutStatusView) => void {
-  let drawn = 0
-  let last = ''
-  return status => {
-    if (context.json) return context.emit(status)
-    if (!context.live) {
-      const line = oneLine(status)
-      if (line !== last) context.print(line)
-      last = line
-      return
+interface View {
+  show(status: RolloutStatusView): void
+  /** A line that stays, above the status. */
+  note(line: string): void
+}
+
+/** In a terminal the status is drawn over itself. In a file or pipe every change is a line. */
+function createView(context: Context): View {
+  if (context.json) return { show: context.emit, note: () => undefined }
+  if (!context.live) {
+    let last = ''
+    const show = (status: RolloutStatusView): void => {
+      if (oneLine(status) !== last) context.print(oneLine(status))
+      last = oneLine(status)
     }
-    const lines = draw(status, context)
-    const up = drawn === 0 ? '' : `\x1b[${drawn}A\x1b[J`
-    context.terminal.stdout.write(up + lines.join('\n') + '\n')
-    drawn = lines.length
+    return { show, note: context.print }
+  }
+  let drawn: string[] = []
+  const redraw = (above: string[], lines: string[]): void => {
+    const up = drawn.length === 0 ? '' : `\x1b[${drawn.length}A\x1b[J`
+    context.terminal.stdout.write(`${up}${[...above, ...lines].join('\n')}\n`)
+    drawn = lines
+  }
+  return {
+    show: status => redraw([], draw(status, context)),
+    note: line => redraw([fitted(line, context.width)], drawn),
   }
 }
 
@@ -150,7 +168,11 @@ export function draw(status: RolloutStatusView, { paint, width }: Context): stri
 
 const untilText = (until: number | null): string => (until === null ? '' : ` until ${stamp(until)}`)
 
-function conclude({ json, terminal, print, live, hint }: Context, { code, status, superseded }: Outcome): number {
+function conclude(
+  { json, terminal, print, live, hint }: Context,
+  { code, status, superseded }: Outcome,
+  failures: readonly Failure[],
+): number {
   const { group, generation, phase, image, ok, total } = status
   if (superseded) {
     throw new FleetError(
@@ -161,6 +183,7 @@ function conclude({ json, terminal, print, live, hint }: Context, { code, status
       },
     )
   }
+  for (const line of failures.flatMap(describeFailure)) terminal.stderr.write(`${line}\n`)
   if (json) return code
   if (code === 0) {
     if (live) print(`done: ${image?.version ?? 'the image'} runs on ${ok} of ${total}`)

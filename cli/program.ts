@@ -1,4 +1,5 @@
 import { Command, Option } from 'commander'
+import { APPS } from './commands/apps.ts'
 import { FLEET } from './commands/fleet.ts'
 import { IMAGE } from './commands/image.ts'
 import { AUDIT, EVIDENCE, HOTFIX, KEEP } from './commands/keep.ts'
@@ -12,7 +13,7 @@ import type { Group, Spec } from './spec.ts'
 import { duration, oneOf } from './values.ts'
 
 const GROUPS: readonly Group[] = [SECRET, IMAGE, ROLLOUT, NODE, LEDGER, HOTFIX, EVIDENCE, AUDIT, POLICY, KEY]
-const COMMANDS: readonly Spec[] = [...LOGS, ...FLEET, ...QUERIES, ...KEEP, COMPLETION]
+const COMMANDS: readonly Spec[] = [...APPS, ...LOGS, ...FLEET, ...QUERIES, ...KEEP, COMPLETION]
 
 /** Every command as data: --help, the man page and docs/reference.md are made of it. */
 export const TREE = { commands: COMMANDS, groups: GROUPS } as const

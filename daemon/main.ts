@@ -1,5 +1,5 @@
 import './late-compiling.ts'
-import { writeFileSync } from 'node:fs'
+import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { EXIT_CODE, toFleetError } from '../protocol/index.ts'
@@ -99,6 +99,9 @@ function tellLauncher(log: Logger): void {
   }
 }
 
+/** In a checkout, relative to where `npm start` runs. */
+const EXAMPLE = 'examples/hello'
+
 function sayWhatIsNext(fleetd: Fleetd, log: Logger): void {
   // Under npm, in a checkout, the programs are not on the PATH.
   const program = process.env.npm_lifecycle_event === undefined ? 'fleetctl' : 'npx fleetctl'
@@ -118,6 +121,7 @@ function sayWhatIsNext(fleetd: Fleetd, log: Logger): void {
         ]
       : [
           `node ${network.self} of fleet ${trust.demand().fleet.slice(0, 12)}, reached at ${network.addresses().join(' ')}`,
+          `  deploy an app:   ${ctl} deploy ${existsSync(EXAMPLE) ? `${EXAMPLE}     then: curl localhost:8080` : '--init'}`,
           `  who is here:     ${ctl} members`,
           `  a second host:   ${ctl} invite          then there: fleetd --join TOKEN`,
         ]

@@ -142,6 +142,7 @@ const LEAST = {
   layers: Object.fromEntries(
     [
       { driver: 'process', command: ['it'] },
+      { driver: 'container' },
       { driver: 'service', unit: 'it.service' },
       { driver: 'exec', switch: 'it' },
       { driver: 'agent' },
@@ -169,7 +170,17 @@ interface Node {
 /** What the keys of layers, services and promises mean. A list's keys stand behind `[]`; what means something else in one place has its whole name. */
 const MEANINGS: Readonly<Record<string, string>> = {
   driver: 'how the layer is replaced',
-  command: 'the program and its arguments, run inside the slot',
+  command: 'a list of the program and its arguments, or a command line for /bin/sh; run in the slot',
+  user: 'USER or USER:GROUP to run as under a root daemon; for a container, a user inside it',
+  writable: 'scratch paths in the slot that the program may write to',
+  ports: 'published ports, as in a Compose file',
+  volumes: 'mounted volumes, as in a Compose file',
+  'checks[].tls.ca': 'for an https URL: a PEM file with the CAs to trust, absolute or relative to the slot',
+  'checks[].tls.serverName': 'the name to send, and to expect in the certificate',
+  'checks[].tls.skipVerify': 'accept any certificate',
+  'tls.ca': 'for an https URL: a PEM file with the CAs to trust',
+  'tls.serverName': 'the name to send, and to expect in the certificate',
+  'tls.skipVerify': 'accept any certificate',
   env: "added to the daemon's own environment",
   'hooks.ready': 'shell, in the current slot: exit 0 yes, 75 busy, ask again later; otherwise no',
   'hooks.drain': 'shell, in the current slot, before the program is stopped',

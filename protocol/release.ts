@@ -23,6 +23,9 @@ export const releaseSchema = z.strictObject({
 })
 export type Release = z.infer<typeof releaseSchema>
 
+/** The versions of the empty releases that `undeploy` rolls out. No other release may have them. */
+export const UNDEPLOY_VERSIONS = { 'keep-data': 'undeployed', purge: 'purged' } as const
+
 /** Throws `refused` for settings that this version cannot honour in full. */
 export function runSettingsOf({ run }: Release): RunSettings {
   const parsed = check(runSchema, run)

@@ -53,7 +53,7 @@ export function warnings(plan: Plan, draft: RolloutDraft): string[] {
 const isAstray = ({ image, previous }: Plan, digest: RolloutDraft['roster'][number]['digest']): boolean =>
   digest !== null && digest !== image && digest !== previous
 
-function alreadyDown({ maxUnavailable }: Plan, down: RolloutDraft['down']): string {
+export function alreadyDown({ maxUnavailable }: Plan, down: RolloutDraft['down']): string {
   const names = down.slice(0, 3).map(({ name }) => name)
   const who = `${names.join(', ')}${down.length > names.length ? ', ...' : ''}`
   const left = maxUnavailable - down.length

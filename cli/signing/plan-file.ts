@@ -9,7 +9,7 @@ const count = z.union([
   z.string().transform((text, ctx) => parsed(() => countOrShare(text), ctx)),
 ])
 
-const planFileSchema = z.strictObject({
+export const planFileSchema = z.strictObject({
   layer: z.string().optional(),
   image: z.string().optional(),
   group: z.string().optional(),

@@ -1,4 +1,16 @@
-import { FleetError, isProtected, type Millis, PLAN, parseWindow, sign } from '../../protocol/index.ts'
+import {
+  type Authority,
+  FleetError,
+  isProtected,
+  type KeyPair,
+  type Millis,
+  type NodeId,
+  PLAN,
+  type Plan,
+  parseWindow,
+  type RolloutDraft,
+  sign,
+} from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { groupOr } from '../nodes.ts'
 import { countSigned, submitPlan } from './approval.ts'
@@ -25,7 +37,6 @@ export interface Options extends Omit<PlanRequest, 'window'> {
 }
 
 export async function run(context: Context, flags: Options): Promise<number> {
-  const { client } = context
   const options = flags.file === undefined ? flags : await withFile(flags, flags.file)
   const { layer, image } = options
   if (layer === undefined || image === undefined)
@@ -38,28 +49,7 @@ export async function run(context: Context, flags: Options): Promise<number> {
   const authority = await readAuthority(context)
   if (operator !== undefined) assertOperator(authority, operator.publicKey, context.keyFile)
 
-  const select = Object.entries(options.select ?? {}).map(([key, pattern]) => `${key}=${pattern}`)
-  const [draft, { members }] = await Promise.all([
-    client.call('GET /v1/rollouts/:group/draft', {
-      params: { group },
-      query: { layer, image, select, coordination: options.coordination },
-    }),
-    client.call('GET /v1/members'),
-  ])
-  const now = Date.now() as Millis
-  const groupSize = members.filter(member => member.group === group && member.status !== 'left').length
-  const known = new Map(members.map(member => [member.id, member]))
-  const { window: texts, ...request } = options
-  const window = texts === undefined ? {} : { window: texts.map(parseWindow) }
-  const plan = composePlan(
-    draft,
-    { ...request, ...window },
-    {
-      ...{ policy: authority.policy, groupSize, now },
-      tagOf: tag => node => known.get(node)?.tags[tag],
-      classOf: node => known.get(node)?.class,
-    },
-  )
+  const { plan, draft } = await draftPlan(context, authority, { ...options, layer, image, group })
   const warned = [
     ...warnings(plan, draft),
     ...(isProtected(authority.policy, group)
@@ -67,7 +57,7 @@ export async function run(context: Context, flags: Options): Promise<number> {
       : []),
   ]
   if (operator === undefined) {
-    const time = estimate(plan, now)
+    const time = estimate(plan, Date.now() as Millis)
     context.show(
       { plan, roster: inOrder(plan, draft), excluded: draft.excluded, warnings: warned, estimate: time },
       () => blastRadius(plan, draft, time, warned),
@@ -76,7 +66,53 @@ export async function run(context: Context, flags: Options): Promise<number> {
   }
   for (const warning of warned) context.hint(`Careful: ${warning}.`)
 
-  const signed = sign(PLAN, authority.fleet, now, plan, [operator])
+  return signAndSubmit(context, { authority, key: operator }, plan, options)
+}
+
+/** The plan that the options come to, for the group as it is now. `hosts` narrows its roster. */
+export async function draftPlan(
+  { client }: Context,
+  authority: Authority,
+  options: Options & { readonly layer: string; readonly image: string; readonly group: string },
+  { hosts, forceIfDenied }: { readonly hosts?: readonly NodeId[] | undefined; readonly forceIfDenied?: boolean } = {},
+): Promise<{ plan: Plan; draft: RolloutDraft }> {
+  const { layer, image, group } = options
+  const select = Object.entries(options.select ?? {}).map(([key, pattern]) => `${key}=${pattern}`)
+  const [whole, { members }] = await Promise.all([
+    client.call('GET /v1/rollouts/:group/draft', {
+      params: { group },
+      query: { layer, image, select, coordination: options.coordination },
+    }),
+    client.call('GET /v1/members'),
+  ])
+  const draft =
+    hosts === undefined ? whole : { ...whole, roster: whole.roster.filter(({ node }) => hosts.includes(node)) }
+  const forced = forceIfDenied === true && draft.denied.includes(draft.image.digest) ? { force: true } : {}
+  const now = Date.now() as Millis
+  const groupSize = members.filter(member => member.group === group && member.status !== 'left').length
+  const known = new Map(members.map(member => [member.id, member]))
+  const { window: texts, ...request } = options
+  const window = texts === undefined ? {} : { window: texts.map(parseWindow) }
+  const plan = composePlan(
+    draft,
+    { ...request, ...window, ...forced },
+    {
+      ...{ policy: authority.policy, groupSize, now },
+      tagOf: tag => node => known.get(node)?.tags[tag],
+      classOf: node => known.get(node)?.class,
+    },
+  )
+  return { plan, draft }
+}
+
+/** Signs a plan, and submits it or keeps it in the file `options.sign`. Returns the exit code. */
+export async function signAndSubmit(
+  context: Context,
+  { authority, key }: { readonly authority: Authority; readonly key: KeyPair },
+  plan: Plan,
+  options: Pick<Options, 'sign' | 'detach'>,
+): Promise<number> {
+  const signed = sign(PLAN, authority.fleet, Date.now() as Millis, plan, [key])
   const { signed: have, needed } = countSigned(authority, signed)
   if (options.sign !== undefined) {
     await keep(options.sign, signed, { fresh: true })

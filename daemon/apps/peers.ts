@@ -11,6 +11,7 @@ import {
   hostProgressSchema,
   hostVerdictSchema,
   LIMITS,
+  layerStatusSchema,
   type Manifest,
   type NodeId,
   objectionText,
@@ -31,10 +32,22 @@ const MANIFEST_SOURCES = 3
 const MAX_MANIFESTS = 256
 
 const reportSchema = z.object({
+  /** Newer than what gossip says. Null for a layer that the host no longer reports. */
+  status: layerStatusSchema.nullable(),
   /** Why the layer is as healthy as it is. */
   reason: z.string().max(LIMITS.reason),
   /** What it is waiting for, or why it has nothing to do. */
   explanation: z.string().max(LIMITS.reason),
+  /** The image in its other slot. */
+  previous: z
+    .object({
+      digest: fields.digest,
+      version: z
+        .string()
+        .max(2 * LIMITS.name + 1)
+        .nullable(),
+    })
+    .nullable(),
   /** The plan that `progress` is about. */
   plan: fields.digest.nullable(),
   progress: hostProgressSchema,
@@ -89,7 +102,13 @@ export function createAppPeers({ network, members, store, layers, preflight, ran
         const layer = layers.find(each => each.name === name)
         if (layer === undefined) return null
         const reason = layer.health().reason.slice(0, LIMITS.reason)
-        return { reason, explanation: layer.explain().slice(0, LIMITS.reason), ...layer.progress() }
+        return {
+          status: layer.isGone() ? null : layer.status(),
+          reason,
+          explanation: layer.explain().slice(0, LIMITS.reason),
+          previous: layer.previous(),
+          ...layer.progress(),
+        }
       },
     ),
     preflight: rpc(

@@ -68,12 +68,18 @@ export function createPreflight(
 
   return async (question, signal) => {
     const configured = config.layers[question.layer]
+    const hasLayer = layers.some(({ name }) => name === question.layer)
     try {
-      if (configured !== undefined) return { problem: null, notes: verifyConfigured(configured, question) }
+      if (configured !== undefined) return { problem: null, hasLayer, notes: verifyConfigured(configured, question) }
       const { release } = question
-      return { problem: null, notes: release === undefined ? [] : await verifyRelease(question, release, signal) }
+      return {
+        problem: null,
+        hasLayer,
+        notes:
+          release === undefined || release.undeploy !== undefined ? [] : await verifyRelease(question, release, signal),
+      }
     } catch (error) {
-      return { problem: toFleetError(error).message.slice(0, LIMITS.reason), notes: [] }
+      return { problem: toFleetError(error).message.slice(0, LIMITS.reason), hasLayer, notes: [] }
     }
   }
 }

@@ -1,6 +1,5 @@
 import * as z from 'zod'
-import { FleetError } from '../../protocol/index.ts'
-import { nearest } from './nearest.ts'
+import { FleetError, nearest } from '../../protocol/index.ts'
 import { configSchema } from './schema.ts'
 
 type Path = readonly PropertyKey[]

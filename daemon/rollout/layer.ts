@@ -45,6 +45,8 @@ export interface Layer {
   explain(): string
   /** What it has done for its group's newest plan. */
   progress(): { readonly plan: Digest | null; readonly progress: HostProgress }
+  /** The image that it ran before, if a slot still holds it. */
+  previous(): { readonly digest: Digest; readonly version: string | null } | null
   /** It was made for a release, and has nothing to run: the host no longer reports it. */
   isGone(): boolean
   /** The marks of its slot have changed, or the time of one has come. */
@@ -281,6 +283,10 @@ export function createLayer(init: LayerInit): Layer {
       }
     },
     progress: () => ({ plan: standing.plan?.id ?? null, progress: progress.report() }),
+    previous() {
+      const { previous: digest } = driver.current()
+      return digest === undefined ? null : { digest, version: init.labelOf(digest) }
+    },
     isGone() {
       const { fromRelease, undeployed } = driver.settings()
       return fromRelease && (undeployed || driver.current().digest === undefined) && machine.view().stage === 'idle'

@@ -5,6 +5,7 @@ import {
   FleetError,
   type HostProgress,
   type HostVerdict,
+  type NodeId,
   type Preflight,
   type RolloutHost,
   toFleetError,
@@ -33,14 +34,16 @@ export function appHandlers({ fleetd, members, nameOf }: Scope): Handlers<keyof 
   const planOf = ({ plan }: LedgerValue) => (plan === null ? undefined : plans.get(plan))
 
   async function verdictOf(member: MemberView, question: Preflight, signal: AbortSignal): Promise<HostVerdict> {
-    if (!isReachable(member)) return { problem: null, notes: [`it is ${member.status}, and is left out`] }
+    const hasLayer = member.layers.some(({ layer }) => layer === question.layer)
+    if (!isReachable(member)) return { problem: null, hasLayer, notes: [`it is ${member.status}, and is left out`] }
     if (canBeAsked(member))
       return appPeers
         .preflight(member.id, question, signal)
-        .catch(error => ({ problem: `it did not answer: ${toFleetError(error).message}`, notes: [] }))
-    if (question.release === undefined && !question.restart) return { problem: null, notes: [] }
+        .catch(error => ({ problem: `it did not answer: ${toFleetError(error).message}`, hasLayer, notes: [] }))
+    if (question.release === undefined && !question.restart) return { problem: null, hasLayer, notes: [] }
     return {
       problem: `its fleetd ${member.version} is too old for ${question.restart ? 'restarts' : 'releases'}; upgrade it`,
+      hasLayer,
       notes: [],
     }
   }
@@ -58,7 +61,12 @@ export function appHandlers({ fleetd, members, nameOf }: Scope): Handlers<keyof 
           if (value === undefined) return undefined
           const inGroup = everybody.filter(({ id, group }) => group === name && !value.fenced.includes(id))
           const { reason } = statusOf(value, planOf(value), nameOf)
-          return appStatuses({ value, members: inGroup, reason }, query.app, appPeers, signal)
+          return appStatuses(
+            { value, members: inGroup, reason, plan: plans.get },
+            { app: query.app, undeployed: query.undeployed === 'true' },
+            appPeers,
+            signal,
+          )
         }),
       )
       return { apps: found.flatMap(apps => apps ?? []), unknown: names.filter((_, at) => found[at] === undefined) }
@@ -71,21 +79,25 @@ export function appHandlers({ fleetd, members, nameOf }: Scope): Handlers<keyof 
       return manifest
     },
 
-    async 'POST /v1/rollouts/:group/preflight'({ params, body }, signal) {
+    async 'POST /v1/rollouts/:group/preflight'({ params, body }, update, signal) {
       const { release, layer } = body
-      const selects = release === undefined || release.undeploy !== undefined ? undefined : await selectorOf(release)
+      const isUndeploy = release?.undeploy !== undefined
+      const selects = release === undefined || isUndeploy ? undefined : await selectorOf(release)
+      // A host does not report a layer that was undeployed, and may still have its data.
       const isInvolved = (member: MemberView): boolean =>
-        selects?.(member.tags) ?? member.layers.some(each => each.layer === layer)
+        selects?.(member.tags) ??
+        (member.layers.some(each => each.layer === layer) || (isUndeploy && canBeAsked(member)))
       const fenced = groups.known(params.group)?.fenced ?? []
       const involved = present().filter(
         member => member.group === params.group && !fenced.includes(member.id) && isInvolved(member),
       )
       const limit = pLimit(CONCURRENCY)
-      const ask = async (member: MemberView) => ({
-        node: member.id,
-        name: member.name,
-        ...(await verdictOf(member, body, signal)),
-      })
+      let asked = 0
+      const ask = async (member: MemberView): Promise<HostVerdict & { node: NodeId; name: string }> => {
+        const verdict = await verdictOf(member, body, signal)
+        void update({ asked: ++asked, total: involved.length })
+        return { node: member.id, name: member.name, ...verdict }
+      }
       return { hosts: await Promise.all(involved.map(member => limit(ask, member))) }
     },
 

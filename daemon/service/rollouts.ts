@@ -28,7 +28,7 @@ export function rolloutAnswers({ fleetd, members, find, nameOf, noted }: Scope) 
           `image ${image} is not signed by a publisher yet; build it with fleetctl, which signs it`,
         )
       const { name, version, reversible, requires, release } = stored.manifest
-      const createsLayer = release?.layer === scope.layer && release.undeploy === undefined
+      const createsLayer = release?.layer === scope.layer
       const selection = createsLayer ? { selects: await selectorOf(release) } : undefined
       const { past, roster, ...draft } = await rollouts.draft(group, { ...scope, release: selection }, signal)
       return {

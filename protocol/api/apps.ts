@@ -39,6 +39,7 @@ export type RolloutHost = z.infer<typeof rolloutHostSchema>
 const appHostSchema = z.object({
   node: nodeId,
   name: z.string(),
+  reachable: z.boolean(),
   /** What it runs. */
   digest: digest.nullable(),
   version: z.string().nullable(),
@@ -56,6 +57,10 @@ const appSchema = z.object({
   target: image.nullable(),
   /** The group's newest rollout, if it is of this app and has not completed. */
   rollout: z.object({ generation: counter, phase: z.enum(PHASES), image, reason: z.string() }).nullable(),
+  /** Other images whose rollout completed, newest first. */
+  earlier: list(image),
+  /** How its last deploy was paced; null if that plan is not known here. */
+  pace: z.object({ maxUnavailable: counter, minHealthy: counter, deadline: counter }).nullable(),
   /** How many of `hosts` run the target, and how many of those are healthy. */
   onTarget: counter,
   healthy: counter,
@@ -66,6 +71,8 @@ export type AppView = z.infer<typeof appSchema>
 /** What would stand in the way of a release on one host. */
 export const hostVerdictSchema = z.object({
   problem: reason.nullable(),
+  /** It has the layer, if only as what an undeploy left behind. */
+  hasLayer: z.boolean(),
   /** What the host would do differently from what the release says. */
   notes: z.array(reason).max(8),
 })
@@ -85,7 +92,11 @@ const group = z.strictObject({ group: label })
 export const APP_ROUTES = {
   'GET /v1/apps': {
     summary: 'For each app and group: the target, and how each host is doing',
-    query: z.strictObject({ app: label.optional(), group: label.optional() }),
+    query: z.strictObject({
+      app: label.optional(),
+      group: label.optional(),
+      undeployed: z.enum(['true', 'false']).optional(),
+    }),
     /** `unknown`: groups whose ledger could not be read. */
     result: z.object({ apps: list(appSchema), unknown: list(label) }),
   },
@@ -99,6 +110,7 @@ export const APP_ROUTES = {
     params: group,
     body: preflightSchema,
     maxBody: 2 * LIMITS.manifest,
+    events: z.object({ asked: counter, total: counter }),
     result: z.object({ hosts: list(hostVerdictSchema.extend({ node: nodeId, name: z.string() })) }),
   },
   'GET /v1/rollouts/:group/hosts': {

@@ -3,7 +3,7 @@
 // replacement. Every figure in the table was measured in this run; the exit code is 0 only when all of it held.
 
 import { randomBytes } from 'node:crypto'
-import { cp, mkdir, rm, writeFile } from 'node:fs/promises'
+import { cp, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import Table from 'cli-table3'
 import pc from 'picocolors'
@@ -50,20 +50,13 @@ process.exit(rows.every(row => row.held) ? 0 : 1)
 
 async function story(): Promise<void> {
   const ports = await Promise.all(Array.from({ length: NODES }, freePort))
-  const layers = (index: number): Record<string, unknown> => ({
-    app: {
-      driver: 'process',
-      command: [process.execPath, 'server.js'],
-      env: { PORT: String(ports[index]) },
-      checks: [
-        { name: 'http', http: `http://127.0.0.1:${ports[index]}/`, interval: '200ms', timeout: '1s', failures: 3 },
-      ],
-    },
-  })
-
   act(`1. ${NODES} daemons find each other`)
   const began = performance.now()
-  const daemons = await box.fleet(NODES, index => ({ group: 'web', zone: `rack${index % 2}`, layers: layers(index) }))
+  const daemons = await box.fleet(NODES, index => ({
+    group: 'web',
+    zone: `rack${index % 2}`,
+    flags: ['--tag', `port=${ports[index]}`],
+  }))
   const [first] = daemons as [Daemon, ...Daemon[]]
   const up = performance.now()
   await eventually('all to see all alive', async () => {
@@ -77,10 +70,10 @@ async function story(): Promise<void> {
     true,
   )
 
-  const images = await buildImages(first)
+  await writeReleases()
 
   act('2. v1 everywhere: one node is given the image, all get it from each other')
-  await rollout(first, images.v1, ['--strategy', 'rolling'])
+  await deploy(first, 'v1')
   const bodies = await answersOf(ports)
   record(
     'v1 answers',
@@ -89,14 +82,14 @@ async function story(): Promise<void> {
     bodies.every(body => body === 'v1'),
   )
 
-  await imageBytes(daemons, images.v1, 'all of it')
+  await imageBytes(daemons, 'shop:v1', 'all of it')
 
   act(`3. v2 rolled out under load, at most ${K} down`)
   const client = startClient(ports, K)
   await eventually('the client to be under way', () => client.tally.requests > 50)
   client.reset()
   const v2Began = performance.now()
-  await rollout(first, images.v2, ['--strategy', 'rolling'])
+  await deploy(first, 'v2')
   const v2 = client.reset()
   record(
     'v2 rollout',
@@ -111,12 +104,11 @@ async function story(): Promise<void> {
     '0',
     v2.failed === 0,
   )
-  await imageBytes(daemons, images.v2, 'the rest it had from v1')
+  await imageBytes(daemons, 'shop:v2', 'the rest it had from v1')
 
   act('4. v3 answers 500: its canary fails, and it is undone by itself')
   const v3Began = performance.now()
-  const started = await first.ctl(...start(images.v3, ['--strategy', 'canary', '--canary', '1', '--detach']))
-  if (started.code !== 0) throw new Error(`rollout start: ${started.stderr}`)
+  await deploy(first, 'v3', '--detach')
   let detected = Number.NaN
   await eventually(
     'v3 to be undone',
@@ -149,14 +141,13 @@ async function story(): Promise<void> {
     after.every(body => body === 'v2'),
   )
 
-  act('5. a daemon is killed with -9 while it holds a permit')
+  act('5. back to v1, and a daemon is killed with -9 while it holds a permit')
   // Asked before, so that the permit is not given back while they are.
   const ids = await Promise.all(
     daemons.map(async daemon => ({ daemon, id: (await daemon.json<{ id: string }>('info')).id })),
   )
   const firstId = ids.find(({ daemon }) => daemon === first)!.id
-  const detached = await first.ctl(...start(images.v1, ['--strategy', 'rolling', '--detach']))
-  if (detached.code !== 0) throw new Error(`rollout start: ${detached.stderr}`)
+  await run(first, 'rollback', 'shop', '--detach')
   const victimPermit = await eventually(
     'a node other than the first to hold a permit',
     async () => {
@@ -209,46 +200,40 @@ async function story(): Promise<void> {
   await client.stop()
 }
 
-function start(image: string, flags: readonly string[]): string[] {
-  return [
-    'rollout',
-    'start',
-    '--layer',
-    'app',
-    '--group',
-    'web',
-    '--image',
-    image,
-    '--max-unavailable',
-    String(K),
-    '--min-healthy',
-    MIN_HEALTHY,
-    '--deadline',
-    DEADLINE,
-    '--reason',
-    'demo',
-    ...flags,
-  ]
+async function run(through: Daemon, ...args: string[]): Promise<void> {
+  const { code, stdout, stderr } = await through.ctl('--timeout', '120s', ...args)
+  if (code !== 0) throw new Error(`fleetctl ${args.join(' ')} exited with ${code}: ${stderr}${stdout}`)
 }
 
-async function rollout(through: Daemon, image: string, flags: readonly string[]): Promise<void> {
-  const result = await through.ctl('--timeout', '120s', ...start(image, flags))
-  if (result.code !== 0)
-    throw new Error(`the rollout of ${image} ended with exit code ${result.code}: ${result.stderr}${result.stdout}`)
+function deploy(through: Daemon, version: string, ...flags: string[]): Promise<void> {
+  return run(through, 'deploy', join(box.dir, 'shop', version), '--version', version, ...flags)
 }
 
-/** The three versions of the shop, each with 32 MiB of assets, of which 24 never change. */
-async function buildImages(first: Daemon): Promise<{ v1: string; v2: string; v3: string }> {
+/** The three versions of the shop, each with 32 MiB of assets, of which 24 never change. Each host's port is a tag. */
+async function writeReleases(): Promise<void> {
   const shared = randomBytes(24 * 2 ** 20)
   for (const version of ['v1', 'v2', 'v3']) {
     const dir = join(box.dir, 'shop', version)
-    await mkdir(dir, { recursive: true })
     await cp(join(import.meta.dirname, 'app', version), dir, { recursive: true })
     await writeFile(join(dir, 'assets.bin'), Buffer.concat([shared, randomBytes(8 * 2 ** 20)]))
-    await first.json('image', 'build', dir, '--name', 'shop', '--version', version)
+    await writeFile(
+      join(dir, 'deploy.yaml'),
+      `name: shop
+group: web
+source: .
+run:
+  command: node server.js
+  env: { PORT: "\${FLEET_TAG_PORT}" }
+  checks:
+    - { http: "http://127.0.0.1:\${FLEET_TAG_PORT}/", interval: 200ms }
+rollout:
+  strategy: ${version === 'v3' ? 'canary' : 'rolling'}
+  maxUnavailable: ${K}
+  minHealthy: ${MIN_HEALTHY}
+  deadline: ${DEADLINE}
+`,
+    )
   }
-  await rm(join(box.dir, 'shop'), { recursive: true })
-  return { v1: 'shop:v1', v2: 'shop:v2', v3: 'shop:v3' }
 }
 
 async function imageBytes(daemons: readonly Daemon[], image: string, note: string): Promise<void> {

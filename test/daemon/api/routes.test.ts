@@ -356,7 +356,7 @@ describe('every route', () => {
   test('no route is served that is not in the table, described and tested', async () => {
     const { createApp } = await import('../../../daemon/api/app.ts')
     const app = await createApp({ service, log: pino({ level: 'silent' }), metrics: new Registry() })
-    expect(app.routes.toSorted()).toEqual([...Object.keys(CASES), ...OTHERS].toSorted())
+    expect(app.routes.toSorted()).toEqual([...Object.keys(CASES), ...Object.keys(KEYED_ROUTES), ...OTHERS].toSorted())
     const description = (await ask(address, '/v1/openapi.json')).json() as unknown as { paths: Record<string, object> }
     const described = Object.entries(description.paths).flatMap(([path, methods]) =>
       Object.keys(methods).map(method => `${method.toUpperCase()} ${path.replaceAll(/\{(\w+)\}/g, ':$1')}`),

@@ -29,6 +29,7 @@ function host() {
       current: () => ({ digest: runs, slot: 'a', marks: [] }),
       health: () => ({ health: 'unknown', reason: 'no check has run' }),
       onHealth: () => undefined,
+      settings: () => ({ changed: false }),
       ready: async () => ({ answer: 'ok', reason: '' }),
       stage: async () => undefined,
       // It ends with the layer: whoever got so far stays bound.

@@ -21,7 +21,7 @@ test('a service is as well as its layer, and nobody is sent to one whose layer i
   let layer: LayerCondition | undefined
   const { states, offered } = services(() => layer)
   const web = (): unknown => states()![0]
-  expect(offered).toEqual([
+  expect(offered()).toEqual([
     { name: 'web', port: 8080, protocol: 'tcp' },
     { name: 'ntp', port: 123, protocol: 'udp' },
   ])
@@ -66,7 +66,7 @@ test('a host with no services says nothing of them', () => {
     setting: { cwd: '/', env: {} },
     onChange: () => undefined,
   })
-  expect([none.offered, none.states()]).toEqual([undefined, undefined])
+  expect([none.offered(), none.states()]).toEqual([undefined, undefined])
 })
 
 const offering = (name: string, change: object = {}) =>

@@ -1,0 +1,43 @@
+import type { AppView } from '../../protocol/api/index.ts'
+import { FleetError } from '../../protocol/errors.ts'
+import type { Context } from '../context.ts'
+
+/**
+ * An app in the group that was given, else in the one group that runs it, else in the one that ./deploy.yaml names.
+ * Undefined if it runs in none. Throws `bad-input` if that leaves several.
+ */
+export async function findApp(
+  { client }: Context,
+  app: string,
+  group: string | undefined,
+  undeployed = false,
+): Promise<AppView | undefined> {
+  const { apps, unknown } = await client.call('GET /v1/apps', {
+    query: { app, group, undeployed: undeployed ? 'true' : undefined },
+  })
+  if (apps.length === 0 && unknown.length > 0)
+    throw new FleetError('no-quorum', `cannot read the ledger of group ${unknown.join(', ')}; see "fleetctl doctor"`)
+  if (apps.length <= 1) return apps[0]
+  const named = await (await import('./file.ts')).deployFileGroup(app)
+  const found = apps.find(each => each.group === named)
+  if (found !== undefined) return found
+  throw new FleetError(
+    'bad-input',
+    `${app} runs in groups ${apps.map(each => each.group).join(', ')}; choose one with --group`,
+  )
+}
+
+/** Like `findApp`, and throws `not-found` with the apps that there are. */
+export async function demandApp(context: Context, app: string, group: string | undefined): Promise<AppView> {
+  const found = await findApp(context, app, group)
+  if (found !== undefined) return found
+  const { apps } = await context.client.call('GET /v1/apps', { query: {} }).catch(() => ({ apps: [] }))
+  const others = apps.map(each => (each.app === app ? `${app} in group ${each.group}` : each.app))
+  throw new FleetError(
+    'not-found',
+    `there is no app ${app}${group === undefined ? '' : ` in group ${group}`}; ${others.length === 0 ? 'nothing is deployed' : `deployed are: ${[...new Set(others)].join(', ')}`}`,
+  )
+}
+
+export const groupOfApp = async (context: Context, app: string, given: string | undefined): Promise<string> =>
+  (await demandApp(context, app, given)).group

@@ -1,0 +1,68 @@
+import { readdir, readFile, writeFile } from 'node:fs/promises'
+import { basename, join, resolve } from 'node:path'
+import { FleetError, LIMITS } from '../../protocol/index.ts'
+import type { Context } from '../context.ts'
+import { DEPLOY_FILE, findDeployFile } from './file.ts'
+
+/** `deploy --init`: writes a deploy file with a guess at how the directory's app is run. */
+export async function writeDeployFile(context: Context, directory: string, group: string | undefined): Promise<number> {
+  const names = await readdir(directory).catch((error: NodeJS.ErrnoException) => {
+    throw new FleetError('bad-input', `cannot read the directory ${directory}: ${error.code}`)
+  })
+  const existing = await findDeployFile(directory)
+  if (existing !== undefined)
+    throw new FleetError('conflict', `${existing} exists already; edit it, or remove it first`)
+  const name = basename(resolve(directory))
+    .replaceAll(/[^A-Za-z0-9._-]+/g, '-')
+    .slice(0, LIMITS.name)
+    .replaceAll(/^[._-]+|[._-]+$/g, '')
+  const file = join(directory, DEPLOY_FILE)
+  await writeFile(file, template(name || 'app', group, await guessCommand(directory, names)), { flag: 'wx' })
+  context.show({ file }, () => `wrote ${file}; check its command and its health check, then run "fleetctl deploy"`)
+  return 0
+}
+
+async function guessCommand(directory: string, names: readonly string[]): Promise<string> {
+  const start = await readFile(join(directory, 'package.json'), 'utf8')
+    .then(text => JSON.parse(text)?.scripts?.start as unknown)
+    .catch(() => undefined)
+  if (typeof start === 'string') return start.startsWith('node ') ? start : 'npm start'
+  const script = ['server.js', 'index.js', 'app.js', 'app.py', 'main.py', 'server.py'].find(each =>
+    names.includes(each),
+  )
+  if (script === undefined) return './server'
+  const venv = ['.venv', 'venv'].find(each => names.includes(each))
+  return `${script.endsWith('.js') ? 'node' : venv === undefined ? 'python3' : `${venv}/bin/python`} ${script}`
+}
+
+const template = (
+  name: string,
+  group: string | undefined,
+  command: string,
+): string => `# Read by "fleetctl deploy". Only name, source and run.command are required.
+name: ${JSON.stringify(name)}
+${group === undefined ? '# group: web' : `group: ${JSON.stringify(group)}`}
+
+# A directory, a tar or zip archive, one executable, or a container image:
+# oci-archive:FILE, docker-archive:FILE, docker://REGISTRY/NAME:TAG or fleet://NAME:TAG
+source: .
+# exclude: ["*.map", test]   # as in .gitignore; .git and .env files are always left out unless "include" names them
+
+run:
+  # Runs in a read-only copy of the source, and must stay in the foreground. Keep data in $FLEET_DATA.
+  command: ${JSON.stringify(command)}
+  env:
+    PORT: 8080
+  # secrets: [DATABASE_URL]   # set with "fleetctl secret set DATABASE_URL"
+  # user: www-data            # under a root daemon; the default is nobody
+  # writable: [tmp]           # scratch space, emptied by each release
+  checks:
+    - http: http://127.0.0.1:8080/
+  # services:                 # announced over DNS and the API
+  #   web: { port: 8080 }
+
+# rollout:
+#   maxUnavailable: 1   # hosts that may be down at once, or a share such as 25%
+#   minHealthy: 10s     # how long a host must stay healthy before the next one goes
+#   deadline: 2m        # how long it may take to get there before the release is rolled back
+`

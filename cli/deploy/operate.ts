@@ -1,0 +1,177 @@
+import { type AppView, type Digest, FleetError, type Manifest, UNDEPLOY_VERSIONS } from '../../protocol/index.ts'
+import { measure } from '../build/index.ts'
+import type { Context } from '../context.ts'
+import { follow } from '../follow.ts'
+import { findNode } from '../nodes.ts'
+import { assertMayDeploy } from '../signing/fleet.ts'
+import type { Options } from '../signing/rollout-start.ts'
+import { plural, short } from '../text.ts'
+import { demandApp, findApp } from './group.ts'
+import { preflight } from './preflight.ts'
+import { labelOf, manifestOf, publish, releaseManifest } from './release.ts'
+import { giveOrder, isUnderWay, paceOf, rollOut, type Signer, signerOf } from './roll-out.ts'
+
+// restart, rollback and undeploy. Each is a rollout, so each keeps the group's budget.
+
+async function signerFor(context: Context, { app, group }: Pick<AppView, 'app' | 'group'>): Promise<Signer> {
+  const signer = await signerOf(context)
+  assertMayDeploy(signer.authority, signer.key.publicKey, { app, layer: app, group, secrets: [] }, context.keyFile)
+  return signer
+}
+
+async function demandManifest(
+  context: Context,
+  { digest, version }: { digest: Digest; version: string | null },
+): Promise<Manifest> {
+  const manifest = await manifestOf(context, digest)
+  if (manifest !== undefined) return manifest
+  throw new FleetError(
+    'not-found',
+    `no reachable host has ${version ?? short(digest)} any more; deploy it again from its source`,
+  )
+}
+
+const announce = (context: Context, text: string): void => (context.json ? undefined : context.say(text))
+
+export async function restart(
+  context: Context,
+  name: string,
+  { node, ...flags }: Options & { readonly node?: string },
+): Promise<number> {
+  const app = await demandApp(context, name, flags.group)
+  const { group, target } = app
+  if (target === null)
+    throw new FleetError('refused', `no rollout of ${name} has completed in group ${group}; deploy it instead`)
+  const only = node === undefined ? undefined : await findNode(context, node)
+  const running = app.hosts.filter(host => host.digest === target.digest && host.node === (only?.id ?? host.node))
+  if (running.length === 0)
+    throw new FleetError(
+      'refused',
+      `${only?.name ?? 'no host'} ${only ? 'does not run' : 'runs'} ${target.version}; see "fleetctl status ${name}"`,
+    )
+  const signer = await signerFor(context, app)
+  const manifest = await demandManifest(context, target)
+  await preflight(context, { group, layer: name, restart: true, only: only?.id }, manifest)
+  announce(
+    context,
+    `restarting ${labelOf(manifest)} on ${only?.name ?? `${plural(running.length, 'host')} of group ${group}`}`,
+  )
+  const hosts = running.map(host => host.node)
+  return rollOut(context, signer, {
+    group,
+    layer: name,
+    image: target.digest,
+    purpose: 'restart',
+    hosts,
+    options: paceOf(app, flags),
+  })
+}
+
+export async function rollback(
+  context: Context,
+  name: string,
+  { to, ...flags }: Options & { readonly to?: string },
+): Promise<number> {
+  const app = await demandApp(context, name, flags.group)
+  const { group, rollout, target } = app
+  const signer = await signerFor(context, app)
+  if (to === undefined && isUnderWay(rollout) && target !== null) {
+    const { generation } = rollout
+    announce(context, `undoing the rollout of ${rollout.image.version}, back to ${target.version}`)
+    await giveOrder(context, signer, { group, generation, verb: 'undo', reason: flags.reason ?? '' })
+    return flags.detach === true ? 0 : follow(context, { group, generation, untilPaused: true, wanted: 'rolled-back' })
+  }
+  const image = to === undefined ? previousOf(app) : releaseNamed(app, to)
+  if (image.digest === target?.digest && app.hosts.every(host => !host.reachable || host.digest === image.digest)) {
+    context.show(
+      { app: name, group, image, changed: false },
+      () => `${image.version} already runs in group ${group}; nothing to do`,
+    )
+    return 0
+  }
+  const manifest = await demandManifest(context, image)
+  const hosts = await preflight(context, { group, layer: name }, manifest)
+  announce(context, `rolling back to ${labelOf(manifest)} on ${plural(hosts.length, 'host')} of group ${group}`)
+  return rollOut(context, signer, {
+    group,
+    layer: name,
+    image: image.digest,
+    purpose: 'rollback',
+    options: paceOf(app, flags),
+  })
+}
+
+type Image = AppView['earlier'][number]
+
+/** After an aborted rollout the hosts that took part go back to the target. Otherwise all go to the release before it. */
+function previousOf({ app, group, target, rollout, hosts, earlier }: AppView): Image {
+  const isMixed =
+    rollout?.phase === 'aborted' &&
+    hosts.some(({ digest }) => digest === rollout.image.digest && digest !== target?.digest)
+  const image = isMixed && target !== null ? target : earlier[0]
+  if (image !== undefined) return image
+  throw new FleetError(
+    'not-found',
+    `${app} has had no earlier release in group ${group}; to remove it, run "fleetctl undeploy ${app}"`,
+  )
+}
+
+/** `text` is a version, `name:version`, or the start of a digest. */
+function releaseNamed({ app, group, target, earlier }: AppView, text: string): Image {
+  const known = [...(target === null ? [] : [target]), ...earlier]
+  const image =
+    known.find(({ version }) => version === text || version?.endsWith(`:${text}`)) ??
+    known.find(({ digest }) => text.length >= 6 && digest.startsWith(text))
+  if (image !== undefined) return image
+  const versions = known.map(({ version, digest }) => version?.replace(/^.*:/, '') ?? short(digest))
+  throw new FleetError(
+    'not-found',
+    `no rollout of ${app} ${text} has completed in group ${group}; choose one of: ${versions.join(', ') || 'none'}`,
+  )
+}
+
+/** A tar archive with no entries. */
+const EMPTY_TAR = new Uint8Array(1024)
+
+export async function undeploy(
+  context: Context,
+  name: string,
+  { purge, ...flags }: Options & { readonly purge?: true },
+): Promise<number> {
+  // The data of an app that was undeployed earlier can still be purged.
+  const app =
+    (await findApp(context, name, flags.group, purge === true)) ?? (await demandApp(context, name, flags.group))
+  const { group } = app
+  const signer = await signerFor(context, app)
+  const measured = await measure(context, {
+    kind: 'tree',
+    warnings: [],
+    close: async () => undefined,
+    async *bytes() {
+      yield EMPTY_TAR
+    },
+  })
+  const release = {
+    layer: name,
+    run: {},
+    secrets: {},
+    select: {},
+    undeploy: purge === true ? 'purge' : 'keep-data',
+  } as const
+  const manifest = releaseManifest(name, UNDEPLOY_VERSIONS[release.undeploy], measured.fields, release)
+  const hosts = (await preflight(context, { group, layer: name }, manifest))
+    .filter(({ hasLayer }) => hasLayer)
+    .map(({ node }) => node)
+  const image = await publish(context, signer, measured, manifest)
+  announce(
+    context,
+    `removing ${name} from ${plural(hosts.length, 'host')} of group ${group}; its data ${purge === true ? 'is deleted' : 'stays'}`,
+  )
+  return rollOut(context, signer, {
+    group,
+    layer: name,
+    image,
+    hosts,
+    options: { ...paceOf(app, flags), minHealthy: 0 },
+  })
+}

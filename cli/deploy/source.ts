@@ -1,0 +1,56 @@
+import { realpath, stat } from 'node:fs/promises'
+import { dirname, relative, resolve } from 'node:path'
+import { FleetError } from '../../protocol/index.ts'
+import { isContainerSource, openContainer } from '../build/container.ts'
+import { type Measured, measure, measureStored, openSource } from '../build/index.ts'
+import type { Context } from '../context.ts'
+import type { DeployFile } from './file.ts'
+import { warn } from './preflight.ts'
+
+/** An image that the fleet has already, such as one that was pushed to its registry. */
+const IN_FLEET = 'fleet://'
+
+/** History and local credentials have no place on a host. */
+const EXCLUDED = ['.git', '/.env', '/.env.*']
+
+/** Reads and hashes the source of a deploy file, and lets `use` upload it before its temporary files are removed. */
+export async function withSource<T>(
+  context: Context,
+  file: DeployFile,
+  use: (measured: Measured) => Promise<T>,
+): Promise<T> {
+  const { source } = file
+  if (source.startsWith(IN_FLEET)) {
+    const measured = await measureStored(context, source.slice(IN_FLEET.length))
+    file.assertRunnable(measured.fields.kind === 'oci')
+    return use(measured)
+  }
+  file.assertRunnable(isContainerSource(source))
+  const content = isContainerSource(source)
+    ? await openContainer(context, source, dirname(file.path))
+    : await openTree(context, file)
+  try {
+    const measured = await measure(context, content)
+    for (const warning of content.warnings) warn(context, warning)
+    return await use(measured)
+  } finally {
+    await content.close()
+  }
+}
+
+async function openTree(
+  { signal }: Context,
+  { path, source, exclude, include }: DeployFile,
+): ReturnType<typeof openSource> {
+  const root = resolve(dirname(path), source)
+  if ((await stat(root).catch(() => undefined)) === undefined) {
+    const remedy = source.includes(':')
+      ? `for a container image write docker://${source} or ${IN_FLEET}${source}`
+      : 'build it first, or correct the path'
+    throw new FleetError('bad-input', `${path}: source: there is no ${root}; ${remedy}`)
+  }
+  // The deploy file stays out too, so that a change of settings alone moves no content.
+  const itself = relative(await realpath(root), await realpath(path))
+  const own = itself.startsWith('../') || itself === '' ? [] : [`/${itself.replaceAll(/[\\*?[\]]/g, '\\$&')}`]
+  return openSource(root, { kind: 'tree', exclude: [...EXCLUDED, ...own, ...exclude], include }, signal)
+}

@@ -1,0 +1,58 @@
+import type { AppHost, AppView } from '../../protocol/api/index.ts'
+import type { Context } from '../context.ts'
+import { type Column, table } from '../table.ts'
+import { plain } from '../text.ts'
+import { demandApp } from './group.ts'
+
+/** Hosts with a problem that are listed for each app, unless one app was asked for. */
+const MAX_LISTED = 10
+
+const isHealthy = ({ healthy, hosts }: AppView): boolean => hosts.length > 0 && healthy === hosts.length
+
+const COLUMNS: readonly Column<AppView>[] = [
+  { head: 'APP', cell: ({ app }) => app },
+  { head: 'GROUP', cell: ({ group }) => group },
+  { head: 'TARGET', cell: ({ target }) => (target === null ? '' : (target.version ?? target.digest.slice(0, 12))) },
+  { head: 'ON TARGET', cell: ({ onTarget, hosts }) => `${onTarget}/${hosts.length}`, align: 'right' },
+  {
+    head: 'HEALTHY',
+    cell: app => ({ text: `${app.healthy}/${app.hosts.length}`, tint: isHealthy(app) ? 'green' : 'red' }),
+    align: 'right',
+  },
+  { head: 'ROLLOUT', cell: ({ rollout }) => (rollout === null ? '' : `${rollout.image.version} ${rollout.phase}`) },
+]
+
+export async function status(
+  context: Context,
+  app: string | undefined,
+  { group }: { readonly group?: string },
+): Promise<undefined> {
+  const answer = await context.client.call('GET /v1/apps', { query: { app, group } })
+  if (app !== undefined && answer.apps.length === 0) await demandApp(context, app, group)
+  context.show(answer, () => {
+    const { apps, unknown } = answer
+    const unreadable = unknown.map(name => `group ${name}: its ledger cannot be read; see "fleetctl doctor"`)
+    if (apps.length === 0) return unreadable.join('\n') || 'nothing is deployed; start with "fleetctl deploy --init"'
+    const details = [
+      ...apps.flatMap(each => detailsOf(each, app === undefined ? MAX_LISTED : Number.POSITIVE_INFINITY)),
+      ...unreadable,
+    ]
+    return [
+      table(COLUMNS, apps, context.paint, context.width),
+      ...(details.length === 0 ? [] : ['', ...details.map(plain)]),
+    ].join('\n')
+  })
+  return
+}
+
+function detailsOf({ app, group, rollout, hosts }: AppView, most: number): string[] {
+  const troubled = hosts.filter(({ problem }) => problem !== null)
+  const line = ({ name, problem }: AppHost): string => `${app} on ${name}: ${problem}`
+  return [
+    ...(rollout === null || rollout.reason === ''
+      ? []
+      : [`${app} in ${group}: ${rollout.image.version} ${rollout.phase}: ${rollout.reason}`]),
+    ...troubled.slice(0, most).map(line),
+    ...(troubled.length > most ? [`${app}: ${troubled.length - most} more hosts; see "fleetctl status ${app}"`] : []),
+  ]
+}

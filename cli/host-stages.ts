@@ -1,0 +1,98 @@
+import type { HostStage, RolloutHost } from '../protocol/api/index.ts'
+import type { Context } from './context.ts'
+import { plain } from './text.ts'
+
+const POLL_MS = 500
+/** A host that stays in one stage says why after this long, and no more often. */
+const EXPLAIN_AFTER_MS = 10_000
+
+const LABELS: Readonly<Record<HostStage, string>> = {
+  fetching: 'fetching',
+  unpacking: 'unpacking',
+  waiting: 'waiting for a permit',
+  draining: 'draining',
+  starting: 'starting',
+  checking: 'checking',
+  reverting: 'rolling back',
+}
+
+export interface Failure {
+  readonly name: string
+  readonly reason: string
+  /** The last lines that the program wrote. */
+  readonly output: string
+}
+
+/** Reports each stage that a host enters while a rollout is followed. An older daemon has none to tell. */
+export interface HostStages {
+  /** Catches up now, and keeps polling for this generation. Never rejects. */
+  poll(generation: number): Promise<void>
+  failures(): Failure[]
+  stop(): void
+}
+
+interface Seen {
+  seq: number
+  outcome: RolloutHost['outcome']
+  detail: string
+  printedAt: number
+}
+
+export function watchHostStages({ client }: Context, group: string, print: (line: string) => void): HostStages {
+  const seen = new Map<string, Seen>()
+  const failures = new Map<string, Failure>()
+  let latest = Promise.resolve()
+  let timer: NodeJS.Timeout | undefined
+  let isStopped = false
+
+  function report(host: RolloutHost): void {
+    const { node, name, steps, problem, failure, outcome } = host
+    const last = seen.get(node) ?? { seq: 0, outcome: 'pending', detail: '', printedAt: 0 }
+    seen.set(node, last)
+    const say = (text: string): void => {
+      last.printedAt = performance.now()
+      print(plain(`${name}: ${text}`))
+    }
+    const current = steps.at(-1)
+    // While it retries, the same stages come round again.
+    const isRetrying = problem !== null && problem === last.detail
+    for (const { seq, stage } of steps) if (seq > last.seq && !isRetrying) say(LABELS[stage])
+    last.seq = Math.max(last.seq, current?.seq ?? 0)
+    const isStuck = outcome === 'pending' && performance.now() - last.printedAt > EXPLAIN_AFTER_MS
+    const detail = problem ?? (isStuck && current?.reason ? `${LABELS[current.stage]}: ${current.reason}` : last.detail)
+    if (detail !== last.detail) say(problem === null ? detail : `${problem}; retrying`)
+    last.detail = detail
+    if (outcome !== last.outcome) say(outcome === 'ok' ? 'done' : outcome === 'pending' ? 'rolled back' : outcome)
+    last.outcome = outcome
+    if (failure !== null && outcome === 'failed') failures.set(node, { name, ...failure })
+  }
+
+  async function once(generation: number): Promise<void> {
+    clearTimeout(timer)
+    if (isStopped) return
+    const answer = await client.call('GET /v1/rollouts/:group/hosts', { params: { group } }).catch(() => undefined)
+    if (isStopped) return
+    if (answer?.generation === generation) answer.hosts.forEach(report)
+    timer = setTimeout(poll, POLL_MS, generation)
+  }
+
+  function poll(generation: number): Promise<void> {
+    latest = latest.then(() => once(generation))
+    return latest
+  }
+
+  return {
+    poll,
+    failures: () => [...failures.values()],
+    stop() {
+      isStopped = true
+      clearTimeout(timer)
+    },
+  }
+}
+
+export function describeFailure({ name, reason, output }: Failure): string[] {
+  const lines =
+    output === '' ? ['  the program wrote nothing'] : output.split('\n').map(line => `  | ${line.replace(/\r$/, '')}`)
+  return [`${name} failed: ${reason}`, ...lines].map(plain)
+}

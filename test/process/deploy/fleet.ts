@@ -1,0 +1,76 @@
+import { execFileSync } from 'node:child_process'
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { expect } from 'vitest'
+import { stringify } from 'yaml'
+import { type Daemon, type DaemonOptions, freePort, type Sandbox } from '../../support/daemons.ts'
+import { eventually } from '../../support/wait.ts'
+
+/** Each host has a loopback address of its own, so that one release can use the same port on all. */
+export const addressOf = (index: number): string => `127.0.0.${index + 1}`
+
+/** Hosts n0, n1, ... of group web, which all know each other. */
+export async function webFleet(box: Sandbox, count: number, more = (_index: number): Partial<DaemonOptions> => ({})) {
+  const ports = await Promise.all(Array.from({ length: count }, freePort))
+  const hosts = await box.fleet(count, index => ({
+    group: 'web',
+    listen: [`${addressOf(index)}:${ports[index]}`],
+    ...more(index),
+  }))
+  await untilAlive(hosts[0]!, count)
+  return hosts as [Daemon, ...Daemon[]]
+}
+
+export const untilAlive = (through: Daemon, count: number) =>
+  eventually(`${count} members`, async () => {
+    const { members } = await through.json<{ members: { status: string }[] }>('members')
+    return members.filter(({ status }) => status === 'alive').length === count
+  })
+
+export function writeFiles(directory: string, files: Record<string, string>): string {
+  mkdirSync(directory, { recursive: true })
+  for (const [path, content] of Object.entries(files)) {
+    mkdirSync(dirname(join(directory, path)), { recursive: true })
+    writeFileSync(join(directory, path), content)
+  }
+  return directory
+}
+
+/** A release that works has all the time that a busy machine needs. One that does not is given up soon. */
+export const PATIENT = { minHealthy: '200ms', deadline: '60s' }
+export const IMPATIENT = { minHealthy: '1s', deadline: '2s' }
+
+/** Writes the directory's deploy.yaml, and deploys it. */
+export function deploy(through: Daemon, directory: string, file: object, ...flags: string[]) {
+  writeFiles(directory, { 'deploy.yaml': stringify({ source: '.', rollout: PATIENT, ...file }) })
+  return through.ctl('deploy', directory, ...flags)
+}
+
+export function expectExit(result: { code: number; stdout: string; stderr: string }, code: number): void {
+  expect(result.code, result.stdout + result.stderr).toBe(code)
+}
+
+export const bodyAt = async (index: number, port: number, path = '/'): Promise<string> =>
+  (await (await fetch(`http://${addressOf(index)}:${port}${path}`, { headers: { connection: 'close' } })).text()).trim()
+
+export const httpCheck = (port: number) => ({
+  http: `http://\${FLEET_ADDRESS}:${port}/`,
+  interval: '100ms',
+  timeout: '5s',
+  failures: 10,
+})
+
+/** The first of these programs that is not installed, said in one line. Only a root daemon changes users. */
+export function lacks(test: string, ...programs: string[]): boolean {
+  const isThere = (program: string): boolean => {
+    try {
+      execFileSync('/bin/sh', ['-c', 'command -v "$0"', program])
+      return true
+    } catch {
+      return false
+    }
+  }
+  const missing = process.getuid?.() === 0 ? programs.find(program => !isThere(program)) : 'root'
+  if (missing !== undefined) console.log(`skipped, for want of ${missing}: ${test}`)
+  return missing !== undefined
+}

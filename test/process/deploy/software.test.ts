@@ -1,0 +1,194 @@
+import { execFileSync } from 'node:child_process'
+import { chmodSync, cpSync, existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { type Daemon, freePort, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { eventually } from '../../support/wait.ts'
+import { addressOf, bodyAt, deploy, expectExit, httpCheck, IMPATIENT, lacks, webFleet, writeFiles } from './fleet.ts'
+
+// Software that this project did not write, on hosts with no layers in their configuration.
+
+let box: Sandbox
+let hosts: [Daemon, ...Daemon[]]
+beforeAll(async () => {
+  box = await sandbox()
+  hosts = await webFleet(box, 2)
+})
+afterAll(() => box.close())
+
+type Version = 'v1' | 'v2' | 'broken'
+const sh = (cwd: string, script: string) => execFileSync('/bin/sh', ['-ec', script], { cwd, encoding: 'utf8' })
+
+interface App {
+  /** Writes this version into the directory, and returns its part of deploy.yaml. */
+  build(directory: string, version: Version, port: number): object
+  /** What the broken version says before it fails. */
+  complaint: string
+  answer?(host: number, port: number): Promise<string> | string
+  afterFirst?(port: number): void | Promise<void>
+}
+
+/** Deploys it, upgrades it, sees a broken version rolled back, and scans for drift twice. Returns its port. */
+async function goesThroughItsLife(name: string, { build, complaint, answer = bodyAt, afterFirst }: App) {
+  const port = await freePort()
+  const directory = writeFiles(join(box.dir, 'apps', name), {})
+  const answers = () => Promise.all(hosts.map((_, at) => answer(at, port)))
+  const release = (version: Version, more = {}) =>
+    deploy(hosts[0], directory, { name, ...build(directory, version, port), ...more }, '--version', version)
+
+  expectExit(await release('v1'), 0)
+  expect(await answers()).toEqual(['v1', 'v1'])
+  await afterFirst?.(port)
+  expectExit(await release('v2'), 0)
+  expect(await answers()).toEqual(['v2', 'v2'])
+
+  const broken = await release('broken', { rollout: IMPATIENT })
+  expectExit(broken, 3)
+  expect(broken.stderr).toMatch(/^n[01] failed: /m)
+  expect(broken.stderr).toContain(complaint)
+  await eventually('v2 to answer again', async () => (await answers()).every(each => each === 'v2'))
+
+  for (const host of [...hosts, ...hosts]) {
+    const { layers } = await host.json<{ layers: { layer: string }[] }>('drift', '--scan')
+    expect(layers.find(({ layer }) => layer === name)).toMatchObject({ marks: [], compared: { total: 0, error: null } })
+  }
+  return port
+}
+
+/** The users of the processes that run in an app's slots. */
+function usersOf(app: string): string[] {
+  const slots = join(hosts[0].dir, 'layers', app)
+  const script = 'for p in /proc/[0-9]*; do case $(readlink $p/cwd) in "$0"/*) stat -c %U $p;; esac; done; true'
+  return [...new Set(execFileSync('/bin/sh', ['-c', script, slots], { encoding: 'utf8' }).trim().split('\n'))]
+}
+
+test.skipIf(lacks('nginx', 'nginx'))("Debian's nginx runs as www-data", { timeout: 120_000 }, async () => {
+  const port = await goesThroughItsLife('nginx', {
+    complaint: 'unknown directive "no_such_thing"',
+    build(directory, version, port) {
+      const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
+        kind => `${kind}_temp_path tmp/${kind};`,
+      )
+      writeFiles(directory, {
+        'html/index.html': version,
+        'nginx.conf': `daemon off; pid nginx.pid; error_log stderr; events {} ${version === 'broken' ? 'no_such_thing;' : ''}
+          http { ${temporary.join(' ')} access_log /dev/stdout; server { include tmp/listen.conf; root html; } }`,
+      })
+      const command = `echo "listen $FLEET_ADDRESS:${port};" > tmp/listen.conf && exec /usr/sbin/nginx -e stderr -p . -c nginx.conf`
+      return { run: { command, user: 'www-data', writable: ['tmp', 'nginx.pid'], checks: [httpCheck(port)] } }
+    },
+  })
+  expect(usersOf('nginx')).toEqual(['www-data'])
+  await bodyAt(0, port, '/asked-for')
+  expect(readFileSync(join(hosts[0].dir, 'layers/nginx/app.log'), 'utf8')).toContain('GET /asked-for')
+})
+
+test.skipIf(lacks('Redis', 'redis-server', 'redis-cli'))("Redis's keys survive", { timeout: 120_000 }, async () => {
+  const redis = (host: number, port: number, ...command: string[]) =>
+    execFileSync('redis-cli', ['-h', addressOf(host), '-p', String(port), ...command], { encoding: 'utf8' }).trim()
+  const port = await goesThroughItsLife('redis', {
+    complaint: 'Bad directive',
+    answer: (host, port) => redis(host, port, 'config', 'get', 'proc-title-template').split('\n')[1]!,
+    afterFirst: port => hosts.forEach((_, at) => void redis(at, port, 'set', 'colour', `colour of ${at}`)),
+    build(directory, version, port) {
+      const setting = version === 'broken' ? 'no-such-thing yes' : `proc-title-template ${version}`
+      writeFiles(directory, { 'redis.conf': `port ${port}\nsave 60 1\n${setting}\n` })
+      const command = ['redis-server', 'redis.conf', '--bind', '${FLEET_ADDRESS}', '--dir', '${FLEET_DATA}']
+      const ping = `redis-cli -h $FLEET_ADDRESS -p ${port} ping | grep -q PONG`
+      return { run: { command, user: 'redis', checks: [{ exec: ping, interval: '100ms', timeout: '5s' }] } }
+    },
+  })
+  expect(hosts.map((_, at) => redis(at, port, 'get', 'colour'))).toEqual(['colour of 0', 'colour of 1'])
+  expect(readdirSync(join(hosts[0].dir, 'data/redis'))).toEqual(['dump.rdb'])
+})
+
+test.skipIf(lacks('Python', '/usr/bin/python3'))(
+  'a Python app in a venv uses its compiled bytecode',
+  { timeout: 120_000 },
+  async () => {
+    await goesThroughItsLife('python', {
+      complaint: "No module named 'no_such_thing'",
+      build(directory, version, port) {
+        if (!existsSync(join(directory, 'venv'))) sh(directory, '/usr/bin/python3 -m venv --without-pip venv')
+        const packages = sh(directory, 'echo venv/lib/*/site-packages').trim()
+        writeFiles(directory, {
+          [`${packages}/shop.py`]: version === 'broken' ? 'import no_such_thing' : `VERSION = b"${version}"`,
+          'app.py': `import os, shop
+from wsgiref.simple_server import make_server
+def app(environ, start):
+    start("200 OK", [])
+    return [shop.VERSION]
+make_server(os.environ["FLEET_ADDRESS"], ${port}, app).serve_forever()
+`,
+        })
+        sh(directory, 'venv/bin/python -m compileall -fq .')
+        // -v makes Python say for each module whether its bytecode is current.
+        return { run: { command: 'venv/bin/python -v app.py', checks: [httpCheck(port)] } }
+      },
+      afterFirst() {
+        const output = readFileSync(join(hosts[0].dir, 'layers/python/app.log'), 'utf8')
+        expect(output).toMatch(/shop\.cpython-\d+\.pyc matches/)
+        expect(output).not.toContain("bytecode is stale for 'shop'")
+      },
+    })
+  },
+)
+
+/** Copies a package of this checkout, and all that it needs, as npm would install it. */
+function install(name: string, into: string, from = resolve(import.meta.dirname, '../../..')): void {
+  const nested = join(from, 'node_modules', name)
+  const source = existsSync(nested) ? nested : resolve(import.meta.dirname, '../../../node_modules', name)
+  const target = join(into, source.slice(source.indexOf('/node_modules/')))
+  if (existsSync(join(target, '.installed'))) return
+  cpSync(source, target, { recursive: true })
+  writeFiles(target, { '.installed': '' })
+  const { dependencies = {} } = JSON.parse(readFileSync(join(source, 'package.json'), 'utf8'))
+  for (const each of Object.keys(dependencies)) install(each, into, source)
+}
+
+test('an Express app runs with its node_modules', { timeout: 180_000 }, async () => {
+  await goesThroughItsLife('express', {
+    complaint: 'check http',
+    build(directory, version, port) {
+      install('express', directory)
+      const handler = version === 'broken' ? 'response.sendStatus(500)' : `response.send("${version}")`
+      writeFiles(directory, {
+        'package.json': '{}',
+        'server.js': `require("express")().get("/", (_, response) => { ${handler} }).listen(process.env.PORT, process.env.FLEET_ADDRESS)`,
+      })
+      return { run: { command: 'node server.js', env: { PORT: port }, checks: [httpCheck(port)] } }
+    },
+  })
+})
+
+test.skipIf(lacks('busybox', '/usr/bin/busybox'))('busybox runs as one binary', { timeout: 120_000 }, async () => {
+  await goesThroughItsLife('busybox', {
+    complaint: 'applet not found',
+    build(_directory, version, port) {
+      const serve = `echo ${version} > $FLEET_DATA/index.html; exec ./busybox httpd -f -p $FLEET_ADDRESS:${port} -h $FLEET_DATA`
+      const command = version === 'broken' ? './busybox no-such-thing' : serve
+      return { source: '/usr/bin/busybox', run: { command, checks: [httpCheck(port)] } }
+    },
+  })
+  expect(usersOf('busybox')).toEqual(['nobody'])
+})
+
+test.skipIf(lacks('archives', '/usr/bin/busybox', 'zip')).each([
+  ['site.tar.gz', 'tar -czf ../site.tar.gz .'],
+  ['site.zip', 'zip -qr ../site.zip .'],
+])('a release in %s is unpacked', { timeout: 120_000 }, async (source, pack) => {
+  await goesThroughItsLife(source, {
+    complaint: "can't change directory to 'www'",
+    build(directory, version, port) {
+      rmSync(directory, { recursive: true })
+      const tree = writeFiles(join(directory, 'tree'), {
+        start: `#!/bin/sh\nexec bin/busybox httpd -f -p $FLEET_ADDRESS:${port} -h www\n`,
+        ...(version === 'broken' ? {} : { 'www/index.html': version }),
+      })
+      chmodSync(join(tree, 'start'), 0o755)
+      cpSync('/usr/bin/busybox', join(tree, 'bin/busybox'))
+      sh(tree, pack)
+      return { source, run: { command: ['./start'], checks: [httpCheck(port)] } }
+    },
+  })
+})
