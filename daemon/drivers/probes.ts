@@ -5,6 +5,7 @@ import type { CheckConfig } from '../../protocol/index.ts'
 import { withDeadline } from '../time-limit.ts'
 import type { Shell } from './command.ts'
 import { runHook } from './hooks.ts'
+import { explainTlsError, tlsOptionsOf } from './probe-tls.ts'
 
 /** Bytes of an answer that are read; what comes after them does not matter. */
 const MAX_BODY = 16 * 1024
@@ -14,7 +15,13 @@ export async function probe(check: CheckConfig, shell: Shell, signal: AbortSigna
   const { timeout } = check
   if (check.http !== undefined) {
     const url = check.http
-    return withDeadline(signal, timeout, bounded => probeHttp(url, timeout, bounded))
+    return withDeadline(signal, timeout, async bounded => {
+      try {
+        return await probeHttp({ ...check, http: url }, await tlsOptionsOf(check.tls, shell.cwd), bounded)
+      } catch (error) {
+        return `${url}: ${(error as Error).message}`
+      }
+    })
   }
   if (check.tcp !== undefined) {
     const target = check.tcp
@@ -25,12 +32,17 @@ export async function probe(check: CheckConfig, shell: Shell, signal: AbortSigna
 }
 
 /** Passes on a 2xx or 3xx answer that comes whole within the deadline; redirections are not followed. */
-function probeHttp(url: string, timeout: number, signal: AbortSignal): Promise<string | undefined> {
+function probeHttp(
+  check: CheckConfig & { http: string },
+  tls: https.RequestOptions,
+  signal: AbortSignal,
+): Promise<string | undefined> {
+  const { http: url, timeout } = check
   return new Promise(resolve => {
     const late = `${url} did not answer within ${timeout} ms`
-    const { get } = url.startsWith('https:') ? https : http
+    const { get } = /^https:/i.test(url) ? https : http
     // A connection of its own each time: one that is kept would say nothing of whether new ones are taken.
-    const request = get(url, { signal, agent: false, headers: { 'user-agent': 'fleetd' } }, response => {
+    const request = get(url, { ...tls, signal, agent: false, headers: { 'user-agent': 'fleetd' } }, response => {
       const { statusCode = 0 } = response
       const verdict = statusCode >= 200 && statusCode < 400 ? undefined : `${url} answered ${statusCode}`
       let received = 0
@@ -43,7 +55,9 @@ function probeHttp(url: string, timeout: number, signal: AbortSignal): Promise<s
       response.once('end', () => resolve(verdict))
       response.once('error', error => resolve(signal.aborted ? late : `${url} broke off its answer: ${error.message}`))
     })
-    request.once('error', error => resolve(signal.aborted ? late : `${url}: ${textOf(error)}`))
+    request.once('error', error =>
+      resolve(signal.aborted ? late : `${url}: ${explainTlsError(error, check.tls) ?? textOf(error)}`),
+    )
   })
 }
 

@@ -33,6 +33,10 @@ const oneSchema = z
     ({ http, tcp, exec, ttl }) => [http, tcp, exec, ttl].filter(kind => kind !== undefined).length === 1,
     'a promise has one of http, tcp, exec and ttl',
   )
+  .refine(({ tls, http }) => tls === undefined || /^https:/i.test(http ?? ''), {
+    path: ['tls'],
+    message: 'tls applies only to a promise with an https:// URL',
+  })
   .refine(
     ({ replace, layer }) => !replace || layer !== undefined,
     'replace needs the layer whose slot is put in place afresh',
