@@ -1,11 +1,12 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
 import { environmentWith } from './environment.ts'
+import { SECRET_CONTEXT_BYTES } from './redaction.ts'
 
 /** How long output is still waited for once the command has ended; something that left its group may hold it open. Milliseconds. */
 const LAST_OUTPUT = 500
 /** Bytes that are read of an output file. */
-const END = 4 * 1024
+const END = 4 * 1024 + SECRET_CONTEXT_BYTES
 
 /** Where, as whom and with which environment a command runs. */
 export interface Shell {

@@ -3,6 +3,7 @@ import type { Logger } from 'pino'
 import { type CommandEnd, type CommandRun, runCommand, type Shell } from './command.ts'
 import type { CommonConfig } from './config.ts'
 import type { HookAnswer } from './driver.ts'
+import { redactEnd, SECRET_CONTEXT_BYTES } from './redaction.ts'
 
 const BUSY = 75 // EX_TEMPFAIL, sysexits.h
 /** Characters of output that are kept: the last ones. */
@@ -12,15 +13,21 @@ export type HookRun = Omit<CommandRun, 'stdin' | 'onOutput'>
 
 /** Runs a command line and says how it ended. What it leaves running in its process group ends with it. Never throws. */
 export async function runHook(run: HookRun): Promise<HookAnswer & { readonly output: string }> {
-  let output = ''
+  const kept = KEPT_OUTPUT + (run.redact === undefined ? 0 : SECRET_CONTEXT_BYTES)
+  let lines = ''
+  // The streams are joined line by line, so that one cannot land inside a secret in the other.
+  const unfinished = { stdout: '', stderr: '' }
   const decoders = { stdout: new StringDecoder('utf8'), stderr: new StringDecoder('utf8') }
   const ended = await runCommand({
     ...run,
     onOutput(stream, chunk) {
-      output = (output + decoders[stream].write(chunk)).slice(-KEPT_OUTPUT)
+      const text = unfinished[stream] + decoders[stream].write(chunk)
+      const end = text.lastIndexOf('\n') + 1
+      lines = (lines + text.slice(0, end)).slice(-kept)
+      unfinished[stream] = text.slice(end).slice(-kept)
     },
   })
-  output = run.redact?.(output) ?? output
+  const output = redactEnd(lines + unfinished.stdout + unfinished.stderr, KEPT_OUTPUT, run.redact ?? (text => text))
   const lastLine = output.trimEnd().split('\n').at(-1) ?? ''
   const why = explain(ended, run)
   return { answer: answerOf(ended), reason: lastLine === '' ? why : `${why}: ${lastLine}`, output }

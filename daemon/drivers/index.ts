@@ -25,10 +25,13 @@ export {
 export { endForgotten } from './forgotten.ts'
 export { explain } from './hooks.ts'
 export { createLane, type Lane } from './lane.ts'
+export { LOG_FILE, type LogView, withLog } from './log-view.ts'
 export { PINNED_SETTINGS, readPins } from './pinned-settings.ts'
+export { type Redact, redactExcerpt, SECRET_CONTEXT_BYTES } from './redaction.ts'
 export type { ProgramHost } from './runtime.ts'
 export { createRuntimes } from './runtimes.ts'
 export type { DriverInit, Kin } from './slotted.ts'
+export { unitIn } from './unit.ts'
 export { releaseWorkload } from './workload.ts'
 
 /** Without `config` the layer runs releases, which bring their own settings. */

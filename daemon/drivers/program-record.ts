@@ -1,10 +1,10 @@
 import { readFile, rm } from 'node:fs/promises'
 import * as z from 'zod'
 import { isAlive, type ProcessIdentity, writeDurably } from '../state/index.ts'
-import { findByEnvironment, hasMember } from './process-group.ts'
+import { findByEnvironment } from './process-group.ts'
+import { RUN_VARIABLE } from './run-markers.ts'
 
-/** In the program's environment: names one start of it, so that it is found again even when its pid never reached the disk. */
-export const RUN_VARIABLE = 'FLEET_RUN'
+export { RUN_VARIABLE }
 
 const schema = z.object({
   /** A pid and a start time mean something until the next boot alone. */
@@ -25,31 +25,31 @@ export interface ProgramRecord {
   complete(run: string, cwd: string, process: ProcessIdentity): Promise<void>
   clear(): Promise<void>
   /** The program that an earlier daemon started and that still runs. */
-  find(): Promise<{ readonly process: ProcessIdentity; readonly cwd: string } | undefined>
-  /** The leader of a group of which it is gone, and others still run. */
-  orphans(): Promise<ProcessIdentity | undefined>
+  find(): Promise<{ readonly process: ProcessIdentity; readonly cwd: string; readonly run: string } | undefined>
+  /** The last run that was started since the host booted, whether or not its first process still runs. */
+  last(): Promise<{ readonly process: ProcessIdentity | null; readonly run: string } | undefined>
 }
 
 export function createProgramRecord(path: string): ProgramRecord {
   const write = async (entry: Omit<Entry, 'boot'>): Promise<void> =>
     writeDurably(path, `${JSON.stringify({ boot: await bootId(), ...entry })}\n`)
 
+  const last = async (): Promise<Entry | undefined> => {
+    const entry = await read(path)
+    return entry?.boot === (await bootId()) ? entry : undefined
+  }
+
   return {
+    last,
     begin: (run, cwd) => write({ run, cwd, process: null }),
     complete: (run, cwd, process) => write({ run, cwd, process }),
     clear: () => rm(path, { force: true }),
     async find() {
-      const entry = await read(path)
-      if (entry === undefined || entry.boot !== (await bootId())) return undefined
-      const { cwd } = entry
-      if (entry.process !== null) return (await isAlive(entry.process)) ? { process: entry.process, cwd } : undefined
-      const process = await findByEnvironment(RUN_VARIABLE, entry.run)
-      return process === undefined ? undefined : { process, cwd }
-    },
-    async orphans() {
-      const entry = await read(path)
-      if (entry?.process == null || entry.boot !== (await bootId()) || (await isAlive(entry.process))) return undefined
-      return (await hasMember(entry.process.pid, RUN_VARIABLE, entry.run)) ? entry.process : undefined
+      const entry = await last()
+      if (entry === undefined) return undefined
+      const { cwd, run } = entry
+      const process = entry.process ?? (await findByEnvironment(RUN_VARIABLE, run))
+      return process !== undefined && (await isAlive(process)) ? { process, cwd, run } : undefined
     },
   }
 }

@@ -1,23 +1,27 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
-import { closeSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { millis, type Random } from '../../protocol/index.ts'
-import { identify, isAlive, type ProcessIdentity } from '../state/index.ts'
+import { isAlive, type ProcessIdentity } from '../state/index.ts'
 import { pause } from '../time-limit.ts'
 import type { Shell } from './command.ts'
 import type { ProgramState } from './driver.ts'
 import { environmentWith } from './environment.ts'
-import { isGroupAlive, signalGroup } from './process-group.ts'
+import { LOG_FILE } from './log-view.ts'
+import { processInfo } from './process-table.ts'
 import { createProgramLog } from './program-log.ts'
-import { createProgramRecord, RUN_VARIABLE } from './program-record.ts'
+import { createProgramRecord } from './program-record.ts'
+import type { Redact } from './redaction.ts'
+import { RUN_VARIABLE, withDescriptors } from './run-markers.ts'
+import { RunProcesses } from './run-processes.ts'
 import { createSupervisor, type SupervisorEffect, type SupervisorInput } from './supervisor.ts'
 
 /** How often a process that is not our child, and so sends no exit event, is looked at. Milliseconds. */
 const ADOPTED_POLL = 250
-/** Looks at whether a process group is gone: soon at first, as most programs end at once. Milliseconds. */
-const GONE_POLL = { first: 5, last: 100 }
+/** The waits between the scans of a new run. They find children without a marker while those still have their parent. */
+const EARLY_SCANS_MS = [500, 4_500, 25_000]
+const DEFAULT_STOP_TIMEOUT_MS = 10_000
 
 export interface Invocation extends Pick<Shell, 'env' | 'isolated' | 'account'> {
   /** The program and its arguments. */
@@ -26,6 +30,8 @@ export interface Invocation extends Pick<Shell, 'env' | 'isolated' | 'account'> 
 
 export interface ProgramSpec {
   readonly cwd: string
+  /** Milliseconds between SIGTERM and SIGKILL for what a crash leaves behind. The default is the last `grace`. */
+  readonly stopTimeout?: number
   /** Called before each start. If it rejects, the start has failed and is retried. */
   invocation(): Promise<Invocation>
 }
@@ -38,12 +44,12 @@ export interface Program {
   endLeftover(grace: number): Promise<void>
   /** Resolves when it runs, or its first try has failed and it will be tried again. */
   start(spec: ProgramSpec): Promise<void>
-  /** SIGTERM to its process group, after `grace` milliseconds SIGKILL. Resolves when nothing of the group is left. */
+  /** SIGTERM to all its processes, after `grace` milliseconds SIGKILL. Resolves when none is left. */
   stop(grace: number): Promise<void>
   /** Ends the watch and leaves the program be. */
   release(): Promise<void>
   /** The end of what it and those before it have written, at most so many bytes. */
-  output(bytes: number): Promise<string>
+  output(bytes: number, redact?: Redact): Promise<string>
   /** `run` tells one start of the program from the next. */
   state(): ProgramState & { readonly run: number; readonly cwd: string | undefined }
 }
@@ -51,6 +57,7 @@ export interface Program {
 interface Live {
   readonly run: number
   readonly process: ProcessIdentity
+  readonly processes: RunProcesses
 }
 
 /**
@@ -67,13 +74,18 @@ export function createProgram(init: {
   const { directory, log, now } = init
   const machine = createSupervisor(init.random)
   const record = createProgramRecord(join(directory, 'program.json'))
-  const output = createProgramLog(join(directory, 'app.log'), log)
+  const logFile = join(directory, LOG_FILE)
+  const output = createProgramLog(logFile, log)
   const life = new AbortController()
   const tasks = new Set<Promise<void>>()
   const waiting = new Set<() => void>()
   let spec: ProgramSpec | undefined
   let live: Live | undefined
   let timer: NodeJS.Timeout | undefined
+  let scanTimer: NodeJS.Timeout | undefined
+  let lastGrace = DEFAULT_STOP_TIMEOUT_MS
+  /** While what a crashed run has left behind is being ended. */
+  let sweep: { readonly processes: RunProcesses; readonly done: Promise<void> } | undefined
 
   const input = (next: SupervisorInput): void => {
     if (life.signal.aborted) return
@@ -95,7 +107,10 @@ export function createProgram(init: {
       case 'terminate':
         return own(terminate(effect.run))
       case 'kill':
-        if (live?.run === effect.run) own(signalGroup(live.process, 'SIGKILL'))
+        if (live?.run === effect.run) live.processes.kill()
+        return
+      case 'sweep':
+        if (live?.run === effect.run) beginSweep(live.processes, spec?.stopTimeout ?? lastGrace)
         return
       case 'wakeAt':
         clearTimeout(timer)
@@ -128,6 +143,10 @@ export function createProgram(init: {
     })
 
   const launch = async (run: number, { invocation, cwd }: ProgramSpec): Promise<void> => {
+    // The record names the run before this one until nothing of that is left.
+    await sweep?.done
+    if (life.signal.aborted) return
+    if (machine.view().state === 'stopping') return input({ type: 'ended', run, why: 'it was stopped' })
     const name = randomUUID()
     // A full disk must not keep the program down. Without a record a daemon that is killed could not adopt it: said, and risked.
     const recorded = (work: Promise<void>): Promise<void> =>
@@ -137,19 +156,16 @@ export function createProgram(init: {
     try {
       const { command, env, isolated, account } = await invocation()
       const [file, ...args] = command
-      const descriptor = await output.open()
-      try {
-        child = spawn(file!, args, {
+      child = withDescriptors({ name, directory, log: await output.open(account?.uid) }, stdio =>
+        spawn(file!, args, {
           cwd,
           env: environmentWith({ ...env, [RUN_VARIABLE]: name }, isolated),
           uid: account?.uid,
           gid: account?.gid,
-          stdio: ['ignore', descriptor, descriptor],
+          stdio,
           detached: true,
-        })
-      } finally {
-        closeSync(descriptor)
-      }
+        }),
+      )
     } catch (error) {
       return input({ type: 'ended', run, why: (error as Error).message })
     }
@@ -159,29 +175,47 @@ export function createProgram(init: {
       child.once('error', error => resolve(error.message))
     })
     if (child.pid === undefined) return input({ type: 'ended', run, why: await ended })
-    // One that has ended by now has no start time to read; its group is known by its number alone.
-    const process = (await identify(child.pid)) ?? { pid: child.pid, startTime: '' }
-    live = { run, process }
-    if (process.startTime !== '') await recorded(record.complete(name, cwd, process))
+    // Even if it has ended, it is not collected before the event loop turns.
+    const process = { pid: child.pid, startTime: processInfo(child.pid)?.startTime ?? '' }
+    const { processes } = track(run, name, process)
+    await recorded(record.complete(name, cwd, process))
     input({ type: 'spawned', run })
-    void ended.then(why => input({ type: 'ended', run, why }))
+    void ended.then(async why => {
+      const isUnasked = why === 'exit 0' && machine.view().state === 'running'
+      const detached = isUnasked && (await processes.scan().catch(() => [])).length > 0
+      input({ type: 'ended', run, why, detached })
+    })
+  }
+
+  const track = (run: number, name: string, process: ProcessIdentity): Live => {
+    const processes = new RunProcesses({ name, logFile, leader: process })
+    const scanAfter = ([wait, ...later]: readonly number[]): void => {
+      clearTimeout(scanTimer)
+      if (wait === undefined) return
+      scanTimer = setTimeout(() => {
+        if (machine.view().state === 'running') own(processes.scan().then(() => undefined))
+        scanAfter(later)
+      }, wait).unref()
+    }
+    scanAfter(EARLY_SCANS_MS)
+    live = { run, process, processes }
+    return live
   }
 
   const terminate = async (run: number): Promise<void> => {
-    const target = live?.process
-    if (target !== undefined) {
-      await signalGroup(target, 'SIGTERM')
-      await untilGone(target)
-    }
+    await live?.processes.end(life.signal)
     input({ type: 'gone', run })
   }
 
-  const untilGone = async (target: ProcessIdentity): Promise<void> => {
-    let wait = GONE_POLL.first
-    while (!life.signal.aborted && (await isGroupAlive(target))) {
-      await pause(wait, life.signal)
-      wait = Math.min(GONE_POLL.last, wait * 2)
-    }
+  const beginSweep = (processes: RunProcesses, grace: number): void => {
+    const done = processes
+      .endWithin(grace, life.signal)
+      .catch(error => log.error({ err: error }, 'cannot end the processes that the program left behind'))
+      .finally(() => {
+        sweep = undefined
+      })
+    sweep = { processes, done }
+    own(done)
   }
 
   /** Watches a process that is not our child. */
@@ -193,27 +227,29 @@ export function createProgram(init: {
   }
 
   /** Makes a process from before this daemon the present run. */
-  const adopt = (process: ProcessIdentity): void => {
-    live = { run: machine.view().run + 1, process }
+  const adopt = ({ run: name, process }: { run: string; process: ProcessIdentity }): void => {
+    const adopted = track(machine.view().run + 1, name, process)
     input({ type: 'adopt' })
-    own(watch(live))
+    own(watch(adopted))
   }
 
-  /** What a program that is gone has started, and has not ended: it may hold the port, or do its work a second time. */
-  const endOrphans = async (grace: number): Promise<void> => {
-    const leader = await record.orphans()
-    if (leader === undefined) return
-    log.warn({ pid: leader.pid }, 'the program is gone, and what it had started still runs: that is ended first')
-    await signalGroup(leader, 'SIGTERM')
-    const limit = setTimeout(() => void signalGroup(leader, 'SIGKILL'), grace)
-    await untilGone(leader)
-    clearTimeout(limit)
+  /** The program that an earlier daemon left running. If it is gone, what it had started is ended: it may hold the port. */
+  const recover = async (grace: number): ReturnType<typeof record.find> => {
+    lastGrace = grace
+    const found = await record.find()
+    const last = found === undefined ? await record.last() : undefined
+    if (last === undefined) return found
+    const orphans = new RunProcesses({ name: last.run, logFile, leader: last.process ?? undefined, isOrphaned: true })
+    const pids = (await orphans.scan()).map(({ pid }) => pid)
+    if (pids.length === 0) return undefined
+    log.warn({ pids }, 'the program is gone, and what it had started still runs: that is ended first')
+    await orphans.endWithin(grace, life.signal)
+    return undefined
   }
 
   const program: Program = {
     async adoptOrStart(next, grace) {
-      await endOrphans(grace)
-      const found = await record.find()
+      const found = await recover(grace)
       if (found === undefined) return program.start(next)
       if (found.cwd !== next.cwd) {
         await program.endLeftover(grace)
@@ -222,13 +258,12 @@ export function createProgram(init: {
       spec = next
       output.watch()
       log.info({ pid: found.process.pid }, 'the program still runs from before this daemon')
-      adopt(found.process)
+      adopt(found)
     },
     async endLeftover(grace) {
-      await endOrphans(grace)
-      const found = await record.find()
+      const found = await recover(grace)
       if (found === undefined) return
-      adopt(found.process)
+      adopt(found)
       await program.stop(grace)
     },
     async start(next) {
@@ -238,24 +273,25 @@ export function createProgram(init: {
       await settled(() => life.signal.aborted || !['starting', 'stopping'].includes(machine.view().state))
     },
     async stop(grace) {
+      lastGrace = grace
+      const hurry = setTimeout(() => sweep?.processes.kill(), grace)
       input({ type: 'stop', grace })
       await settled(() => life.signal.aborted || machine.view().state === 'stopped')
-      output.unwatch()
-      clearTimeout(timer)
+      await sweep?.done
+      for (const each of [hurry, timer, scanTimer]) clearTimeout(each)
       live = undefined
-      await record.clear()
+      await Promise.all([output.unwatch(), life.signal.aborted ? undefined : record.clear()])
     },
     async release() {
       // A start that is under way comes to its end first, so that the next daemon finds its pid on disk.
-      await settled(() => machine.view().state !== 'starting')
+      await settled(() => machine.view().state !== 'starting' || sweep !== undefined)
       life.abort()
       clearTimeout(timer)
-      output.unwatch()
-      await Promise.all(tasks)
+      clearTimeout(scanTimer)
+      await Promise.all([...tasks, output.unwatch()])
       for (const look of [...waiting]) look()
     },
-    output: bytes => output.tail(bytes),
-
+    output: (bytes, redact) => output.tail(bytes, redact),
     state: () => {
       const { state, reason, run } = machine.view()
       const pid = state === 'running' || state === 'stopping' ? live?.process.pid : undefined

@@ -1,5 +1,8 @@
 import { type Millis, millis, type Random } from '../../protocol/index.ts'
-import { failuresAfter, restartDelay } from './backoff.ts'
+import { failuresAfter, RESTART, restartDelay } from './backoff.ts'
+
+const FOREGROUND =
+  ' and left processes in the background, but it must stay in the foreground (no "&", and no daemon mode)'
 
 /** `run` counts the starts of the program: what is said of an earlier run than the present one is ignored. */
 export type SupervisorInput =
@@ -9,18 +12,20 @@ export type SupervisorInput =
   /** `grace`: milliseconds between SIGTERM and SIGKILL. */
   | { readonly type: 'stop'; readonly grace: number }
   | { readonly type: 'spawned'; readonly run: number }
-  /** It could not be started, or its first process ended. */
-  | { readonly type: 'ended'; readonly run: number; readonly why: string }
-  /** Answer to `terminate`: nothing of its process group is left. */
+  /** It could not be started, or its first process ended. `detached`: with exit 0, and other processes are left. */
+  | { readonly type: 'ended'; readonly run: number; readonly why: string; readonly detached?: boolean }
+  /** Answer to `terminate`: no process of the run is left. */
   | { readonly type: 'gone'; readonly run: number }
   | { readonly type: 'wake' }
 
 export type SupervisorEffect =
   | { readonly type: 'spawn'; readonly run: number }
-  /** SIGTERM to the process group; say `gone` when nothing of it is left. */
+  /** SIGTERM to the processes of the run; say `gone` when none is left. */
   | { readonly type: 'terminate'; readonly run: number }
-  /** SIGKILL to whatever is left of the process group. */
+  /** SIGKILL to whatever is left of the run. */
   | { readonly type: 'kill'; readonly run: number }
+  /** End what the first process has left behind. The next `spawn` has to wait for that. */
+  | { readonly type: 'sweep'; readonly run: number }
   | { readonly type: 'wakeAt'; readonly at: Millis }
   /** `view` says something else than before. */
   | { readonly type: 'changed' }
@@ -119,7 +124,7 @@ export function createSupervisor(random: Random): Supervisor {
     else if (state.at === 'stopping' && state.stage === 'spawning') terminate(now, state.grace, state.again)
   }
 
-  const ended = (now: Millis, why: string): void => {
+  const ended = (now: Millis, why: string, detached: boolean): void => {
     switch (state.at) {
       case 'starting':
       case 'running': {
@@ -128,13 +133,14 @@ export function createSupervisor(random: Random): Supervisor {
         const delay = restartDelay(failures, random)
         const until = millis(now + delay)
         // What its first process left behind may hold the port that the next run needs.
-        effects.push({ type: 'kill', run }, { type: 'wakeAt', at: until })
-        const reason = `the program ended (${why}); it is started again in ${(delay / 1000).toFixed(1)} s`
+        effects.push({ type: 'sweep', run }, { type: 'wakeAt', at: until })
+        const advice = detached && ranFor < RESTART.settledAfter ? FOREGROUND : ''
+        const reason = `the program ended (${why})${advice}; it is started again in ${(delay / 1000).toFixed(1)} s`
         return enter({ at: 'backoff', failures, until, reason })
       }
       case 'stopping':
         if (state.stage === 'spawning') {
-          effects.push({ type: 'kill', run })
+          effects.push({ type: 'sweep', run })
           retire(state.again)
         }
         return
@@ -172,7 +178,7 @@ export function createSupervisor(random: Random): Supervisor {
       case 'spawned':
         return input.run === run ? spawned(now) : undefined
       case 'ended':
-        return input.run === run ? ended(now, input.why) : undefined
+        return input.run === run ? ended(now, input.why, input.detached === true) : undefined
       case 'gone':
         if (input.run === run && state.at === 'stopping' && state.stage !== 'spawning') retire(state.again)
         return

@@ -79,6 +79,9 @@ export function unitState(name: string, shown: string): UnitState {
   }
 }
 
+/** The unit that the reason of a `UnitState` is about. Undefined for the reasons of other drivers. */
+export const unitIn = (reason: string): string | undefined => /^unit (\S+) /.exec(reason)?.[1]
+
 function run(program: string, args: readonly string[], timeout: number): Promise<string> {
   return new Promise((resolve, reject) => {
     execFile(program, args, { timeout, env: environmentWith({}), maxBuffer: OUTPUT_LIMIT }, (error, stdout, stderr) => {

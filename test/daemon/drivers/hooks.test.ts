@@ -16,6 +16,14 @@ describe('a hook', () => {
   const run = (command: string, more: Partial<HookRun> = {}) =>
     runHook({ command, cwd: place.directory, env: {}, timeout: 20_000, signal: never, ...more })
 
+  it('leaves no piece of a secret that the cut or the other stream splits', async () => {
+    const redact = (text: string): string => text.replaceAll('QWERTYZXCVB', '***')
+    const cut = await run('printf QWERTYZXCVB; head -c 4090 /dev/zero | tr "\\0" .', { redact })
+    expect(cut.output).toMatch(/^\**\.{4090}$/)
+    const split = await run('printf QWERTY; sleep 0.05; echo warning >&2; sleep 0.05; echo ZXCVB', { redact })
+    expect(split.output).toBe('warning\n***\n')
+  })
+
   it('says yes with exit 0', async () => {
     expect(await run('exit 0')).toEqual({ answer: 'ok', reason: 'exit 0', output: '' })
   })

@@ -1,7 +1,8 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { afterEach, describe, expect, it } from 'vitest'
-import { findByEnvironment, isGroupAlive, signalGroup } from '../../../daemon/drivers/process-group.ts'
+import { findByEnvironment, signalGroup } from '../../../daemon/drivers/process-group.ts'
+import { listProcesses, processInfo } from '../../../daemon/drivers/process-table.ts'
 import { identify, type ProcessIdentity } from '../../../daemon/state/index.ts'
 import { eventually } from '../../support/wait.ts'
 
@@ -23,25 +24,29 @@ async function leader(script: string, env: NodeJS.ProcessEnv = process.env): Pro
 }
 const ended = (child: ChildProcess): Promise<void> => new Promise(resolve => child.once('exit', () => resolve()))
 
+const isGroupAlive = ({ pid }: ProcessIdentity): boolean =>
+  listProcesses()
+    .map(processInfo)
+    .some(info => info?.group === pid && !info.hasEnded)
+
 describe('a process group', () => {
   it('is alive while its leader is gone and a member is left, and can still be ended', async () => {
     const [child, identity] = await leader('sleep 600 & sleep 0.05')
     await ended(child)
-    expect(await isGroupAlive(identity)).toBe(true)
+    expect(isGroupAlive(identity)).toBe(true)
     await signalGroup(identity, 'SIGTERM')
-    await eventually('the group to be gone', async () => !(await isGroupAlive(identity)))
+    await eventually('the group to be gone', () => !isGroupAlive(identity))
   })
 
-  it('is not signalled, nor counted as alive, when its number belongs to a later process', async () => {
+  it('is not signalled when its number belongs to a later process', async () => {
     const [child, identity] = await leader('exec sleep 600')
     const earlier: ProcessIdentity = { pid: identity.pid, startTime: String(Number(identity.startTime) - 1) }
-    expect(await isGroupAlive(earlier)).toBe(false)
     await signalGroup(earlier, 'SIGKILL')
     // Were it signalled, it would end of that and not of this.
     const end = new Promise(resolve => child.once('exit', (_, signal) => resolve(signal)))
     await signalGroup(identity, 'SIGINT')
     expect(await end).toBe('SIGINT')
-    expect(await isGroupAlive(identity)).toBe(false)
+    expect(isGroupAlive(identity)).toBe(false)
   })
 
   it('is found by the environment of its leader, and not by that of other members', async () => {

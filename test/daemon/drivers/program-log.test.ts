@@ -1,7 +1,8 @@
-import { closeSync, mkdirSync, statSync, truncateSync, writeSync } from 'node:fs'
+import { appendFileSync, closeSync, mkdirSync, statSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { createProgramLog, LOG_LIMIT } from '../../../daemon/drivers/program-log.ts'
+import { eventually } from '../../support/wait.ts'
 import { type Lab, lab, quiet, textOf } from './support.ts'
 
 describe("a program's log", () => {
@@ -28,7 +29,7 @@ describe("a program's log", () => {
   it('is cut too where there is no room for what it held', async () => {
     const log = createProgramLog(path, quiet)
     closeSync(await log.open())
-    truncateSync(path, LOG_LIMIT + 1)
+    appendFileSync(path, Buffer.alloc(LOG_LIMIT + 1, 'x'))
     mkdirSync(`${path}.1`)
     await log.cut()
     expect(statSync(path).size).toBe(0)
@@ -37,7 +38,7 @@ describe("a program's log", () => {
   it('is cut at its limit while the program writes on to the same file', async () => {
     const log = createProgramLog(path, quiet)
     const descriptor = await log.open()
-    truncateSync(path, LOG_LIMIT)
+    appendFileSync(path, Buffer.alloc(LOG_LIMIT, 'x'))
     writeSync(descriptor, 'the last line before\n')
     await log.cut()
     expect(statSync(path).size).toBe(0)
@@ -50,9 +51,35 @@ describe("a program's log", () => {
   it('moves aside at a start when it is over its limit', async () => {
     const log = createProgramLog(path, quiet)
     closeSync(await log.open())
-    truncateSync(path, LOG_LIMIT + 1)
+    appendFileSync(path, Buffer.alloc(LOG_LIMIT + 1, 'x'))
     closeSync(await log.open())
-    expect(statSync(path).size).toBe(0)
+    expect(textOf(path)).toBe('\n')
     expect(statSync(`${path}.1`).size).toBe(LOG_LIMIT + 1)
+  })
+
+  it('starts each run on a line of its own', async () => {
+    const log = createProgramLog(path, quiet)
+    appendFileSync(path, 'killed in the mid')
+    closeSync(await log.open())
+    expect(textOf(path)).toBe('killed in the mid\n')
+  })
+
+  it('leaves no piece of a secret in its tail, wherever that begins', async () => {
+    appendFileSync(path, 'token=QWERTY\nZXCVB end\n')
+    const log = createProgramLog(path, quiet)
+    for (let bytes = 5; bytes < 30; bytes++)
+      expect(await log.tail(bytes, text => text.replaceAll('QWERTY\nZXCVB', '***'))).toMatch(/^[^A-Z]* end\n$/)
+  })
+
+  it('records growth by itself while it is watched', async () => {
+    const log = createProgramLog(path, quiet)
+    log.watch()
+    closeSync(await log.open())
+    for (const line of ['one\n', 'two\n', 'three\n']) {
+      const before = statSync(`${path}.index`).size
+      appendFileSync(path, line)
+      await eventually('the index to grow', () => statSync(`${path}.index`).size > before, { seconds: 10 })
+    }
+    await log.unwatch()
   })
 })

@@ -1,0 +1,35 @@
+import { LIMITS } from '../../protocol/index.ts'
+
+export type Redact = (text: string) => string
+
+/** How much text on each side of a cut is needed to recognize a secret that the cut splits. */
+export const SECRET_CONTEXT_BYTES = 2 * LIMITS.secretValue
+
+export interface Excerpt {
+  readonly before: string
+  readonly text: string
+  readonly after: string
+}
+
+/** Redacts `text` together with its surroundings, and returns its part of the result. No piece of a secret is left. */
+export function redactExcerpt({ before, text, after }: Excerpt, redact: Redact): string {
+  const raw = before + text + after
+  const whole = redact(raw)
+  if (whole === raw) return text
+  const from = commonPrefixLength(whole, redact(before))
+  const to = after === '' ? whole.length : commonPrefixLength(whole, redact(before + text))
+  return whole.slice(from, to)
+}
+
+/** The last `length` characters of `text`, redacted with the help of those before them. */
+export function redactEnd(text: string, length: number, redact: Redact): string {
+  const cut = Math.max(0, text.length - length)
+  return redactExcerpt({ before: text.slice(0, cut), text: text.slice(cut), after: '' }, redact).slice(-length)
+}
+
+function commonPrefixLength(a: string, b: string): number {
+  if (a.startsWith(b)) return b.length
+  let length = 0
+  while (length < a.length && a.charCodeAt(length) === b.charCodeAt(length)) length++
+  return length
+}
