@@ -1,5 +1,6 @@
 import { type IncomingMessage, request as startRequest } from 'node:http'
 import { connect } from 'node:net'
+import type { TLSSocket } from 'node:tls'
 import type { Call, DownloadName, PlainName, Problem, Result, StreamName, Update } from '../protocol/api/index.ts'
 import { type ErrorCode, FleetError } from '../protocol/errors.ts'
 import { eventsOf } from './events.ts'
@@ -40,8 +41,13 @@ export interface Door {
   readonly fingerprint?: string | undefined
 }
 
+/** Makes the Authorization header for one connection. */
+export type Prover = (socket: TLSSocket) => string
+
 export interface ClientInit {
   readonly door: Door
+  /** Used over TLS without a token file. Gives what proves the caller's key on a connection, if it has a key. */
+  readonly prover?: () => Promise<Prover | undefined>
   /** For one answer. Milliseconds. */
   readonly timeout: number
   /** Ends whatever is under way. */
@@ -54,15 +60,20 @@ const MAX_ANSWER = 64 * 1024 * 1024
 /** A connection over which nothing comes is asked for a sign of life after so long, and is over when ten such questions in as many seconds have no answer. Milliseconds. */
 const KEEP_ALIVE = 15_000
 
-export function createClient({ door, timeout, signal }: ClientInit): Client {
+export function createClient({ door, prover, timeout, signal }: ClientInit): Client {
   const { address } = door
   const where = target(door)
-  let token: Promise<string> | undefined
+  let credential: Promise<Prover | undefined> | undefined
+  const loadCredential = async (): Promise<Prover | undefined> => {
+    if (door.tokenFile === undefined) return prover?.()
+    const token = await readToken(door.tokenFile)
+    return () => `Bearer ${token}`
+  }
 
   const ask = async (name: string, parts: Parts, patience: number | undefined): Promise<IncomingMessage> => {
     signal.throwIfAborted()
-    if (isTls(where) && door.tokenFile !== undefined) token ??= readToken(door.tokenFile)
-    const bearer = await token
+    if (isTls(where)) credential ??= loadCredential()
+    const authorize = await credential
     const limit = patience === undefined ? UNLIMITED : limitOf(patience, address)
     const stop = AbortSignal.any([signal, ...limit.signals])
     const [method, path] = name.split(' ') as [string, string]
@@ -80,7 +91,7 @@ export function createClient({ door, timeout, signal }: ClientInit): Client {
           path: fill(path, parts),
           headers: {
             ...(isTls(where) ? { host: address.slice(HTTPS.length) } : {}),
-            ...(bearer === undefined ? {} : { authorization: `Bearer ${bearer}` }),
+            ...(authorize === undefined ? {} : { authorization: authorize(socket as TLSSocket) }),
             // RFC 7240: the daemon can then say why it has no answer, where the caller would only know that none came.
             ...(patience === undefined ? {} : { prefer: `wait=${Math.max(1, Math.ceil(patience / 1_000))}` }),
             ...(body === undefined ? {} : { 'content-type': type, 'content-length': Buffer.byteLength(body) }),

@@ -2,8 +2,9 @@ import { existsSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { FleetError } from '../protocol/errors.ts'
-import { type Client, createClient, type Door } from './client.ts'
+import { type Client, createClient, type Door, type Prover } from './client.ts'
 import { fitted } from './fit.ts'
+import { keyFileOf } from './key-source.ts'
 import { createPaint, type Paint } from './paint.ts'
 
 /** What came with every command. */
@@ -35,6 +36,7 @@ export interface Context {
   readonly live: boolean
   /** Columns of the terminal; undefined where nothing has to fit. */
   readonly width: number | undefined
+  /** The key's path, or `KEY_IN_VARIABLE`. Safe to print. */
   readonly keyFile: string
   /** Aborts on Ctrl-C, and when a --timeout that was given is over. */
   readonly signal: AbortSignal
@@ -53,7 +55,12 @@ export interface Context {
 /** How long one answer may take. Commands that follow something take as long as it takes. */
 const PATIENCE = 10_000
 
-export function createContext(options: GlobalOptions, terminal: Terminal, interrupted: AbortSignal): Context {
+export function createContext(
+  options: GlobalOptions,
+  terminal: Terminal,
+  interrupted: AbortSignal,
+  proverOf?: (context: Context) => Promise<Prover | undefined>,
+): Context {
   const { stdout, stderr, env } = terminal
   const json = options.format === 'json'
   const live = stdout.isTTY === true && !json
@@ -64,9 +71,10 @@ export function createContext(options: GlobalOptions, terminal: Terminal, interr
   const width = live ? stdout.columns || undefined : undefined
   const say = (text: string): void => print(fitted(text, width))
   const emit = (value: unknown): void => print(JSON.stringify(value))
-  return {
+  const context: Context = {
     client: createClient({
       door: doorOf(options, env),
+      prover: async () => proverOf?.(context),
       timeout: options.timeout ?? PATIENCE,
       signal,
     }),
@@ -75,7 +83,7 @@ export function createContext(options: GlobalOptions, terminal: Terminal, interr
     live,
     paint: createPaint(color),
     width,
-    keyFile: options.key ?? env.FLEETCTL_KEY ?? join(homedir(), '.config/fleetctl/operator.key'),
+    keyFile: keyFileOf(options.key, env),
     signal,
     print,
     say,
@@ -85,6 +93,7 @@ export function createContext(options: GlobalOptions, terminal: Terminal, interr
       if (!json && stderr.isTTY === true) stderr.write(text + '\n')
     },
   }
+  return context
 }
 
 /** Where the daemon is, and what it takes to be let in: as the options say, or the environment; else the local daemon's socket. */
@@ -94,7 +103,7 @@ export function doorOf(
 ): Door {
   return {
     address: api ?? env.FLEETCTL_API ?? defaultAddress(env),
-    tokenFile: apiTokenFile ?? env.FLEETCTL_API_TOKEN_FILE,
+    tokenFile: (apiTokenFile ?? env.FLEETCTL_API_TOKEN_FILE) || undefined,
     fingerprint: apiFingerprint ?? env.FLEETCTL_API_FINGERPRINT,
   }
 }

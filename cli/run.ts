@@ -2,6 +2,7 @@ import type { Command } from 'commander'
 import { CommanderError } from 'commander'
 import { EXIT_CODE, FleetError, toFleetError } from '../protocol/errors.ts'
 import { createContext, type Terminal } from './context.ts'
+import { withoutKeys } from './key-source.ts'
 import { createProgram, pathOf } from './program.ts'
 import { plain } from './text.ts'
 import { VERSION } from './version.ts'
@@ -21,7 +22,9 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
   let what = ''
   const program: Command = createProgram(VERSION, argv, async (name, options, load, args) => {
     what = name
-    const context = createContext(options, terminal, interrupted)
+    const context = createContext(options, terminal, interrupted, async own =>
+      (await import('./signing/index.ts')).proverOf(own),
+    )
     const action = await load()
     try {
       code = (await action(context, ...(args as never[]))) ?? 0
@@ -52,11 +55,12 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
 }
 
 function report(error: FleetError, what: string, argv: readonly string[], { stderr }: Terminal): void {
+  const message = withoutKeys(error.message, argv)
   if (wantsJson(argv)) {
-    stderr.write(JSON.stringify({ error: { ...error.detail, code: error.code, message: error.message } }) + '\n')
+    stderr.write(JSON.stringify({ error: { ...error.detail, code: error.code, message } }) + '\n')
     return
   }
-  stderr.write(`fleetctl: ${what === '' ? '' : `${what}: `}${plain(error.message)}\n`)
+  stderr.write(`fleetctl: ${what === '' ? '' : `${what}: `}${plain(message)}\n`)
 }
 
 /** Commander's two lines (what is wrong, what was meant) as one sentence. */

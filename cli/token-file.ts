@@ -1,5 +1,6 @@
 import { open } from 'node:fs/promises'
 import { FleetError } from '../protocol/errors.ts'
+import { mayBeToken, notAFile } from '../protocol/key-material.ts'
 import { bearerIn, MAX_TOKEN_FILE } from '../protocol/token-file.ts'
 
 const API = 'the API'
@@ -7,6 +8,8 @@ const API = 'the API'
 /** The token in the file. Throws `bad-input` when there is none that is fit for it, and `refused` when others can read it. */
 export async function readToken(path: string): Promise<string> {
   const failed = (cause: Error): never => {
+    if (mayBeToken(path))
+      throw new FleetError('bad-input', notAFile('--api-token-file (or FLEETCTL_API_TOKEN_FILE)', 'token'))
     throw new FleetError('bad-input', `cannot read the token for ${API} in ${path}: ${cause.message}`, { cause })
   }
   const handle = await open(path).catch(failed)

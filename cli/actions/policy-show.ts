@@ -1,4 +1,5 @@
 import type { Context } from '../context.ts'
+import { grantText } from '../grant-text.ts'
 import { fields } from '../table.ts'
 
 export async function run(context: Context, { yaml }: { readonly yaml?: true }): Promise<undefined> {
@@ -12,6 +13,7 @@ export async function run(context: Context, { yaml }: { readonly yaml?: true }):
         ['policy', `version ${policy.version}, signed by ${policy.threshold} of ${policy.operators.length} operators`],
         ...policy.operators.map(key => ['operator', key] as const),
         ...policy.publishers.map(key => ['publisher', key] as const),
+        ...(policy.deployers ?? []).map(grant => ['deployer', grantText(grant)] as const),
         ...Object.entries(policy.groups).map(([name, group]) => {
           const budget =
             group.maxUnavailable === undefined ? 'as the plan says' : `at most ${group.maxUnavailable} down`

@@ -8,6 +8,11 @@ const KEEP_POLICY: Flag = {
   help: 'sign it and keep it in this file, for other operators to approve',
 }
 
+/** Names separated by commas or spaces, gathered over repeats. */
+const names = (text: string, before: readonly string[] = []): string[] => [
+  ...new Set([...before, ...text.split(/[\s,]+/).filter(name => name !== '')]),
+]
+
 const REASON: Flag = { flags: '--reason <text>', help: 'why; everybody is told', required: true }
 const DETACH: Flag = { flags: '--detach', help: 'do not follow it' }
 
@@ -95,7 +100,7 @@ export const POLICY: Group = {
   commands: [
     {
       usage: 'show',
-      summary: 'operators, publishers and the budgets of groups',
+      summary: 'operators, publishers, deployers and the budgets of groups',
       flags: [{ flags: '--yaml', help: 'as a file to change, for policy apply' }],
       example: 'fleetctl policy show --yaml > policy.yaml',
       load: async () => policyShow,
@@ -103,9 +108,18 @@ export const POLICY: Group = {
     {
       usage: 'edit',
       summary: 'change it in your editor ($VISUAL or $EDITOR), sign it and put it in force',
-      flags: [KEEP_POLICY],
+      flags: [
+        KEEP_POLICY,
+        { flags: '--add-deployer <key>', help: 'let this public key deploy --apps to --groups; opens no editor' },
+        { flags: '--apps <names>', help: 'the apps that it may deploy, separated by commas', parse: names },
+        { flags: '--groups <names>', help: 'the groups that it may deploy to', parse: names },
+        { flags: '--secrets <names>', help: 'the secrets that it may use, and so read (default: none)', parse: names },
+        { flags: '--remove-deployer <key>', help: 'remove all grants of this public key; opens no editor' },
+      ],
       example: `fleetctl policy edit
-    a second operator, another key, the most of a group that may be down: the same as show --yaml, then apply`,
+    a second operator, another key, the most of a group that may be down: the same as show --yaml, then apply
+  fleetctl policy edit --add-deployer "$(fleetctl key show --key ci.key)" --apps shop --groups web
+    a key for a CI pipeline`,
       load: async () => (await import('../signing/index.ts')).policyEdit,
     },
     {
@@ -129,7 +143,7 @@ export const POLICY: Group = {
 
 export const KEY: Group = {
   name: 'key',
-  summary: 'the key that signs for an operator or publisher; no daemon ever sees it',
+  summary: 'the key that signs for an operator, publisher or deployer; no daemon ever sees it',
   commands: [
     {
       usage: 'new',

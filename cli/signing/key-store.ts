@@ -6,15 +6,26 @@ import {
   formatKeyFile,
   generateKeyPair,
   type KeyPair,
+  keyContentOf,
   type PublicKey,
   parseKeyFile,
 } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
+import { KEY_IN_VARIABLE } from '../key-source.ts'
 import { ask } from './passphrase.ts'
 
+/** A command may need its key for the API and for a signature, and asks for the passphrase once. */
+const loaded = new WeakMap<Context, Promise<KeyPair>>()
+
 /** The key that signs. Throws `not-found` when there is none, `refused` when others could read it, `unauthorized` on a wrong passphrase. */
-export async function loadKey(context: Context): Promise<KeyPair> {
-  const content = await readKeyFile(context.keyFile)
+export function loadKey(context: Context): Promise<KeyPair> {
+  const key = loaded.get(context) ?? unlockKey(context)
+  loaded.set(context, key)
+  return key
+}
+
+async function unlockKey(context: Context): Promise<KeyPair> {
+  const content = await readKey(context)
   return named(context.keyFile, async () => {
     if (!describeKeyFile(content).encrypted) return parseKeyFile(content)
     const passphrase =
@@ -27,13 +38,15 @@ export async function loadKey(context: Context): Promise<KeyPair> {
 }
 
 /** What is known of the key without its passphrase. */
-export async function describeKey(path: string): Promise<{ publicKey: PublicKey; encrypted: boolean }> {
-  const content = await readKeyFile(path)
-  return named(path, async () => describeKeyFile(content))
+export async function describeKey(context: Context): Promise<{ publicKey: PublicKey; encrypted: boolean }> {
+  const content = await readKey(context)
+  return named(context.keyFile, async () => describeKeyFile(content))
 }
 
 /** Makes a key and its file; never writes over one. Throws `conflict` when there is a file already. */
 export async function createKey(context: Context): Promise<{ key: KeyPair; encrypted: boolean }> {
+  if (context.keyFile === KEY_IN_VARIABLE)
+    throw new FleetError('conflict', 'FLEETCTL_KEY holds a key already; name a file for the new one with --key')
   const passphrase = await choosePassphrase(context)
   const key = generateKeyPair()
   await mkdir(dirname(context.keyFile), { recursive: true, mode: 0o700 })
@@ -52,12 +65,24 @@ export async function createKey(context: Context): Promise<{ key: KeyPair; encry
 }
 
 export async function keyExists(path: string): Promise<boolean> {
+  if (path === KEY_IN_VARIABLE) return true
   return stat(path).then(
     () => true,
     (error: NodeJS.ErrnoException) => {
       if (error.code === 'ENOENT') return false
       throw new FleetError('internal', `cannot look at the key file ${path}: ${error.message}`, { cause: error })
     },
+  )
+}
+
+async function readKey({ keyFile, terminal }: Context): Promise<string> {
+  if (keyFile !== KEY_IN_VARIABLE) return readKeyFile(keyFile)
+  const content = keyContentOf(terminal.env.FLEETCTL_KEY ?? '')
+  // Some CI systems and .env files deliver line breaks as backslash-n. No key file has a backslash of its own.
+  if (content !== undefined) return content.replaceAll('\\n', '\n').trim()
+  throw new FleetError(
+    'not-found',
+    'FLEETCTL_KEY is neither the path of a file nor the content of a key file (its value is not shown); set it to the whole file that "fleetctl key new" wrote',
   )
 }
 

@@ -1,5 +1,6 @@
 import {
   type Authority,
+  assertDeployersUnderstood,
   type Digest,
   FleetError,
   type KeyPair,
@@ -19,7 +20,7 @@ import { readAuthority } from './fleet.ts'
 import { keep } from './kept.ts'
 import { loadKey } from './key-store.ts'
 import { changes, nextPolicy, policyWarnings } from './policy-change.ts'
-import { readPolicyFile } from './policy-file.ts'
+import { type PolicyFile, readPolicyFile } from './policy-file.ts'
 
 export interface Options {
   readonly dryRun?: true
@@ -30,11 +31,8 @@ export interface Options {
 }
 
 /** Makes the next policy of what a file says, signs it and submits it, or keeps it for others to sign. */
-export async function run(
-  context: Context,
-  file: string,
-  { dryRun, sign: keptIn, after }: Options,
-): Promise<undefined> {
+export async function run(context: Context, file: string, options: Options): Promise<undefined> {
+  const { after } = options
   const authority = await readAuthority(context)
   // It would take back what the other has changed, such as the removal of a stolen key.
   if (after !== undefined && authority.chain.at(-1)!.id !== after)
@@ -42,7 +40,16 @@ export async function run(
       'conflict',
       `somebody else has changed the policy meanwhile: it is ${authority.policy.version} now`,
     )
-  const next = nextPolicy(authority, await readPolicyFile(file))
+  return applyPolicy(context, authority, await readPolicyFile(file), options)
+}
+
+export async function applyPolicy(
+  context: Context,
+  authority: Authority,
+  wanted: PolicyFile,
+  { dryRun, sign: keptIn }: Options,
+): Promise<undefined> {
+  const next = nextPolicy(authority, wanted)
   const changed = changes(authority.policy, next)
   if (changed.length === 0) {
     const { version } = authority.policy
@@ -51,6 +58,7 @@ export async function run(
     context.show({ version, changes: [] }, () => `policy ${version} says so already`)
     return
   }
+  await assertMembersUnderstand(context, authority, next)
   if (dryRun === true) {
     showChange(context, authority, next)
     return
@@ -71,6 +79,12 @@ export async function run(
     )
   await submitPolicy(context, signed, operator)
   return
+}
+
+/** Throws `refused`, naming the members that are too old for the next policy. An old daemon would not check it. */
+export async function assertMembersUnderstand({ client }: Context, { policy }: Authority, next: Policy): Promise<void> {
+  if (next.deployers !== undefined)
+    assertDeployersUnderstood(policy, next, (await client.call('GET /v1/members')).members)
 }
 
 /** The key to sign with. Throws `refused` where it is named neither by the current policy nor by the next. */

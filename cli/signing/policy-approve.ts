@@ -2,7 +2,15 @@ import { cosign, FleetError, POLICY } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { readAuthority } from './fleet.ts'
 import { keep, readKept } from './kept.ts'
-import { describe, showChange, showKept, signer, stillMissing, submitPolicy } from './policy-apply.ts'
+import {
+  assertMembersUnderstand,
+  describe,
+  showChange,
+  showKept,
+  signer,
+  stillMissing,
+  submitPolicy,
+} from './policy-apply.ts'
 
 /** Adds a signature to a policy that another operator has kept in a file; the last one that it needs submits it. */
 export async function run(context: Context, file: string, { dryRun }: { readonly dryRun?: true }): Promise<undefined> {
@@ -14,6 +22,7 @@ export async function run(context: Context, file: string, { dryRun }: { readonly
       'conflict',
       `${file} holds policy ${next.body.version}, which does not follow policy ${policy.version} that is in force; make it anew: fleetctl policy apply`,
     )
+  await assertMembersUnderstand(context, authority, next.body)
   if (dryRun === true) {
     showChange(context, authority, next.body)
     return

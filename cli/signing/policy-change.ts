@@ -7,13 +7,16 @@ import {
   type PublicKey,
   policySchema,
 } from '../../protocol/index.ts'
+import { grantText } from '../grant-text.ts'
 import { plural } from '../text.ts'
 import { checked } from './checked.ts'
 import type { PolicyFile } from './policy-file.ts'
 
 /** The policy that follows the current one and says what the file says. Throws `bad-input` or `refused` for what no daemon would take. */
-export function nextPolicy(authority: Authority, { groups, pushes, ...said }: PolicyFile): Policy {
+export function nextPolicy(authority: Authority, { groups, pushes, deployers: listed, ...said }: PolicyFile): Policy {
   const { chain, policy } = authority
+  // A file from before deployers existed does not remove them. An empty `deployers:` does.
+  const deployers = (listed === undefined ? policy.deployers : listed) ?? []
   if (said.threshold > said.operators.length)
     throw new FleetError(
       'bad-input',
@@ -27,6 +30,7 @@ export function nextPolicy(authority: Authority, { groups, pushes, ...said }: Po
     version: policy.version + 1,
     previous: chain.at(-1)!.id,
     nonce: policy.nonce,
+    ...(deployers.length === 0 ? {} : { deployers }),
     // Absence means the same, and a policy that says what it said before is none.
     ...(pushes === 'publishers' || policy.pushes !== undefined ? { pushes: pushes ?? 'members' } : {}),
     groups: Object.fromEntries(
@@ -55,6 +59,7 @@ export function changes(before: Policy, after: Policy): string[] {
       ? []
       : [`${after.threshold} instead of ${before.threshold} of them have to sign a plan, and the next policy`]),
     ...keys('publisher', before.publishers, after.publishers),
+    ...keys('deployer', grantsIn(before), grantsIn(after)),
     ...((before.pushes ?? 'members') === (after.pushes ?? 'members')
       ? []
       : [`registries take pushes at ${after.pushes === 'publishers' ? 'publishers alone' : 'all members'}`]),
@@ -79,7 +84,9 @@ export function changes(before: Policy, after: Policy): string[] {
 const budget = ({ maxUnavailable }: Policy['groups'][string]): string =>
   maxUnavailable === undefined ? 'as many down at once as the plan says' : `at most ${maxUnavailable} down at once`
 
-const keys = (what: string, before: readonly PublicKey[], after: readonly PublicKey[]): string[] => [
+const grantsIn = ({ deployers = [] }: Policy): string[] => deployers.map(grantText)
+
+const keys = (what: string, before: readonly string[], after: readonly string[]): string[] => [
   ...after.filter(key => !before.includes(key)).map(key => `+ ${what} ${key}`),
   ...before.filter(key => !after.includes(key)).map(key => `- ${what} ${key}`),
 ]
@@ -99,5 +106,12 @@ export function policyWarnings(before: Policy, after: Policy, own: PublicKey | u
     )
   if (before.publishers.some(key => !after.publishers.includes(key)))
     found.push('images that only a removed publisher has endorsed count as not endorsed')
+  const deployers = (after.deployers ?? []).map(({ key }) => key)
+  if (before.deployers?.some(({ key }) => !deployers.includes(key)) === true)
+    found.push(
+      "a removed deployer's releases keep running and its rollouts go on; if its key leaked, abort them and deploy again",
+    )
+  if (deployers.some(key => after.publishers.includes(key) || after.operators.includes(key)))
+    found.push('a deployer key that is also an operator or a publisher is not limited to its apps and secrets')
   return found
 }

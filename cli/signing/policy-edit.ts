@@ -5,12 +5,20 @@ import { dirname, join } from 'node:path'
 import { FleetError, toFleetError } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { readAuthority } from './fleet.ts'
-import { run as apply, type Options } from './policy-apply.ts'
+import { run as apply, applyPolicy, type Options } from './policy-apply.ts'
+import { type DeployerFlags, editedDeployers, hasDeployerFlags } from './policy-deployers.ts'
 import { formatPolicyFile } from './policy-file.ts'
 
 /** Opens the policy in the operator's editor, and applies what was made of it. What was written is kept where it cannot be applied. */
-export async function run(context: Context, options: Options): Promise<undefined> {
+export async function run(context: Context, options: Options & DeployerFlags): Promise<undefined> {
   const authority = await readAuthority(context)
+  if (hasDeployerFlags(options)) {
+    const { policy } = authority
+    const groups = Object.fromEntries(
+      Object.entries(policy.groups).map(([name, { genesisVoters: _, ...group }]) => [name, group]),
+    )
+    return applyPolicy(context, authority, { ...policy, groups, deployers: editedDeployers(policy, options) }, options)
+  }
   const before = formatPolicyFile(authority.policy)
   const file = join(await mkdtemp(join(tmpdir(), 'fleetctl-')), 'policy.yaml')
   await writeFile(file, before)

@@ -1,12 +1,13 @@
 import { stringify } from 'yaml'
 import * as z from 'zod'
-import { type Policy, policyGroupSchema, policySchema } from '../../protocol/index.ts'
+import { deployerSchema, type Policy, policyGroupSchema, policySchema } from '../../protocol/index.ts'
 import { readYaml } from './yaml-file.ts'
 
 const group = policyGroupSchema.partial({ genesisVoters: true }).strict()
 const policyFileSchema = policySchema
   .pick({ operators: true, threshold: true, publishers: true, pushes: true })
   .extend({
+    deployers: z.array(deployerSchema.strict()).nullish(),
     groups: z.record(
       z.string(),
       group.nullable().transform(said => said ?? {}),
@@ -20,7 +21,8 @@ export type PolicyFile = z.output<typeof policyFileSchema>
 export const readPolicyFile = (file: string): Promise<PolicyFile> => readYaml(file, policyFileSchema)
 
 /** The policy as a file to change, which `readPolicyFile` reads. First voters are left out: what has begun somewhere is not begun again elsewhere. */
-export function formatPolicyFile({ version, operators, threshold, publishers, pushes, groups }: Policy): string {
+export function formatPolicyFile(policy: Policy): string {
+  const { version, operators, threshold, publishers, deployers = [], pushes, groups } = policy
   const budgets = Object.fromEntries(
     Object.entries(groups).map(([name, { maxUnavailable, protected: guarded }]) => [
       name,
@@ -39,6 +41,9 @@ export function formatPolicyFile({ version, operators, threshold, publishers, pu
     stringify({ threshold }),
     '# Whose keys endorse images.',
     stringify({ publishers }),
+    '# Keys that may deploy some apps to some groups, and nothing else. They can read the secrets that are listed.',
+    '# For example: [{ key: PUBLIC-KEY, apps: [shop], groups: [web], secrets: [DATABASE_URL] }]',
+    stringify({ deployers }),
     '# Whose registry (--oci) takes pushes: that of all members, or of publishers alone.',
     stringify({ pushes: pushes ?? 'members' }),
     '# The most of a group that may be down at once, whatever a plan asks: a count or a share, as 25%. "*" is every group that is not named.',

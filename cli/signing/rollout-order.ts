@@ -1,6 +1,7 @@
 import type { RolloutStatusView } from '../../protocol/api/index.ts'
 import {
   FleetError,
+  grantsOf,
   type Millis,
   ORDER,
   type Order,
@@ -65,7 +66,9 @@ async function signOrder(context: Context, order: Given): Promise<Statement<Orde
     readAuthority(context),
     client.call('GET /v1/rollouts/:group', { params: { group: order.group } }),
   ])
-  assertOperator(authority, operator.publicKey, context.keyFile)
+  // The daemon checks that a deployer's order is about its own app.
+  if (grantsOf(authority.policy, [operator.publicKey]).length === 0 || order.verb === 'write-off')
+    assertOperator(authority, operator.publicKey, context.keyFile)
   // Hosts restart and are drained under permits before the first rollout too, and may not come back.
   if (generation === 0 && order.verb !== 'write-off')
     throw new FleetError('conflict', `group ${order.group} has had no rollout yet`)

@@ -3,9 +3,10 @@ import { createServer as createTlsServer, type Server as TlsServer } from 'node:
 import type { Socket } from 'node:net'
 import type { Logger } from 'pino'
 import type { Registry } from 'prom-client'
-import { type FleetError, PROBLEM_TYPE, toFleetError, toProblem } from '../../protocol/index.ts'
+import { type FleetError, PROBLEM_TYPE, type PublicKey, toFleetError, toProblem } from '../../protocol/index.ts'
 import type { Access } from './access.ts'
 import type { App } from './app.ts'
+import { type Deployers, deployerOf, offersKey } from './deployer.ts'
 import { assertNotFromAPage, certified } from './guard.ts'
 import { isUnix, listen } from './listen.ts'
 import type { FleetService } from './service.ts'
@@ -41,6 +42,8 @@ export interface ApiInit {
   readonly metrics?: Registry
   /** With it every TCP address is served over TLS, to who shows the token. Without it they are on loopback, and ask for nothing. */
   readonly access?: Access | undefined
+  /** With it, a client over TLS may prove a deployer key instead of showing the token. */
+  readonly deployers?: Deployers
 }
 
 /** The local API, not listening yet. */
@@ -48,10 +51,10 @@ export function createApi(init: ApiInit): Api {
   const { log, access } = init
   let app: Promise<App> | undefined
   /** Most daemons are asked nothing for hours, and do without the routes until they are. */
-  const answer = (request: IncomingMessage, response: ServerResponse): void => {
+  const answer = (request: IncomingMessage, response: ServerResponse, deployer?: PublicKey): void => {
     app ??= import('./app.ts').then(({ createApp }) => createApp(init))
     app.then(
-      loaded => loaded.answer(request, response),
+      loaded => loaded.answer(request, response, deployer),
       error => {
         log.error({ err: error }, 'the API could not be loaded')
         refuse(response, error)
@@ -63,7 +66,7 @@ export function createApi(init: ApiInit): Api {
   // Node.js closes only those that have got as far as HTTP, and waits for handshakes that nobody goes on with.
   const connections = new Set<Socket>()
   // One for all addresses: who guesses at several has no more tries.
-  const tcp = access === undefined ? PLAIN : guarded(access, log)
+  const tcp = access === undefined ? PLAIN : guarded(access, init)
   return {
     async listen(address) {
       const { create, admit, scheme } = isUnix(address) ? SOCKET : tcp
@@ -75,12 +78,10 @@ export function createApi(init: ApiInit): Api {
       })
       server.on('request', (request: IncomingMessage, response: ServerResponse) => {
         try {
-          admit(request)
+          answer(request, response, admit(request))
         } catch (error) {
           refuse(response, error)
-          return
         }
-        answer(request, response)
       })
       const bound = scheme + (await listen(server, address, { guarded: tcp !== PLAIN }))
       server.on('error', error => log.error({ err: error }, `the API on ${bound} failed`))
@@ -112,8 +113,8 @@ export function createApi(init: ApiInit): Api {
 /** How connections are taken, and who is answered over them. */
 interface Kind {
   create(): Server | TlsServer
-  /** Throws why a request is not answered. */
-  admit(request: IncomingMessage): void
+  /** Throws why a request is not answered. Returns the key of a caller that is limited to a deployer's routes. */
+  admit(request: IncomingMessage): PublicKey | undefined
   /** What stands in front of the address. */
   readonly scheme: '' | 'https://'
 }
@@ -121,18 +122,20 @@ interface Kind {
 /** Who may open the socket is up to its permissions. */
 const SOCKET: Kind = { create: () => createServer(TIMEOUTS), admit: () => undefined, scheme: '' }
 /** TCP with nothing asked, on loopback. */
-const PLAIN: Kind = { ...SOCKET, admit: request => assertNotFromAPage(request) }
+const PLAIN: Kind = { ...SOCKET, admit: request => void assertNotFromAPage(request) }
 
 const secured = ({ identity: { key, cert } }: Access) => ({ key, cert, minVersion: 'TLSv1.3' as const })
 
-function guarded(access: Access, log: Logger): Kind {
+function guarded(access: Access, { log, deployers }: ApiInit): Kind {
   const check = createTokenCheck(access, log)
   const door = certified(host => access.identity.names(host))
   return {
     create: () => createTlsServer({ ...TIMEOUTS, ...secured(access), handshakeTimeout: HANDSHAKE_TIMEOUT }),
     admit(request) {
       assertNotFromAPage(request, door)
+      if (offersKey(request)) return deployerOf(request, deployers)
       check(request)
+      return undefined
     },
     scheme: 'https://',
   }

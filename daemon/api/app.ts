@@ -1,4 +1,4 @@
-import type { RequestListener } from 'node:http'
+import type { IncomingMessage, ServerResponse } from 'node:http'
 import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
 import type { Logger } from 'pino'
 import * as z from 'zod'
@@ -9,6 +9,7 @@ import {
   HTTP_STATUS,
   type PlainName,
   PROBLEM_TYPE,
+  type PublicKey,
   ROUTES,
   type Route,
   type RouteName,
@@ -18,6 +19,8 @@ import {
 } from '../../protocol/index.ts'
 import { timeLimit } from '../time-limit.ts'
 import type { ApiInit } from './api.ts'
+import { DEPLOYER_ROUTES } from './deployer-routes.ts'
+import { scopeOf } from './deployer-scope.ts'
 import { sendDownload } from './download.ts'
 import type { Handler } from './handlers.ts'
 import { openapi } from './openapi.ts'
@@ -28,14 +31,15 @@ const MAX_BODY = 16 * 1024
 
 /** What answers requests, whichever server they came in by. */
 export interface App {
-  readonly answer: RequestListener
+  /** `deployer`: the key that the caller has proved, which limits it to `DEPLOYER_ROUTES`. */
+  answer(request: IncomingMessage, response: ServerResponse, deployer?: PublicKey): void
   /** `METHOD PATH` of everything that is answered here. */
   readonly routes: readonly string[]
   close(): Promise<void>
 }
 
 /** The routes. Fastify and what it compiles for them take some 3 MB, so this module is loaded by whoever is asked something. */
-export async function createApp({ service, log, metrics }: ApiInit): Promise<App> {
+export async function createApp({ service, log, metrics, deployers }: ApiInit): Promise<App> {
   const app = fastify({
     logger: false,
     exposeHeadRoutes: false,
@@ -61,12 +65,21 @@ export async function createApp({ service, log, metrics }: ApiInit): Promise<App
     done(null, body),
   )
 
-  const handlers = handlersOf(service)
+  const callers = new WeakMap<IncomingMessage, PublicKey>()
+  // Before the body is read, and for routes outside the table too.
+  app.addHook('onRequest', async request => {
+    if (callers.has(request.raw)) assertDeployerRoute(request)
+  })
+  const all = handlersOf(service)
   for (const [name, route] of Object.entries<Route>(ROUTES)) {
-    const handler = handlers[name as RouteName]
-    if (route.download === true) serveDownload(app, name, route, handler as Handler<DownloadName>, log)
-    else if (route.events !== undefined) serveStreamAt(app, name, route, handler as Handler<StreamName>)
-    else serveAnswer(app, name, route, handler as Handler<PlainName>)
+    const handler = ({ raw }: FastifyRequest): unknown => {
+      const key = callers.get(raw)
+      if (key === undefined) return all[name as RouteName]
+      return DEPLOYER_ROUTES[name as RouteName]!({ all, deployers: deployers!, scope: scopeOf(key, deployers!) })
+    }
+    if (route.download === true) serveDownload(app, name, route, handler as HandlerFor<DownloadName>, log)
+    else if (route.events !== undefined) serveStreamAt(app, name, route, handler as HandlerFor<StreamName>)
+    else serveAnswer(app, name, route, handler as HandlerFor<PlainName>)
   }
 
   app.get('/healthz', () => ({ ok: true }))
@@ -79,24 +92,42 @@ export async function createApp({ service, log, metrics }: ApiInit): Promise<App
     app.get('/metrics', async (_request, reply) => reply.type(metrics.contentType).send(await metrics.metrics()))
   }
   await app.ready()
-  return { answer: app.routing, routes, close: () => app.close() }
+  return {
+    answer(request, response, deployer) {
+      if (deployer !== undefined) callers.set(request, deployer)
+      app.routing(request, response)
+    },
+    routes,
+    close: () => app.close(),
+  }
 }
 
-function serveAnswer(app: FastifyInstance, name: string, route: Route, answer: Handler<PlainName>): void {
+/** Picks the handler by who is calling. */
+type HandlerFor<N extends RouteName> = (request: FastifyRequest) => Handler<N>
+
+function assertDeployerRoute({ method, routeOptions: { url } }: FastifyRequest): void {
+  if (Object.hasOwn(DEPLOYER_ROUTES, `${method} ${url}`)) return
+  throw new FleetError(
+    'unauthorized',
+    `a deployer key may not call ${url === undefined ? 'this route' : `${method} ${url}`}; use the API token (--api-token-file)`,
+  )
+}
+
+function serveAnswer(app: FastifyInstance, name: string, route: Route, answer: HandlerFor<PlainName>): void {
   app.route({
     ...place(name, route),
-    handler: async (request, reply) => answer(receive(route, request) as never, patienceOf(request, reply)),
+    handler: async (request, reply) => answer(request)(receive(route, request) as never, patienceOf(request, reply)),
   })
 }
 
-function serveStreamAt(app: FastifyInstance, name: string, route: Route, stream: Handler<StreamName>): void {
+function serveStreamAt(app: FastifyInstance, name: string, route: Route, stream: HandlerFor<StreamName>): void {
   app.route({
     ...place(name, route),
     handler: async (request, reply) => {
       const received = receive(route, resumed(route, request))
       const signal = goneSignal(reply)
       reply.hijack()
-      await serveStream(reply.raw, signal, update => stream(received as never, update as never, signal), {
+      await serveStream(reply.raw, signal, update => stream(request)(received as never, update as never, signal), {
         lossless: route.lossless === true,
         ...(route.resume === undefined ? {} : { idOf: data => (data as { cursor?: number }).cursor }),
       })
@@ -116,14 +147,14 @@ function serveDownload(
   app: FastifyInstance,
   name: string,
   route: Route,
-  open: Handler<DownloadName>,
+  open: HandlerFor<DownloadName>,
   log: Logger,
 ): void {
   app.route({
     ...place(name, route),
     handler: async (request, reply) => {
       const signal = goneSignal(reply)
-      const download = await open(receive(route, request) as never, signal)
+      const download = await open(request)(receive(route, request) as never, signal)
       reply.hijack()
       await sendDownload(reply.raw, download, signal, log)
     },

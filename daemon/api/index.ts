@@ -2,6 +2,7 @@
 // `FleetService`, which the composition root implements; a handler checks what came in, asks, and answers.
 export { type Access, openAccess } from './access.ts'
 export { type Api, type ApiInit, createApi } from './api.ts'
+export type { Deployers } from './deployer.ts'
 export { assertNotFromAPage } from './guard.ts'
 export type { Download, Handlers } from './handlers.ts'
 export { listen } from './listen.ts'

@@ -1,9 +1,18 @@
+import { existsSync } from 'node:fs'
 import { access, constants } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
-import { assertMayPush, FleetError, type Random } from '../../protocol/index.ts'
-import { type Access, type Api, createApi, listen, openAccess } from '../api/index.ts'
+import {
+  assertMayPush,
+  FleetError,
+  grantsOf,
+  mayBeKey,
+  mayBeToken,
+  notAFile,
+  type Random,
+} from '../../protocol/index.ts'
+import { type Access, type Api, createApi, type Deployers, listen, openAccess } from '../api/index.ts'
 import type { Audit } from '../audit/index.ts'
 import type { Dns } from '../dns/index.ts'
 import type { Fleetd } from '../fleetd.ts'
@@ -16,6 +25,7 @@ import { serveSerf } from '../serf.ts'
 import { createService } from '../service/index.ts'
 import { startTidying } from '../tidy.ts'
 import { serveWeb } from '../web/index.ts'
+import { withDeployerChecks } from './deployer-checks.ts'
 
 /** Where clients on this host, and those whom the operator lets in, find the daemon. */
 export interface Doors {
@@ -64,28 +74,41 @@ export async function assertOpenable(fleetd: Pick<Fleetd, 'config' | 'dataDir'>)
 }
 
 async function assertTokens(fleetd: Pick<Fleetd, 'config' | 'dataDir'>): Promise<void> {
-  const { apiTokenFile, apiCertFile, apiKeyFile, serfRpc, serfRpcAuthFile } = fleetd.config
+  const { apiTokenFile, apiCertFile, apiKeyFile, serfRpc, serfRpcAuthFile, init, operatorKey } = fleetd.config
+  // --init creates a key file that is missing, and would name it after the key.
+  if (init && mayBeKey(operatorKey) && !existsSync(operatorKey))
+    throw new FleetError('bad-input', notAFile('--operator-key', 'key'))
   const guarded = overTcp(addressesOf(fleetd)).length > 0 && apiTokenFile !== undefined
-  const files = [
-    ...(guarded ? [apiTokenFile, apiCertFile, apiKeyFile] : []),
-    serfRpc === undefined ? undefined : serfRpcAuthFile,
-  ]
-  for (const file of files) {
-    if (file === undefined) continue
-    await access(file, constants.R_OK).catch(cause => {
-      throw new FleetError('not-found', `cannot read the file ${file}: ${cause.message}`, { cause })
-    })
+  if (guarded) {
+    await assertReadable(apiTokenFile, '--api-token-file', 'token')
+    await assertReadable(apiCertFile, '--api-cert-file', 'key')
+    await assertReadable(apiKeyFile, '--api-key-file', 'key')
   }
+  if (serfRpc !== undefined) await assertReadable(serfRpcAuthFile, '--serf-rpc-auth-file', 'token')
+}
+
+async function assertReadable(file: string | undefined, flag: string, what: 'key' | 'token'): Promise<void> {
+  if (file === undefined) return
+  await access(file, constants.R_OK).catch(cause => {
+    if ((what === 'key' ? mayBeKey : mayBeToken)(file)) throw new FleetError('not-found', notAFile(flag, what))
+    throw new FleetError('not-found', `cannot read the file ${file}: ${cause.message}`, { cause })
+  })
 }
 
 /** Opens every door that the configuration names. Throws `unavailable` where an address cannot be had. */
 export async function openDoors(fleetd: Fleetd, { eventHandlers, random, log }: DoorsInit): Promise<Doors> {
   const { config } = fleetd
-  const service = createService(fleetd)
+  const service = withDeployerChecks(createService(fleetd), fleetd)
   const tidy = startTidying()
   const addresses = addressesOf(fleetd)
   const access = await accessOf(fleetd, addresses)
-  const api: Api = createApi({ service, log, metrics: createMetrics(fleetd, tidy), access })
+  const api: Api = createApi({
+    service,
+    log,
+    metrics: createMetrics(fleetd, tidy),
+    access,
+    deployers: deployersOf(fleetd),
+  })
   for (const address of addresses) await api.listen(address)
   const web = await serveWeb({ address: config.web, api, log })
   const serf = await serveSerf({ fleetd, service, eventHandlers }, log)
@@ -108,6 +131,15 @@ export async function openDoors(fleetd: Fleetd, { eventHandlers, random, log }: 
     },
   }
 }
+
+const deployersOf = ({ trust, groups, images }: Fleetd): Deployers => ({
+  grantsOf(key) {
+    const policy = trust.authority()?.policy
+    return policy === undefined ? [] : grantsOf(policy, [key])
+  },
+  layerOf: (group, generation) => groups.known(group)?.history.find(past => past.generation === generation)?.layer,
+  resolve: reference => images.resolve(reference).digest,
+})
 
 /** `--api-token-file`: what clients over TCP are let in by. Undefined where nobody asked for it, or there is no TCP address. */
 async function accessOf({ config, dataDir, now }: Fleetd, addresses: readonly string[]): Promise<Access | undefined> {

@@ -1,5 +1,5 @@
 import type { MemberView } from '../../membership/index.ts'
-import { type Digest, ENDORSEMENT, isPublisher, open } from '../../protocol/index.ts'
+import type { Digest } from '../../protocol/index.ts'
 import { type ImageStore, openStore, type WantedCopies } from '../../rollout/index.ts'
 import { createKeeper, createOrders, type Keeper, type Orders } from '../copies/index.ts'
 import {
@@ -15,6 +15,7 @@ import {
 } from '../images/index.ts'
 import { addressed } from '../network/index.ts'
 import { COPIES, createPushes, type Pushes } from '../pushes/index.ts'
+import { createEndorsements } from './endorsements.ts'
 import type { Ground } from './ground.ts'
 
 /** The images that this node has, gets, gives and gives up. */
@@ -73,8 +74,9 @@ export async function createHoldings(
       vitals.changed()
     },
   })
+  const endorsements = createEndorsements(store, trust.demand)
   const images: Images = createImages({
-    store,
+    store: { ...store, endorse: endorsements.save },
     // A provider need be no neighbour of ours, nor somebody whom we can dial.
     network: addressed(network, node => roster.find(node)?.addresses ?? []),
     // One of whom it is not known yet is taken to be here.
@@ -105,14 +107,7 @@ export async function createHoldings(
       const [, repository, tag] = /^(.+):([^:/]+)$/.exec(reference) ?? []
       return repository === undefined ? undefined : pushes.resolve(repository, tag!)?.body.pushed.image
     },
-    endorsed(image, endorsement) {
-      try {
-        const statement = open(ENDORSEMENT, trust.demand().fleet, endorsement)
-        return statement.body.image === image && isPublisher(trust.demand(), statement)
-      } catch {
-        return false
-      }
-    },
+    endorsed: endorsements.counts,
     onHoldings: vitals.changed,
     onComplete({ digest, manifest: { name, version, size } }, how) {
       vitals.changed()

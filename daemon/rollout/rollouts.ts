@@ -1,5 +1,6 @@
 import type { Logger } from 'pino'
 import {
+  assertMayOrder,
   assertNotFromTheFuture,
   type Digest,
   FleetError,
@@ -183,13 +184,18 @@ export function createRollouts(init: RolloutsInit): Rollouts {
       .catch(error => log.debug({ err: error }, 'a permit that nobody uses could not be given back yet'))
   }
 
-  const objection = (plan: Statement<Plan>, value: LedgerValue | undefined): Objection | undefined => {
+  const objection = (
+    plan: Statement<Plan>,
+    value: LedgerValue | undefined,
+    isCurrent = false,
+  ): Objection | undefined => {
     latest.signed(plan.clock)
     const against = objectionTo(plan, {
       now: latest(),
       policy: trust.demand().policy,
       members: members.all().filter(({ status }) => status !== 'left'),
       value,
+      isCurrent,
     })
     // What was too late once stays so, also when this host is killed now and its clock set back.
     if (against?.refused === 'expired' && local.isOurs(plan)) void latest.keep()
@@ -265,7 +271,7 @@ export function createRollouts(init: RolloutsInit): Rollouts {
       ? groups.read(group, timeLimit(NO_VOTERS, signal))
       : demandValue(group, signal))
     if (value === null) return submitAlone(plan)
-    const against = objection(plan, value)
+    const against = objection(plan, value, true)
     if (against !== undefined) {
       sayRefused(plan, against)
       throw objectionError(against, value)
@@ -304,6 +310,7 @@ export function createRollouts(init: RolloutsInit): Rollouts {
         { detail: { generation: value.generation } },
       )
     }
+    assertMayOrder(trust.demand(), order, value.history.find(past => past.generation === generation)?.layer)
     const action = actionOf(order, value, now())
     const what = `${verb} of generation ${generation}`
     const done = settle(await groups.propose(group, action, signal), what)

@@ -22,6 +22,7 @@ export {
   type MarkView,
 } from './keep.ts'
 export { describeKeyFile, formatKeyFile, parseKeyFile } from './key-file.ts'
+export { KEY_SCHEME, proveKey, provenKey, type TlsSession } from './key-proof.ts'
 export * from './logs.ts'
 export * from './problem.ts'
 export type * from './promises.ts'

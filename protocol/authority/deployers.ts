@@ -1,7 +1,12 @@
-import type { Manifest } from '../manifest.ts'
-import type { Statement } from '../statement.ts'
+import { FleetError } from '../errors.ts'
+import type { PublicKey } from '../ids.ts'
+import { ENDORSEMENT, type Endorsement, type Manifest } from '../manifest.ts'
+import { open, type Statement } from '../statement.ts'
+import type { Deployer } from '../statements/policy.ts'
 import type { Plan } from '../statements/rollout.ts'
-import type { Authority } from './authority.ts'
+import { type Authority, isPublisher } from './authority.ts'
+import { missing } from './checks.ts'
+import { covers, grantsOf, type Use, useOf } from './grants.ts'
 
 /** An image that a host is about to unpack into one of its layers. */
 export interface Candidate {
@@ -14,4 +19,69 @@ export interface Candidate {
 }
 
 /** Throws `unauthorized` if a deployer key signed the image or the plan, and its grant does not cover this use. */
-export function assertMayRun(_authority: Authority, _candidate: Candidate): void {}
+export function assertMayRun(authority: Authority, candidate: Candidate): void {
+  const { manifest, endorsement, layer, group, plan } = candidate
+  const signed = endorsement === undefined ? undefined : open(ENDORSEMENT, authority.fleet, endorsement)
+  const isOperatorPlan = plan === undefined || authority.chain.some(({ body }) => missing(body, plan) === 0)
+  const problem =
+    imageProblem(authority, candidate, signed) ??
+    (isOperatorPlan ? undefined : planProblem(authority, candidate, plan.signers, signed))
+  if (problem === undefined) return
+  throw new FleetError(
+    'unauthorized',
+    `${manifest.name}:${manifest.version} may not run in layer ${layer} of group ${group}: ${problem}; see "fleetctl policy show", or deploy it with an operator key`,
+  )
+}
+
+/** Whether one of these keys is, or was, a deployer of this release. */
+export function isDeployerOf(authority: Authority, keys: readonly PublicKey[], manifest: Manifest): boolean {
+  const use = useOf(manifest)
+  return use !== undefined && isGranted(authority, keys, use)
+}
+
+export const wasEverDeployer = ({ chain }: Authority, keys: readonly PublicKey[]): boolean =>
+  chain.some(({ body }) => grantsOf(body, keys).length > 0)
+
+function imageProblem(
+  authority: Authority,
+  { manifest, layer }: Candidate,
+  signed: Statement<Endorsement> | undefined,
+): string | undefined {
+  // A pushed image has no endorsement, and is never a release.
+  if (signed === undefined) return manifest.release === undefined ? undefined : 'nobody has signed this release'
+  if (isPublisher(authority, signed) || !wasEverDeployer(authority, signed.signers)) return undefined
+  if (!isDeployerOf(authority, signed.signers, manifest))
+    return 'the deployer key that signed it has no grant for its name, its layer or one of its secrets'
+  return manifest.release?.layer === layer ? undefined : `its deployer signed it for layer ${manifest.release?.layer}`
+}
+
+function planProblem(
+  authority: Authority,
+  { manifest, layer, group }: Candidate,
+  planners: readonly PublicKey[],
+  signed: Statement<Endorsement> | undefined,
+): string | undefined {
+  const { name, release } = manifest
+  if (!isGranted(authority, planners, { app: name, layer, group }))
+    return `the deployer key that signed the plan may not deploy ${name} there`
+  if (release !== undefined && release.layer !== layer) return `it is a release for layer ${release.layer}`
+  if (signed === undefined) return 'nobody has signed this image'
+  // A publisher chose the program that gets the secrets, so going back to its release reveals none.
+  if (isPublisher(authority, signed)) return undefined
+  return isGranted(authority, [...planners, ...signed.signers], { ...useOf(manifest), layer, group })
+    ? undefined
+    : `it uses a secret that its deployer may not use in group ${group}`
+}
+
+/**
+ * Judges each key by the newest policy that granted it this app and group. Hosts can so still fetch and repair what a
+ * key deployed before it was removed. It cannot deploy anything new, because a plan needs the current policy.
+ */
+function isGranted({ chain }: Authority, keys: readonly PublicKey[], use: Use): boolean {
+  const grantsIn = ({ body }: Authority['chain'][number], key: PublicKey): Deployer[] =>
+    grantsOf(body, [key]).filter(grant => covers(grant, { ...use, secrets: [] }))
+  return keys.some(key => {
+    const last = chain.findLast(policy => grantsIn(policy, key).length > 0)
+    return last !== undefined && grantsIn(last, key).some(grant => covers(grant, use))
+  })
+}

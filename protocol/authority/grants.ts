@@ -1,3 +1,4 @@
+import { FleetError } from '../errors.ts'
 import type { PublicKey } from '../ids.ts'
 import type { Manifest } from '../manifest.ts'
 import type { Statement } from '../statement.ts'
@@ -29,3 +30,33 @@ export const useOf = ({ name, release }: Manifest): Use | undefined =>
 /** The grants of a plan's signers that cover its layer and its group. */
 export const planGrants = (policy: Policy, { signers, body }: Statement<Plan>): Deployer[] =>
   grantsOf(policy, signers).filter(grant => covers(grant, { layer: body.layer, group: body.group }))
+
+/** Whether a plan counts only because a deployer signed it. */
+export const isDeployerPlan = (policy: Policy, plan: Statement<Plan>): boolean =>
+  planGrants(policy, plan).length > 0 &&
+  plan.signers.filter(key => policy.operators.includes(key)).length < policy.threshold
+
+interface Member {
+  readonly name: string
+  readonly status: string
+  readonly features?: readonly string[] | undefined
+}
+
+/**
+ * Throws `refused` if the next policy grants something new while a member would reject what deployers sign. An old
+ * member never holds up other changes, such as the removal of a stolen key.
+ */
+export function assertDeployersUnderstood(current: Policy, next: Policy, members: readonly Member[]): void {
+  const within = (some: readonly string[], all: readonly string[]): boolean => some.every(each => all.includes(each))
+  const isGranted = ({ key, apps, groups, secrets }: Deployer): boolean =>
+    grantsOf(current, [key]).some(
+      grant => within(apps, grant.apps) && within(groups, grant.groups) && within(secrets, grant.secrets),
+    )
+  const old = members.filter(({ status, features }) => status !== 'left' && features?.includes('releases') !== true)
+  if (old.length === 0 || (next.deployers ?? []).every(isGranted)) return
+  const names = old.slice(0, 10).map(({ name }) => name)
+  throw new FleetError(
+    'refused',
+    `cannot add a deployer: fleetd on ${names.join(', ')}${old.length > names.length ? ` and ${old.length - names.length} more` : ''} is too old for deployer keys; upgrade it there, or use "fleetctl force-leave" for a host that is gone`,
+  )
+}

@@ -6,7 +6,8 @@ import { MARK_ORDER, type MarkOrder } from '../statements/mark.ts'
 import { RECOVERY, type Recovery } from '../statements/recovery.ts'
 import { ORDER, type Order, PLAN, type Plan } from '../statements/rollout.ts'
 import { type Authority, approvalsMissing, mayOrderCopies } from './authority.ts'
-import { assertNotFromTheFuture, assertOperator, missing, wasEverOperator } from './checks.ts'
+import { assertNotFromTheFuture, assertOperator, isOperators, wasEverOperator } from './checks.ts'
+import { covers, grantsOf } from './grants.ts'
 
 /** Opens what an operator of the current policy has signed. */
 function openOperators<T>(kind: StatementKind<T>, authority: Authority, bytes: Uint8Array): Statement<T> {
@@ -16,13 +17,16 @@ function openOperators<T>(kind: StatementKind<T>, authority: Authority, bytes: U
 }
 
 /**
- * Opens a plan: the signatures of as many operators as the current policy demands. Whether its time is over is checked where a step is
+ * Opens a plan: the signatures of as many operators as the current policy demands, or of a deployer of its app. Whether its time is over is checked where a step is
  * about to be taken. Throws `unauthorized`, and says which signatures are missing.
  */
 export function openPlan(authority: Authority, bytes: Uint8Array): Statement<Plan> {
-  const plan = openOperators(PLAN, authority, bytes)
+  const plan = open(PLAN, authority.fleet, bytes)
   const lacking = approvalsMissing(authority, plan)
   if (lacking > 0) {
+    if (!isOperators(authority, plan) && grantsOf(authority.policy, plan.signers).length > 0)
+      throw notGranted(`deploy ${plan.body.layer} to group ${plan.body.group}`)
+    assertOperator(authority, plan)
     const { threshold, version } = authority.policy
     throw new FleetError(
       'unauthorized',
@@ -38,7 +42,7 @@ export function openPlan(authority: Authority, bytes: Uint8Array): Statement<Pla
  */
 export function openKeptPlan(authority: Authority, bytes: Uint8Array): Statement<Plan> {
   const plan = open(PLAN, authority.fleet, bytes)
-  if (!authority.chain.some(({ body }) => missing(body, plan) === 0))
+  if (!authority.chain.some(({ body }) => approvalsMissing({ policy: body }, plan) === 0))
     throw new FleetError(
       'unauthorized',
       `${plan.domain}: no policy that this fleet ever had lets its signers sign a plan`,
@@ -89,8 +93,28 @@ export function openKeptRecovery(authority: Authority, bytes: Uint8Array): State
   return recovery
 }
 
-export const openOrder = (authority: Authority, bytes: Uint8Array): Statement<Order> =>
-  openOperators(ORDER, authority, bytes)
+/** Opens an order of an operator, or of a deployer of its group. For the latter `assertMayOrder` has to pass too. */
+export function openOrder(authority: Authority, bytes: Uint8Array): Statement<Order> {
+  const order = open(ORDER, authority.fleet, bytes)
+  const { verb, group } = order.body
+  const grants = isOperators(authority, order) ? [] : grantsOf(authority.policy, order.signers)
+  if (grants.length === 0) assertOperator(authority, order)
+  else if (verb === 'write-off') throw notGranted('write off a host')
+  else if (!grants.some(grant => covers(grant, { group }))) throw notGranted(`${verb} a rollout of group ${group}`)
+  return order
+}
+
+/** Throws `unauthorized` for a deployer's order unless `layer`, which its generation is for, is one of its apps. */
+export function assertMayOrder(authority: Authority, order: Statement<Order>, layer: string | undefined): void {
+  if (isOperators(authority, order)) return
+  const { verb, group, generation } = order.body
+  const grants = grantsOf(authority.policy, order.signers)
+  if (layer === undefined || !grants.some(grant => covers(grant, { layer, group })))
+    throw notGranted(`${verb} generation ${generation} of group ${group}, which is of another app`)
+}
+
+const notGranted = (what: string): FleetError =>
+  new FleetError('unauthorized', `this deployer key may not ${what}; see "fleetctl policy show", or ask an operator`)
 
 /** Opens the word on how many members keep an image: an operator's or a publisher's signature. */
 export function openCopiesOrder(authority: Authority, bytes: Uint8Array): Statement<CopiesOrder> {

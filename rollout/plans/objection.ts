@@ -1,6 +1,7 @@
 import {
   approvalsMissing,
   budgetOf,
+  isDeployerPlan,
   type Millis,
   type NodeId,
   type Plan,
@@ -8,6 +9,7 @@ import {
   type Statement,
 } from '../../protocol/index.ts'
 import type { LedgerValue } from '../ledger/value.ts'
+import { overDeployerLimits, unlikeDraft } from './deployer-plan.ts'
 
 /** Why a plan that operators did sign is not to be begun here and now. */
 export interface Objection {
@@ -18,6 +20,7 @@ export interface Objection {
     | 'wrong-group' // it names members of another group
     | 'over-budget' // it would have more down at once than the policy lets
     | 'unsigned' // the policy has changed since, and demands other signatures
+    | 'not-granted' // a deployer signed it, and it needs operators
   /** In a sentence that names the plan's number, the cause, and what to do. */
   readonly reason: string
 }
@@ -29,6 +32,8 @@ export interface Surroundings {
   readonly members: readonly { readonly id: NodeId; readonly name: string; readonly group: string }[]
   /** The group's ledger as it is known; undefined where nothing was heard of it. */
   readonly value: LedgerValue | undefined
+  /** `value` was just read from a quorum, so it is not behind. */
+  readonly isCurrent?: boolean
 }
 
 /**
@@ -61,7 +66,21 @@ export function objectionTo(plan: Statement<Plan>, around: Surroundings): Object
       refused: 'unsigned',
       reason: `plan ${generation} for group ${group} has not the signatures that policy ${around.policy.version} demands; draft it again`,
     }
-  return overPolicy(plan.body, around)
+  return overPolicy(plan.body, around) ?? overGrant(plan, around)
+}
+
+function overGrant(plan: Statement<Plan>, { policy, members, value, isCurrent }: Surroundings): Objection | undefined {
+  if (!isDeployerPlan(policy, plan)) return undefined
+  const { generation, group } = plan.body
+  const ids = members.map(({ id }) => id)
+  const what =
+    overDeployerLimits(plan.body) ??
+    (isCurrent === true && value !== undefined ? unlikeDraft(plan.body, value, ids) : undefined)
+  if (what === undefined) return undefined
+  return {
+    refused: 'not-granted',
+    reason: `plan ${generation} for group ${group}: a deployer key may not ${what}; change the plan, or have operators sign it`,
+  }
 }
 
 /** What policy and membership have against a plan, whatever the ledger says. */

@@ -1,0 +1,29 @@
+import type { PublicKey } from '../ids.ts'
+import { type KeyPair, verifySignature } from '../keys.ts'
+
+/** The HTTP authentication scheme of a client that proves its key: `Authorization: Fleet-Key PUBLIC-KEY.SIGNATURE`. */
+export const KEY_SCHEME = 'Fleet-Key'
+
+/** A TLS 1.3 connection. Both of its ends export the same bytes, and no other connection does (RFC 9266). */
+export interface TlsSession {
+  exportKeyingMaterial(length: number, label: string, context: Buffer): Buffer
+}
+
+/** The prefix keeps this signature from counting as a statement's, whose signed bytes are a CBOR array. */
+const challengeOf = (session: TlsSession): Buffer =>
+  Buffer.concat([
+    Buffer.from('fleetd/api-key-proof/1\0'),
+    session.exportKeyingMaterial(32, 'EXPORTER-Channel-Binding', Buffer.alloc(0)),
+  ])
+
+/** The value of an Authorization header that is valid on this connection only. */
+export const proveKey = (key: KeyPair, session: TlsSession): string =>
+  `${KEY_SCHEME} ${key.publicKey}.${Buffer.from(key.sign(challengeOf(session))).toString('base64url')}`
+
+/** The key that an Authorization header proves on this connection, if any. */
+export function provenKey(authorization: string, session: TlsSession): PublicKey | undefined {
+  const [, key, signature] = /^\S+ +([0-9a-f]{64})\.([\w-]{86})$/.exec(authorization) ?? []
+  if (key === undefined || signature === undefined) return undefined
+  const isValid = verifySignature(key as PublicKey, challengeOf(session), Buffer.from(signature, 'base64url'))
+  return isValid ? (key as PublicKey) : undefined
+}
