@@ -40,7 +40,9 @@ export async function run(context: Context, file: string, options: Options): Pro
       'conflict',
       `somebody else has changed the policy meanwhile: it is ${authority.policy.version} now`,
     )
-  return applyPolicy(context, authority, await readPolicyFile(file), options)
+  const wanted = await readPolicyFile(file)
+  // The editor was shown the deployers, so there a missing section was deleted on purpose.
+  return applyPolicy(context, authority, after === undefined ? wanted : { deployers: [], ...wanted }, options)
 }
 
 export async function applyPolicy(

@@ -42,8 +42,9 @@ export function formatPolicyFile(policy: Policy): string {
     '# Whose keys endorse images.',
     stringify({ publishers }),
     '# Keys that may deploy some apps to some groups, and nothing else. They can read the secrets that are listed.',
-    '# For example: [{ key: PUBLIC-KEY, apps: [shop], groups: [web], secrets: [DATABASE_URL] }]',
-    stringify({ deployers }),
+    deployers.length === 0
+      ? '# deployers: [{ key: PUBLIC-KEY, apps: [shop], groups: [web], secrets: [DATABASE_URL] }]\n'
+      : `# To remove them all, write "deployers: []".\n${stringify({ deployers })}`,
     '# Whose registry (--oci) takes pushes: that of all members, or of publishers alone.',
     stringify({ pushes: pushes ?? 'members' }),
     '# The most of a group that may be down at once, whatever a plan asks: a count or a share, as 25%. "*" is every group that is not named.',

@@ -1,30 +1,18 @@
+import { ORDER, PLAN } from '../../protocol/index.ts'
 import {
-  type Digest,
-  FleetError,
-  type FleetId,
-  ORDER,
-  open,
-  PLAN,
-  type RouteName,
-  type StatementKind,
-} from '../../protocol/index.ts'
-import type { Deployers } from './deployer.ts'
-import type { DeployerScope } from './deployer-scope.ts'
-import type { Handler, Handlers } from './handlers.ts'
-
-/** What a route is answered from: the unrestricted handlers, and the caller's scope. */
-export interface Delegation {
-  readonly all: Handlers<RouteName>
-  readonly scope: DeployerScope
-  readonly deployers: Deployers
-}
-
-type Table = { readonly [N in RouteName]?: (delegation: Delegation) => Handler<N> }
+  assertOwnRelease,
+  assertOwnSource,
+  assertSigner,
+  guarded,
+  ownImage,
+  ownSentences,
+  type Table,
+  unscoped,
+  whileAllowed,
+} from './deployer-guards.ts'
 
 const FLEET: Table = {
-  'GET /v1/info': ({ all }) => all['GET /v1/info'],
-  'GET /v1/version': ({ all }) => all['GET /v1/version'],
-  'GET /v1/policy': ({ all }) => all['GET /v1/policy'],
+  ...unscoped('GET /v1/info', 'GET /v1/version', 'GET /v1/policy'),
   'GET /v1/members':
     ({ all, scope }) =>
     async (received, signal) => ({
@@ -74,20 +62,34 @@ const DEPLOYING: Table = {
       const image = await ownImage(delegation, query.image, signal)
       return delegation.all['GET /v1/rollouts/:group/draft']({ params, query: { ...query, image } }, signal)
     },
-  'POST /v1/rollouts/:group/preflight':
+  ...guarded('POST /v1/rollouts/:group/preflight', ({ scope }, { params, body }) =>
+    scope.demand({ group: params.group, layer: body.layer }),
+  ),
+  ...guarded('POST /v1/rollouts', (delegation, { body }, signal) =>
+    assertSigner(delegation, PLAN, body.statement, signal),
+  ),
+  ...guarded('POST /v1/orders', (delegation, { body }, signal) =>
+    assertSigner(delegation, ORDER, body.statement, signal),
+  ),
+}
+
+const UPLOADS: Table = {
+  // An upload has no name until it is committed, and only its owner knows its id.
+  ...unscoped('POST /v1/uploads/missing', 'POST /v1/uploads/open', 'POST /v1/uploads/:id/index'),
+  ...unscoped('POST /v1/uploads/:id/chunks', 'POST /v1/uploads/:id/cancel'),
+  ...guarded('POST /v1/uploads/:id/commit', ({ scope }, { body }) => assertOwnRelease(scope, body.manifest)),
+  'GET /v1/uploads/source':
     ({ all, scope }) =>
-    (received, signal) => {
-      scope.demand({ group: received.params.group, layer: received.body.layer })
-      return all['POST /v1/rollouts/:group/preflight'](received, signal)
+    async (received, update, signal) => {
+      const source = await all['GET /v1/uploads/source'](received, update, signal)
+      assertOwnSource(scope, source.manifest)
+      return source
     },
-  'POST /v1/rollouts': delegation => async (received, signal) => {
-    await assertSigner(delegation, PLAN, received.body.statement, signal)
-    return delegation.all['POST /v1/rollouts'](received, signal)
-  },
-  'POST /v1/orders': delegation => async (received, signal) => {
-    await assertSigner(delegation, ORDER, received.body.statement, signal)
-    return delegation.all['POST /v1/orders'](received, signal)
-  },
+  ...guarded('POST /v1/uploads/reuse', async ({ all, scope }, { body }, signal) => {
+    assertOwnRelease(scope, body.manifest)
+    const source = await all['GET /v1/uploads/source']({ query: { image: body.source } }, async () => undefined, signal)
+    assertOwnSource(scope, source.manifest)
+  }),
 }
 
 const ROLLOUTS: Table = {
@@ -171,55 +173,4 @@ const APPS: Table = {
 }
 
 /** The routes that a deployer key may call, each limited to its grants. Any other route is refused. */
-export const DEPLOYER_ROUTES: Table = { ...FLEET, ...IMAGES, ...DEPLOYING, ...ROLLOUTS, ...APPS }
-
-/** The digest of an image of the caller's apps. Callers pass it on, because a name could move after the check. */
-async function ownImage({ all, scope, deployers }: Delegation, ref: string, signal: AbortSignal): Promise<Digest> {
-  const digest = /^[0-9a-f]{64}$/.test(ref) ? (ref as Digest) : deployers.resolve(ref)
-  scope.demandImage(await all['GET /v1/manifests/:digest']({ params: { digest } }, signal))
-  return digest
-}
-
-/** The daemon checks what the signer may do. This keeps a deployer from submitting a statement of somebody else. */
-async function assertSigner<T>(
-  { all, scope }: Delegation,
-  kind: StatementKind<T>,
-  statement: Uint8Array,
-  signal: AbortSignal,
-): Promise<void> {
-  const { fleet } = await all['GET /v1/info']({}, signal)
-  if (!open(kind, fleet as string as FleetId, statement).signers.includes(scope.key))
-    throw new FleetError('unauthorized', 'a deployer key may only submit what it has signed; use the API token')
-}
-
-type Guard = <U>(update: (value: U) => Promise<void>) => (value: U) => Promise<void>
-
-/** Runs a stream, and ends it with the error of `demand` instead of sending an update that is no longer allowed. */
-async function whileAllowed<R>(
-  demand: () => void,
-  signal: AbortSignal,
-  stream: (guard: Guard, signal: AbortSignal) => Promise<R>,
-): Promise<R> {
-  demand()
-  const revoked = new AbortController()
-  const guard: Guard = update => async value => {
-    try {
-      demand()
-    } catch (error) {
-      return revoked.abort(error)
-    }
-    await update(value)
-  }
-  return stream(guard, AbortSignal.any([signal, revoked.signal])).finally(() => revoked.signal.throwIfAborted())
-}
-
-/** An explanation is `LAYER: text; LAYER: text`, or about the whole host. Drops the parts about other layers. */
-function ownSentences(text: string, layers: readonly string[], isOwn: (layer: string) => boolean): string {
-  let isShown = true
-  const shown = text.split('; ').filter(sentence => {
-    const layer = layers.find(name => sentence.startsWith(`${name}: `))
-    if (layer !== undefined) isShown = isOwn(layer)
-    return isShown
-  })
-  return shown.join('; ') || 'it runs no app of this deployer key'
-}
+export const DEPLOYER_ROUTES: Table = { ...FLEET, ...IMAGES, ...UPLOADS, ...DEPLOYING, ...ROLLOUTS, ...APPS }

@@ -161,3 +161,25 @@ test('edit does not take back what somebody else has changed meanwhile', async (
   expect(await editing).toMatchObject({ code: 6, stderr: expect.stringContaining('somebody else has changed') })
   expect(policy().version).toBe(version + 1)
 })
+
+test('a deployer is added by flags, shown, kept by other changes and removed', async () => {
+  const { key } = keys[0]!
+  const add = ['policy', 'edit', '--add-deployer', key, '--apps', 'shop, cart', '--groups', 'web']
+  const members = fake.service.members.bind(fake.service)
+  const announce = (features: string[]): void => {
+    fake.service.members = async () => ({ members: (await members()).members.map(each => ({ ...each, features })) })
+  }
+  announce([])
+  expect((await ctl.run(add)).stderr).toMatch(/cannot add a deployer: fleetd on \w.* is too old/)
+  announce(['releases'])
+  await ctl.json(...add)
+  await ctl.json(...add, '--secrets', 'TOKEN')
+  const deployers = [{ key, apps: ['shop', 'cart'], groups: ['web'], secrets: ['TOKEN'] }]
+  expect(policy().deployers).toEqual(deployers)
+  expect((await ctl.run(['policy', 'show'])).stdout).toContain(`${key} deploys shop, cart to web; secrets TOKEN`)
+  await apply(await changed({ pushes: 'publishers' }))
+  await apply(await changed({ pushes: 'members', deployers: undefined }))
+  expect(policy()).toMatchObject({ version: 5, deployers })
+  await ctl.json('policy', 'edit', '--remove-deployer', key)
+  expect(policy().deployers).toBeUndefined()
+})

@@ -1,0 +1,138 @@
+import { describe, expect, test } from 'vitest'
+import {
+  type Authority,
+  approvalsMissing,
+  assertDeployersUnderstood,
+  assertMayOrder,
+  assertMayRun,
+  type Deployer,
+  ENDORSEMENT,
+  generateKeyPair,
+  type KeyPair,
+  type Manifest,
+  ORDER,
+  type Order,
+  openKeptPlan,
+  openOrder,
+  openPlan,
+  PLAN,
+  type Plan,
+  sign,
+  withPolicy,
+} from '../../../protocol/index.ts'
+import { image, plan as operatorPlan } from '../../rollout/ledger/fixtures.ts'
+import { manifestOf } from '../../support/manifest.ts'
+import { fleet, NOW, nextPolicy, policy, refusal, thrown } from '../fleet.ts'
+
+const operator = generateKeyPair()
+const ci = generateKeyPair()
+const other = generateKeyPair()
+const grant: Deployer = { key: ci.publicKey, apps: ['shop', 'cart'], groups: ['web'], secrets: [] }
+const staging: Deployer = { ...grant, groups: ['staging'], secrets: ['TOKEN'] }
+const billing: Deployer = { key: other.publicKey, apps: ['billing'], groups: ['web'], secrets: [] }
+const publishers = [operator.publicKey]
+const world = fleet(operator, { publishers, deployers: [grant, staging, billing] })
+const { authority } = world
+const withDeployers = (deployers: Deployer[]): Authority =>
+  withPolicy(authority, nextPolicy(world, world.first, [operator], [operator], { publishers, deployers }).bytes)
+
+const planBy = (key: KeyPair, change: Partial<Plan> = {}) =>
+  sign(PLAN, world.id, NOW, operatorPlan({ layer: 'shop', ...change }).body, [key])
+const orderBy = (key: KeyPair, change: Partial<Order> = {}) =>
+  sign(ORDER, world.id, NOW, { group: 'web', generation: 1, verb: 'abort', reason: '', ...change }, [key])
+const release = (name: string, layer = name, ...secrets: string[]): Manifest =>
+  manifestOf([], {
+    format: 2,
+    name,
+    release: { layer, run: {}, select: {}, secrets: Object.fromEntries(secrets.map(each => [each, image(each)])) },
+  })
+
+describe("a deployer's plan", () => {
+  test("counts alone, whatever the operators' threshold", () => {
+    const strict = policy([operator, generateKeyPair()], { threshold: 2, deployers: [grant] })
+    expect(approvalsMissing({ policy: strict }, planBy(ci))).toBe(0)
+    expect(approvalsMissing({ policy: strict }, planBy(operator))).toBe(1)
+  })
+
+  test.each([{ layer: 'billing' }, { group: 'db' }])('is refused for %o', change => {
+    expect(thrown(() => openPlan(authority, planBy(ci, change).bytes))).toEqual(
+      refusal('unauthorized', /may not deploy/),
+    )
+  })
+
+  test('cannot start once the key is removed, and still opens if it had started', () => {
+    const { bytes, id } = planBy(ci)
+    expect(openPlan(authority, bytes).id).toBe(id)
+    expect(thrown(() => openPlan(withDeployers([]), bytes))).toEqual(refusal('unauthorized'))
+    expect(openKeptPlan(withDeployers([]), bytes).id).toBe(id)
+  })
+})
+
+describe("a deployer's order", () => {
+  test.each(['pause', 'resume', 'promote', 'abort', 'undo'] as const)('may %s a generation of its app only', verb => {
+    const order = openOrder(authority, orderBy(ci, { verb }).bytes)
+    expect(() => assertMayOrder(authority, order, 'shop')).not.toThrow()
+    for (const layer of ['billing', undefined])
+      expect(thrown(() => assertMayOrder(authority, order, layer))).toEqual(refusal('unauthorized'))
+  })
+
+  test.each([{ verb: 'write-off' }, { group: 'db' }] as const)('is refused for %o', change => {
+    expect(thrown(() => openOrder(authority, orderBy(ci, change).bytes))).toEqual(refusal('unauthorized'))
+  })
+})
+
+describe('a host', () => {
+  const run =
+    (manifest: Manifest, endorser?: KeyPair, planner?: KeyPair, group = 'web', by = authority) =>
+    (): void =>
+      assertMayRun(by, {
+        ...{ manifest, layer: 'shop', group },
+        endorsement: endorser && sign(ENDORSEMENT, world.id, NOW, { image: image('v2') }, [endorser]).bytes,
+        plan: planner && planBy(planner, { group }),
+      })
+
+  test.each([
+    ["a deployer's release of its app", run(release('shop'), ci, ci)],
+    ['a secret in the group where it is granted', run(release('shop', 'shop', 'TOKEN'), ci, ci, 'staging')],
+    [
+      "a deployer's rollback to an operator's release with any secret",
+      run(release('shop', 'shop', 'ROOT'), operator, ci),
+    ],
+    ["a deployer's release that an operator rolls out in another group", run(release('shop'), ci, operator, 'db')],
+    ['a pushed image that an operator rolls out', run(manifestOf([]), undefined, operator)],
+    ['what a key deployed before it was removed', run(release('shop'), ci, ci, 'web', withDeployers([]))],
+  ])('runs %s', (_, attempt) => expect(attempt).not.toThrow())
+
+  test.each([
+    ["an operator's image of another app", run(manifestOf([], { name: 'billing' }), operator, ci)],
+    ["another deployer's release", run(release('billing'), other, ci)],
+    ["an operator's release for another layer", run(release('shop', 'cart'), operator, ci)],
+    ["a deployer's release in another layer, also without a plan", run(release('cart'), ci)],
+    ['a release in another group', run(release('shop'), ci, ci, 'db')],
+    ['a secret that is not granted, also without a plan', run(release('shop', 'shop', 'ROOT'), ci)],
+    ['a secret that is granted in another group', run(release('shop', 'shop', 'TOKEN'), ci, ci)],
+    [
+      'a secret that was taken out of the grant',
+      run(release('shop', 'shop', 'TOKEN'), ci, ci, 'staging', withDeployers([{ ...staging, secrets: [] }])),
+    ],
+    ["a deployer's image that is not a release", run(manifestOf([]), ci, operator)],
+    ['an unsigned release', run(release('shop'))],
+    ["an unsigned image in a deployer's plan", run(manifestOf([]), undefined, ci)],
+  ])('refuses %s', (_, attempt) => expect(thrown(attempt)).toEqual(refusal('unauthorized', /may not run/)))
+})
+
+describe('members that are too old', () => {
+  const members = [
+    { name: 'new', status: 'alive', features: ['releases'] },
+    { name: 'old', status: 'failed' },
+    { name: 'gone', status: 'left' },
+  ]
+  const change = (deployers: Deployer[]) => (): void =>
+    assertDeployersUnderstood(authority.policy, { ...authority.policy, deployers }, members)
+
+  test('are named when a grant is added or widened', () => {
+    expect(thrown(change([{ ...grant, secrets: ['TOKEN'] }]))).toEqual(refusal('refused', /fleetd on old is too old/))
+  })
+
+  test('do not hold up the removal of a key', () => expect(change([billing])).not.toThrow())
+})
