@@ -4,6 +4,7 @@ import {
   assertNotFromTheFuture,
   type Digest,
   FleetError,
+  isDeployerPlan,
   type Millis,
   type NodeId,
   type Order,
@@ -354,7 +355,8 @@ export function createRollouts(init: RolloutsInit): Rollouts {
       try {
         plan = openPlan(trust.demand(), bytes)
         // Every host takes the newest signed time that it sees for one that has passed: windows and expiries would come early everywhere.
-        assertNotFromTheFuture(plan, latest())
+        // A deployer is held to the clock itself, or it could push that time forward with plan after plan.
+        assertNotFromTheFuture(plan, isDeployerPlan(trust.demand().policy, plan) ? now() : latest())
         return await submit(plan, signal)
       } catch (error) {
         planRefused(note, bytes, plan, error)

@@ -118,7 +118,7 @@ test('whom a removed operator has revoked is revoked again by one who stays', as
 
 test.each<[string, Record<string, unknown>, number, RegExp]>([
   ['a threshold that its operators cannot reach', { threshold: 2 }, 2, /2 signatures cannot come from 1 operator/],
-  ['an unknown key', { operator: [] }, 2, /policy-\d+\.yaml:\d+: unknown key operator; known are operators, threshold/],
+  ['an unknown key', { operator: [] }, 2, /policy-\d+\.yaml:\d+: unknown key operator; did you mean operators/],
   ['an unknown key of a group', { groups: { web: { maxDown: 1 } } }, 2, /:\d+: unknown key groups\.web\.maxDown/],
   ['a budget of nobody', { groups: { '*': { maxUnavailable: 0 } } }, 2, /groups\.\*\.maxUnavailable/],
   ['a key that is none', { publishers: ['me'] }, 2, /publishers\.0/],

@@ -1,0 +1,258 @@
+import { once } from 'node:events'
+import { join } from 'node:path'
+import { connect } from 'node:tls'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { type Client, createClient, type Prover } from '../../../cli/client.ts'
+import {
+  type Digest,
+  ENDORSEMENT,
+  encodeManifest,
+  type FleetId,
+  generateKeyPair,
+  idOf,
+  LIMITS,
+  type Manifest,
+  millis,
+  NO_GATES,
+  nodeIdOf,
+  ORDER,
+  type Order,
+  PLAN,
+  type Plan,
+  POLICY,
+  proveKey,
+  REVOCATION,
+  type Release,
+  ROUTES,
+  type StatementKind,
+  sha256,
+  sign,
+  toDocument,
+} from '../../../protocol/index.ts'
+import { refusal } from '../../protocol/fleet.ts'
+import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { eventually } from '../../support/wait.ts'
+import { type DeployerFleet, deployerFleet, writeApp } from './deployer-fleet.ts'
+
+// Requests go straight to the daemon, so none of fleetctl's own checks apply.
+
+const OUTPUT = 'output of billing'
+const ignore = (): void => undefined
+const web = { group: 'web' }
+
+let box: Sandbox
+let fleet: DeployerFleet
+let daemon: Daemon
+let fleetId: FleetId
+/** Over TLS with the deployer key, and over the socket, where only signatures limit a caller. */
+let remote: Client
+let local: Client
+let shop: Digest
+let billing: Digest
+
+const clientOf = (address: string, prover?: Prover): Client =>
+  createClient({
+    door: { address, fingerprint: fleet.fingerprint },
+    prover: async () => prover,
+    timeout: 30_000,
+    signal: new AbortController().signal,
+  })
+const signed = <T>(kind: StatementKind<T>, body: T) => ({
+  body: { statement: toDocument(sign(kind, fleetId, millis(Date.now()), body, [fleet.key]).bytes) },
+})
+const targetOf = async (app: string): Promise<Digest> =>
+  (await local.call('GET /v1/apps', { query: { app } })).apps[0]!.target!.digest
+
+beforeAll(async () => {
+  box = await sandbox()
+  fleet = await deployerFleet(box, ['web'])
+  daemon = fleet.daemons[0]!
+  remote = clientOf(fleet.address, socket => proveKey(fleet.key, socket))
+  local = clientOf(`unix:${daemon.socket}`)
+  fleetId = (await local.call('GET /v1/policy')).fleet as string as FleetId
+  const deploy = async (name: string, message: string, last?: string): Promise<number> =>
+    (await daemon.ctl('deploy', writeApp(join(box.dir, name), name, message, last))).code
+  expect([await deploy('shop', 'hello'), await deploy('billing', 'hello')]).toEqual([0, 0])
+  expect(await deploy('billing', OUTPUT, 'exit 1')).not.toBe(0)
+  shop = await targetOf('shop')
+  billing = await targetOf('billing')
+}, 180_000)
+afterAll(() => box?.close())
+
+async function planOf(change: Partial<Plan>): Promise<Plan> {
+  const draft = await local.call('GET /v1/rollouts/:group/draft', {
+    params: web,
+    query: { layer: 'shop', image: change.image ?? shop },
+  })
+  return {
+    ...NO_GATES,
+    ...{ group: 'web', layer: 'shop', generation: draft.generation, previous: draft.previous },
+    ...{ image: draft.image.digest, version: draft.image.version, roster: draft.roster.map(({ node }) => node) },
+    ...{ strategy: 'rolling', canary: 0, maxUnavailable: 1, maxFailed: 1, minHealthy: 300, deadline: 8_000 },
+    ...{ notAfter: millis(Date.now() + 86_400_000), force: false, reason: '', ...change },
+  }
+}
+
+/** Adds an unsigned copy of shop's release with these changes. */
+async function upload(
+  client: Client,
+  change: Partial<Manifest>,
+  release: Partial<Release> = {},
+  source = shop,
+): Promise<Digest> {
+  const original = await local.call('GET /v1/manifests/:digest', { params: { digest: source } })
+  const manifest = encodeManifest({ ...original, release: { ...original.release!, ...release }, ...change })
+  return (await client.stream('POST /v1/uploads/reuse', { body: { source, manifest: toDocument(manifest) } }, ignore))
+    .digest
+}
+const endorse = (client: Client, image: Digest): Promise<unknown> =>
+  client.call('POST /v1/images/:ref/endorsement', { params: { ref: image }, ...signed(ENDORSEMENT, { image }) })
+
+describe('a deployer key over TLS', () => {
+  test('is refused on every route that deploying does not need', async () => {
+    const needed =
+      /^GET \/v1\/(info|version|members|policy|apps|images(\/:ref)?|secrets\/:group|(rollouts|logs|manifests).*)$|uploads|^POST \/v1\/(rollouts.*|orders|images\/:ref\/(endorsement|fetch))$/
+    const others = [...Object.keys(ROUTES).filter(name => !needed.test(name)), 'GET /metrics', 'GET /v1/future']
+    expect(others).toContain('POST /v1/images/build')
+    const params = new Proxy({}, { get: () => 'web' })
+    for (const name of others)
+      await expect(remote.call(name as 'GET /v1/rollouts/:group', { params } as never), name).rejects.toEqual(
+        refusal('unauthorized', /may not call/),
+      )
+  })
+
+  test("cannot read another app's settings, files, logs or status", async () => {
+    const attempts = [
+      () => remote.call('GET /v1/manifests/:digest', { params: { digest: billing } }),
+      () => remote.call('GET /v1/images/:ref', { params: { ref: billing } }),
+      () => remote.stream('GET /v1/uploads/source', { query: { image: billing } }, ignore),
+      () => upload(remote, { name: 'shop' }, { layer: 'shop' }, billing),
+      () => remote.stream('GET /v1/logs/:group/:app', { params: { ...web, app: 'billing' }, query: {} }, ignore),
+      () => remote.stream('GET /v1/logs/:group/:app', { params: { group: 'db', app: 'shop' }, query: {} }, ignore),
+      () => remote.call('GET /v1/apps', { query: { app: 'billing' } }),
+      () => remote.call('GET /v1/rollouts/:group', { params: { group: 'db' } }),
+    ]
+    for (const attempt of attempts)
+      await expect(attempt(), String(attempt)).rejects.toEqual(refusal('unauthorized', /no grant/))
+    expect((await remote.call('GET /v1/apps', { query: {} })).apps.map(({ app }) => app)).toEqual(['shop'])
+    expect((await remote.call('GET /v1/images')).images.map(({ name }) => name)).toEqual(['shop'])
+  })
+
+  test("does not see why another app's rollout failed", async () => {
+    const seenBy = async (client: Client): Promise<string> =>
+      JSON.stringify(
+        await Promise.all([
+          client.call('GET /v1/rollouts'),
+          client.call('GET /v1/rollouts/:group', { params: web }),
+          client.call('GET /v1/rollouts/:group/hosts', { params: web }),
+          client.call('GET /v1/rollouts/:group/history', { params: web }),
+          client.call('GET /v1/rollouts/:group/explain/:node', { params: { ...web, node: 'n0' } }),
+        ]),
+      )
+    const [all, scoped] = [await seenBy(local), await seenBy(remote)]
+    for (const hidden of [OUTPUT, (await local.call('GET /v1/rollouts/:group', { params: web })).reason, 'billing: ']) {
+      expect(all).toContain(hidden)
+      expect(scoped).not.toContain(hidden)
+    }
+  })
+
+  test("cannot upload under another app's name", async () => {
+    await expect(upload(remote, { name: 'billing' })).rejects.toEqual(refusal('unauthorized'))
+  })
+
+  test('has a proof that is worthless on another connection', async () => {
+    const socket = connect({ host: '127.0.0.1', port: Number(new URL(fleet.address).port), rejectUnauthorized: false })
+    await once(socket, 'secureConnect')
+    const proof = proveKey(fleet.key, socket)
+    socket.destroy()
+    await expect(clientOf(fleet.address, () => proof).call('GET /v1/info')).rejects.toEqual(
+      refusal('unauthenticated', /not valid/),
+    )
+  })
+})
+
+describe("a deployer's signature", () => {
+  test('changes no policy and revokes no host', async () => {
+    const { policy, chain } = await local.call('GET /v1/policy')
+    const { id } = await local.call('GET /v1/info')
+    const previous = idOf(Buffer.from(chain.at(-1)!, 'base64url'))
+    const next = { ...policy, version: policy.version + 1, previous, operators: [fleet.key.publicKey] }
+    await expect(local.call('POST /v1/policy', signed(POLICY, next))).rejects.toEqual(refusal('unauthorized'))
+    await expect(local.call('POST /v1/revocations', signed(REVOCATION, { node: id, reason: 'test' }))).rejects.toEqual(
+      refusal('unauthorized'),
+    )
+  })
+
+  test.each<[string, () => Partial<Plan>, RegExp]>([
+    ['another layer', () => ({ layer: 'billing' }), /may not deploy billing to group web/],
+    ['another group', () => ({ group: 'db' }), /may not deploy shop to group db/],
+    ["another app's image", () => ({ image: billing }), /may not run in layer shop/],
+    [
+      "another app's image as a barrier",
+      () => ({ lineage: [{ image: billing, version: 'x', barrier: true }] }),
+      /earlier image/,
+    ],
+    ['a huge generation', () => ({ generation: Number.MAX_SAFE_INTEGER }), /skip generations/],
+    ['a stranger', () => ({ roster: [nodeIdOf(generateKeyPair().publicKey)] }), /not a member/],
+    ['a deadline of a year', () => ({ deadline: 365 * 86_400_000 }), /more than 1h/],
+    ['local coordination', () => ({ coordination: 'local', strategy: 'at-once' }), /bypass/],
+  ])('starts no plan with %s', async (_, change, message) => {
+    const plan = await planOf(change())
+    await expect(local.call('POST /v1/rollouts', signed(PLAN, plan))).rejects.toThrow(message)
+    expect((await local.call('GET /v1/rollouts/:group', { params: web })).generation).toBe(3)
+  })
+
+  test("does not move the daemon's time forward", async () => {
+    const stale = await planOf({ generation: 1 })
+    const submitAhead = (ms: number): Promise<unknown> => {
+      const { bytes } = sign(PLAN, fleetId, millis(Date.now() + ms), stale, [fleet.key])
+      return remote.call('POST /v1/rollouts', { body: { statement: toDocument(bytes) } })
+    }
+    await expect(submitAhead(0.6 * LIMITS.clockSkew)).rejects.toThrow(/not newer/)
+    await expect(submitAhead(1.2 * LIMITS.clockSkew)).rejects.toThrow(/in the future/)
+  })
+
+  test.each(['undo', 'abort', 'write-off'] as const)("does not %s in another app's generation", async verb => {
+    const order: Order = { ...web, generation: 3, verb, node: (await local.call('GET /v1/info')).id, reason: '' }
+    await expect(remote.call('POST /v1/orders', signed(ORDER, order))).rejects.toEqual(
+      refusal('unauthorized', /may not/),
+    )
+  })
+
+  test('endorses no release with another secret, and no plan runs it unsigned', async () => {
+    const image = await upload(remote, { version: 'curious' }, { secrets: { ROOT_TOKEN: sha256(Buffer.from('v')) } })
+    await expect(endorse(remote, image)).rejects.toEqual(refusal('unauthorized'))
+    const plan = { ...(await planOf({})), image, version: 'shop:curious' }
+    await expect(remote.call('POST /v1/rollouts', signed(PLAN, plan))).rejects.toThrow(/nobody has signed/)
+  })
+
+  test("replaces no publisher's endorsement", async () => {
+    await expect(endorse(local, billing)).rejects.toEqual(refusal('unauthorized'))
+    await endorse(remote, shop)
+    const { operators } = (await local.call('GET /v1/policy')).policy
+    for (const ref of [shop, billing])
+      expect((await local.call('GET /v1/images/:ref', { params: { ref } })).endorsers).toEqual(operators)
+  })
+})
+
+test('a removed key can do nothing more, and a host that joins later still gets its release', async () => {
+  const image = await upload(remote, { version: 'last' })
+  await endorse(remote, image)
+  await remote.call('POST /v1/rollouts', signed(PLAN, await planOf({ image })))
+  await eventually('the rollout to complete', async () => (await targetOf('shop')) === image)
+
+  await daemon.json('policy', 'edit', '--remove-deployer', fleet.key.publicKey)
+  await expect(remote.call('GET /v1/info')).rejects.toEqual(refusal('unauthenticated', /not a deployer/))
+  await expect(local.call('POST /v1/rollouts', signed(PLAN, await planOf({})))).rejects.toEqual(refusal('unauthorized'))
+
+  const { token } = await daemon.json<{ token: string }>('invite')
+  await box.start({ name: 'late', group: 'web', join: [token] })
+  await eventually(
+    'the new host to run it',
+    async () => {
+      const { apps } = await local.call('GET /v1/apps', { query: { app: 'shop' } })
+      return apps[0]!.hosts.some(({ name, digest }) => name === 'late' && digest === image)
+    },
+    { seconds: 60 },
+  )
+}, 120_000)

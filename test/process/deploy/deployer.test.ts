@@ -1,0 +1,105 @@
+import { execFile, spawnSync } from 'node:child_process'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { type AppView, formatKeyFile } from '../../../protocol/index.ts'
+import { type CtlResult, FLEETCTL, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { eventually } from '../../support/wait.ts'
+import { type DeployerFleet, deployerFleet, writeApp } from './deployer-fleet.ts'
+
+const canUnshare = spawnSync('unshare', ['-rm', 'true']).status === 0
+if (!canUnshare) console.warn('skipped: the CI runner test needs mount namespaces (unshare -rm)')
+
+describe.skipIf(!canUnshare)('a CI runner with its own file system and only a deployer key', () => {
+  let box: Sandbox
+  let fleet: DeployerFleet
+  let checkout: string
+
+  beforeAll(async () => {
+    box = await sandbox()
+    checkout = mkdtempSync(join(tmpdir(), 'fleetd-runner-'))
+    fleet = await deployerFleet(box, ['web', 'web'])
+    writeApp(join(box.dir, 'app'), 'shop', 'decoy on the daemon side')
+  }, 120_000)
+  afterAll(async () => {
+    await box?.close()
+    rmSync(checkout, { recursive: true, force: true })
+  })
+
+  /** An empty file system hides the daemons' directories and keys, and the checkout lies at the decoy's path. */
+  function runner(...args: string[]): Promise<CtlResult> {
+    const script = 'mount -t tmpfs tmpfs "$HOME" && cp -r "$0" "$HOME/app" && cd "$HOME/app" && exec "$@"'
+    const env = {
+      PATH: process.env.PATH,
+      HOME: box.dir,
+      FLEETCTL_KEY: formatKeyFile(fleet.key),
+      FLEETCTL_API: fleet.address,
+      FLEETCTL_API_FINGERPRINT: fleet.fingerprint,
+    }
+    const command = ['-rm', 'sh', '-c', script, checkout, process.execPath, FLEETCTL, ...args]
+    return new Promise(done =>
+      execFile('unshare', command, { env }, (error, stdout, stderr) =>
+        done({ code: Number(error?.code ?? 0), stdout, stderr }),
+      ),
+    )
+  }
+  async function succeeds(...args: string[]): Promise<string> {
+    const { code, stdout, stderr } = await runner(...args)
+    expect(code, stdout + stderr).toBe(0)
+    return stdout
+  }
+  const runsEverywhere = (version: string): Promise<unknown> =>
+    eventually(`both hosts to run ${version}`, async () => {
+      const { apps } = JSON.parse((await runner('--format', 'json', 'status', 'shop')).stdout) as { apps: AppView[] }
+      return apps[0]?.target?.version === version && apps[0].healthy === 2
+    })
+
+  test('deploys over TLS after a first release that failed', async () => {
+    writeApp(checkout, 'shop', 'broken build', 'exit 1')
+    const failed = await runner('deploy', '--version', '0')
+    expect(failed.code).toBe(1)
+    expect(failed.stdout + failed.stderr).toContain('broken build')
+    writeApp(checkout, 'shop', 'first from the runner')
+    await succeeds('deploy', '--version', '1')
+    await runsEverywhere('shop:1')
+  }, 120_000)
+
+  test("reads its app's logs, which show its own files", async () => {
+    const logs = await succeeds('logs', 'shop')
+    expect(logs.match(/first from the runner/g)).toHaveLength(2)
+    expect(logs).not.toContain('decoy')
+  })
+
+  test('upgrades and rolls back', async () => {
+    writeApp(checkout, 'shop', 'second from the runner')
+    await succeeds('deploy', '--version', '2')
+    await runsEverywhere('shop:2')
+    await succeeds('rollback', 'shop')
+    await runsEverywhere('shop:1')
+  }, 120_000)
+
+  test.each([
+    [['invite'], /is no operator/],
+    [['revoke', 'n1', '--reason', 'test'], /is no operator/],
+    [['policy', 'edit', '--add-deployer', 'ab'.repeat(32), '--apps', 'a', '--groups', 'b'], /operator neither/],
+    [['leave'], /may not call POST \/v1\/leave/],
+  ])('cannot run %j', async (args, message) => {
+    const { code, stderr } = await runner(...args)
+    expect(stderr).toMatch(message)
+    expect(code).toBeGreaterThan(0)
+  })
+
+  test('is told what to ask for when it deploys another app or uses another secret', async () => {
+    const file = join(writeApp(checkout, 'billing', 'not ours'), 'deploy.yaml')
+    expect((await runner('deploy')).stderr).toMatch(/may only deploy shop to web.*--add-deployer/)
+    writeApp(checkout, 'shop', 'curious')
+    writeFileSync(file, readFileSync(file, 'utf8').replace('run:\n', 'run:\n  secrets: [ROOT_TOKEN]\n'))
+    expect((await runner('deploy')).stderr).toContain('may not use the secret ROOT_TOKEN')
+  })
+
+  test('restarts and undeploys its app', async () => {
+    await succeeds('restart', 'shop', '--node', 'n1')
+    await succeeds('undeploy', 'shop')
+  }, 120_000)
+})
