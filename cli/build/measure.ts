@@ -1,9 +1,17 @@
 import { createHash } from 'node:crypto'
-import { type ChunkRef, chunks, type Digest, encodeIndex, FleetError, sha256 } from '../../protocol/index.ts'
+import {
+  type ChunkRef,
+  chunks,
+  type Digest,
+  encodeIndex,
+  FleetError,
+  type Manifest,
+  sha256,
+} from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import type { Content, ContentFields } from './content.ts'
 import { createMeter } from './meter.ts'
-import { explainUnknownRoute } from './unsupported.ts'
+import { isUnknownRoute } from './unsupported.ts'
 
 /** A stream of bytes that is cut into chunks by itself: a tar, a file, or one blob of a container image. */
 export interface Part {
@@ -54,10 +62,18 @@ function fieldsOf(content: Content, parts: readonly Part[]): ContentFields {
 }
 
 /** The content of an image that the fleet has already, such as one that was pushed to any member's registry. */
-export async function measureStored({ client }: Context, reference: string): Promise<Measured> {
-  const found = await client
-    .stream('GET /v1/uploads/source', { query: { image: reference } }, () => undefined)
-    .catch(explainUnknownRoute)
+export async function measureStored(context: Context, reference: string): Promise<Measured> {
+  const found = await findImage(context, reference)
   const { kind, size, chunks, index, blobs } = found.manifest
   return { fields: { kind, size, chunks, index, ...(blobs === undefined ? {} : { blobs }) }, stored: found.digest }
+}
+
+/** An image that is on the daemon, or was pushed to any member. A daemon without uploads finds only its own. */
+export function findImage({ client }: Context, image: string): Promise<{ digest: Digest; manifest: Manifest }> {
+  return client
+    .stream('GET /v1/uploads/source', { query: { image } }, () => undefined)
+    .catch(error => {
+      if (!isUnknownRoute(error)) throw error
+      return client.call('GET /v1/images/:ref', { params: { ref: image } })
+    })
 }

@@ -1,7 +1,16 @@
 import { realpath, stat } from 'node:fs/promises'
-import { resolve } from 'node:path'
+import { basename, resolve } from 'node:path'
 import { FleetError } from '../../protocol/index.ts'
-import { cannotRead, quote, readDirectory, readFileEntry } from '../../protocol/tree/index.ts'
+import {
+  cannotRead,
+  isExecutable,
+  quote,
+  readDirectory,
+  readExecutable,
+  readFileEntry,
+  readPlainFile,
+} from '../../protocol/tree/index.ts'
+import { openArchive } from './archive.ts'
 import type { Content } from './content.ts'
 import { selectionOf } from './selection.ts'
 
@@ -20,13 +29,22 @@ export async function openSource(path: string, options: SourceOptions, signal: A
     throw error.code === 'ENOENT' ? new FleetError('bad-input', `there is no ${location}`) : cannotRead(location, error)
   })
   const kind = options.kind ?? (info.isDirectory() ? 'tree' : 'file')
-  const close = async (): Promise<void> => undefined
+  const select = selectionOf(options.exclude, options.include)
   if (info.isDirectory()) {
     if (kind === 'file') throw new FleetError('bad-input', `${quote(location)} is a directory; use --kind tree`)
-    return { kind, close, ...(await readDirectory(location, signal, selectionOf(options.exclude, options.include))) }
+    return { kind, close, ...(await readDirectory(location, signal, { select })) }
   }
-  if (!info.isFile() || kind === 'tree')
-    throw new FleetError('bad-input', `${quote(location)} is neither a regular file nor a directory`)
-  const file = readFileEntry(await realpath(location), 'image', info)
-  return { kind, close, warnings: [], bytes: () => file.read() }
+  if (!info.isFile()) throw new FleetError('bad-input', `${quote(location)} is neither a regular file nor a directory`)
+  if (kind === 'file') return { kind, close, ...(await readPlainFile(location, info, signal)) }
+  const file = readFileEntry(await realpath(location), basename(location), info)
+  const archive = await openArchive(location, file, select, signal)
+  if (archive !== undefined) return archive
+  if (await isExecutable(file)) return { kind, close, ...(await readExecutable(location, info, signal)) }
+  throw new FleetError(
+    'bad-input',
+    `${quote(location)} is neither an archive (tar, tar.gz, tar.zst, tar.xz, zip) nor an executable; ` +
+      'use the directory that holds it, or make it executable with "chmod +x" if it is a program',
+  )
 }
+
+const close = async (): Promise<void> => undefined

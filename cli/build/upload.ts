@@ -18,6 +18,7 @@ import type { Measured, Part } from './measure.ts'
 import { createMeter } from './meter.ts'
 import { explainUnknownRoute } from './unsupported.ts'
 
+type Local = Extract<Measured, { parts: unknown }>
 /** Chunks that the daemon lacks, with their lengths. */
 type Missing = Map<Digest, number>
 
@@ -36,9 +37,18 @@ export async function missingBytes({ client }: Context, measured: Measured): Pro
 
 /** Adds an image to the daemon, unsigned. Throws `conflict` if the content is no longer what was measured. */
 export async function upload(context: Context, measured: Measured, manifest: Manifest): Promise<Built> {
+  const bytes = encodeBounded(manifest)
+  const built = await ('stored' in measured
+    ? reuse(context, measured.stored, toDocument(bytes))
+    : send(context, measured, toDocument(bytes)))
+  // The caller signs this digest, so it is not taken on the daemon's word.
+  if (built.digest !== sha256(bytes))
+    throw new FleetError('corrupt', `the daemon at ${context.client.address} stored another image than was sent`)
+  return built
+}
+
+async function send(context: Context, measured: Local, manifest: string): Promise<Built> {
   const { client } = context
-  const encoded = encodeBounded(manifest)
-  if ('stored' in measured) return reuse(context, measured.stored, encoded)
   const params = await client
     .call('POST /v1/uploads/open', { body: { chunks: measured.fields.chunks } })
     .catch(explainUnknownRoute)
@@ -47,7 +57,7 @@ export async function upload(context: Context, measured: Measured, manifest: Man
       client.stream('POST /v1/uploads/:id/index', { params, body }, ignore),
     )
     await sendChunks(context, params.id, measured, missing)
-    return await client.stream('POST /v1/uploads/:id/commit', { params, body: { manifest: encoded } }, ignore)
+    return await client.stream('POST /v1/uploads/:id/commit', { params, body: { manifest } }, ignore)
   } catch (error) {
     // If this fails too, the upload expires by itself.
     await client.call('POST /v1/uploads/:id/cancel', { params }).catch(ignore)
@@ -55,7 +65,7 @@ export async function upload(context: Context, measured: Measured, manifest: Man
   }
 }
 
-function encodeBounded(manifest: Manifest): string {
+function encodeBounded(manifest: Manifest): Uint8Array {
   const bytes = encodeManifest(manifest)
   if (bytes.byteLength > LIMITS.manifest)
     throw new FleetError(
@@ -63,13 +73,14 @@ function encodeBounded(manifest: Manifest): string {
       `the manifest of ${manifest.name}:${manifest.version} has ${bytes.byteLength} bytes, and the limit is ` +
         `${LIMITS.manifest}; shorten its labels, provenance or run settings`,
     )
-  return toDocument(bytes)
+  return bytes
 }
 
 function reuse(context: Context, source: Digest, manifest: string): Promise<Built> {
   const meter = createMeter(context, 'fetching')
   return context.client
     .stream('POST /v1/uploads/reuse', { body: { source, manifest } }, ({ done, total }) => meter.update(done, total))
+    .catch(explainUnknownRoute)
     .finally(meter.clear)
 }
 
@@ -89,12 +100,7 @@ async function findMissing(
   return missing
 }
 
-async function sendChunks(
-  context: Context,
-  id: string,
-  { fields, parts }: Extract<Measured, { parts: unknown }>,
-  missing: Missing,
-): Promise<void> {
+async function sendChunks(context: Context, id: string, { fields, parts }: Local, missing: Missing): Promise<void> {
   const meter = createMeter(context, 'uploading')
   const total = totalOf(missing)
   const batches = new Batches(

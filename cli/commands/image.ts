@@ -18,13 +18,13 @@ export const IMAGE: Group = {
   commands: [
     {
       usage: 'build <path>',
-      summary: 'make an image of a directory or file on this host, and sign it',
+      summary: 'build an image from your directory, archive or file, upload it and sign it',
       flags: [
         { flags: '--name <name>', help: 'name of the image', required: true },
         { flags: '--version <version>', help: 'version of the image', required: true },
         {
           flags: '--kind <kind>',
-          help: 'tree or file (default: tree for a directory)',
+          help: 'tree (default for a directory) or file; tree also unpacks a tar or zip, or takes one executable',
           parse: oneOf('tree', 'file'),
         },
         { flags: '--label <key=value>', help: 'kept in the image (repeatable)', parse: pair },
@@ -40,6 +40,13 @@ export const IMAGE: Group = {
       example: `fleetctl image build ./shop --name shop --version v1
     prints the digest; the same directory gives the same digest on any host`,
       load: async () => (await import('../signing/index.ts')).imageBuild,
+    },
+    {
+      usage: 'sign <image>',
+      summary: "sign an image that was pushed to a member's registry or built through the API",
+      example: `fleetctl image sign shop:v1
+    takes a publisher's key, and prints the digest that it signed`,
+      load: async () => (await import('../signing/index.ts')).imageSign,
     },
     {
       usage: 'list',

@@ -1,21 +1,21 @@
-import { readFile, stat } from 'node:fs/promises'
+import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import {
+  type Built,
   type Digest,
-  ENDORSEMENT,
   FleetError,
-  type Millis,
+  fields,
+  type Manifest,
+  manifestSchema,
   type Provenance,
   provenanceSchema,
-  sign,
-  toDocument,
 } from '../../protocol/index.ts'
+import type { ContentFields } from '../build/content.ts'
+import { printWarnings } from '../build/warnings.ts'
 import type { Context } from '../context.ts'
-import { bar, progressLine } from '../progress.ts'
 import { size } from '../text.ts'
 import { checked } from './checked.ts'
-import { readAuthority } from './fleet.ts'
-import { loadKey } from './key-store.ts'
+import { endorserOf } from './image-sign.ts'
 
 interface Options {
   readonly name: string
@@ -28,57 +28,72 @@ interface Options {
   readonly irreversible?: true
 }
 
+/** The fields of a manifest that the caller chooses. */
+type Description = Omit<Manifest, keyof ContentFields | 'format' | 'release'>
+
+const MAX_NAMED_DIGESTS = 5
+
 export async function run(context: Context, path: string, options: Options): Promise<undefined> {
-  const { client } = context
-  const absolute = resolve(path)
-  const kind = options.kind ?? (await kindOf(absolute))
-  const provenance = options.provenance === undefined ? {} : await readProvenance(options.provenance)
   // Before the work: an image that nobody may sign would be of no use.
-  const authority = await readAuthority(context)
-  const publisher = await loadKey(context)
-  if (!authority.policy.publishers.includes(publisher.publicKey)) {
-    throw new FleetError(
-      'refused',
-      `the key ${context.keyFile} is no publisher of this fleet; name the right one with --key`,
-    )
-  }
-
-  const line = progressLine(context)
-  const built = await client
-    .stream(
-      'POST /v1/images/build',
-      {
-        body: {
-          path: absolute,
-          name: options.name,
-          version: options.version,
-          kind,
-          labels: { ...options.label },
-          provenance,
-          requires: await digestsOf(context, options.requires ?? {}),
-          barrier: options.barrier === true,
-          reversible: options.irreversible !== true,
-        },
-      },
-      ({ done, total }) =>
-        line.draw(
-          total === null
-            ? `building: ${size(done)}`
-            : `building ${bar(done / Math.max(1, total))} ${size(done)} of ${size(total)}`,
-        ),
-    )
-    .finally(line.clear)
-
-  const endorsement = sign(ENDORSEMENT, authority.fleet, Date.now() as Millis, { image: built.digest }, [publisher])
-  await client.call('POST /v1/images/:ref/endorsement', {
-    params: { ref: built.digest },
-    body: { statement: toDocument(endorsement.bytes) },
-  })
-  context.show(built, () => built.digest)
+  const endorse = await endorserOf(context)
+  const built = await build(context, resolve(path), options.kind, await descriptionOf(context, options))
+  await endorse(built.digest)
+  const ambiguity = await ambiguityOf(context, built)
+  const warnings = [...(built.warnings ?? []), ...ambiguity]
+  printWarnings(context, warnings)
+  context.show(warnings.length > 0 ? { ...built, warnings } : built, () => built.digest)
+  const title = `${built.name}:${built.version}`
   context.hint(
-    `${built.name}:${built.version}: ${size(built.size)} in ${built.chunks} chunks, ${built.newChunks} of them new\nNext: fleetctl rollout start --layer LAYER --image ${built.name}:${built.version}`,
+    `${title}: ${size(built.size)} in ${built.chunks} chunks, ${built.newChunks} of them new\n` +
+      `Next: fleetctl rollout start --layer LAYER --image ${ambiguity.length > 0 ? built.digest.slice(0, 12) : title}`,
   )
   return
+}
+
+async function descriptionOf(context: Context, options: Options): Promise<Description> {
+  const schema = manifestSchema
+    .pick({ labels: true, provenance: true, requires: true, barrier: true, reversible: true })
+    .extend({ name: fields.label, version: fields.label })
+  return checked(schema, {
+    name: options.name,
+    version: options.version,
+    labels: { ...options.label },
+    provenance: options.provenance === undefined ? {} : await readProvenance(options.provenance),
+    requires: await digestsOf(context, options.requires ?? {}),
+    barrier: options.barrier === true,
+    reversible: options.irreversible !== true,
+  })
+}
+
+async function build(context: Context, path: string, kind: Options['kind'], description: Description): Promise<Built> {
+  // The other commands that sign do not need the archive libraries.
+  const { buildOnOldDaemon, isUploadUnsupported, measure, openSource, upload } = await import('../build/index.ts')
+  const content = await openSource(path, { kind }, context.signal)
+  try {
+    const measured = await measure(context, content)
+    const manifest: Manifest = { format: 1, ...description, ...measured.fields }
+    const { warnings = [], ...built } = await upload(context, measured, manifest).catch(error => {
+      if (!isUploadUnsupported(error)) throw error
+      return buildOnOldDaemon(context, path, manifest)
+    })
+    const all = [...content.warnings, ...warnings]
+    return all.length > 0 ? { ...built, warnings: all } : built
+  } finally {
+    await content.close()
+  }
+}
+
+/** A warning if the daemon has other images with this name and version. */
+async function ambiguityOf({ client }: Context, { digest, name, version }: Built): Promise<string[]> {
+  const { images } = await client.call('GET /v1/images')
+  const others = images.filter(image => image.name === name && image.version === version && image.digest !== digest)
+  if (others.length === 0) return []
+  const named = others.slice(0, MAX_NAMED_DIGESTS).map(image => image.digest.slice(0, 12))
+  return [
+    `${name}:${version} is now ambiguous: it also names ${named.join(', ')}` +
+      `${others.length > named.length ? ` and ${others.length - named.length} more` : ''}; ` +
+      `refer to this image as ${digest.slice(0, 12)}, or build it with another --version`,
+  ]
 }
 
 /** The images that are named, as what they are called at this daemon: the new image names them by their digests. */
@@ -91,16 +106,6 @@ async function digestsOf(
     return [layer, digest] as const
   })
   return Object.fromEntries(await Promise.all(found))
-}
-
-async function kindOf(path: string): Promise<'tree' | 'file'> {
-  const info = await stat(path).catch((error: NodeJS.ErrnoException) => {
-    throw new FleetError(
-      'bad-input',
-      error.code === 'ENOENT' ? `there is no ${path}` : `cannot read ${path}: ${error.message}`,
-    )
-  })
-  return info.isDirectory() ? 'tree' : 'file'
 }
 
 async function readProvenance(file: string): Promise<Provenance> {

@@ -8,11 +8,18 @@ import type { Warnings } from './warnings.ts'
 
 // Node cannot read extended attributes, so getcap is asked, or tar where getcap is not installed.
 
-export const CAPABILITY_LOST = 'an image does not keep file capabilities, so the program runs without them'
+const CAPABILITY_LOST = 'an image does not keep file capabilities, so the program runs without them'
 const UNCHECKED = 'could not check for file capabilities, which an image does not keep; install getcap (libcap)'
 /** How tar records a file's capabilities in its PAX header. */
-export const CAPABILITY_KEY = 'SCHILY.xattr.security.capability'
+const CAPABILITY_KEY = 'SCHILY.xattr.security.capability'
 const FILES_PER_CALL = 200
+
+/** Warns about the extended attributes of an archive's member, given the keys of its PAX header. */
+export function warnOfAttributes(path: string, keys: readonly string[], warnings: Warnings): void {
+  if (keys.includes(CAPABILITY_KEY)) warnings.add(CAPABILITY_LOST, path)
+  if (keys.some(key => /^SCHILY\.(acl\.|xattr\.(user|trusted|system)\.)/.test(key)))
+    warnings.add('an image does not keep ACLs or extended attributes', path)
+}
 
 /** Warns about executables below `root` that have file capabilities. */
 export async function warnOfCapabilities(

@@ -13,6 +13,12 @@ import { quote, Warnings } from './warnings.ts'
 /** `search` leaves a directory out, except for what is kept below it. */
 export type Selection = (path: string, isDirectory: boolean) => 'keep' | 'skip' | 'search'
 
+interface DirectoryOptions {
+  readonly select?: Selection
+  /** Builds what daemons from before uploads build: nothing is private, and every time is zero. */
+  readonly dropMetadata?: boolean
+}
+
 interface Walk {
   readonly root: string
   readonly select: Selection
@@ -24,7 +30,7 @@ interface Walk {
 export async function readDirectory(
   directory: string,
   signal: AbortSignal,
-  select: Selection = () => 'keep',
+  { select = () => 'keep', dropMetadata = false }: DirectoryOptions = {},
 ): Promise<Tree> {
   const root = resolve(directory)
   const list = async (): Promise<Walk['found']> => {
@@ -33,7 +39,7 @@ export async function readDirectory(
     return walk.found
   }
   const first = await list()
-  const entries = [...first.values()].map(({ entry }) => entry)
+  const entries = [...first.values()].map(({ entry }) => (dropMetadata ? withoutMetadata(entry) : entry))
   const warnings = new Warnings()
   await warnOfReferences(entries, [root, await realpath(root)], warnings)
   await warnOfCapabilities(root, entries, warnings, signal)
@@ -45,6 +51,11 @@ export async function readDirectory(
       assertSame(root, first, await list())
     },
   }
+}
+
+function withoutMetadata(entry: Entry): Entry {
+  if (entry.type === 'file') return { ...entry, mode: entry.mode | 0o004, mtimeSeconds: 0 }
+  return entry.type === 'directory' ? { ...entry, mode: 0o755 } : entry
 }
 
 function assertSame(root: string, before: Walk['found'], after: Walk['found']): void {

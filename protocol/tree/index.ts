@@ -1,7 +1,7 @@
 // Turns files into the content of an image. fleetctl and the daemon share this code, so a tree has one digest whoever
 // builds it. It is the only part of protocol/ that does I/O, and protocol/index.ts does not export it.
 
-export { CAPABILITY_KEY, CAPABILITY_LOST, warnOfCapabilities } from './capabilities.ts'
+export { warnOfAttributes } from './capabilities.ts'
 export { readDirectory, type Selection } from './directory.ts'
 export {
   assertPath,
@@ -14,5 +14,6 @@ export {
   MAX_PATH_BYTES,
 } from './entry.ts'
 export { cannotRead, readFileEntry } from './file.ts'
+export { isExecutable, readExecutable, readPlainFile } from './single-file.ts'
 export { openTree, type Tree } from './tree.ts'
 export { quote, Warnings } from './warnings.ts'

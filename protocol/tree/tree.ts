@@ -39,7 +39,7 @@ function assertTarget(path: string, target: string): void {
     throw new FleetError('refused', `an image cannot hold the link ${quote(path)}: its target is empty or too long`)
 }
 
-function warnOfMode(type: 'file' | 'directory', path: string, mode: number, warnings: Warnings): void {
+export function warnOfMode(type: 'file' | 'directory', path: string, mode: number, warnings: Warnings): void {
   if ((mode & 0o4000) !== 0) warnings.add('an image does not keep the setuid bit', path)
   if ((mode & 0o2000) !== 0) warnings.add('an image does not keep the setgid bit', path)
   if ((mode & 0o1000) !== 0) warnings.add('an image does not keep the sticky bit', path)

@@ -1,4 +1,4 @@
-import { realpath, stat } from 'node:fs/promises'
+import { stat } from 'node:fs/promises'
 import {
   type ChunkRef,
   chunks,
@@ -10,7 +10,7 @@ import {
   sha256,
   toFleetError,
 } from '../../protocol/index.ts'
-import { readDirectory, readFileEntry } from '../../protocol/tree/index.ts'
+import { readDirectory, readPlainFile } from '../../protocol/tree/index.ts'
 import type { Hold, ImageStore } from './store.ts'
 import { chunkOf, type VerifiedChunk } from './verified.ts'
 
@@ -58,11 +58,12 @@ export async function buildImage(
     throw new FleetError('bad-input', `${path} is no directory; use --kind file for a file`)
   if (kind === 'file' && !info.isFile())
     throw new FleetError('bad-input', `${path} is no file; use --kind tree for a directory`)
-  const tree = kind === 'tree' ? await readDirectory(path, options.signal) : undefined
-  const input = tree?.bytes() ?? readFileEntry(await realpath(path), 'image', info).read()
+  const source = await (kind === 'tree'
+    ? readDirectory(path, options.signal)
+    : readPlainFile(path, info, options.signal))
   const hold = store.hold()
   try {
-    const { refs, size, newChunks } = await storeContent(store, input, hold, options)
+    const { refs, size, newChunks } = await storeContent(store, source.bytes(), hold, options)
     const index = encodeIndex(refs)
     const manifest: Manifest = {
       format: 1,
@@ -81,7 +82,7 @@ export async function buildImage(
     const bytes = encodeManifest(manifest)
     const digest = sha256(bytes)
     await store.addImage(digest, bytes, index)
-    return { digest, manifest, newChunks, warnings: tree?.warnings ?? [] }
+    return { digest, manifest, newChunks, warnings: source.warnings }
   } finally {
     hold.release()
   }

@@ -1,6 +1,8 @@
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import pino from 'pino'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
+import { createApi } from '../../daemon/api/index.ts'
 import { type Digest, FleetError } from '../../protocol/index.ts'
 import type { Fake } from '../daemon/api/fake/index.ts'
 import { type Bench, bench } from './support.ts'
@@ -71,6 +73,27 @@ test('nothing is built that could not be signed, or from what is not there', asy
   expect(await ctl.run(['--format', 'text', 'info'])).toMatchObject({ code: 1 })
 })
 
+test('a daemon without uploads that builds other content than the caller has gets no signature', async () => {
+  const buildThere = fake.service.buildImage
+  fake.service.buildImage = (request, ...rest) => buildThere({ ...request, path: join(ctl.dir, 'bin') }, ...rest)
+  const { code, stderr } = await ctl.run(build())
+  expect(code).toBe(5)
+  expect(stderr).toContain('it found other content')
+  expect([...fake.images.values()].map(image => image.endorsed)).toEqual([false])
+})
+
+test('a daemon without uploads is not asked to read a path over TCP', async () => {
+  const api = createApi({ service: fake.service, log: pino({ level: 'silent' }) })
+  try {
+    const { code, stderr } = await ctl.run(['--api', await api.listen('127.0.0.1:0'), ...build()])
+    expect(code).toBe(5)
+    expect(stderr).toMatch(/too old to accept uploads; upgrade fleetd/)
+    expect(fake.images.size).toBe(0)
+  } finally {
+    await api.close()
+  }
+})
+
 test('list and inspect show an image to people and programs', async () => {
   expect((await ctl.run(['image', 'list'])).stdout).toContain('no images yet')
   await ctl.json(...build())
@@ -97,7 +120,7 @@ test('list and inspect show an image to people and programs', async () => {
 })
 
 test('diff tells which files differ, and what has to be fetched on the way', async () => {
-  for (const version of ['v1', 'v2']) await ctl.json('image', 'build', ctl.dir, '--name', 'shop', '--version', version)
+  for (const version of ['v1', 'v2']) await ctl.json('image', 'build', shop, '--name', 'shop', '--version', version)
   const { code, stdout } = await ctl.run(['image', 'diff', 'shop:v1', 'shop:v2'])
   expect(code).toBe(0)
   expect(stdout).toMatch(

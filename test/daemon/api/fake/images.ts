@@ -1,5 +1,7 @@
+import { tmpdir } from 'node:os'
 import type { FleetService } from '../../../../daemon/api/index.ts'
 import {
+  type Digest,
   ENDORSEMENT,
   FleetError,
   type ImageDetail,
@@ -8,19 +10,29 @@ import {
   openCopiesOrder,
   sha256,
 } from '../../../../protocol/index.ts'
+import { type BuildRequest, buildImage, type ImageStore } from '../../../../rollout/index.ts'
 import { manifestOf } from '../../../support/manifest.ts'
 import type { Ground } from './fake.ts'
 import { nodeId } from './samples.ts'
+
+async function trueDigest(request: BuildRequest): Promise<Digest> {
+  const nowhere = { hold: () => ({ keep() {}, release() {} }), has: () => true, async put() {}, async addImage() {} }
+  return (await buildImage(nowhere as unknown as ImageStore, request, { signal: new AbortController().signal })).digest
+}
 
 /** Images and their copies. */
 export const imageCalls = ({ fake, trip, demand, find }: Ground) =>
   ({
     images: () => ({ images: [...fake.images.values()] }),
     image: find,
-    async buildImage({ path, name, version, kind, labels, provenance }, progress) {
+    async buildImage(request, progress) {
+      const { path, name, version, kind, labels, provenance } = request
       trip()
       progress({ done: 10, total: null })
-      const digest = sha256(Buffer.from(path + name + version))
+      // fleetctl signs only the true digest of its files. Other callers name paths that do not exist.
+      const digest = path.startsWith(`${tmpdir()}/fleetctl-test-`)
+        ? await trueDigest(request)
+        : sha256(Buffer.from(path + name + version))
       const size = 4096
       const manifest = manifestOf([], { name, version, kind, labels, provenance, size, chunks: 3, index: digest })
       const image = { digest, name, version, kind, size, chunks: 3, held: 3, pinned: false, kept: [], copies: null }

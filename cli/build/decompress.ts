@@ -1,0 +1,73 @@
+import { closeSync, createReadStream, openSync, readSync } from 'node:fs'
+import { pipeline, Readable } from 'node:stream'
+import { createGunzip } from 'node:zlib'
+
+export type Compression = 'gzip' | 'zstd' | 'xz'
+
+const PIECE_BYTES = 64 * 1024
+/** Each frame that ends may give one empty result, and a frame has at least 8 bytes. */
+const MAX_EMPTY_RESULTS = PIECE_BYTES / 8 + 2
+
+/** Tells the compression from a file's first bytes. */
+export function compressionOf(head: Buffer): Compression | undefined {
+  const magic = head.toString('hex', 0, 6)
+  if (magic.startsWith('1f8b')) return 'gzip'
+  // pzstd starts with a skippable frame.
+  if (/^(28b52ffd|5.2a4d18)/.test(magic)) return 'zstd'
+  return magic === 'fd377a585a00' ? 'xz' : undefined
+}
+
+/** The content of a file. Throws if it is truncated or fails its checksum. */
+export function decompress(path: string, compression: Compression | undefined): AsyncIterable<Uint8Array> {
+  if (compression === 'zstd') return unzstd(path)
+  if (compression === 'xz') return unxz(path)
+  const input = createReadStream(path)
+  // An error reaches the reader through the last stream.
+  return compression === undefined ? input : pipeline(input, createGunzip({ chunkSize: PIECE_BYTES }), () => undefined)
+}
+
+async function* unxz(path: string): AsyncGenerator<Uint8Array> {
+  const { XzReadableStream } = (await import('xz-decompress')).default
+  const input = createReadStream(path)
+  try {
+    yield* new XzReadableStream(Readable.toWeb(input) as ReadableStream<Uint8Array>)
+  } catch (cause) {
+    throw new Error('the xz data is damaged or truncated, or uses a filter other than LZMA2', { cause })
+  } finally {
+    input.destroy()
+  }
+}
+
+async function* unzstd(path: string): AsyncGenerator<Uint8Array> {
+  const { ZSTDDecoder } = await import('zstddec/stream')
+  const decoder = new ZSTDDecoder()
+  await decoder.init()
+  let emptyResults = 0
+  function* input(): Generator<Uint8Array> {
+    for (const piece of readPieces(path)) {
+      emptyResults = 0
+      yield piece
+    }
+  }
+  try {
+    for (const piece of decoder.decodeStreaming(input())) {
+      if (piece.byteLength > 0) yield piece
+      // The library does not report a decoding error. It retries the same input forever, with no output.
+      else if (++emptyResults > MAX_EMPTY_RESULTS) throw new Error('the decoder makes no progress')
+    }
+  } catch (cause) {
+    throw new Error('the zstd data is damaged or truncated, or needs a window over 128 MiB', { cause })
+  }
+}
+
+/** The zstd decoder takes only a synchronous iterator. It copies each piece, so all share one buffer. */
+function* readPieces(path: string): Generator<Uint8Array> {
+  const file = openSync(path, 'r')
+  try {
+    const buffer = Buffer.allocUnsafe(PIECE_BYTES)
+    for (let length = readSync(file, buffer); length > 0; length = readSync(file, buffer))
+      yield buffer.subarray(0, length)
+  } finally {
+    closeSync(file)
+  }
+}

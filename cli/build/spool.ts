@@ -1,0 +1,59 @@
+import { randomUUID } from 'node:crypto'
+import { type FileHandle, open, unlink } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { FleetError } from '../../protocol/index.ts'
+import type { FileEntry } from '../../protocol/tree/index.ts'
+
+const PIECE_BYTES = 256 * 1024
+
+function failed(error: Error): never {
+  throw new FleetError(
+    (error as NodeJS.ErrnoException).code === 'ENOSPC' ? 'no-space' : 'bad-input',
+    `cannot unpack the archive in ${tmpdir()}: ${error.message}; set TMPDIR to a writable directory with enough space`,
+  )
+}
+
+/**
+ * One temporary file with the content of all files of an archive, which have to be read again in another order. No path
+ * from the archive reaches the file system, and the file has no name, so nothing is left behind if the process dies.
+ */
+export class Spool {
+  readonly #file: FileHandle
+  #size = 0
+
+  private constructor(file: FileHandle) {
+    this.#file = file
+  }
+
+  static async open(): Promise<Spool> {
+    const path = join(tmpdir(), `fleetctl-${randomUUID()}`)
+    const file = await open(path, 'ax+', 0o600).catch(failed)
+    await unlink(path)
+    return new Spool(file)
+  }
+
+  async append(content: AsyncIterable<Uint8Array>): Promise<Pick<FileEntry, 'size' | 'read'>> {
+    const start = this.#size
+    for await (const piece of content) {
+      await this.#file.appendFile(piece).catch(failed)
+      this.#size += piece.byteLength
+    }
+    const size = this.#size - start
+    return { size, read: (limit = size) => this.#read(start, start + Math.min(limit, size)) }
+  }
+
+  async *#read(start: number, end: number): AsyncGenerator<Uint8Array> {
+    for (let at = start; at < end; ) {
+      const piece = Buffer.allocUnsafe(Math.min(PIECE_BYTES, end - at))
+      const { bytesRead } = await this.#file.read(piece, 0, piece.byteLength, at)
+      if (bytesRead === 0) failed(new Error('the temporary file was truncated'))
+      at += bytesRead
+      yield piece.subarray(0, bytesRead)
+    }
+  }
+
+  close(): Promise<void> {
+    return this.#file.close()
+  }
+}
