@@ -1,3 +1,62 @@
+import * as z from 'zod'
+import { LIMITS } from '../limits.ts'
+import { digest, label, nodeId, publicKey, time } from '../statements/fields.ts'
+import { MAX_SECRET_PAYLOAD, secretName } from '../statements/secret.ts'
+import { document, list } from './fields.ts'
 import type { Route } from './route.ts'
 
-export const SECRET_ROUTES = {} as const satisfies Record<string, Route>
+const secretViewSchema = z.object({
+  name: secretName,
+  /** The current version. */
+  version: digest,
+  setAt: time,
+  setBy: list(publicKey),
+  /** False once the policy no longer names its signer. New releases cannot use it then. */
+  trusted: z.boolean(),
+  /** Hosts that may hold it although their invite does not bind them to the group. */
+  hosts: list(z.object({ node: nodeId, name: z.string() })),
+})
+export type SecretView = z.infer<typeof secretViewSchema>
+
+const secretDeliverySchema = z.object({
+  node: nodeId,
+  name: z.string(),
+  outcome: z.enum(['stored', 'not-admitted', 'too-old', 'unreachable', 'failed']),
+  /** The cause of `failed`; otherwise empty. */
+  reason: z.string(),
+})
+export type SecretDelivery = z.infer<typeof secretDeliverySchema>
+
+const secretDraftSchema = z.object({
+  isSet: z.boolean(),
+  /** The next statement has to be signed later than this. */
+  after: time,
+  /** The extra hosts of the current version that are still members of the group. */
+  hosts: list(nodeId),
+  /** The versions that the next statement should keep. */
+  keep: list(digest),
+})
+export type SecretDraft = z.infer<typeof secretDraftSchema>
+
+const group = z.strictObject({ group: label })
+
+export const SECRET_ROUTES = {
+  'GET /v1/secrets/:group': {
+    summary: "The name and current version of each of a group's secrets. No route returns a value",
+    params: group,
+    /** `unreachable`: members of the group that did not answer, and may know of others. */
+    result: z.object({ secrets: list(secretViewSchema), unreachable: list(z.string()) }),
+  },
+  'GET /v1/secrets/:group/:name/draft': {
+    summary: 'What the next statement about a secret has to carry over',
+    params: z.strictObject({ group: label, name: secretName }),
+    result: secretDraftSchema,
+  },
+  'POST /v1/secrets/:group': {
+    summary: 'Sets or removes a secret by a signed statement. Fails unless at least one host has stored it',
+    params: group,
+    body: z.strictObject({ statement: document(LIMITS.secret), payload: document(MAX_SECRET_PAYLOAD).optional() }),
+    maxBody: 2 * (LIMITS.secret + MAX_SECRET_PAYLOAD),
+    result: z.object({ name: secretName, version: digest, hosts: list(secretDeliverySchema) }),
+  },
+} as const satisfies Record<string, Route>

@@ -1,6 +1,36 @@
 import * as z from 'zod'
+import { LIMITS } from '../limits.ts'
+import type { StatementKind } from '../statement.ts'
+import { digest, label, nodeId } from './fields.ts'
 
 /** A secret is named like the environment variable that carries it. */
 export const secretName = z
   .string()
   .regex(/^[A-Za-z_][A-Za-z0-9_]{0,127}$/, 'expected the name of an environment variable, such as DATABASE_URL')
+
+/** A secret's payload is a random salt of this length, followed by the value in UTF-8. */
+export const SECRET_SALT_BYTES = 32
+export const MAX_SECRET_PAYLOAD = SECRET_SALT_BYTES + LIMITS.secretValue
+/** A shorter value is not redacted: it would match ordinary text, and the markers would give it away. */
+export const MIN_REDACTED_LENGTH = 4
+
+/**
+ * One version of a secret, or its removal. The version is the statement's id. The statement covers salt and value by their
+ * hash, so a member that may not see the value can still verify which version is current and which hosts it names.
+ */
+export const secretSchema = z.object({
+  group: label,
+  name: secretName,
+  /** SHA-256 of the payload. Null removes every version that was signed earlier. */
+  payload: digest.nullable(),
+  /** Hosts that may hold the value although their invite does not bind them to the group. */
+  hosts: z.array(nodeId).max(LIMITS.secretHosts),
+  /** The older versions that stay. A host deletes any other, unless a release in one of its slots uses it. */
+  keep: z.array(digest).max(LIMITS.secretVersions),
+})
+export type Secret = z.infer<typeof secretSchema>
+export const SECRET: StatementKind<Secret> = {
+  domain: 'fleetd/secret/1',
+  schema: secretSchema,
+  maxBytes: LIMITS.secret,
+}
