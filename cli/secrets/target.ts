@@ -1,5 +1,6 @@
 import { FleetError, type MemberView, secretName } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
+import { deployFileGroup } from '../deploy/file.ts'
 
 export interface GroupOption {
   readonly group?: string
@@ -23,7 +24,7 @@ export async function findGroup(
 ): Promise<{ readonly group: string; readonly members: readonly MemberView[] }> {
   const present = (await client.call('GET /v1/members')).members.filter(({ status }) => status !== 'left')
   const groups = [...new Set(present.map(member => member.group))].sort()
-  const group = options.group ?? (groups.length === 1 ? groups[0] : undefined)
+  const group = options.group ?? (await deployFileGroup()) ?? (groups.length === 1 ? groups[0] : undefined)
   if (group === undefined)
     throw new FleetError('bad-input', `the fleet has the groups ${groups.join(', ')}; choose one with --group`)
   if (!groups.includes(group))

@@ -2,5 +2,6 @@
 // operator admitted to the group.
 export type { Catalog } from './catalog.ts'
 export { type Entry, isByOperator, openNewEntry } from './entry.ts'
+export { withoutSecrets } from './evidence.ts'
 export { createSecrets, type Secrets } from './secrets.ts'
 export { versionsToKeep } from './versions.ts'
