@@ -1,0 +1,141 @@
+import { readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import * as containers from '../../support/containers.ts'
+import { type Daemon, freePort, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { eventually } from '../../support/wait.ts'
+import { bodyAt, deploy, expectExit, httpCheck, PATIENT, untilAlive, webFleet } from './fleet.ts'
+
+const { busyboxImage, canRun, PODMAN_NEEDS, privatePodman, run, startRegistry, tarOf, writeFiles } = containers
+const TIMEOUT_MS = 180_000
+const DOOMED = { minHealthy: '300ms', deadline: '8s' }
+
+/** A web server that runs as a user of its image, and notes each start in a volume. */
+const SERVER = `#!/bin/sh
+trap 'exit 0' TERM
+echo "starting $(cat /www/index.html)" | busybox tee -a /state/starts
+test "$(cat /www/index.html)" != broken || { echo 'cannot open the database' >&2; exit 1; }
+httpd -f -p 8080 -h /www & wait`
+
+const imageOf = (version: string) =>
+  busyboxImage({ 'bin/server': SERVER, 'www/index.html': version }, { User: 'app', Cmd: ['server'] })
+
+const runOn = (port: number) => ({
+  ports: [`\${FLEET_ADDRESS}:${port}:8080`],
+  volumes: ['state:/state'],
+  checks: [httpCheck(port)],
+})
+
+const isPossible = canRun('deploying containers', [...PODMAN_NEEDS, 'skopeo', 'docker-registry'], { asRoot: true })
+
+describe.skipIf(!isPossible)('a container', { timeout: TIMEOUT_MS }, () => {
+  let box: Sandbox
+  let hosts: [Daemon, ...Daemon[]]
+  let closePodman: () => Promise<void>
+  let ownRegistry: string
+
+  beforeAll(async () => {
+    closePodman = await privatePodman()
+    box = await sandbox()
+    ownRegistry = `127.0.0.1:${await freePort()}`
+    hosts = await webFleet(box, 2, index => (index === 0 ? { flags: ['--oci', ownRegistry] } : {}))
+  })
+  afterAll(async () => {
+    // First the daemons, which would start their containers again.
+    for (const host of hosts) host.kill('SIGKILL')
+    await Promise.all(hosts.map(host => host.exited()))
+    await closePodman()
+    await box.close()
+  })
+
+  const answers = (port: number) => Promise.all(hosts.map((_, index) => bodyAt(index, port)))
+  const containersOf = (name: string) => run('podman', 'ps', '--all', '--quiet', `--filter=name=fleetd-${name}-`)
+
+  async function push(version: string, to: string): Promise<void> {
+    const layout = join(box.dir, 'layouts', version)
+    await writeFiles(layout, await imageOf(version))
+    await run('skopeo', 'copy', '--dest-tls-verify=false', `oci:${layout}`, `docker://${to}`)
+  }
+
+  /** Deploys v1 and v2, sees a broken version rolled back, and scans for drift twice. Returns its port. */
+  async function deployUpgradeAndFail(name: string, sourceOf: (version: string) => Promise<string>): Promise<number> {
+    const port = await freePort()
+    const release = async (version: string, rollout = PATIENT) => {
+      const file = { name, source: await sourceOf(version), run: { ...runOn(port), hooks: { drain: 'test -d /www' } } }
+      return deploy(hosts[0], join(box.dir, 'apps'), { ...file, rollout })
+    }
+    expectExit(await release('v1'), 0)
+    expect(await answers(port)).toEqual(['v1', 'v1'])
+    expectExit(await release('v2'), 0)
+    expect(await answers(port)).toEqual(['v2', 'v2'])
+
+    const before = await containersOf(name)
+    expectExit(await release('v2'), 0)
+    expect(await containersOf(name)).toBe(before)
+
+    const broken = await release('broken', DOOMED)
+    expectExit(broken, 3)
+    expect(broken.stderr).toContain('cannot open the database')
+    await eventually('v2 to answer again', async () => (await answers(port)).every(each => each === 'v2'))
+    for (const host of [...hosts, ...hosts]) expectExit(await host.ctl('drift', '--scan'), 0)
+    const starts = await readFile(join(hosts[0].dir, 'data', name, 'volumes/state/starts'), 'utf8')
+    expect(starts).toMatch(/^starting v1\nstarting v2\n/)
+    return port
+  }
+
+  test('from an oci-archive is upgraded, rolled back, adopted after a restart and undeployed', async () => {
+    const port = await deployUpgradeAndFail('archive', async version => {
+      await writeFiles(join(box.dir, 'apps'), { 'image.tar': await tarOf(await imageOf(version)) })
+      return 'oci-archive:image.tar'
+    })
+
+    const before = await containersOf('archive')
+    hosts[1]!.kill('SIGKILL')
+    await hosts[1]!.exited()
+    expect(await answers(port)).toEqual(['v2', 'v2'])
+    hosts[1] = await hosts[1]!.restart()
+    await eventually('the adoption', () => hosts[1]!.log().includes('still runs from before this daemon'))
+    await untilAlive(hosts[0], 2)
+    expect(await containersOf('archive')).toBe(before)
+
+    expectExit(await hosts[0].ctl('undeploy', 'archive'), 0)
+    expect(await containersOf('archive')).toBe('')
+    await eventually('its images to go', async () => !(await run('podman', 'images')).includes('fleetd-archive'))
+  })
+
+  test('from a docker-registry is upgraded and rolled back', async () => {
+    const registry = await startRegistry(box.dir)
+    try {
+      await deployUpgradeAndFail('pulled', async version => {
+        await push(version, `${registry.address}/team/shop:${version}`)
+        return `docker://${registry.address}/team/shop:${version}`
+      })
+    } finally {
+      registry.stop()
+    }
+  })
+
+  test("that was pushed to the fleet's registry is deployed from fleet://", async () => {
+    const port = await freePort()
+    await push('v3', `${ownRegistry}/team/shop:v3`)
+    const checks = [{ exec: 'test -w "$FLEET_DATA"', interval: '200ms', timeout: '10s', failures: 20 }, httpCheck(port)]
+    const file = { name: 'pushed', source: 'fleet://team/shop:v3', run: { ...runOn(port), checks } }
+    expectExit(await deploy(hosts[0], join(box.dir, 'apps'), file), 0)
+    expect(await answers(port)).toEqual(['v3', 'v3'])
+  })
+
+  test("that was pushed and signed runs in a layer of the host's configuration, with a host path", async () => {
+    const port = await freePort()
+    const page = join(box.dir, 'page.html')
+    await writeFile(page, 'from the host', { mode: 0o644 })
+    const layer = { driver: 'container', ...runOn(port), volumes: ['state:/state', `${page}:/www/page.html:ro`] }
+    for (const index of hosts.keys()) hosts[index] = await hosts[index]!.restart({ layers: { own: layer } })
+    await untilAlive(hosts[0], 2)
+    await push('v4', `${ownRegistry}/own:v4`)
+    expectExit(await hosts[0].ctl('image', 'sign', 'own:v4'), 0)
+    const plan = ['--layer', 'own', '--image', 'own:v4', '--min-healthy', '300ms', '--deadline', '60s']
+    expectExit(await hosts[0].ctl('rollout', 'start', ...plan), 0)
+    expect(await answers(port)).toEqual(['v4', 'v4'])
+    expect(await bodyAt(1, port, '/page.html')).toBe('from the host')
+  })
+})
