@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import type { Logger } from 'pino'
@@ -12,6 +13,7 @@ export class EngineImages {
   /** `records`: a directory with a file per slot, which names the image that was loaded from it. */
   constructor(
     private readonly repository: string,
+    private readonly slots: string,
     private readonly records: string,
     private readonly log: Logger,
   ) {}
@@ -30,20 +32,28 @@ export class EngineImages {
     throw new FleetError('unavailable', `${engine.name} did not load the image: ${said.toString().trim().slice(-500)}`)
   }
 
-  /** Also removes what the slot held before. An image that was staged and never started is unloaded by nobody else. */
+  /** Loads the image of a slot that was just unpacked, and removes what the slot held before. */
   async stage(engine: Engine, image: Digest, slot: string, signal: AbortSignal): Promise<void> {
     await mkdir(this.records, { recursive: true, mode: 0o700 })
-    const before = (await this.recorded()).get(basename(slot))
-    await writeFile(join(this.records, basename(slot)), image)
+    const before = (await this.recorded()).get(slot)
+    await writeFile(this.recordOf(slot), image)
     await this.ensure(engine, image, slot, signal)
     if (before && ![...(await this.recorded()).values()].includes(before)) await this.remove(engine, before)
   }
 
+  /** Also removes the images of slots that are gone: the driver forgets one that was staged and never started. */
+  async unload(engine: Engine, image: Digest): Promise<void> {
+    const recorded = [...(await this.recorded())]
+    const held = recorded.filter(([slot, each]) => each !== image && existsSync(join(slot, 'index.json')))
+    for (const each of new Set([image, ...recorded.map(([, each]) => each)]))
+      if (!held.some(([, other]) => other === each)) await this.remove(engine, each)
+  }
+
   /** Removes our name. The layers stay while another name or a container uses them. Never throws. */
-  async remove(engine: Engine, image: string): Promise<void> {
+  private async remove(engine: Engine, image: string): Promise<void> {
     try {
       if (await this.has(engine, image)) await call(engine, ['rmi', this.nameOf(image)])
-      for (const [slot, held] of await this.recorded()) if (held === image) await rm(join(this.records, slot))
+      for (const [slot, held] of await this.recorded()) if (held === image) await rm(this.recordOf(slot))
     } catch (error) {
       this.log.warn({ err: error, image }, 'cannot remove a container image from the engine')
     }
@@ -53,10 +63,17 @@ export class EngineImages {
     return succeeds(call(engine, ['image', 'inspect', '--format={{.Id}}', this.nameOf(image)]))
   }
 
+  private recordOf(slot: string): string {
+    return join(this.records, basename(slot))
+  }
+
+  /** The image that was loaded from each slot, by the slot's path. */
   private async recorded(): Promise<Map<string, string>> {
     const held = new Map<string, string>()
-    for (const slot of await readdir(this.records).catch(() => []))
-      held.set(slot, await readFile(join(this.records, slot), 'utf8'))
+    for (const name of await readdir(this.records).catch(() => [])) {
+      const image = await readFile(join(this.records, name), 'utf8').catch(() => '')
+      if (image !== '') held.set(join(this.slots, name), image)
+    }
     return held
   }
 }

@@ -40,7 +40,7 @@ class ContainerRuntime implements Runtime {
     this.name = ['fleetd', ...words, sha256(Buffer.from(`${node}/${layer}`)).slice(0, 12)].join('-')
     this.directory = join(directory, 'container')
     this.data = host.dataDirectory(layer)
-    this.images = new EngineImages(this.name, join(this.directory, 'loaded'), log)
+    this.images = new EngineImages(this.name, join(directory, 'slots'), join(this.directory, 'loaded'), log)
   }
 
   async verify(workload: Pick<Workload, 'run' | 'fromRelease'>): Promise<void> {
@@ -109,7 +109,7 @@ class ContainerRuntime implements Runtime {
 
   async unload(image: Digest): Promise<void> {
     const engine = await this.engineIfAny()
-    if (engine !== undefined) await this.images.remove(engine, image)
+    if (engine !== undefined) await this.images.unload(engine, image)
   }
 
   /** Variables can make a valid setting invalid, so the settings are checked again with this host's values. */

@@ -13,7 +13,6 @@ import { runHook } from '../../../daemon/drivers/hooks.ts'
 import type { Instance, Runtime } from '../../../daemon/drivers/runtime.ts'
 import { type NodeId, settings, sha256 } from '../../../protocol/index.ts'
 import { busyboxImage, canRun, Layout, PODMAN_NEEDS, privatePodman, run, writeFiles } from '../../support/containers.ts'
-import { eventually } from '../../support/wait.ts'
 
 const signal = new AbortController().signal
 const image = sha256(Buffer.from('v1'))
@@ -42,7 +41,7 @@ function runtimeOf({ node = 'n1', releaseUsers = undefined as string[] | undefin
     secrets: { resolve: async () => ({}), redact: (output: string) => output },
   }
   const log = pino({ level: 'silent' })
-  return createContainerRuntime({ node: node as NodeId, layer: 'shop', directory: join(dir, node), host, log })
+  return createContainerRuntime({ node: node as NodeId, layer: 'shop', directory: dir, host, log })
 }
 
 function instanceOf(written: object, secrets: Record<string, string> = {}): Instance {
@@ -110,7 +109,7 @@ describe.skipIf(!canRun('containers under podman', PODMAN_NEEDS, { asRoot: true 
     expect(second).not.toBe(first)
     await runtimeOf().stopped()
     expect(await containers()).toBe('')
-    expect(existsSync(join(dir, 'n1/container/env'))).toBe(false)
+    expect(existsSync(join(dir, 'container/env'))).toBe(false)
   })
 
   it('loads a pruned image again, and unloads only its own name', async () => {
@@ -119,14 +118,19 @@ describe.skipIf(!canRun('containers under podman', PODMAN_NEEDS, { asRoot: true 
     await mine.load(image, slot, signal)
     await run('podman', 'rmi', '--all')
     expect(await outputOf(mine, instanceOf({ user: '7' }))).toMatch(/^uid=7/)
-    await other.load(image, slot, signal)
+    await other.activate(instanceOf({ user: '7' }))
     await mine.unload(image)
+    expect(await names()).toMatch(/^\S+$/)
+    await other.load(image, slot, signal)
     expect(await names()).toMatch(new RegExp(`^localhost/fleetd-shop-\\w+:${image}$`))
     const next = sha256(Buffer.from('v2'))
     await other.load(next, slot, signal)
     expect(await names()).toMatch(new RegExp(`^localhost/fleetd-shop-\\w+:${next}$`))
-    await other.unload(next)
-    await eventually('an empty store', async () => (await names()) === '')
+    await other.unload(image)
+    expect(await names()).toContain(next)
+    await rm(slot, { recursive: true })
+    await other.unload(image)
+    expect(await names()).toBe('')
   })
 })
 
@@ -194,7 +198,7 @@ describe('under a fake docker', () => {
     expect(invocation.env).toEqual({ TLS_KEY: 's3cret\n' })
     expect(invocation.isolated).toBeUndefined()
     expect(invocation.command.join(' ')).not.toContain('s3cret')
-    expect((await stat(join(dir, 'n1/container/env'))).mode & 0o777).toBe(0o600)
+    expect((await stat(join(dir, 'container/env'))).mode & 0o777).toBe(0o600)
     for (const name of ['LD_PRELOAD', 'DOCKER_CERT', 'PATH'])
       await expect(runtimeOf().activate(instanceOf({}, { [name]: 'a\nb' }))).rejects.toThrow(/has several lines/)
     await expect(runtimeOf().verify(instanceOf({ env: { 'A*': 'b' } }))).rejects.toThrow(/variable "A\*"/)
