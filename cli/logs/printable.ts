@@ -12,7 +12,7 @@ function escaped(character: string): string {
 
 const unicodeEscape = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`
 
-/** A program's line as text that cannot steer a terminal: sequences are dropped, other control characters spelled out. */
+/** A program's line as text that cannot steer a terminal: sequences are dropped, other controls spelled out. */
 export const printable = (line: string): string => line.replaceAll(SEQUENCE, '').replaceAll(CONTROL, escaped)
 
 /** JSON.stringify leaves C1 controls and bidirectional marks as they are, and terminals obey those too. */

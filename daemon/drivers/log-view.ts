@@ -84,7 +84,7 @@ export class LogView {
 /** The supervisor rotates a log while others read it, and they know each other only by its path. */
 const lanes = new Map<string, { readonly lane: Lane; users: number }>()
 
-/** Brings a log's index up to date and calls `use`, while nobody else in this daemon does. Undefined: there is no log. */
+/** Updates a log's index and calls `use`, while nobody else in this daemon does. Undefined: there is no log. */
 export async function withLog<T>(path: string, use: (view: LogView | undefined) => Promise<T> | T): Promise<T> {
   const shared = lanes.get(path) ?? { lane: createLane(), users: 0 }
   lanes.set(path, shared)

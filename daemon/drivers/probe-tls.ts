@@ -55,7 +55,8 @@ export function explainTlsError(
   if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') {
     const names =
       error.cert?.subjectaltname?.replaceAll(/DNS:|IP Address:/g, '') ?? error.cert?.subject?.CN ?? 'no name'
-    return `the certificate is for ${String(names).slice(0, MAX_NAMES_LENGTH)}, not for ${error.host}; set tls.serverName to a name in it`
+    const shown = String(names).slice(0, MAX_NAMES_LENGTH)
+    return `the certificate is for ${shown}, not for ${error.host}; set tls.serverName to a name in it`
   }
   if (/SELF_SIGNED|UNABLE_TO_(GET_ISSUER|VERIFY_LEAF)|CERT_UNTRUSTED|CERT_SIGNATURE_FAILURE|INVALID_CA/.test(code))
     return tls?.ca === undefined

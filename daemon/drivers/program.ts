@@ -19,7 +19,7 @@ import { createSupervisor, type SupervisorEffect, type SupervisorInput } from '.
 
 /** How often a process that is not our child, and so sends no exit event, is looked at. Milliseconds. */
 const ADOPTED_POLL = 250
-/** The waits between the scans of a new run. They find children without a marker while those still have their parent. */
+/** The waits between the scans of a new run. They find unmarked children while those still have a parent. */
 const EARLY_SCANS_MS = [500, 4_500, 25_000]
 const DEFAULT_STOP_TIMEOUT_MS = 10_000
 
@@ -233,7 +233,7 @@ export function createProgram(init: {
     own(watch(adopted))
   }
 
-  /** The program that an earlier daemon left running. If it is gone, what it had started is ended: it may hold the port. */
+  /** The program that an earlier daemon left running. If it is gone, what it had started is ended. */
   const recover = async (grace: number): ReturnType<typeof record.find> => {
     lastGrace = grace
     const found = await record.find()

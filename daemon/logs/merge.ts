@@ -25,7 +25,7 @@ export interface MergeInit extends Pick<ReaderInit, 'fetch'> {
   readonly signal: AbortSignal
 }
 
-/** Sends the lines of all hosts in the order of their times. A follower does that in rounds, until the signal aborts. */
+/** Sends the lines of all hosts in the order of their times. A follower repeats that until the signal aborts. */
 export async function mergeLogs(init: MergeInit): Promise<LogTotals> {
   const { selection, signal, send } = init
   const readers = new Map<NodeId, HostReader>()
