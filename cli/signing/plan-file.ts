@@ -1,9 +1,10 @@
 import { InvalidArgumentError } from 'commander'
 import * as z from 'zod'
+import { settings } from '../../protocol/index.ts'
 import { coordination, countOrShare, duration, strategy } from '../values.ts'
 import { readYaml } from './yaml-file.ts'
 
-const time = z.string().transform((text, ctx) => parsed(() => duration(text), ctx))
+const time = settings.timeText.transform((text, ctx) => parsed(() => duration(text), ctx))
 const count = z.union([
   z.number().int().min(1),
   z.string().transform((text, ctx) => parsed(() => countOrShare(text), ctx)),

@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises'
-import { type Document, isMap, isNode, isScalar, LineCounter, parseDocument } from 'yaml'
+import { type Document, isMap, isNode, isScalar, LineCounter, parseDocument, type YAMLError } from 'yaml'
 import type * as z from 'zod'
 import { FleetError } from '../../protocol/errors.ts'
 import { nearest } from '../../protocol/nearest.ts'
@@ -24,15 +24,12 @@ export async function openYaml(file: string, named = ''): Promise<YamlFile> {
     )
   })
   const lines = new LineCounter()
-  const document = parseDocument(decodeText(file, bytes), { lineCounter: lines, merge: true })
+  const text = decodeText(file, bytes)
+  const document = parseDocument(text, { lineCounter: lines, merge: true })
   const at = (offset: number): string => `${file}:${lines.linePos(offset).line}`
   const [broken] = document.errors
   if (broken !== undefined) {
-    const cause = broken.code === 'TAB_AS_INDENT' ? 'indent with spaces, not tabs' : broken.message.split('\n')[0]
-    throw new FleetError(
-      'bad-input',
-      `${at(broken.pos[0])}: not valid YAML: ${cause?.replace(/ at line \d+, column \d+:$/, '')}`,
-    )
+    throw new FleetError('bad-input', `${at(broken.pos[0])}: not valid YAML: ${causeOf(broken, text)}`)
   }
   return {
     document,
@@ -68,6 +65,12 @@ export function plainValue(document: Document, file: string): unknown {
       `${file}: not valid YAML: ${(error as Error).message}; put a value that starts with * in quotes`,
     )
   }
+}
+
+function causeOf({ code, message, pos }: YAMLError, text: string): string {
+  if (code === 'TAB_AS_INDENT') return 'indent with spaces, not tabs'
+  if (text.startsWith('${', pos[0] - 1)) return 'inside { } or [ ], put a value with ${...} in quotes'
+  return message.split('\n')[0]!.replace(/ at line \d+, column \d+:$/, '')
 }
 
 /** UTF-8, or UTF-16 with a byte order mark as PowerShell writes it. */

@@ -4,8 +4,14 @@ import * as z from 'zod'
 const MIN = 10
 const MAX = ms('24h')
 
+/** A bare number could mean seconds or milliseconds. */
+export const timeText = z.string({
+  error: ({ input }) =>
+    typeof input === 'number' ? `expected a length of time with its unit, such as ${input}s` : undefined,
+})
+
 /** A length of time in text, `500ms` or `2m`, as milliseconds: 10 ms to 24 h. */
-export const duration = z.string().transform((text, context) => {
+export const duration = timeText.transform((text, context) => {
   const value = /^\d+(\.\d+)?(ms|s|m|h|d)$/.test(text) ? ms(text as ms.StringValue) : undefined
   if (value === undefined || value < MIN || value > MAX) {
     context.addIssue({
@@ -19,7 +25,7 @@ export const duration = z.string().transform((text, context) => {
 
 /** Like `duration`, up to two years. */
 export const longDuration = (least: number) =>
-  z.string().transform((text, context) => {
+  timeText.transform((text, context) => {
     const value = /^\d+(\.\d+)?(ms|s|m|h|d|w)$/.test(text) ? ms(text as ms.StringValue) : undefined
     if (value === undefined || value < least || value > ms('730d')) {
       context.addIssue({

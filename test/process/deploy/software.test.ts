@@ -123,7 +123,7 @@ make_server(os.environ["FLEET_ADDRESS"], ${port}, app).serve_forever()
         })
         sh(directory, 'venv/bin/python -m compileall -fq .')
         // -v makes Python say for each module whether its bytecode is current.
-        return { run: { command: 'venv/bin/python -v app.py', checks: [httpCheck(port)] } }
+        return { run: { command: `venv/bin/python ${version === 'v1' ? '-v' : ''} app.py`, checks: [httpCheck(port)] } }
       },
       afterFirst() {
         const output = readFileSync(join(hosts[0].dir, 'layers/python/app.log'), 'utf8')
