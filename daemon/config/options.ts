@@ -46,7 +46,7 @@ export const OPTIONS = {
       key: 'releases',
       flags: '--releases',
       kind: 'switch',
-      help: 'run what "fleetctl deploy" sends to the group (default, unless fleetd 0.1 made the data directory)',
+      help: 'run what "fleetctl deploy" sends to the group (default, unless the data directory was made before releases existed)',
     },
     {
       key: 'releases',

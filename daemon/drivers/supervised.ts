@@ -169,8 +169,8 @@ class SupervisedRunner implements Runner, PerImageSettings {
     return this.current()?.runtime === 'nothing' ? { ...state, state: 'running', reason: 'it is undeployed' } : state
   }
 
-  async output(bytes: number): Promise<string> {
-    return this.init.host.secrets.redact(await this.program.output(bytes))
+  output(bytes: number): Promise<string> {
+    return this.program.output(bytes, this.init.host.secrets.redact)
   }
 
   /** How an image would be run if it were started now. */
@@ -230,7 +230,8 @@ class SupervisedRunner implements Runner, PerImageSettings {
     const workload = this.current()
     const runtime = workload && this.runtimes.of(workload)
     if (cwd === undefined || runtime === undefined) return undefined
-    return { cwd, invocation: async () => runtime.invocation(await this.resolve()) }
+    const { stopTimeout } = this.active()
+    return { cwd, stopTimeout, invocation: async () => runtime.invocation(await this.resolve()) }
   }
 
   private async startProgram(): Promise<void> {
