@@ -162,6 +162,14 @@ const APPS: Table = {
       const { apps, unknown } = await all['GET /v1/apps'](received, signal)
       return { apps: apps.filter(scope.allows), unknown: unknown.filter(group => scope.allows({ group })) }
     },
+  'GET /v1/secrets/:group':
+    ({ all, scope }) =>
+    async (received, signal) => {
+      const { group } = received.params
+      scope.demand({ group })
+      const answer = await all['GET /v1/secrets/:group'](received, signal)
+      return { ...answer, secrets: answer.secrets.filter(({ name }) => scope.allows({ group, secrets: [name] })) }
+    },
   'GET /v1/logs/:group/:app':
     ({ all, scope }) =>
     (received, update, signal) =>

@@ -1,4 +1,5 @@
 import { once } from 'node:events'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { connect } from 'node:tls'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
@@ -235,12 +236,40 @@ describe("a deployer's signature", () => {
   })
 })
 
+test("a deployer sees and uses its own secrets, and gets no other's value under their names", async () => {
+  for (const name of ['SHOP_TOKEN', 'ROOT_TOKEN']) {
+    writeFileSync(join(box.dir, name), `value of ${name}`)
+    await daemon.json('secret', 'set', name, '--group', 'web', '--from-file', join(box.dir, name))
+  }
+  const secretsOf = async (client: Client) => (await client.call('GET /v1/secrets/:group', { params: web })).secrets
+  const [own, ...others] = await secretsOf(remote)
+  expect([own?.name, others]).toEqual(['SHOP_TOKEN', []])
+  const root = (await secretsOf(local)).find(({ name }) => name === 'ROOT_TOKEN')!
+
+  const deploy = async (version: string, secret: Digest): Promise<Digest> => {
+    const image = await upload(remote, { version }, { secrets: { SHOP_TOKEN: secret } })
+    await endorse(remote, image)
+    await remote.call('POST /v1/rollouts', signed(PLAN, await planOf({ image })))
+    return image
+  }
+  await deploy('renamed', root.version)
+  await eventually('the host to refuse it', async () => {
+    const { hosts } = await remote.call('GET /v1/rollouts/:group/hosts', { params: web })
+    return hosts[0]?.problem?.includes('SHOP_TOKEN')
+  })
+  await remote.call('POST /v1/orders', signed(ORDER, { ...web, generation: 4, verb: 'abort', reason: '' }))
+  const image = await deploy('granted', own!.version)
+  await eventually('the rollout to complete', async () => (await targetOf('shop')) === image)
+}, 120_000)
+
 test('a removed key can do nothing more, and a host that joins later still gets its release', async () => {
   const image = await upload(remote, { version: 'last' })
   await endorse(remote, image)
   await remote.call('POST /v1/rollouts', signed(PLAN, await planOf({ image })))
   await eventually('the rollout to complete', async () => (await targetOf('shop')) === image)
 
+  const watch = remote.updates('GET /v1/rollouts/:group/watch', { params: web })
+  await watch.next()
   await daemon.json('policy', 'edit', '--remove-deployer', fleet.key.publicKey)
   await expect(remote.call('GET /v1/info')).rejects.toEqual(refusal('unauthenticated', /not a deployer/))
   await expect(local.call('POST /v1/rollouts', signed(PLAN, await planOf({})))).rejects.toEqual(refusal('unauthorized'))
@@ -255,4 +284,10 @@ test('a removed key can do nothing more, and a host that joins later still gets 
     },
     { seconds: 60 },
   )
+
+  expect((await daemon.ctl('restart', 'billing', '--detach')).code).toBe(0)
+  const readOn = async (): Promise<void> => {
+    while ((await watch.next()).done !== true);
+  }
+  await expect(readOn()).rejects.toEqual(refusal('unauthorized', /removed from the policy/))
 }, 120_000)
