@@ -8,6 +8,8 @@ import { type Compression, compressionOf, decompress } from './decompress.ts'
 import { Spool } from './spool.ts'
 
 const HEAD_BYTES = 512
+/** Formats that would otherwise pass for a program when the file has the execute bit. */
+const UNSUPPORTED: Readonly<Record<string, RegExp>> = { bzip2: /^BZh[1-9]/, '7z': /^7z\xbc\xaf/, rar: /^Rar!/ }
 
 /** Unpacks a tar or zip archive, told by its content. Undefined for any other file. */
 export async function openArchive(
@@ -34,6 +36,12 @@ export async function openArchive(
 function readerOf(location: string, head: Buffer): ((unpacking: Unpacking) => Promise<void>) | undefined {
   if (isTar(head)) return unpacking => readTar(decompress(location, undefined), unpacking)
   if (isZip(head)) return unpacking => readZip(location, unpacking)
+  const other = Object.keys(UNSUPPORTED).find(format => UNSUPPORTED[format]?.test(head.toString('latin1')))
+  if (other !== undefined)
+    throw new FleetError(
+      'bad-input',
+      `cannot unpack ${quote(location)}: ${other} is not supported; unpack it and use the directory`,
+    )
   const compression = compressionOf(head)
   return compression && (unpacking => readTar(compressedTar(location, compression), unpacking))
 }

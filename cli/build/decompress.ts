@@ -32,7 +32,7 @@ async function* unxz(path: string): AsyncGenerator<Uint8Array> {
   try {
     yield* new XzReadableStream(Readable.toWeb(input) as ReadableStream<Uint8Array>)
   } catch (cause) {
-    throw new Error('the xz data is damaged or truncated, or uses a filter other than LZMA2', { cause })
+    throw new Error('xz cannot decode it; its BCJ filters and SHA-256 check are not supported', { cause })
   } finally {
     input.destroy()
   }
@@ -56,7 +56,7 @@ async function* unzstd(path: string): AsyncGenerator<Uint8Array> {
       else if (++emptyResults > MAX_EMPTY_RESULTS) throw new Error('the decoder makes no progress')
     }
   } catch (cause) {
-    throw new Error('the zstd data is damaged or truncated, or needs a window over 128 MiB', { cause })
+    throw new Error('zstd cannot decode it; a window over 128 MiB is not supported', { cause })
   }
 }
 

@@ -10,6 +10,8 @@ import { warnOfReferences } from './references.ts'
 import { openTree, type Tree } from './tree.ts'
 import { quote, Warnings } from './warnings.ts'
 
+const PARALLEL_STATS = 64
+
 /** `search` leaves a directory out, except for what is kept below it. */
 export type Selection = (path: string, isDirectory: boolean) => 'keep' | 'skip' | 'search'
 
@@ -19,14 +21,19 @@ interface DirectoryOptions {
   readonly dropMetadata?: boolean
 }
 
+interface Found {
+  readonly entry: Entry
+  readonly stamp: string
+}
+
 interface Walk {
   readonly root: string
   readonly select: Selection
   readonly signal: AbortSignal
-  readonly found: Map<string, { readonly entry: Entry; readonly stamp: string }>
+  readonly found: Map<string, Found>
 }
 
-/** Lists a directory. Reading the tree throws `conflict`, naming the path, once the directory differs from that list. */
+/** Lists a directory. Reading the tree throws `conflict`, naming the path, once the directory has changed. */
 export async function readDirectory(
   directory: string,
   signal: AbortSignal,
@@ -67,16 +74,18 @@ function assertSame(root: string, before: Walk['found'], after: Walk['found']): 
 }
 
 async function visit(walk: Walk, below: string, isExcluded: boolean): Promise<void> {
-  for (const child of await childrenOf(join(walk.root, below), isExcluded)) {
-    walk.signal.throwIfAborted()
+  const children = (await childrenOf(join(walk.root, below), isExcluded)).map(child => {
     const path = below === '' ? child.name : `${below}/${child.name}`
-    const verdict = walk.select(path, child.isDirectory())
-    if (verdict === 'skip') continue
-    if (verdict === 'keep') await add(walk, path)
-    if (!child.isDirectory()) continue
+    return { path, isDirectory: child.isDirectory(), verdict: walk.select(path, child.isDirectory()) }
+  })
+  const kept = children.filter(({ verdict }) => verdict === 'keep').map(({ path }) => path)
+  for (let at = 0; at < kept.length; at += PARALLEL_STATS) await add(walk, kept.slice(at, at + PARALLEL_STATS))
+  for (const { path, isDirectory, verdict } of children) {
+    if (!isDirectory || verdict === 'skip') continue
+    walk.signal.throwIfAborted()
     const known = walk.found.size
     await visit(walk, path, verdict === 'search')
-    if (verdict === 'search' && walk.found.size > known) await add(walk, path)
+    if (verdict === 'search' && walk.found.size > known) await add(walk, [path])
   }
 }
 
@@ -90,16 +99,21 @@ async function childrenOf(directory: string, isExcluded: boolean): Promise<Diren
   }
 }
 
-async function add({ root, found }: Walk, path: string): Promise<void> {
+async function add({ root, found, signal }: Walk, paths: readonly string[]): Promise<void> {
+  signal.throwIfAborted()
+  if (found.size + paths.length > MAX_ENTRIES)
+    throw new FleetError('too-large', `${quote(root)} has more than ${MAX_ENTRIES} entries; leave some out`)
+  for (const each of await Promise.all(paths.map(path => inspect(root, path)))) found.set(each.entry.path, each)
+}
+
+async function inspect(root: string, path: string): Promise<Found> {
   const location = join(root, path)
   assertPath(path, location)
-  if (found.size >= MAX_ENTRIES)
-    throw new FleetError('too-large', `${quote(root)} has more than ${MAX_ENTRIES} entries; leave some out`)
   try {
     const info = await lstat(location)
     const entry = await entryOf(location, path, info)
     // A directory's times change with files that are left out, too.
-    found.set(path, { entry, stamp: info.isDirectory() ? String(info.mode) : stampOf(info) })
+    return { entry, stamp: info.isDirectory() ? String(info.mode) : stampOf(info) }
   } catch (error) {
     throw lost(location, error)
   }

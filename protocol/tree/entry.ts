@@ -16,7 +16,7 @@ export interface FileEntry {
   read(limit?: number): AsyncIterable<Uint8Array>
 }
 
-/** A file, directory or symbolic link as it is in the source. `path` is relative, with no `.`, `..` or trailing slash. */
+/** A file, directory or symbolic link of the source. `path` is relative, with no `.`, `..` or trailing slash. */
 export type Entry =
   | FileEntry
   | { readonly type: 'directory'; readonly path: string; readonly mode: number }

@@ -7,7 +7,7 @@ const SCRIPT =
   'the #! line names an interpreter in the source directory, which a host does not have; ' +
   'start it through the interpreter, as in "venv/bin/python -m MODULE"'
 
-/** Warns about links and scripts that work only where they were built. `roots` are the names of the source directory. */
+/** Warns about links and scripts that work only where they were built. `roots` name the source directory. */
 export async function warnOfReferences(
   entries: readonly Entry[],
   roots: readonly string[],

@@ -3,7 +3,7 @@ import { pipeline } from 'node:stream/promises'
 import { pack } from 'tar-stream'
 import { FleetError } from '../errors.ts'
 import { mtimesToKeep } from './bytecode.ts'
-import { type Entry, isPrivate, MAX_PATH_BYTES } from './entry.ts'
+import { type Entry, type FileEntry, headOf, isPrivate, MAX_PATH_BYTES } from './entry.ts'
 import { quote, type Warnings } from './warnings.ts'
 
 export interface Tree {
@@ -12,6 +12,9 @@ export interface Tree {
   /** The canonical tar. May be called more than once. */
   bytes(): AsyncIterable<Uint8Array>
 }
+
+const READ_AHEAD_FILES = 32
+const SMALL_FILE_BYTES = 128 * 1024
 
 type Pack = ReturnType<typeof pack>
 type Header = Parameters<Pack['entry']>[0]
@@ -56,7 +59,7 @@ async function* tarOf(
 ): AsyncGenerator<Uint8Array> {
   const tar = pack()
   const write = async (): Promise<void> => {
-    for (const entry of entries) {
+    for (const entry of readAhead(entries)) {
       signal.throwIfAborted()
       await append(tar, entry, headerOf(entry, mtimes.get(entry.path) ?? 0))
     }
@@ -68,6 +71,29 @@ async function* tarOf(
   } finally {
     tar.destroy()
     await writing
+  }
+}
+
+/** Starts to read small files before their turn, so that their system calls overlap. */
+function* readAhead(entries: readonly Entry[]): Generator<Entry> {
+  const started: Entry[] = []
+  for (const entry of entries) {
+    started.push(entry.type === 'file' && entry.size <= SMALL_FILE_BYTES ? preloaded(entry) : entry)
+    if (started.length > READ_AHEAD_FILES) yield started.shift()!
+  }
+  yield* started
+}
+
+function preloaded(file: FileEntry): FileEntry {
+  const content = headOf(file, file.size)
+  // A failure surfaces when it is the file's turn.
+  content.catch(() => undefined)
+  return {
+    ...file,
+    async *read() {
+      const bytes = await content
+      if (bytes.byteLength > 0) yield bytes
+    },
   }
 }
 

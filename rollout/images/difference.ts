@@ -53,8 +53,10 @@ function changeOf(before: TreeEntry | undefined, after: TreeEntry): ImageChange[
   if (before === undefined) return 'added'
   if (before.type === 'file' && after.type === 'file') {
     if (before.sha256 !== after.sha256) return 'content'
-    return before.executable === after.executable ? undefined : 'mode'
+    return before.executable === after.executable && before.private === after.private ? undefined : 'mode'
   }
   if (before.type === 'symlink' && after.type === 'symlink') return before.target === after.target ? undefined : 'link'
-  return before.type === after.type ? undefined : 'type'
+  if (before.type === 'directory' && after.type === 'directory')
+    return before.private === after.private ? undefined : 'mode'
+  return 'type'
 }

@@ -3,15 +3,22 @@ import { Readable, type Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { extract } from 'tar-stream'
 import { type Digest, FleetError } from '../../protocol/index.ts'
+import { isPrivate } from '../../protocol/tree/index.ts'
 import { contentOf } from './build.ts'
 import { layoutFiles, spansOf } from './oci.ts'
 import type { ImageStore } from './store.ts'
 
 /** One thing that an unpacked image holds. */
 export type TreeEntry =
-  | { readonly path: string; readonly type: 'directory' }
+  | { readonly path: string; readonly type: 'directory'; readonly private?: boolean }
   | { readonly path: string; readonly type: 'symlink'; readonly target: string }
-  | { readonly path: string; readonly type: 'file'; readonly executable: boolean; readonly sha256: string }
+  | {
+      readonly path: string
+      readonly type: 'file'
+      readonly executable: boolean
+      readonly private?: boolean
+      readonly sha256: string
+    }
 
 export interface ReadOptions {
   readonly signal: AbortSignal
@@ -54,11 +61,19 @@ export async function* entriesOf(store: ImageStore, digest: Digest, options: Rea
       if (type === 'file') {
         const hash = createHash('sha256')
         for await (const piece of entry) hash.update(piece as Buffer)
-        yield { path, type, executable: (mode & 0o100) !== 0, sha256: hash.digest('hex') }
+        yield {
+          path,
+          type,
+          executable: (mode & 0o100) !== 0,
+          private: isPrivate(type, mode),
+          sha256: hash.digest('hex'),
+        }
         continue
       }
       entry.resume()
-      yield type === 'symlink' ? { path, type, target: linkname ?? '' } : { path, type: 'directory' }
+      yield type === 'symlink'
+        ? { path, type, target: linkname ?? '' }
+        : { path, type: 'directory', private: isPrivate('directory', mode) }
     }
   } finally {
     tar.destroy()

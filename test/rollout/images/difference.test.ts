@@ -71,3 +71,11 @@ it('says which image is not whole here', async () => {
   })
   await expect(differenceOf(store, v1, v2, signal)).rejects.toThrow(/of shop:disk is not here; fetch the image first/)
 })
+
+it('reports a file or directory that became private as a change of mode', async () => {
+  for (const path of ['lib', 'lib/old']) chmodSync(join(source, path), 0o755)
+  const v1 = await build('v1')
+  for (const path of ['lib', 'lib/old']) chmodSync(join(source, path), 0o700)
+  const { changes } = await differenceOf(store, v1, await build('v2'), signal)
+  expect(changes.map(({ path, what }) => `${what} ${path}`)).toEqual(['mode lib', 'mode lib/old'])
+})
