@@ -11,7 +11,7 @@ export interface Call {
 
 interface Operation {
   readonly parameters?: readonly { name: string; in: 'path' | 'query'; required: boolean; schema: Schema }[]
-  readonly requestBody?: { content: { 'application/json': { schema: Schema } } }
+  readonly requestBody?: { content: { 'application/json'?: { schema: Schema } } }
 }
 
 export interface Description {
@@ -45,10 +45,9 @@ function callOf(name: string, { parameters = [], requestBody }: Operation, tame:
       ),
       { requiredKeys: parameters.filter(each => each.in === where && each.required).map(each => each.name) },
     )
-  const body =
-    requestBody === undefined
-      ? fc.constant(undefined)
-      : perhapsOdd(valuesOf(requestBody.content['application/json'].schema))
+  // A route that takes bytes has no schema. It gets JSON all the same, and has to refuse it.
+  const schema = requestBody?.content['application/json']?.schema
+  const body = schema === undefined ? fc.jsonValue() : perhapsOdd(valuesOf(schema))
   const more = fc.option(fc.tuple(fc.string(), fc.string()), { freq: 8 })
   return fc.tuple(place('path'), place('query'), body, more).map(([segments, query, value, extra]) => {
     const filled = path.replaceAll(/\{(\w+)\}/g, (_, key: string) => encode(segments[key]))
