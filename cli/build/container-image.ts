@@ -14,7 +14,7 @@ export const MEDIA_TYPE = {
   dockerConfig: 'application/vnd.docker.container.image.v1+json',
 } as const
 
-/** What is kept of a multi-platform image. It does not depend on the caller's machine, so all callers get one result. */
+/** What is kept of a multi-platform image. It is the same on every caller's machine. */
 const DEFAULT_PLATFORMS = ['linux/amd64', 'linux/arm64']
 const MAX_INDEX_DEPTH = 3
 const MAX_MANIFESTS = 1024

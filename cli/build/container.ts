@@ -6,7 +6,7 @@ const SOURCE = /^(oci-archive:|docker-archive:|docker:\/\/)(.*?)(?:\?platform=([
 
 export const isContainerSource = (source: string): boolean => SOURCE.test(source)
 
-/** Reads a container image from an archive or a registry into temporary files. `directory`: where relative files are. */
+/** Reads an image from an archive or a registry into temporary files. Paths are relative to `directory`. */
 export async function openContainer(
   context: Pick<Context, 'signal' | 'terminal'>,
   source: string,

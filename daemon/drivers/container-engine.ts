@@ -72,7 +72,7 @@ export async function findEngine(preferred: string | undefined): Promise<Engine>
   }
   throw new FleetError(
     'refused',
-    `this host has no working container engine (${problems.join('; ')}); install podman or docker, and let fleetd's user run it`,
+    `this host has no working container engine (${problems.join('; ')}); install podman or docker for fleetd's user`,
   )
 }
 

@@ -5,8 +5,8 @@ import type { Instance } from './runtime.ts'
 const MAX_LINE_BYTES = 65_000
 
 /**
- * A secret that an env file cannot hold has to pass through the environment of the engine's client. That is safe only for
- * a name that means nothing to the client, the dynamic loader or the engine's helpers, so names are allowed, not denied.
+ * A secret that an env file cannot hold has to pass through the environment of the engine's client. That is safe only
+ * for a name that means nothing to the client, the dynamic loader or the engine's helpers, hence an allowlist.
  */
 const SECRET_ENDINGS = ['KEY', 'CERT', 'CERTIFICATE', 'CA', 'PEM', 'JSON', 'SECRET', 'TOKEN', 'PASSWORD', 'CREDENTIALS']
 const ENGINE_PREFIX = /^(_|(BUILDAH|BUILDKIT|CONTAINERS?|DOCKER|FLEET|LD|OTEL|PODMAN|REGISTRY|SSH|STORAGE|XDG)_)/

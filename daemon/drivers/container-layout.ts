@@ -80,13 +80,14 @@ export async function readLayout(slot: string): Promise<LayoutImage> {
   }
   throw new FleetError(
     'refused',
-    `the container image is for ${[...others].join(', ') || 'no platform'}, and this host is linux/${architecture}; deploy an image for that platform`,
+    `the container image is for ${[...others].join(', ') || 'no platform'}, and this host is linux/${architecture}; ` +
+      'deploy an image for that platform',
   )
 }
 
 /**
- * The image as `docker save` writes it, which every version of both engines loads. It carries only our name, so an image
- * cannot replace another one in the engine's store.
+ * The image as `docker save` writes it, which every version of both engines loads. It carries only our name, so an
+ * image cannot replace another one in the engine's store.
  */
 export function savedArchive(slot: string, { config, layers }: LayoutImage, name: string): Readable {
   const pack = tar.pack()

@@ -21,7 +21,7 @@ export interface Mount {
 
 const clean = (path: string): string => posix.join('/', path).replace(/(.)\/$/, '$1')
 
-/** What the container mounts, FLEET_DATA included. Throws `refused` for what this host does not allow. Touches nothing. */
+/** What the container mounts, FLEET_DATA included. Throws `refused` for what this host does not allow. */
 export function planMounts(
   { run, fromRelease }: Pick<Workload, 'run' | 'fromRelease'>,
   data: string,
@@ -41,7 +41,8 @@ export function planMounts(
     if (kind === 'host' && fromRelease && releaseUsers?.includes('root') !== true)
       throw new FleetError(
         'refused',
-        `this host does not let releases mount its path ${source}; use a named volume, or add root to releaseUsers on the host`,
+        `this host does not let releases mount its path ${source}; ` +
+          'use a named volume, or add root to releaseUsers on the host',
       )
   }
   return mounts

@@ -53,7 +53,7 @@ class ContainerRuntime implements Runtime {
     if (kind !== 'oci')
       throw new FleetError(
         'refused',
-        `layer ${this.init.layer} runs containers, and image ${image.slice(0, 12)} is a ${kind}; roll out a container image`,
+        `layer ${this.init.layer} runs containers, and image ${image.slice(0, 12)} is a ${kind}; use a container image`,
       )
     await this.images.stage(await this.engine(), image, slot, signal)
   }

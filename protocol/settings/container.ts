@@ -2,8 +2,8 @@ import * as z from 'zod'
 import { text } from './text.ts'
 import { expand } from './variables.ts'
 
-// `ports` and `volumes` as a Compose file writes them. Both become the short syntax. The parsers return what is wrong as a
-// string, and a host runs them again after it has expanded the variables.
+// `ports` and `volumes` as a Compose file writes them. Both become the short syntax. The parsers return what is wrong
+// as a string, and a host runs them again after it has expanded the variables.
 
 /** Stands for a variable while a template is checked. No setting can hold this character. */
 const VARIABLE = '\0'
