@@ -1,4 +1,5 @@
 import { FleetError, type Manifest, type NodeId } from '../../protocol/index.ts'
+import { printWarnings } from '../build/index.ts'
 import type { Context } from '../context.ts'
 import { plain } from '../text.ts'
 
@@ -54,5 +55,4 @@ export function listed(names: readonly string[]): string {
 }
 
 /** Unlike a hint, a warning also reaches the log of a pipeline. */
-export const warn = ({ terminal }: Context, text: string): void =>
-  void terminal.stderr.write(`warning: ${plain(text)}\n`)
+export const warn = (context: Context, text: string): void => printWarnings(context, [plain(text)])

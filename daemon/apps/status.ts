@@ -180,7 +180,7 @@ function problemOf({ member, layer, report }: Observed, target: Digest | undefin
       ? 'it does not have the app; it is still fetching it, or it refuses releases (see the setting "releases")'
       : `its fleetd ${member.version} is too old to run releases; upgrade it`
   if (layer.digest !== null && healthOf(member, layer) !== 'passing')
-    return report?.reason ?? (member.reason || 'its checks have not passed yet')
+    return report?.reason ?? ((member.layers.length === 1 && member.reason) || 'its checks do not pass')
   if (layer.digest === null || layer.digest !== target)
     return `it runs ${layer.version ?? 'nothing'}: ${report?.explanation || layer.state}`
   if (layer.settingsChanged === true)

@@ -230,7 +230,7 @@ export async function createLayers(
       onRetired: () => requestStop({ leave: true }),
       authorize(image, plan) {
         const { manifest, endorsement } = images.resolve(image)
-        const own = plan?.body.layer === name && plan.body.image === image ? plan : undefined
+        const own = plan?.body.layer === name && bringsImage(plan.body, image) ? plan : undefined
         assertMayRun(trust.demand(), { manifest, endorsement, layer: name, group: group(), plan: own })
       },
       unpack: (image, directory, signal) => holdings.images.unpack(image, directory, signal),
@@ -437,3 +437,7 @@ async function loadIntent(dataDir: DataDir, layer: string): Promise<Intent | nul
   const bytes = await dataDir.intent.load(layer)
   return bytes === undefined ? null : (decode(bytes, LIMITS.record) as Intent)
 }
+
+/** Whether a plan takes hosts to this image: its own, or a barrier on the way. */
+const bringsImage = ({ image: own, previous, lineage }: Plan, image: Digest): boolean =>
+  image === own || (image !== previous && lineage.some(past => past.barrier && past.image === image))

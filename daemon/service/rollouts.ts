@@ -25,7 +25,7 @@ export function rolloutAnswers({ fleetd, members, find, nameOf, noted }: Scope) 
       if (stored.endorsement === undefined)
         throw new FleetError(
           'refused',
-          `image ${image} is not signed by a publisher yet; build it with fleetctl, which signs it`,
+          `image ${image} is not signed by a publisher yet; run "fleetctl image sign ${image}" against this daemon`,
         )
       const { name, version, reversible, requires, release } = stored.manifest
       const createsLayer = release?.layer === scope.layer
