@@ -56,7 +56,10 @@ export function createProgram(version: string, argv: readonly string[], perform:
     .addOption(new Option('--format <format>', 'text or json').default('text').argParser(oneOf('text', 'json')))
     .addOption(new Option('--timeout <time>', 'how long it may take (default: 10s for an answer)').argParser(duration))
     .option('--no-color', 'no colour (also: NO_COLOR)')
-    .option('--key <file>', 'operator, publisher or deployer key (env FLEETCTL_KEY, a file or the key itself; default: ~/.config/fleetctl/operator.key)')
+    .option(
+      '--key <file>',
+      'operator, publisher or deployer key (env FLEETCTL_KEY, a file or the key itself; default: ~/.config/fleetctl/operator.key)',
+    )
     .configureHelp({ showGlobalOptions: true })
     .addHelpText(
       'after',

@@ -60,11 +60,19 @@ function report(error: FleetError, what: string, argv: readonly string[], { stde
     stderr.write(JSON.stringify({ error: { ...error.detail, code: error.code, message } }) + '\n')
     return
   }
-  stderr.write(`fleetctl: ${what === '' ? '' : `${what}: `}${plain(message)}\n`)
+  // Where several things are wrong, `detail.more` has the rest.
+  const more = Array.isArray(error.detail.more) ? error.detail.more.map(each => withoutKeys(String(each), argv)) : []
+  for (const line of [message, ...more]) stderr.write(`fleetctl: ${what === '' ? '' : `${what}: `}${plain(line)}\n`)
 }
 
 /** Commander's two lines (what is wrong, what was meant) as one sentence. */
 function usageError(error: CommanderError, what: string): FleetError {
+  // Commander quotes an unknown option, which here may be the secret.
+  if (what === 'secret set' && ['commander.unknownOption', 'commander.excessArguments'].includes(error.code))
+    return new FleetError(
+      'bad-input',
+      'unexpected argument or option; give the value on standard input or with --from-file; see fleetctl secret set --help',
+    )
   const [sentence = '', meant = ''] = error.message.replace(/^error: /, '').split('\n')
   const suggestion = meant.replace(
     /^\((.*)\?\)$/,

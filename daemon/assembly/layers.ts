@@ -44,7 +44,7 @@ import {
   predecessors,
   type Reboots,
 } from '../rollout/index.ts'
-import { createSecrets, type Secrets } from '../secrets/index.ts'
+import { createSecrets, type Secrets, withoutSecrets } from '../secrets/index.ts'
 import { createServices, type Services } from '../services/index.ts'
 import { type DataDir, LAYERS, share, shareWithPrograms } from '../state/index.ts'
 import type { Ground } from './ground.ts'
@@ -264,7 +264,7 @@ export async function createLayers(
       note: audit.note,
       async witness(cause, reason, signal) {
         const found = await keeping.evidence(name, cause, reason, signal)
-        if (found !== undefined) await evidence.keep(found)
+        if (found !== undefined) await evidence.keep(withoutSecrets(found, secrets.redact))
       },
       witnessed: () => evidence.copied(COPY_PATIENCE),
       onChange: hostChanged,

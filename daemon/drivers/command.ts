@@ -17,7 +17,7 @@ export interface Shell {
   /** The daemon's own user if absent. */
   readonly account?: { readonly uid: number; readonly gid: number } | undefined
   /** What gets the command line as its last argument. The default is `/bin/sh -c`. */
-  readonly interpreter?: readonly [string, ...string[]]
+  readonly interpreter?: readonly string[]
   /** Removes secrets from its output before that is logged or reported. */
   readonly redact?: (output: string) => string
 }
@@ -55,7 +55,7 @@ export function runCommand(run: CommandRun): Promise<CommandEnd> {
     let child: ChildProcess
     try {
       if (outputFile !== undefined) output = openSync(outputFile, 'w+', 0o640)
-      const [interpreter, ...flags] = run.interpreter ?? ['/bin/sh', '-c']
+      const [interpreter = '/bin/sh', ...flags] = run.interpreter ?? ['/bin/sh', '-c']
       child = spawn(interpreter, [...flags, command], {
         cwd,
         env: environmentWith(env, run.isolated),

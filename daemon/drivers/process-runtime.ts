@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { FleetError } from '../../protocol/index.ts'
 import { type Account, DEFAULT_USER, findAccount, isRoot, releaseAccount } from './accounts.ts'
@@ -5,6 +6,12 @@ import type { Shell } from './command.ts'
 import type { Instance, Runtime, RuntimeInit } from './runtime.ts'
 import { assertReachable, handOverPrivateFiles, openPaths, prepareData } from './slot-access.ts'
 import type { Workload } from './workload.ts'
+
+const SETPRIV = '/usr/bin/setpriv'
+
+/** What goes before a release's command so that setuid files give it nothing. A container could have left one in FLEET_DATA. */
+const confinement = ({ fromRelease }: Instance, account: Account | undefined): string[] =>
+  fromRelease && account !== undefined && existsSync(SETPRIV) ? [SETPRIV, '--no-new-privs', '--'] : []
 
 /** Runs the program in the slot directly. Only a root daemon can run it as another user. */
 export function createProcessRuntime({ layer, host }: RuntimeInit): Runtime {
@@ -25,7 +32,13 @@ export function createProcessRuntime({ layer, host }: RuntimeInit): Runtime {
       // Root can write to a sealed slot, and Python would cache its bytecode there, which is drift.
       ...((account?.uid ?? process.geteuid?.()) === 0 ? { PYTHONDONTWRITEBYTECODE: '1' } : {}),
     }
-    return { cwd: instance.slot, env: { ...defaults, ...instance.env }, isolated, account }
+    return {
+      cwd: instance.slot,
+      env: { ...defaults, ...instance.env },
+      isolated,
+      account,
+      interpreter: [...confinement(instance, account), '/bin/sh', '-c'],
+    }
   }
 
   return {
@@ -41,13 +54,14 @@ export function createProcessRuntime({ layer, host }: RuntimeInit): Runtime {
     },
     async invocation(instance) {
       const { command = [], writable, drift } = instance.run
-      const { cwd: _, ...context } = await shell(instance)
+      const { cwd: _cwd, interpreter: _interpreter, ...context } = await shell(instance)
       await openPaths(instance.slot, { writable, ignored: drift.ignore }, context.account)
       // A full disk must not keep down a program that may not need the directory.
       await prepareData(data, context.account).catch((error: NodeJS.ErrnoException) => {
         if (error.code !== 'ENOSPC') throw error
       })
-      return { ...context, command: typeof command === 'string' ? ['/bin/sh', '-c', command] : command }
+      const argv = typeof command === 'string' ? ['/bin/sh', '-c', command] : command
+      return { ...context, command: [...confinement(instance, context.account), ...argv] }
     },
     shell,
     stopped: async () => undefined,

@@ -106,8 +106,11 @@ function flipOptions({ bound, plan }: Readonly<Standing>, layer: string): FlipOp
   }
 }
 
-/** The hooks of a release can only be fixed by another release, which they would block. A forced plan overrides them. */
+/**
+ * The hooks of a release can only be fixed by another release, which they would block. So a failing hook is ignored when the
+ * plan is forced, or when the program is down anyway.
+ */
 export function forced(hook: HookAnswer, driver: Driver, { plan }: Readonly<Standing>): HookAnswer {
-  const isOverridden = hook.answer === 'failed' && plan?.body.force === true && driver.settings().fromRelease
-  return isOverridden ? { ...hook, answer: 'ok' } : hook
+  if (hook.answer !== 'failed' || !driver.settings().fromRelease) return hook
+  return plan?.body.force === true || driver.health().health === 'failing' ? { ...hook, answer: 'ok' } : hook
 }

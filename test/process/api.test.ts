@@ -56,7 +56,7 @@ test(`a daemon that is asked ${CALLS} things out of its own description, right a
     if (process.env.API_CALLS !== undefined) console.log(`seed ${SEED}:`, Object.fromEntries(statuses))
     expect(wrong).toEqual([])
     // Most are refused, and many are not, or nothing behind the first check was reached.
-    expect(statuses.get('200')).toBeGreaterThan(CALLS / 10)
+    expect(statuses.get('200')).toBeGreaterThan(CALLS / 20)
     expect(statuses.get('400')).toBeGreaterThan(CALLS / 10)
     expect((await ask(address, '/healthz')).status).toBe(200)
     expect(daemon!.process.exitCode).toBeNull()

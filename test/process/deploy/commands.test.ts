@@ -153,7 +153,7 @@ test.skipIf(lacks('a program of another user'))('a program is not the daemon', L
   chmodSync(join(app.directory, 'tls.key'), 0o600)
   const daemon = hosts[0].dir
   const survey = `{
-    id -un; cat tls.key; echo; stat -c %a tls.key; echo "token: $TOKEN_OF_THE_DAEMON"
+    id -un; cat tls.key; echo; stat -c %a tls.key; echo "token: $TOKEN_OF_THE_DAEMON"; grep NoNewPrivs /proc/self/status
     for name in node.key state/epoch db/CURRENT api.sock fleetd.pid audit packs events evidence layers/confined/settings.json
     do test -r ${daemon}/$name -o -w ${daemon}/$name && echo "open: $name"; done
     touch server.js new 2>/dev/null && echo "the slot is writable"
@@ -167,7 +167,7 @@ test.skipIf(lacks('a program of another user'))('a program is not the daemon', L
   expectExit(await app.deploy('up', { run }), 0)
   for (const who of ['program', 'check'])
     expect(readFileSync(join(daemon, 'data/confined', who), 'utf8')).toBe(
-      'nobody\nprivate\n400\ntoken: \nscratch works\n',
+      'nobody\nprivate\n400\ntoken: \nNoNewPrivs:\t1\nscratch works\n',
     )
 })
 

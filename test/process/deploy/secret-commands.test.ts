@@ -37,14 +37,17 @@ test('an extra host stays admitted until it is dropped, and rm deletes every ver
   expect(secret(['rm', 'A'])).toMatchObject({ status: 1, stderr: expect.stringContaining('has no secret A') })
 })
 
-test.each([[['A', 'hunter2!']], [['A=hunter2!']], [['hunter2!']], [['A', '--from-file', 'hunter2!']]])(
-  'set %j is refused without repeating the value',
-  args => {
-    const { status, stdout, stderr } = secret(['set', ...args], 'unused')
-    expect(status).toBe(2)
-    expect(stdout + stderr).not.toContain('hunter2')
-  },
-)
+test.each([
+  [['A', 'hunter2!']],
+  [['A=hunter2!']],
+  [['hunter2!']],
+  [['A', '--value=hunter2!']],
+  [['A', '--from-file', 'hunter2!']],
+])('set %j is refused without repeating the value', args => {
+  const { status, stdout, stderr } = secret(['set', ...args], 'unused')
+  expect(status).toBe(2)
+  expect(stdout + stderr).not.toContain('hunter2')
+})
 
 test('a terminal does not show what is typed, and takes all lines of a paste', async () => {
   const pty = openPty([process.execPath, ...commandLine(), 'set', 'KEY'].join(' '))

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { readFileSync } from 'node:fs'
+import { chmodSync, readFileSync, realpathSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { bundleDaemon } from '../../../build.mjs'
@@ -141,6 +141,21 @@ test('no value is anywhere it should not be, also after a broken release has pri
   const isProgramOutput = (place: string): boolean => /^(founder|invited)\/layers\/shop\/[^/]*log[^/]*$/.test(place)
   expect(found.filter(place => !stored.includes(place) && !isProgramOutput(place))).toEqual([])
   expect(heldByStrangers(VALUES, [outsider, claimer])).toEqual([])
+})
+
+test('evidence of drift leaves out a file that holds a value', SLOW, async () => {
+  const slot = realpathSync(`/proc/${await bodyAt(1, port, '/pid')}/cwd`)
+  chmodSync(slot, 0o755)
+  writeFiles(slot, { 'generated.conf': `token = ${VALUES[0]}` })
+  await invited.ctl('drift', '--scan')
+  const { digest } = await eventually('evidence of the drift', async () => {
+    const { evidence } = await outsider.json<{ evidence: { digest: string; cause: string }[] }>('evidence', 'list')
+    return evidence.find(({ cause }) => cause === 'marked')
+  })
+  const places = await apiAnswers(outsider, { digest: [digest] })
+  expect(placesWith(['generated.conf'], places)).toContain(`outsider /v1/evidence/${digest}`)
+  expect(placesWith(VALUES, places)).toEqual([])
+  await eventually('the repair', async () => realpathSync(`/proc/${await bodyAt(1, port, '/pid')}/cwd`) !== slot)
 })
 
 test('a host that joins later gets the release and every version with no operator', SLOW, async () => {
