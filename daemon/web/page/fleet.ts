@@ -41,7 +41,7 @@ export const CONDITION_WORDS: Readonly<Record<Condition, string>> = {
 }
 
 /** In these a layer is voluntarily down, or about to be. */
-const CHANGING: readonly LayerState[] = ['draining', 'starting', 'verifying', 'reverting']
+export const CHANGING: readonly LayerState[] = ['draining', 'starting', 'verifying', 'reverting']
 
 export function conditionOf({ status, health, drained, layers }: MemberView): Condition {
   if (status === 'failed' || status === 'overdue') return 'failed'

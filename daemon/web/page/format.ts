@@ -66,3 +66,13 @@ export function stampOf(at: number): string {
 
 /** Keys that signed something, told apart by their first digits. */
 export const keysOf = (by: string): string => by.replaceAll(/\b([0-9a-f]{12})[0-9a-f]{52}\b/g, '$1')
+
+// biome-ignore lint/suspicious/noControlCharactersInRegex: these are what it removes
+const TERMINAL_STYLE = /\u001b\[[0-9;?]*[A-Za-z]|\r(?=\n|$)/g
+const UNPRINTABLE = /(?![\n\t])[\p{Cc}\p{Bidi_Control}]/gu
+
+/** A program's output as plain text: colours are dropped, and characters that would hide or reorder text are escaped. */
+export const printable = (output: string): string =>
+  output
+    .replaceAll(TERMINAL_STYLE, '')
+    .replaceAll(UNPRINTABLE, char => `\\u${char.charCodeAt(0).toString(16).padStart(4, '0')}`)

@@ -5,6 +5,7 @@ import type { Fleet } from './fleet.ts'
 import { short } from './format.ts'
 import { type Connection, useAnswer, useFleet } from './live.ts'
 import { parseRoute, type Route } from './route.ts'
+import { App, AppsView } from './views/apps.tsx'
 import { Audit } from './views/audit.tsx'
 import { DivergenceView } from './views/divergence.tsx'
 import { Events } from './views/events.tsx'
@@ -16,6 +17,7 @@ import { Rollout, Rollouts } from './views/rollouts.tsx'
 
 const PLACES = [
   { view: 'fleet', also: 'fleet', link: '#/', word: 'Fleet' },
+  { view: 'apps', also: 'app', link: '#/apps', word: 'Apps' },
   { view: 'members', also: 'member', link: '#/members', word: 'Members' },
   { view: 'rollouts', also: 'rollout', link: '#/rollouts', word: 'Rollouts' },
   { view: 'images', also: 'image', link: '#/images', word: 'Images' },
@@ -103,12 +105,16 @@ function View({ route, fleet, info }: { route: Route; fleet: Fleet; info: Info |
   switch (route.view) {
     case 'fleet':
       return <Overview fleet={fleet} />
+    case 'apps':
+      return <AppsView fleet={fleet} />
+    case 'app':
+      return <App key={`${route.group}/${route.name}`} fleet={fleet} group={route.group} name={route.name} />
     case 'members':
       return <MembersView fleet={fleet} filter={route.filter} />
     case 'member':
       return <Member key={route.name} fleet={fleet} info={info} id={route.name} />
     case 'rollouts':
-      return <Rollouts />
+      return <Rollouts fleet={fleet} />
     case 'rollout':
       return <Rollout key={route.name} fleet={fleet} group={route.name} />
     case 'images':

@@ -2,6 +2,7 @@ import type { ComponentChildren } from 'preact'
 import type { RolloutPhase } from '../../../protocol/index.ts'
 import { CONDITION_WORDS, CONDITIONS, type Condition } from './fleet.ts'
 import { numberOf } from './format.ts'
+import { type LayerHealth, LOOKS, type Part } from './health.ts'
 import type { Answer } from './live.ts'
 import { membersLink } from './route.ts'
 import type { Counts } from './summary.ts'
@@ -80,10 +81,44 @@ export function Phase({ phase }: { phase: RolloutPhase }) {
 export const isUnderWay = (phase: RolloutPhase): boolean =>
   phase === 'canary' || phase === 'rolling' || phase === 'soaking' || phase === 'paused' || phase === 'reversing'
 
-export interface Part {
-  readonly kind: 'ok' | 'busy' | 'bad' | 'rest'
-  readonly count: number
-  readonly word: string
+export function Swatch({ kind }: { kind: Part['kind'] }) {
+  return <span class={`swatch ${kind}`} />
+}
+
+export function HealthWord({ health }: { health: LayerHealth }) {
+  return (
+    <span>
+      <Swatch kind={LOOKS[health].kind} /> {LOOKS[health].word}
+    </span>
+  )
+}
+
+/** The parts of a bar in words. */
+export function Legend({ parts }: { parts: readonly Part[] }) {
+  return (
+    <ul class="legend">
+      {parts.map(({ kind, count, word }) => (
+        <li key={word}>
+          <Swatch kind={kind} /> <b>{numberOf(count)}</b> {word}
+        </li>
+      ))}
+    </ul>
+  )
+}
+
+/** An image's share of a layer's hosts, by their health. Anything but healthy is also spelled out. */
+export function HealthBar({ parts, label }: { parts: readonly Part[]; label: string }) {
+  const notable = parts.filter(({ kind }) => kind !== 'ok' && kind !== 'rest')
+  return (
+    <>
+      <Bar label={label} parts={parts} />
+      {notable.length > 0 && (
+        <small class={notable.some(({ kind }) => kind === 'bad') ? 'problem' : 'quiet'} aria-hidden="true">
+          {notable.map(({ count, word }) => `${numberOf(count)} ${word}`).join(', ')}
+        </small>
+      )}
+    </>
+  )
 }
 
 /** Parts of a whole side by side; the words say the same. */

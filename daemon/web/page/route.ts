@@ -2,15 +2,16 @@ import { EVERYBODY, type Filter } from './fleet.ts'
 
 /** Which part of the page is shown; kept behind the `#` of its address, so that it can be linked to and gone back from. */
 export type Route =
-  | { readonly view: 'fleet' | 'rollouts' | 'images' | 'divergence' | 'events' }
+  | { readonly view: 'fleet' | 'apps' | 'rollouts' | 'images' | 'divergence' | 'events' }
   | { readonly view: 'members'; readonly filter: Filter }
   | { readonly view: 'member' | 'rollout' | 'image'; readonly name: string }
+  | { readonly view: 'app'; readonly group: string; readonly name: string }
   /** `node` is empty for this daemon's own. */
   | { readonly view: 'audit'; readonly node: string }
 
 export function parseRoute(hash: string): Route {
   const [path = '', query = ''] = hash.replace(/^#\/?/, '').split('?') as [string, string?]
-  const [view, encoded = ''] = path.split('/') as [string, string?]
+  const [view, encoded = '', inner = ''] = path.split('/') as [string, string?, string?]
   const name = decoded(encoded)
   switch (view) {
     case 'members': {
@@ -19,6 +20,10 @@ export function parseRoute(hash: string): Route {
       const part = (key: keyof Filter): string => given.get(key) ?? EVERYBODY[key]
       const filter = { text: part('text'), condition: part('condition'), zone: part('zone'), group: part('group') }
       return { view, filter }
+    }
+    case 'apps': {
+      const app = decoded(inner)
+      return name === '' || app === '' ? { view } : { view: 'app', group: name, name: app }
     }
     case 'rollouts':
       return name === '' ? { view } : { view: 'rollout', name }
@@ -41,6 +46,8 @@ export function membersLink(filter: Partial<Filter> = {}): string {
 }
 
 export const memberLink = (id: string): string => `#/members/${encodeURIComponent(id)}`
+export const appLink = (group: string, app: string): string =>
+  `#/apps/${encodeURIComponent(group)}/${encodeURIComponent(app)}`
 export const rolloutLink = (group: string): string => `#/rollouts/${encodeURIComponent(group)}`
 export const auditLink = (id: string): string => `#/audit/${encodeURIComponent(id)}`
 export const imageLink = (digest: string): string => `#/images/${encodeURIComponent(digest)}`

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { createMemberChanges, inParts } from '../../../daemon/member-changes.ts'
 import { conditionOf, createFleetReader, EVERYBODY, select } from '../../../daemon/web/page/fleet.ts'
 import { addressOf, ageOf, bytesOf, numberOf, payloadOf } from '../../../daemon/web/page/format.ts'
-import { membersLink, parseRoute } from '../../../daemon/web/page/route.ts'
+import { appLink, membersLink, parseRoute } from '../../../daemon/web/page/route.ts'
 import { countsOf, divergenceOf, fetchingOf, mapOf } from '../../../daemon/web/page/summary.ts'
 import type { MembersChange, NodeId } from '../../../protocol/index.ts'
 import { member } from '../api/fake/index.ts'
@@ -124,6 +124,8 @@ test('a link leads back to what it was made from, and nonsense to the fleet', ()
   expect(parseRoute(membersLink(filter))).toEqual({ view: 'members', filter })
   expect(parseRoute('#/members/%E0%A4%A')).toEqual({ view: 'members', filter: EVERYBODY })
   expect(parseRoute('#/rollouts/web')).toEqual({ view: 'rollout', name: 'web' })
+  expect(parseRoute(appLink('web', 'shop'))).toEqual({ view: 'app', group: 'web', name: 'shop' })
+  expect(parseRoute('#/apps/web')).toEqual({ view: 'apps' })
   expect(parseRoute('#/nothing')).toEqual({ view: 'fleet' })
 })
 

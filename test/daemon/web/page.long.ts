@@ -8,6 +8,8 @@ import { DESK, PHONE, type Served, seriousIn, servePage, showFleet, startBrowser
 
 const PARTS = [
   '',
+  '#/apps',
+  '#/apps/web/app',
   '#/members',
   '#/members/MEMBER',
   '#/rollouts',

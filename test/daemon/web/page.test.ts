@@ -12,6 +12,7 @@ import {
   toDocument,
 } from '../../../protocol/index.ts'
 import { describeInBrowser } from './in-browser.ts'
+import { HOSTILE_LINE_SHOWN } from './simulated-apps.ts'
 import { DESK, type Served, seriousIn, servePage, showFleet, startBrowser, watchFor } from './support.ts'
 
 describeInBrowser('the page in a browser', () => {
@@ -94,21 +95,61 @@ describeInBrowser('the page in a browser', () => {
       await page.getByText('rolling').waitFor()
       expect(await page.locator('table').first().textContent()).toMatch(/replace.*41/s)
       const { ok } = served.fake.status
-      expect(await bar.getAttribute('aria-label')).toContain(`${ok} on it`)
+      // Three hosts that passed have failed since.
+      expect(await bar.getAttribute('aria-label')).toContain(`${ok - 3} on it, 3 unhealthy now`)
+      await page.locator('.hosts li', { hasText: 'checking' }).waitFor()
+      await page.locator('.hosts li', { hasText: 'waiting for a permit' }).first().waitFor()
       const push = async (change: Partial<RolloutStatusView>): Promise<void> => {
         served.fake.push(change)
         await page.clock.runFor(1_000)
       }
       await push({ ok: ok + 1, failed: 2, phase: 'paused', permits: [], reason: '2 of 2 failures that are allowed' })
       await page.getByText('2 of 2 failures that are allowed').waitFor()
-      expect(await bar.getAttribute('aria-label')).toMatch(new RegExp(`${ok + 1} on it, 2 failed`))
+      expect(await bar.getAttribute('aria-label')).toMatch(new RegExp(`${ok - 2} on it, 3 unhealthy now, 2 failed`))
       await page.getByText('Nobody holds one').waitFor()
+      const failed = page.locator('.hosts li', { hasText: 'check http: 500 from /healthz' }).first()
+      expect(await failed.locator('pre').textContent()).toBe(`connecting to db\n${HOSTILE_LINE_SHOWN}`)
       await push({ phase: 'reversing', reason: 'undone: it failed on web-21' })
       await page.getByText('being undone').waitFor()
       await push({ phase: 'rolled-back' })
       await page.locator('.phase.rolled-back').waitFor()
+      expect(await bar.locator('.ok').count()).toBe(0)
       await page.getByRole('heading', { name: 'Ledger' }).waitFor()
     }))
+
+  test('the apps are listed with each unhealthy host and its reason', () =>
+    visit('#/apps', async page => {
+      const card = page.locator('.card', { hasText: 'app in edge' })
+      expect(await card.locator('.hosts li').first().textContent()).toMatch(/edge-22 failing.*connection refused/)
+      expect(await card.getByRole('img').getAttribute('aria-label')).toMatch(/healthy, .*3 failing/)
+    }))
+
+  test("an app's logs are shown as text, from all hosts or from one", () =>
+    visit('#/apps/web/app', async page => {
+      const output = page.getByRole('region', { name: 'Output of app' })
+      await output.getByText('web-21 did not answer').waitFor()
+      expect(await output.textContent()).toContain(`web-0 ${HOSTILE_LINE_SHOWN}`)
+      expect(await output.locator('img').count()).toBe(0)
+      await page.getByLabel('Host').selectOption({ label: 'web-9' })
+      await output.getByText('web-9 listening').waitFor()
+      expect(await output.textContent()).not.toContain('web-0')
+    }))
+
+  test.each(['', '#/divergence'])('at "%s" an image that fails its checks is not all green', hash =>
+    visit(hash, async page => {
+      const members = served.fake.members
+      served.fake.members = members.map(each => ({
+        ...each,
+        layers: each.layers.map(layer => (layer.version === 'shop:v2' ? { ...layer, health: 'failing' } : layer)),
+      }))
+      const bar = page.getByRole('img', { name: /^shop:v2:/ })
+      await bar.waitFor()
+      served.fake.push({})
+      await page.getByRole('img', { name: /^shop:v2: \d\d+ failing/ }).waitFor()
+      expect(await bar.locator('.ok').count()).toBe(0)
+      served.fake.members = members
+    }),
+  )
 
   test('what changes among the members is shown without asking again', () =>
     visit('#/members', async page => {
@@ -199,7 +240,7 @@ describeInBrowser('the page in a browser', () => {
       await page.getByRole('cell', { name: '3 bytes' }).waitFor()
     }))
 
-  test.each(['', '#/members', '#/rollouts/web'])(
+  test.each(['', '#/apps', '#/apps/web/app', '#/members', '#/rollouts/web'])(
     'at "%s" axe finds nothing serious, and on a phone nothing is too wide',
     hash =>
       visit(hash, async page => {

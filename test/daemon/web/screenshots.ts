@@ -16,7 +16,7 @@ async function shoot(file: string, hash: string, count: number, options: Browser
   await page.locator('h1').waitFor()
   await page.waitForLoadState('load')
   await page
-    .locator(hash === '#/members' ? '.row' : '.bar, .card')
+    .locator(hash === '#/members' ? '.row' : hash.includes('web') ? '.hosts' : '.bar, .card')
     .first()
     .waitFor()
   await page.screenshot({ path: `docs/page/${file}.png` })
@@ -25,6 +25,7 @@ async function shoot(file: string, hash: string, count: number, options: Browser
 
 await shoot('fleet-of-5', '', 5, DESK)
 await shoot('fleet-of-5000-dark', '', 5_000, { viewport: { width: 1000, height: 900 }, colorScheme: 'dark' })
+await shoot('apps', '#/apps', 60, DESK)
 await shoot('rollout', '#/rollouts/web', 60, DESK)
 await shoot('divergence', '#/divergence', 60, DESK)
 await shoot('members-phone', '#/members', 120, PHONE)

@@ -1,8 +1,9 @@
 import type { Divergence, Hotfixes } from '../../../../protocol/index.ts'
 import type { Fleet } from '../fleet.ts'
 import { ageOf, numberOf, plural, short } from '../format.ts'
+import { healthParts, healthsOn, type Part } from '../health.ts'
 import { useAnswer, useNow } from '../live.ts'
-import { Answered, Bar, Section } from '../parts.tsx'
+import { Answered, HealthBar, Section } from '../parts.tsx'
 import { imageLink, memberLink, membersLink } from '../route.ts'
 
 type Layer = Divergence['layers'][number]
@@ -24,7 +25,7 @@ export function DivergenceView({ fleet }: { fleet: Fleet }) {
               </p>
             ))}
             {layers.map(layer => (
-              <LayerDivergence key={`${layer.group} ${layer.layer}`} {...layer} />
+              <LayerDivergence key={`${layer.group} ${layer.layer}`} fleet={fleet} {...layer} />
             ))}
           </>
         )}
@@ -47,10 +48,18 @@ function inOneSentence(layers: readonly Layer[]): string {
   return `${plural(astray, 'member')} ${astray === 1 ? 'runs' : 'run'} something else than the last rollout brought.`
 }
 
-function LayerDivergence({ group, layer, wanted, running, stragglers }: Layer) {
+function LayerDivergence({ fleet, group, layer, wanted, running, stragglers }: Layer & { fleet: Fleet }) {
   const now = useNow()
   const nodes = running.reduce((sum, each) => sum + each.nodes, 0)
   const aged = (since: number | null): string => (since === null ? '' : ageOf(now - since))
+  const partsOf = (digest: string | null): Part[] => {
+    const isWanted = digest === (wanted?.digest ?? digest)
+    const healths = [...healthsOn(fleet, { digest, layer, group }).values()]
+    return healthParts(
+      healths.map(health => (health === 'healthy' && !isWanted ? 'other' : health)),
+      nodes,
+    )
+  }
   return (
     <Section title={`${group}, layer ${layer}`}>
       <p class="quiet">
@@ -82,13 +91,7 @@ function LayerDivergence({ group, layer, wanted, running, stragglers }: Layer) {
                 {digest === null ? 'nothing yet' : <a href={imageLink(digest)}>{version ?? short(digest)}</a>}
               </th>
               <td>
-                <Bar
-                  label={version ?? 'nothing yet'}
-                  parts={[
-                    { kind: digest === (wanted?.digest ?? digest) ? 'ok' : 'busy', count, word: 'run it' },
-                    { kind: 'rest', count: nodes - count, word: 'do not' },
-                  ]}
-                />
+                <HealthBar label={version ?? 'nothing yet'} parts={partsOf(digest)} />
               </td>
               <td class="number">{numberOf(count)}</td>
               <td class="number">{aged(since) && `${aged(since)} ago`}</td>

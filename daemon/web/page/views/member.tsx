@@ -1,9 +1,10 @@
 import type { Explanation, Info, MemberView, Rtt } from '../../../../protocol/index.ts'
 import { CONDITION_WORDS, conditionOf, type Fleet } from '../fleet.ts'
 import { addressOf, ageOf, short } from '../format.ts'
+import { layerHealthOf } from '../health.ts'
 import { useAnswer, useNow } from '../live.ts'
-import { Answered, Mark, Progress, Section } from '../parts.tsx'
-import { imageLink, membersLink, rolloutLink } from '../route.ts'
+import { Answered, HealthWord, Mark, Progress, Section } from '../parts.tsx'
+import { appLink, imageLink, membersLink, rolloutLink } from '../route.ts'
 import { Kept } from './kept.tsx'
 import { Promises } from './promises.tsx'
 
@@ -45,19 +46,26 @@ function Known({ member, self }: { member: MemberView; self: boolean }) {
                 <th scope="col">Layer</th>
                 <th scope="col">Runs</th>
                 <th scope="col">State</th>
+                <th scope="col">Health</th>
               </tr>
             </thead>
             <tbody>
-              {member.layers.map(({ layer, digest, version, state, progress }) => (
+              {member.layers.map(({ layer, digest, version, state, progress, settingsChanged }, at) => (
                 <tr key={layer}>
-                  <th scope="row">{layer}</th>
+                  <th scope="row">
+                    <a href={appLink(member.group, layer)}>{layer}</a>
+                  </th>
                   <td>
                     {digest === null ? 'nothing yet' : <a href={imageLink(digest)}>{version ?? short(digest)}</a>}{' '}
                     <code class="wide">{digest === null ? '' : short(digest)}</code>
                   </td>
                   <td>
                     {state}
+                    {settingsChanged === true && ', run settings changed'}
                     {state === 'fetching' && <Progress part={progress} label={`Fetching for layer ${layer}`} />}
+                  </td>
+                  <td>
+                    <HealthWord health={layerHealthOf(member, member.layers[at])} />
                   </td>
                 </tr>
               ))}

@@ -2,9 +2,10 @@ import { useMemo } from 'preact/hooks'
 import type { RolloutList } from '../../../../protocol/index.ts'
 import { conditionOf, EVERYBODY, type Fleet, select, TROUBLE } from '../fleet.ts'
 import { numberOf, percent, plural, short } from '../format.ts'
+import { healthParts, healthsOn } from '../health.ts'
 import { useAnswer } from '../live.ts'
 import { FleetMapView } from '../map.tsx'
-import { Bar, isUnderWay, Mark, Section, Tally } from '../parts.tsx'
+import { HealthBar, isUnderWay, Mark, Section, Tally } from '../parts.tsx'
 import { imageLink, memberLink, membersLink } from '../route.ts'
 import { countsOf, divergenceOf } from '../summary.ts'
 import { Tainted } from './divergence.tsx'
@@ -34,7 +35,7 @@ export function Overview({ fleet }: { fleet: Fleet }) {
         <Section title="Under way">
           <ul class="cards">
             {underWay.map(status => (
-              <RolloutLine key={status.group} status={status} />
+              <RolloutLine key={status.group} fleet={fleet} status={status} />
             ))}
           </ul>
         </Section>
@@ -97,12 +98,9 @@ function Layers({ fleet }: { fleet: Fleet }) {
                     <code class="wide">{digest === null ? '' : short(digest)}</code>
                   </th>
                   <td class="grow">
-                    <Bar
+                    <HealthBar
                       label={version}
-                      parts={[
-                        { kind: 'ok', count, word: 'run it' },
-                        { kind: 'rest', count: members - count, word: 'do not' },
-                      ]}
+                      parts={healthParts([...healthsOn(fleet, { digest, layer }).values()], members)}
                     />
                   </td>
                   <td class="number">{numberOf(count)}</td>

@@ -1,19 +1,27 @@
 import { useMemo } from 'preact/hooks'
-import type { LedgerView, RolloutHistory, RolloutList, RolloutStatusView } from '../../../../protocol/index.ts'
+import type {
+  LedgerView,
+  RolloutHistory,
+  RolloutHost,
+  RolloutList,
+  RolloutStatusView,
+} from '../../../../protocol/index.ts'
 import { EVERYBODY, type Fleet, select } from '../fleet.ts'
 import { ageOf, numberOf, percent, plural, short, shortId } from '../format.ts'
+import { healthsOn, isUnhealthy, type LayerHealth, type Part } from '../health.ts'
 import { useAnswer, useNow } from '../live.ts'
-import { Answered, Bar, type Part, Phase, Progress, Section } from '../parts.tsx'
+import { Answered, Bar, isUnderWay, Legend, Phase, Progress, Section } from '../parts.tsx'
 import { imageLink, memberLink, rolloutLink } from '../route.ts'
 import { fetchingOf } from '../summary.ts'
 import { HandIn } from './hand-in.tsx'
 import { Why } from './member.tsx'
 import { MemberList } from './members.tsx'
+import { RolloutHosts } from './rollout-hosts.tsx'
 
 /** Of so many members it is asked why they wait. */
 const ASKED = 3
 
-export function Rollouts() {
+export function Rollouts({ fleet }: { fleet: Fleet }) {
   const answer = useAnswer<RolloutList>('v1/rollouts', 2_000)
   return (
     <>
@@ -27,7 +35,7 @@ export function Rollouts() {
           ) : (
             <ul class="cards">
               {rollouts.map(status => (
-                <RolloutLine key={status.group} status={status} />
+                <RolloutLine key={status.group} fleet={fleet} status={status} />
               ))}
             </ul>
           )
@@ -39,8 +47,9 @@ export function Rollouts() {
 }
 
 /** A rollout in three lines. */
-export function RolloutLine({ status }: { status: RolloutStatusView }) {
+export function RolloutLine({ fleet, status }: { fleet: Fleet; status: RolloutStatusView }) {
   const { group, generation, phase, image, ok, total, reason } = status
+  const unhealthy = unhealthyOf(status, [...healthsOf(fleet, status).values()])
   return (
     <li class="card">
       <div class="between">
@@ -51,21 +60,38 @@ export function RolloutLine({ status }: { status: RolloutStatusView }) {
           <Phase phase={phase} /> <span class="quiet">generation {generation}</span>
         </span>
       </div>
-      <Bar label={`Rollout of group ${group}`} parts={partsOf(status)} />
+      <Bar label={`Rollout of group ${group}`} parts={partsOf(status, unhealthy)} />
       <p class="quiet">
-        {numberOf(ok)} of {numberOf(total)} ({percent(ok, total)}){reason !== '' && ` · ${reason}`}
+        {numberOf(ok)} of {numberOf(total)} ({percent(ok, total)})
+        {unhealthy > 0 && <span class="problem"> · {numberOf(unhealthy)} unhealthy now</span>}
+        {reason !== '' && ` · ${reason}`}
       </p>
     </li>
   )
 }
 
-function partsOf({ ok, failed, pending, permits }: RolloutStatusView): Part[] {
+const isUndone = ({ phase }: RolloutStatusView): boolean => phase === 'reversing' || phase === 'rolled-back'
+
+const healthsOf = (fleet: Fleet, { image, group }: RolloutStatusView): Map<string, LayerHealth> =>
+  image === null ? new Map() : healthsOn(fleet, { digest: image.digest, group })
+
+const unhealthyOf = ({ ok }: { readonly ok: number }, healths: readonly (LayerHealth | undefined)[]): number =>
+  Math.min(ok, healths.filter(health => health !== undefined && isUnhealthy(health)).length)
+
+/** The ledger counts a host that passed its checks once. It stays green only while it passes and the rollout stands. */
+const passedParts = (status: RolloutStatusView, ok: number, unhealthy: number): Part[] => [
+  { count: ok - unhealthy, ...(isUndone(status) ? { kind: 'unsure', word: 'had it' } : { kind: 'ok', word: 'on it' }) },
+  ...(unhealthy > 0 ? [{ kind: 'bad', count: unhealthy, word: 'unhealthy now' } as const] : []),
+]
+
+function partsOf(status: RolloutStatusView, unhealthy: number): Part[] {
+  const { ok, failed, pending, permits, phase } = status
   const holding = Math.min(permits.length, pending)
   return [
-    { kind: 'ok', count: ok, word: 'on it' },
+    ...passedParts(status, ok, unhealthy),
     { kind: 'busy', count: holding, word: 'being replaced' },
     { kind: 'bad', count: failed, word: 'failed' },
-    { kind: 'rest', count: pending - holding, word: 'to go' },
+    { kind: 'rest', count: pending - holding, word: isUnderWay(phase) ? 'to go' : 'not replaced' },
   ]
 }
 
@@ -77,7 +103,7 @@ export function Rollout({ fleet, group }: { fleet: Fleet; group: string }) {
   return (
     <>
       <h1>Rollout of {group}</h1>
-      <Answered answer={answer}>{status => <Status status={status} />}</Answered>
+      <Answered answer={answer}>{status => <Status fleet={fleet} status={status} />}</Answered>
       {fetching !== undefined && (
         <Section title="Fetching">
           <p>
@@ -97,11 +123,21 @@ export function Rollout({ fleet, group }: { fleet: Fleet; group: string }) {
   )
 }
 
-function Status({ status }: { status: RolloutStatusView }) {
+/** The hosts of the plan, in its order. */
+function useRolloutHosts({ group, generation, phase }: RolloutStatusView): readonly RolloutHost[] {
+  const path = `v1/rollouts/${encodeURIComponent(group)}/hosts`
+  const answer = useAnswer<{ generation: number; hosts: RolloutHost[] }>(path, isUnderWay(phase) ? 1_000 : 3_000)
+  return answer.state === 'answered' && answer.value.generation === generation ? answer.value.hosts : []
+}
+
+function Status({ fleet, status }: { fleet: Fleet; status: RolloutStatusView }) {
   const now = useNow()
+  const hosts = useRolloutHosts(status)
   if (status.phase === 'idle') return <p class="quiet">This group has had no rollout yet.</p>
   const { image, generation, phase, reason, permits } = status
-  const waves: readonly Wave[] = status.waves
+  const healths = healthsOf(fleet, status)
+  const parts = partsOf(status, unhealthyOf(status, [...healths.values()]))
+  const passed = hosts.map(({ node, outcome }) => (outcome === 'ok' ? healths.get(node) : undefined))
   return (
     <>
       <p>
@@ -110,15 +146,10 @@ function Status({ status }: { status: RolloutStatusView }) {
         <span class="quiet">generation {generation}</span>
       </p>
       {reason !== '' && <p class="why">{reason}</p>}
-      <Bar label="Progress" parts={partsOf(status)} />
-      <ul class="legend">
-        {partsOf(status).map(({ kind, count, word }) => (
-          <li key={word}>
-            <span class={`swatch ${kind}`} /> <b>{numberOf(count)}</b> {word}
-          </li>
-        ))}
-      </ul>
-      {waves.length > 0 && <Waves waves={waves} now={now} />}
+      <Bar label="Progress" parts={parts} />
+      <Legend parts={parts} />
+      {status.waves.length > 0 && <Waves status={status} passed={passed} />}
+      <RolloutHosts hosts={hosts} healths={healths} isOver={!isUnderWay(phase)} isUndone={isUndone(status)} />
       <Section title="Permits">
         {permits.length === 0 ? (
           <p class="quiet">Nobody holds one: nobody is down for this rollout.</p>
@@ -153,15 +184,11 @@ function Status({ status }: { status: RolloutStatusView }) {
   )
 }
 
-interface Wave {
-  readonly nodes: number
-  readonly ok: number
-  readonly failed: number
-  readonly state: string
-  readonly until: number | null
-}
-
-function Waves({ waves, now }: { waves: readonly Wave[]; now: number }) {
+/** `passed` has the present health of each host that passed, in the plan's order. The waves divide that order. */
+function Waves({ status, passed }: { status: RolloutStatusView; passed: readonly (LayerHealth | undefined)[] }) {
+  const now = useNow()
+  const { waves } = status
+  const startOf = (wave: number): number => waves.slice(0, wave).reduce((sum, { nodes }) => sum + nodes, 0)
   return (
     <Section title="Waves">
       <ol class="waves">
@@ -170,7 +197,7 @@ function Waves({ waves, now }: { waves: readonly Wave[]; now: number }) {
             <Bar
               label={`Wave ${at + 1}`}
               parts={[
-                { kind: 'ok', count: ok, word: 'on it' },
+                ...passedParts(status, ok, unhealthyOf({ ok }, passed.slice(startOf(at), startOf(at + 1)))),
                 { kind: 'bad', count: failed, word: 'failed' },
                 { kind: 'rest', count: nodes - ok - failed, word: 'to go' },
               ]}
@@ -224,27 +251,29 @@ function History({ group }: { group: string }) {
       <table class="plain">
         <thead>
           <tr>
-            <th scope="col" class="number">
+            <th scope="col" class="number wide">
               Generation
             </th>
             <th scope="col">Image</th>
             <th scope="col">Ended</th>
-            <th scope="col">Ago</th>
+            <th scope="col" class="wide">
+              Ago
+            </th>
             <th scope="col">Because</th>
           </tr>
         </thead>
         <tbody>
           {earlier.map(({ generation, layer, image, phase, reason, at }) => (
             <tr key={generation}>
-              <td class="number">{generation}</td>
+              <td class="number wide">{generation}</td>
               <th scope="row">
                 <a href={imageLink(image.digest)}>{image.version}</a> <span class="quiet">{layer}</span>
               </th>
               <td>
                 <Phase phase={phase} />
               </td>
-              <td>{ageOf(now - at)}</td>
-              <td>{reason}</td>
+              <td class="wide">{ageOf(now - at)}</td>
+              <td class="payload">{reason}</td>
             </tr>
           ))}
         </tbody>
