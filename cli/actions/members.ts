@@ -76,6 +76,19 @@ const HEALTH: Readonly<Record<MemberView['health'], Tint>> = { passing: 'green',
 const status = ({ status, drained }: MemberView): Cell =>
   drained === null ? { text: status, tint: STATUS[status] } : { text: `${status}, drained`, tint: 'yellow' }
 
+/** A layer whose program is down or fails its checks is not shown as running. */
+function layersOf({ layers, health }: MemberView): Cell {
+  // An older daemon reports only the host's health, which identifies the layer if there is just one.
+  const assumed = layers.length === 1 ? health : undefined
+  const shown = layers.map(each => {
+    if ((each.health ?? assumed) !== 'failing' || each.digest === null) return { text: layer(each), isFailing: false }
+    const text = each.state === 'running' ? layer({ ...each, state: 'failing' }) : `${layer(each)} (failing)`
+    return { text, isFailing: true }
+  })
+  const text = shown.map(each => each.text).join(', ')
+  return shown.some(({ isFailing }) => isFailing) ? { text, tint: 'red' } : { text }
+}
+
 const COLUMNS: readonly Column<MemberView>[] = [
   { head: 'NAME', cell: member => member.name },
   { head: 'STATUS', cell: status },
@@ -84,7 +97,7 @@ const COLUMNS: readonly Column<MemberView>[] = [
   { head: 'ZONE', cell: member => member.zone, spare: true },
   { head: 'GROUP', cell: member => member.group, spare: true },
   { head: 'HEALTH', cell: member => ({ text: member.health, tint: HEALTH[member.health] }) },
-  { head: 'LAYERS', cell: member => member.layers.map(layer).join(', ') },
+  { head: 'LAYERS', cell: layersOf },
   { head: 'RTT', cell: rtt, spare: true },
 ]
 

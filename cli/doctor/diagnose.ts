@@ -1,9 +1,10 @@
 import { HOST } from './host.ts'
 import { NETWORK } from './network.ts'
+import { RELEASES_AND_SETTINGS } from './releases.ts'
 import { ROLLOUTS_AND_IMAGES } from './rollouts.ts'
 import type { Check, Facts, Finding } from './types.ts'
 
-const CHECKS: readonly Check[] = [...NETWORK, ...HOST, ...ROLLOUTS_AND_IMAGES]
+const CHECKS: readonly Check[] = [...NETWORK, ...HOST, ...ROLLOUTS_AND_IMAGES, ...RELEASES_AND_SETTINGS]
 
 /** What one check came to: what it found, or that all is well with it. */
 export interface Checked {

@@ -2,6 +2,7 @@ import pLimit from 'p-limit'
 import { toFleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 import { VERSION } from '../version.ts'
+import { gatherReleases } from './release-facts.ts'
 import type { Facts, LedgerFact } from './types.ts'
 
 /** Ledgers that are read at once: each asks several members. */
@@ -14,7 +15,7 @@ export async function gather({ client }: Context): Promise<Facts> {
   if (info.fleet === null)
     return {
       ...{ fleetctl, info, checkup: await client.call('GET /v1/checkup') },
-      ...{ members: [], rollouts: [], ledgers: [], promises: [] },
+      ...{ members: [], rollouts: [], ledgers: [], promises: [], releases: [] },
     }
   const [{ members }, { rollouts }, { promises }] = await Promise.all([
     client.call('GET /v1/members'),
@@ -30,9 +31,10 @@ export async function gather({ client }: Context): Promise<Facts> {
     }
   }
   const groups = [...new Set(members.filter(({ status }) => status !== 'left').map(({ group }) => group))].sort()
-  const [checkup, ...ledgers] = await Promise.all([
+  const [checkup, releases, ...ledgers] = await Promise.all([
     client.call('GET /v1/checkup'),
+    gatherReleases(client, members),
     ...groups.map(group => atOnce(() => ledgerOf(group))),
   ])
-  return { fleetctl, info, checkup, members, rollouts, ledgers, promises }
+  return { fleetctl, info, checkup, members, rollouts, ledgers, promises, ...releases }
 }

@@ -12,6 +12,20 @@ export interface Facts {
   readonly rollouts: readonly RolloutStatusView[]
   readonly ledgers: readonly LedgerFact[]
   readonly promises: readonly KeptPromise[]
+  /** Empty with an older daemon. */
+  readonly releases: readonly ReleaseFact[]
+  /** Why `releases` could not be read. */
+  readonly releasesError?: string
+}
+
+/** An app whose target is a release. */
+export interface ReleaseFact {
+  readonly app: string
+  readonly group: string
+  readonly isContainer: boolean
+  readonly runsOn: readonly MemberView['id'][]
+  /** Hosts that should run it and cannot, each with its own reason. */
+  readonly refusals: readonly { readonly name: string; readonly reason: string }[]
 }
 
 /** A group's ledger as it was read from a majority of its voters, or why it could not be. */
@@ -47,5 +61,7 @@ export function names(all: readonly string[], most = 5): string {
   const rest = all.length - most
   return rest > 0 ? `${all.slice(0, most).join(', ')} and ${rest} more` : all.join(', ')
 }
+
+export const isReachable = ({ status }: MemberView): boolean => status === 'alive' || status === 'suspect'
 
 export const isAre = (count: number): 'is' | 'are' => (count === 1 ? 'is' : 'are')

@@ -1,4 +1,5 @@
 import { once } from 'node:events'
+import { userInfo } from 'node:os'
 import {
   type Address,
   type Checkup as Found,
@@ -96,6 +97,7 @@ export function createCheckup(init: CheckupInit): Checkup {
       damagedChunks: init.damagedChunks(),
       links: network.links().length,
       twin: init.twin(),
+      user: ownUser(),
       peers: peers.sort((a, b) => (a.name < b.name ? -1 : 1)),
     }
   }
@@ -106,6 +108,16 @@ export function createCheckup(init: CheckupInit): Checkup {
       if (last === undefined || now() - last.at >= ROUND) last = { at: now(), found: examine() }
       return await unlessAborted(last.found, signal)
     },
+  }
+}
+
+function ownUser(): NonNullable<Found['user']> {
+  const uid = process.geteuid!()
+  try {
+    return { uid, name: userInfo().username }
+  } catch {
+    // Containers often run with a uid that has no passwd entry.
+    return { uid, name: `uid ${uid}` }
   }
 }
 

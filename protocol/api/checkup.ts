@@ -38,6 +38,8 @@ export const checkupSchema = z.object({
   links: counter,
   /** When another daemon was last heard to speak with this node's key, and where it said to be: the data directory was copied. */
   twin: z.object({ at: time, addresses: list(address) }).nullable(),
+  /** The user that the daemon runs as. An older daemon does not say. */
+  user: z.object({ uid: counter, name: z.string() }).optional(),
   /** Some of the members, chosen anew each time: of a small fleet all of them. */
   peers: list(peerCheckSchema),
 })

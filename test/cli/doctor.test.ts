@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { bySeverity, diagnose } from '../../cli/doctor/diagnose.ts'
-import type { Facts, LedgerFact } from '../../cli/doctor/types.ts'
+import type { Facts, LedgerFact, ReleaseFact } from '../../cli/doctor/types.ts'
 import { createProgram } from '../../cli/program.ts'
 import type {
   Address,
@@ -42,8 +42,14 @@ function facts(change: Partial<Omit<Facts, 'checkup'>> & { checkup?: Partial<Che
     rollouts: [],
     ledgers: [ledger()],
     promises: [],
+    releases: [],
     ...rest,
-    checkup: { ...fake.checkup, peers: [BETA, GAMMA, DELTA].map(each => peer(each)), ...checkup },
+    checkup: {
+      ...fake.checkup,
+      user: { uid: 0, name: 'root' },
+      peers: [BETA, GAMMA, DELTA].map(each => peer(each)),
+      ...checkup,
+    },
   }
 }
 
@@ -81,6 +87,9 @@ test('a fleet with which all is well has no findings, and every check says what 
     'versions: 0.1.0 everywhere',
     'taints: every slot is its image, as far as it was compared',
     'promises: none are made',
+    'releases: none is deployed',
+    'settings: no host reports run settings that wait for a restart',
+    'isolation: fleetd is root, so releases run as another user',
   ])
 })
 
@@ -94,6 +103,13 @@ test('a node that is alone is well too', () => {
 })
 
 const dead = (of: MemberView): MemberView => ({ ...of, status: 'failed' })
+
+const SHOP: ReleaseFact = { app: 'shop', group: 'web', isContainer: false, runsOn: [ALPHA.id], refusals: [] }
+const UNPRIVILEGED = { user: { uid: 998, name: 'fleetd' } }
+const reconfigured = (of: MemberView): MemberView => ({
+  ...of,
+  layers: of.layers.map(layer => ({ ...layer, settingsChanged: true })),
+})
 
 const CASES: readonly (readonly [name: string, given: Facts, expected: readonly (string | RegExp)[]])[] = [
   [
@@ -325,6 +341,56 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     }),
     [
       /^promises problem: beta does not keep its promise orders: check http: it answered 503 \|.*\| on alpha: fleetctl why beta$/,
+    ],
+  ],
+  [
+    'a daemon that is not root and runs a release',
+    facts({ releases: [SHOP], checkup: UNPRIVILEGED }),
+    [
+      /^isolation warning: .*\(shop\) run as its own user, fleetd: they can read \/var\/lib\/fleetd\/node.key, use its API socket/,
+    ],
+  ],
+  ['nothing about a root daemon that runs a release', facts({ releases: [SHOP] }), []],
+  [
+    'nothing about an unprivileged daemon whose releases are containers or run elsewhere',
+    facts({
+      releases: [
+        { ...SHOP, isContainer: true },
+        { ...SHOP, runsOn: [BETA.id] },
+      ],
+      checkup: UNPRIVILEGED,
+    }),
+    [],
+  ],
+  [
+    'hosts that refuse a release, once for each reason',
+    facts({
+      releases: [
+        {
+          ...SHOP,
+          refusals: [
+            { name: 'beta', reason: 'off' },
+            { name: 'gamma', reason: 'too old' },
+            { name: 'delta', reason: 'off' },
+          ],
+        },
+      ],
+    }),
+    [
+      /^releases problem: beta, delta do not run app shop of group web: off \|.*fleetctl status shop --group web$/,
+      /^releases problem: gamma does not run app shop of group web: too old/,
+    ],
+  ],
+  [
+    'apps that could not be read',
+    facts({ releasesError: 'timed out' }),
+    [/^releases warning: .*could not be checked: timed out/],
+  ],
+  [
+    'run settings that have changed',
+    facts({ members: [ALPHA, reconfigured(BETA), reconfigured(GAMMA), DELTA] }),
+    [
+      /^settings warning: .* layer app have changed in the configuration of beta, gamma,.*fleetctl restart app --group web$/,
     ],
   ],
   [

@@ -87,6 +87,30 @@ test('members prints aligned columns with no colour into a pipe', async () => {
   expect(stdout).not.toContain('\u001b')
 })
 
+test('members shows which layer is failing, as far as its daemon says', async () => {
+  const app = { ...member('a').layers[0]!, digest: 'a'.repeat(64) as never }
+  const db = { ...app, layer: 'db' }
+  fake.members = [
+    member('new', {
+      health: 'failing',
+      layers: [
+        { ...app, health: 'passing' },
+        { ...db, health: 'failing' },
+      ],
+    }),
+    member('new-waiting', { health: 'failing', layers: [{ ...app, state: 'waiting', health: 'failing' }] }),
+    member('old-one', { health: 'failing', layers: [app] }),
+    member('old-two', { health: 'failing', layers: [app, db] }),
+  ]
+  const rows = (await ctl.run(['members'])).stdout.trimEnd().split('\n').slice(1)
+  expect(rows.map(row => row.split(/ {2,}/).at(-2))).toEqual([
+    'app=v1 running, db=v1 failing',
+    'app=v1 waiting (failing)',
+    'app=v1 failing',
+    'app=v1 running, db=v1 running',
+  ])
+})
+
 test('members filters by status, name, tag, group and zone', async () => {
   fake.members = [
     member('web1', { tags: { rack: '1' } }),

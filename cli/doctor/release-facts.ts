@@ -1,0 +1,69 @@
+import pLimit from 'p-limit'
+import type { AppView, MemberView } from '../../protocol/api/index.ts'
+import { toFleetError } from '../../protocol/errors.ts'
+import type { Context } from '../context.ts'
+import { type Facts, isReachable, type ReleaseFact } from './types.ts'
+
+const CONCURRENCY = 8
+
+type Client = Context['client']
+
+/** An older daemon does not have these routes, and no reachable member may have the manifest. */
+function unlessNotFound(error: unknown): undefined {
+  if (toFleetError(error).code !== 'not-found') throw error
+  return undefined
+}
+
+/** Never throws: the other checks matter most in a fleet that is too broken to answer this. */
+export function gatherReleases(
+  client: Client,
+  members: readonly MemberView[],
+): Promise<Pick<Facts, 'releases' | 'releasesError'>> {
+  return readReleases(client, members).then(
+    releases => ({ releases }),
+    (error: unknown) => ({ releases: [], releasesError: toFleetError(error).message }),
+  )
+}
+
+/** The apps whose target is a release, and why hosts that should run one do not have it. */
+async function readReleases(client: Client, members: readonly MemberView[]): Promise<ReleaseFact[]> {
+  const answer = await client.call('GET /v1/apps', { query: {} }).catch(unlessNotFound)
+  const reachable = new Map(members.filter(isReachable).map(member => [member.id, member]))
+
+  async function releaseOf({ app, group, target, hosts }: AppView): Promise<ReleaseFact | undefined> {
+    if (target === null) return undefined
+    const manifest = await client
+      .call('GET /v1/manifests/:digest', { params: { digest: target.digest } })
+      .catch(unlessNotFound)
+    if (manifest?.release === undefined || manifest.release.undeploy !== undefined) return undefined
+    const { kind, release } = manifest
+    const lacking = new Set(
+      hosts.filter(host => host.digest === null && reachable.has(host.node)).map(host => host.node),
+    )
+    // Gossip shows only that a host lacks the app. The preflight check gets the reason from the host itself.
+    const { hosts: verdicts } =
+      lacking.size === 0
+        ? { hosts: [] }
+        : await client.stream(
+            'POST /v1/rollouts/:group/preflight',
+            {
+              params: { group },
+              body: { layer: app, kind, release },
+            },
+            () => undefined,
+          )
+    return {
+      app,
+      group,
+      isContainer: kind === 'oci',
+      runsOn: hosts.filter(({ digest }) => digest !== null).map(({ node }) => node),
+      refusals: verdicts.flatMap(({ node, name, problem }) =>
+        problem !== null && lacking.has(node) ? [{ name, reason: problem }] : [],
+      ),
+    }
+  }
+
+  const limit = pLimit(CONCURRENCY)
+  const found = await Promise.all((answer?.apps ?? []).map(app => limit(releaseOf, app)))
+  return found.filter(release => release !== undefined)
+}

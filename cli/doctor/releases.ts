@@ -1,0 +1,99 @@
+import type { MemberView } from '../../protocol/api/index.ts'
+import { plural } from '../text.ts'
+import { type Check, type Facts, type Finding, isReachable, names, type ReleaseFact } from './types.ts'
+
+/** Releases that this host runs as plain programs. A container does not see the host's files. */
+const programsHere = ({ releases, info }: Facts): string[] =>
+  releases.filter(({ isContainer, runsOn }) => !isContainer && runsOn.includes(info.id)).map(({ app }) => app)
+
+const ISOLATION: Check = {
+  name: 'isolation',
+  look(facts) {
+    const { info, checkup } = facts
+    const apps = programsHere(facts)
+    if (checkup.user === undefined || checkup.user.uid === 0 || apps.length === 0) return []
+    return [
+      {
+        severity: 'warning',
+        what:
+          `fleetd is not root, so the programs of its releases (${names(apps)}) run as its own user, ` +
+          `${checkup.user.name}: they can read ${info.dataDir}/node.key, use its API socket, ` +
+          "and read each other's data and secrets",
+        mend:
+          'Whoever may deploy to this host can act as this member. To keep programs apart from the daemon, ' +
+          'run fleetd as root (User=root in its unit) with a data directory that root owns.',
+        on: info.name,
+        run: 'systemctl edit fleetd',
+      },
+    ]
+  },
+  good({ checkup: { user }, releasesError }) {
+    if (user === undefined) return 'not checked: this fleetd is too old to run releases'
+    if (user.uid === 0) return 'fleetd is root, so releases run as another user'
+    return releasesError !== undefined
+      ? `a release would run as ${user.name}, like fleetd itself`
+      : `no release runs here as a program; one would run as ${user.name}, like fleetd itself`
+  },
+}
+
+/** One finding for each reason, however many hosts give it. */
+function refusalsOf({ app, group, refusals }: ReleaseFact, { info }: Facts): Finding[] {
+  return [...new Set(refusals.map(({ reason }) => reason))].map(reason => {
+    const hosts = refusals.filter(each => each.reason === reason).map(({ name }) => name)
+    return {
+      severity: 'problem',
+      what: `${names(hosts)} ${hosts.length === 1 ? 'does' : 'do'} not run app ${app} of group ${group}: ${reason}`,
+      mend: 'A host starts the app by itself once it can accept the release.',
+      on: info.name,
+      run: `fleetctl status ${app} --group ${group}`,
+    }
+  })
+}
+
+const RELEASES: Check = {
+  name: 'releases',
+  look(facts) {
+    if (facts.releasesError === undefined) return facts.releases.flatMap(release => refusalsOf(release, facts))
+    return [
+      {
+        severity: 'warning',
+        what: `the apps of the fleet could not be checked: ${facts.releasesError}`,
+        mend: 'Fix what else is reported here, then try again with more time.',
+        on: facts.info.name,
+        run: 'fleetctl doctor --timeout 1m',
+      },
+    ]
+  },
+  good({ releases, checkup }) {
+    if (checkup.user === undefined) return 'not checked: this fleetd is too old to run releases'
+    return releases.length === 0 ? 'none is deployed' : `${plural(releases.length, 'app')}, which no host refuses`
+  },
+}
+
+const changedLayers = ({ layers }: MemberView): string[] =>
+  layers.filter(({ settingsChanged }) => settingsChanged === true).map(({ layer }) => layer)
+
+const SETTINGS: Check = {
+  name: 'settings',
+  look({ members, info }) {
+    const changed = new Map<string, { layer: string; group: string; hosts: string[] }>()
+    for (const member of members.filter(isReachable))
+      for (const layer of changedLayers(member)) {
+        const key = `${member.group}/${layer}`
+        if (!changed.has(key)) changed.set(key, { layer, group: member.group, hosts: [] })
+        changed.get(key)!.hosts.push(member.name)
+      }
+    return [...changed.values()].map(({ layer, group, hosts }) => ({
+      severity: 'warning',
+      what:
+        `the run settings of layer ${layer} have changed in the configuration of ${names(hosts)}, ` +
+        'and its program still runs with the old ones',
+      mend: 'The next rollout applies them, or a rolling restart does it now.',
+      on: info.name,
+      run: `fleetctl restart ${layer} --group ${group}`,
+    }))
+  },
+  good: () => 'no host reports run settings that wait for a restart',
+}
+
+export const RELEASES_AND_SETTINGS: readonly Check[] = [RELEASES, SETTINGS, ISOLATION]
