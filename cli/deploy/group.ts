@@ -1,20 +1,25 @@
-import type { AppView } from '../../protocol/api/index.ts'
+import type { AppView, Call, Result } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
+
+/** Throws `refused` if the daemon is from before apps existed, which is the only way for this route to be missing. */
+export const readApps = ({ client }: Context, query: Call<'GET /v1/apps'>['query']): Promise<Result<'GET /v1/apps'>> =>
+  client.call('GET /v1/apps', { query }).catch((error: unknown) => {
+    if (!(error instanceof FleetError) || error.code !== 'not-found') throw error
+    throw new FleetError('refused', `the daemon at ${client.address} is too old for this command; upgrade it`)
+  })
 
 /**
  * An app in the group that was given, else in the one group that runs it, else in the one that ./deploy.yaml names.
  * Undefined if it runs in none. Throws `bad-input` if that leaves several.
  */
 export async function findApp(
-  { client }: Context,
+  context: Context,
   app: string,
   group: string | undefined,
   undeployed = false,
 ): Promise<AppView | undefined> {
-  const { apps, unknown } = await client.call('GET /v1/apps', {
-    query: { app, group, undeployed: undeployed ? 'true' : undefined },
-  })
+  const { apps, unknown } = await readApps(context, { app, group, undeployed: undeployed ? 'true' : undefined })
   if (apps.length === 0 && unknown.length > 0)
     throw new FleetError('no-quorum', `cannot read the ledger of group ${unknown.join(', ')}; see "fleetctl doctor"`)
   if (apps.length <= 1) return apps[0]

@@ -2,7 +2,7 @@ import type { AppHost, AppView } from '../../protocol/api/index.ts'
 import type { Context } from '../context.ts'
 import { type Column, table } from '../table.ts'
 import { plain } from '../text.ts'
-import { demandApp } from './group.ts'
+import { demandApp, readApps } from './group.ts'
 
 /** Hosts with a problem that are listed for each app, unless one app was asked for. */
 const MAX_LISTED = 10
@@ -27,7 +27,7 @@ export async function status(
   app: string | undefined,
   { group }: { readonly group?: string },
 ): Promise<undefined> {
-  const answer = await context.client.call('GET /v1/apps', { query: { app, group } })
+  const answer = await readApps(context, { app, group })
   if (app !== undefined && answer.apps.length === 0) await demandApp(context, app, group)
   context.show(answer, () => {
     const { apps, unknown } = answer

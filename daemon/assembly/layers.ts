@@ -181,7 +181,7 @@ export async function createLayers(
 
   /** Without `layerConfig` the layer runs releases. */
   const addLayer = async (name: string, layerConfig?: LayerConfig): Promise<Layer> => {
-    if (isRoot() && isShared(name)) await share(join(root, name))
+    if (isRoot() && (layerConfig === undefined || isShared(name))) await share(join(root, name))
     const driver = createDriver(layerConfig, {
       host,
       layer: name,
@@ -281,12 +281,14 @@ export async function createLayers(
     keeping.watch(watches.get(layer.name)!)
   }
 
-  const isShared = (name: string): boolean => acceptsReleases || 'user' in (config.layers[name] ?? {})
-  if (isRoot() && (acceptsReleases || Object.keys(config.layers).some(isShared)))
-    await shareWithPrograms(dataDir.path, isShared)
   const released = acceptsReleases
     ? (await storedReleaseLayers(root)).filter(name => config.layers[name] === undefined)
     : []
+  // An older fleetd unpacked private files as world-readable, so its layers stay closed unless they name a user.
+  const isShared = (name: string): boolean =>
+    released.includes(name) || (acceptsReleases && dataDir.acceptsReleases) || 'user' in (config.layers[name] ?? {})
+  if (isRoot() && (acceptsReleases || Object.keys(config.layers).some(isShared)))
+    await shareWithPrograms(dataDir.path, isShared)
   const supervised = Object.entries(config.layers).flatMap(([name, { driver }]) =>
     driver === 'process' || driver === 'container' ? [name] : [],
   )

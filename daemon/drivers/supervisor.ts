@@ -32,7 +32,7 @@ export type SupervisorEffect =
 
 type State =
   | { readonly at: 'stopped'; readonly reason: string }
-  | { readonly at: 'starting'; readonly failures: number }
+  | { readonly at: 'starting'; readonly failures: number; readonly after: string | undefined }
   | { readonly at: 'running'; readonly failures: number; readonly since: Millis }
   | { readonly at: 'backoff'; readonly failures: number; readonly until: Millis; readonly reason: string }
   /** `killAt` is null while the start that is to be undone is still under way, and once SIGKILL was sent. */
@@ -57,6 +57,7 @@ export interface Supervisor {
 export function createSupervisor(random: Random): Supervisor {
   let state: State = { at: 'stopped', reason: 'the program has not been started' }
   let run = 0
+  let lastEnd: string | undefined
   let effects: SupervisorEffect[] = []
 
   const enter = (next: State): void => {
@@ -66,7 +67,7 @@ export function createSupervisor(random: Random): Supervisor {
 
   const spawn = (failures: number): void => {
     run += 1
-    enter({ at: 'starting', failures })
+    enter({ at: 'starting', failures, after: failures > 0 ? lastEnd : undefined })
     effects.push({ type: 'spawn', run })
   }
 
@@ -128,6 +129,7 @@ export function createSupervisor(random: Random): Supervisor {
     switch (state.at) {
       case 'starting':
       case 'running': {
+        lastEnd = why
         const ranFor = state.at === 'running' ? now - state.since : 0
         const failures = failuresAfter(state.failures, ranFor)
         const delay = restartDelay(failures, random)
@@ -205,7 +207,9 @@ function reasonOf(state: State): string {
     case 'backoff':
       return state.reason
     case 'starting':
-      return 'the program is being started'
+      return state.after === undefined
+        ? 'the program is being started'
+        : `the program ended (${state.after}) and is being started again`
     case 'running':
       return 'the program is running'
     case 'stopping':
