@@ -10,7 +10,7 @@ import type { Workload } from './workload.ts'
 const SETPRIV = '/usr/bin/setpriv'
 
 /** What goes before a release's command so that setuid files give it nothing. A container could have left one in FLEET_DATA. */
-const confinement = ({ fromRelease }: Instance, account: Account | undefined): string[] =>
+const confinement = ({ fromRelease }: Instance, account: Shell['account']): string[] =>
   fromRelease && account !== undefined && existsSync(SETPRIV) ? [SETPRIV, '--no-new-privs', '--'] : []
 
 /** Runs the program in the slot directly. Only a root daemon can run it as another user. */
