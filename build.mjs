@@ -9,7 +9,7 @@ const FROM_COMMONJS =
 
 /**
  * How the daemon is started. It is mostly idle: a small nursery, a malloc that gives network buffers back to the system, a collection now and
- * then (daemon/tidy.ts) in place of V8's own, and no baseline code (see also daemon/late-compiling.ts). Each with its figures in docs/decisions/0007.
+ * then (daemon/base/periodic-gc.ts) in place of V8's own, and no baseline code (see also daemon/app/late-compiling.ts). Each with its figures in docs/decisions/0007.
  */
 const DAEMON_LINE =
   '#!/usr/bin/env -S MALLOC_ARENA_MAX=1 MALLOC_MMAP_THRESHOLD_=32768 MALLOC_TRIM_THRESHOLD_=65536 MALLOC_TOP_PAD_=16384 ' +
@@ -23,7 +23,7 @@ if (DAEMON_LINE.length > 254) throw new Error(`the daemon's first line has ${DAE
  */
 const APART = {
   'daemon/network/relay/library.ts': 'fleetd-relay.js',
-  'daemon/api/certificate.ts': 'fleetd-certificate.js',
+  'daemon/api/http/certificate.ts': 'fleetd-certificate.js',
 }
 
 if (import.meta.filename === process.argv[1]) {
@@ -64,7 +64,7 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
   const { build } = await import('esbuild')
   await build({
     ...common(version),
-    entryPoints: ['daemon/main.ts'],
+    entryPoints: ['daemon/app/main.ts'],
     outfile,
     format: 'esm',
     // classic-level finds its native prebuild beside its own package.json, so it stays outside the bundle.
@@ -136,7 +136,7 @@ function closureOf(name, found = new Set()) {
 
 /** @param {string} outdir */
 function copyLauncher(outdir) {
-  copyFileSync('daemon/launcher/fleetd-launcher.sh', join(outdir, 'fleetd-launcher'))
+  copyFileSync('daemon/host/launcher/fleetd-launcher.sh', join(outdir, 'fleetd-launcher'))
   chmodSync(join(outdir, 'fleetd-launcher'), 0o755)
 }
 
@@ -168,7 +168,7 @@ async function bundleControl(outdir) {
  */
 export async function bundlePage(outdir) {
   const { build } = await import('esbuild')
-  const from = 'daemon/web/page'
+  const from = 'daemon/api/web/page'
   await build({
     bundle: true,
     minify: true,

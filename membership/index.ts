@@ -1,15 +1,13 @@
 // Who is in the fleet and who is alive: one machine, without clock, socket or promise.
 // It is given frames that have been decoded and statements that have been verified, and gives back what to send, publish, dial and tell.
 // It may import protocol/ and nothing else of ours, and knows nothing of images and rollouts.
-export { type Atlas, createAtlas } from './atlas.ts'
+
 export { type Bucket, createBucket } from './bucket.ts'
 export { COALESCE, type CoalescePeriods, type Coalescer, createCoalescer, lastOfMember } from './coalesce.ts'
-export { rttBetween } from './coordinates.ts'
+export { rttBetween } from './coordinates/vivaldi.ts'
+export { suspicionTimeout } from './detector/suspicion-timeout.ts'
 export * from './events/index.ts'
-export type { Knock } from './evidence.ts'
-export { decodeFrame, decodeGossip, encodeFrame, encodeGossip, type Frame, type GossipKind } from './frames.ts'
 export { createMembership } from './machine.ts'
-export type { MemberView, Status } from './members.ts'
 export { lan, local, PROFILES, type Profile, wan } from './profiles.ts'
 export {
   answerDelay,
@@ -24,7 +22,10 @@ export {
   passes,
   type Totals,
 } from './queries/index.ts'
-export { suspicionTimeout } from './suspicion.ts'
+export type { Knock } from './state/evidence.ts'
+export { decodeFrame, decodeGossip, encodeFrame, encodeGossip, type Frame, type GossipKind } from './state/frames.ts'
+export type { MemberView, Status } from './state/members.ts'
+export { type Atlas, createAtlas } from './state/node-index.ts'
 export type {
   Effect as MembershipEffect,
   Heard,
@@ -34,4 +35,4 @@ export type {
   MembershipInit,
   SelfRecord,
   SelfVitals,
-} from './types.ts'
+} from './state/types.ts'

@@ -1,8 +1,8 @@
 import type { NodeId } from '../protocol/index.ts'
-import { dismissalOf } from './dismissals.ts'
-import type { Overlay } from './overlay.ts'
-import type { Roster } from './roster.ts'
-import type { Table } from './table.ts'
+import type { Roster } from './detector/roster.ts'
+import type { Overlay } from './overlay/overlay.ts'
+import { dismissalOf } from './state/dismissals.ts'
+import type { Table } from './state/table.ts'
 
 interface Parts {
   readonly self: NodeId

@@ -12,12 +12,12 @@ import {
   toFleetError,
 } from '../../protocol/index.ts'
 import type { Amount, ByteBudget } from '../../rollout/index.ts'
-import { layerSchema } from '../drivers/index.ts'
-import { type HandlerSpec, parseHandlerSpec } from '../handlers/spec.ts'
+import { layerSchema } from '../host/drivers/index.ts'
+import { type HandlerSpec, parseHandlerSpec } from '../host/handlers/spec.ts'
+import { promisesSchema } from '../host/promises/config.ts'
+import { servicesSchema } from '../host/services/config.ts'
 // Not through the folder's index: --help and --check-config need no libp2p.
 import { endpointOf, parseAddress } from '../network/address.ts'
-import { promisesSchema } from '../promises/config.ts'
-import { servicesSchema } from '../services/config.ts'
 
 const { duration } = settings
 

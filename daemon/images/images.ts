@@ -22,20 +22,20 @@ import {
   unpackLayout,
   unpackTree,
 } from '../../rollout/index.ts'
+import { giveHeapRoom } from '../base/heap-headroom.ts'
 import type { Network } from '../network/index.ts'
-import { giveHeapRoom } from '../roomy-heap.ts'
-import { answerOf } from './describing.ts'
-import { download } from './download.ts'
-import { createHeardLikes } from './heard-likes.ts'
-import { createLearning, type Learn } from './learning.ts'
-import { untilNeighbourHas } from './neighbours.ts'
-import { createPacer } from './pacer.ts'
-import { createRoom } from './room.ts'
-import { createSharing } from './sharing.ts'
-import type { Throttle } from './throttle.ts'
-import { createTraffic, type PeerTraffic } from './traffic.ts'
-import { serve, type Upload } from './upload.ts'
-import { decodeQuestion, encodeDescription, SERVICE } from './wire.ts'
+import { download } from './transfer/download.ts'
+import { createLearning, type Learn } from './transfer/manifest-fetch.ts'
+import { answerOf } from './transfer/manifest-serve.ts'
+import { untilNeighbourHas } from './transfer/neighbours.ts'
+import { createPacer } from './transfer/pacer.ts'
+import { createHeardLikes } from './transfer/received-delta-hints.ts'
+import { createSharing } from './transfer/single-flight.ts'
+import type { Throttle } from './transfer/throttle.ts'
+import { createTraffic, type PeerTraffic } from './transfer/traffic.ts'
+import { serve, type Upload } from './transfer/upload.ts'
+import { decodeQuestion, encodeDescription, SERVICE } from './transfer/wire.ts'
+import { createRoom } from './transfer/write-window.ts'
 
 /** How long a part of an image is waited for while nothing of it comes. Milliseconds. */
 const PART_STALL = 30_000

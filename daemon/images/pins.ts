@@ -1,6 +1,6 @@
 import * as z from 'zod'
 import { type Digest, decode, encode, parseDigest } from '../../protocol/index.ts'
-import type { DataDir } from '../state/index.ts'
+import type { DataDir } from '../base/state/index.ts'
 
 const FILE = 'pins'
 const pinsSchema = z.array(z.string().transform(parseDigest))

@@ -1,7 +1,7 @@
 import type { Logger } from 'pino'
 import { type Digest, toFleetError } from '../../protocol/index.ts'
 import type { ImageStore, StoredImage } from '../../rollout/index.ts'
-import type { Database } from '../state/index.ts'
+import type { Database } from '../base/state/index.ts'
 
 /** How often a few chunks are read. Milliseconds. */
 const EVERY = 60_000

@@ -2,12 +2,12 @@ import type { Connection } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import type { Libp2p } from 'libp2p'
 import { type Address, LIMITS, type NodeId } from '../../protocol/index.ts'
-import { timeLimit } from '../time-limit.ts'
+import { timeLimit } from '../base/time-limit.ts'
 import { addressOf, type Endpoint, endpointOf, isLocalHost, resolveEndpoint } from './address.ts'
-import { knockAt } from './knock.ts'
 import { DialError, type DialFailure } from './network.ts'
 import { parseRelayed, type RelayedAddress } from './relay/index.ts'
 import type { Session, Sessions } from './sessions.ts'
+import { knockAt } from './tcp-probe.ts'
 
 /** How long a host may take to answer a knock, in milliseconds; one that does not is dialled all the same. */
 const KNOCK_TIMEOUT = 1_500

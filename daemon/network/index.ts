@@ -4,5 +4,4 @@
 export { addressOf, endpointOf, expandWildcard, isLocalHost, parseAddress, whereabouts } from './address.ts'
 export { addressed } from './addressed.ts'
 export { createLibp2pNetwork, type Libp2pNetworkOptions } from './libp2p.ts'
-export { createMemoryHub, type MemoryHub } from './memory.ts'
 export * from './network.ts'

@@ -9,7 +9,6 @@ import { answersAt, dial, untilAborted, usableEndpoints } from './dial.ts'
 import { contained, throttled } from './events.ts'
 import { createGossip, type Gossip } from './gossip.ts'
 import { interfaceAddresses, watchInterfaces } from './interfaces.ts'
-import { knockAt } from './knock.ts'
 import { createLinks, type Links } from './links.ts'
 import { announce } from './mdns.ts'
 import type { Admission, Channel, Network, NetworkEvents } from './network.ts'
@@ -19,6 +18,7 @@ import { isRelayed, type RelayedAddress, type Relaying, startRelaying } from './
 import { ask, type SessionRequestHandler, serveRequests } from './rpc.ts'
 import { createSessions, type Session, type Sessions } from './sessions.ts'
 import { followSockets } from './sockets.ts'
+import { knockAt } from './tcp-probe.ts'
 
 export interface Libp2pNetworkOptions {
   readonly key: KeyPair

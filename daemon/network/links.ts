@@ -2,10 +2,10 @@ import { randomBytes } from 'node:crypto'
 import type { Stream } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import { decode, encode, FleetError, LIMITS, type NodeId } from '../../protocol/index.ts'
-import { timeLimit } from '../time-limit.ts'
+import { timeLimit } from '../base/time-limit.ts'
 import { type Frames, frames, nextFrame } from './frames.ts'
 import type { Session, Sessions } from './sessions.ts'
-import { answerOpen } from './tie.ts'
+import { answerOpen } from './simultaneous-open.ts'
 
 export const LINK_PROTOCOL = '/fleetd/link/1'
 

@@ -1,6 +1,6 @@
 import type { Stream } from '@libp2p/interface'
 import { FleetError, LIMITS, type NodeId, toFleetError } from '../../protocol/index.ts'
-import { timeLimit } from '../time-limit.ts'
+import { timeLimit } from '../base/time-limit.ts'
 import { type Frames, frames, nextFrame } from './frames.ts'
 import type { RequestHandler } from './network.ts'
 import {

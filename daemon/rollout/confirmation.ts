@@ -1,7 +1,7 @@
 import { check, decode, encode, FleetError, fields, type NodeId } from '../../protocol/index.ts'
+import { timeLimit } from '../base/time-limit.ts'
+import type { MemberLookup } from '../cluster/members/lookup.ts'
 import type { Network } from '../network/index.ts'
-import { timeLimit } from '../time-limit.ts'
-import type { MemberLookup } from './member-lookup.ts'
 
 const SERVICE = 'confirm'
 /** The asker names one of its layers, and is judged by that alone. */

@@ -13,8 +13,8 @@ import {
   type Policy,
 } from '../../protocol/index.ts'
 import type { Consent } from '../../rollout/index.ts'
-import type { DataDir } from '../state/index.ts'
-import type { Noting } from './notes.ts'
+import type { DataDir } from '../base/state/index.ts'
+import type { Noting } from '../cluster/audit/index.ts'
 
 const FILE = 'consent'
 /** The longest that a consent is good for. */

@@ -1,6 +1,6 @@
 import type { Coordination, Digest, LayerStatus, NodeId } from '../../protocol/index.ts'
 import { type LedgerValue, settled } from '../../rollout/index.ts'
-import type { MemberLookup } from './member-lookup.ts'
+import type { MemberLookup } from '../cluster/members/lookup.ts'
 
 type Member = ReturnType<MemberLookup['all']>[number]
 

@@ -19,14 +19,14 @@ import {
   type DrainIntent,
   type LedgerValue,
 } from '../../rollout/index.ts'
-import type { HookAnswer } from '../drivers/index.ts'
-import type { DataDir } from '../state/index.ts'
-import { timeLimit } from '../time-limit.ts'
+import type { DataDir } from '../base/state/index.ts'
+import { timeLimit } from '../base/time-limit.ts'
+import type { Noting } from '../cluster/audit/index.ts'
+import type { HookAnswer } from '../host/drivers/index.ts'
+import { refusalError } from '../ledger/refusal-error.ts'
+import { HOST, type Turns } from './host-lock.ts'
 import { type HostPermits, unwellLayer } from './host-permits.ts'
 import type { Layer } from './layer.ts'
-import type { Noting } from './notes.ts'
-import { refusalError } from './refusal-error.ts'
-import { HOST, type Turns } from './turns.ts'
 
 const FILE = 'drain'
 /** How long the ledger may take to answer an operator who waits for it. Milliseconds. */

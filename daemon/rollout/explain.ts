@@ -1,10 +1,10 @@
 import { decode, encode, FleetError, LIMITS, type NodeId } from '../../protocol/index.ts'
+import { timeLimit } from '../base/time-limit.ts'
+import type { MemberLookup } from '../cluster/members/lookup.ts'
+import type { Groups } from '../ledger/cache.ts'
 import type { Network } from '../network/index.ts'
-import { timeLimit } from '../time-limit.ts'
 import { type Drains, drainText } from './drains.ts'
-import type { Groups } from './groups.ts'
 import type { Layer } from './layer.ts'
-import type { MemberLookup } from './member-lookup.ts'
 
 const SERVICE = 'explain'
 const TIMEOUT = 3_000

@@ -1,10 +1,10 @@
 import type { Logger } from 'pino'
 import type { Millis, NodeId } from '../../protocol/index.ts'
 import type { Down, LedgerValue, Permit } from '../../rollout/index.ts'
-import type { Proposal } from './access.ts'
-import type { Groups } from './groups.ts'
+import type { Noting } from '../cluster/audit/index.ts'
+import type { Proposal } from '../ledger/access.ts'
+import type { Groups } from '../ledger/cache.ts'
 import type { Layer } from './layer.ts'
-import type { Noting } from './notes.ts'
 
 /** What this host as a whole is to be out of service for: a restart that a client on it asks for, or an operator's drain. */
 /** `renew`: it was drained before its ledger was recovered. */

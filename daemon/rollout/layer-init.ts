@@ -1,10 +1,10 @@
 import type { Logger } from 'pino'
 import type { Digest, Millis, NodeId, Plan, Random, Statement } from '../../protocol/index.ts'
 import type { Conditions, Consent, Down, Intent } from '../../rollout/index.ts'
-import type { Driver } from '../drivers/index.ts'
-import type { HostLedger } from './local.ts'
-import type { Noting } from './notes.ts'
-import type { Turns } from './turns.ts'
+import type { Noting } from '../cluster/audit/index.ts'
+import type { Driver } from '../host/drivers/index.ts'
+import type { HostLedger } from '../ledger/local.ts'
+import type { Turns } from './host-lock.ts'
 
 /** What a layer is given: its driver, and all that the rest of the daemon does for it. */
 export interface LayerInit {

@@ -1,9 +1,9 @@
 import { isDeepStrictEqual } from 'node:util'
 import { LIMITS, type Millis, toFleetError } from '../../protocol/index.ts'
 import { isOfHost, type ReplacementEffect, type ReplacementInput } from '../../rollout/index.ts'
-import { pause } from '../time-limit.ts'
+import { pause } from '../base/time-limit.ts'
+import type { LayerNotes } from './layer-audit.ts'
 import type { LayerInit, Standing } from './layer-init.ts'
-import type { LayerNotes } from './layer-notes.ts'
 
 type Effect<Type extends ReplacementEffect['type']> = Extract<ReplacementEffect, { type: Type }>
 

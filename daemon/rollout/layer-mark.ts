@@ -1,6 +1,6 @@
 import type { Digest, Millis, Plan, Statement } from '../../protocol/index.ts'
 import { type Mark, markOf } from '../../rollout/index.ts'
-import type { Driver } from '../drivers/index.ts'
+import type { Driver } from '../host/drivers/index.ts'
 
 /** The id of the plan, if it restarts this layer. */
 export const restartPlanOf = (plan: Statement<Plan> | undefined, layer: string): Digest | undefined =>

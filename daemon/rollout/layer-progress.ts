@@ -6,7 +6,7 @@ import {
   MAX_STEPS,
   type Millis,
 } from '../../protocol/index.ts'
-import type { Driver } from '../drivers/index.ts'
+import type { Driver } from '../host/drivers/index.ts'
 
 const STAGES: Partial<Record<LayerState, HostStage>> = {
   fetching: 'fetching',

@@ -18,12 +18,12 @@ import {
   type ReplacementEffect,
   type ReplacementInput,
 } from '../../rollout/index.ts'
-import type { HookAnswer } from '../drivers/index.ts'
-import { createExchange, forced } from './exchange.ts'
+import type { HookAnswer } from '../host/drivers/index.ts'
+import { createExchange, forced } from './activate.ts'
+import { createLayerNotes } from './layer-audit.ts'
 import type { LayerInit, Standing } from './layer-init.ts'
 import { createLayerLedger } from './layer-ledger.ts'
 import { markOfLayer, restartPlanOf } from './layer-mark.ts'
-import { createLayerNotes } from './layer-notes.ts'
 import { createLayerProgress } from './layer-progress.ts'
 import { createMarkedSlot } from './marked-slot.ts'
 import { createStaging } from './staging.ts'

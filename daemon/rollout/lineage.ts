@@ -1,7 +1,7 @@
 import { type Digest, fields, type Manifest, type RolloutDraft } from '../../protocol/index.ts'
 import type { StoredImage } from '../../rollout/index.ts'
+import { timeLimit } from '../base/time-limit.ts'
 import type { Images } from '../images/index.ts'
-import { timeLimit } from '../time-limit.ts'
 import type { Draft } from './draft.ts'
 
 /** How long those who have an old image may take to say what it is. Milliseconds. */

@@ -1,11 +1,11 @@
 import * as z from 'zod'
 import { decode, encode, FleetError, LIMITS, type Millis, type NodeId } from '../../protocol/index.ts'
 import { UNWELL_FOR } from '../../rollout/index.ts'
-import type { DataDir } from '../state/index.ts'
-import type { Groups } from './groups.ts'
+import type { DataDir } from '../base/state/index.ts'
+import type { Groups } from '../ledger/cache.ts'
+import { RESTART, type Turns } from './host-lock.ts'
 import { type HostPermits, permitFor, unwellLayer } from './host-permits.ts'
 import type { Layer } from './layer.ts'
-import { RESTART, type Turns } from './turns.ts'
 
 const FILE = 'reboot'
 const holderSchema = z.string().nullable()

@@ -1,7 +1,7 @@
 import { type Digest, toFleetError } from '../../protocol/index.ts'
 import type { ReplacementInput } from '../../rollout/index.ts'
+import type { LayerNotes } from './layer-audit.ts'
 import type { LayerInit, Standing } from './layer-init.ts'
-import type { LayerNotes } from './layer-notes.ts'
 import type { LayerProgress } from './layer-progress.ts'
 
 /** Brings images to this host and into a slot of a layer, one at a time: the latest replaces the one before. */

@@ -3,6 +3,7 @@ export { apply, genesis, successor } from './apply.ts'
 export { countBits, hasBit } from './bits.ts'
 export { crowdedZones } from './budget.ts'
 export { createLedgerClient, type LedgerClient } from './client.ts'
+export { refusedInVain } from './fast-reject.ts'
 export { endOf } from './history.ts'
 export { invariants } from './invariants.ts'
 export {
@@ -34,7 +35,6 @@ export { draftRecovery, recovered } from './recovery.ts'
 export { isRefusal, refuse } from './refusal.ts'
 export { activePhase, beginOf, countSettled, hasFailed, isBehind, isOver, settled, soakOf, stagesOf } from './stages.ts'
 export { awaited, stalled } from './stall.ts'
-export { refusedInVain } from './vain.ts'
 export {
   type Action,
   type Down,

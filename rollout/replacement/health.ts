@@ -2,8 +2,8 @@ import type { Health, Millis } from '../../protocol/index.ts'
 import { hasBit } from '../ledger/bits.ts'
 import { activePhase } from '../ledger/stages.ts'
 import { isOfHost } from '../ledger/value.ts'
-import { judge, recover, staysHealthy } from './proof.ts'
 import { type Self, say } from './state.ts'
+import { judge, recover, staysHealthy } from './verify-health.ts'
 
 // What the layer's health means for where it stands.
 

@@ -1,15 +1,15 @@
 import { type Digest, type Millis, millis, type NodeId, type Random } from '../../protocol/index.ts'
 import type { Permit } from '../ledger/value.ts'
-import { askReady, bind, consider, install, orient, refused } from './approach.ts'
+import { askReady, bind, consider, install, orient, refused } from './acquire-permit.ts'
 import { drain, putBack, reread, takeReread } from './disruption.ts'
 import { takeHealth, tellUnwell } from './health.ts'
-import { beginRecovery, goBack, judge, leap, recover, revert, succeed, verify } from './proof.ts'
 import { proposeRelease, release, released } from './release.ts'
 import { hasBegun, takeUp } from './resume.ts'
 import { ASK_AGAIN, backoff, holdsNothing, noteUndrainable, rest, type Self, type Stage, say } from './state.ts'
 import { drained, handOver, readBeforeDrain } from './surge.ts'
 import { due, wake } from './timing.ts'
 import type { Conditions, Effect, Input, Intent, Mark } from './types.ts'
+import { beginRecovery, goBack, judge, leap, recover, revert, succeed, verify } from './verify-health.ts'
 
 /** What an image asks for that asks for nothing. */
 const NONE: Conditions = { requires: {}, reversible: true }

@@ -1,5 +1,5 @@
 import type { Millis } from '../../protocol/index.ts'
-import { orient } from './approach.ts'
+import { orient } from './acquire-permit.ts'
 import { rest, type Self, save, say } from './state.ts'
 import type { Outcome, ReleaseIntent } from './types.ts'
 

@@ -1,10 +1,10 @@
 import type { Millis } from '../../protocol/index.ts'
 import type { LedgerValue } from '../ledger/value.ts'
 import { drain, putBack, reread } from './disruption.ts'
-import { recover, revert, verify } from './proof.ts'
 import { proposeRelease, released } from './release.ts'
 import { backoff, held, type Self, say } from './state.ts'
 import type { Intent, ReplaceIntent } from './types.ts'
+import { recover, revert, verify } from './verify-health.ts'
 
 // After a restart with an intent on disk.
 

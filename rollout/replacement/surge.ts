@@ -1,9 +1,9 @@
 import type { Millis } from '../../protocol/index.ts'
 import type { LedgerValue } from '../ledger/value.ts'
 import { ACT_WITHIN, putBack } from './disruption.ts'
-import { succeed, verify } from './proof.ts'
 import { ASK_AGAIN, backoff, held, type Self, say } from './state.ts'
 import type { ReplaceIntent } from './types.ts'
+import { succeed, verify } from './verify-health.ts'
 
 // The end of a layer that surges: the new host is healthy and confirmed, and this one hands over and goes. Nothing of this one is touched before.
 

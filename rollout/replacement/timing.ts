@@ -1,10 +1,10 @@
 import { type Millis, millis } from '../../protocol/index.ts'
-import { ask, askReady, stage } from './approach.ts'
+import { ask, askReady, stage } from './acquire-permit.ts'
 import { drain, reread } from './disruption.ts'
-import { goBack, judge, recover } from './proof.ts'
 import { proposeRelease, retire } from './release.ts'
 import { type Self, save } from './state.ts'
 import { drainLast, handOver } from './surge.ts'
+import { goBack, judge, recover } from './verify-health.ts'
 
 // When the machine wants to be woken, and what it does then.
 

@@ -1,5 +1,5 @@
-export * from './allotment.ts'
-export { createHandouts, type Handouts, type Taker } from './handouts.ts'
 export * from './machine.ts'
 export * from './pace.ts'
+export * from './rate-limiter.ts'
 export * from './resemblance.ts'
+export { createHandouts, type Handouts, type Taker } from './super-seeding.ts'

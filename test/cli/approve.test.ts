@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Millis, POLICY, parseKeyFile, sign, withPolicy } from '../../protocol/index.ts'
-import type { Fake } from '../daemon/api/fake/index.ts'
+import type { Fake } from '../daemon/api/http/fake/index.ts'
 import { type Bench, bench } from './support.ts'
 
 // A fleet whose policy demands two operators' signatures, of three.

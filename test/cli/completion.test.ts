@@ -4,7 +4,7 @@ import { delimiter, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { wantedBy } from '../../cli/completion/wanted.ts'
 import { createProgram } from '../../cli/program.ts'
-import { member } from '../daemon/api/fake/index.ts'
+import { member } from '../daemon/api/http/fake/index.ts'
 import { openPty } from '../support/pty.ts'
 import { type Bench, bench } from './support.ts'
 

@@ -13,7 +13,7 @@ import type {
   PeerCheck,
   RolloutStatusView,
 } from '../../protocol/index.ts'
-import { fakeService, keptPromise, member } from '../daemon/api/fake/index.ts'
+import { fakeService, keptPromise, member } from '../daemon/api/http/fake/index.ts'
 
 const fake = fakeService()
 const ALPHA = member('alpha', { id: fake.id })

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
 import { FleetError } from '../../protocol/index.ts'
-import type { Fake } from '../daemon/api/fake/index.ts'
+import type { Fake } from '../daemon/api/http/fake/index.ts'
 import { eventually } from '../support/wait.ts'
 import { type Bench, bench } from './support.ts'
 

@@ -1,7 +1,7 @@
 import { readFile, rm, stat } from 'node:fs/promises'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
 import { CERTIFICATE, certify, type Millis, open, parseToken } from '../../protocol/index.ts'
-import { type Fake, keptPromise, member, nodeId } from '../daemon/api/fake/index.ts'
+import { type Fake, keptPromise, member, nodeId } from '../daemon/api/http/fake/index.ts'
 import { type Bench, bench } from './support.ts'
 
 let ctl: Bench

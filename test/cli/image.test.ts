@@ -2,9 +2,9 @@ import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import pino from 'pino'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
-import { createApi } from '../../daemon/api/index.ts'
+import { createApi } from '../../daemon/api/http/index.ts'
 import { type Digest, FleetError } from '../../protocol/index.ts'
-import type { Fake } from '../daemon/api/fake/index.ts'
+import type { Fake } from '../daemon/api/http/fake/index.ts'
 import { type Bench, bench } from './support.ts'
 
 let ctl: Bench

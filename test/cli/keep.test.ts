@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
 import { type AuditList, auditGenesis, type Millis, nextEntry } from '../../protocol/index.ts'
-import type { Fake } from '../daemon/api/fake/index.ts'
+import type { Fake } from '../daemon/api/http/fake/index.ts'
 import { type Bench, bench } from './support.ts'
 
 let ctl: Bench

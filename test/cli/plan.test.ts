@@ -5,7 +5,7 @@ import { warnings } from '../../cli/signing/lint.ts'
 import { composePlan, type PlanRequest } from '../../cli/signing/plan.ts'
 import type { Digest, Millis, NodeId, Policy, RolloutDraft } from '../../protocol/index.ts'
 import { parseWindow } from '../../protocol/index.ts'
-import { nodeId } from '../daemon/api/fake/index.ts'
+import { nodeId } from '../daemon/api/http/fake/index.ts'
 
 const NODES = Array.from({ length: 24 }, nodeId)
 const image = (fill: string): Digest => fill.repeat(64) as Digest

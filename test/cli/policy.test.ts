@@ -4,7 +4,7 @@ import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
 import type { Policy, PublicKey } from '../../protocol/index.ts'
 import { parseKeyFile } from '../../protocol/index.ts'
-import type { Fake } from '../daemon/api/fake/index.ts'
+import type { Fake } from '../daemon/api/http/fake/index.ts'
 import { type Bench, bench } from './support.ts'
 
 // The policy's way from a file, or an editor, to signatures of those whom the old and the new one name.

@@ -2,7 +2,7 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
 import { FleetError, generateKeyPair, type Millis, nodeIdOf } from '../../protocol/index.ts'
-import { type Fake, member, RECOVERED } from '../daemon/api/fake/index.ts'
+import { type Fake, member, RECOVERED } from '../daemon/api/http/fake/index.ts'
 import { type Bench, bench, type Run } from './support.ts'
 
 let ctl: Bench

@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { build } from 'esbuild'
 import pino from 'pino'
-import { createApi } from '../../daemon/api/index.ts'
-import { type Fake, fakeService } from '../daemon/api/fake/index.ts'
+import { createApi } from '../../daemon/api/http/index.ts'
+import { type Fake, fakeService } from '../daemon/api/http/fake/index.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
 

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
 import { TREE } from '../../cli/program.ts'
 import { FleetError } from '../../protocol/index.ts'
-import { type Fake, fakeService } from '../daemon/api/fake/index.ts'
+import { type Fake, fakeService } from '../daemon/api/http/fake/index.ts'
 import { type Bench, bench, bundle } from './support.ts'
 
 let ctl: Bench

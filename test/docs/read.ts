@@ -31,7 +31,7 @@ export const headingsOf = (markdown: string): string[] =>
       .replaceAll(' ', '-'),
   )
 
-/** Paths of this project in running text, such as `daemon/keep/` or `cli/spec.ts`. What stands for many, as `NAME.ts`, is none. */
+/** Paths of this project in running text, such as `daemon/host/drift/` or `cli/spec.ts`. What stands for many, as `NAME.ts`, is none. */
 export const pathsOf = (markdown: string): string[] =>
   inlineOf(markdown).filter(code =>
     /^(protocol|membership|rollout|daemon|cli|test|bench|packaging|docs)\/[\w./*-]*$/.test(code),

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { Frame } from '../../membership/frames.ts'
 import type { MembershipEffect } from '../../membership/index.ts'
+import type { Frame } from '../../membership/state/frames.ts'
 import { documentId, encode, encodeDocument } from '../../protocol/index.ts'
 import { bench, nodeNumber, record } from './support.ts'
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { Frame } from '../../membership/frames.ts'
 import type { Heard, MembershipEffect } from '../../membership/index.ts'
+import type { Frame } from '../../membership/state/frames.ts'
 import { bench, dismissal, nodeNumber, record, suspicion } from './support.ts'
 
 const [self, peer] = [nodeNumber(0), nodeNumber(1)]

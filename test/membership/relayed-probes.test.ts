@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { ORIGIN } from '../../membership/coordinates.ts'
-import { decodeGossip, type Frame } from '../../membership/frames.ts'
+import { ORIGIN } from '../../membership/coordinates/vivaldi.ts'
 import type { MembershipEffect } from '../../membership/index.ts'
+import { decodeGossip, type Frame } from '../../membership/state/frames.ts'
 import { type Coordinate, decode, LIMITS, packCoordinate, unpackCoordinate, type Vitals } from '../../protocol/index.ts'
 import { type Bench, bench, nodeNumber, record, vitals } from './support.ts'
 

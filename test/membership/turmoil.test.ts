@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { BUCKETS } from '../../membership/digest-tree.ts'
-import type { Frame, Key } from '../../membership/frames.ts'
 import { lan, type MembershipEffect } from '../../membership/index.ts'
+import { BUCKETS } from '../../membership/state/digest-tree.ts'
+import type { Frame, Key } from '../../membership/state/frames.ts'
 import type { NodeId } from '../../protocol/index.ts'
 import { type Bench, bench, nodeNumber, record, vitals } from './support.ts'
 

@@ -6,8 +6,8 @@ import fc from 'fast-check'
 import pLimit from 'p-limit'
 import { expect, test } from 'vitest'
 import { problemSchema } from '../../protocol/api/problem.ts'
-import { ask } from '../daemon/api/ask.ts'
-import { type Call, callsOf, type Description } from '../daemon/api/calls.ts'
+import { ask } from '../daemon/api/http/ask.ts'
+import { type Call, callsOf, type Description } from '../daemon/api/http/calls.ts'
 import { sandbox } from '../support/daemons.ts'
 
 // `npm run fuzz:api` sends many more, by another seed each time.

@@ -20,7 +20,7 @@ let receivers: Daemon[]
 
 beforeAll(async () => {
   const program = resolve(import.meta.dirname, '../../dist/test/corrupting-fleetd.js')
-  await bundleDaemon(program, { 'daemon/images/upload.ts': 'test/process/corrupting-upload.ts' })
+  await bundleDaemon(program, { 'daemon/images/transfer/upload.ts': 'test/process/corrupting-upload.ts' })
   box = await sandbox()
   const daemons = await box.fleet(5, index => (index === 1 ? { name: 'corrupter', program } : {}))
   ;[seed, corrupter, ...receivers] = daemons as [Daemon, Daemon, ...Daemon[]]

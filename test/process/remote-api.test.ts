@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { createServer } from 'node:tls'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { makeCertificate } from '../../daemon/api/certificate.ts'
+import { makeCertificate } from '../../daemon/api/http/certificate.ts'
 import { type CtlResult, type Daemon, FLEETD, fleetctl, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 

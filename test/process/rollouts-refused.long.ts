@@ -40,7 +40,7 @@ let watched: ReturnType<typeof disruptions>
 beforeAll(async () => {
   const program = resolve(import.meta.dirname, '../../dist/test/rogue-fleetd.js')
   await bundleDaemon(program, {
-    'daemon/members/documents.ts': 'test/process/rogue/documents.ts',
+    'daemon/cluster/members/documents.ts': 'test/process/rogue/documents.ts',
     'daemon/rollout/rollouts.ts': 'test/process/rogue/rollouts.ts',
   })
   box = await sandbox()

@@ -1,4 +1,4 @@
-import { LONGEST_RUN } from '../../daemon/images/wire.ts'
+import { LONGEST_RUN } from '../../daemon/images/transfer/wire.ts'
 import { type ChunkRef, type Digest, millis, type NodeId, seededRandom } from '../../protocol/index.ts'
 import { createHandouts, createSwarm, type Swarm, type SwarmEffect, type SwarmInput } from '../../rollout/index.ts'
 
@@ -20,7 +20,7 @@ export interface SwarmWorldInit {
   readonly lastRate?: number
   /** One way, milliseconds. */
   readonly latency: number
-  /** New chunks are told of together this often, milliseconds: daemon/images/news.ts. */
+  /** New chunks are told of together this often, milliseconds: daemon/images/transfer/have-messages.ts. */
   readonly tellEvery: number
   /** So many more say that they want the image, and ask nobody for anything. */
   readonly idlers?: number

@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto'
 import { type Address, decode, encode, FleetError, LIMITS, type NodeId } from '../../../protocol/index.ts'
-import { timeLimit } from '../../time-limit.ts'
+import { timeLimit } from '../../base/time-limit.ts'
 import type { RequestHandler } from '../network.ts'
 
 /** The service that answers whether its node can dial the one that asks. */

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
-import { addressed, createMemoryHub } from '../../../daemon/network/index.ts'
+import { addressed } from '../../../daemon/network/index.ts'
 import { generateKeyPair } from '../../../protocol/index.ts'
+import { createMemoryHub } from '../../support/memory-network.ts'
 import { admissionOf, bytes, recorder, soon, text } from './support.ts'
 
 test('a member that is no neighbour is asked at the addresses that it is known to have', async () => {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { createMemoryHub, type MemoryHub } from '../../../daemon/network/index.ts'
 import { generateKeyPair } from '../../../protocol/index.ts'
+import { createMemoryHub, type MemoryHub } from '../../support/memory-network.ts'
 import { eventually } from '../../support/wait.ts'
 import { conforms } from './conformance.ts'
 import { admissionOf, bytes, recorder, soon } from './support.ts'

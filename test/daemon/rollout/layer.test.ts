@@ -1,6 +1,6 @@
 import { pino } from 'pino'
 import { afterEach, expect, test } from 'vitest'
-import type { Driver } from '../../../daemon/drivers/index.ts'
+import type { Driver } from '../../../daemon/host/drivers/index.ts'
 import { createLayer, createTurns, type Layer } from '../../../daemon/rollout/index.ts'
 import { type Digest, type Millis, seededRandom } from '../../../protocol/index.ts'
 import { type Action, apply, genesis, type Intent, isRefusal, type LedgerValue } from '../../../rollout/index.ts'

@@ -1,7 +1,7 @@
 import { beforeEach, expect, test, vi } from 'vitest'
-import { createLedgers, type Ledgers } from '../../../daemon/ledgers.ts'
-import { createMemoryHub, type MemoryHub, type Network } from '../../../daemon/network/index.ts'
-import { createGroups, createPlans, type Groups, recoveryOf } from '../../../daemon/rollout/index.ts'
+import { createGroups, createPlans, type Groups, recoveryOf } from '../../../daemon/ledger/index.ts'
+import { createLedgers, type Ledgers } from '../../../daemon/ledger/registers.ts'
+import type { Network } from '../../../daemon/network/index.ts'
 import {
   generateKeyPair,
   type KeyPair,
@@ -21,6 +21,7 @@ import {
 } from '../../../rollout/index.ts'
 import { fleet, type TestFleet } from '../../protocol/fleet.ts'
 import { plan } from '../../rollout/ledger/fixtures.ts'
+import { createMemoryHub, type MemoryHub } from '../../support/memory-network.ts'
 import { admissionOf, quiet, soon } from '../network/support.ts'
 
 // Real ledgers and their news over the network in memory. The founder, whom the policy names as the only voter of the beginning, is gone for good.

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
+import { createTurns } from '../../../daemon/rollout/host-lock.ts'
 import { createReboots } from '../../../daemon/rollout/reboots.ts'
-import { createTurns } from '../../../daemon/rollout/turns.ts'
 import type { Health, Millis, NodeId } from '../../../protocol/index.ts'
 import { genesis, type LedgerValue, type Permit } from '../../../rollout/index.ts'
 

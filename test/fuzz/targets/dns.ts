@@ -1,9 +1,9 @@
 import { decode, encode } from 'dns-packet'
-import { answer } from '../../../daemon/dns/answer.ts'
-import { MAX_QUESTION, respond } from '../../../daemon/dns/packets.ts'
+import { answer } from '../../../daemon/api/dns/answer.ts'
+import { MAX_QUESTION, respond } from '../../../daemon/api/dns/packets.ts'
 import type { MemberView } from '../../../membership/index.ts'
 import { type Address, seededRandom } from '../../../protocol/index.ts'
-import { member } from '../../daemon/handlers/support.ts'
+import { member } from '../../daemon/host/handlers/support.ts'
 import { Broken, type Target } from '../target.ts'
 
 const random = seededRandom(1)

@@ -1,4 +1,4 @@
-import { checkDocument } from '../../../daemon/members/documents.ts'
+import { checkDocument } from '../../../daemon/cluster/members/documents.ts'
 import { type DocumentKind, decodeDocument, encodeDocument, LIMITS } from '../../../protocol/index.ts'
 import { assertSame, HOSTILE, type Target } from '../target.ts'
 import { parse } from '../tree.ts'

@@ -1,5 +1,5 @@
-import { BUCKETS, PARTS_BYTES } from '../../../membership/digest-tree.ts'
 import { decodeEventFrame, type EventFrame, encodeEventFrame } from '../../../membership/events/frames.ts'
+import { BUCKETS, PARTS_BYTES } from '../../../membership/state/digest-tree.ts'
 import {
   decodeFrame,
   decodeGossip,
@@ -8,7 +8,7 @@ import {
   type Frame,
   type Item,
   type Key,
-} from '../../../membership/frames.ts'
+} from '../../../membership/state/frames.ts'
 import { encode, LIMITS } from '../../../protocol/index.ts'
 import { image } from '../../rollout/ledger/fixtures.ts'
 import { assertSame, HOSTILE, nils, type Target } from '../target.ts'

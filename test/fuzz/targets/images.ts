@@ -8,7 +8,7 @@ import {
   encodeQuestion,
   type Message,
   type Question,
-} from '../../../daemon/images/wire.ts'
+} from '../../../daemon/images/transfer/wire.ts'
 import {
   applyPatch,
   type ChunkRef,

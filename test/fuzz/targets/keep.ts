@@ -8,7 +8,7 @@ import {
   encodeNode,
   encodePage,
   type Page,
-} from '../../../daemon/audit/wire.ts'
+} from '../../../daemon/cluster/audit/wire.ts'
 import {
   auditGenesis,
   createAuditCheck,

@@ -1,6 +1,6 @@
 import { connect } from 'node:net'
 import { FleetError } from '../../../protocol/index.ts'
-import { digestOf, OCI_MANIFEST, type RegistryWorld, registryWorld } from '../../daemon/oci/support.ts'
+import { digestOf, OCI_MANIFEST, type RegistryWorld, registryWorld } from '../../daemon/api/oci/support.ts'
 import { Broken, HOSTILE, type Target } from '../target.ts'
 import { parse, print, type Tree } from '../tree.ts'
 

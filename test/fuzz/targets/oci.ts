@@ -1,6 +1,6 @@
-import { OciError } from '../../../daemon/oci/errors.ts'
-import { isReference, type Place, placeOf, sha256Of } from '../../../daemon/oci/names.ts'
-import { parseContentRange, parseRange } from '../../../daemon/oci/ranges.ts'
+import { OciError } from '../../../daemon/api/oci/errors.ts'
+import { isReference, type Place, placeOf, sha256Of } from '../../../daemon/api/oci/names.ts'
+import { parseContentRange, parseRange } from '../../../daemon/api/oci/ranges.ts'
 import {
   decodeIds,
   decodeQuestion,
@@ -9,7 +9,7 @@ import {
   encodeQuestion,
   encodeStatements,
   type Question,
-} from '../../../daemon/pushes/wire.ts'
+} from '../../../daemon/images/tags/wire.ts'
 import { encode, FleetError, LIMITS } from '../../../protocol/index.ts'
 import { MAX_DOCUMENT, MEDIA_TYPE, parseDocument } from '../../../rollout/index.ts'
 import { image } from '../../rollout/ledger/fixtures.ts'

@@ -1,4 +1,4 @@
-import { matcherOf } from '../../../daemon/patterns.ts'
+import { matcherOf } from '../../../daemon/cluster/queries/patterns.ts'
 import { LIMITS } from '../../../protocol/index.ts'
 import { Broken, type Target } from '../target.ts'
 

@@ -1,4 +1,4 @@
-import { type Batch, decodeBatch, encodeBatch, MAX_BATCH } from '../../../daemon/queries/wire.ts'
+import { type Batch, decodeBatch, encodeBatch, MAX_BATCH } from '../../../daemon/cluster/queries/wire.ts'
 import { encode, LIMITS, sha256 } from '../../../protocol/index.ts'
 import { assertSame, HOSTILE, nils, type Target } from '../target.ts'
 

@@ -1,8 +1,8 @@
 import { encode } from '@msgpack/msgpack'
-import { decodeMap, headerSchema, type RequestHeader, shaped } from '../../../daemon/serf-rpc/codec.ts'
-import { COMMANDS, type Command } from '../../../daemon/serf-rpc/commands/index.ts'
-import { createFramer } from '../../../daemon/serf-rpc/framer.ts'
-import { SERF_LIMITS } from '../../../daemon/serf-rpc/limits.ts'
+import { decodeMap, headerSchema, type RequestHeader, shaped } from '../../../daemon/api/serf/codec.ts'
+import { COMMANDS, type Command } from '../../../daemon/api/serf/commands/index.ts'
+import { createFramer } from '../../../daemon/api/serf/framer.ts'
+import { SERF_LIMITS } from '../../../daemon/api/serf/limits.ts'
 import { Broken, HOSTILE, type Target } from '../target.ts'
 
 interface Request {

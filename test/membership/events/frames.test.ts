@@ -7,7 +7,7 @@ import {
   encodeEventFrame,
   isEventFrame,
 } from '../../../membership/events/frames.ts'
-import { decodeFrame, encodeFrame } from '../../../membership/frames.ts'
+import { decodeFrame, encodeFrame } from '../../../membership/state/frames.ts'
 import { FleetError } from '../../../protocol/index.ts'
 import { nodeNumber } from '../support.ts'
 

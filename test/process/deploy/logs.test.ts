@@ -3,7 +3,7 @@ import { appendFileSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { LogLine } from '../../../protocol/index.ts'
-import { ask } from '../../daemon/drivers/support.ts'
+import { ask } from '../../daemon/host/drivers/support.ts'
 import { type Daemon, FLEETCTL, freePort, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { eventually } from '../../support/wait.ts'
 

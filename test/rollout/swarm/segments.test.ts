@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { LONGEST_RUN } from '../../../daemon/images/wire.ts'
+import { LONGEST_RUN } from '../../../daemon/images/transfer/wire.ts'
 import { CHUNK, type ChunkRef, type Digest } from '../../../protocol/index.ts'
 import { HEADROOM } from '../../../rollout/index.ts'
 import { segmentsOf } from '../../../rollout/swarm/segments.ts'

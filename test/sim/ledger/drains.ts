@@ -1,4 +1,4 @@
-import { HOST } from '../../../daemon/rollout/turns.ts'
+import { HOST } from '../../../daemon/rollout/host-lock.ts'
 import { type Action, createDrain, type DrainEffect, type DrainInput, type Permit } from '../../../rollout/index.ts'
 import { propose } from './proposals.ts'
 import { type Host, pauseFor, type World } from './world.ts'

@@ -1,4 +1,4 @@
-import { createTurns } from '../../../daemon/rollout/turns.ts'
+import { createTurns } from '../../../daemon/rollout/host-lock.ts'
 import type { Millis, Plan, Statement } from '../../../protocol/index.ts'
 import {
   type Action,
@@ -271,7 +271,7 @@ function look(world: World, host: Host, value: LedgerValue): void {
 function beat(world: World, host: Host): void {
   const every = world.schedule.readEvery ?? 1_000
   world.at(host, every / 2 + world.random.int(1.5 * every), () => {
-    // Where one proposes for all, only voters and who knows nothing read by quorum: the others ask a neighbour (daemon/rollout/groups.ts).
+    // Where one proposes for all, only voters and who knows nothing read by quorum: the others ask a neighbour (daemon/ledger/cache.ts).
     const asks = world.schedule.delegates && host.heard !== undefined && !host.first.voters.includes(host.node)
     if (asks) askNeighbour(world, host)
     else

@@ -18,7 +18,7 @@ const PATIENCE = 2_500
 const PASSED_OVER = 20_000
 
 /**
- * One proposal of a host, or one read (`action` null): by a voter that does it for all, as daemon/delegate.ts has it, or by the host itself. `inTurn`
+ * One proposal of a host, or one read (`action` null): by a voter that does it for all, as daemon/ledger/forwarder.ts has it, or by the host itself. `inTurn`
  * false: an intruder's, which keeps nobody waiting.
  */
 export function propose(

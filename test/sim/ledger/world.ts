@@ -1,5 +1,5 @@
-import { createClock } from '../../../daemon/clock.ts'
-import { createTurns, type Turns } from '../../../daemon/rollout/turns.ts'
+import { createClock } from '../../../daemon/base/clock.ts'
+import { createTurns, type Turns } from '../../../daemon/rollout/host-lock.ts'
 import {
   type Digest,
   eraOf,

@@ -1,0 +1,184 @@
+import { ORDER, PLAN } from '../../../protocol/index.ts'
+import {
+  assertOwnRelease,
+  assertOwnSource,
+  assertSigner,
+  guarded,
+  ownImage,
+  ownSentences,
+  type Table,
+  unscoped,
+  whileAllowed,
+} from './deployer-guards.ts'
+
+const FLEET: Table = {
+  ...unscoped('GET /v1/info', 'GET /v1/version', 'GET /v1/policy'),
+  'GET /v1/members':
+    ({ all, scope }) =>
+    async (received, signal) => ({
+      members: (await all['GET /v1/members'](received, signal)).members.map(scope.member),
+    }),
+}
+
+const IMAGES: Table = {
+  'GET /v1/images':
+    ({ all, scope }) =>
+    async (received, signal) => ({
+      images: (await all['GET /v1/images'](received, signal)).images.filter(({ name }) => scope.allows({ app: name })),
+    }),
+  'GET /v1/images/:ref':
+    ({ all, scope }) =>
+    async (received, signal) => {
+      const image = await all['GET /v1/images/:ref'](received, signal)
+      scope.demandImage(image.manifest)
+      return image
+    },
+  'GET /v1/manifests/:digest':
+    ({ all, scope }) =>
+    async (received, signal) => {
+      const manifest = await all['GET /v1/manifests/:digest'](received, signal)
+      scope.demandImage(manifest)
+      return manifest
+    },
+  'POST /v1/images/:ref/endorsement':
+    delegation =>
+    async ({ params, body }, signal) => {
+      const ref = await ownImage(delegation, params.ref, signal)
+      return delegation.all['POST /v1/images/:ref/endorsement']({ params: { ref }, body }, signal)
+    },
+  'POST /v1/images/:ref/fetch':
+    delegation =>
+    async ({ params }, update, signal) => {
+      const ref = await ownImage(delegation, params.ref, signal)
+      return delegation.all['POST /v1/images/:ref/fetch']({ params: { ref } }, update, signal)
+    },
+}
+
+const DEPLOYING: Table = {
+  'GET /v1/rollouts/:group/draft':
+    delegation =>
+    async ({ params, query }, signal) => {
+      delegation.scope.demand({ group: params.group, layer: query.layer })
+      const image = await ownImage(delegation, query.image, signal)
+      return delegation.all['GET /v1/rollouts/:group/draft']({ params, query: { ...query, image } }, signal)
+    },
+  ...guarded('POST /v1/rollouts/:group/preflight', ({ scope }, { params, body }) =>
+    scope.demand({ group: params.group, layer: body.layer }),
+  ),
+  ...guarded('POST /v1/rollouts', (delegation, { body }, signal) =>
+    assertSigner(delegation, PLAN, body.statement, signal),
+  ),
+  ...guarded('POST /v1/orders', (delegation, { body }, signal) =>
+    assertSigner(delegation, ORDER, body.statement, signal),
+  ),
+}
+
+const UPLOADS: Table = {
+  // An upload has no name until it is committed, and only its owner knows its id.
+  ...unscoped('POST /v1/uploads/missing', 'POST /v1/uploads/open', 'POST /v1/uploads/:id/index'),
+  ...unscoped('POST /v1/uploads/:id/chunks', 'POST /v1/uploads/:id/cancel'),
+  ...guarded('POST /v1/uploads/:id/commit', ({ scope }, { body }) => assertOwnRelease(scope, body.manifest)),
+  'GET /v1/uploads/source':
+    ({ all, scope }) =>
+    async (received, update, signal) => {
+      const source = await all['GET /v1/uploads/source'](received, update, signal)
+      assertOwnSource(scope, source.manifest)
+      return source
+    },
+  ...guarded('POST /v1/uploads/reuse', async ({ all, scope }, { body }, signal) => {
+    assertOwnRelease(scope, body.manifest)
+    const source = await all['GET /v1/uploads/source']({ query: { image: body.source } }, async () => undefined, signal)
+    assertOwnSource(scope, source.manifest)
+  }),
+}
+
+const ROLLOUTS: Table = {
+  'GET /v1/rollouts':
+    ({ all, scope }) =>
+    async (received, signal) => {
+      const { rollouts } = await all['GET /v1/rollouts'](received, signal)
+      return { rollouts: rollouts.filter(({ group }) => scope.allows({ group })).map(scope.status) }
+    },
+  'GET /v1/rollouts/:group':
+    ({ all, scope }) =>
+    async (received, signal) => {
+      scope.demand(received.params)
+      return scope.status(await all['GET /v1/rollouts/:group'](received, signal))
+    },
+  'GET /v1/rollouts/:group/watch':
+    ({ all, scope }) =>
+    (received, update, signal) =>
+      whileAllowed(
+        () => scope.demand(received.params),
+        signal,
+        (guard, until) =>
+          all['GET /v1/rollouts/:group/watch'](
+            received,
+            guard(status => update(scope.status(status))),
+            until,
+          ),
+      ),
+  'GET /v1/rollouts/:group/history':
+    ({ all, scope }) =>
+    async (received, signal) => {
+      scope.demand(received.params)
+      const { group, generations } = await all['GET /v1/rollouts/:group/history'](received, signal)
+      const visible = generations.map(past => ({
+        ...past,
+        reason: scope.reason(past.reason, scope.allows({ group, layer: past.layer })),
+      }))
+      return { group, generations: visible }
+    },
+  'GET /v1/rollouts/:group/hosts':
+    ({ all, scope }) =>
+    async (received, signal) => {
+      scope.demand(received.params)
+      const { generation, hosts } = await all['GET /v1/rollouts/:group/hosts'](received, signal)
+      return { generation, hosts: scope.ownsGeneration(received.params.group, generation) ? hosts : [] }
+    },
+  'GET /v1/rollouts/:group/explain/:node':
+    ({ all, scope }) =>
+    async (received, signal) => {
+      scope.demand({ group: received.params.group })
+      const explanation = await all['GET /v1/rollouts/:group/explain/:node'](received, signal)
+      // The node is looked up in the whole fleet.
+      const { group, node } = explanation
+      scope.demand({ group })
+      const { members } = await all['GET /v1/members']({}, signal)
+      const layers = members.find(({ id }) => id === node)?.layers.map(({ layer }) => layer) ?? []
+      return {
+        ...explanation,
+        reason: ownSentences(explanation.reason, layers, layer => scope.allows({ group, layer })),
+      }
+    },
+}
+
+const APPS: Table = {
+  'GET /v1/apps':
+    ({ all, scope }) =>
+    async (received, signal) => {
+      const { app, group } = received.query
+      scope.demand({ ...(app === undefined ? {} : { app }), ...(group === undefined ? {} : { group }) })
+      const { apps, unknown } = await all['GET /v1/apps'](received, signal)
+      return { apps: apps.filter(scope.allows), unknown: unknown.filter(group => scope.allows({ group })) }
+    },
+  'GET /v1/secrets/:group':
+    ({ all, scope }) =>
+    async (received, signal) => {
+      const { group } = received.params
+      scope.demand({ group })
+      const answer = await all['GET /v1/secrets/:group'](received, signal)
+      return { ...answer, secrets: answer.secrets.filter(({ name }) => scope.allows({ group, secrets: [name] })) }
+    },
+  'GET /v1/logs/:group/:app':
+    ({ all, scope }) =>
+    (received, update, signal) =>
+      whileAllowed(
+        () => scope.demand(received.params),
+        signal,
+        (guard, until) => all['GET /v1/logs/:group/:app'](received, guard(update), until),
+      ),
+}
+
+/** The routes that a deployer key may call, each limited to its grants. Any other route is refused. */
+export const DEPLOYER_ROUTES: Table = { ...FLEET, ...IMAGES, ...UPLOADS, ...DEPLOYING, ...ROLLOUTS, ...APPS }

@@ -1,0 +1,64 @@
+import {
+  covers,
+  type Deployer,
+  FleetError,
+  type Manifest,
+  type MemberView,
+  type PublicKey,
+  type RolloutStatusView,
+  type Use,
+} from '../../../protocol/index.ts'
+import type { Deployers } from './deployer.ts'
+
+const HIDDEN = 'hidden from this deployer key'
+
+/** What one deployer key may see. Every call reads the policy again, so a stream ends when its grant does. */
+export interface DeployerScope {
+  readonly key: PublicKey
+  allows(use: Use): boolean
+  /** Throws `unauthorized`. */
+  demand(use: Use): void
+  /** Throws `unauthorized` for another app's image, and does not name it. */
+  demandImage(manifest: Pick<Manifest, 'name' | 'release'>): void
+  ownsGeneration(group: string, generation: number): boolean
+  /** A reason may quote a program or a check, so those of other apps are hidden. */
+  reason(reason: string, isOwn: boolean): string
+  status(status: RolloutStatusView): RolloutStatusView
+  member(member: MemberView): MemberView
+}
+
+export function scopeOf(key: PublicKey, deployers: Deployers): DeployerScope {
+  const allows = (use: Use): boolean => deployers.grantsOf(key).some(grant => covers(grant, use))
+  const reason = (text: string, isOwn: boolean): string => (isOwn || text === '' ? text : HIDDEN)
+  const refusal = (what: string): FleetError =>
+    new FleetError('unauthorized', `this deployer key has no grant for ${what}; ${describe(deployers.grantsOf(key))}`)
+  const ownsGeneration = (group: string, generation: number): boolean => {
+    const layer = deployers.layerOf(group, generation)
+    return layer !== undefined && allows({ group, layer })
+  }
+  return {
+    key,
+    allows,
+    reason,
+    ownsGeneration,
+    demand(use) {
+      if (allows(use)) return
+      const app = use.app ?? use.layer
+      throw refusal([app && `app ${app}`, use.group && `group ${use.group}`].filter(Boolean).join(' in '))
+    },
+    demandImage({ name, release }) {
+      if (!allows({ app: name, layer: release?.layer ?? name })) throw refusal('this image')
+    },
+    status: status => ({ ...status, reason: reason(status.reason, ownsGeneration(status.group, status.generation)) }),
+    member(member) {
+      const { group, layers } = member
+      const isOwn = allows({ group }) && layers.every(({ layer }) => allows({ group, layer }))
+      return { ...member, reason: reason(member.reason, isOwn) }
+    },
+  }
+}
+
+const describe = (grants: readonly Deployer[]): string =>
+  grants.length === 0
+    ? 'it was removed from the policy'
+    : `it may deploy ${grants.map(({ apps, groups }) => `${apps.join(', ')} to ${groups.join(', ')}`).join('; ')}`

@@ -1,0 +1,132 @@
+import pLimit from 'p-limit'
+import type { MemberView } from '../../../membership/index.ts'
+import {
+  type APP_ROUTES,
+  FleetError,
+  type HostProgress,
+  type HostVerdict,
+  type NodeId,
+  type Preflight,
+  type RolloutHost,
+  toFleetError,
+} from '../../../protocol/index.ts'
+import { hasBit, type LedgerValue } from '../../../rollout/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import { appStatuses, canBeAsked, isReachable, selectorOf } from '../../rollout/apps/index.ts'
+import { statusOf } from '../../rollout/index.ts'
+import type { Handlers } from '../http/index.ts'
+import type { Scope } from './scope.ts'
+
+const CONCURRENCY = 32
+/** Hosts that are asked for their stage at a time: those with a permit, those that failed, and the next in line. */
+const MAX_FOLLOWED = 32
+/** After this long without a quorum, the ledger as it was last heard of has to do. */
+const LEDGER_TIMEOUT_MS = 3_000
+
+const NO_PROGRESS: HostProgress = { steps: [], problem: null, failure: null }
+
+export function appHandlers({ fleetd, members, nameOf }: Scope): Handlers<keyof typeof APP_ROUTES> {
+  const { groups, plans, appPeers } = fleetd
+  const present = (): MemberView[] =>
+    members()
+      .members()
+      .filter(({ status }) => status !== 'left')
+  const planOf = ({ plan }: LedgerValue) => (plan === null ? undefined : plans.get(plan))
+
+  async function verdictOf(member: MemberView, question: Preflight, signal: AbortSignal): Promise<HostVerdict> {
+    const hasLayer = member.layers.some(({ layer }) => layer === question.layer)
+    if (!isReachable(member)) return { problem: null, hasLayer, notes: [`it is ${member.status}, and is left out`] }
+    if (canBeAsked(member))
+      return appPeers
+        .preflight(member.id, question, signal)
+        .catch(error => ({ problem: `it did not answer: ${toFleetError(error).message}`, hasLayer, notes: [] }))
+    if (question.release === undefined && !question.restart) return { problem: null, hasLayer, notes: [] }
+    return {
+      problem: `its fleetd ${member.version} is too old for ${question.restart ? 'restarts' : 'releases'}; upgrade it`,
+      hasLayer,
+      notes: [],
+    }
+  }
+
+  return {
+    async 'GET /v1/apps'({ query }, signal) {
+      const everybody = present()
+      const names = [...new Set(everybody.map(({ group }) => group))]
+        .filter(name => name === (query.group ?? name))
+        .sort()
+      const found = await Promise.all(
+        names.map(async name => {
+          const value =
+            (await groups.read(name, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => null)) ?? groups.known(name)
+          if (value === undefined) return undefined
+          const inGroup = everybody.filter(({ id, group }) => group === name && !value.fenced.includes(id))
+          const { reason } = statusOf(value, planOf(value), nameOf)
+          return appStatuses(
+            { value, members: inGroup, reason, plan: plans.get },
+            { app: query.app, undeployed: query.undeployed === 'true' },
+            appPeers,
+            signal,
+          )
+        }),
+      )
+      return { apps: found.flatMap(apps => apps ?? []), unknown: names.filter((_, at) => found[at] === undefined) }
+    },
+
+    async 'GET /v1/manifests/:digest'({ params: { digest } }, signal) {
+      const manifest = await appPeers.manifest(digest, signal)
+      if (manifest === undefined)
+        throw new FleetError('not-found', `no reachable member has image ${digest.slice(0, 12)}`)
+      return manifest
+    },
+
+    async 'POST /v1/rollouts/:group/preflight'({ params, body }, update, signal) {
+      const { release, layer } = body
+      const isUndeploy = release?.undeploy !== undefined
+      const selects = release === undefined || isUndeploy ? undefined : await selectorOf(release)
+      // A host does not report a layer that was undeployed, and may still have its data.
+      const isInvolved = (member: MemberView): boolean =>
+        selects?.(member.tags) ??
+        (member.layers.some(each => each.layer === layer) || (isUndeploy && canBeAsked(member)))
+      const fenced = groups.known(params.group)?.fenced ?? []
+      const involved = present().filter(
+        member => member.group === params.group && !fenced.includes(member.id) && isInvolved(member),
+      )
+      const limit = pLimit(CONCURRENCY)
+      let asked = 0
+      const ask = async (member: MemberView): Promise<HostVerdict & { node: NodeId; name: string }> => {
+        const verdict = await verdictOf(member, body, signal)
+        void update({ asked: ++asked, total: involved.length })
+        return { node: member.id, name: member.name, ...verdict }
+      }
+      return { hosts: await Promise.all(involved.map(member => limit(ask, member))) }
+    },
+
+    async 'GET /v1/rollouts/:group/hosts'({ params }, signal) {
+      const known = members()
+      const value = groups.known(params.group)
+      const plan = value && planOf(value)
+      if (value === undefined || plan === undefined) return { generation: value?.generation ?? 0, hosts: [] }
+      const hosts = plan.body.roster.map(
+        (node, at): RolloutHost => ({ node, name: nameOf(node), outcome: outcomeOf(value, at), ...NO_PROGRESS }),
+      )
+      const urgency = ({ node, outcome }: RolloutHost): number =>
+        value.permits.some(permit => permit.node === node)
+          ? 0
+          : ['failed', 'pending', 'ok', 'written-off'].indexOf(outcome) + 1
+      const followed = new Set(hosts.toSorted((a, b) => urgency(a) - urgency(b)).slice(0, MAX_FOLLOWED))
+      const withProgress = async (host: RolloutHost): Promise<RolloutHost> => {
+        const member = known.find(host.node)
+        if (!followed.has(host) || member === undefined || !canBeAsked(member)) return host
+        const report = await appPeers.report(host.node, plan.body.layer, signal).catch(() => null)
+        return report?.plan === plan.id ? { ...host, ...report.progress } : host
+      }
+      return { generation: value.generation, hosts: await Promise.all(hosts.map(withProgress)) }
+    },
+  }
+}
+
+function outcomeOf({ ok, failed, writtenOff }: LedgerValue, index: number): RolloutHost['outcome'] {
+  if (hasBit(failed, index)) return 'failed'
+  if (hasBit(writtenOff, index)) return 'written-off'
+  return hasBit(ok, index) ? 'ok' : 'pending'
+}

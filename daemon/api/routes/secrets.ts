@@ -1,0 +1,142 @@
+import {
+  type Digest,
+  FleetError,
+  millis,
+  type NodeId,
+  type SECRET_ROUTES,
+  type Secret,
+  type SecretView,
+  type Statement,
+} from '../../../protocol/index.ts'
+import { isOver, type LedgerValue } from '../../../rollout/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import { type Entry, isByOperator, openNewEntry, versionsToKeep } from '../../host/secrets/index.ts'
+import type { Handlers } from '../http/index.ts'
+import type { Scope } from './scope.ts'
+
+/** For reading a ledger and the manifests that it names. */
+const USAGE_TIMEOUT_MS = 4_000
+
+/** A release that a group's ledger names. `isCurrent`: hosts run it or are about to. */
+interface Use {
+  readonly app: string
+  readonly image: Digest
+  readonly isCurrent: boolean
+}
+
+interface Usage {
+  /** The versions that any release in the ledger uses. */
+  readonly versions: readonly Digest[]
+  /** The apps whose current release uses one. */
+  readonly apps: readonly string[]
+  /** Why these may be incomplete. */
+  readonly doubt: FleetError | undefined
+}
+
+function usesIn({ targets, history, phase }: LedgerValue): Use[] {
+  // After an abort, some hosts stay on the newest release.
+  const unfinished = !isOver(phase) || phase === 'aborted' ? history.at(-1) : undefined
+  return [
+    ...Object.entries(targets).map(([app, image]) => ({ app, image, isCurrent: true })),
+    ...history.map(past => ({ app: past.layer, image: past.image, isCurrent: past === unfinished })),
+  ]
+}
+
+/** The releases that use a secret, by the group's ledger. */
+async function usageOf(
+  { fleetd }: Scope,
+  { group, name }: Pick<Secret, 'group' | 'name'>,
+  outer: AbortSignal,
+): Promise<Usage> {
+  const signal = timeLimit(USAGE_TIMEOUT_MS, outer)
+  const ledger = await fleetd.groups.read(group, signal).catch(() => null)
+  const known = ledger ?? fleetd.groups.known(group)
+  const releases = await Promise.all(
+    (known === undefined ? [] : usesIn(known)).map(async use => {
+      const manifest = await fleetd.appPeers.manifest(use.image, signal)
+      return { ...use, isKnown: manifest !== undefined, version: manifest?.release?.secrets[name] }
+    }),
+  )
+  const users = releases.filter(({ version }) => typeof version === 'string')
+  const unknown = releases.find(({ isCurrent, isKnown }) => isCurrent && !isKnown)
+  return {
+    versions: [...new Set(users.map(({ version }) => version!))],
+    apps: [...new Set(users.filter(({ isCurrent }) => isCurrent).map(({ app }) => app))],
+    doubt:
+      ledger === null
+        ? new FleetError('no-quorum', `the ledger of group ${group} has no quorum`)
+        : unknown && new FleetError('unavailable', `no reachable member has the current release of ${unknown.app}`),
+  }
+}
+
+async function assertUnused(scope: Scope, secret: Secret, signal: AbortSignal): Promise<void> {
+  const { apps, doubt } = await usageOf(scope, secret, signal)
+  if (apps.length > 0)
+    throw new FleetError(
+      'conflict',
+      `secret ${secret.name} is used by the current release of ${apps.join(', ')}; deploy a release without it, or undeploy, first`,
+    )
+  if (doubt !== undefined)
+    throw new FleetError(
+      doubt.code,
+      `cannot tell whether a release uses secret ${secret.name}: ${doubt.message}; try again when its hosts are back`,
+    )
+}
+
+export function secretHandlers(scope: Scope): Handlers<keyof typeof SECRET_ROUTES> {
+  const { fleetd, members, nameOf, noted } = scope
+  const { trust } = fleetd
+
+  const viewOf = (statement: Statement<Secret>): SecretView => ({
+    name: statement.body.name,
+    version: statement.id,
+    setAt: statement.clock,
+    setBy: statement.signers,
+    trusted: isByOperator(trust.demand(), statement),
+    hosts: statement.body.hosts.map(node => ({ node, name: nameOf(node) })),
+  })
+
+  /** A host that this daemon has not heard of may only be switched off, so it stays. */
+  function isStillIn(group: string, node: NodeId): boolean {
+    return !trust.demand().revoked.has(node) && (members().find(node)?.group ?? group) === group
+  }
+
+  return {
+    async 'GET /v1/secrets/:group'({ params }, signal) {
+      trust.demand()
+      const { newest, unreachable } = await fleetd.secrets.catalog(params.group, null, signal)
+      const secrets = [...newest.values()].filter(({ body }) => body.payload !== null).map(viewOf)
+      return { secrets: secrets.sort((a, b) => a.name.localeCompare(b.name, 'en')), unreachable }
+    },
+
+    async 'GET /v1/secrets/:group/:name/draft'({ params: { group, name } }, signal) {
+      const authority = trust.demand()
+      const [{ newest }, { versions, doubt }] = await Promise.all([
+        fleetd.secrets.catalog(group, name, signal),
+        usageOf(scope, { group, name }, signal),
+      ])
+      const current = newest.get(name)
+      // The operator signs this list unseen, so a former operator must not be able to put a host on it.
+      const hosts = current !== undefined && isByOperator(authority, current) ? current.body.hosts : []
+      return {
+        isSet: current !== undefined && current.body.payload !== null,
+        after: current?.clock ?? millis(0),
+        hosts: hosts.filter(node => isStillIn(group, node)),
+        keep: versionsToKeep(current, { versions, isComplete: doubt === undefined }),
+      }
+    },
+
+    async 'POST /v1/secrets/:group'({ params: { group }, body }, signal) {
+      const authority = trust.demand()
+      let entry!: Entry
+      await noted('secret-refused', `a change to a secret of group ${group}`, async () => {
+        entry = openNewEntry(authority, body.statement, body.payload ?? null, fleetd.now())
+        if (entry.statement.body.group !== group)
+          throw new FleetError('bad-input', `the statement is for group ${entry.statement.body.group}, not ${group}`)
+        if (entry.payload === null) await assertUnused(scope, entry.statement.body, signal)
+      })
+      const { id, body: secret } = entry.statement
+      return { name: secret.name, version: id, hosts: await fleetd.secrets.publish(entry, signal) }
+    },
+  }
+}

@@ -1,0 +1,96 @@
+import {
+  type Built,
+  encodeIndex,
+  FleetError,
+  type Manifest,
+  openManifest,
+  sha256,
+  type UPLOAD_ROUTES,
+} from '../../../protocol/index.ts'
+import { mib, parseIndexPart, type StoredImage, Uploads } from '../../../rollout/index.ts'
+import type { Retention } from '../../images/index.ts'
+import type { Handlers } from '../http/index.ts'
+import { findInFleet } from './image-lookup.ts'
+import type { Scope } from './scope.ts'
+
+/** Images that a client builds from its own files. */
+export function uploadHandlers({ fleetd }: Scope): Handlers<keyof typeof UPLOAD_ROUTES> {
+  const { trust, store, images, retention } = fleetd
+  const uploads = new Uploads(store)
+  return {
+    async 'POST /v1/uploads/missing'({ body }) {
+      return { missing: parseIndexPart(body).flatMap(({ digest }, position) => (store.has(digest) ? [] : [position])) }
+    },
+    'POST /v1/uploads/open'({ body }) {
+      trust.demand()
+      return { id: uploads.open(body.chunks) }
+    },
+    'POST /v1/uploads/:id/index': ({ params, body }) =>
+      uploads.with(params.id, async upload => {
+        const missing = upload.appendIndex(body)
+        if (upload.hasIndex) await makeRoom(retention, upload.missingBytes)
+        return { missing }
+      }),
+    async 'POST /v1/uploads/:id/chunks'({ params, body }) {
+      await uploads.with(params.id, upload => upload.put(body))
+      return {}
+    },
+    'POST /v1/uploads/:id/commit': ({ params, body }, _update, signal) =>
+      uploads.with(params.id, async upload => {
+        const index = await upload.verify(parseManifest(body.manifest), signal)
+        const image = await images.add(body.manifest, index)
+        uploads.close(params.id)
+        return builtOf(image, upload.newChunks)
+      }),
+    'POST /v1/uploads/:id/cancel'({ params }) {
+      uploads.close(params.id)
+      return {}
+    },
+    async 'GET /v1/uploads/source'({ query }, _update, signal) {
+      trust.demand()
+      const { digest, manifest } = await findInFleet(images, query.image, signal)
+      return { digest, manifest }
+    },
+    async 'POST /v1/uploads/reuse'({ body }, update, signal) {
+      trust.demand()
+      const manifest = parseManifest(body.manifest)
+      return retention.during(body.source, async () => {
+        const source = await findInFleet(images, body.source, signal)
+        assertSameContent(manifest, source)
+        // This daemon will be the only one to offer the new image, so it needs every chunk.
+        if (images.heldChunks(source) < source.index.length)
+          await images.fetch(source.digest, { signal, onProgress: ({ done, total }) => void update({ done, total }) })
+        return builtOf(await images.add(body.manifest, encodeIndex(source.index)), 0)
+      })
+    },
+  }
+}
+
+const parseManifest = (bytes: Uint8Array): Manifest => openManifest(bytes, sha256(bytes))
+
+function builtOf({ digest, manifest: { name, version, size, chunks } }: StoredImage, newChunks: number): Built {
+  return { digest, name, version, size, chunks, newChunks }
+}
+
+function assertSameContent(manifest: Manifest, source: StoredImage): void {
+  const contentOf = ({ kind, size, chunks, index, blobs }: Manifest): string =>
+    JSON.stringify([kind, size, chunks, index, blobs])
+  if (contentOf(manifest) !== contentOf(source.manifest))
+    throw new FleetError('bad-input', `the manifest does not describe the content of ${source.digest.slice(0, 12)}`)
+}
+
+/** Refuses an image that cannot fit before its first chunk is sent. The store checks each write again. */
+async function makeRoom(retention: Retention, bytes: number): Promise<void> {
+  if (bytes === 0) return
+  const { used, quota, free, minFree } = await retention.space()
+  // No image is removed for one that would not fit into an empty store.
+  if (bytes <= Math.min(quota, used + free - minFree) && (await retention.makeRoom(bytes))) return
+  const limit =
+    used + bytes > quota
+      ? `the store uses ${mib(used)} of its quota of ${mib(quota)}; raise --quota`
+      : `the disk has ${mib(free)} left, of which --min-free keeps ${mib(minFree)}; free some space`
+  throw new FleetError(
+    'no-space',
+    `the daemon has no room for ${mib(bytes)} of new chunks: ${limit}, or remove an image ("fleetctl image list")`,
+  )
+}

@@ -1,0 +1,55 @@
+import { decode } from '@msgpack/msgpack'
+import type { Order, Plan, Policy } from '../../../../protocol/index.ts'
+import { plural, short, stampOf } from './format.ts'
+
+/** A signed document that somebody has kept with `--sign`, as far as it can be read without judging it: that is the daemon's to do. */
+export interface SignedDocument {
+  /** Where it is handed in. */
+  readonly path: string
+  readonly statement: string
+  /** What it says, in a sentence. */
+  readonly says: string
+  readonly reason: string
+  readonly signed: string
+}
+
+/** Larger than any that a daemon takes, in characters. */
+const MAX_LENGTH = 4 * 1024 * 1024
+
+/** Undefined for what is no signed document, or of a kind that is not handed in here. */
+export function readDocument(text: string): SignedDocument | undefined {
+  const statement = text.trim()
+  if (statement.length > MAX_LENGTH || !/^[\w-]+$/.test(statement)) return undefined
+  try {
+    const [body, signatures] = decode(bytesOf(statement)) as [Uint8Array, unknown[]]
+    const [domain, , at, said] = decode(body) as [string, string, number, unknown]
+    const signed = `${plural(signatures.length, 'signature')}, the first at ${stampOf(at)}`
+    const kind = KINDS[domain]
+    return kind === undefined ? undefined : { path: kind.path, statement, signed, ...kind.read(said as never) }
+  } catch {
+    return undefined
+  }
+}
+
+type Read<T> = (body: T) => Pick<SignedDocument, 'says' | 'reason'>
+
+const plan: Read<Plan> = ({ group, generation, layer, version, image, roster, strategy, reason }) => ({
+  says: `Generation ${generation} of group ${group}: bring layer ${layer} of ${plural(roster.length, 'member')} to ${version} (${short(image)}), ${strategy}`,
+  reason,
+})
+const order: Read<Order> = ({ verb, group, generation, reason }) => ({
+  says: `${verb} generation ${generation} of group ${group}`,
+  reason,
+})
+const policy: Read<Policy> = ({ version, operators, publishers, threshold }) => ({
+  says: `Policy ${version}: ${plural(operators.length, 'operator')}, of whom ${threshold} must sign, and ${plural(publishers.length, 'publisher')}`,
+  reason: '',
+})
+const KINDS: Readonly<Record<string, { readonly path: string; readonly read: Read<never> }>> = {
+  'fleetd/plan/1': { path: 'v1/rollouts', read: plan },
+  'fleetd/order/1': { path: 'v1/orders', read: order },
+  'fleetd/policy/1': { path: 'v1/policy', read: policy },
+}
+
+const bytesOf = (base64url: string): Uint8Array =>
+  Uint8Array.from(atob(base64url.replaceAll('-', '+').replaceAll('_', '/')), char => char.charCodeAt(0))

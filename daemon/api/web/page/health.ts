@@ -1,0 +1,74 @@
+import type { AppView, MemberView } from '../../../../protocol/index.ts'
+import { CHANGING, type Fleet } from './fleet.ts'
+
+type Layer = MemberView['layers'][number]
+
+/** How one layer of one host is doing now, in the order in which bars show it. */
+const LAYER_HEALTHS = ['healthy', 'other', 'changing', 'failing', 'down', 'unknown', 'empty'] as const
+export type LayerHealth = (typeof LAYER_HEALTHS)[number]
+
+export interface Part {
+  readonly kind: 'ok' | 'busy' | 'bad' | 'unsure' | 'rest'
+  readonly count: number
+  readonly word: string
+}
+
+/** Green is only for a program that runs and passes its checks. */
+export const LOOKS: Readonly<Record<LayerHealth, Omit<Part, 'count'>>> = {
+  healthy: { kind: 'ok', word: 'healthy' },
+  other: { kind: 'busy', word: 'on another image' },
+  changing: { kind: 'busy', word: 'being replaced' },
+  failing: { kind: 'bad', word: 'failing' },
+  down: { kind: 'bad', word: 'unreachable' },
+  unknown: { kind: 'unsure', word: 'not checked' },
+  empty: { kind: 'unsure', word: 'not installed' },
+}
+
+export function layerHealthOf(member: MemberView, layer: Layer | undefined): LayerHealth {
+  if (member.status === 'failed' || member.status === 'overdue') return 'down'
+  // What a host said before it went quiet is not its health now.
+  if (member.status !== 'alive' || member.drained !== null) return 'unknown'
+  if (layer === undefined) return 'empty'
+  if (CHANGING.includes(layer.state)) return 'changing'
+  if (layer.digest === null) return 'empty'
+  // An older daemon reports only the health of all its layers together.
+  const health = layer.health ?? member.health
+  if (health === 'failing' || (layer.health === undefined && layer.state === 'failed')) return 'failing'
+  return health === 'passing' ? 'healthy' : 'unknown'
+}
+
+export const isUnhealthy = (health: LayerHealth): boolean => health === 'failing' || health === 'down'
+
+/** The parts of a bar for hosts in these states, out of `total` hosts. */
+export function healthParts(healths: readonly LayerHealth[], total: number = healths.length): Part[] {
+  return [
+    ...LAYER_HEALTHS.map(health => ({ ...LOOKS[health], count: healths.filter(each => each === health).length })),
+    { kind: 'rest' as const, count: total - healths.length, word: 'do not run it' },
+  ].filter(({ count }) => count > 0)
+}
+
+interface Running {
+  readonly digest: string | null
+  readonly layer?: string
+  readonly group?: string
+}
+
+/** By node id, the health of the members that run an image. */
+export function healthsOn(fleet: Fleet, { digest, layer, group }: Running): Map<string, LayerHealth> {
+  const found = new Map<string, LayerHealth>()
+  for (const member of fleet.members.values()) {
+    if (member.status === 'left' || member.group !== (group ?? member.group)) continue
+    const running = member.layers.find(each => each.digest === digest && each.layer === (layer ?? each.layer))
+    if (running !== undefined) found.set(member.id, layerHealthOf(member, running))
+  }
+  return found
+}
+
+/** A host that is healthy on something else than the app's target does not count as healthy. */
+export function appHealthOf(fleet: Fleet, { app, target }: AppView, node: string): LayerHealth {
+  const member = fleet.members.get(node)
+  if (member === undefined) return 'unknown'
+  const layer = member.layers.find(each => each.layer === app)
+  const health = layerHealthOf(member, layer)
+  return health === 'healthy' && target !== null && layer?.digest !== target.digest ? 'other' : health
+}

@@ -1,0 +1,163 @@
+import { useEffect, useState } from 'preact/hooks'
+import type { MembersChange } from '../../../../protocol/index.ts'
+import { createFleetReader, type Fleet, NOBODY } from './fleet.ts'
+
+/** How long after a refusal it is tried again. Milliseconds. */
+const RETRY = 3_000
+/** How long the daemon is to look for an answer that is asked for again and again, and for one to what is handed in. Seconds. */
+const PATIENCE = { poll: 5, first: 120, send: 10 }
+/** How long after a refusal something is asked again that is asked for once. Milliseconds. */
+const ONCE_MORE = 30_000
+/** After so long more a question that is asked again and again counts as lost: a tunnel whose other end is gone says nothing. Milliseconds. */
+const SILENCE = 10_000
+
+export type Connection = 'connecting' | 'live' | 'lost'
+
+/**
+ * Follows a stream until `stop`; `open` is called with every connection. While nobody looks at the page it is closed: a browser has
+ * six connections to a server, and a forgotten tab needs none of them.
+ */
+export function follow<U>(
+  path: string,
+  on: { open(): void; update(update: U): void; lost(): void; problem?(detail: string): void },
+): () => void {
+  let source: EventSource | undefined
+  let retry: ReturnType<typeof setTimeout> | undefined
+  const close = (): void => {
+    clearTimeout(retry)
+    source?.close()
+    source = undefined
+  }
+  const connect = (): void => {
+    close()
+    const mine = new EventSource(path)
+    source = mine
+    mine.addEventListener('open', () => on.open())
+    mine.addEventListener('update', event => on.update(JSON.parse((event as MessageEvent<string>).data) as U))
+    mine.addEventListener('problem', event => {
+      on.problem?.((JSON.parse((event as MessageEvent<string>).data) as { detail: string }).detail)
+      close()
+      retry = setTimeout(connect, RETRY)
+    })
+    mine.addEventListener('error', () => {
+      on.lost()
+      // The browser itself tries a connection again that broke, and gives one up that was refused.
+      if (mine.readyState === EventSource.CLOSED && mine === source) retry = setTimeout(connect, RETRY)
+    })
+  }
+  const look = (): void => {
+    if (document.hidden) close()
+    else if (source === undefined) connect()
+  }
+  document.addEventListener('visibilitychange', look)
+  look()
+  return () => {
+    document.removeEventListener('visibilitychange', look)
+    close()
+  }
+}
+
+/** The members, live. */
+export function useFleet(): { fleet: Fleet; connection: Connection } {
+  const [fleet, setFleet] = useState<Fleet>(NOBODY)
+  const [connection, setConnection] = useState<Connection>('connecting')
+  useEffect(() => {
+    let read = createFleetReader()
+    return follow<MembersChange>('v1/members/watch', {
+      open() {
+        read = createFleetReader()
+        setConnection('live')
+      },
+      update(change) {
+        const next = read(change)
+        if (next !== undefined) setFleet(next)
+      },
+      lost: () => setConnection('lost'),
+    })
+  }, [])
+  return { fleet, connection }
+}
+
+export type Answer<T> =
+  | { readonly state: 'asking' }
+  | { readonly state: 'answered'; readonly value: T }
+  | { readonly state: 'refused'; readonly reason: string }
+
+/**
+ * What `path` answers, asked again every so many milliseconds while somebody looks, or once. A refusal keeps its sentence. Where all of it is
+ * long and only grows, `grown` says what to ask for after an answer, and how that is put to it.
+ */
+export function useAnswer<T>(
+  path: string,
+  everyMs?: number,
+  grown?: { readonly rest: (known: T) => string; readonly join: (known: T, more: T) => T },
+): Answer<T> {
+  const [answer, setAnswer] = useState<Answer<T>>({ state: 'asking' })
+  useEffect(() => {
+    setAnswer({ state: 'asking' })
+    const gone = new AbortController()
+    let timer: ReturnType<typeof setTimeout> | undefined
+    let known: T | undefined
+    const ask = async (): Promise<void> => {
+      let isRefused = document.hidden
+      if (!document.hidden) {
+        const asked = known === undefined || grown === undefined ? path : path + grown.rest(known)
+        // The first answer of what only grows may be long.
+        const isFirst = grown !== undefined && known === undefined
+        const patience = everyMs === undefined ? undefined : isFirst ? PATIENCE.first : PATIENCE.poll
+        const next = await askOnce<T>(asked, gone.signal, patience)
+        if (gone.signal.aborted) return
+        isRefused = next.state === 'refused'
+        if (next.state !== 'answered') setAnswer(next)
+        else {
+          known = known === undefined || grown === undefined ? next.value : grown.join(known, next.value)
+          setAnswer({ state: 'answered', value: known })
+        }
+      }
+      if (everyMs !== undefined) timer = setTimeout(ask, everyMs)
+      else if (isRefused) timer = setTimeout(ask, ONCE_MORE)
+    }
+    void ask()
+    return () => {
+      gone.abort()
+      clearTimeout(timer)
+    }
+  }, [path, everyMs])
+  return answer
+}
+
+/** `patience`: how many seconds the daemon is to look for an answer; undefined: as long as it takes. */
+async function askOnce<T>(path: string, gone: AbortSignal, patience: number | undefined): Promise<Answer<T>> {
+  try {
+    const limited = patience === undefined ? [] : [AbortSignal.timeout(patience * 1_000 + SILENCE)]
+    const headers: HeadersInit = patience === undefined ? {} : { prefer: `wait=${patience}` }
+    const response = await fetch(path, { signal: AbortSignal.any([gone, ...limited]), headers })
+    const body = (await response.json()) as T & { detail?: string }
+    if (response.ok) return { state: 'answered', value: body }
+    return { state: 'refused', reason: body.detail ?? `status ${response.status}` }
+  } catch {
+    return { state: 'refused', reason: 'the daemon does not answer' }
+  }
+}
+
+/** Posts `body`. The reason of a refusal, or undefined when it was taken. */
+export async function send(path: string, body: unknown): Promise<string | undefined> {
+  try {
+    const headers = { 'content-type': 'application/json', prefer: `wait=${PATIENCE.send}` }
+    const response = await fetch(path, { method: 'POST', headers, body: JSON.stringify(body) })
+    if (response.ok) return undefined
+    return ((await response.json()) as { detail?: string }).detail ?? `status ${response.status}`
+  } catch {
+    return 'the daemon does not answer'
+  }
+}
+
+/** The present time, moving on every second, for ages. */
+export function useNow(): number {
+  const [now, setNow] = useState(Date.now)
+  useEffect(() => {
+    const timer = setInterval(() => setNow(Date.now()), 1_000)
+    return () => clearInterval(timer)
+  }, [])
+  return now
+}

@@ -1,0 +1,148 @@
+import type { AppHost, AppView } from '../../../../../protocol/index.ts'
+import type { Fleet } from '../fleet.ts'
+import { numberOf, plural, short } from '../format.ts'
+import { appHealthOf, healthParts, LOOKS } from '../health.ts'
+import { useAnswer } from '../live.ts'
+import { Answered, Bar, HealthWord, Legend, Phase, Section } from '../parts.tsx'
+import { appLink, imageLink, memberLink, rolloutLink } from '../route.ts'
+import { Logs } from './logs.tsx'
+
+interface Apps {
+  readonly apps: readonly AppView[]
+  readonly unknown: readonly string[]
+}
+
+const POLL_MS = 2_000
+/** Hosts that an app's card lists, and hosts that its own view lists. */
+const SHOWN = { card: 5, app: 100 }
+
+/** What `fleetctl status` shows. */
+export function AppsView({ fleet }: { fleet: Fleet }) {
+  const answer = useAnswer<Apps>('v1/apps', POLL_MS)
+  return (
+    <>
+      <h1>Apps</h1>
+      <Answered answer={answer}>
+        {({ apps, unknown }) => (
+          <>
+            <UnreadGroups groups={unknown} />
+            {apps.length === 0 && unknown.length === 0 && (
+              <p class="quiet">
+                Nothing is deployed yet. <code>fleetctl deploy</code> deploys an app.
+              </p>
+            )}
+            <ul class="cards">
+              {apps.map(app => (
+                <AppCard key={`${app.group}/${app.app}`} fleet={fleet} app={app} />
+              ))}
+            </ul>
+          </>
+        )}
+      </Answered>
+    </>
+  )
+}
+
+function AppCard({ fleet, app }: { fleet: Fleet; app: AppView }) {
+  const troubled = worstFirst(fleet, app).filter(({ problem }) => problem !== null)
+  return (
+    <li class="card">
+      <h2>
+        <a href={appLink(app.group, app.app)}>{app.app}</a> <span class="quiet">in {app.group}</span>
+      </h2>
+      <Summary fleet={fleet} app={app} />
+      <Hosts fleet={fleet} app={app} hosts={troubled} most={SHOWN.card} />
+    </li>
+  )
+}
+
+/** One app in one group: every host, and the output of its programs. */
+export function App({ fleet, group, name }: { fleet: Fleet; group: string; name: string }) {
+  const answer = useAnswer<Apps>(`v1/apps?${new URLSearchParams({ group, app: name })}`, POLL_MS)
+  return (
+    <>
+      <h1>
+        {name} <span class="quiet">in {group}</span>
+      </h1>
+      <Answered answer={answer}>
+        {({ apps: [app], unknown }) => {
+          if (app === undefined && unknown.length === 0)
+            return (
+              <p>
+                This group has no such app. <a href="#/apps">All apps</a>
+              </p>
+            )
+          return (
+            <>
+              <UnreadGroups groups={unknown} />
+              {app !== undefined && <Summary fleet={fleet} app={app} />}
+              {app !== undefined && (
+                <Section title="Hosts">
+                  <Hosts fleet={fleet} app={app} hosts={worstFirst(fleet, app)} most={SHOWN.app} />
+                </Section>
+              )}
+              <Logs group={group} app={name} hosts={app?.hosts ?? []} />
+            </>
+          )
+        }}
+      </Answered>
+    </>
+  )
+}
+
+function UnreadGroups({ groups }: { groups: readonly string[] }) {
+  if (groups.length === 0) return null
+  return (
+    <p class="problem">
+      The apps of {groups.join(', ')} are unknown, because no voter of the ledger answers. <code>fleetctl doctor</code>{' '}
+      says why.
+    </p>
+  )
+}
+
+function Summary({ fleet, app }: { fleet: Fleet; app: AppView }) {
+  const { target, rollout, hosts } = app
+  const parts = healthParts(hosts.map(({ node }) => appHealthOf(fleet, app, node)))
+  return (
+    <div class="summary">
+      {target === null ? (
+        <p class="quiet">No rollout has completed yet.</p>
+      ) : (
+        <p>
+          <a href={imageLink(target.digest)}>{target.version ?? short(target.digest)}</a> on {numberOf(app.onTarget)} of{' '}
+          {plural(hosts.length, 'host')}
+        </p>
+      )}
+      <Bar label={`${app.app} in ${app.group}`} parts={parts} />
+      <Legend parts={parts} />
+      {rollout !== null && (
+        <p class="payload">
+          <Phase phase={rollout.phase} />{' '}
+          <a href={rolloutLink(app.group)}>{rollout.image.version ?? short(rollout.image.digest)}</a>{' '}
+          <span class="quiet">{rollout.reason}</span>
+        </p>
+      )}
+    </div>
+  )
+}
+
+function worstFirst(fleet: Fleet, app: AppView): AppHost[] {
+  const rank = ({ node, problem }: AppHost): number =>
+    LOOKS[appHealthOf(fleet, app, node)].kind === 'bad' ? 0 : problem === null ? 2 : 1
+  return app.hosts.toSorted((a, b) => rank(a) - rank(b))
+}
+
+function Hosts({ fleet, app, hosts, most }: { fleet: Fleet; app: AppView; hosts: readonly AppHost[]; most: number }) {
+  return (
+    <ul class="hosts">
+      {hosts.slice(0, most).map(({ node, name, version, problem }) => (
+        <li key={node}>
+          <a href={memberLink(node)}>{name}</a>
+          <HealthWord health={appHealthOf(fleet, app, node)} />
+          <span class="detail">{problem ?? <span class="quiet">{version}</span>}</span>
+        </li>
+      ))}
+      {hosts.length > most && <li class="quiet">and {numberOf(hosts.length - most)} more</li>}
+    </ul>
+  )
+}

@@ -1,0 +1,118 @@
+import { useState } from 'preact/hooks'
+import type { AuditList, AuditVerified } from '../../../../../protocol/index.ts'
+import type { Fleet } from '../fleet.ts'
+import { keysOf, plural, stampOf } from '../format.ts'
+import { useAnswer } from '../live.ts'
+import { Answered } from '../parts.tsx'
+import { memberLink } from '../route.ts'
+
+/** So many are asked for, the newest. */
+const ENTRIES = 200
+
+/** What a node did, refused and was ordered. */
+export function Audit({ fleet, node, self }: { fleet: Fleet; node: string; self: boolean }) {
+  const [text, setText] = useState('')
+  const [checked, setChecked] = useState(false)
+  const of = `node=${encodeURIComponent(node)}`
+  const answer = useAnswer<AuditList>(`v1/audit?limit=${ENTRIES}&${of}`, 5_000, GROWN)
+  const name = fleet.members.get(node)?.name ?? node
+  return (
+    <>
+      <h1>Audit log of {name}</h1>
+      <p class="quiet">
+        What <a href={memberLink(node)}>{self ? 'this daemon' : name}</a> did, refused and was ordered.
+        {self && ' The page of each member leads to its own log.'}
+      </p>
+      <form class="filter" onSubmit={event => event.preventDefault()}>
+        <label>
+          Find
+          <input
+            type="search"
+            placeholder="kind, subject, key, text"
+            value={text}
+            onInput={event => setText(event.currentTarget.value)}
+          />
+        </label>
+        <button type="button" disabled={checked} onClick={() => setChecked(true)}>
+          Check that nobody changed it
+        </button>
+      </form>
+      {checked && <Verified query={of} />}
+      <Answered answer={answer}>
+        {list => <Entries entries={list.entries.filter(entry => matches(entry, text.trim().toLowerCase()))} />}
+      </Answered>
+      <p class="quiet">
+        These are the newest {ENTRIES} at most; <code>fleetctl audit export {name}</code> has all of them.
+      </p>
+    </>
+  )
+}
+
+type Entry = AuditList['entries'][number]
+
+/** A log may have many megabytes, and its node may be behind a thin line: after the first time only what is new is asked for. */
+const GROWN = {
+  rest: ({ entries }: AuditList): string => `&since=${entries.at(-1)?.seq ?? 0}`,
+  join: (known: AuditList, more: AuditList): AuditList => ({
+    ...more,
+    entries: [...known.entries, ...more.entries].slice(-ENTRIES),
+  }),
+}
+
+const matches = ({ kind, subject, by, text }: Entry, wanted: string): boolean =>
+  [kind, subject, by, text].some(part => part.toLowerCase().includes(wanted))
+
+function Entries({ entries }: { entries: readonly Entry[] }) {
+  if (entries.length === 0) return <p class="quiet">No such entry.</p>
+  return (
+    <table class="plain stacked">
+      <thead>
+        <tr>
+          <th scope="col">Time</th>
+          <th scope="col">Kind</th>
+          <th scope="col">What</th>
+          <th scope="col">By</th>
+        </tr>
+      </thead>
+      <tbody>
+        {entries.toReversed().map(({ seq, at, kind, text, by }) => (
+          <tr key={seq}>
+            <td class="time">{stampOf(at)}</td>
+            <td class="kind">{kind}</td>
+            <td class="payload">{text}</td>
+            <td>{keysOf(by)}</td>
+          </tr>
+        ))}
+      </tbody>
+    </table>
+  )
+}
+
+/** What the log's own hashes and the heads that others keep say of it; asked once. */
+function Verified({ query }: { query: string }) {
+  const answer = useAnswer<AuditVerified>(`v1/audit/verify?${query}`)
+  if (answer.state === 'asking') return <p class="quiet">Comparing it with what other members keep of it …</p>
+  return (
+    <Answered answer={answer}>
+      {({ logs }) =>
+        logs.map(({ node, name, entries, heads, witnesses, problems, error }) =>
+          problems.length === 0 && error === null ? (
+            <p class="why" key={node}>
+              {plural(entries, 'entry', 'entries')}, all as {name} wrote them: compared with {plural(heads, 'head')}{' '}
+              that {plural(witnesses, 'member')} keep{witnesses === 1 && 's'}.
+            </p>
+          ) : (
+            <ul class="problem" key={node}>
+              {error !== null && <li>It could not be read to its end: {error}</li>}
+              {problems.map(({ entry, problem }) => (
+                <li key={`${entry} ${problem}`}>
+                  Entry {entry}: {problem}
+                </li>
+              ))}
+            </ul>
+          ),
+        )
+      }
+    </Answered>
+  )
+}

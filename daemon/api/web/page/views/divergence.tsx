@@ -1,0 +1,193 @@
+import type { Divergence, Hotfixes } from '../../../../../protocol/index.ts'
+import type { Fleet } from '../fleet.ts'
+import { ageOf, numberOf, plural, short } from '../format.ts'
+import { healthParts, healthsOn, type Part } from '../health.ts'
+import { useAnswer, useNow } from '../live.ts'
+import { Answered, HealthBar, Section } from '../parts.tsx'
+import { imageLink, memberLink, membersLink } from '../route.ts'
+
+type Layer = Divergence['layers'][number]
+
+/** What members run beside what their groups' last rollouts brought, how old that is, and what was changed by hand. */
+export function DivergenceView({ fleet }: { fleet: Fleet }) {
+  const answer = useAnswer<Divergence>('v1/divergence', 5_000)
+  const hotfixes = useAnswer<Hotfixes>('v1/hotfixes', 10_000)
+  return (
+    <>
+      <h1>Divergence</h1>
+      <Answered answer={answer}>
+        {({ layers, unknown }) => (
+          <>
+            {(unknown.length === 0 || astrayIn(layers) > 0) && <p>{inOneSentence(layers)}</p>}
+            {unknown.map(group => (
+              <p class="problem" key={group}>
+                The ledger of group {group} could not be read: what it should run is not known.
+              </p>
+            ))}
+            {layers.map(layer => (
+              <LayerDivergence key={`${layer.group} ${layer.layer}`} fleet={fleet} {...layer} />
+            ))}
+          </>
+        )}
+      </Answered>
+      <Section title="Changed by hand">
+        <Answered answer={hotfixes}>{found => <HotfixTable {...found} />}</Answered>
+        <Tainted fleet={fleet} />
+      </Section>
+    </>
+  )
+}
+
+const astrayIn = (layers: readonly Layer[]): number =>
+  new Set(layers.flatMap(({ stragglers }) => stragglers.map(({ node }) => node))).size
+
+function inOneSentence(layers: readonly Layer[]): string {
+  const astray = astrayIn(layers)
+  if (layers.length === 0) return 'No member has a layer to replace.'
+  if (astray === 0) return 'Every member runs what the last rollout of its group brought.'
+  return `${plural(astray, 'member')} ${astray === 1 ? 'runs' : 'run'} something else than the last rollout brought.`
+}
+
+function LayerDivergence({ fleet, group, layer, wanted, running, stragglers }: Layer & { fleet: Fleet }) {
+  const now = useNow()
+  const nodes = running.reduce((sum, each) => sum + each.nodes, 0)
+  const aged = (since: number | null): string => (since === null ? '' : ageOf(now - since))
+  const partsOf = (digest: string | null): Part[] => {
+    const isWanted = digest === (wanted?.digest ?? digest)
+    const healths = [...healthsOn(fleet, { digest, layer, group }).values()]
+    return healthParts(
+      healths.map(health => (health === 'healthy' && !isWanted ? 'other' : health)),
+      nodes,
+    )
+  }
+  return (
+    <Section title={`${group}, layer ${layer}`}>
+      <p class="quiet">
+        {wanted === null ? (
+          'No rollout has brought anything yet.'
+        ) : (
+          <>
+            Wanted is <a href={imageLink(wanted.digest)}>{wanted.version ?? short(wanted.digest)}</a>
+          </>
+        )}
+      </p>
+      <table class="plain">
+        <thead>
+          <tr>
+            <th scope="col">Runs</th>
+            <th scope="col" class="grow">
+              Members
+            </th>
+            <th scope="col" class="number" />
+            <th scope="col" class="number">
+              Rolled out
+            </th>
+          </tr>
+        </thead>
+        <tbody>
+          {running.map(({ digest, version, nodes: count, since }) => (
+            <tr key={digest}>
+              <th scope="row">
+                {digest === null ? 'nothing yet' : <a href={imageLink(digest)}>{version ?? short(digest)}</a>}
+              </th>
+              <td>
+                <HealthBar label={version ?? 'nothing yet'} parts={partsOf(digest)} />
+              </td>
+              <td class="number">{numberOf(count)}</td>
+              <td class="number">{aged(since) && `${aged(since)} ago`}</td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+      {stragglers.length > 0 && <Stragglers stragglers={stragglers} aged={aged} />}
+    </Section>
+  )
+}
+
+/** So many are listed; who has more has another problem than these. */
+const LISTED = 100
+
+function Stragglers(props: { stragglers: Layer['stragglers']; aged: (since: number | null) => string }) {
+  const { stragglers, aged } = props
+  return (
+    <>
+      <h3>Astray</h3>
+      <table class="plain">
+        <thead>
+          <tr>
+            <th scope="col">Member</th>
+            <th scope="col">Runs</th>
+            <th scope="col">For</th>
+            <th scope="col">Because</th>
+          </tr>
+        </thead>
+        <tbody>
+          {stragglers.slice(0, LISTED).map(({ node, name, digest, version, since, reason }) => (
+            <tr key={node}>
+              <th scope="row">
+                <a href={memberLink(node)}>{name}</a>
+              </th>
+              <td>{version ?? (digest === null ? 'nothing' : short(digest))}</td>
+              <td>{aged(since) || 'not known'}</td>
+              <td>{reason}</td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+      {stragglers.length > LISTED && <p class="quiet">and {numberOf(stragglers.length - LISTED)} more</p>}
+    </>
+  )
+}
+
+function HotfixTable({ hotfixes, silent }: Hotfixes) {
+  const now = useNow()
+  return (
+    <>
+      {hotfixes.length === 0 ? (
+        <p class="quiet">No member is open for a hotfix.</p>
+      ) : (
+        <table class="plain">
+          <thead>
+            <tr>
+              <th scope="col">Member</th>
+              <th scope="col">Layer</th>
+              <th scope="col">Hotfix</th>
+              <th scope="col">Ends</th>
+            </tr>
+          </thead>
+          <tbody>
+            {hotfixes.map(({ node, name, layer, mark }) => (
+              <tr key={`${node} ${layer}`}>
+                <th scope="row">
+                  <a href={memberLink(node)}>{name}</a>
+                </th>
+                <td>{layer}</td>
+                <td>{mark.reason}</td>
+                <td>{mark.due > now ? `in ${ageOf(mark.due - now)}` : 'now, under the next permit'}</td>
+              </tr>
+            ))}
+          </tbody>
+        </table>
+      )}
+      {silent.map(({ node, name }) => (
+        <p key={node}>
+          <a href={memberLink(node)}>{name}</a> has one and does not answer.
+        </p>
+      ))}
+    </>
+  )
+}
+
+/** How many members are marked as changed by hand or too old. */
+export function Tainted({ fleet }: { fleet: Fleet }) {
+  let count = 0
+  for (const { taint } of fleet.members.values()) if (taint.length > 0) count += 1
+  if (count === 0) return null
+  return (
+    <p>
+      <a href={membersLink({ text: 'tainted' })}>{plural(count, 'member')}</a>{' '}
+      {count === 1 ? 'is tainted: what it runs' : 'are tainted: what they run'} is not to be trusted, and is put in
+      place afresh.
+    </p>
+  )
+}

@@ -1,0 +1,134 @@
+import type { EvidenceList, KeptLayer, KeptView, Why } from '../../../../../protocol/index.ts'
+import { ageOf, bytesOf, keysOf, plural, stampOf } from '../format.ts'
+import { useAnswer, useNow } from '../live.ts'
+import { Answered, Section } from '../parts.tsx'
+import { auditLink } from '../route.ts'
+
+/**
+ * What a member says of what it runs: how old it is, whether it still is its image, what marks it, and what led to it. To be made anew when it
+ * runs something else: what led to it takes the whole of its audit log, and is asked for once.
+ */
+export function Kept({ node }: { node: string }) {
+  const of = encodeURIComponent(node)
+  const kept = useAnswer<KeptView>(`v1/drift?node=${of}`, 10_000)
+  const why = useAnswer<Why>(`v1/why/${of}`)
+  const evidence = useAnswer<EvidenceList>(`v1/evidence?node=${of}`, 30_000)
+  return (
+    <>
+      <Section title="Compared with its image">
+        <Answered answer={kept}>
+          {({ layers }) =>
+            layers.length === 0 ? (
+              <p class="quiet">There is nothing to compare.</p>
+            ) : (
+              layers.map(layer => <Layer key={layer.layer} {...layer} />)
+            )
+          }
+        </Answered>
+      </Section>
+      <Section title="How it came to that">
+        <Answered answer={why}>{({ causes }) => <Causes causes={causes} />}</Answered>
+        <p>
+          <a href={auditLink(node)}>Its audit log</a>
+        </p>
+      </Section>
+      {evidence.state === 'answered' && evidence.value.evidence.length > 0 && <Evidence {...evidence.value} />}
+    </>
+  )
+}
+
+function Layer({ layer, image, since, until, marks, compared }: KeptLayer) {
+  const now = useNow()
+  if (image === null)
+    return (
+      <p>
+        <b>{layer}</b> is empty.
+      </p>
+    )
+  return (
+    <div class="layer">
+      <p>
+        <b>{layer}</b>
+        {since !== null && ` is ${ageOf(now - since)} old`}
+        {until !== null && ` and is put in place afresh ${until > now ? `in ${ageOf(until - now)}` : 'now'}`}
+        {(since !== null || until !== null) && '; '}
+        {comparison(compared, now)}
+      </p>
+      {compared !== null && compared.differences.length > 0 && (
+        <ul>
+          {compared.differences.map(({ path, what }) => (
+            <li key={path}>
+              <code>{path}</code> <span class="quiet">{what}</span>
+            </li>
+          ))}
+        </ul>
+      )}
+      {marks.map(({ why, reason, at, due }) => (
+        <p class="problem" key={`${why} ${at}`}>
+          Tainted ({why}) {ageOf(now - at)} ago: {reason}
+          {due > now && `; replaced in ${ageOf(due - now)}`}
+        </p>
+      ))}
+    </div>
+  )
+}
+
+function comparison(compared: KeptLayer['compared'], now: number): string {
+  if (compared === null) return 'it was not compared yet'
+  const { error, total, files, bytes, at } = compared
+  if (error !== null) return `it could not be compared: ${error}`
+  const found = total === 0 ? 'it is its image' : `it differs from its image in ${plural(total, 'place')}`
+  return `${found} (${plural(files, 'file')}, ${bytesOf(bytes)}, looked at ${at > now - 1_000 ? 'now' : `${ageOf(now - at)} ago`})`
+}
+
+function Causes({ causes }: { causes: Why['causes'] }) {
+  if (causes.length === 0) return <p class="quiet">Its audit log tells of no replacement and of no mark.</p>
+  return (
+    <>
+      {causes.map(({ layer, steps }) => (
+        <ol class="causes" key={layer}>
+          {steps.map(({ seq, at, text, by }, index) => (
+            <li key={seq}>
+              {index > 0 && <span class="quiet">because </span>}
+              {text}{' '}
+              <span class="quiet">
+                {by !== '' && `by ${keysOf(by)}, `}
+                {stampOf(at)}
+              </span>
+            </li>
+          ))}
+        </ol>
+      ))}
+    </>
+  )
+}
+
+function Evidence({ evidence }: EvidenceList) {
+  const now = useNow()
+  return (
+    <Section title="Evidence">
+      <table class="plain">
+        <thead>
+          <tr>
+            <th scope="col">Ran</th>
+            <th scope="col">Given up</th>
+            <th scope="col">Because</th>
+            <th scope="col">To read it</th>
+          </tr>
+        </thead>
+        <tbody>
+          {evidence.map(({ digest, layer, version, at, reason }) => (
+            <tr key={digest}>
+              <th scope="row">{version ?? layer}</th>
+              <td>{ageOf(now - at)} ago</td>
+              <td>{reason}</td>
+              <td>
+                <code>fleetctl evidence get {digest.slice(0, 8)}</code>
+              </td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </Section>
+  )
+}

@@ -1,0 +1,102 @@
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
+import type { AppHost, LogUpdate } from '../../../../../protocol/index.ts'
+import { printable, stampOf } from '../format.ts'
+import { follow } from '../live.ts'
+import { Section } from '../parts.tsx'
+
+const KEPT_LINES = 1_000
+const TAIL_LINES = { most: 100, least: 5 }
+/** A reader this close to the end is following the output. */
+const FOLLOWING_PX = 24
+
+interface Row {
+  readonly key: number
+  /** Undefined for a notice of the daemon. */
+  readonly source: { readonly at: number; readonly host: string } | undefined
+  readonly text: string
+}
+
+/** What `fleetctl logs --follow` shows. */
+export function Logs({ group, app, hosts }: { group: string; app: string; hosts: readonly AppHost[] }) {
+  const [node, setNode] = useState('')
+  // Fixed at the start: another value would open the stream again.
+  const [tailOfEach] = useState(() =>
+    Math.max(TAIL_LINES.least, Math.min(TAIL_LINES.most, Math.floor(KEPT_LINES / hosts.length))),
+  )
+  const query = new URLSearchParams(node === '' ? { tail: `${tailOfEach}` } : { tail: `${KEPT_LINES}`, node })
+  const { rows, problem } = useLogs(
+    `v1/logs/${encodeURIComponent(group)}/${encodeURIComponent(app)}?follow=true&${query}`,
+  )
+  return (
+    <Section title="Logs">
+      <div class="filter">
+        <label>
+          Host
+          <select value={node} onChange={event => setNode(event.currentTarget.value)}>
+            <option value="">all</option>
+            {hosts.map(host => (
+              <option key={host.node} value={host.node}>
+                {host.name}
+              </option>
+            ))}
+          </select>
+        </label>
+      </div>
+      {problem !== '' && <p class="problem">{problem}</p>}
+      <Output rows={rows} label={`Output of ${app}`} />
+    </Section>
+  )
+}
+
+function useLogs(path: string): { rows: readonly Row[]; problem: string } {
+  const [rows, setRows] = useState<readonly Row[]>([])
+  const [problem, setProblem] = useState('')
+  useEffect(() => {
+    let key = 0
+    const rowsOf = (update: LogUpdate): Row[] =>
+      update.type === 'notice'
+        ? [{ key: key++, source: undefined, text: printable(update.message) }]
+        : update.lines.map(({ at, name, text }) => ({ key: key++, source: { at, host: name }, text: printable(text) }))
+    setRows([])
+    return follow<LogUpdate>(path, {
+      // Every connection starts with the last lines again.
+      open() {
+        setRows([])
+        setProblem('')
+      },
+      update: update => setRows(shown => [...shown, ...rowsOf(update)].slice(-KEPT_LINES)),
+      lost: () => setProblem('The logs cannot be read at the moment; trying again.'),
+      problem: setProblem,
+    })
+  }, [path])
+  return { rows, problem }
+}
+
+/** Stays at the newest line unless the reader has scrolled away from it. */
+function Output({ rows, label }: { rows: readonly Row[]; label: string }) {
+  const box = useRef<HTMLElement>(null)
+  const isFollowing = useRef(true)
+  useLayoutEffect(() => {
+    if (isFollowing.current) box.current!.scrollTop = box.current!.scrollHeight
+  }, [rows])
+  const onScroll = ({ currentTarget: { scrollHeight, scrollTop, clientHeight } }: { currentTarget: HTMLElement }) => {
+    isFollowing.current = scrollHeight - scrollTop - clientHeight < FOLLOWING_PX
+  }
+  return (
+    // biome-ignore lint/a11y/noNoninteractiveTabindex: what scrolls has to be reached with the keyboard
+    <section class="output logs" ref={box} tabIndex={0} aria-label={label} onScroll={onScroll}>
+      {rows.length === 0 && <div class="quiet">No output yet.</div>}
+      {rows.map(({ key, source, text }) => (
+        <div key={key} class={source === undefined ? 'notice' : undefined}>
+          {source !== undefined && (
+            <span class="quiet">
+              <span class="wide">{stampOf(source.at)} </span>
+              {source.host}{' '}
+            </span>
+          )}
+          {text}
+        </div>
+      ))}
+    </section>
+  )
+}

@@ -1,0 +1,42 @@
+import type { PromisesView } from '../../../../../protocol/index.ts'
+import { percent } from '../format.ts'
+import { useAnswer } from '../live.ts'
+import { Section } from '../parts.tsx'
+import { memberLink } from '../route.ts'
+
+/** What hosts are there for and whether they do it: all promises of one member, or those of the fleet that are broken. Nothing where there are none. */
+export function Promises({ node }: { node?: string }) {
+  const query = node === undefined ? '' : `?node=${encodeURIComponent(node)}`
+  const answer = useAnswer<PromisesView>(`v1/promises${query}`, node === undefined ? 30_000 : 5_000)
+  if (answer.state !== 'answered') return null
+  const shown = answer.value.promises.filter(({ state }) => node !== undefined || state === 'broken')
+  if (shown.length === 0) return null
+  return (
+    <Section title={node === undefined ? 'Broken promises' : 'Promises'}>
+      <table class="plain">
+        <thead>
+          <tr>
+            <th scope="col">Promise</th>
+            <th scope="col">Member</th>
+            <th scope="col">State</th>
+            <th scope="col">Kept</th>
+            <th scope="col">Why</th>
+          </tr>
+        </thead>
+        <tbody>
+          {shown.map(each => (
+            <tr key={`${each.node} ${each.promise}`}>
+              <th scope="row">{each.promise}</th>
+              <td>
+                <a href={memberLink(each.node)}>{each.nodeName}</a>
+              </td>
+              <td class={each.state === 'broken' ? 'problem' : ''}>{each.state}</td>
+              <td>{each.kept !== null && percent(each.kept, 1)}</td>
+              <td>{each.reason}</td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </Section>
+  )
+}

@@ -1,0 +1,326 @@
+import { useMemo } from 'preact/hooks'
+import type {
+  LedgerView,
+  RolloutHistory,
+  RolloutHost,
+  RolloutList,
+  RolloutStatusView,
+} from '../../../../../protocol/index.ts'
+import { EVERYBODY, type Fleet, select } from '../fleet.ts'
+import { ageOf, numberOf, percent, plural, short, shortId } from '../format.ts'
+import { healthsOn, isUnhealthy, type LayerHealth, type Part } from '../health.ts'
+import { useAnswer, useNow } from '../live.ts'
+import { Answered, Bar, isUnderWay, Legend, Phase, Progress, Section } from '../parts.tsx'
+import { imageLink, memberLink, rolloutLink } from '../route.ts'
+import { fetchingOf } from '../summary.ts'
+import { HandIn } from './hand-in.tsx'
+import { Why } from './member.tsx'
+import { MemberList } from './members.tsx'
+import { RolloutHosts } from './rollout-hosts.tsx'
+
+/** Of so many members it is asked why they wait. */
+const ASKED = 3
+
+export function Rollouts({ fleet }: { fleet: Fleet }) {
+  const answer = useAnswer<RolloutList>('v1/rollouts', 2_000)
+  return (
+    <>
+      <h1>Rollouts</h1>
+      <Answered answer={answer}>
+        {({ rollouts }) =>
+          rollouts.length === 0 ? (
+            <p class="quiet">
+              No group has had one yet. <code>fleetctl rollout start</code> starts one.
+            </p>
+          ) : (
+            <ul class="cards">
+              {rollouts.map(status => (
+                <RolloutLine key={status.group} fleet={fleet} status={status} />
+              ))}
+            </ul>
+          )
+        }
+      </Answered>
+      <HandIn />
+    </>
+  )
+}
+
+/** A rollout in three lines. */
+export function RolloutLine({ fleet, status }: { fleet: Fleet; status: RolloutStatusView }) {
+  const { group, generation, phase, image, ok, total, reason } = status
+  const unhealthy = unhealthyOf(status, [...healthsOf(fleet, status).values()])
+  return (
+    <li class="card">
+      <div class="between">
+        <a href={rolloutLink(group)}>
+          <b>{group}</b> to {image?.version ?? 'an image not known here'}
+        </a>
+        <span>
+          <Phase phase={phase} /> <span class="quiet">generation {generation}</span>
+        </span>
+      </div>
+      <Bar label={`Rollout of group ${group}`} parts={partsOf(status, unhealthy)} />
+      <p class="quiet">
+        {numberOf(ok)} of {numberOf(total)} ({percent(ok, total)})
+        {unhealthy > 0 && <span class="problem"> · {numberOf(unhealthy)} unhealthy now</span>}
+        {reason !== '' && ` · ${reason}`}
+      </p>
+    </li>
+  )
+}
+
+const isUndone = ({ phase }: RolloutStatusView): boolean => phase === 'reversing' || phase === 'rolled-back'
+
+const healthsOf = (fleet: Fleet, { image, group }: RolloutStatusView): Map<string, LayerHealth> =>
+  image === null ? new Map() : healthsOn(fleet, { digest: image.digest, group })
+
+const unhealthyOf = ({ ok }: { readonly ok: number }, healths: readonly (LayerHealth | undefined)[]): number =>
+  Math.min(ok, healths.filter(health => health !== undefined && isUnhealthy(health)).length)
+
+/** The ledger counts a host that passed its checks once. It stays green only while it passes and the rollout stands. */
+const passedParts = (status: RolloutStatusView, ok: number, unhealthy: number): Part[] => [
+  { count: ok - unhealthy, ...(isUndone(status) ? { kind: 'unsure', word: 'had it' } : { kind: 'ok', word: 'on it' }) },
+  ...(unhealthy > 0 ? [{ kind: 'bad', count: unhealthy, word: 'unhealthy now' } as const] : []),
+]
+
+function partsOf(status: RolloutStatusView, unhealthy: number): Part[] {
+  const { ok, failed, pending, permits, phase } = status
+  const holding = Math.min(permits.length, pending)
+  return [
+    ...passedParts(status, ok, unhealthy),
+    { kind: 'busy', count: holding, word: 'being replaced' },
+    { kind: 'bad', count: failed, word: 'failed' },
+    { kind: 'rest', count: pending - holding, word: isUnderWay(phase) ? 'to go' : 'not replaced' },
+  ]
+}
+
+/** A group's rollout, live. */
+export function Rollout({ fleet, group }: { fleet: Fleet; group: string }) {
+  const answer = useAnswer<RolloutStatusView>(`v1/rollouts/${encodeURIComponent(group)}`, 1_000)
+  const members = useMemo(() => select(fleet, { ...EVERYBODY, group }, 'condition'), [fleet, group])
+  const fetching = fetchingOf(members)
+  return (
+    <>
+      <h1>Rollout of {group}</h1>
+      <Answered answer={answer}>{status => <Status fleet={fleet} status={status} />}</Answered>
+      {fetching !== undefined && (
+        <Section title="Fetching">
+          <p>
+            {plural(fetching.count, 'member')} of the group {fetching.count === 1 ? 'fetches' : 'fetch'} from peers:{' '}
+            {percent(fetching.mean, 1)} on average
+          </p>
+          <Progress part={fetching.mean} label="Fetched on average" />
+        </Section>
+      )}
+      {answer.state === 'answered' && <Waiting fleet={fleet} status={answer.value} />}
+      <Section title="Members of the group">
+        <MemberList label={`Members of ${group}`} members={members} />
+      </Section>
+      <History group={group} />
+      <Ledger group={group} />
+    </>
+  )
+}
+
+/** The hosts of the plan, in its order. */
+function useRolloutHosts({ group, generation, phase }: RolloutStatusView): readonly RolloutHost[] {
+  const path = `v1/rollouts/${encodeURIComponent(group)}/hosts`
+  const answer = useAnswer<{ generation: number; hosts: RolloutHost[] }>(path, isUnderWay(phase) ? 1_000 : 3_000)
+  return answer.state === 'answered' && answer.value.generation === generation ? answer.value.hosts : []
+}
+
+function Status({ fleet, status }: { fleet: Fleet; status: RolloutStatusView }) {
+  const now = useNow()
+  const hosts = useRolloutHosts(status)
+  if (status.phase === 'idle') return <p class="quiet">This group has had no rollout yet.</p>
+  const { image, generation, phase, reason, permits } = status
+  const healths = healthsOf(fleet, status)
+  const parts = partsOf(status, unhealthyOf(status, [...healths.values()]))
+  const passed = hosts.map(({ node, outcome }) => (outcome === 'ok' ? healths.get(node) : undefined))
+  return (
+    <>
+      <p>
+        <Phase phase={phase} />{' '}
+        {image === null ? 'an image not known here' : <a href={imageLink(image.digest)}>{image.version}</a>}{' '}
+        <span class="quiet">generation {generation}</span>
+      </p>
+      {reason !== '' && <p class="why">{reason}</p>}
+      <Bar label="Progress" parts={parts} />
+      <Legend parts={parts} />
+      {status.waves.length > 0 && <Waves status={status} passed={passed} />}
+      <RolloutHosts hosts={hosts} healths={healths} isOver={!isUnderWay(phase)} isUndone={isUndone(status)} />
+      <Section title="Permits">
+        {permits.length === 0 ? (
+          <p class="quiet">Nobody holds one: nobody is down for this rollout.</p>
+        ) : (
+          <table class="plain">
+            <thead>
+              <tr>
+                <th scope="col">Member</th>
+                <th scope="col">For</th>
+                <th scope="col">Held for</th>
+                <th scope="col" class="number">
+                  Token
+                </th>
+              </tr>
+            </thead>
+            <tbody>
+              {permits.map(({ token, node, name, kind, since }) => (
+                <tr key={token}>
+                  <th scope="row">
+                    <a href={memberLink(node)}>{name}</a>
+                  </th>
+                  <td>{kind}</td>
+                  <td>{ageOf(now - since)}</td>
+                  <td class="number">{token}</td>
+                </tr>
+              ))}
+            </tbody>
+          </table>
+        )}
+      </Section>
+    </>
+  )
+}
+
+/** `passed` has the present health of each host that passed, in the plan's order. The waves divide that order. */
+function Waves({ status, passed }: { status: RolloutStatusView; passed: readonly (LayerHealth | undefined)[] }) {
+  const now = useNow()
+  const { waves } = status
+  const startOf = (wave: number): number => waves.slice(0, wave).reduce((sum, { nodes }) => sum + nodes, 0)
+  return (
+    <Section title="Waves">
+      <ol class="waves">
+        {waves.map(({ nodes, ok, failed, state, until }, at) => (
+          <li key={at}>
+            <Bar
+              label={`Wave ${at + 1}`}
+              parts={[
+                ...passedParts(status, ok, unhealthyOf({ ok }, passed.slice(startOf(at), startOf(at + 1)))),
+                { kind: 'bad', count: failed, word: 'failed' },
+                { kind: 'rest', count: nodes - ok - failed, word: 'to go' },
+              ]}
+            />
+            <span class="quiet">
+              {plural(nodes, 'member')} · {state}
+              {until !== null && until > now && ` for another ${ageOf(until - now)}`}
+            </span>
+          </li>
+        ))}
+      </ol>
+    </Section>
+  )
+}
+
+/** Those that go on next, and what each of them waits for. */
+function Waiting({ fleet, status }: { fleet: Fleet; status: RolloutStatusView }) {
+  const asked = useMemo(() => {
+    const holders = status.permits.map(({ node }) => node as string)
+    const ready = [...fleet.members.values()]
+      .filter(({ group, layers }) => group === status.group && layers.some(({ state }) => WAITING.includes(state)))
+      .map(({ id }) => id as string)
+    return [...new Set([...holders, ...ready])].slice(0, ASKED)
+  }, [fleet, status])
+  if (asked.length === 0) return null
+  return (
+    <Section title="What they wait for">
+      <dl class="whys">
+        {asked.map(id => [
+          <dt key={id}>
+            <a href={memberLink(id)}>{fleet.members.get(id)?.name ?? shortId(id)}</a>
+          </dt>,
+          <dd key={`${id} why`}>
+            <Why group={status.group} node={id} />
+          </dd>,
+        ])}
+      </dl>
+    </Section>
+  )
+}
+const WAITING: readonly string[] = ['fetching', 'staged', 'waiting', 'draining', 'starting', 'verifying', 'reverting']
+
+/** The generations before the newest one, and how they ended. */
+function History({ group }: { group: string }) {
+  const now = useNow()
+  const answer = useAnswer<RolloutHistory>(`v1/rollouts/${encodeURIComponent(group)}/history`, 5_000)
+  const earlier = answer.state === 'answered' ? answer.value.generations.slice(1) : []
+  if (earlier.length === 0) return null
+  return (
+    <Section title="Before">
+      <table class="plain">
+        <thead>
+          <tr>
+            <th scope="col" class="number wide">
+              Generation
+            </th>
+            <th scope="col">Image</th>
+            <th scope="col">Ended</th>
+            <th scope="col" class="wide">
+              Ago
+            </th>
+            <th scope="col">Because</th>
+          </tr>
+        </thead>
+        <tbody>
+          {earlier.map(({ generation, layer, image, phase, reason, at }) => (
+            <tr key={generation}>
+              <td class="number wide">{generation}</td>
+              <th scope="row">
+                <a href={imageLink(image.digest)}>{image.version}</a> <span class="quiet">{layer}</span>
+              </th>
+              <td>
+                <Phase phase={phase} />
+              </td>
+              <td class="wide">{ageOf(now - at)}</td>
+              <td class="payload">{reason}</td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </Section>
+  )
+}
+
+function Ledger({ group }: { group: string }) {
+  const answer = useAnswer<LedgerView>(`v1/ledger/${encodeURIComponent(group)}`, 5_000)
+  return (
+    <Section title="Ledger">
+      <Answered answer={answer}>
+        {({ voters, epoch, version, denied, fenced }) => (
+          <dl>
+            <dt>Voters</dt>
+            <dd>
+              {voters.map(({ node, name }, at) => (
+                <>
+                  {at > 0 && ', '}
+                  <a href={memberLink(node)}>{name}</a>
+                </>
+              ))}
+            </dd>
+            <dt>Epoch, version</dt>
+            <dd>
+              {epoch}, {version}
+            </dd>
+            <dt>Denied images</dt>
+            <dd>
+              {denied.length === 0
+                ? 'none'
+                : denied.map(digest => (
+                    <>
+                      <code key={digest}>{short(digest)}</code>{' '}
+                    </>
+                  ))}
+            </dd>
+            {fenced.length > 0 && (
+              <>
+                <dt>Written off</dt>
+                <dd>{fenced.map(shortId).join(', ')}</dd>
+              </>
+            )}
+          </dl>
+        )}
+      </Answered>
+    </Section>
+  )
+}

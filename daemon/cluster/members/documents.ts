@@ -1,0 +1,41 @@
+import {
+  type Authority,
+  decodeDocument,
+  openCopiesOrder,
+  openRecovery,
+  openSentPlan,
+  type Plan,
+  type Statement,
+  withPolicy,
+  withRevocation,
+} from '../../../protocol/index.ts'
+
+/** Throws unless the document is well signed by who may say it, and can be taken now. `isGoneBy`: whether a ledger is known to go by this plan. */
+export function checkDocument(
+  authority: Authority,
+  bytes: Uint8Array,
+  isGoneBy: (plan: Statement<Plan>) => boolean,
+): void {
+  const { kind, statement } = decodeDocument(bytes)
+  switch (kind) {
+    case 'plan':
+      openSentPlan(authority, statement, isGoneBy)
+      return
+    case 'policy':
+      // One that is in the chain already is no news and no fault.
+      if (!authority.chain.some(policy => Buffer.compare(policy.bytes, statement) === 0))
+        withPolicy(authority, statement)
+      return
+    case 'revocation':
+      withRevocation(authority, statement)
+      return
+    case 'recovery':
+      openRecovery(authority, statement)
+      return
+    case 'copies':
+      openCopiesOrder(authority, statement)
+      return
+    default:
+      return kind satisfies never
+  }
+}

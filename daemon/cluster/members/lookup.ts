@@ -1,0 +1,21 @@
+import type { Health, LayerStatus, NodeId } from '../../../protocol/index.ts'
+
+/** What the rollout side needs to know of the members. */
+export interface MemberLookup {
+  all(): readonly {
+    id: NodeId
+    name: string
+    status: string
+    health: Health
+    group: string
+    zone: string
+    tags: Record<string, string>
+    class: string
+    features: readonly string[]
+    layers: readonly LayerStatus[]
+    taint: readonly string[]
+    addresses: readonly string[]
+    replaces?: { readonly node: NodeId } | null
+  }[]
+  find(node: NodeId): ReturnType<MemberLookup['all']>[number] | undefined
+}

@@ -1,0 +1,52 @@
+// How a layer of this host is replaced: unpack into a slot, stop what runs, make the slot current, run it, watch over it.
+// A driver does what it is told and may be told twice; when and whether is decided by the replacement machine.
+// It knows no network and no ledger.
+import { createAgentDriver } from './agent.ts'
+import type { LayerConfig } from './config.ts'
+import type { Driver } from './driver.ts'
+import { createExecDriver } from './exec.ts'
+import { createInstanceDriver } from './instance.ts'
+import { createServiceDriver } from './service.ts'
+import { createSupervisedDriver, type SupervisedInit } from './supervised.ts'
+import { configuredWorkload } from './workload.ts'
+
+export { isRoot } from './accounts.ts'
+export { type LayerConfig, layerSchema } from './config.ts'
+export {
+  type ActiveSettings,
+  type Driver,
+  type FlipOptions,
+  flipFailure,
+  type HookAnswer,
+  type ProgramState,
+  type SlotInfo,
+} from './driver.ts'
+export { endForgotten } from './forgotten.ts'
+export { explain } from './hooks.ts'
+export { LOG_FILE, type LogView, withLog } from './log-view.ts'
+export { PINNED_SETTINGS, readPins } from './pinned-settings.ts'
+export type { ProgramHost } from './runtime.ts'
+export { createRuntimes } from './runtimes.ts'
+export type { DriverInit, Kin } from './slotted.ts'
+export { unitIn } from './unit.ts'
+export { releaseWorkload } from './workload.ts'
+
+/** Without `config` the layer runs releases, which bring their own settings. */
+export function createDriver(config: LayerConfig | undefined, init: SupervisedInit): Driver {
+  if (config === undefined) return createSupervisedDriver(undefined, init)
+  switch (config.driver) {
+    case 'process':
+    case 'container':
+      return createSupervisedDriver(configuredWorkload(config), init)
+    case 'service':
+      return createServiceDriver(config, init)
+    case 'exec':
+      return createExecDriver(config, init)
+    case 'agent':
+      return createAgentDriver(config, init)
+    case 'instance':
+      return createInstanceDriver(config, init)
+    default:
+      return config satisfies never
+  }
+}

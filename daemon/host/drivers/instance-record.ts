@@ -1,0 +1,52 @@
+import { readFile } from 'node:fs/promises'
+import * as z from 'zod'
+import { FleetError, fields, type Millis, millis } from '../../../protocol/index.ts'
+import { slotMarkSchema } from '../../../rollout/index.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
+import { writeDurably } from '../../base/state/index.ts'
+
+const recordSchema = z.object({
+  /** When this host was first seen, by the wall clock. */
+  since: fields.time,
+  marks: z.array(slotMarkSchema).max(16),
+  /** The host that was, or is about to be, launched in the place of this one: on disk before anybody is asked for it, and until it is ended. */
+  launch: z.object({ host: fields.label, image: fields.digest, drained: z.boolean() }).nullable(),
+})
+export type InstanceRecord = z.infer<typeof recordSchema>
+
+/** What a host remembers of itself and of the one that takes its place. */
+export interface InstanceFile {
+  get(): InstanceRecord
+  /** On disk when it resolves. */
+  change(change: (record: InstanceRecord) => InstanceRecord): Promise<void>
+}
+
+/** Throws `corrupt` on a file that makes no sense: a host may have been launched that only it knows of. */
+export async function openInstanceFile(path: string): Promise<InstanceFile> {
+  const inTurn = createSerialQueue()
+  let record = await read(path)
+  const change: InstanceFile['change'] = next =>
+    inTurn(async () => {
+      const changed = next(record)
+      await writeDurably(path, `${JSON.stringify(changed, null, 2)}\n`)
+      record = changed
+    })
+  await change(found => found)
+  return { get: () => record, change }
+}
+
+async function read(path: string): Promise<InstanceRecord> {
+  const text = await readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) => {
+    if (error.code === 'ENOENT') return undefined
+    throw error
+  })
+  if (text === undefined) return { since: millis(Date.now()) as Millis, marks: [], launch: null }
+  try {
+    return recordSchema.parse(JSON.parse(text))
+  } catch {
+    throw new FleetError(
+      'corrupt',
+      `${path} is damaged; see whether a host was launched in the place of this one and end it, then remove the file`,
+    )
+  }
+}

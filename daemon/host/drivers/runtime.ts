@@ -1,0 +1,59 @@
+import type { Logger } from 'pino'
+import type { Digest, Manifest, NodeId, RunSettings } from '../../../protocol/index.ts'
+import type { Shell } from '../../base/command.ts'
+import type { Invocation } from './program.ts'
+import type { Workload } from './workload.ts'
+
+/** What the host gives to the programs that it supervises, and what it allows them. */
+export interface ProgramHost {
+  /** The FLEET_ variables that describe the host. */
+  variables(): Promise<Record<string, string>>
+  /** FLEET_DATA of a layer. */
+  dataDirectory(layer: string): string
+  manifestOf(image: Digest): Manifest | undefined
+  /** The users that releases may run as. Undefined: any but root. */
+  readonly releaseUsers: readonly string[] | undefined
+  readonly secrets: {
+    /** The values of these versions, from this host's disk or else from its peers. */
+    resolve(versions: Readonly<Record<string, Digest>>, signal: AbortSignal): Promise<Record<string, string>>
+    redact(text: string): string
+  }
+}
+
+/** One image in its slot, with all that is needed to run it. */
+export interface Instance {
+  readonly image: Digest
+  readonly slot: string
+  /** With this host's values in place of variables. */
+  readonly run: RunSettings
+  readonly fromRelease: boolean
+  /** `run.env`, the secrets and the FLEET_ variables. */
+  readonly env: Readonly<Record<string, string>>
+}
+
+export interface RuntimeInit {
+  readonly node: NodeId
+  readonly layer: string
+  /** The layer's own directory. */
+  readonly directory: string
+  readonly host: ProgramHost
+  readonly log: Logger
+}
+
+/** Turns the content of a slot into a process: directly, or through a container engine. Every step may be repeated. */
+export interface Runtime {
+  /** Throws `refused`, with the remedy, if this host cannot or may not run it. Changes nothing. `run` has its variables expanded. */
+  verify(workload: Pick<Workload, 'run' | 'fromRelease'>): Promise<void>
+  /** Slow work on a slot that was just unpacked, while the old program still serves. */
+  load(image: Digest, slot: string, signal: AbortSignal): Promise<void>
+  /** Prepares a sealed slot for these settings. Called once before it becomes current, while nothing runs in it. */
+  activate(instance: Instance): Promise<void>
+  /** Called before each start of the program, while none of it runs. */
+  invocation(instance: Instance): Promise<Invocation>
+  /** How its hooks and `exec` checks run. Must not disturb a running program. */
+  shell(instance: Instance): Promise<Shell>
+  /** Called after the supervised process was stopped, to end whatever outlives it. */
+  stopped(): Promise<void>
+  /** No slot holds the image any more. */
+  unload(image: Digest): Promise<void>
+}

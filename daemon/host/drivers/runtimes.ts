@@ -1,0 +1,49 @@
+import { type Digest, FleetError } from '../../../protocol/index.ts'
+import { createContainerRuntime } from './container-runtime.ts'
+import { createProcessRuntime } from './process-runtime.ts'
+import type { Instance, Runtime, RuntimeInit } from './runtime.ts'
+import { expandRun, missingTags, type Workload } from './workload.ts'
+
+/** The runtimes of one layer, and how a workload becomes something that they can run on this host. */
+export interface Runtimes {
+  /** Undefined for an undeployed app. */
+  of(workload: Workload): Runtime | undefined
+  /** Throws `refused`, with the remedy, if this host cannot or may not run it. Changes nothing. */
+  verify(workload: Workload): Promise<void>
+  instance(workload: Workload, place: Placement, signal: AbortSignal): Promise<Instance>
+}
+
+export interface Placement {
+  readonly image: Digest
+  readonly slot: string
+  /** The FLEET_ variables that describe the layer. */
+  readonly variables: Readonly<Record<string, string>>
+}
+
+export function createRuntimes(init: RuntimeInit): Runtimes {
+  const { host, layer } = init
+  const runtimes = { process: createProcessRuntime(init), container: createContainerRuntime(init), nothing: undefined }
+  const hostVariables = async (): Promise<Record<string, string>> => ({
+    ...(await host.variables()),
+    FLEET_DATA: host.dataDirectory(layer),
+  })
+  return {
+    of: ({ runtime }) => runtimes[runtime],
+    async verify({ runtime, run, fromRelease }) {
+      const variables = await hostVariables()
+      const [missing] = fromRelease ? missingTags(run, variables) : []
+      if (missing !== undefined)
+        throw new FleetError(
+          'refused',
+          `the release uses \${${missing}}, and this host has no such tag; set it with "fleetctl tags"`,
+        )
+      await runtimes[runtime]?.verify({ run: expandRun(run, variables), fromRelease })
+    },
+    async instance({ run: template, secrets, fromRelease }, { image, slot, variables }, signal) {
+      const ofHost = await hostVariables()
+      const run = expandRun(template, { ...ofHost, ...variables })
+      const env = { ...ofHost, ...run.env, ...(await host.secrets.resolve(secrets, signal)), ...variables }
+      return { image, slot, run, fromRelease, env }
+    },
+  }
+}

@@ -1,0 +1,268 @@
+import { rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { type Digest, FleetError, type Health } from '../../../protocol/index.ts'
+import type { Shell } from '../../base/command.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import type { Driver, FlipOptions } from './driver.ts'
+import { createPinnedSettings, PINNED_SETTINGS, type Pin } from './pinned-settings.ts'
+import { createProgram, type Program, type ProgramSpec } from './program.ts'
+import type { Instance, ProgramHost } from './runtime.ts'
+import { createRuntimes, type Runtimes } from './runtimes.ts'
+import { unseal } from './slot-tree.ts'
+import { createSlotted, type DriverInit, type PerImageSettings, type Runner, type Surroundings } from './slotted.ts'
+import { DEFAULT_RUN, isSameWorkload, releaseWorkload, type Workload, withImmediate } from './workload.ts'
+
+/** After this long in good health, a program's settings count as proven. */
+const PROVEN_AFTER_MS = 10_000
+const SECRETS_TIMEOUT_MS = 10_000
+
+export interface SupervisedInit extends DriverInit {
+  readonly host: ProgramHost
+}
+
+/**
+ * The driver of programs that fleetd runs itself, as processes or in containers. `configured` is the layer in the host's
+ * configuration. Without it, each image is a release that brings its own settings.
+ */
+export const createSupervisedDriver = (configured: Workload | undefined, init: SupervisedInit): Driver =>
+  createSlotted(
+    configured?.run ?? DEFAULT_RUN,
+    init,
+    surroundings => new SupervisedRunner(configured, init, surroundings),
+  )
+
+class SupervisedRunner implements Runner, PerImageSettings {
+  readonly perImage = this
+  private readonly pins
+  private readonly program: Program
+  private readonly runtimes: Runtimes
+  /** What the current run was started with. */
+  private started: { readonly instance: Instance; readonly shell: Shell } | undefined
+  private proving: NodeJS.Timeout | undefined
+
+  constructor(
+    private readonly configured: Workload | undefined,
+    private readonly init: SupervisedInit,
+    private readonly around: Surroundings,
+  ) {
+    const { directory, random, log, now = () => performance.now() } = init
+    this.pins = createPinnedSettings(join(directory, PINNED_SETTINGS))
+    this.program = createProgram({ directory, random, now, log, onChange: around.changed })
+    this.runtimes = createRuntimes(init)
+  }
+
+  async start(): Promise<void> {
+    await this.pins.load()
+    await this.pinMissing()
+    const spec = this.spec()
+    const { stopTimeout } = this.active()
+    if (spec === undefined) {
+      await this.program.endLeftover(stopTimeout)
+      return this.around.changed()
+    }
+    // A program that is adopted is not started, and its checks still need their shell.
+    await this.resolve().catch(error => this.init.log.error({ err: error }, "cannot resolve the program's settings"))
+    await this.program.adoptOrStart(spec, stopTimeout)
+  }
+
+  async stop(leaveRunning: boolean): Promise<void> {
+    clearTimeout(this.proving)
+    await (leaveRunning ? this.program.release() : this.stopProgram())
+  }
+
+  async restart(): Promise<void> {
+    await this.stopProgram()
+    await this.startProgram()
+  }
+
+  async verify(image: Digest, signal: AbortSignal): Promise<void> {
+    const workload = this.desired(image)
+    await this.runtimes.verify(workload)
+    await this.init.host.secrets.resolve(workload.secrets, signal)
+  }
+
+  async prepare(image: Digest, directory: string, signal: AbortSignal): Promise<void> {
+    await this.runtimes.of(this.desired(image))?.load(image, directory, signal)
+  }
+
+  flip(image: Digest, _signal: AbortSignal, { keepSettings = false }: FlipOptions): Promise<void> {
+    const pin = this.pins.get(image)
+    const had = this.pinned(image)
+    const workload = keepSettings && had !== undefined ? had : this.desired(image)
+    const isSame = pin !== undefined && had !== undefined && isSameWorkload(had, workload)
+    return this.switchTo(image, isSame ? pin : { workload, proven: false, before: had })
+  }
+
+  async restore(): Promise<void> {
+    const { digest } = this.around.slots.current()
+    const before = digest && this.pins.get(digest)?.before
+    if (digest !== undefined && before !== undefined) await this.switchTo(digest, { workload: before, proven: true })
+  }
+
+  async settle(): Promise<void> {
+    const workload = this.current()
+    if (workload?.runtime === 'nothing') await this.around.slots.clearOthers()
+    if (workload?.purge === true) {
+      const data = this.init.host.dataDirectory(this.init.layer)
+      await unseal(data)
+      await rm(data, { recursive: true, force: true })
+    }
+    const held = this.around.slots.list().flatMap(({ digest }) => digest ?? [])
+    for (const [image, pin] of await this.pins.retain(held)) await this.runtimes.of(pin.workload)?.unload(image)
+  }
+
+  /**
+   * Settings that never worked are not worth keeping. If the program fails with them and the configuration has others, those
+   * apply at once: the operator has corrected a mistake, and no permit is needed for a program that is down.
+   */
+  healthChanged(health: Health): void {
+    const { digest } = this.around.slots.current()
+    const pin = digest && this.pins.get(digest)
+    if (health !== 'passing') {
+      clearTimeout(this.proving)
+      this.proving = undefined
+    }
+    if (digest === undefined || pin === undefined || pin.proven) return
+    const logError = (error: unknown): void => this.init.log.error({ err: error }, 'cannot update the run settings')
+    if (health === 'passing')
+      this.proving ??= setTimeout(
+        () => this.pins.set(digest, { ...pin, proven: true }).catch(logError),
+        PROVEN_AFTER_MS,
+      ).unref()
+    const { state } = this.program.state()
+    const hasFailed = state === 'backoff' || (state === 'running' && health === 'failing')
+    if (!hasFailed || !this.active().changed) return
+    this.around
+      .inTurn(async () => {
+        if (this.around.slots.current().digest !== digest || this.pins.get(digest) !== pin) return
+        this.init.log.warn('the program never became healthy with its old run settings; applying the configured ones')
+        await this.switchTo(digest, { workload: this.desired(digest), proven: false })
+      })
+      .catch(logError)
+  }
+
+  active(): ReturnType<PerImageSettings['active']> & { readonly stopTimeout: number } {
+    const workload = this.current()
+    const undeployed = workload?.runtime === 'nothing'
+    const run = this.started?.instance.run ?? workload?.run ?? this.configured?.run ?? DEFAULT_RUN
+    const writable = run.writable.map(path => path.replace(/\/$/, ''))
+    const comparable = this.configured !== undefined && workload !== undefined && !undeployed
+    return {
+      ...run,
+      drift: { ...run.drift, ignore: [...run.drift.ignore, ...writable] },
+      shell: this.started?.shell,
+      fromRelease: this.configured === undefined,
+      changed: comparable && !isSameWorkload(workload, this.configured),
+      undeployed,
+    }
+  }
+
+  shell(image: Digest): Shell | undefined {
+    if (this.current()?.runtime === 'nothing') return { cwd: this.init.directory, env: {} }
+    const shell = this.started?.shell
+    return shell && { ...shell, env: { ...shell.env, FLEET_IMAGE: image } }
+  }
+
+  state(): ReturnType<Runner['state']> {
+    const state = this.program.state()
+    // An undeployed app does all that is asked of it.
+    return this.current()?.runtime === 'nothing' ? { ...state, state: 'running', reason: 'it is undeployed' } : state
+  }
+
+  output(bytes: number): Promise<string> {
+    return this.program.output(bytes, this.init.host.secrets.redact)
+  }
+
+  /** How an image would be run if it were started now. */
+  private desired(image: Digest): Workload {
+    const manifest = this.init.host.manifestOf(image)
+    const release = manifest?.release
+    if (this.configured !== undefined && release?.undeploy === undefined) return this.configured
+    const workload = manifest && release ? releaseWorkload(manifest.kind, release) : this.pinned(image)
+    if (workload !== undefined) return workload
+    throw new FleetError(
+      'refused',
+      `image ${image.slice(0, 12)} has no run settings, and layer ${this.init.layer} is not in this host's configuration; use "fleetctl deploy"`,
+    )
+  }
+
+  private pinned(image: Digest): Workload | undefined {
+    const workload = this.pins.get(image)?.workload
+    // What was taken out of the configuration does not come back because a release has the same name.
+    if (this.configured === undefined) return workload?.fromRelease === true ? workload : undefined
+    return workload && withImmediate(workload, this.configured)
+  }
+
+  private current(): Workload | undefined {
+    const { digest } = this.around.slots.current()
+    return digest && this.pinned(digest)
+  }
+
+  /** Slots of an older fleetd have no pinned settings, and a layer may have moved between configuration and releases. */
+  private async pinMissing(): Promise<void> {
+    const { digest, previous } = this.around.slots.current()
+    for (const image of [digest, previous]) {
+      if (image === undefined || this.pins.get(image) !== undefined) continue
+      try {
+        await this.pins.set(image, { workload: this.desired(image), proven: false })
+      } catch (error) {
+        this.init.log.error({ err: error, image }, 'cannot record the run settings of a slot')
+      }
+    }
+  }
+
+  private instanceOf(workload: Workload, image: Digest, slot: string): Promise<Instance> {
+    const placement = { image, slot, variables: this.around.variables(image) }
+    return this.runtimes.instance(workload, placement, timeLimit(SECRETS_TIMEOUT_MS))
+  }
+
+  private async resolve(): Promise<Instance> {
+    const { digest, directory } = this.around.slots.current()
+    const workload = this.current()!
+    const instance = await this.instanceOf(workload, digest!, directory!)
+    const shell = await this.runtimes.of(workload)!.shell(instance)
+    this.started = { instance, shell: { ...shell, redact: this.init.host.secrets.redact } }
+    return instance
+  }
+
+  private spec(): ProgramSpec | undefined {
+    const { directory: cwd } = this.around.slots.current()
+    const workload = this.current()
+    const runtime = workload && this.runtimes.of(workload)
+    if (cwd === undefined || runtime === undefined) return undefined
+    const { stopTimeout } = this.active()
+    return { cwd, stopTimeout, invocation: async () => runtime.invocation(await this.resolve()) }
+  }
+
+  private async startProgram(): Promise<void> {
+    const spec = this.spec()
+    if (spec === undefined) this.around.changed()
+    else await this.program.start(spec)
+  }
+
+  private async stopProgram(): Promise<void> {
+    const workload = this.current()
+    await this.program.stop(this.active().stopTimeout)
+    if (workload !== undefined) await this.runtimes.of(workload)?.stopped()
+    this.started = undefined
+  }
+
+  private async switchTo(image: Digest, pin: Pin): Promise<void> {
+    const { slots } = this.around
+    const slot = slots.directoryOf(image)!
+    const activate = async (): Promise<void> =>
+      this.runtimes.of(pin.workload)?.activate(await this.instanceOf(pin.workload, image, slot))
+    const isInPlace = slot === slots.current().directory
+    // As much as possible happens while the old program still serves.
+    if (!isInPlace) await activate()
+    await this.stopProgram()
+    try {
+      if (isInPlace) await activate()
+      if (pin !== this.pins.get(image)) await this.pins.set(image, pin)
+      await slots.use(image)
+    } finally {
+      // If the disk refuses the change, the old program is better than none.
+      await this.startProgram()
+    }
+  }
+}

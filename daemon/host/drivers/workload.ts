@@ -1,0 +1,99 @@
+import { isDeepStrictEqual } from 'node:util'
+import {
+  type Digest,
+  type Manifest,
+  type Release,
+  type RunSettings,
+  runSettingsOf,
+  settings,
+} from '../../../protocol/index.ts'
+import type { ContainerConfig, ProcessConfig } from './config.ts'
+
+/** How one image is run: by a release's own settings, or by those of a layer in the host's configuration. */
+export interface Workload {
+  /** `nothing`: the app was undeployed. */
+  readonly runtime: 'process' | 'container' | 'nothing'
+  readonly run: RunSettings
+  /** The version of each secret. */
+  readonly secrets: Readonly<Record<string, Digest>>
+  readonly fromRelease: boolean
+  /** For `nothing`: FLEET_DATA is deleted too. */
+  readonly purge?: boolean
+}
+
+export const DEFAULT_RUN: RunSettings = settings.runSchema.parse({})
+
+/** Throws `refused` for run settings that this version does not understand. */
+export function releaseWorkload(kind: Manifest['kind'], release: Release): Workload {
+  const { secrets, undeploy } = release
+  if (undeploy !== undefined)
+    return { runtime: 'nothing', run: DEFAULT_RUN, secrets, fromRelease: true, purge: undeploy === 'purge' }
+  return { runtime: kind === 'oci' ? 'container' : 'process', run: runSettingsOf(release), secrets, fromRelease: true }
+}
+
+export function configuredWorkload({ driver, ...run }: ProcessConfig | ContainerConfig): Workload {
+  return { runtime: driver, run: { ...DEFAULT_RUN, ...run }, secrets: {}, fromRelease: false }
+}
+
+/**
+ * The settings of a configured layer that apply as soon as the daemon starts. They do not change how the program runs, and a
+ * broken hook must be fixable: it would block the rollout that applies the others.
+ */
+const immediate = ({ hooks, drift, keep, maxAge }: RunSettings): Partial<RunSettings> => ({
+  hooks,
+  drift,
+  keep,
+  maxAge,
+})
+
+/** What an image was started with, and the immediate settings of `configured`. */
+export const withImmediate = (pinned: Workload, configured: Workload): Workload =>
+  pinned.runtime === 'nothing' ? pinned : { ...pinned, run: { ...pinned.run, ...immediate(configured.run) } }
+
+/** Compared as they are stored, where `undefined` and an absent key are the same. */
+export const isSameWorkload = (a: Workload, b: Workload): boolean =>
+  isDeepStrictEqual(JSON.parse(JSON.stringify(a)), JSON.parse(JSON.stringify(b)))
+
+/** Applies `change` to every value in which fleetd expands variables. Shell command lines are left to the shell. */
+function mapTemplates(run: RunSettings, change: (template: string, isAddress: boolean) => string): RunSettings {
+  const plain = (template: string): string => change(template, false)
+  const address = (template: string): string => change(template, true)
+  const checks = (list: RunSettings['checks']): RunSettings['checks'] =>
+    list.map(check => ({
+      ...check,
+      http: check.http && address(check.http),
+      tcp: check.tcp && address(check.tcp),
+      tls: check.tls && {
+        ...check.tls,
+        ca: check.tls.ca && plain(check.tls.ca),
+        serverName: check.tls.serverName && plain(check.tls.serverName),
+      },
+    }))
+  return {
+    ...run,
+    command: Array.isArray(run.command) ? run.command.map(plain) : run.command,
+    env: Object.fromEntries(Object.entries(run.env).map(([name, value]) => [name, plain(value)])),
+    checks: checks(run.checks),
+    ports: run.ports.map(address),
+    volumes: run.volumes.map(plain),
+    services: Object.fromEntries(
+      Object.entries(run.services).map(([name, service]) => [name, { ...service, checks: checks(service.checks) }]),
+    ),
+  }
+}
+
+/** The settings with this host's values in place of `${FLEET_…}`. */
+export const expandRun = (run: RunSettings, variables: Readonly<Record<string, string>>): RunSettings =>
+  mapTemplates(run, (template, isAddress) =>
+    settings.expand(template, name => {
+      const value = variables[name]
+      const needsBrackets = isAddress && name === 'FLEET_ADDRESS' && value?.includes(':') && !template.includes('[$')
+      return needsBrackets ? `[${value}]` : value
+    }),
+  )
+
+/** The variables of tags that the settings use and this host lacks. */
+export function missingTags(run: RunSettings, variables: Readonly<Record<string, string>>): string[] {
+  const used = new Set(settings.variablesIn(JSON.stringify(run)))
+  return [...used].filter(name => settings.isTagVariable(name) && variables[name] === undefined)
+}

@@ -1,0 +1,97 @@
+import type { MemberView } from '../../../membership/index.ts'
+import { FleetError, type LogLine, type NodeId, toFleetError } from '../../../protocol/index.ts'
+import type { Page, PageRequest } from './page.ts'
+
+const RETRY_MS = 2_000
+
+export type LogHost = Pick<MemberView, 'id' | 'name' | 'status' | 'features' | 'version'>
+export type Selection = Pick<PageRequest, 'layer' | 'since' | 'tail' | 'follow'>
+
+export interface ReaderInit {
+  fetch(node: NodeId, request: PageRequest): Promise<Page>
+  notice(node: NodeId, message: string): void
+}
+
+/** One host's place in a merged log. It holds at most one page. */
+export class HostReader {
+  /** Fetched, and not yet passed on. */
+  lines: LogLine[] = []
+  /** The host has more for this round. */
+  hasMore = false
+  hasAnswered = false
+  private cursor: number | null = null
+  private until: number | null = null
+  private problem: string | undefined
+  private retryAt = 0
+  private isProbing = false
+
+  constructor(
+    private host: LogHost,
+    private selection: Selection,
+    private readonly init: ReaderInit,
+  ) {}
+
+  /** Begins a round, which reads up to where the host's log ends now. */
+  begin(host: LogHost, selection: Selection, maxBytes: number): void {
+    this.selection = selection
+    this.host = host
+    this.until = null
+    const obstacle = obstacleOf(host)
+    if (obstacle !== undefined) this.fail(obstacle)
+    else if (this.problem !== undefined) void this.probe(maxBytes)
+    this.hasMore = this.problem === undefined
+  }
+
+  async fill(maxBytes: number): Promise<void> {
+    const { id: node, name } = this.host
+    try {
+      const page = await this.fetch(maxBytes)
+      if (page.skipped) this.init.notice(node, `${name}: some output was rotated away before it could be read`)
+      this.lines = page.lines.map(({ at, text }) => ({ node, name, at, text }))
+      this.until ??= page.end
+      this.hasMore = page.next < Math.min(page.end, this.until) && page.next !== this.cursor
+      this.cursor = page.next
+      this.hasAnswered = true
+    } catch (error) {
+      this.hasMore = false
+      this.fail(reasonOf(error))
+    }
+  }
+
+  private fetch(maxBytes: number): Promise<Page> {
+    return this.init.fetch(this.host.id, { ...this.selection, cursor: this.cursor, until: this.until, maxBytes })
+  }
+
+  /** Asks a host that has failed in the background, so that it does not hold up the others again. */
+  private async probe(maxBytes: number): Promise<void> {
+    if (this.isProbing || performance.now() < this.retryAt) return
+    this.isProbing = true
+    try {
+      await this.fetch(maxBytes)
+      this.problem = undefined
+      this.init.notice(this.host.id, `${this.host.name} is sending its output now`)
+    } catch (error) {
+      this.fail(reasonOf(error))
+    } finally {
+      this.isProbing = false
+    }
+  }
+
+  private fail(problem: string): void {
+    if (this.problem === undefined) this.init.notice(this.host.id, `${this.host.name} ${problem}`)
+    this.problem = problem
+    this.retryAt = performance.now() + RETRY_MS
+  }
+}
+
+function obstacleOf({ status, features, version }: LogHost): string | undefined {
+  if (status !== 'alive' && status !== 'suspect') return `is ${status}, so its output is missing`
+  if (features.includes('releases')) return undefined
+  return `runs fleetd ${version}, which is too old to send logs; upgrade it, or read app.log on that host`
+}
+
+function reasonOf(error: unknown): string {
+  const { message } = toFleetError(error)
+  const hasNoLog = error instanceof FleetError && error.code === 'not-found'
+  return `${hasNoLog ? 'has no output' : 'did not answer'}: ${message.slice(0, 512)}`
+}

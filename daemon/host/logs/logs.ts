@@ -1,0 +1,113 @@
+import { setMaxListeners } from 'node:events'
+import { join } from 'node:path'
+import type { Logger } from 'pino'
+import type * as z from 'zod'
+import type { MemberView } from '../../../membership/index.ts'
+import {
+  check,
+  decode,
+  encode,
+  FleetError,
+  LIMITS,
+  type LogTotals,
+  type LogUpdate,
+  type Millis,
+  type NodeId,
+  objectionText,
+} from '../../../protocol/index.ts'
+import { withDeadline } from '../../base/time-limit.ts'
+import type { Network } from '../../network/index.ts'
+import { type Driver, LOG_FILE, unitIn, withLog } from '../drivers/index.ts'
+import type { LogHost, Selection } from './host-reader.ts'
+import { mergeLogs } from './merge.ts'
+import { type Page, type PageRequest, pageRequestSchema, pageSchema, readPage } from './page.ts'
+
+const SERVICE = 'log-page'
+const PAGE_TIMEOUT_MS = 5_000
+/** Each stream buffers a few MiB and polls its hosts. */
+const MAX_STREAMS = 32
+
+export interface LogQuery extends Selection {
+  /** The hosts to read. A follower calls it again and again. */
+  hosts(): readonly LogHost[]
+}
+
+export interface Logs {
+  /** Sends a layer's output from many hosts, merged by time. A follower goes on until it or the daemon stops. */
+  stream(query: LogQuery, send: (update: LogUpdate) => Promise<void>, signal: AbortSignal): Promise<LogTotals>
+  stop(): Promise<void>
+}
+
+export interface LogsInit {
+  readonly network: Network
+  readonly roster: { all(): readonly MemberView[]; find(node: NodeId): MemberView | undefined }
+  /** A layer of this host, and its directory. */
+  readonly layer: (name: string) => { readonly driver: Driver; readonly directory: string } | undefined
+  /** Removes secrets from what a program wrote. */
+  readonly redact: (text: string) => string
+  readonly now: () => Millis
+  readonly log: Logger
+}
+
+export function createLogs({ network, layer: layerOf, redact, now }: LogsInit): Logs {
+  const streams = new Set<AbortController>()
+
+  async function readLocal(request: PageRequest): Promise<Page> {
+    const layer = layerOf(request.layer)
+    if (layer === undefined) throw new FleetError('not-found', `it has no layer ${request.layer}`)
+    return withLog(join(layer.directory, LOG_FILE), view => {
+      if (view === undefined) throw new FleetError('not-found', whyNoLog(layer.driver))
+      return readPage(view, request, { redact, now: now() })
+    })
+  }
+
+  async function fetch(node: NodeId, request: PageRequest, outer: AbortSignal): Promise<Page> {
+    if (node === network.self) return readLocal(request)
+    return withDeadline(outer, PAGE_TIMEOUT_MS, async signal => {
+      const answer = await network.request(node, SERVICE, encode(request), { signal }).catch(error => {
+        throw signal.aborted ? new FleetError('timeout', `timed out after ${PAGE_TIMEOUT_MS / 1000} s`) : error
+      })
+      return parse(pageSchema, answer)
+    })
+  }
+
+  network.serve(SERVICE, async (_from, body) => encode(await readLocal(parse(pageRequestSchema, body))))
+
+  return {
+    async stream({ hosts, ...selection }, send, caller) {
+      if (streams.size >= MAX_STREAMS)
+        throw new FleetError('unavailable', `this daemon already serves ${MAX_STREAMS} log streams; use another member`)
+      const stream = new AbortController()
+      const signal = AbortSignal.any([caller, stream.signal])
+      // Every request that is under way listens to it.
+      setMaxListeners(0, signal)
+      streams.add(stream)
+      try {
+        const fetchPage = (node: NodeId, request: PageRequest): Promise<Page> => fetch(node, request, signal)
+        const totals = await mergeLogs({ selection, hosts, send, signal, now: now(), fetch: fetchPage })
+        if (stream.signal.aborted) throw new FleetError('unavailable', 'the daemon is stopping; run the command again')
+        if (totals.answered === 0) throw new FleetError('unavailable', `no host sent output of ${selection.layer}`)
+        return totals
+      } finally {
+        streams.delete(stream)
+      }
+    },
+    async stop() {
+      for (const stream of streams) stream.abort()
+    },
+  }
+}
+
+function whyNoLog(driver: Driver): string {
+  if (driver.current().digest === undefined) return 'nothing has been started there yet'
+  const { reason } = driver.state()
+  const unit = unitIn(reason)
+  if (unit !== undefined) return `systemd runs this layer; run "journalctl --unit ${unit}" on that host`
+  return `fleetd captures only the output of programs that it runs itself (${reason})`
+}
+
+function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array): T {
+  const parsed = check(schema, decode(bytes, LIMITS.rpcMessage))
+  if (!parsed.success) throw new FleetError('corrupt', `invalid log message: ${objectionText(parsed.objection)}`)
+  return parsed.data
+}

@@ -1,0 +1,102 @@
+import pLimit from 'p-limit'
+import type { LogLine, LogTotals, LogUpdate, NodeId } from '../../../protocol/index.ts'
+import { pause } from '../../base/time-limit.ts'
+import { HostReader, type LogHost, type ReaderInit, type Selection } from './host-reader.ts'
+import { MAX_PAGE_BYTES, MIN_PAGE_BYTES } from './page.ts'
+
+export const MAX_HOSTS = 1024
+const CONCURRENCY = 32
+/** The pages of all hosts together. */
+const BUFFER_BYTES = MAX_HOSTS * MIN_PAGE_BYTES
+const UPDATE_CHARACTERS = 64 * 1024
+/** What the other fields of a line take in JSON, roughly. */
+const LINE_OVERHEAD = 128
+/** A follower asks each host this often, and less often in a large group. */
+const POLL_MS = 250
+const POLL_MS_PER_HOST = 5
+
+export interface MergeInit extends Pick<ReaderInit, 'fetch'> {
+  readonly selection: Selection
+  /** The hosts that have the layer now. */
+  hosts(): readonly LogHost[]
+  /** Resolves when the caller has taken the update. Nothing is fetched meanwhile. */
+  send(update: LogUpdate): Promise<void>
+  readonly now: number
+  readonly signal: AbortSignal
+}
+
+/** Sends the lines of all hosts in the order of their times. A follower repeats that until the signal aborts. */
+export async function mergeLogs(init: MergeInit): Promise<LogTotals> {
+  const { selection, signal, send } = init
+  const readers = new Map<NodeId, HostReader>()
+  const notices: LogUpdate[] = []
+  const notice = (node: NodeId | null, message: string): void => void notices.push({ type: 'notice', node, message })
+  const sendNotices = async (): Promise<void> => {
+    for (const update of notices.splice(0)) if (!signal.aborted) await send(update)
+  }
+  for (let isFirst = true; ; isFirst = false) {
+    const all = init.hosts()
+    if (isFirst && all.length > MAX_HOSTS)
+      notice(null, `showing ${MAX_HOSTS} of ${all.length} hosts; use --node for one of the others`)
+    const hosts = all.slice(0, MAX_HOSTS)
+    const pageBytes = Math.min(MAX_PAGE_BYTES, Math.floor(BUFFER_BYTES / hosts.length))
+    // `tail` limits the past. Of a host that answers only later, all is shown that it has written since the start.
+    const isLate = !isFirst && selection.tail !== null
+    const wanted = isLate ? { ...selection, tail: null, since: Math.max(selection.since ?? 0, init.now) } : selection
+    const active = hosts.map(host => {
+      const reader = readers.get(host.id) ?? new HostReader(host, wanted, { fetch: init.fetch, notice })
+      // The readers of hosts that are gone are kept for a while: a host that returns goes on where it was.
+      readers.delete(host.id)
+      readers.set(host.id, reader)
+      reader.begin(host, wanted, pageBytes)
+      return reader
+    })
+    for (const node of readers.keys()) if (readers.size > 2 * MAX_HOSTS) readers.delete(node)
+    await sendNotices()
+    for await (const lines of mergeRound(active, pageBytes, signal)) {
+      await sendNotices()
+      for (const batch of batchesOf(lines)) await send({ type: 'lines', lines: batch })
+    }
+    if (!selection.follow || signal.aborted)
+      return { hosts: all.length, answered: active.filter(reader => reader.hasAnswered).length }
+    await pause(Math.max(POLL_MS, hosts.length * POLL_MS_PER_HOST), signal)
+  }
+}
+
+async function* mergeRound(readers: HostReader[], pageBytes: number, signal: AbortSignal): AsyncGenerator<LogLine[]> {
+  const limit = pLimit(CONCURRENCY)
+  const isEmpty = (reader: HostReader): boolean => reader.lines.length === 0
+  while (!signal.aborted && readers.some(reader => reader.hasMore || !isEmpty(reader))) {
+    const empty = readers.filter(reader => reader.hasMore && isEmpty(reader))
+    await Promise.all(empty.map(reader => limit(() => reader.fill(pageBytes))))
+    // No host can still send a line from before this time.
+    const horizon = Math.min(...readers.filter(reader => reader.hasMore).map(({ lines }) => latestOf(lines)))
+    yield readers
+      .flatMap(reader => takeUntil(reader.lines, horizon))
+      .sort((a, b) => a.order - b.order)
+      .map(({ line }) => line)
+  }
+}
+
+const latestOf = (lines: readonly LogLine[]): number => lines.reduce((latest, { at }) => Math.max(latest, at), -1)
+
+/** Removes the first lines up to a time. Their `order` never falls, even if the host's clock was set back. */
+function takeUntil(lines: LogLine[], horizon: number): { line: LogLine; order: number }[] {
+  const later = lines.findIndex(({ at }) => at > horizon)
+  let order = 0
+  return lines.splice(0, later < 0 ? lines.length : later).map(line => {
+    order = Math.max(order, line.at)
+    return { line, order }
+  })
+}
+
+function* batchesOf(lines: readonly LogLine[]): Generator<LogLine[]> {
+  let [from, size] = [0, 0]
+  for (const [index, { text }] of lines.entries()) {
+    size += text.length + LINE_OVERHEAD
+    if (size < UPDATE_CHARACTERS && index < lines.length - 1) continue
+    yield lines.slice(from, index + 1)
+    from = index + 1
+    size = 0
+  }
+}

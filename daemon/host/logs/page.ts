@@ -1,0 +1,109 @@
+import * as z from 'zod'
+import { fields, MAX_LOG_LINE, millis } from '../../../protocol/index.ts'
+import { type Redact, redactExcerpt, SECRET_CONTEXT_BYTES } from '../../base/redaction.ts'
+import type { LogView } from '../drivers/index.ts'
+
+export const MIN_PAGE_BYTES = 4 * 1024
+export const MAX_PAGE_BYTES = 128 * 1024
+const MAX_PAGE_LINES = 4096
+/** A follower waits this long for the rest of a line that has no newline yet. */
+const UNFINISHED_LINE_MS = 1_000
+const NEWLINE = 0x0a
+
+/** Hosts keep no state for a reader: each request says where to go on. */
+export const pageRequestSchema = z.object({
+  layer: fields.label,
+  /** The `next` of the page before. Null for the first page, which `since` and `tail` place. */
+  cursor: fields.counter.nullable(),
+  since: fields.counter.nullable(),
+  tail: fields.counter.nullable(),
+  /** The `end` of an earlier page, so that reading ends even if the program writes faster. */
+  until: fields.counter.nullable(),
+  follow: z.boolean(),
+  maxBytes: z.number().int().min(MIN_PAGE_BYTES).max(MAX_PAGE_BYTES),
+})
+export type PageRequest = z.infer<typeof pageRequestSchema>
+
+export const pageSchema = z.object({
+  lines: z.array(z.object({ at: fields.time, text: z.string().max(MAX_LOG_LINE) })).max(2 * MAX_PAGE_LINES),
+  next: fields.counter,
+  /** There is more to read while `next` is less than this. */
+  end: fields.counter,
+  /** Output between the cursor and this page was rotated away or truncated before it was read. */
+  skipped: z.boolean(),
+})
+export type Page = z.infer<typeof pageSchema>
+
+export interface PageContext {
+  readonly redact: Redact
+  readonly now: number
+}
+
+/** Reads the next lines of a log, with their times and without secrets. */
+export async function readPage(view: LogView, request: PageRequest, { redact, now }: PageContext): Promise<Page> {
+  // A cursor beyond the end belongs to a log that was deleted.
+  const cursor = request.cursor !== null && request.cursor > view.end ? 0 : request.cursor
+  const from = await view.seek(cursor ?? (await firstPosition(view, request)))
+  const skipped = cursor !== null && cursor > 0 && from > cursor + 1
+  const end = Math.min(view.end, request.until ?? view.end)
+  if (from >= end) return { lines: [], next: from, end: from, skipped }
+
+  const stretch = view.stretchAt(from)
+  const limit = Math.min(end, stretch.to)
+  const bytes = await view.read(from, Math.min(limit, from + request.maxBytes))
+  const isLast = from + bytes.length === limit
+  const mayGrow = request.follow && limit === end && (end < view.end || Math.abs(now - view.at) < UNFINISHED_LINE_MS)
+  const { starts, length } = splitLines(bytes, isLast ? (mayGrow ? 'hold' : 'take') : 'cut')
+  if (length === 0) return { lines: [], next: from, end: from, skipped }
+
+  const next = from + length
+  const before = await view.read(Math.max(stretch.from, from - SECRET_CONTEXT_BYTES), from)
+  const after = await view.read(next, Math.min(stretch.to, next + SECRET_CONTEXT_BYTES))
+  const excerpt = { before: decode(before), text: decode(bytes.subarray(0, length)), after: decode(after) }
+  const texts = redactExcerpt(excerpt, redact).split('\n')
+  if (texts.at(-1) === '') texts.pop()
+  const timeAt = await view.clock(from, next)
+  // The newline of a line that was already shown without it is not an empty line.
+  const endsShownLine = texts[0] === '' && before.length > 0 && before.at(-1) !== NEWLINE
+  const lines = texts.flatMap((text, index) => {
+    const at = millis(timeAt(from + (starts[index] ?? starts.at(-1)!)))
+    return index === 0 && endsShownLine ? [] : piecesOf(text.replace(/\r$/, '')).map(piece => ({ at, text: piece }))
+  })
+  return { lines, next, end, skipped }
+}
+
+async function firstPosition(view: LogView, { since, tail }: PageRequest): Promise<number> {
+  const byTime = since === null ? 0 : await view.startOfTime(since)
+  return tail === null ? byTime : Math.max(byTime, await view.startOfLines(tail, view.end))
+}
+
+/** Zeros are what a writer leaves behind when the file is truncated under it. */
+const decode = (bytes: Buffer): string => bytes.toString().replaceAll('\0', '')
+
+/** Where lines begin, and how many bytes they take. `rest`: what to do with a last line that has no newline. */
+function splitLines(bytes: Buffer, rest: 'take' | 'hold' | 'cut'): { starts: number[]; length: number } {
+  const starts: number[] = []
+  let length = 0
+  for (let at = bytes.indexOf(NEWLINE); at >= 0; at = bytes.indexOf(NEWLINE, length)) {
+    starts.push(length)
+    length = at + 1
+    if (starts.length === MAX_PAGE_LINES) return { starts, length }
+  }
+  if (rest === 'take') return { starts: [...starts, length], length: bytes.length }
+  if (rest === 'hold' || length > 0) return { starts, length }
+  // One line fills the page. It is cut before its last character, which may be incomplete.
+  length = Math.max(0, bytes.length - 1)
+  while (length > bytes.length - 4 && (bytes[length]! & 0xc0) === 0x80) length--
+  return { starts: [0], length }
+}
+
+function piecesOf(line: string): string[] {
+  const pieces: string[] = []
+  let rest = line
+  while (rest.length > MAX_LOG_LINE) {
+    const splitsPair = rest.codePointAt(MAX_LOG_LINE - 1)! > 0xffff
+    pieces.push(rest.slice(0, MAX_LOG_LINE - (splitsPair ? 1 : 0)))
+    rest = rest.slice(pieces.at(-1)!.length)
+  }
+  return [...pieces, rest]
+}

@@ -1,0 +1,23 @@
+import type { MemberView } from '../../../membership/index.ts'
+import type { KeptPromise } from '../../../protocol/index.ts'
+
+/** Every promise of every member, as each said last; none of members that have left. Of one that is not there nobody knows how it does. */
+export function promisesOf(members: readonly MemberView[]): KeptPromise[] {
+  return members
+    .filter(({ status }) => status !== 'left')
+    .flatMap(({ id, name: nodeName, status, promises }) =>
+      promises.map(({ name, state, reason, kept, brokenAt, repairedAt }): KeptPromise => {
+        const there = status === 'alive' || status === 'suspect'
+        return {
+          ...{ promise: name, node: id, nodeName, status },
+          ...(there ? { state, reason } : { state: 'unknown', reason: `${nodeName} is ${status}` }),
+          kept: kept === undefined ? null : kept / 1000,
+          brokenAt: brokenAt ?? null,
+          repairedAt: repairedAt ?? null,
+        }
+      }),
+    )
+    .sort((a, b) => order(a.promise, b.promise) || order(a.nodeName, b.nodeName) || order(a.node, b.node))
+}
+
+const order = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0)

@@ -1,0 +1,98 @@
+import type { MemberView } from '../../../membership/index.ts'
+import { FleetError, LIMITS, type NodeId, open, SECRET, type Secret, type Statement } from '../../../protocol/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import { isAuthorized } from './entry.ts'
+import { isReachable, knowsSecrets, type Peers, type PeersInit } from './peers.ts'
+import type { SecretStore } from './store.ts'
+import { isNewer, newestOf } from './versions.ts'
+import { PAGE_ITEMS, pageOf, type RequestOf, type ResponseOf } from './wire.ts'
+
+/** Members that are asked at a time. No more are asked once `ENOUGH_HOLDERS` had something to tell. */
+const BATCH = 16
+const ENOUGH_HOLDERS = 5
+const TIMEOUT_MS = 6_000
+const MAX_PAGES = (4 * LIMITS.storedSecrets) / PAGE_ITEMS
+
+type Signed = Statement<Secret>
+
+export interface Catalog {
+  /** By name, the newest statement about each secret. It may be a removal. */
+  readonly newest: ReadonlyMap<string, Signed>
+  /** The names of members that could not be asked. */
+  readonly unreachable: readonly string[]
+}
+
+export interface CatalogReaderInit extends Pick<PeersInit, 'trust' | 'group'> {
+  readonly store: SecretStore
+  readonly peers: Peers
+}
+
+/** Finds out which secrets a group has, from any member of the fleet. Statements are verified; no value moves. */
+export class CatalogReader {
+  constructor(private readonly init: CatalogReaderInit) {
+    init.peers.serve('secret-list', (_from, request) => this.answer(request))
+  }
+
+  /** Throws `unavailable` if the group has members and none answers. */
+  async read(group: string, name: string | null, outer: AbortSignal): Promise<Catalog> {
+    const { peers } = this.init
+    const signal = timeLimit(TIMEOUT_MS, outer)
+    const newest = new Map(this.own(group, name).map(statement => [statement.body.name, statement]))
+    const silent = peers.members(group).filter(member => knowsSecrets(member) && !isReachable(member))
+    const waiting = peers.askable(group)
+    let hasAnswer = this.init.group() === group
+    let holders = 0
+    const ask = async (member: MemberView): Promise<void> => {
+      try {
+        if (await this.readFrom(member.id, { group, name, after: '' }, newest, signal)) holders++
+        hasAnswer = true
+      } catch {
+        silent.push(member)
+      }
+    }
+    while (waiting.length > 0 && holders < ENOUGH_HOLDERS) await Promise.all(waiting.splice(0, BATCH).map(ask))
+    if (!hasAnswer && silent.length > 0)
+      throw new FleetError(
+        'unavailable',
+        `cannot read the secrets of group ${group}: none of its hosts answers; see "fleetctl members"`,
+      )
+    return { newest, unreachable: silent.map(member => member.name).sort() }
+  }
+
+  /** Merges what a peer knows into `newest`. False if it knows nothing. */
+  private async readFrom(
+    peer: NodeId,
+    request: RequestOf<'secret-list'>,
+    newest: Map<string, Signed>,
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    const authority = this.init.trust.demand()
+    let after = ''
+    for (let page = 0; page < MAX_PAGES; page++) {
+      const { statements, more } = await this.init.peers.ask(peer, 'secret-list', { ...request, after }, signal)
+      for (const bytes of statements) {
+        const statement = open(SECRET, authority.fleet, bytes)
+        const { group, name } = statement.body
+        if (group !== request.group || name <= after) throw new FleetError('corrupt', 'malformed list of secrets')
+        const known = newest.get(name)
+        if (isAuthorized(authority, statement) && (known === undefined || isNewer(statement, known)))
+          newest.set(name, statement)
+        after = name
+      }
+      if (!more) break
+    }
+    return after !== ''
+  }
+
+  private answer({ group, name, after }: RequestOf<'secret-list'>): ResponseOf<'secret-list'> {
+    const rest = this.own(group, name).filter(({ body }) => body.name > after)
+    const statements = pageOf(rest, ({ bytes }) => bytes.byteLength).map(({ bytes }) => bytes)
+    return { statements, more: statements.length < rest.length }
+  }
+
+  private own(group: string, name: string | null): Signed[] {
+    const { store } = this.init
+    const histories = name === null ? store.histories(group) : [store.history({ group, name })]
+    return histories.flatMap(history => newestOf(history) ?? []).sort((a, b) => (a.body.name < b.body.name ? -1 : 1))
+  }
+}

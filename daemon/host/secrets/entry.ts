@@ -1,0 +1,66 @@
+import { isUtf8 } from 'node:buffer'
+import {
+  type Authority,
+  assertNotFromTheFuture,
+  FleetError,
+  type Millis,
+  open,
+  type Policy,
+  SECRET,
+  SECRET_SALT_BYTES,
+  type Secret,
+  type Statement,
+  sha256,
+} from '../../../protocol/index.ts'
+
+/** A verified statement with its payload. A removal has none. */
+export interface Entry {
+  readonly statement: Statement<Secret>
+  readonly payload: Uint8Array | null
+}
+
+const isSignedUnder = ({ operators }: Policy, { signers }: Statement<Secret>): boolean =>
+  signers.some(key => operators.includes(key))
+
+export const isByOperator = ({ policy }: Authority, statement: Statement<Secret>): boolean =>
+  isSignedUnder(policy, statement)
+
+const notByOperator = (): FleetError =>
+  new FleetError('unauthorized', 'the secret is not signed by an operator of this fleet; name the right key with --key')
+
+/** Releases still need what a former operator signed, so a statement counts if it is dated before its signer's removal. */
+export function isAuthorized({ chain }: Authority, statement: Statement<Secret>): boolean {
+  const last = chain.findLastIndex(({ body }) => isSignedUnder(body, statement))
+  return last >= 0 && statement.clock <= (chain[last + 1]?.clock ?? Infinity)
+}
+
+export function openStatement(authority: Authority, bytes: Uint8Array): Statement<Secret> {
+  const statement = open(SECRET, authority.fleet, bytes)
+  if (!isAuthorized(authority, statement)) throw notByOperator()
+  return statement
+}
+
+/** Throws `corrupt` unless the payload is the one that was signed, and can be an environment variable. */
+export function entryOf(statement: Statement<Secret>, payload: Uint8Array | null): Entry {
+  const { name, payload: signed } = statement.body
+  if ((payload === null ? null : sha256(payload)) !== signed)
+    throw new FleetError('corrupt', `the value of secret ${name} is not the one that was signed`)
+  if (payload === null) return { statement, payload }
+  const value = payload.subarray(SECRET_SALT_BYTES)
+  if (payload.byteLength < SECRET_SALT_BYTES || value.includes(0) || !isUtf8(value))
+    throw new FleetError('corrupt', `the payload of secret ${name} is not a salt followed by UTF-8 text without NUL`)
+  // A copy, so that the message it came in can be collected.
+  return { statement, payload: new Uint8Array(payload) }
+}
+
+/** Opens what is submitted now. Only an operator of the current policy may sign that. */
+export function openNewEntry(authority: Authority, bytes: Uint8Array, payload: Uint8Array | null, now: Millis): Entry {
+  const statement = openStatement(authority, bytes)
+  if (!isByOperator(authority, statement)) throw notByOperator()
+  assertNotFromTheFuture(statement, now)
+  return entryOf(statement, payload)
+}
+
+export const textOf = (payload: Uint8Array): string => Buffer.from(payload.subarray(SECRET_SALT_BYTES)).toString()
+
+export const sizeOf = ({ statement, payload }: Entry): number => statement.bytes.byteLength + (payload?.byteLength ?? 0)

@@ -1,0 +1,110 @@
+import type { Logger } from 'pino'
+import {
+  assertNotFromTheFuture,
+  type Digest,
+  FleetError,
+  idOf,
+  type NodeId,
+  toFleetError,
+} from '../../../protocol/index.ts'
+import type { Audit, Note } from '../../cluster/audit/index.ts'
+import { type Entry, entryOf, openStatement, sizeOf } from './entry.ts'
+import type { Peers, PeersInit } from './peers.ts'
+import type { SecretStore } from './store.ts'
+import { type PackedEntry, pageOf, type RequestOf, type ResponseOf } from './wire.ts'
+
+export interface HolderInit extends Pick<PeersInit, 'trust' | 'group' | 'now'> {
+  readonly store: SecretStore
+  readonly peers: Peers
+  readonly audit: Pick<Audit, 'note'>
+  readonly log: Logger
+  readonly onStored: (entry: Entry) => void
+}
+
+export const pack = ({ statement, payload }: Entry): PackedEntry => [statement.bytes, payload]
+
+export function auditNote({ statement: { id, body, signers }, payload }: Entry): Note {
+  return {
+    kind: 'secret',
+    subject: body.group,
+    by: signers.join(' ').slice(0, 512),
+    text: `secret ${body.name} of group ${body.group} was ${payload === null ? 'removed' : 'set'}`,
+    detail: { secret: body.name, version: id },
+  }
+}
+
+/** This host as a holder: what it accepts from others, and what it hands out to them. */
+export class Holder {
+  constructor(private readonly init: HolderInit) {
+    init.peers.serve('secret-certificate', () => init.peers.certificate())
+    init.peers.serve('secret-fetch', (from, request) => this.handOut(from, request))
+    init.peers.serve('secret-store', async (_from, packed) => {
+      await this.accept(this.open(packed))
+      return null
+    })
+  }
+
+  /** Stores an entry that an operator has just submitted. Throws unless it is on disk. */
+  async accept(entry: Entry): Promise<void> {
+    assertNotFromTheFuture(entry.statement, this.init.now())
+    if (!(await this.store(entry)))
+      throw new FleetError('conflict', `a later statement has removed secret ${entry.statement.body.name}; try again`)
+  }
+
+  /**
+   * Asks a peer for these versions and stores what it sends. `isPinned`: a release names them, so this host's clock need not
+   * agree with the signer's.
+   */
+  async fetch(
+    peer: NodeId,
+    versions: readonly Digest[],
+    { isPinned, signal }: { readonly isPinned: boolean; readonly signal: AbortSignal },
+  ): Promise<{ readonly received: readonly Digest[]; readonly withheld: readonly Digest[] }> {
+    const { peers, now, log } = this.init
+    const request = { certificate: peers.certificate(), versions: [...versions] }
+    const { entries, withheld } = await peers.ask(peer, 'secret-fetch', request, signal)
+    const asked = entries.filter(([statement]) => versions.includes(idOf(statement)))
+    for (const packed of asked) {
+      signal.throwIfAborted()
+      try {
+        const entry = this.open(packed)
+        if (!isPinned) assertNotFromTheFuture(entry.statement, now())
+        await this.store(entry)
+      } catch (error) {
+        // One entry that this host does not accept must not hold back the others.
+        if (isPinned || !['unauthorized', 'refused'].includes(toFleetError(error).code)) throw error
+        log.warn({ err: error, peer }, 'refused a secret that a peer sent')
+      }
+    }
+    return { received: asked.map(([statement]) => idOf(statement)), withheld }
+  }
+
+  private open([statement, payload]: PackedEntry): Entry {
+    return entryOf(openStatement(this.init.trust.demand(), statement), payload)
+  }
+
+  /** False if a removal covers the entry. */
+  private async store(entry: Entry): Promise<boolean> {
+    const { store, peers, group, audit, onStored } = this.init
+    const { body } = entry.statement
+    const concernsUs = body.group === group() || store.history(body).length > 0
+    if (!concernsUs || !peers.ownAdmission()(entry.statement))
+      throw new FleetError('unauthorized', `this host is not admitted to secret ${body.name} of group ${body.group}`)
+    const outcome = await store.add(entry)
+    if (outcome === 'stored') {
+      audit.note(auditNote(entry))
+      onStored(entry)
+    }
+    return outcome !== 'removed'
+  }
+
+  private handOut(from: NodeId, { certificate, versions }: RequestOf<'secret-fetch'>): ResponseOf<'secret-fetch'> {
+    const mayHold = this.init.peers.admission(from, certificate)
+    const held = versions.flatMap(version => this.init.store.get(version) ?? [])
+    const allowed = held.filter(({ statement }) => mayHold(statement))
+    return {
+      entries: pageOf(allowed, sizeOf).map(pack),
+      withheld: held.filter(entry => !allowed.includes(entry)).map(({ statement }) => statement.id),
+    }
+  }
+}

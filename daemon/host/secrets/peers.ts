@@ -1,0 +1,82 @@
+import { randomInt } from 'node:crypto'
+import type * as z from 'zod'
+import type { MemberView } from '../../../membership/index.ts'
+import { encode, FleetError, type Millis, type NodeId, seededRandom } from '../../../protocol/index.ts'
+import { withDeadline } from '../../base/time-limit.ts'
+import type { Trust } from '../../cluster/trust/index.ts'
+import type { Network } from '../../network/index.ts'
+import { admissionOf, type MayHold } from './admission.ts'
+import { parse, type RequestOf, type ResponseOf, SERVICES, type Service } from './wire.ts'
+
+const REQUEST_TIMEOUT_MS = 3_000
+
+export interface PeersInit {
+  readonly network: Network
+  readonly trust: Pick<Trust, 'authority' | 'demand' | 'credentials'>
+  readonly roster: { all(): readonly MemberView[]; find(node: NodeId): MemberView | undefined }
+  /** This host's group. Final once the daemon has joined its fleet. */
+  readonly group: () => string
+  readonly now: () => Millis
+}
+
+export const isReachable = ({ status }: MemberView): boolean => status === 'alive' || status === 'suspect'
+export const knowsSecrets = ({ features }: MemberView): boolean => features.includes('releases')
+
+/** The other hosts: who can be asked about secrets, how, and what each may hold. */
+export class Peers {
+  private readonly random = seededRandom(randomInt(2 ** 32))
+
+  constructor(private readonly init: PeersInit) {}
+
+  get self(): NodeId {
+    return this.init.network.self
+  }
+
+  /** The members of a group that have not left, this host included. */
+  members(group: string): MemberView[] {
+    return this.init.roster.all().filter(member => member.group === group && member.status !== 'left')
+  }
+
+  /** The other members of a group that can be asked now, in random order. */
+  askable(group: string): MemberView[] {
+    const others = this.members(group).filter(each => each.id !== this.self && isReachable(each) && knowsSecrets(each))
+    return this.random.shuffle(others)
+  }
+
+  certificate(): Uint8Array {
+    this.init.trust.demand()
+    return this.init.trust.credentials()!.certificate
+  }
+
+  /** Throws `unavailable` for a peer whose member record has not arrived yet. */
+  admission(node: NodeId, certificate: Uint8Array): MayHold {
+    const { trust, roster, group, now } = this.init
+    const claims = node === this.self ? group() : roster.find(node)?.group
+    if (claims === undefined) throw new FleetError('unavailable', `node ${node} is not known as a member yet`)
+    return admissionOf(trust.demand(), { node, certificate, claims }, now())
+  }
+
+  ownAdmission(): MayHold {
+    return this.admission(this.self, this.certificate())
+  }
+
+  serve<S extends Service>(
+    service: S,
+    answer: (from: NodeId, request: RequestOf<S>) => ResponseOf<S> | Promise<ResponseOf<S>>,
+  ): void {
+    const schema = SERVICES[service].request as z.ZodType as z.ZodType<RequestOf<S>>
+    this.init.network.serve(service, async (from, body) => encode(await answer(from, parse(schema, body))))
+  }
+
+  async ask<S extends Service>(
+    node: NodeId,
+    service: S,
+    request: RequestOf<S>,
+    outer: AbortSignal,
+  ): Promise<ResponseOf<S>> {
+    const response = await withDeadline(outer, REQUEST_TIMEOUT_MS, signal =>
+      this.init.network.request(node, service, encode(request), { signal }),
+    )
+    return parse(SERVICES[service].response as z.ZodType as z.ZodType<ResponseOf<S>>, response)
+  }
+}

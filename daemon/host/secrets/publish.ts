@@ -1,0 +1,58 @@
+import pLimit from 'p-limit'
+import type { MemberView } from '../../../membership/index.ts'
+import { FleetError, LIMITS, type SecretDelivery, toFleetError } from '../../../protocol/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import type { Entry } from './entry.ts'
+import { type Holder, pack } from './holder.ts'
+import { isReachable, knowsSecrets, type Peers } from './peers.ts'
+
+const CONCURRENCY = 32
+/** Hosts that were not reached in this time get the entry from the others. */
+const TIMEOUT_MS = 5_000
+/** Hosts that an error names. */
+const MAX_NAMED = 5
+
+/** Hands an entry to every member of its group that may hold it. Throws unless at least one has it on disk. */
+export async function publish(
+  { peers, holder }: { readonly peers: Peers; readonly holder: Holder },
+  entry: Entry,
+  outer: AbortSignal,
+): Promise<SecretDelivery[]> {
+  const signal = timeLimit(TIMEOUT_MS, outer)
+
+  async function deliver(member: MemberView): Promise<SecretDelivery['outcome']> {
+    if (!knowsSecrets(member)) return 'too-old'
+    if (!isReachable(member)) return 'unreachable'
+    const isSelf = member.id === peers.self
+    const certificate = isSelf ? peers.certificate() : await peers.ask(member.id, 'secret-certificate', null, signal)
+    if (!peers.admission(member.id, certificate)(entry.statement)) return 'not-admitted'
+    await (isSelf ? holder.accept(entry) : peers.ask(member.id, 'secret-store', pack(entry), signal))
+    return 'stored'
+  }
+
+  async function report(member: MemberView): Promise<SecretDelivery> {
+    const host = { node: member.id, name: member.name }
+    try {
+      return { ...host, outcome: await deliver(member), reason: '' }
+    } catch (error) {
+      return { ...host, outcome: 'failed', reason: toFleetError(error).message.slice(0, LIMITS.reason) }
+    }
+  }
+
+  const { group, name } = entry.statement.body
+  const limit = pLimit(CONCURRENCY)
+  const members = peers.members(group).sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
+  const deliveries = await Promise.all(members.map(member => limit(report, member)))
+  if (deliveries.some(({ outcome }) => outcome === 'stored')) return deliveries
+  const causes = deliveries.slice(0, MAX_NAMED).map(delivery => causeOf(delivery, group))
+  throw new FleetError(
+    deliveries.some(({ outcome }) => outcome === 'unreachable' || outcome === 'failed') ? 'unavailable' : 'refused',
+    `no host stored secret ${name}: ${causes.join('; ') || `group ${group} has no members`}`,
+  )
+}
+
+function causeOf({ name, outcome, reason }: SecretDelivery, group: string): string {
+  if (outcome === 'not-admitted') return `the invite of ${name} is not for group ${group} (add --allow-host ${name})`
+  if (outcome === 'too-old') return `the fleetd of ${name} is too old (upgrade it)`
+  return outcome === 'unreachable' ? `${name} is unreachable` : `${name}: ${reason}`
+}

@@ -1,0 +1,121 @@
+import { type Digest, FleetError, type NodeId, toFleetError } from '../../../protocol/index.ts'
+import { pause, timeLimit } from '../../base/time-limit.ts'
+import type { CatalogReader } from './catalog.ts'
+import { textOf } from './entry.ts'
+import type { Holder } from './holder.ts'
+import type { Peers } from './peers.ts'
+import { versionsInSlots } from './slots.ts'
+import type { SecretStore } from './store.ts'
+import { isRemoval } from './versions.ts'
+
+/** Members that are asked at a time. */
+const BATCH = 4
+const TIMEOUT_MS = 6_000
+/** A host that has just joined is not known to every holder yet. */
+const RETRY_MS = [250, 750]
+
+export interface ResolverInit {
+  readonly dataDir: string
+  readonly store: SecretStore
+  readonly peers: Peers
+  readonly holder: Holder
+  readonly catalog: CatalogReader
+  readonly group: () => string
+  /** False until the daemon has rejoined its fleet. */
+  readonly isOnline: () => boolean
+}
+
+/** What asking the group for a version has shown. */
+interface Search {
+  isWithheld: boolean
+  failure: string | undefined
+}
+
+/** Finds the values that a release names: on disk, or else at other holders. */
+export class Resolver {
+  constructor(private readonly init: ResolverInit) {}
+
+  async resolve(versions: Readonly<Record<string, Digest>>, signal: AbortSignal): Promise<Record<string, string>> {
+    const values: [string, string][] = []
+    for (const [name, version] of Object.entries(versions)) values.push([name, await this.value(name, version, signal)])
+    return Object.fromEntries(values)
+  }
+
+  private async value(name: string, version: Digest, signal: AbortSignal): Promise<string> {
+    const { store, group, isOnline, dataDir } = this.init
+    if (store.get(version) === undefined) await this.fetch(name, version, signal)
+    const entry = store.get(version)
+    if (entry?.payload == null) throw this.removed(name, version)
+    const { body } = entry.statement
+    // A host that has changed its group keeps running what it ran, and lends the old group's secrets to nothing else.
+    const isForUs = !isOnline() || body.group === group() || (await versionsInSlots(dataDir)).has(version)
+    if (body.name === name && isForUs) return textOf(entry.payload)
+    throw new FleetError(
+      'refused',
+      `the release's secret ${name} is secret ${body.name} of group ${body.group}; deploy it again for group ${group()}`,
+    )
+  }
+
+  private async fetch(name: string, version: Digest, outer: AbortSignal): Promise<void> {
+    if (!this.init.isOnline())
+      throw new FleetError(
+        'unavailable',
+        `${titleOf(name, version)} is not on this host's disk; it is fetched once the host has rejoined its fleet`,
+      )
+    const signal = timeLimit(TIMEOUT_MS, outer)
+    let search = await this.search(version, signal)
+    for (const delay of RETRY_MS) {
+      if (search === undefined || search.failure === undefined || search.isWithheld) break
+      await pause(delay, signal)
+      if (!signal.aborted) search = await this.search(version, signal)
+    }
+    if (search !== undefined) throw await this.explain(name, version, search, signal)
+  }
+
+  /** Undefined once the version is stored. */
+  private async search(version: Digest, signal: AbortSignal): Promise<Search | undefined> {
+    const { store, peers, holder, group } = this.init
+    const search: Search = { isWithheld: false, failure: undefined }
+    const ask = async ({ id, name }: { readonly id: NodeId; readonly name: string }): Promise<void> => {
+      try {
+        const { withheld } = await holder.fetch(id, [version], { isPinned: true, signal })
+        search.isWithheld ||= withheld.includes(version)
+      } catch (error) {
+        search.failure = `fetching it from ${name} failed: ${toFleetError(error).message.slice(0, 256)}`
+      }
+    }
+    const waiting = peers.askable(group())
+    while (waiting.length > 0 && store.get(version) === undefined && !signal.aborted)
+      await Promise.all(waiting.splice(0, BATCH).map(ask))
+    return store.get(version) === undefined ? search : undefined
+  }
+
+  private async explain(name: string, version: Digest, search: Search, signal: AbortSignal): Promise<FleetError> {
+    const { store, catalog } = this.init
+    const group = this.init.group()
+    const title = titleOf(name, version)
+    if (search.isWithheld)
+      return new FleetError(
+        'unauthorized',
+        `this host is not admitted to ${title}: its invite is not for group ${group}; run "fleetctl secret set ${name} --allow-host HOST" and deploy again, or join with a token from "fleetctl invite --group ${group}"`,
+      )
+    const { newest, unreachable } = await catalog.read(group, name, signal)
+    const known = [...store.history({ group, name }), newest.get(name)]
+    if (known.some(statement => statement !== undefined && isRemoval(statement))) return this.removed(name, version)
+    const absent = unreachable.length > 0 ? `${unreachable.slice(0, 5).join(', ')} cannot be reached` : undefined
+    const cause = search.failure ?? absent
+    return new FleetError(
+      cause === undefined ? 'not-found' : 'unavailable',
+      cause === undefined
+        ? `no host of group ${group} holds ${title}; ${setAgain(name)}`
+        : `no reachable host of group ${group} holds ${title} (${cause}); start one that does, or ${setAgain(name)}`,
+    )
+  }
+
+  private removed(name: string, version: Digest): FleetError {
+    return new FleetError('not-found', `${titleOf(name, version)} was removed; ${setAgain(name)}`)
+  }
+}
+
+const titleOf = (name: string, version: Digest): string => `secret ${name} (version ${version.slice(0, 12)})`
+const setAgain = (name: string): string => `run "fleetctl secret set ${name}" and deploy again`

@@ -1,0 +1,76 @@
+import type { Logger } from 'pino'
+import type { Digest, NodeId, SecretDelivery } from '../../../protocol/index.ts'
+import type { DataDir } from '../../base/state/index.ts'
+import type { Audit } from '../../cluster/audit/index.ts'
+import { type Catalog, CatalogReader } from './catalog.ts'
+import { type Entry, textOf } from './entry.ts'
+import { auditNote, Holder } from './holder.ts'
+import { Peers, type PeersInit } from './peers.ts'
+import { publish } from './publish.ts'
+import { Redactor } from './redact.ts'
+import { Resolver } from './resolver.ts'
+import { SecretStore } from './store.ts'
+import { Sync } from './sync.ts'
+
+export interface Secrets {
+  /** The values of these versions, from this host's disk or else from its peers. */
+  resolve(versions: Readonly<Record<string, Digest>>, signal: AbortSignal): Promise<Record<string, string>>
+  /** Replaces every secret value that this host holds. */
+  readonly redact: (text: string) => string
+  /** What a group's hosts know of its secrets, or of the one with this name. */
+  catalog(group: string, name: string | null, signal: AbortSignal): Promise<Catalog>
+  /** Hands a new version or a removal to the hosts that may hold it. Throws unless at least one has it on disk. */
+  publish(entry: Entry, signal: AbortSignal): Promise<SecretDelivery[]>
+  /** Called once the network is up. */
+  start(): void
+  linkUp(peer: NodeId): void
+  stop(): Promise<void>
+}
+
+export interface SecretsInit extends PeersInit {
+  readonly dataDir: Pick<DataDir, 'path'>
+  readonly audit: Pick<Audit, 'note'>
+  readonly log: Logger
+}
+
+export async function createSecrets(init: SecretsInit): Promise<Secrets> {
+  const { trust, audit, group, now, log } = init
+  const dataDir = init.dataDir.path
+  const store = new SecretStore({ dataDir, log })
+  const authority = trust.authority()
+  if (authority !== undefined) await store.load(authority)
+
+  const redactor = new Redactor()
+  const onStored = ({ payload }: Entry): void => {
+    if (payload !== null) redactor.add(textOf(payload))
+  }
+  store.all().forEach(onStored)
+
+  let isOnline = false
+  const peers = new Peers(init)
+  const holder = new Holder({ store, peers, trust, audit, group, now, log, onStored })
+  const catalog = new CatalogReader({ store, peers, trust, group })
+  const sync = new Sync({ store, peers, holder, group, log })
+  const resolver = new Resolver({ dataDir, store, peers, holder, catalog, group, isOnline: () => isOnline })
+
+  return {
+    resolve: (versions, signal) => resolver.resolve(versions, signal),
+    redact: text => redactor.redact(text),
+    catalog: (ofGroup, name, signal) => catalog.read(ofGroup, name, signal),
+    async publish(entry, signal) {
+      const deliveries = await publish({ peers, holder }, entry, signal)
+      // A holder has noted it when it stored it.
+      if (store.get(entry.statement.id) === undefined) audit.note(auditNote(entry))
+      return deliveries
+    },
+    start() {
+      isOnline = true
+      sync.start()
+    },
+    linkUp: peer => sync.linkUp(peer),
+    async stop() {
+      await sync.stop()
+      await store.close()
+    },
+  }
+}

@@ -1,0 +1,140 @@
+import { mkdir, readdir, readFile, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { Logger } from 'pino'
+import {
+  type Authority,
+  type Digest,
+  encode,
+  FleetError,
+  LIMITS,
+  open,
+  SECRET,
+  type Secret,
+  type Statement,
+} from '../../../protocol/index.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
+import { diskError, syncDirectory, writeDurably } from '../../base/state/index.ts'
+import { type Entry, entryOf, sizeOf } from './entry.ts'
+import { versionsInSlots } from './slots.ts'
+import { fatesOf, isRemoval } from './versions.ts'
+import { packedEntry, parse } from './wire.ts'
+
+type Signed = Statement<Secret>
+
+export interface StoreInit {
+  readonly dataDir: string
+  readonly log: Logger
+}
+
+/** The secrets on this host's disk: one file for each version or removal, named by its id. */
+export class SecretStore {
+  private readonly entries = new Map<Digest, Entry>()
+  private readonly inTurn = createSerialQueue()
+  private readonly directory: string
+
+  constructor(private readonly init: StoreInit) {
+    this.directory = join(init.dataDir, 'secrets')
+  }
+
+  async load({ fleet }: Authority): Promise<void> {
+    for (const name of await readdir(this.directory).catch(() => [])) {
+      const file = join(this.directory, name)
+      try {
+        // A write that a crash cut short may hold a value, and no removal would ever find it.
+        if (name.endsWith('~new')) await rm(file)
+        else {
+          // Its signer was checked when it was stored.
+          const [bytes, payload] = parse(packedEntry, await readFile(file))
+          const entry = entryOf(open(SECRET, fleet, bytes), payload)
+          if (entry.statement.id === name) this.entries.set(entry.statement.id, entry)
+        }
+      } catch (error) {
+        this.init.log.error({ err: error, file }, 'cannot read a stored secret; another holder may send it again')
+      }
+    }
+    // Finishes a removal that a crash interrupted.
+    for (const history of this.histories())
+      await this.prune(history).catch(error => this.init.log.error({ err: error }, 'cannot delete an old secret'))
+  }
+
+  get(version: Digest): Entry | undefined {
+    return this.entries.get(version)
+  }
+
+  all(): Entry[] {
+    return [...this.entries.values()]
+  }
+
+  /** The statements about each secret. */
+  histories(group?: string): Signed[][] {
+    const bySecret = new Map<string, Signed[]>()
+    for (const { statement } of this.entries.values()) {
+      if (group !== undefined && statement.body.group !== group) continue
+      const key = `${statement.body.group}/${statement.body.name}`
+      bySecret.set(key, [...(bySecret.get(key) ?? []), statement])
+    }
+    return [...bySecret.values()]
+  }
+
+  history({ group, name }: Pick<Secret, 'group' | 'name'>): Signed[] {
+    return this.all().flatMap(({ statement }) =>
+      statement.body.name === name && statement.body.group === group ? [statement] : [],
+    )
+  }
+
+  /** On disk when it resolves, and what it supersedes is deleted. `removed`: a newer removal covers it. */
+  add(entry: Entry): Promise<'stored' | 'known' | 'removed'> {
+    const { statement } = entry
+    return this.inTurn(async () => {
+      if (this.entries.has(statement.id)) return 'known'
+      const history = [...this.history(statement.body), statement]
+      if (fatesOf(history)(statement) === 'removed') return 'removed'
+      // A full store must still take the removal that makes room in it.
+      if (!isRemoval(statement) || history.length === 1) this.assertRoom(entry)
+      await this.write(entry)
+      this.entries.set(statement.id, entry)
+      await this.prune(history, statement)
+      return 'stored'
+    })
+  }
+
+  /** Waits for the writes under way. */
+  close(): Promise<void> {
+    return this.inTurn(async () => undefined)
+  }
+
+  private assertRoom(entry: Entry): void {
+    const bytes = this.all().reduce((sum, each) => sum + sizeOf(each), sizeOf(entry))
+    if (this.entries.size < LIMITS.storedSecrets && bytes <= LIMITS.storedSecretBytes) return
+    throw new FleetError(
+      'too-large',
+      `a host stores at most ${LIMITS.storedSecrets} versions of secrets and ${LIMITS.storedSecretBytes >> 20} MiB; remove unused ones with "fleetctl secret rm"`,
+    )
+  }
+
+  private async write({ statement, payload }: Entry): Promise<void> {
+    try {
+      if ((await mkdir(this.directory, { recursive: true, mode: 0o700 })) !== undefined)
+        await syncDirectory(this.init.dataDir)
+    } catch (error) {
+      throw diskError(error, this.directory)
+    }
+    await writeDurably(join(this.directory, statement.id), encode([statement.bytes, payload]), 0o600)
+  }
+
+  /** `added` stays even if it is dropped: it was fetched for a release that is about to go into a slot. */
+  private async prune(history: readonly Signed[], added?: Signed): Promise<void> {
+    const fateOf = fatesOf(history)
+    const obsolete = history.filter(each => each !== added && fateOf(each) !== 'kept')
+    if (obsolete.length === 0) return
+    const inSlots = await versionsInSlots(this.init.dataDir)
+    const doomed = obsolete.filter(each => fateOf(each) === 'removed' || !inSlots.has(each.id))
+    for (const { id } of doomed) this.entries.delete(id)
+    try {
+      for (const { id } of doomed) await rm(join(this.directory, id), { force: true })
+      await syncDirectory(this.directory)
+    } catch (error) {
+      throw diskError(error, this.directory)
+    }
+  }
+}

@@ -1,0 +1,144 @@
+import type { Logger } from 'pino'
+import { type Digest, LIMITS, type NodeId, type Secret, type Statement, sha256 } from '../../../protocol/index.ts'
+import { pause } from '../../base/time-limit.ts'
+import type { Holder } from './holder.ts'
+import type { Peers } from './peers.ts'
+import type { SecretStore } from './store.ts'
+import { fatesOf } from './versions.ts'
+import { PAGE_ITEMS, type RequestOf } from './wire.ts'
+
+/** Before a round: events are gathered, and the member record of a new neighbor arrives. */
+const GATHER_MS = 500
+const RETRY_MS = [1_000, 4_000, 16_000]
+/** Between rounds that nothing prompted. A host that holds no secret makes none. */
+const IDLE_MS = 5 * 60_000
+/** Random members that a round asks. */
+const FANOUT = 3
+
+export interface SyncInit {
+  readonly store: SecretStore
+  readonly peers: Peers
+  readonly holder: Holder
+  readonly group: () => string
+  readonly log: Logger
+}
+
+const fingerprintOf = (versions: readonly Digest[]): Digest => sha256(Buffer.from(versions.toSorted().join('')))
+
+/** Anti-entropy among a group's hosts. A host only pulls; one that is asked and finds a difference pulls in return. */
+export class Sync {
+  private readonly stopping = new AbortController()
+  /** Peers that the next round asks, and whether that is in return for their request. */
+  private due = new Map<NodeId, { readonly isReply: boolean }>()
+  private asksRandom = false
+  private running: Promise<void> | undefined
+  private idle: NodeJS.Timeout | undefined
+
+  constructor(private readonly init: SyncInit) {
+    init.peers.serve('secret-offer', (from, request) => this.offer(from, request))
+  }
+
+  start(): void {
+    this.idle = setInterval(() => this.spread(), IDLE_MS).unref()
+    this.asksRandom = true
+    this.wake()
+  }
+
+  linkUp(peer: NodeId): void {
+    this.due.set(peer, { isReply: false })
+    // The link may be to another group and still end a partition of this one.
+    this.spread()
+    this.wake()
+  }
+
+  /** Compares what this host holds with some random members. */
+  spread(): void {
+    if (this.init.store.all().length === 0) return
+    this.asksRandom = true
+    this.wake()
+  }
+
+  async stop(): Promise<void> {
+    clearInterval(this.idle)
+    this.stopping.abort()
+    await this.running
+  }
+
+  private wake(): void {
+    if (this.idle !== undefined) this.running ??= this.run()
+  }
+
+  private async run(): Promise<void> {
+    const { signal } = this.stopping
+    let failures = 0
+    do {
+      await pause(GATHER_MS, signal)
+      const { due, asksRandom } = this
+      this.due = new Map()
+      this.asksRandom = false
+      if (signal.aborted || (await this.round(due, asksRandom))) continue
+      const delay = RETRY_MS[failures++]
+      if (delay === undefined) continue
+      for (const [peer, how] of due) if (!this.due.has(peer)) this.due.set(peer, how)
+      this.asksRandom = true
+      await pause(delay, signal)
+    } while (!signal.aborted && (this.asksRandom || this.due.size > 0))
+    this.running = undefined
+  }
+
+  /** False if a peer failed to answer. A host that has changed its group still learns of removals in the old one. */
+  private async round(due: Sync['due'], asksRandom: boolean): Promise<boolean> {
+    const { store, peers, log } = this.init
+    const statements = store.all().map(({ statement }) => statement)
+    const named = new Set(statements.flatMap(({ body }) => body.hosts))
+    let isComplete = true
+    for (const group of new Set([this.init.group(), ...statements.map(({ body }) => body.group)])) {
+      const askable = peers.askable(group).map(({ id }) => id)
+      // Where few members are admitted, a random choice would seldom hit one.
+      const random = asksRandom ? [...askable.slice(0, FANOUT), askable.find(id => named.has(id))] : []
+      for (const peer of askable.filter(id => due.has(id) || random.includes(id)))
+        await this.pull(peer, group, due.get(peer)?.isReply ?? false).catch(error => {
+          log.debug({ err: error, peer }, 'cannot sync secrets with a peer')
+          isComplete = false
+        })
+    }
+    return isComplete
+  }
+
+  private async pull(peer: NodeId, group: string, isReply: boolean): Promise<void> {
+    const { store, peers, holder } = this.init
+    const { signal } = this.stopping
+    signal.throwIfAborted()
+    const fingerprint = fingerprintOf(this.kept(group).map(({ id }) => id))
+    const request = { group, certificate: peers.certificate(), fingerprint, isReply }
+    const offered = await peers.ask(peer, 'secret-offer', request, signal)
+    let missing = offered.filter(version => store.get(version) === undefined)
+    while (missing.length > 0) {
+      const { received } = await holder.fetch(peer, missing.slice(0, PAGE_ITEMS), { isPinned: false, signal })
+      if (received.length === 0) return
+      missing = missing.filter(version => !received.includes(version))
+      if (received.some(version => store.get(version) !== undefined)) this.spread()
+    }
+  }
+
+  private offer(from: NodeId, { group, certificate, fingerprint, isReply }: RequestOf<'secret-offer'>): Digest[] {
+    const kept = this.kept(group)
+    const mayHold = this.init.peers.admission(from, certificate)
+    const versions = kept.filter(mayHold).map(({ id }) => id)
+    if (fingerprintOf(versions) === fingerprint) return []
+    if (!isReply && !this.due.has(from)) {
+      this.due.set(from, { isReply: true })
+      this.wake()
+    }
+    return versions.slice(0, LIMITS.storedSecrets)
+  }
+
+  /** Newest first, so that a receiver learns of a removal before it is sent anything older. */
+  private kept(group: string): Statement<Secret>[] {
+    const kept = this.init.store.histories(group).flatMap(history => {
+      const fateOf = fatesOf(history)
+      return history.filter(statement => fateOf(statement) === 'kept')
+    })
+    return kept.sort((a, b) => b.clock - a.clock)
+  }
+}

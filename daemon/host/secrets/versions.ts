@@ -1,0 +1,38 @@
+import { type Digest, LIMITS, type Secret, type Statement } from '../../../protocol/index.ts'
+
+/** Older versions that stay although no release is known to use them. */
+const RECENT_VERSIONS = 8
+/** Versions signed this close together may not know of each other, so neither drops the other. */
+const CONCURRENT_MS = LIMITS.clockSkew
+
+type Signed = Statement<Secret>
+
+export const isRemoval = ({ body }: Signed): boolean => body.payload === null
+
+/** By the signer's clock. The id breaks a tie, so that all hosts agree. */
+export const isNewer = (a: Signed, b: Signed): boolean => (a.clock === b.clock ? a.id > b.id : a.clock > b.clock)
+
+export const newestOf = (statements: readonly Signed[]): Signed | undefined =>
+  statements.reduce<Signed | undefined>((best, each) => (best && isNewer(best, each) ? best : each), undefined)
+
+/** What the statements about one secret say of each of them. `dropped`: only a slot may still need it. */
+export function fatesOf(history: readonly Signed[]): (statement: Signed) => 'kept' | 'dropped' | 'removed' {
+  const removal = newestOf(history.filter(isRemoval))
+  const newest = newestOf(history)
+  return statement => {
+    if (removal !== undefined && isNewer(removal, statement)) return 'removed'
+    if (newest === undefined || isRemoval(statement) || newest.clock - statement.clock <= CONCURRENT_MS) return 'kept'
+    return newest.body.keep.includes(statement.id) ? 'kept' : 'dropped'
+  }
+}
+
+/** The `keep` list of the version after `current`, newest first. Unless `used` is complete, nothing is dropped. */
+export function versionsToKeep(
+  current: Signed | undefined,
+  used: { readonly versions: readonly Digest[]; readonly isComplete: boolean },
+): Digest[] {
+  const known = current === undefined || isRemoval(current) ? [] : [current.id, ...current.body.keep]
+  const needed = new Set(used.versions.slice(0, LIMITS.secretVersions - RECENT_VERSIONS))
+  const spare = used.isComplete ? RECENT_VERSIONS : LIMITS.secretVersions - needed.size
+  return [...new Set([...known.filter((version, at) => at < spare || needed.has(version)), ...needed])]
+}

@@ -1,0 +1,54 @@
+import {
+  COPIES_ORDER,
+  type CopiesOrder,
+  type Digest,
+  mayOrderCopies,
+  open,
+  type Statement,
+} from '../../../protocol/index.ts'
+import { createCopyOrders } from '../../../rollout/index.ts'
+import type { Audit } from '../../cluster/audit/index.ts'
+import type { Trust } from '../../cluster/trust/index.ts'
+
+/** How many members are to keep which image, by the word of those whom the policy of now lets say so. */
+export interface Orders {
+  /** Takes one whose signatures were checked when it came. `before`: it was here when the daemon started. Throws `corrupt`. */
+  take(statement: Uint8Array, before: boolean): void
+  get(image: Digest): Statement<CopiesOrder> | undefined
+  all(): readonly Statement<CopiesOrder>[]
+}
+
+export interface OrdersInit {
+  readonly trust: Pick<Trust, 'authority' | 'demand'>
+  readonly note: Audit['note']
+  readonly onChange: () => void
+}
+
+export function createOrders({ trust, note, onChange }: OrdersInit): Orders {
+  const orders = createCopyOrders()
+  const counts = (order: Statement<CopiesOrder>): boolean => {
+    const authority = trust.authority()
+    return authority !== undefined && mayOrderCopies(authority, order)
+  }
+  return {
+    take(statement, before) {
+      const order = open(COPIES_ORDER, trust.demand().fleet, statement)
+      if (!orders.take(order)) return
+      const { image, name, version, copies } = order.body
+      if (!before)
+        note({
+          kind: 'copies',
+          subject: `${name}:${version}`,
+          by: order.signers.join(' '),
+          text: `${copies} members are to keep image ${name}:${version}`,
+          detail: { image, copies: `${copies}` },
+        })
+      onChange()
+    },
+    get(image) {
+      const order = orders.get(image)
+      return order !== undefined && counts(order) ? order : undefined
+    },
+    all: () => orders.all().filter(counts),
+  }
+}

@@ -1,0 +1,148 @@
+import * as z from 'zod'
+import type { MemberView } from '../../../membership/index.ts'
+import {
+  check,
+  type Digest,
+  decode,
+  encode,
+  FleetError,
+  fields,
+  type HostVerdict,
+  hostProgressSchema,
+  hostVerdictSchema,
+  LIMITS,
+  layerStatusSchema,
+  type Manifest,
+  type NodeId,
+  objectionText,
+  openManifest,
+  type Preflight,
+  preflightSchema,
+  type Random,
+} from '../../../protocol/index.ts'
+import type { ImageStore } from '../../../rollout/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import type { Network } from '../../network/index.ts'
+import type { Layer } from '../layer.ts'
+
+const REPORT_TIMEOUT_MS = 2_000
+const PREFLIGHT_TIMEOUT_MS = 20_000
+/** How many of the members that have an image are asked for its manifest. */
+const MANIFEST_SOURCES = 3
+const MAX_MANIFESTS = 256
+
+const reportSchema = z.object({
+  /** Newer than what gossip says. Null for a layer that the host no longer reports. */
+  status: layerStatusSchema.nullable(),
+  /** Why the layer is as healthy as it is. */
+  reason: z.string().max(LIMITS.reason),
+  /** What it is waiting for, or why it has nothing to do. */
+  explanation: z.string().max(LIMITS.reason),
+  /** The image in its other slot. */
+  previous: z
+    .object({
+      digest: fields.digest,
+      version: z
+        .string()
+        .max(2 * LIMITS.name + 1)
+        .nullable(),
+    })
+    .nullable(),
+  /** The plan that `progress` is about. */
+  plan: fields.digest.nullable(),
+  progress: hostProgressSchema,
+})
+export type LayerReport = z.infer<typeof reportSchema>
+
+/** Questions about apps that any member answers. This host is asked in the same way, without the network. */
+export interface AppPeers {
+  /** Null if the host has no such layer. */
+  report(node: NodeId, layer: string, signal: AbortSignal): Promise<LayerReport | null>
+  preflight(node: NodeId, question: Preflight, signal: AbortSignal): Promise<HostVerdict>
+  /** Undefined if no member that answers has the image. Unlike a fetch, this stores nothing and trusts no signature. */
+  manifest(image: Digest, signal: AbortSignal): Promise<Manifest | undefined>
+}
+
+export interface AppPeersInit {
+  readonly network: Network
+  readonly members: () => readonly MemberView[]
+  readonly store: Pick<ImageStore, 'image' | 'manifestBytes'>
+  readonly layers: readonly Layer[]
+  readonly preflight: (question: Preflight, signal: AbortSignal) => Promise<HostVerdict>
+  readonly random: Random
+}
+
+export function createAppPeers({ network, members, store, layers, preflight, random }: AppPeersInit): AppPeers {
+  /** Serves a question, and returns the function that asks it. */
+  function rpc<Q, A>(
+    service: string,
+    schemas: { readonly question: z.ZodType<Q>; readonly answer: z.ZodType<A>; readonly timeoutMs: number },
+    answer: (question: Q, signal: AbortSignal) => A | Promise<A>,
+  ): (node: NodeId, question: Q, signal: AbortSignal) => Promise<A> {
+    network.serve(service, async (_from, body, signal) => encode(await answer(parse(schemas.question, body), signal)))
+    return async (node, question, signal) => {
+      const limit = timeLimit(schemas.timeoutMs, signal)
+      if (node === network.self) return answer(question, limit)
+      return parse(schemas.answer, await network.request(node, service, encode(question), { signal: limit }))
+    }
+  }
+
+  const manifestBytes = rpc(
+    'manifest',
+    { question: fields.digest, answer: fields.bytes(LIMITS.manifest).nullable(), timeoutMs: REPORT_TIMEOUT_MS },
+    async image => (await store.manifestBytes(image)) ?? null,
+  )
+  const fetched = new Map<Digest, Manifest>()
+
+  return {
+    report: rpc(
+      'layer-report',
+      { question: fields.label, answer: reportSchema.nullable(), timeoutMs: REPORT_TIMEOUT_MS },
+      name => {
+        const layer = layers.find(each => each.name === name)
+        if (layer === undefined) return null
+        const reason = layer.health().reason.slice(0, LIMITS.reason)
+        return {
+          status: layer.isGone() ? null : layer.status(),
+          reason,
+          explanation: layer.explain().slice(0, LIMITS.reason),
+          previous: layer.previous(),
+          ...layer.progress(),
+        }
+      },
+    ),
+    preflight: rpc(
+      'preflight',
+      { question: preflightSchema, answer: hostVerdictSchema, timeoutMs: PREFLIGHT_TIMEOUT_MS },
+      preflight,
+    ),
+    async manifest(image, signal) {
+      const known = store.image(image)?.manifest ?? fetched.get(image)
+      if (known !== undefined) return known
+      const holders = members().filter(member => canBeAsked(member) && member.images.includes(image))
+      for (const { id } of random.shuffle(holders).slice(0, MANIFEST_SOURCES)) {
+        const manifest = await manifestBytes(id, image, signal)
+          .then(bytes => (bytes === null ? undefined : openManifest(bytes, image)))
+          .catch(() => undefined)
+        if (manifest === undefined) continue
+        if (fetched.size >= MAX_MANIFESTS) fetched.clear()
+        fetched.set(image, manifest)
+        return manifest
+      }
+      return undefined
+    },
+  }
+}
+
+export const isReachable = ({ status }: Pick<MemberView, 'status'>): boolean =>
+  status === 'alive' || status === 'suspect'
+
+/** Whether a member answers the questions of `AppPeers`. */
+export const canBeAsked = (member: Pick<MemberView, 'status' | 'features'>): boolean =>
+  isReachable(member) && member.features.includes('releases')
+
+function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array): T {
+  const parsed = check(schema, decode(bytes, 2 * LIMITS.manifest))
+  if (!parsed.success) throw new FleetError('corrupt', `invalid message: ${objectionText(parsed.objection)}`)
+  return parsed.data
+}

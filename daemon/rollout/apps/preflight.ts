@@ -1,0 +1,104 @@
+import { join } from 'node:path'
+import type { Logger } from 'pino'
+import {
+  FleetError,
+  type HostVerdict,
+  LIMITS,
+  type NodeId,
+  type Preflight,
+  type Release,
+  toFleetError,
+} from '../../../protocol/index.ts'
+import { LAYERS } from '../../base/state/index.ts'
+import type { Config } from '../../config/index.ts'
+import {
+  createRuntimes,
+  isRoot,
+  type LayerConfig,
+  type ProgramHost,
+  releaseWorkload,
+} from '../../host/drivers/index.ts'
+import type { Services } from '../../host/services/index.ts'
+import type { Layer } from '../layer.ts'
+
+export interface PreflightInit {
+  readonly node: NodeId
+  readonly config: Config
+  readonly acceptsReleases: boolean
+  readonly host: ProgramHost
+  readonly layers: readonly Layer[]
+  readonly services: Pick<Services, 'layerOf' | 'offered'>
+  readonly log: Logger
+}
+
+const refuse = (message: string): never => {
+  throw new FleetError('refused', message)
+}
+
+/** Finds out what would keep this host from running a release, before anything is touched. */
+export function createPreflight(
+  init: PreflightInit,
+): (question: Preflight, signal: AbortSignal) => Promise<HostVerdict> {
+  const { config, host, layers, services } = init
+
+  async function verifyRelease({ layer, kind }: Preflight, release: Release, signal: AbortSignal): Promise<string[]> {
+    if (!init.acceptsReleases)
+      refuse(
+        config.releases === false
+          ? 'it has releases turned off; leave it out with rollout.select, or set "releases: true" on it'
+          : 'an older fleetd made its data directory, so it refuses releases; set "releases: true" in its configuration and restart fleetd',
+      )
+    const others = layers.filter(each => each.name !== layer && !each.isGone())
+    if (others.length >= LIMITS.layers) refuse(`it has ${LIMITS.layers} layers already, the most that a host can have`)
+    const workload = releaseWorkload(kind, release)
+    verifyServices(layer, Object.keys(workload.run.services))
+    const directory = join(config.dataDir, LAYERS, layer)
+    await createRuntimes({ node: init.node, layer, directory, host, log: init.log }).verify(workload)
+    await host.secrets.resolve(workload.secrets, signal)
+    const { user } = workload.run
+    const isIgnored = user !== undefined && workload.runtime === 'process' && !isRoot()
+    return isIgnored ? [`its fleetd is not root, so the program runs as fleetd's user and not as ${user}`] : []
+  }
+
+  function verifyServices(layer: string, names: readonly string[]): void {
+    for (const name of names) {
+      const owner = services.layerOf(name)
+      if (owner !== undefined && owner !== layer)
+        refuse(
+          `${owner === null ? 'its configuration' : `app ${owner}`} offers a service named ${name} already; choose another name`,
+        )
+    }
+    const others = (services.offered() ?? []).filter(({ name }) => services.layerOf(name) !== layer)
+    if (others.length + names.length > LIMITS.services) refuse(`it would offer more than ${LIMITS.services} services`)
+  }
+
+  return async (question, signal) => {
+    const configured = config.layers[question.layer]
+    const hasLayer = layers.some(({ name }) => name === question.layer)
+    try {
+      if (configured !== undefined) return { problem: null, hasLayer, notes: verifyConfigured(configured, question) }
+      const { release } = question
+      return {
+        problem: null,
+        hasLayer,
+        notes:
+          release === undefined || release.undeploy !== undefined ? [] : await verifyRelease(question, release, signal),
+      }
+    } catch (error) {
+      return { problem: toFleetError(error).message.slice(0, LIMITS.reason), hasLayer, notes: [] }
+    }
+  }
+}
+
+function verifyConfigured({ driver }: LayerConfig, { layer, kind, release, restart }: Preflight): string[] {
+  const has = `layer ${layer} of its configuration has the ${driver} driver`
+  const isSupervised = driver === 'process' || driver === 'container'
+  if (restart) return isSupervised || driver === 'service' ? [] : refuse(`${has}, which cannot restart anything`)
+  if (release === undefined) return []
+  if (release.undeploy !== undefined)
+    return isSupervised ? [] : refuse(`${has}; remove it from the configuration instead`)
+  if (driver === 'agent' || driver === 'instance') refuse(`${has}; use "fleetctl rollout start" for it`)
+  if (isSupervised && (kind === 'oci') !== (driver === 'container'))
+    refuse(`${has}, and the release is ${kind === 'oci' ? 'a container image' : 'no container image'}`)
+  return [`layer ${layer} is in its own configuration, which wins over the release's run settings and secrets`]
+}

@@ -1,0 +1,44 @@
+import { isIPv4 } from 'node:net'
+import { join } from 'node:path'
+import { settings } from '../../../protocol/index.ts'
+import { APP_DATA } from '../../base/state/index.ts'
+import type { Labels } from '../../cluster/trust/index.ts'
+import type { Config } from '../../config/index.ts'
+import type { ProgramHost } from '../../host/drivers/index.ts'
+import type { Secrets } from '../../host/secrets/index.ts'
+import type { Images } from '../../images/index.ts'
+import { endpointOf, expandWildcard, parseAddress } from '../../network/index.ts'
+
+export function createProgramHost(init: {
+  readonly config: Config
+  readonly labels: () => Promise<Labels>
+  readonly images: Pick<Images, 'get'>
+  readonly secrets: Secrets
+}): ProgramHost {
+  const { config, images, secrets } = init
+  return {
+    async variables() {
+      const { zone, group, tags } = await init.labels()
+      return {
+        ...Object.fromEntries(
+          Object.entries(tags).map(([key, value]) => [settings.tagVariable(key), value.replaceAll('\0', '')]),
+        ),
+        FLEET_NODE_NAME: config.name,
+        FLEET_ADDRESS: addressOf(config),
+        FLEET_ZONE: zone,
+        FLEET_GROUP: group,
+      }
+    },
+    dataDirectory: layer => join(config.dataDir, APP_DATA, layer),
+    manifestOf: image => images.get(image)?.manifest,
+    releaseUsers: config.releaseUsers,
+    secrets,
+  }
+}
+
+/** The address at which peers reach this host, IPv4 if it has one. Programs start before the daemon listens, so it comes from the settings. */
+function addressOf({ advertise, listen }: Config): string {
+  const endpoints = (advertise.length > 0 ? advertise : listen).map(address => endpointOf(parseAddress(address)))
+  const hosts = endpoints.flatMap(endpoint => expandWildcard(endpoint)).map(({ host }) => host)
+  return hosts.find(host => isIPv4(host)) ?? hosts[0] ?? '127.0.0.1'
+}

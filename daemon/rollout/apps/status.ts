@@ -1,0 +1,189 @@
+import pLimit from 'p-limit'
+import type { MemberView } from '../../../membership/index.ts'
+import type { AppHost, AppView, Digest, Health, LayerStatus, Plan, Statement } from '../../../protocol/index.ts'
+import { UNDEPLOY_VERSIONS } from '../../../protocol/index.ts'
+import type { LedgerValue } from '../../../rollout/index.ts'
+import { type AppPeers, canBeAsked, isReachable, type LayerReport } from './peers.ts'
+import { type Selector, selectorOf } from './selector.ts'
+
+/** Hosts of one app that are asked directly. What gossip says has to do for the rest. */
+const MAX_ASKED = 64
+const CONCURRENCY = 16
+
+export interface GroupState {
+  readonly value: LedgerValue
+  readonly members: readonly MemberView[]
+  /** The reason for the ledger's phase, as people read it. */
+  readonly reason: string
+  readonly plan: (id: Digest) => Statement<Plan> | undefined
+}
+
+/** The apps of one group: what its ledger wants, beside what its members run. */
+export async function appStatuses(
+  group: GroupState,
+  filter: { readonly app: string | undefined; readonly undeployed: boolean },
+  peers: AppPeers,
+  signal: AbortSignal,
+): Promise<AppView[]> {
+  const { value, members } = group
+  const names = new Set([
+    ...Object.keys(value.targets),
+    ...members.flatMap(member => member.layers.map(({ layer }) => layer)),
+    ...(hasEnded(value) ? [] : value.history.slice(-1).map(({ layer }) => layer)),
+  ])
+  const wanted = [...names].filter(name => name === (filter.app ?? name)).sort()
+  const apps = await Promise.all(wanted.map(app => appStatus(app, group, peers, signal)))
+  return apps.filter(app => filter.undeployed || app.hosts.length > 0 || isActive(app))
+}
+
+const hasEnded = ({ phase }: Pick<LedgerValue, 'phase'>): boolean =>
+  phase === 'done' || phase === 'rolled-back' || phase === 'aborted'
+
+const isActive = ({ rollout }: AppView): boolean => rollout !== null && !hasEnded(rollout)
+
+/** Whether an image is what `undeploy` rolls out. Its manifest may be gone by now, so its version has to tell. */
+const isUndeployment = (version: string | null): boolean =>
+  Object.values(UNDEPLOY_VERSIONS).some(each => version?.endsWith(`:${each}`))
+
+async function appStatus(app: string, group: GroupState, peers: AppPeers, signal: AbortSignal): Promise<AppView> {
+  const { value, members } = group
+  const newest = value.history.at(-1)
+  const rollout = newest?.layer === app && value.phase !== 'done' ? newest : undefined
+  const target = value.targets[app]
+  const expected = target ?? rollout?.image
+  const manifest = expected && (await peers.manifest(expected, signal))
+  const release = manifest?.release
+  const isUndeployed = release?.undeploy !== undefined
+  const selects: Selector = release === undefined || isUndeployed ? () => false : await selectorOf(release)
+
+  const candidates = members.filter(member => gossipedLayer(member, app) !== undefined || selects(member.tags))
+  const involved = (await observe(candidates, app, target, peers, signal))
+    .filter(({ member, layer }) =>
+      isUndeployed ? layer !== undefined && layer.digest !== target : layer !== undefined || selects(member.tags),
+    )
+    .sort((a, b) => a.member.name.localeCompare(b.member.name, 'en', { numeric: true }))
+  const hosts = involved.map((seen): AppHost => {
+    const { member, layer } = seen
+    return {
+      ...{ node: member.id, name: member.name, reachable: isReachable(member) },
+      ...{ digest: layer?.digest ?? null, version: layer?.version ?? null },
+      health: healthOf(member, layer),
+      problem: problemOf(seen, target),
+    }
+  })
+  const onTarget = hosts.filter(({ digest }) => digest === target)
+  return {
+    app,
+    group: value.group,
+    target:
+      target === undefined
+        ? null
+        : { digest: target, version: manifest ? `${manifest.name}:${manifest.version}` : versionOf(target, value) },
+    rollout:
+      rollout === undefined
+        ? null
+        : {
+            generation: rollout.generation,
+            phase: value.phase,
+            image: { digest: rollout.image, version: rollout.version },
+            reason: group.reason,
+          },
+    earlier: earlierOf(app, value, involved),
+    pace: paceOf(app, group),
+    onTarget: onTarget.length,
+    healthy: onTarget.filter(({ health }) => health === 'passing').length,
+    hosts,
+  }
+}
+
+/** One host's part in an app. `report` is set if the host was asked and answered. */
+interface Observed {
+  readonly member: MemberView
+  readonly layer: LayerStatus | undefined
+  readonly report?: LayerReport
+}
+
+const gossipedLayer = (member: MemberView, app: string): LayerStatus | undefined =>
+  member.layers.find(({ layer }) => layer === app)
+
+/** Gossip lags by a second or more and carries no reason for each layer, so hosts are asked: first those that seem to have a problem. */
+function observe(
+  members: readonly MemberView[],
+  app: string,
+  target: Digest | undefined,
+  peers: AppPeers,
+  signal: AbortSignal,
+): Promise<Observed[]> {
+  const gossiped = members.map((member): Observed => ({ member, layer: gossipedLayer(member, app) }))
+  const seemsFine = (seen: Observed): number => Number(problemOf(seen, target) === null)
+  const asked = new Set(
+    gossiped
+      .filter(({ member }) => canBeAsked(member))
+      .sort((a, b) => seemsFine(a) - seemsFine(b))
+      .slice(0, MAX_ASKED),
+  )
+  const limit = pLimit(CONCURRENCY)
+  return Promise.all(
+    gossiped.map(async seen => {
+      const report = asked.has(seen)
+        ? await limit(() => peers.report(seen.member.id, app, signal)).catch(() => null)
+        : null
+      return report === null ? seen : { member: seen.member, layer: report.status ?? undefined, report }
+    }),
+  )
+}
+
+/** The ledger remembers only a few generations of all the group's apps together. Beyond them, the hosts' other slots tell. */
+function earlierOf(app: string, value: LedgerValue, hosts: readonly Observed[]): AppView['earlier'] {
+  const target = value.targets[app]
+  const completed = value.history
+    .filter(
+      past =>
+        past.layer === app &&
+        (past.end ?? value).phase === 'done' &&
+        past.image !== target &&
+        !isUndeployment(past.version),
+    )
+    .map(({ image, version }) => [image, { digest: image, version }] as const)
+  const hasForgotten = (value.history[0]?.generation ?? 1) > 1
+  if (completed.length > 0 || !hasForgotten) return [...new Map(completed.toReversed()).values()]
+  const previous = hosts.find(({ layer, report }) => layer?.digest === target && report?.previous)?.report?.previous
+  const isUsable = previous != null && previous.digest !== target && !value.denied.includes(previous.digest)
+  return isUsable && !isUndeployment(previous.version) ? [previous] : []
+}
+
+function paceOf(app: string, { value, plan }: GroupState): AppView['pace'] {
+  const plans = value.history
+    .filter(past => past.layer === app && !isUndeployment(past.version))
+    .flatMap(past => plan(past.plan)?.body ?? [])
+  const last = plans.findLast(({ purpose }) => purpose === undefined) ?? plans.at(-1)
+  if (last === undefined) return null
+  const { strategy, minHealthy, deadline, maxUnavailable } = last
+  return { maxUnavailable: strategy === 'at-once' ? 1 : maxUnavailable, minHealthy, deadline }
+}
+
+const versionOf = (image: Digest, { history }: LedgerValue): string | null =>
+  history.findLast(past => past.image === image)?.version ?? null
+
+/** What a host said before it went away is not its health now. An older fleetd reports only the health of all its layers together. */
+function healthOf(member: MemberView, layer: LayerStatus | undefined): Health {
+  if (!isReachable(member) || layer === undefined || layer.digest === null) return 'unknown'
+  return layer.health ?? member.health
+}
+
+/** Why a host is not healthy on the target. */
+function problemOf({ member, layer, report }: Observed, target: Digest | undefined): string | null {
+  if (!isReachable(member)) return `the host is ${member.status}`
+  if (member.drained !== null) return `the host is drained${member.drained && `: ${member.drained}`}`
+  if (layer === undefined)
+    return member.features.includes('releases')
+      ? 'it does not have the app; it is still fetching it, or it refuses releases (see the setting "releases")'
+      : `its fleetd ${member.version} is too old to run releases; upgrade it`
+  if (layer.digest !== null && healthOf(member, layer) !== 'passing')
+    return report?.reason ?? ((member.layers.length === 1 && member.reason) || 'its checks do not pass')
+  if (layer.digest === null || layer.digest !== target)
+    return `it runs ${layer.version ?? 'nothing'}: ${report?.explanation || layer.state}`
+  if (layer.settingsChanged === true)
+    return `its configuration has other run settings than it runs with; apply them with "fleetctl restart ${layer.layer}"`
+  return null
+}

@@ -1,1 +1,0 @@
-export { createService } from './service.ts'

@@ -1,0 +1,199 @@
+import { z } from 'zod'
+import {
+  type Coordinate,
+  check,
+  type Digest,
+  decode,
+  encode,
+  FleetError,
+  LIMITS,
+  type NodeId,
+  objectionText,
+  packCoordinate,
+  packedCoordinate,
+  unpackCoordinate,
+} from '../../protocol/index.ts'
+import { ALL_BUCKETS, BUCKETS, PARTS_BYTES } from './digest-tree.ts'
+
+/** The kinds of statement that membership passes on. `document`: plans, revocations and policies, which it spreads and does not read. */
+export type GossipKind = 'record' | 'vitals' | 'suspicion' | 'dismissal' | 'document'
+
+/** Orders versions in keys: epoch, whether it left, seq, and the first 32 bits of the statement's id, which tell two of one version apart. */
+export type Rank = readonly [epoch: number, left: 0 | 1, seq: number, id: number]
+
+/** What a member knows of another, as versions: compared to find out who lacks what. */
+export interface Key {
+  readonly node: NodeId
+  readonly record: Rank
+  readonly vitals: Rank | null
+  /** What others say of it, suspicions and dismissals: the first 32 bits of their ids. */
+  readonly claims: readonly number[]
+}
+
+/** What neighbours say on their link. */
+export type Frame =
+  | { readonly type: 'probe'; readonly serial: number }
+  /** `coordinate`: where the answerer stands, so that the round trip that this ends can be learned from. 46 bytes. */
+  | { readonly type: 'ack'; readonly serial: number; readonly coordinate: Coordinate }
+  /** Probe this node for me. */
+  | { readonly type: 'relay'; readonly serial: number; readonly subject: NodeId }
+  /** `alive` false: it did not answer me either. */
+  | { readonly type: 'relayed'; readonly serial: number; readonly alive: boolean }
+  /** The digests of the buckets at the top: two 32-bit numbers each. Answered with keys or parts, or by nothing when they agree. */
+  | { readonly type: 'digest'; readonly digests: readonly number[] }
+  /** Buckets that differ and are too full to be listed, with the digests of their parts. Answered with the keys of the parts that differ. */
+  | { readonly type: 'parts'; readonly buckets: readonly (readonly [bucket: number, digests: Uint8Array])[] }
+  /** All that the sender has in these buckets. Answered with what it lacks, and a want for what it has more. */
+  | {
+      readonly type: 'keys'
+      readonly buckets: readonly number[]
+      readonly members: readonly Key[]
+      readonly documents: readonly Digest[]
+    }
+  /** What the sender has and the other, by its keys, lacks. Answered with a want. */
+  | { readonly type: 'offer'; readonly members: readonly Key[]; readonly documents: readonly Digest[] }
+  | { readonly type: 'want'; readonly members: readonly NodeId[]; readonly documents: readonly Digest[] }
+  /** `last`: all that was wanted has come, as far as there is any. */
+  | { readonly type: 'items'; readonly items: readonly Item[]; readonly last: boolean }
+export type Item = readonly [kind: GossipKind, bytes: Uint8Array]
+
+/** Keys in one frame at most: those of a bucket of a full table fit twice. */
+export const MAX_KEYS = 2_048
+/** What one want names at most, which bounds what is sent at once. */
+export const MAX_WANTED = 128
+const MAX_ITEMS = 2_048
+/** The most suspicions and dismissals that a table keeps of one member. */
+const MAX_CLAIMS = 64 + 4
+
+const serial = z.number().int().min(0).max(0xffff_ffff)
+const isNode = (value: unknown): boolean => typeof value === 'string' && value.length <= 64
+const node = z.custom<NodeId>(isNode, 'expected the id of a node')
+const digest = z
+  .string()
+  .regex(/^[0-9a-f]{64}$/)
+  .transform(text => text as Digest)
+// Checked in one go, and not element by element with a schema each: a frame of keys can hold a hundred thousand numbers, and
+// digests are most of what is decoded where nothing differs.
+const within = (value: unknown, min: number, max: number): boolean =>
+  Number.isInteger(value) && (value as number) >= min && (value as number) <= max
+const sums = z.custom<number[]>(
+  value =>
+    Array.isArray(value) &&
+    value.length === 2 * BUCKETS &&
+    value.every(each => within(each, -0x8000_0000, 0x7fff_ffff)),
+  `expected ${2 * BUCKETS} signed numbers of 32 bits`,
+)
+const isWord = (value: unknown): boolean => within(value, 0, 0xffff_ffff)
+const isRank = (value: unknown): boolean =>
+  Array.isArray(value) &&
+  value.length === 4 &&
+  within(value[0], 0, Number.MAX_SAFE_INTEGER) &&
+  within(value[1], 0, 1) &&
+  within(value[2], 0, Number.MAX_SAFE_INTEGER) &&
+  isWord(value[3])
+const isKey = (value: unknown): boolean => {
+  if (!Array.isArray(value) || value.length !== 4) return false
+  const [id, record, vitals, claims] = value as unknown[]
+  const areClaims = Array.isArray(claims) && claims.length <= MAX_CLAIMS && claims.every(isWord)
+  return isNode(id) && isRank(record) && (vitals === null || isRank(vitals)) && areClaims
+}
+const KINDS: readonly GossipKind[] = ['record', 'vitals', 'suspicion', 'dismissal', 'document']
+const isItem = (value: unknown): value is Item =>
+  Array.isArray(value) && value.length === 2 && KINDS.includes(value[0]) && value[1] instanceof Uint8Array
+const isParts = (value: unknown): boolean =>
+  Array.isArray(value) &&
+  value.length === 2 &&
+  within(value[0], 0, BUCKETS - 1) &&
+  value[1] instanceof Uint8Array &&
+  value[1].byteLength === PARTS_BYTES
+const listOf = <T>(max: number, what: string, isOne: (value: unknown) => boolean) =>
+  z.custom<T[]>(
+    value => Array.isArray(value) && value.length <= max && value.every(isOne),
+    `expected at most ${max} ${what}`,
+  )
+const members = listOf<[NodeId, Rank, Rank | null, number[]]>(MAX_KEYS, 'keys of members', isKey).transform(keys =>
+  keys.map(([id, record, vitals, claims]): Key => ({ node: id, record, vitals, claims })),
+)
+const documents = z.array(digest).max(MAX_KEYS)
+const bucketNumbers = listOf<number>(BUCKETS, 'numbers of buckets', each => within(each, 0, ALL_BUCKETS - 1))
+
+// Keyed by the first element of the frame.
+const SCHEMAS: { readonly [K in Frame['type']]: z.ZodType<Extract<Frame, { type: K }>> } = {
+  probe: z.tuple([z.literal('probe'), serial]).transform(([type, n]) => ({ type, serial: n })),
+  ack: z
+    .tuple([z.literal('ack'), serial, packedCoordinate])
+    .transform(([type, n, packed]) => ({ type, serial: n, coordinate: unpackCoordinate(packed)! })),
+  relay: z.tuple([z.literal('relay'), serial, node]).transform(([type, n, subject]) => ({ type, serial: n, subject })),
+  relayed: z
+    .tuple([z.literal('relayed'), serial, z.boolean()])
+    .transform(([type, n, alive]) => ({ type, serial: n, alive })),
+  digest: z.tuple([z.literal('digest'), sums]).transform(([type, digests]) => ({ type, digests })),
+  parts: z
+    .tuple([
+      z.literal('parts'),
+      listOf<[number, Uint8Array]>(BUCKETS, 'buckets with the digests of their parts', isParts),
+    ])
+    .transform(([type, buckets]) => ({ type, buckets })),
+  keys: z
+    .tuple([z.literal('keys'), bucketNumbers, members, documents])
+    .transform(([type, buckets, keys, ids]) => ({ type, buckets, members: keys, documents: ids })),
+  offer: z
+    .tuple([z.literal('offer'), members, documents])
+    .transform(([type, keys, ids]) => ({ type, members: keys, documents: ids })),
+  want: z
+    .tuple([z.literal('want'), listOf<NodeId>(MAX_WANTED, 'ids of nodes', isNode), z.array(digest).max(MAX_WANTED)])
+    .transform(([type, nodes, ids]) => ({ type, members: nodes, documents: ids })),
+  items: z
+    .tuple([z.literal('items'), listOf<Item>(MAX_ITEMS, 'statements with their kinds', isItem), z.boolean()])
+    .transform(([type, items, last]) => ({ type, items, last })),
+}
+
+const keysOf = (keys: readonly Key[]): unknown[] => keys.map(key => [key.node, key.record, key.vitals, key.claims])
+
+export function encodeFrame(frame: Frame): Uint8Array {
+  switch (frame.type) {
+    case 'probe':
+      return encode([frame.type, frame.serial])
+    case 'ack':
+      return encode([frame.type, frame.serial, packCoordinate(frame.coordinate)])
+    case 'relay':
+      return encode([frame.type, frame.serial, frame.subject])
+    case 'relayed':
+      return encode([frame.type, frame.serial, frame.alive])
+    case 'digest':
+      return encode([frame.type, frame.digests])
+    case 'parts':
+      return encode([frame.type, frame.buckets])
+    case 'keys':
+      return encode([frame.type, frame.buckets, keysOf(frame.members), frame.documents])
+    case 'offer':
+      return encode([frame.type, keysOf(frame.members), frame.documents])
+    case 'want':
+      return encode([frame.type, frame.members, frame.documents])
+    case 'items':
+      return encode([frame.type, frame.items, frame.last])
+    default:
+      return frame satisfies never
+  }
+}
+
+/** Throws `corrupt` or `too-large` on anything but a frame: then the link is closed. */
+export function decodeFrame(frame: Uint8Array): Frame {
+  const raw = decode(frame, LIMITS.linkFrame)
+  const type: unknown = Array.isArray(raw) ? raw[0] : undefined
+  if (typeof type !== 'string' || !Object.hasOwn(SCHEMAS, type))
+    throw new FleetError('corrupt', 'not a membership frame')
+  const parsed = check<Frame>(SCHEMAS[type as Frame['type']], raw)
+  if (!parsed.success) throw new FleetError('corrupt', `malformed ${type} frame: ${objectionText(parsed.objection)}`)
+  return parsed.data
+}
+
+export const encodeGossip = (gossipKind: GossipKind, statement: Uint8Array): Uint8Array =>
+  encode([gossipKind, statement])
+
+/** Throws `corrupt` or `too-large`. */
+export function decodeGossip(message: Uint8Array): Item {
+  const item = decode(message, LIMITS.gossip + 1024)
+  if (!isItem(item)) throw new FleetError('corrupt', 'not a membership message')
+  return item
+}

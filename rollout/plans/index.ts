@@ -1,1 +1,0 @@
-export { type Objection, objectionTo, overPolicy, type Surroundings } from './objection.ts'

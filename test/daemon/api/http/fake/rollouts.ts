@@ -1,0 +1,131 @@
+import type { FleetService } from '../../../../../daemon/api/http/index.ts'
+import {
+  FleetError,
+  type MemberView,
+  type Millis,
+  openOrder,
+  openPlan,
+  openRecovery,
+  type RolloutStatusView,
+} from '../../../../../protocol/index.ts'
+import type { Ground } from './fake.ts'
+import { RECOVERED } from './samples.ts'
+
+/** Plans, orders and the ledger. */
+export const rolloutCalls = ({ fake, trip, demand, find, listeners }: Ground) =>
+  ({
+    async draft(group, { layer, image, select }) {
+      const { digest, name, version } = find(image)
+      const fits = (candidate: MemberView): boolean =>
+        Object.entries(select).every(([key, pattern]) => new RegExp(pattern).test(candidate.tags[key] ?? ''))
+      const roster = fake.members.filter(candidate => candidate.status === 'alive' && fits(candidate))
+      return {
+        group,
+        layer,
+        image: { digest, version: `${name}:${version}`, reversible: true },
+        lineage: [],
+        lacking: [],
+        generation: fake.status.generation + 1,
+        previous: null,
+        phase: fake.status.phase,
+        denied: fake.denied,
+        roster: roster.map(({ id: node, name, zone, taint }) => ({
+          node,
+          name,
+          zone,
+          taint,
+          drained: false,
+          surges: false,
+          digest: null,
+          version: 'shop:v1',
+        })),
+        excluded: fake.members
+          .filter(candidate => candidate.status === 'failed')
+          .map(({ id: node, name }) => ({ node, name, reason: 'it is failed' })),
+        unselected: 0,
+        down: fake.members.filter(({ status }) => status === 'failed').map(({ id: node, name }) => ({ node, name })),
+      }
+    },
+    async submitPlan(statement) {
+      trip()
+      const { body } = openPlan(demand(), statement)
+      fake.plans.push(body)
+      fake.push({
+        generation: body.generation,
+        phase: body.canary > 0 ? 'canary' : 'rolling',
+        image: { digest: body.image, version: body.version },
+        total: body.roster.length,
+        pending: body.roster.length,
+      })
+      return fake.status
+    },
+    async order(statement) {
+      trip()
+      const { body } = openOrder(demand(), statement)
+      fake.orders.push(body)
+      fake.push({ phase: body.verb === 'pause' ? 'paused' : fake.status.phase, reason: body.reason })
+      return fake.status
+    },
+    rollouts: async () => ({ rollouts: fake.status.phase === 'idle' ? [] : [fake.status] }),
+    history: async group => ({ group, generations: fake.history }),
+    async rollout() {
+      trip()
+      return fake.status
+    },
+    async *watchRollout(_group, signal) {
+      trip()
+      let wake = (): void => undefined
+      const onPush = (): void => wake()
+      listeners.add(onPush)
+      signal.addEventListener('abort', onPush)
+      try {
+        for (let told: RolloutStatusView | undefined; !signal.aborted; ) {
+          if (told !== fake.status) {
+            told = fake.status
+            yield told
+            continue
+          }
+          await new Promise<void>(done => {
+            wake = done
+          })
+        }
+      } finally {
+        listeners.delete(onPush)
+        fake.aborted += 1
+      }
+    },
+    async explain(group, node) {
+      const found = fake.members.find(candidate => candidate.id === node)
+      if (found === undefined) throw new FleetError('not-found', `no member ${node}`)
+      return { node: found.id, name: found.name, group, reason: 'app: waiting for the canary to be healthy' }
+    },
+    async ledger(group) {
+      trip()
+      return {
+        group,
+        version: 7,
+        epoch: 2,
+        voters: [{ node: fake.id, name: 'alpha' }],
+        generation: 3,
+        plan: null,
+        phase: 'done',
+        reason: '',
+        nextToken: 9,
+        permits: [{ token: 8, node: fake.id, name: 'alpha', kind: 'replace', since: 1_700_000_000_000 as Millis }],
+        targets: {},
+        denied: [],
+        fenced: [],
+        progressAt: 1_700_000_000_000 as Millis,
+      }
+    },
+    async draftRecovery(group) {
+      trip()
+      return {
+        recovery: { ...RECOVERED, group },
+        silent: RECOVERED.lost.map(node => ({ node, reason: 'connection refused' })),
+      }
+    },
+    async recover(statement) {
+      fake.recovery = openRecovery(demand(), statement).body
+    },
+  }) satisfies Partial<FleetService>

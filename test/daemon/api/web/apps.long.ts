@@ -1,0 +1,79 @@
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { Browser, Page } from 'playwright-core'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { stringify } from 'yaml'
+import { type CtlResult, type Daemon, freePort, type Sandbox, sandbox } from '../../../support/daemons.ts'
+import { describeInBrowser } from './in-browser.ts'
+import { PHONE, seriousIn, startBrowser, watchFor } from './support.ts'
+
+// The page of a real daemon, on a phone, while an app is deployed, fails to upgrade and crashes: `npm run test:page`.
+
+describeInBrowser('the page of a daemon whose group runs a release', () => {
+  let box: Sandbox
+  let daemons: Daemon[]
+  let browser: Browser
+  let page: Page
+  let url: string
+  let wrong: string[]
+
+  function deploy(command: string): Promise<CtlResult> {
+    const project = join(box.dir, 'shop')
+    mkdirSync(project, { recursive: true })
+    const rollout = { strategy: 'at-once', minHealthy: '1s', deadline: '8s' }
+    writeFileSync(join(project, 'deploy.yaml'), stringify({ name: 'shop', source: '.', run: { command }, rollout }))
+    writeFileSync(join(project, 'index.html'), 'shop')
+    return daemons[0]!.ctl('deploy', project, '--group', 'web')
+  }
+
+  async function expectUsable(): Promise<void> {
+    expect(await seriousIn(page)).toEqual([])
+    expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(PHONE.viewport.width)
+    expect(wrong).toEqual([])
+  }
+
+  beforeAll(async () => {
+    const port = await freePort()
+    box = await sandbox()
+    daemons = await box.fleet(2, at => ({ group: 'web', flags: at === 0 ? ['--web', `127.0.0.1:${port}`] : [] }))
+    const serve = `echo '<b>serving</b>'; until test -e "$FLEET_DATA/crash"; do sleep 0.2; done; exit 1`
+    expect(await deploy(serve)).toMatchObject({ code: 0 })
+    browser = await startBrowser()
+    page = await browser.newPage({ ...PHONE, colorScheme: 'dark' })
+    url = `http://127.0.0.1:${port}/`
+    wrong = watchFor(page, url)
+  }, 120_000)
+  afterAll(async () => {
+    await browser?.close()
+    await box?.close()
+  })
+
+  test('it shows the output of every host', async () => {
+    await page.goto(`${url}#/apps/web/shop`)
+    for (const host of ['n0', 'n1']) await page.getByText(`${host} <b>serving</b>`).waitFor()
+    await page.getByRole('img', { name: 'shop in web: 2 healthy' }).waitFor()
+    await expectUsable()
+  }, 60_000)
+
+  test('it shows the stages of a rollout, and the last lines of the program that failed', async () => {
+    await page.goto(`${url}#/rollouts/web`)
+    const deployed = deploy('echo "cannot reach the database"; exit 1')
+    await page
+      .locator('.hosts li', { hasText: /starting|checking/ })
+      .first()
+      .waitFor()
+    expect(await deployed).toMatchObject({ code: 3 })
+    await page.locator('.hosts pre', { hasText: 'cannot reach the database' }).first().waitFor()
+    await page.getByRole('heading', { name: 'Before' }).waitFor()
+    await expectUsable()
+  }, 90_000)
+
+  test('it shows a program that keeps exiting as failing, with the reason', async () => {
+    writeFileSync(join(daemons[1]!.dir, 'data/shop/crash'), '')
+    await page.goto(url)
+    await page.getByRole('img', { name: /^shop:\w+: 1 healthy, 1 failing$/ }).waitFor()
+    await page.goto(`${url}#/apps`)
+    await page.locator('.hosts li', { hasText: /n1 failing.*exit 1/ }).waitFor()
+    await expectUsable()
+  }, 60_000)
+})

@@ -1,0 +1,47 @@
+import { expect, test } from 'vitest'
+import { printable } from '../../../../daemon/api/web/page/format.ts'
+import { healthParts, healthsOn, layerHealthOf } from '../../../../daemon/api/web/page/health.ts'
+import type { Digest, MemberView } from '../../../../protocol/index.ts'
+import { member } from '../http/fake/index.ts'
+
+type Layer = MemberView['layers'][number]
+
+const DIGEST = 'a'.repeat(64) as Digest
+const APP: Layer = { layer: 'app', digest: DIGEST, version: 'shop:v1', state: 'running', progress: 1 }
+
+test.each<[string, Partial<MemberView>, Partial<Layer>, string]>([
+  ['passes beside a failing layer', { health: 'failing' }, { health: 'passing' }, 'healthy'],
+  ['crash-loops', { health: 'failing' }, { health: 'failing' }, 'failing'],
+  ['has not been checked', {}, { health: 'unknown' }, 'unknown'],
+  ['has nothing installed', {}, { digest: null, state: 'empty' }, 'empty'],
+  ['is being replaced', {}, { state: 'verifying', health: 'failing' }, 'changing'],
+  ['passed before its host failed', { status: 'failed' }, { health: 'passing' }, 'down'],
+  ['passed before its host went away', { status: 'away' }, { health: 'passing' }, 'unknown'],
+  ['is on a drained host', { drained: 'repairs' }, { health: 'failing' }, 'unknown'],
+  ['is on an older daemon that passes', { health: 'passing' }, {}, 'healthy'],
+  ['is on an older daemon that fails', { health: 'failing' }, {}, 'failing'],
+])('the health of a layer that %s', (_, host, layer, expected) => {
+  expect(layerHealthOf(member('a', host), { ...APP, ...layer })).toBe(expected)
+})
+
+test('a bar is green only for the hosts on which its image is healthy', () => {
+  const members = [
+    member('good', { layers: [{ ...APP, health: 'passing' }] }),
+    member('crashing', { layers: [{ ...APP, health: 'failing' }] }),
+    member('new', { layers: [{ ...APP, digest: null, state: 'empty' }] }),
+    member('gone', { status: 'left', layers: [APP] }),
+    member('elsewhere', { group: 'db', layers: [APP] }),
+  ]
+  const fleet = { members: new Map(members.map(each => [each.id, each])), whole: true }
+  const barOf = (digest: Digest | null): string[] =>
+    healthParts([...healthsOn(fleet, { digest, layer: 'app', group: 'web' }).values()], 3).map(
+      ({ count, kind }) => `${count} ${kind}`,
+    )
+  expect(barOf(DIGEST)).toEqual(['1 ok', '1 bad', '1 rest'])
+  expect(barOf(null)).toEqual(['1 unsure', '2 rest'])
+})
+
+test('output loses its colours, and nothing in it can hide or reorder text', () => {
+  expect(printable('\u001b[1;31mfehlgeschlagen\u001b[0m\tü 👩‍💻\r\nnext')).toBe('fehlgeschlagen\tü 👩‍💻\nnext')
+  expect(printable('a\rb\u0000\u202ec\u001b]0;title')).toBe('a\\u000db\\u0000\\u202ec\\u001b]0;title')
+})

@@ -1,0 +1,27 @@
+import { expect, test } from 'vitest'
+import { startTidying } from '../../../daemon/base/periodic-gc.ts'
+import { eventually } from '../../support/wait.ts'
+
+test('what the heap holds is known from the last collection on, and SIGUSR2 asks for one', async () => {
+  let collected = 0
+  const tidy = startTidying(() => {
+    collected += 1
+  })
+  expect(tidy.heapAfter()).toBeUndefined()
+  process.kill(process.pid, 'SIGUSR2')
+  await eventually('a collection', () => tidy.collections() === 1)
+  expect(collected).toBe(1)
+  expect(tidy.heapAfter()).toBeGreaterThan(1024 * 1024)
+  tidy.stop()
+  expect(process.listenerCount('SIGUSR2')).toBe(0)
+})
+
+test('what it does by itself collects garbage', async () => {
+  const tidy = startTidying()
+  const garbage = new WeakRef({})
+  await new Promise(setImmediate)
+  process.kill(process.pid, 'SIGUSR2')
+  await eventually('a collection', () => tidy.collections() === 1)
+  expect(garbage.deref()).toBeUndefined()
+  tidy.stop()
+})

@@ -1,0 +1,98 @@
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import { createClock } from '../../../daemon/base/clock.ts'
+import { createLatest, type Latest } from '../../../daemon/base/trusted-clock.ts'
+import { type Millis, millis } from '../../../protocol/index.ts'
+
+const DAY = 86_400_000
+const TODAY = 1_800_000_000_000
+const quiet = { warn: () => undefined } as never
+
+/** A host whose wall clock anybody may set, and whose disk outlives its daemon. */
+function host() {
+  const disk = new Map<string, Uint8Array>()
+  let wall = TODAY
+  let elapsed = 0
+  return {
+    set(time: number) {
+      wall = time
+    },
+    pass(ms: number) {
+      wall += ms
+      elapsed += ms
+    },
+    start(): Promise<Latest> {
+      const booted = elapsed
+      const monotonic = (): number => elapsed - booted
+      const clock = createClock(() => wall, monotonic)
+      const store = {
+        readFile: async (name: string) => disk.get(name),
+        writeDurably: async (name: string, bytes: Uint8Array) => void disk.set(name, bytes),
+      }
+      return createLatest(store, () => millis(Math.floor(clock())), quiet, monotonic)
+    },
+  }
+}
+
+test('a clock that was set back while the host was off changes nothing: time goes on from the latest that it has shown', async () => {
+  const device = host()
+  const before = await device.start()
+  before.signed((TODAY - 100 * DAY) as Millis)
+  await before.stop()
+  device.set(TODAY - 30 * DAY)
+  const latest = await device.start()
+  expect(latest()).toBe(TODAY)
+  device.pass(5_000)
+  expect(latest()).toBe(TODAY + 5_000)
+})
+
+test('what operators have signed counts, however wrong the clock of the host is', async () => {
+  const device = host()
+  device.set(0)
+  const latest = await device.start()
+  latest.signed(TODAY as Millis)
+  device.pass(1_000)
+  expect(latest()).toBe(TODAY + 1_000)
+  await latest.stop()
+  expect((await device.start())()).toBe(TODAY + 1_000)
+})
+
+test('a clock that stood far in the future for a while shuts out nothing once it is right', async () => {
+  const device = host()
+  const before = await device.start()
+  before.signed(TODAY as Millis)
+  await before.stop()
+  device.set(TODAY + 70 * 366 * DAY)
+  await (await device.start()).stop()
+  device.set(TODAY + DAY)
+  expect((await device.start())()).toBe(TODAY + DAY)
+})
+
+test('it never goes back within a year of what operators signed, whatever is done to the clock between starts', async () => {
+  const step = fc.oneof(
+    fc.record({ type: fc.constant('set' as const), to: fc.integer({ min: -300, max: 300 }) }),
+    fc.record({ type: fc.constant('pass' as const), ms: fc.nat(DAY) }),
+    fc.record({ type: fc.constant('restart' as const) }),
+    fc.record({ type: fc.constant('signed' as const), to: fc.nat(50) }),
+  )
+  await fc.assert(
+    fc.asyncProperty(fc.array(step, { maxLength: 30 }), async steps => {
+      const device = host()
+      let latest = await device.start()
+      latest.signed(TODAY as Millis)
+      let shown = 0
+      for (const next of steps) {
+        if (next.type === 'set') device.set(TODAY + next.to * DAY)
+        else if (next.type === 'pass') device.pass(next.ms)
+        else if (next.type === 'signed') latest.signed((TODAY + next.to * DAY) as Millis)
+        else {
+          await latest.stop()
+          latest = await device.start()
+        }
+        expect(latest()).toBeGreaterThanOrEqual(shown)
+        shown = latest()
+      }
+      await latest.stop()
+    }),
+  )
+})

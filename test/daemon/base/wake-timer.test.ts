@@ -1,0 +1,28 @@
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { createWakeTimer } from '../../../daemon/base/wake-timer.ts'
+
+beforeEach(() => void vi.useFakeTimers({ now: 0 }))
+afterEach(() => void vi.useRealTimers())
+
+function timer() {
+  const wakes: number[] = []
+  return { wakes, ...createWakeTimer(Date.now, () => wakes.push(Date.now())) }
+}
+
+test('only the latest time counts, and none after a cancel', () => {
+  const { wakes, set, cancel } = timer()
+  set(100)
+  set(300)
+  vi.advanceTimersByTime(1_000)
+  set(2_000)
+  cancel()
+  vi.runAllTimers()
+  expect(wakes).toEqual([300])
+})
+
+test('a time that is months away wakes after an hour, not at once', () => {
+  const { wakes, set } = timer()
+  set(90 * 86_400_000)
+  vi.runAllTimers()
+  expect(wakes).toEqual([3_600_000])
+})

@@ -1,0 +1,48 @@
+import { expect, test } from 'vitest'
+import { createTrust, type Membership } from '../../../../daemon/cluster/trust/index.ts'
+import { formatToken, generateKeyPair, parseToken } from '../../../../protocol/index.ts'
+import { at, fleet, HOUR, node } from '../../../protocol/fleet.ts'
+
+// A host whose invite is over, and which members have forgotten or never met: another invite brings it back.
+
+const home = fleet()
+const LABELS = { class: 'cloud', group: 'web', zone: 'a', tags: {} } as const
+const tokenUntil = (hours: number): string => {
+  const { invite, inviteKey } = node(home, { expires: at(hours * HOUR) })
+  return formatToken({ chain: [home.first.bytes], invite, key: inviteKey, bootstrap: [] })
+}
+
+test('a good invite takes the place of one that is over, and of no other', async () => {
+  let now = at(0)
+  const saved: Membership[] = []
+  const trust = createTrust({
+    key: generateKeyPair(),
+    store: { saveMembership: async membership => void saved.push(membership), saveRevocations: async () => undefined },
+    membership: undefined,
+    revocations: [],
+    now: () => now,
+    known: () => false,
+    alone: () => false,
+    onChange: () => undefined,
+  })
+  const first = tokenUntil(1)
+  const later = tokenUntil(49)
+  expect(await trust.enter(parseToken(first, now), LABELS)).toBe(true)
+  expect(await trust.enter(parseToken(later, now), LABELS)).toBe(false)
+  now = at(48 * HOUR)
+  expect(await trust.enter(parseToken(first, at(0)), LABELS)).toBe(false)
+  expect(saved).toHaveLength(1)
+  expect(await trust.enter(parseToken(later, now), LABELS)).toBe(true)
+  expect(saved.at(-1)!.certificate).toBe(trust.credentials()!.certificate)
+  const other = createTrust({
+    key: generateKeyPair(),
+    store: { saveMembership: async () => undefined, saveRevocations: async () => undefined },
+    membership: saved.at(-1)!,
+    revocations: [],
+    now: () => now,
+    known: () => false,
+    alone: () => false,
+    onChange: () => undefined,
+  })
+  expect(other.judge(trust.self, trust.credentials()!.certificate, false)).toEqual({ admitted: true })
+})

@@ -1,0 +1,153 @@
+import { existsSync, mkdirSync, readlinkSync, rmSync, writeFileSync } from 'node:fs'
+import { readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import type { Driver } from '../../../../daemon/host/drivers/index.ts'
+import { unitState } from '../../../../daemon/host/drivers/unit.ts'
+import { eventually } from '../../../support/wait.ts'
+import { driverOf, image, type Lab, lab, never } from './support.ts'
+
+describe('what systemctl show prints', () => {
+  const state = (text: string) => unitState('shop.service', text)
+  it.each([
+    [
+      'ActiveState=active\nSubState=running\nMainPID=71\nInvocationID=ab',
+      { state: 'running', pid: 71, invocation: 'ab' },
+    ],
+    ['ActiveState=activating\nSubState=auto-restart\nMainPID=0', { state: 'backoff', pid: undefined }],
+    ['ActiveState=activating\nSubState=start', { state: 'starting' }],
+    ['ActiveState=deactivating\nSubState=stop-sigterm', { state: 'stopping' }],
+    [
+      'ActiveState=failed\nSubState=failed\nResult=exit-code',
+      { state: 'stopped', reason: 'unit shop.service failed (exit-code)' },
+    ],
+    ['LoadState=not-found\nActiveState=inactive', { state: 'stopped', reason: 'unit shop.service is not-found' }],
+    ['', { state: 'stopped', reason: 'unit shop.service is not known to systemd' }],
+  ])('%j', (text, expected) => {
+    expect(state(text)).toMatchObject(expected)
+  })
+})
+
+// No systemd runs where these tests do: a script stands in for systemctl, and writes down how it was called and where the link led then.
+describe('the adapter, with a stand-in for systemctl', () => {
+  let place: Lab
+  let driver: Driver
+  const path = process.env.PATH
+  const at = (name: string): string => join(place.directory, name)
+
+  beforeEach(async () => {
+    place = lab()
+    mkdirSync(at('bin'))
+    writeFileSync(
+      at('bin/systemctl'),
+      `#!/bin/sh
+cd ${place.directory}
+[ "$2" = show ] && { test ! -e mute && cat shown; exit; }
+[ "$2" = reset-failed ] && exit
+[ -e denied ] && { echo "Access denied" >&2; exit 1; }
+[ "$2" = start ] && [ -e hangs ] && sleep 30
+echo "$* $(basename "$(readlink current)")" >> called
+[ "$2" = stop ] || echo "ActiveState=$(cat becomes)
+SubState=x
+InvocationID=$(wc -l < called)" > shown
+[ "$(cat becomes)" = active ]
+`,
+      { mode: 0o755 },
+    )
+    writeFileSync(at('becomes'), 'active')
+    process.env.PATH = `${at('bin')}:${path}`
+    driver = driverOf(place.directory, { driver: 'service', unit: 'shop.service' })
+    await driver.start()
+  })
+  afterEach(async () => {
+    await driver.stop({ leaveRunning: true })
+    process.env.PATH = path
+    await place.close()
+  })
+  const called = async (): Promise<string[]> => (await readFile(at('called'), 'utf8')).trim().split('\n')
+  const goTo = async (version: string): Promise<void> => {
+    await driver.stage({ digest: image(version) }, dir => writeFile(join(dir, 'version'), version), never)
+    await driver.flip(image(version), never)
+  }
+
+  it('has the link lead to the new slot and restarts the unit', async () => {
+    await goTo('v1')
+    await goTo('v2')
+    await driver.flip(image('v2'), never)
+    expect(await called()).toEqual(['--system restart shop.service a', '--system restart shop.service b'])
+    expect(readlinkSync(at('current'))).toBe(at('slots/b'))
+    expect(driver.state().state).toBe('running')
+    expect(driver.health().health).toBe('passing')
+  })
+
+  it('is failing while the unit is', async () => {
+    await goTo('v1')
+    writeFileSync(at('becomes'), 'failed')
+    await goTo('v2')
+    expect(driver.current().digest).toBe(image('v2'))
+    expect(driver.health()).toMatchObject({ health: 'failing', reason: expect.stringContaining('failed') })
+  })
+
+  it('stays on what it ran when systemd refuses to restart the unit', async () => {
+    await goTo('v1')
+    writeFileSync(at('denied'), '')
+    await expect(goTo('v2')).rejects.toThrow(/restart shop\.service: Access denied/)
+    expect(driver.current().digest).toBe(image('v1'))
+    expect(readlinkSync(at('current'))).toBe(at('slots/a'))
+  })
+
+  it('restarts the unit when it was killed before systemd had heard of the new slot', async () => {
+    await goTo('v1')
+    // As a daemon leaves it that ends right there.
+    writeFileSync(at('restart-due'), '')
+    await driver.stop({ leaveRunning: true })
+    driver = driverOf(place.directory, { driver: 'service', unit: 'shop.service' })
+    await driver.start()
+    await eventually('restarted', async () => (await called()).length === 2)
+    expect((await called()).at(-1)).toBe('--system restart shop.service a')
+    await eventually('done', () => !existsSync(at('restart-due')))
+    await driver.stop({ leaveRunning: true })
+    driver = driverOf(place.directory, { driver: 'service', unit: 'shop.service' })
+    await driver.start()
+    await eventually('started', async () => (await called()).at(-1) === '--system start shop.service a')
+  })
+
+  it('does not hold up the daemon while the unit hangs at its start', async () => {
+    await goTo('v1')
+    await driver.stop({ leaveRunning: true })
+    writeFileSync(at('hangs'), '')
+    driver = driverOf(place.directory, { driver: 'service', unit: 'shop.service' })
+    await driver.start()
+    expect(await called()).toHaveLength(1)
+  })
+
+  it('goes on checking once systemd answers again, and takes one look without an answer for nothing', async () => {
+    await driver.stop({ leaveRunning: true })
+    const checks = [{ name: 'well', exec: `test ! -e ${at('sick')}`, interval: '50ms', failures: 1 }]
+    driver = driverOf(place.directory, { driver: 'service', unit: 'shop.service', checks })
+    await driver.start()
+    await goTo('v1')
+    await eventually('it to be well', () => driver.health().health === 'passing')
+    writeFileSync(at('mute'), '')
+    const seen = new Set<string>()
+    driver.onHealth(() => void seen.add(`${driver.state().state} ${driver.health().health}`))
+    await eventually('it to count as stopped', () => driver.state().state === 'stopped')
+    rmSync(at('mute'))
+    await eventually('it to be well again', () => driver.health().health === 'passing')
+    writeFileSync(at('sick'), '')
+    await eventually('the check to be run', () => driver.health().health === 'failing')
+    expect(driver.state().state).toBe('running')
+  })
+
+  it('starts the unit with the daemon, leaves it running after it, and stops it when the host leaves', async () => {
+    await goTo('v1')
+    await driver.stop({ leaveRunning: true })
+    driver = driverOf(place.directory, { driver: 'service', unit: 'shop.service' })
+    await driver.start()
+    await eventually('the unit to be started', async () => (await called()).length === 2)
+    await driver.stop({ leaveRunning: false })
+    expect((await called()).slice(1)).toEqual(['--system start shop.service a', '--system stop shop.service a'])
+    driver = driverOf(place.directory, { driver: 'service', unit: 'shop.service' })
+    await driver.start()
+  })
+})

@@ -1,0 +1,146 @@
+import { appendFileSync, closeSync, openSync, statSync, utimesSync, writeFileSync, writeSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { withLog } from '../../../../daemon/host/drivers/index.ts'
+import { createProgramLog, LOG_LIMIT } from '../../../../daemon/host/drivers/program-log.ts'
+import {
+  MAX_PAGE_BYTES,
+  MIN_PAGE_BYTES,
+  type Page,
+  type PageRequest,
+  pageSchema,
+  readPage,
+} from '../../../../daemon/host/logs/page.ts'
+import { MAX_LOG_LINE } from '../../../../protocol/index.ts'
+import { type Lab, lab, quiet } from '../drivers/support.ts'
+
+const SECRET = 'QWERTY\nZXCVB'
+const FILLER = `${'x'.repeat(1023)}\n`.repeat(LOG_LIMIT / 1024)
+
+describe('a page of a log', () => {
+  let place: Lab
+  let path: string
+  beforeEach(() => {
+    place = lab()
+    path = join(place.directory, 'app.log')
+  })
+  afterEach(() => place.close())
+
+  /** Each call has a new ProgramLog, as a restarted daemon has. */
+  const look = (): Promise<void> => createProgramLog(path, quiet).cut()
+  const write = async (text: string | Buffer, second: number): Promise<void> => {
+    appendFileSync(path, text)
+    utimesSync(path, second, second)
+    await look()
+  }
+  const page = async (request: Partial<PageRequest> = {}, now = 0): Promise<Page> => {
+    const defaults = { layer: 'app', cursor: null, since: null, tail: null, until: null, follow: false }
+    const context = { redact: (text: string) => text.replaceAll(SECRET, '***'), now }
+    const full = { ...defaults, maxBytes: MAX_PAGE_BYTES, ...request }
+    return pageSchema.parse(await withLog(path, view => readPage(view!, full, context)))
+  }
+  const all = async (request: Partial<PageRequest> = {}): Promise<Page['lines']> => {
+    const { lines, next, end } = await page(request)
+    return next < end ? [...lines, ...(await all({ ...request, cursor: next }))] : lines
+  }
+  const texts = async (request?: Partial<PageRequest>): Promise<string[]> =>
+    (await all(request)).map(({ text }) => text)
+
+  it('gives each line the time at which it began', async () => {
+    await write('one\ntw', 10)
+    await write('o\r\n\nthree', 20)
+    expect(await all()).toEqual([
+      { at: 10_000, text: 'one' },
+      { at: 10_000, text: 'two' },
+      { at: 20_000, text: '' },
+      { at: 20_000, text: 'three' },
+    ])
+  })
+
+  it('starts at a time or a number of lines from the end', async () => {
+    await write('a\nb\n', 10)
+    await write('c\nd\n', 20)
+    await write('e', 30)
+    expect(await texts({ since: 15_000 })).toEqual(['c', 'd', 'e'])
+    expect(await texts({ since: 31_000 })).toEqual([])
+    expect(await texts({ tail: 2 })).toEqual(['d', 'e'])
+    expect(await texts({ tail: 0 })).toEqual([])
+    expect(await texts({ tail: 99 })).toHaveLength(5)
+    expect(await texts({ tail: 4, since: 30_000 })).toEqual(['e'])
+  })
+
+  it('keeps times, cursors and a split secret across a rotation', async () => {
+    await write(FILLER, 10)
+    const { next: cursor } = await page({ tail: 0 })
+    await write('before\nkey QWE', 20)
+    expect(statSync(path).size).toBe(0)
+    await write('RTY\nZXCVB\n', 30)
+    expect(await all({ cursor })).toEqual([
+      { at: 20_000, text: 'before' },
+      { at: 20_000, text: 'key ***' },
+    ])
+    expect(await texts({ tail: 3 })).toEqual(['before', 'key ***'])
+  })
+
+  it('says that output was skipped, and drops the rest of a line whose start is gone', async () => {
+    await write('first\n', 10)
+    const { next: cursor } = await page()
+    await write(`${FILLER}QWE`, 20)
+    await write(`RTY\n${FILLER}`, 30)
+    const { skipped, lines } = await page({ cursor })
+    expect([skipped, lines[0]!.text]).toEqual([true, 'x'.repeat(1023)])
+  })
+
+  it.each(['new\n', 'new, and longer than the old\n'])(
+    'goes on with %j after the program truncates the file',
+    async text => {
+      await write('the old line\n', 10)
+      const { next: cursor } = await page()
+      writeFileSync(path, text)
+      utimesSync(path, 20, 20)
+      expect(await page({ cursor })).toMatchObject({ lines: [{ at: 20_000, text: text.trim() }], skipped: false })
+    },
+  )
+
+  it('skips the hole that a program which does not append leaves after a rotation', async () => {
+    const descriptor = openSync(path, 'w')
+    writeSync(descriptor, `${FILLER}before\n`)
+    await look()
+    writeSync(descriptor, 'after\n')
+    closeSync(descriptor)
+    await look()
+    expect(await texts({ tail: 2 })).toEqual(['before', 'after'])
+  })
+
+  it('lets a follower wait a moment for the end of a line, and then shows it', async () => {
+    await write('done\nworking', 10)
+    const first = await page({ follow: true }, 10_100)
+    expect(first.lines.map(({ text }) => text)).toEqual(['done'])
+    expect((await page({ follow: true, cursor: first.next }, 10_200)).lines).toEqual([])
+    const second = await page({ follow: true, cursor: first.next }, 12_000)
+    expect(second.lines.map(({ text }) => text)).toEqual(['working'])
+    await write('\nnext\n', 13)
+    expect(await texts({ cursor: second.next })).toEqual(['next'])
+  })
+
+  it('splits a huge line without breaking a character', async () => {
+    const line = `a${'é😀'.repeat(60_000)}`
+    await write(`${line}\n`, 10)
+    const pieces = await texts()
+    expect(pieces.join('')).toBe(line)
+    expect(pieces.every(piece => piece.length <= MAX_LOG_LINE && !/\p{Cs}/u.test(piece))).toBe(true)
+  })
+
+  it('takes binary output and floods of empty lines', async () => {
+    await write(Buffer.concat([Buffer.alloc(300_000, 0x80), Buffer.alloc(9_000), Buffer.alloc(20_000, '\n')]), 10)
+    await write('end\n', 20)
+    expect((await texts()).at(-1)).toBe('end')
+  })
+
+  it('redacts a secret wherever a page boundary splits it', async () => {
+    for (let offset = 0; offset <= SECRET.length + 1; offset++) {
+      writeFileSync(path, `${offset}${'.'.repeat(MIN_PAGE_BYTES - offset - 2)}${SECRET} end\n`)
+      expect((await texts({ maxBytes: MIN_PAGE_BYTES })).join('')).toMatch(/^\d+\.+\*\*\* end$/)
+    }
+  })
+})

@@ -1,0 +1,175 @@
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import pino from 'pino'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import type { Note } from '../../../../daemon/cluster/audit/index.ts'
+import { createPromises, type Promises, promisesOf, promisesSchema } from '../../../../daemon/host/promises/index.ts'
+import { encode, FleetError, type Millis } from '../../../../protocol/index.ts'
+import { eventually } from '../../../support/wait.ts'
+import { member } from '../handlers/support.ts'
+
+let dir: string
+let running: Promises[]
+beforeEach(async () => {
+  dir = await mkdtemp(join(tmpdir(), 'promises-test-'))
+  running = []
+})
+afterEach(async () => {
+  for (const each of running) await each.stop()
+  await rm(dir, { recursive: true, force: true })
+})
+
+/** A host whose promise `it` is kept while the file `well` is there. */
+async function host(
+  repair: string | object,
+  change: { disk?: 'full'; kept?: Uint8Array; config?: object; suspended?: string } = {},
+) {
+  const notes: Note[] = []
+  const marks: string[] = []
+  const state = { suspended: change.suspended ?? null, file: change.kept, written: 0 }
+  const promises = await createPromises({
+    config: promisesSchema.parse({
+      it: { exec: `test -e ${dir}/well`, interval: '20ms', timeout: '10s', failures: 1, repair, ...change.config },
+    }),
+    store: {
+      readFile: async () => state.file,
+      async writeDurably(_, bytes) {
+        if (change.disk === 'full') throw new FleetError('no-space', 'no space left')
+        state.file = bytes
+        state.written += 1
+      },
+    },
+    suspended: () => state.suspended,
+    replace: async (layer, reason) => void marks.push(`${layer}: ${reason}`),
+    setting: { cwd: dir, env: {} },
+    audit: {
+      note: note => void notes.push(note),
+      // What a repair finds is what was on the disk when it began.
+      flushed: async () => writeFileSync(join(dir, 'audit'), notes.map(({ text }) => text).join('\n')),
+    },
+    onChange: () => undefined,
+    now: () => Date.now() as Millis,
+    log: pino({ level: 'silent' }),
+  })
+  running.push(promises)
+  // Layers are there before the promises look, and say so.
+  promises.reconsider()
+  promises.start()
+  const told = (kind: string): string[] => notes.filter(note => note.kind === kind).map(({ text }) => text)
+  return {
+    promises,
+    state,
+    notes,
+    marks,
+    told,
+    reaches: (what: string) => eventually(what, () => promises.states()![0]!.state === what),
+  }
+}
+const well = (): void => writeFileSync(join(dir, 'well'), '')
+
+test('a repair runs once its entry is written, and what came of it is written with the end of its output', async () => {
+  well()
+  const { promises, state, notes, told, reaches } = await host(`cp audit seen; echo mended it; touch well`)
+  await reaches('kept')
+  rmSync(join(dir, 'well'))
+  await eventually('the repair to have ended', () => told('repair').length === 2)
+  await reaches('kept')
+  expect(readFileSync(join(dir, 'seen'), 'utf8')).toMatch(
+    /repair 1 of 3 of promise it begins \(check exec: .*\): cp audit seen/,
+  )
+  expect(notes.at(-1)).toMatchObject({
+    text: 'repair 1 of 3 of promise it has ended: exit 0: mended it',
+    detail: { promise: 'it', state: 'ok', output: 'mended it' },
+  })
+  expect([promises.repairs(), state.written > 0]).toEqual([1, true])
+})
+
+test('a full disk does not keep a repair from running: it may be what makes room', async () => {
+  const { reaches } = await host('touch well', { disk: 'full' })
+  await reaches('kept')
+})
+
+test('a promise whose layer is empty when the daemon starts is not held against the host', async () => {
+  const { promises, state, notes, reaches } = await host('true', { suspended: 'nothing is installed in layer app yet' })
+  expect(promises.states()).toMatchObject([{ state: 'suspended', reason: 'nothing is installed in layer app yet' }])
+  state.suspended = null
+  promises.reconsider()
+  await reaches('broken')
+  expect(notes[0]!.text).toMatch(/^promise it is broken/)
+})
+
+test('a repair is broken off, with all that it started, when the host is taken out of service, and when fleetd stops', async () => {
+  const lasting = 'echo $$ > pid; sleep 600 & sleep 600'
+  const { promises, state, told } = await host(lasting)
+  const begun = (): Promise<unknown> => eventually('the repair to run', () => existsSync(join(dir, 'pid')))
+  await begun()
+  state.suspended = 'layer app is being replaced'
+  promises.reconsider()
+  await eventually('it to be broken off', () => told('repair').length === 2)
+  expect(told('repair')[1]).toBe('repair 1 of 3 of promise it is broken off: layer app is being replaced')
+  expect(promises.states()).toMatchObject([{ state: 'suspended', reason: 'layer app is being replaced' }])
+  const group = Number(readFileSync(join(dir, 'pid'), 'utf8'))
+  await eventually('nothing of it to run', () => {
+    try {
+      process.kill(-group, 0)
+      return false
+    } catch {
+      return true
+    }
+  })
+  rmSync(join(dir, 'pid'))
+
+  const other = await host(lasting)
+  await begun()
+  await other.promises.stop()
+  expect(other.told('repair').at(-1)).toBe('repair 1 of 3 of promise it is broken off: fleetd stops')
+})
+
+test('when no repair has helped the slot is marked, with the reason; a later start does not begin again', async () => {
+  const repair = { run: 'exit 3', attempts: 2, backoff: '10ms' }
+  const config = { layer: 'app', replace: true }
+  const { promises, state, marks, told } = await host(repair, { config })
+  await eventually('the slot to be marked', () => marks.length > 0)
+  expect(marks).toEqual([expect.stringMatching(/^app: promise it is broken: check exec: .*; 2 repairs did not help$/)])
+  expect(told('repair').at(-1)).toBe('repair 2 of 2 of promise it has ended: exit 3')
+  await promises.stop()
+  const next = await host(repair, { config, kept: state.file! })
+  await next.reaches('broken')
+  expect([next.marks, next.notes]).toEqual([[], []])
+})
+
+test('what another version has written of promises is counted anew', async () => {
+  well()
+  const { reaches } = await host('true', { kept: encode({ it: { format: 7 } }) })
+  await reaches('kept')
+})
+
+test('only a promise with a ttl is reported on', async () => {
+  const { promises } = await host('true')
+  expect(() => promises.report('it', null)).toThrow(/has a check of its own/)
+  expect(() => promises.report('other', null)).toThrow(/no promise other; its promises are: it/)
+})
+
+test('a promise has one way to be looked at, and names the layer that is replaced for it', () => {
+  const of = (it: object) => promisesSchema.safeParse({ it })
+  expect(of({ tcp: '127.0.0.1:80', repair: 'true' }).data?.it?.repair).toEqual({
+    ...{ run: 'true', timeout: 60_000, attempts: 3, backoff: 10_000 },
+  })
+  for (const wrong of [{}, { ttl: '1h', exec: 'true' }, { exec: 'true', replace: true }, { ttl: '1h', port: 80 }])
+    expect(of(wrong).success).toBe(false)
+})
+
+test('nobody knows how a promise does whose node is not there', () => {
+  const promises = [{ name: 'it', state: 'kept', reason: '', kept: 995 }] as const
+  const seen = promisesOf([
+    member('c', { promises, status: 'left' }),
+    member('b', { promises, status: 'failed' }),
+    member('a', { promises }),
+  ])
+  expect(seen).toMatchObject([
+    { promise: 'it', nodeName: 'a', state: 'kept', kept: 0.995, brokenAt: null },
+    { promise: 'it', nodeName: 'b', state: 'unknown', reason: 'b is failed' },
+  ])
+})

@@ -1,0 +1,208 @@
+import { mkdir, stat, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { type Entry, openNewEntry } from '../../../../daemon/host/secrets/index.ts'
+import {
+  type Digest,
+  decode,
+  encode,
+  generateKeyPair,
+  LIMITS,
+  POLICY,
+  REVOCATION,
+  sign,
+  withPolicy,
+  withRevocation,
+} from '../../../../protocol/index.ts'
+import { at, HOUR, NOW, policy, refusal, thrown } from '../../../protocol/fleet.ts'
+import { eventually } from '../../../support/wait.ts'
+import { filesOf, type Host, holds, never, resolved, Site } from './support.ts'
+
+let site: Site
+let a: Host
+beforeEach(async () => {
+  site = new Site()
+  a = await site.add('a', 'web')
+})
+afterEach(() => site.close())
+
+async function published(...args: Parameters<Site['entry']>): Promise<Entry> {
+  const entry = site.entry(...args)
+  await a.secrets.publish(entry, never)
+  return entry
+}
+const outcomes = async (through: Host, entry: Entry) =>
+  Object.fromEntries((await through.secrets.publish(entry, never)).map(({ name, outcome }) => [name, outcome]))
+const request = async (from: Host, to: Host, service: string, body: unknown): Promise<unknown> =>
+  decode(await from.network.request(to.id, service, encode(body), { signal: never }), LIMITS.rpcMessage)
+const fetchAs = (from: Host, { statement }: Entry, certificate = from.certificate) =>
+  request(from, a, 'secret-fetch', { certificate, versions: [statement.id] })
+
+describe('who gets a secret', () => {
+  test('invited and named hosts store it, and a daemon outside the group only passes it on', async () => {
+    const [named, claimer, outsider] = [
+      await site.add('named', undefined),
+      await site.add('claimer', undefined),
+      await site.add('outsider', 'db'),
+    ]
+    const entry = site.entry('first-value', { hosts: [named.id] })
+    expect(await outcomes(outsider, entry)).toEqual({ a: 'stored', named: 'stored', claimer: 'not-admitted' })
+    const held = await Promise.all([a, named, claimer, outsider].map(host => holds(host, 'first-value')))
+    expect(held).toEqual([true, true, false, false])
+    expect((await stat((await filesOf(a))[0]!)).mode & 0o777).toBe(0o600)
+    for (const { notes } of [a, outsider])
+      expect(notes).toMatchObject([{ by: site.fleet.operator.publicKey, text: 'secret TOKEN of group web was set' }])
+    await expect(resolved(claimer, entry)).rejects.toEqual(refusal('unauthorized', /not admitted.*--allow-host/))
+  })
+
+  test('a holder withholds it from an unbound invite, another group, and a certificate of another host', async () => {
+    const entry = await published('first-value')
+    const [b, claimer, outsider] = [
+      await site.add('b', 'web'),
+      await site.add('claimer', undefined),
+      await site.add('outsider', 'db'),
+    ]
+    expect(await fetchAs(b, entry)).toMatchObject({ entries: [expect.anything()] })
+    const withheld = { entries: [], withheld: [entry.statement.id] }
+    expect(await fetchAs(claimer, entry)).toEqual(withheld)
+    expect(await fetchAs(outsider, entry)).toEqual(withheld)
+    expect(await fetchAs(claimer, entry, b.certificate)).toEqual(withheld)
+  })
+
+  test('a revoked host gets nothing, although it was invited and is named', async () => {
+    const b = await site.add('b', 'web')
+    const revocation = sign(REVOCATION, site.fleet.id, NOW, { node: b.id, reason: 'lost' }, [site.fleet.operator])
+    site.authority = withRevocation(site.authority, revocation.bytes)
+    const entry = site.entry('first-value', { hosts: [b.id] })
+    expect(await outcomes(a, entry)).toEqual({ a: 'stored', b: 'failed' })
+    await expect(fetchAs(b, entry)).rejects.toEqual(refusal('refused', /revoked/))
+  })
+
+  test('a receiver refuses what it may not hold, what no operator signed, and a changed value', async () => {
+    const claimer = await site.add('claimer', undefined)
+    const store = (to: Host, { statement, payload }: Entry) =>
+      request(to === a ? claimer : a, to, 'secret-store', [statement.bytes, payload])
+    await expect(store(claimer, site.entry('x'))).rejects.toEqual(refusal('unauthorized', /not admitted/))
+    await expect(store(a, site.entry('x', { group: 'db' }))).rejects.toEqual(refusal('unauthorized', /not admitted/))
+    for (const value of ['x', null])
+      await expect(store(a, site.entry(value, {}, claimer.key))).rejects.toEqual(refusal('unauthorized', /operator/))
+    const changed = { ...site.entry('x'), payload: site.entry('y').payload }
+    await expect(store(a, changed)).rejects.toEqual(refusal('corrupt', /not the one that was signed/))
+    await expect(store(a, site.entry('a\0b'))).rejects.toEqual(refusal('corrupt', /NUL/))
+    expect([...(await filesOf(a)), ...(await filesOf(claimer))]).toEqual([])
+  })
+
+  test('setting fails when no host stores it', async () => {
+    await site.add('claimer', undefined, 'db')
+    await expect(published('x', { group: 'db' })).rejects.toEqual(refusal('refused', /--allow-host claimer/))
+    await writeFile(join(a.dir, 'secrets'), 'a file in the way')
+    await expect(published('x')).rejects.toEqual(refusal('unavailable', /no host stored secret TOKEN: a: /))
+    expect(a.notes).toEqual([])
+  })
+
+  test("a former operator's secret still reaches new hosts, and that key can set no other", async () => {
+    const entry = await published('first-value')
+    const { operator, first, id } = site.fleet
+    const successor = generateKeyPair()
+    const body = policy([successor], { version: 2, previous: first.id })
+    site.authority = withPolicy(site.authority, sign(POLICY, id, at(1.5 * HOUR), body, [operator, successor]).bytes)
+    const b = await site.add('b', 'web')
+    expect(await resolved(b, entry)).toBe('first-value')
+    const submitted = thrown(() => openNewEntry(site.authority, entry.statement.bytes, entry.payload, at(HOUR)))
+    expect(submitted).toEqual(refusal('unauthorized'))
+    const { statement, payload } = site.entry('later')
+    await expect(request(b, a, 'secret-store', [statement.bytes, payload])).rejects.toEqual(refusal('unauthorized'))
+  })
+})
+
+describe('sync', () => {
+  test('a host that joins later gets every secret, in several pages', async () => {
+    const values = Array.from({ length: 70 }, (_, n) => `value-${n}-`.padEnd(n < 20 ? LIMITS.secretValue : 0, 'x'))
+    for (const [n, value] of values.entries()) await published(value, { name: `S${n}` })
+    const b = await site.add('b', 'web')
+    await eventually('b to hold all', () => b.notes.length === values.length)
+    const outsider = await site.add('outsider', 'db')
+    expect((await outsider.secrets.catalog('web', null, never)).newest.size).toBe(values.length)
+  })
+
+  test('the only holder passes it on when it comes back', async () => {
+    await published('first-value')
+    await site.stop(a)
+    const b = await site.add('b', 'web')
+    await site.start(a)
+    await eventually('b to hold it', () => holds(b, 'first-value'))
+  })
+
+  test('a host that was off does not undo a removal, even after the name was set again', async () => {
+    const b = await site.add('b', 'web')
+    const first = await published('first-value')
+    await site.stop(b)
+    await published(null)
+    expect(await holds(a, 'first-value')).toBe(false)
+    await published('second-value', { keep: [first.statement.id] })
+    await site.start(b)
+    await eventually('b to catch up', async () => (await holds(b, 'second-value')) && !(await holds(b, 'first-value')))
+    await expect(a.secrets.publish(first, never)).rejects.toThrow(/has removed/)
+    for (const host of [a, b]) await expect(resolved(host, first)).rejects.toEqual(refusal('not-found', /was removed/))
+    expect(a.secrets.redact('was first-value')).toBe('was [redacted]')
+  })
+
+  test('a removal reaches an extra host that has since moved to another group', async () => {
+    const named = await site.add('named', undefined)
+    const entry = await published('first-value', { hosts: [named.id] })
+    await site.stop(named)
+    named.group = 'db'
+    await site.start(named)
+    await expect(resolved(named, entry)).rejects.toEqual(refusal('refused', /of group web/))
+    await published(null)
+    named.secrets.linkUp(a.id)
+    await eventually('the value to be deleted', async () => !(await holds(named, 'first-value')))
+  })
+})
+
+describe('resolve', () => {
+  test('works from disk before the network starts', async () => {
+    const entry = await published('first-value')
+    await site.stop(a)
+    a.group = 'default'
+    await site.open(a)
+    expect(await resolved(a, entry)).toBe('first-value')
+    expect(a.secrets.redact('is first-value')).toBe('is [redacted]')
+    await expect(resolved(a, site.entry('other'))).rejects.toEqual(refusal('unavailable', /rejoined/))
+  })
+
+  test('replaces a damaged file from another holder', async () => {
+    const b = await site.add('b', 'web')
+    const entry = await published('first-value')
+    await site.stop(b)
+    await writeFile((await filesOf(b))[0]!, 'damaged')
+    await site.start(b)
+    expect(await resolved(b, entry)).toBe('first-value')
+  })
+
+  test('names the holders that cannot be reached', async () => {
+    const entry = await published('first-value')
+    await site.stop(a)
+    const b = await site.add('b', 'web')
+    await expect(resolved(b, entry)).rejects.toEqual(refusal('unavailable', /a cannot be reached.*secret set TOKEN/))
+  })
+
+  test('does not hand out a secret under another name', async () => {
+    const { statement } = await published('first-value')
+    await expect(a.secrets.resolve({ OTHER: statement.id }, never)).rejects.toEqual(refusal('refused'))
+  })
+})
+
+test('a new version deletes the old ones that neither it keeps nor a slot uses', async () => {
+  const keep: Digest[] = []
+  for (const value of ['in-slot', 'in-ledger', 'unused']) {
+    const { statement } = await published(value, { keep: [...keep] })
+    keep.push(statement.id)
+  }
+  await mkdir(join(a.dir, 'layers/shop'), { recursive: true })
+  const pins = { image: { workload: { run: {}, secrets: { TOKEN: keep[0] } } } }
+  await writeFile(join(a.dir, 'layers/shop/settings.json'), JSON.stringify(pins))
+  await published('current', { keep: [keep[1]!] })
+  const held = await Promise.all(['in-slot', 'in-ledger', 'unused', 'current'].map(value => holds(a, value)))
+  expect(held).toEqual([true, true, false, true])
+})

@@ -1,0 +1,37 @@
+import { expect, test } from 'vitest'
+import { fatesOf, versionsToKeep } from '../../../../daemon/host/secrets/versions.ts'
+import { type Digest, LIMITS, SECRET, sha256, sign } from '../../../../protocol/index.ts'
+import { at, fleet, HOUR } from '../../../protocol/fleet.ts'
+
+const { id, operator } = fleet()
+const version = (offset: number, keep: Digest[] = []) =>
+  sign(SECRET, id, at(offset), { group: 'web', name: 'A', payload: sha256(Buffer.from('a')), hosts: [], keep }, [
+    operator,
+  ])
+
+/** Sets a secret 200 times while the ledger uses its first version. */
+function afterManySets(isComplete: boolean): { readonly all: Digest[]; readonly keep: Digest[] } {
+  let current = version(0)
+  const all = [current.id]
+  for (let n = 1; n <= 200; n++) {
+    current = version(n * HOUR, versionsToKeep(current, { versions: [all[0]!], isComplete }))
+    all.push(current.id)
+  }
+  return { all, keep: current.body.keep }
+}
+
+test('the last eight versions stay, and those that the ledger uses', () => {
+  const { all, keep } = afterManySets(true)
+  expect(keep).toEqual([...all.slice(-9, -1).reverse(), all[0]])
+})
+
+test('while the ledger cannot be read, as many stay as a statement can name', () => {
+  const { all, keep } = afterManySets(false)
+  expect(keep).toHaveLength(LIMITS.secretVersions)
+  expect(keep).toContain(all[0])
+})
+
+test('of two versions set at the same time, neither drops the other', () => {
+  const history = [version(0), version(HOUR), version(HOUR + 1_000)]
+  expect(history.map(fatesOf(history))).toEqual(['dropped', 'kept', 'kept'])
+})

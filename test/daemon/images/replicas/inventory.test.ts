@@ -1,0 +1,76 @@
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { createKeeper, type Keeper } from '../../../../daemon/images/replicas/index.ts'
+import { type Digest, FleetError, LIMITS, sha256 } from '../../../../protocol/index.ts'
+import type { StoredImage, WantedCopies } from '../../../../rollout/index.ts'
+import { memberView } from '../../../support/members.ts'
+import { quiet } from '../../network/support.ts'
+
+// One member keeps far more images than vitals name; a laptop, which keeps none for the fleet, has built them all.
+
+const version = (index: number): WantedCopies => ({ image: sha256(Buffer.from(`v${index}`)), name: 'shop', copies: 1 })
+const ALL = Array.from({ length: 3 * LIMITS.images }, (_, index) => version(index))
+const LAPTOP = memberView('laptop', { class: 'intermittent' })
+let server = memberView('server')
+
+beforeEach(() => {
+  vi.useFakeTimers()
+  server = memberView('server')
+})
+afterEach(() => void vi.useRealTimers())
+
+function start(
+  name: 'server' | 'laptop',
+  wanted: readonly WantedCopies[],
+  lacking: readonly WantedCopies[] = [],
+): Keeper {
+  const unavailable = () => Promise.reject(new FleetError('unavailable', 'nobody answers'))
+  const keeper = createKeeper({
+    self: memberView(name).id,
+    wanted: () => wanted,
+    images: {
+      get: digest => ({ digest, index: [{ digest }] }) as unknown as StoredImage,
+      learn: unavailable,
+      fetch: unavailable,
+    },
+    has: chunk => !lacking.some(({ image }) => image === chunk),
+    hasRoom: async () => true,
+    members: () => [LAPTOP, server],
+    now: () => Date.now(),
+    log: quiet,
+    onChange() {
+      if (name === 'server') server = { ...server, inventory: keeper.inventory() ?? null }
+    },
+  })
+  return keeper
+}
+async function keptBy(keeper: Keeper): Promise<readonly Digest[]> {
+  await vi.advanceTimersByTimeAsync(6_000)
+  return keeper.kept()
+}
+
+test('who has built them keeps only those that their keeper lacks', async () => {
+  start('server', ALL.toReversed(), [version(150)])
+  const laptop = start('laptop', ALL)
+  expect(await keptBy(laptop)).toEqual([version(150).image])
+  expect(laptop.standing(version(151).image)?.keepers).toEqual([{ node: server.id, whole: true }])
+})
+
+test('an image that its keeper has not heard of is not taken to be there', async () => {
+  start('server', ALL.slice(1))
+  expect(await keptBy(start('laptop', ALL))).toContain(version(0).image)
+})
+
+test('a keeper that lacks more than it can name vouches for nothing', async () => {
+  start('server', ALL, ALL.slice(0, LIMITS.lackingCopies + 1))
+  expect(await keptBy(start('laptop', ALL))).toHaveLength(ALL.length)
+})
+
+test('a keeper that has lost a chunk vouches for that image no more', async () => {
+  const lacking: WantedCopies[] = []
+  const keeper = start('server', ALL, lacking)
+  const laptop = start('laptop', ALL)
+  expect(await keptBy(laptop)).toEqual([])
+  lacking.push(version(7))
+  keeper.recheck()
+  expect(await keptBy(laptop)).toEqual([version(7).image])
+})

@@ -1,0 +1,155 @@
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { createKeeper, type Keeper } from '../../../../daemon/images/replicas/index.ts'
+import type { MemberView } from '../../../../membership/index.ts'
+import { FleetError, millis, type NodeId, sha256 } from '../../../../protocol/index.ts'
+import type { StoredImage, WantedCopies } from '../../../../rollout/index.ts'
+import { member } from '../../host/handlers/support.ts'
+import { quiet } from '../../network/support.ts'
+
+// Some members that look at each other's vitals, with a swarm that brings an image whole as soon as anybody has it.
+
+const IMAGE = sha256(Buffer.from('image'))
+const CHUNK = sha256(Buffer.from('chunk'))
+const STORED = {
+  digest: IMAGE,
+  manifest: { name: 'shop', version: 'v1', size: 100 },
+  index: [{ digest: CHUNK, length: 100 }],
+} as unknown as StoredImage
+
+interface Node {
+  readonly id: NodeId
+  readonly keeper: Keeper
+  has: boolean
+  room: number
+  view: MemberView
+}
+
+let nodes: Node[]
+let wanted: WantedCopies[]
+beforeEach(() => {
+  vi.useFakeTimers()
+  nodes = []
+  wanted = []
+})
+afterEach(async () => {
+  const stopped = Promise.all(nodes.map(({ keeper }) => keeper.stop()))
+  await vi.advanceTimersByTimeAsync(1_000)
+  await stopped
+  vi.useRealTimers()
+})
+
+function add(name: string, change: Partial<MemberView> = {}): Node {
+  const view = member(name, change)
+  const isKnown = (): boolean => nodes.some(other => other.has)
+  const node: Node = {
+    id: view.id,
+    has: false,
+    room: 1_000,
+    view,
+    keeper: createKeeper({
+      self: view.id,
+      wanted: () => wanted,
+      images: {
+        get: () => (node.has ? STORED : undefined),
+        async learn(_image, signal) {
+          while (!isKnown()) {
+            signal.throwIfAborted()
+            await new Promise(resolve => setTimeout(resolve, 500))
+          }
+          return STORED
+        },
+        async fetch(_image, { signal }) {
+          signal.throwIfAborted()
+          if (node.room < 100) throw new FleetError('no-space', 'full')
+          node.has = true
+          return STORED
+        },
+      },
+      has: () => node.has,
+      hasRoom: async bytes => bytes <= node.room,
+      // What each says of itself is known to all at once.
+      members: () =>
+        nodes.map(({ view, has, keeper }) => ({ ...view, whole: has ? [IMAGE] : [], full: keeper.isFull() })),
+      now: () => Date.now(),
+      log: quiet,
+      onChange: () => undefined,
+    }),
+  }
+  nodes.push(node)
+  return node
+}
+const want = (copies: number): void => {
+  wanted = copies === 0 ? [] : [{ image: IMAGE, name: 'shop', copies }]
+  for (const { keeper } of nodes) keeper.consider()
+}
+const holders = (): NodeId[] => nodes.filter(({ has }) => has).map(({ id }) => id)
+const keepers = (): NodeId[] => nodes.filter(({ keeper }) => keeper.kept().includes(IMAGE)).map(({ id }) => id)
+const lineUp = (): readonly NodeId[] => nodes[0]!.keeper.standing(IMAGE)!.keepers.map(({ node }) => node)
+const seconds = (count: number) => vi.advanceTimersByTimeAsync(count * 1_000)
+
+test('the image is with as many as were asked for, and whoever else has it keeps it until then', async () => {
+  for (const name of ['a', 'b', 'c', 'd', 'e']) add(name)
+  want(2)
+  const builder = nodes.find(({ id }) => !lineUp().includes(id))!
+  builder.has = true
+  expect(keepers()).toContain(builder.id)
+  await seconds(1)
+  expect(holders().sort()).toEqual([builder.id, ...lineUp()].sort())
+  await seconds(1)
+  expect(keepers().sort()).toEqual([...lineUp()].sort())
+  want(0)
+  expect(keepers()).toEqual([])
+  expect(nodes[0]!.keeper.standing(IMAGE)).toBeUndefined()
+})
+
+test('who dies is replaced by the next in line, but not who is only starting again', async () => {
+  for (const name of ['a', 'b', 'c', 'd']) add(name).has = name === 'a'
+  want(2)
+  await seconds(1)
+  const before = lineUp()
+  const gone = nodes.find(({ id }) => id === before[0])!
+  const others = nodes.filter(({ id }) => !before.includes(id))
+  for (const other of others) other.has = false
+
+  gone.view = { ...gone.view, status: 'failed', since: millis(Date.now()) }
+  await seconds(6)
+  expect(others.some(({ has }) => has)).toBe(false)
+  expect(others[0]!.keeper.standing(IMAGE)!.keepers.filter(({ whole }) => whole)).toHaveLength(1)
+  gone.view = { ...gone.view, status: 'alive', since: millis(Date.now()) }
+  await seconds(20)
+  expect(others.some(({ has }) => has)).toBe(false)
+
+  gone.view = { ...gone.view, status: 'failed', since: millis(Date.now()) }
+  await seconds(20)
+  expect(others.filter(({ has }) => has)).toHaveLength(1)
+  expect(lineUp()).not.toContain(gone.id)
+})
+
+test('who has no room says so, and the next in line keeps it; with room again it takes its place', async () => {
+  for (const name of ['a', 'b', 'c', 'd']) add(name)
+  want(2)
+  const [first] = lineUp()
+  const full = nodes.find(({ id }) => id === first)!
+  full.room = 10
+  nodes.find(({ id }) => !lineUp().includes(id))!.has = true
+  await seconds(12)
+  expect(full.keeper.isFull()).toBe(true)
+  expect(full.has).toBe(false)
+  expect(lineUp()).not.toContain(full.id)
+  expect(nodes[0]!.keeper.standing(IMAGE)!.keepers.map(({ whole }) => whole)).toEqual([true, true])
+
+  full.room = 1_000
+  await seconds(620)
+  expect(full.keeper.isFull()).toBe(false)
+  expect(full.has).toBe(true)
+  expect(lineUp()).toContain(full.id)
+})
+
+test('members that are mostly away keep nothing', async () => {
+  add('a').has = true
+  add('b', { class: 'intermittent' })
+  want(2)
+  await seconds(10)
+  expect(lineUp()).toEqual([nodes[0]!.id])
+  expect(holders()).toEqual([nodes[0]!.id])
+})

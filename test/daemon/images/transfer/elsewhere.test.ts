@@ -1,0 +1,93 @@
+import { expect, test } from 'vitest'
+import { type DownloadInit, download } from '../../../../daemon/images/transfer/download.ts'
+import { createTraffic } from '../../../../daemon/images/transfer/traffic.ts'
+import { encodeMessage, type Message } from '../../../../daemon/images/transfer/wire.ts'
+import { createRoom } from '../../../../daemon/images/transfer/write-window.ts'
+import { ordinaryMemory } from '../../../../daemon/network/frame-memory.ts'
+import type { Channel, Network } from '../../../../daemon/network/index.ts'
+import { type Digest, millis, type NodeId, seededRandom, sha256 } from '../../../../protocol/index.ts'
+import type { ImageStore, StoredImage, VerifiedChunk } from '../../../../rollout/index.ts'
+import { nodeNumber } from '../../../membership/support.ts'
+import { quiet } from '../../network/support.ts'
+import { unpaced, unthrottled } from './support.ts'
+
+// Chunks that come by another way than the one on which this download asked for them.
+
+const [SELF, PEER] = [nodeNumber(1), nodeNumber(2)]
+
+/** Fetches an image of these contents from a peer that says this much. `here` is the disk, `told` what others hear of. */
+function fetched(contents: readonly string[], says: readonly Message[], more: Partial<DownloadInit> = {}) {
+  const here = new Set<Digest>()
+  const cached = new Set<Digest>()
+  const told: number[] = []
+  const index = contents.map(text => ({ digest: sha256(Buffer.from(text)), length: text.length }))
+  const channel: Channel = {
+    peer: PEER,
+    receivedBytes: 0,
+    memory: ordinaryMemory,
+    frames: (async function* () {
+      for (const message of says) yield encodeMessage(message)
+      await new Promise<never>(() => {})
+    })(),
+    async send() {},
+    close() {},
+  }
+  const done = download(
+    {
+      image: {
+        digest: sha256(Buffer.from('image')),
+        index,
+        manifest: { name: 'shop', version: '1' },
+      } as unknown as StoredImage,
+      store: {
+        has: (chunk: Digest) => here.has(chunk),
+        put: async ({ digest }: VerifiedChunk) => {
+          here.add(digest)
+          cached.add(digest)
+        },
+        putCold: async ({ digest }: VerifiedChunk) => void here.add(digest),
+      } as unknown as ImageStore,
+      network: { self: SELF, links: () => [], openChannel: async () => channel } as unknown as Network,
+      traffic: createTraffic(),
+      throttle: unthrottled,
+      pacer: unpaced,
+      storing: createRoom(),
+      providers: (): NodeId[] => (says.length === 0 ? [] : [PEER]),
+      isNear: () => true,
+      now: () => millis(Date.now()),
+      random: seededRandom(1),
+      log: quiet,
+      stored: at => void told.push(at),
+      progressed() {},
+      ...more,
+    },
+    AbortSignal.timeout(20_000),
+  )
+  return { done, here, cached, told, index }
+}
+
+test('a fetch that nobody serves ends when a bundle has brought the image', async () => {
+  const { done, here, told, index } = fetched(['a', 'b', 'c'], [])
+  for (const { digest } of index) here.add(digest)
+  await done
+  expect(told.toSorted()).toEqual([0, 1, 2])
+})
+
+test('a chunk that an image has twice comes once, and others are told of both places', async () => {
+  const chunk = (index: number, text: string): Message => ({ type: 'chunk', index, bytes: Buffer.from(text) })
+  const whole: Message = { type: 'bitmap', has: Uint8Array.of(0xff), patches: false }
+  const { done, told } = fetched(['zeros', 'b', 'zeros'], [whole, chunk(0, 'zeros'), chunk(1, 'b')])
+  await done
+  expect(told.toSorted()).toEqual([0, 1, 2])
+})
+
+test.each([
+  ['nobody', {}, 0],
+  ['a peer', { takers: () => [PEER] }, 1],
+  ['whoever wants this part', { wanted: () => true }, 1],
+])('where %s is about to read a chunk, the system is told so', async (_, more, inCache) => {
+  const whole: Message = { type: 'bitmap', has: Uint8Array.of(0xff), patches: false }
+  const { done, cached } = fetched(['a'], [whole, { type: 'chunk', index: 0, bytes: Buffer.from('a') }], more)
+  await done
+  expect(cached.size).toBe(inCache)
+})

@@ -1,0 +1,40 @@
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { createNews } from '../../../../daemon/images/transfer/have-messages.ts'
+import { decodeMessage, type Message } from '../../../../daemon/images/transfer/wire.ts'
+
+beforeEach(() => void vi.useFakeTimers())
+afterEach(() => void vi.useRealTimers())
+
+function listener() {
+  const heard: Message[] = []
+  const news = createNews({ send: async frame => void heard.push(decodeMessage(frame)), close: () => undefined })
+  return { heard, news }
+}
+
+test('what a peer lacks it hears of within a tenth of a second, in one message with what it has', async () => {
+  const { heard, news } = listener()
+  news.tell(1, true)
+  news.tell(2, false)
+  news.tell(3, true)
+  await vi.advanceTimersByTimeAsync(100)
+  expect(heard).toEqual([{ type: 'has', indexes: [1, 2, 3] }])
+})
+
+test('what it has itself it hears of once a second, and all of it', async () => {
+  const { heard, news } = listener()
+  for (let at = 0; at < 30; at++) {
+    news.tell(at, true)
+    await vi.advanceTimersByTimeAsync(100)
+  }
+  await vi.advanceTimersByTimeAsync(1_000)
+  expect(heard.length).toBeLessThanOrEqual(4)
+  expect(heard.flatMap(message => (message.type === 'has' ? message.indexes : []))).toEqual([...Array(30).keys()])
+})
+
+test('nothing is told once it is closed', async () => {
+  const { heard, news } = listener()
+  news.tell(1, false)
+  news.close()
+  await vi.advanceTimersByTimeAsync(1_000)
+  expect(heard).toEqual([])
+})

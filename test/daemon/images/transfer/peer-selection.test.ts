@@ -1,0 +1,79 @@
+import { expect, test } from 'vitest'
+import { createLeftAlone } from '../../../../daemon/images/transfer/peer-backoff.ts'
+import { createPartners, MAX_PEERS, type Standing } from '../../../../daemon/images/transfer/peer-selection.ts'
+import { millis, type NodeId, seededRandom } from '../../../../protocol/index.ts'
+
+const nodes = (count: number, name = 'peer') => Array.from({ length: count }, (_, at) => `${name} ${at}` as NodeId)
+const SEED = 'seed' as NodeId
+
+/** A download to which everybody opens at once; it has links to all but the seed. */
+function downloading(providers: readonly NodeId[], isNear = (_: NodeId) => true) {
+  const open = new Set<NodeId>()
+  const alone = createLeftAlone()
+  const partners = createPartners({
+    ...{ random: seededRandom(1), alone, isNear, isSeed: peer => peer === SEED },
+    network: { links: () => providers.filter(peer => peer !== SEED) },
+  })
+  const look = (now: number, change: Partial<Standing> = {}): NodeId[] => {
+    const usual = {
+      providers,
+      open,
+      takers: [],
+      connecting: new Set<NodeId>(),
+      missing: 2 ** 30,
+      idle: 0,
+      paced: false,
+    }
+    const called = partners(millis(now), { ...usual, ...change })
+    for (const peer of called) open.add(peer)
+    return called
+  }
+  return { open, look, alone }
+}
+
+test('a seed is called first, then others by and by until they are eight, and who is lost is replaced', () => {
+  const { open, look } = downloading([...nodes(15), SEED])
+  expect(look(0)).toEqual([SEED])
+  expect(look(300)).toHaveLength(2)
+  const [lost] = look(5_000)
+  expect(open.size).toBe(8)
+  open.delete(lost!)
+  expect(look(5_500)).toHaveLength(1)
+})
+
+test('neither a crowd nor who lacks little calls a seed in place of a neighbour', () => {
+  expect(downloading([...nodes(50), SEED]).look(0)).not.toContain(SEED)
+  expect(downloading([...nodes(5), SEED]).look(0, { missing: 2 ** 20 })).not.toContain(SEED)
+})
+
+test('whoever downloads from here is called back, and however many do they leave room for those that it picks', () => {
+  const { open, look } = downloading(nodes(30))
+  const takers = nodes(40, 'taker')
+  for (let now = 0; now < 5_000; now += 100) look(now, { takers })
+  expect(open.size).toBe(MAX_PEERS)
+  expect([...open].filter(peer => !takers.includes(peer))).toHaveLength(3)
+})
+
+test('more are called while nothing comes', () => {
+  const { open, look } = downloading(nodes(30))
+  for (let idle = 0; idle <= 20; idle++) look(500 * idle, { idle })
+  expect(open.size).toBe(MAX_PEERS)
+})
+
+test('across zones all are called at once, but over a link that may be slow two at a time', () => {
+  const far = (peer: NodeId) => peer !== SEED
+  expect(downloading([...nodes(15), SEED], far).look(0)).toHaveLength(16)
+  expect(downloading([...nodes(15), SEED], far).look(0, { paced: true })).toHaveLength(2)
+})
+
+test('a seed that was not reached in time is called again as soon as it may be', () => {
+  const { look, alone } = downloading([...nodes(15), SEED])
+  alone.late(SEED, millis(0))
+  expect([...look(0), ...look(4_000)]).not.toContain(SEED)
+  expect(look(5_500)).toEqual([SEED])
+})
+
+test('who lacks one chunk asks a neighbour first, though that one downloads from here', () => {
+  const takers = nodes(1)
+  expect(downloading([SEED, ...takers]).look(0, { takers, missing: 1 })).toEqual(takers)
+})

@@ -1,0 +1,50 @@
+import type { Pacer } from '../../../../daemon/images/transfer/pacer.ts'
+import { createThrottle, type ThrottleLimits } from '../../../../daemon/images/transfer/throttle.ts'
+import { type Digest, millis } from '../../../../protocol/index.ts'
+import { checksumOf, writeHead } from '../../../../rollout/images/packs/format.ts'
+import { createPurse, HEADROOM, type ImageStore, type VerifiedChunk } from '../../../../rollout/index.ts'
+
+/** A throttle with these limits; every peer is of zone `far`, this node of zone `near`. */
+export const throttled = (limits: () => ThrottleLimits) =>
+  createThrottle({
+    zone: () => 'near',
+    zoneOf: () => 'far',
+    limits,
+    purse: createPurse(),
+    now: () => millis(Date.now()),
+  })
+
+/** Lets everything pass. */
+export const unthrottled = throttled(() => ({ zones: {}, budget: undefined }))
+
+/** For a link that is fast: senders need no leave. */
+export const unpaced: Pacer = {
+  free: true,
+  lane: () => ({ take: async () => 0, came() {}, settled() {} }),
+  heard() {},
+}
+
+/** What a store does with chunks, on these. */
+export const chunksIn = (
+  held: Map<Digest, VerifiedChunk>,
+): Pick<ImageStore, 'has' | 'read' | 'readMany' | 'put' | 'putCold'> => ({
+  has: digest => held.has(digest),
+  read: async digest => held.get(digest)?.bytes,
+  async readMany(chunks, into) {
+    let end = 0
+    return chunks.map(({ digest, length }) => {
+      end += HEADROOM + length
+      const chunk = held.get(digest)
+      if (chunk === undefined) return undefined
+      writeHead(into, end - length - HEADROOM, { digest, length, synced: 0, checksum: checksumOf(chunk.bytes) })
+      into.set(chunk.bytes, end - length)
+      return into.subarray(end - length, end)
+    })
+  },
+  putCold(...chunks) {
+    return this.put(...chunks)
+  },
+  async put(...chunks) {
+    for (const chunk of chunks) held.set(chunk.digest, chunk)
+  },
+})

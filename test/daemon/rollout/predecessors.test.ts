@@ -1,0 +1,28 @@
+import { expect, test } from 'vitest'
+import { placeLeftBy } from '../../../daemon/rollout/predecessors.ts'
+import type { NodeId } from '../../../protocol/index.ts'
+
+const [first, second, third, other] = ['first', 'second', 'third', 'other'] as NodeId[] as [
+  NodeId,
+  NodeId,
+  NodeId,
+  NodeId,
+]
+/** Each was launched by the one before it. */
+const members = (statuses: Readonly<Record<string, string>>) => {
+  const launchedBy: Readonly<Record<string, NodeId>> = { second: first, third: second, other: second }
+  const all = Object.entries(statuses).map(([id, status]) => ({
+    ...{ id, status },
+    replaces: launchedBy[id] === undefined ? null : { node: launchedBy[id] },
+  }))
+  return { all: () => all, find: (id: NodeId) => all.find(each => each.id === id) } as never
+}
+
+test('with a launched host that is written off goes the place that it stood in, and nobody who may yet be there', () => {
+  const gone = { first: 'left', second: 'left', third: 'failed' }
+  expect(placeLeftBy(third, [first], members(gone))).toBe(first)
+  expect(placeLeftBy(third, [first, third], members(gone)), 'it is named itself').toBeUndefined()
+  expect(placeLeftBy(third, [first], members({ ...gone, second: 'failed' })), 'it may be cut off').toBeUndefined()
+  expect(placeLeftBy(third, [first], members({ ...gone, other: 'alive' })), 'another is there').toBeUndefined()
+  expect(placeLeftBy(other, [first], members({ first: 'left', other: 'failed' })), 'nobody knows how').toBeUndefined()
+})

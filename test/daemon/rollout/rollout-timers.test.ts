@@ -1,0 +1,141 @@
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { createUpkeep } from '../../../daemon/rollout/rollout-timers.ts'
+import { millis, type Plan, type Statement, seededRandom } from '../../../protocol/index.ts'
+import { type Action, apply, isRefusal, type LedgerValue } from '../../../rollout/index.ts'
+import { quiet } from '../network/support.ts'
+
+const MINUTE = 60_000
+const HOUR = 60 * MINUTE
+
+beforeEach(() => void vi.useFakeTimers())
+afterEach(() => void vi.useRealTimers())
+
+const body = {
+  ...{ roster: ['a', 'b'], canary: 1, waves: [], windows: [], soak: 10 * MINUTE, analysis: 0 },
+  ...{ deadline: 5 * MINUTE, progressDeadline: 10 * MINUTE },
+} as unknown as Plan
+const plan = { body } as Statement<Plan>
+const rolling = (at: number): LedgerValue =>
+  ({
+    ...{ group: 'web', phase: 'rolling', wave: 1, soakUntil: 0, progressAt: at, successors: null, version: 1 },
+    ...{ permits: [], ok: new Uint8Array(1), failed: new Uint8Array(1), writtenOff: new Uint8Array(1) },
+  }) as unknown as LedgerValue
+/** Written by a host whose clock says `at`. */
+const soaking = (at: number): LedgerValue => ({
+  ...rolling(at),
+  ...{ phase: 'soaking', wave: 0, soakUntil: millis(at + body.soak) },
+})
+
+/** A host whose clock is `ahead` of the real time by so many milliseconds. */
+function host(ahead = 0) {
+  const asked: Action[] = []
+  const upkeep = createUpkeep({
+    groups: {
+      async propose(_group, action) {
+        asked.push(action)
+        return { type: 'no-quorum', reason: 'nobody answers' }
+      },
+    },
+    members: { find: node => (node === 'a' ? ({ name: 'web-1', status: 'alive' } as never) : undefined) },
+    now: () => millis(Date.now() + ahead),
+    random: seededRandom(1),
+    log: quiet,
+  })
+  return { asked, observe: (value: LedgerValue, of = plan) => upkeep.observe(value, of), stop: upkeep.stop }
+}
+
+/** Before `after` milliseconds are over nothing is asked for, and soon after that it is what the ledger takes. */
+async function asksAfter(after: number, { asked, observe, stop }: ReturnType<typeof host>, value: LedgerValue) {
+  observe(value)
+  await vi.advanceTimersByTimeAsync(after - 100)
+  expect(asked).toEqual([])
+  await vi.advanceTimersByTimeAsync(MINUTE)
+  expect(takes(value, asked[0])).toBe(true)
+  stop()
+}
+
+const takes = (value: LedgerValue, action: Action | undefined): boolean =>
+  action !== undefined && !isRefusal(apply(value, action, body))
+
+test('the end of a soak is asked for until there is news of the ledger: there may be no quorum just then', async () => {
+  const { asked, observe, stop } = host()
+  const value = soaking(Date.now())
+  observe(value)
+  await vi.advanceTimersByTimeAsync(body.soak - 100)
+  expect(asked).toEqual([])
+  await vi.advanceTimersByTimeAsync(70_000)
+  expect(asked.length).toBeGreaterThanOrEqual(2)
+  expect(takes(value, asked[0])).toBe(true)
+  observe({ ...value, phase: 'done' })
+  const before = asked.length
+  await vi.advanceTimersByTimeAsync(HOUR)
+  expect(asked.length).toBe(before)
+  stop()
+})
+
+test.each([
+  ['who observes lives two hours ahead', 2 * HOUR, 0],
+  ['who wrote it lives two hours behind', 0, -2 * HOUR],
+  ['who wrote it lives a year ahead', 0, 365 * 24 * HOUR],
+])('a soak lasts as long as the plan says where %s', async (_case, observer, writer) => {
+  const one = host(observer)
+  one.observe(rolling(Date.now() + writer))
+  await asksAfter(body.soak, one, soaking(Date.now() + writer))
+})
+
+test('a host that is started during a soak goes on with it, and does not begin it again', async () => {
+  const { asked, observe, stop } = host()
+  observe(soaking(Date.now() - body.soak + MINUTE))
+  await vi.advanceTimersByTimeAsync(MINUTE - 100)
+  expect(asked).toEqual([])
+  await vi.advanceTimersByTimeAsync(1_000)
+  expect(asked).toHaveLength(1)
+  stop()
+})
+
+test.each([
+  ['who observes lives two hours ahead', 2 * HOUR, 0],
+  ['who wrote it lives two hours behind', 0, -2 * HOUR],
+  ['who wrote it lives two hours ahead', 0, 2 * HOUR],
+])('a rollout has stood still once nothing has moved for its deadlines where %s', async (_case, observer, writer) => {
+  const one = host(observer)
+  one.observe(rolling(Date.now() - MINUTE + writer))
+  await asksAfter(15 * MINUTE, one, rolling(Date.now() + writer))
+})
+
+test('a rollout that has gone on is not paused by who was cut off', async () => {
+  const { asked, observe, stop } = host()
+  observe(rolling(Date.now()))
+  await vi.advanceTimersByTimeAsync(16 * MINUTE)
+  expect(takes(rolling(Date.now() - 2 * MINUTE), asked[0])).toBe(false)
+  stop()
+})
+
+test('who is told the same again and again looks all the same, until there is a quorum', async () => {
+  const { asked, observe, stop } = host()
+  const value = rolling(Date.now())
+  for (let at = 0; at < HOUR; at += 5_000) {
+    observe(value)
+    await vi.advanceTimersByTimeAsync(5_000)
+  }
+  expect(asked.length).toBeGreaterThan(60)
+  stop()
+})
+
+test('no rollout is paused while its window is closed, though its soak was ended late', async () => {
+  vi.setSystemTime(new Date('2026-03-02T16:00:00Z'))
+  const { asked, observe, stop } = host()
+  const windows = [{ cron: '0 9 * * *', duration: 2 * HOUR, zone: 'UTC' }]
+  const inWindow = { ...plan, body: { ...body, windows } } as Statement<Plan>
+  observe(soaking(Date.now() - 7 * HOUR), inWindow)
+  // What had been due at half past nine.
+  const value = rolling(Date.parse('2026-03-02T09:30:00Z'))
+  observe(value, inWindow)
+  await vi.advanceTimersByTimeAsync(2 * HOUR)
+  expect(asked).toEqual([])
+  stop()
+})
+
+test('a fleet that is switched on again finds no rollout standing still because nobody was there', async () => {
+  await asksAfter(15 * MINUTE, host(), rolling(Date.now() - 12 * HOUR))
+})

@@ -1,0 +1,246 @@
+import { beforeEach, describe, expect, test } from 'vitest'
+import { type Awareness, createAwareness } from '../../../membership/detector/awareness.ts'
+import { strangerTimeout, suspicionTimeout } from '../../../membership/detector/suspicion-timeout.ts'
+import { createJudge, type Judge } from '../../../membership/detector/suspicion-timers.ts'
+import type { Overlay } from '../../../membership/overlay/overlay.ts'
+import { lan } from '../../../membership/profiles.ts'
+import type { Member } from '../../../membership/state/members.ts'
+import { createAtlas } from '../../../membership/state/node-index.ts'
+import { millis, type NodeId, type Suspicion } from '../../../protocol/index.ts'
+import { nodeNumber, record, suspicion, T0 } from '../support.ts'
+
+const SIZE = 50
+const SUBJECT = nodeNumber(1)
+const [A, B, C, STRANGER] = [nodeNumber(11), nodeNumber(12), nodeNumber(13), nodeNumber(14)]
+const profile = lan()
+/** How long it takes with so many observers, milliseconds; what falls due within 20 ms is settled at once. */
+const lasts = (observers: number): number => Math.round(suspicionTimeout(profile, SIZE, observers - 1))
+
+let assigned: Set<NodeId>
+let awareness: Awareness
+let judge: Judge
+let member: Member
+/** B as a member. */
+let observer: Member
+beforeEach(() => {
+  assigned = new Set([A, B, C])
+  awareness = createAwareness()
+  const overlay = {
+    size: SIZE,
+    mayObserve: (observer: NodeId) => assigned.has(observer),
+    isLost: () => false,
+    observersOf: () => [...assigned].map(atlas.hold),
+  }
+  const atlas = createAtlas()
+  judge = createJudge(profile, overlay as unknown as Overlay, awareness, atlas, () => undefined)
+  const memberOf = (node: NodeId): Member => ({
+    id: node,
+    slot: atlas.hold(node).slot,
+    entry: {
+      node,
+      record: record(node),
+      vitals: undefined,
+      suspicions: new Map(),
+      dismissals: [],
+      suspected: true,
+      key: { node, record: [1, 0, 1, 0], vitals: null, claims: [] },
+      high: 0,
+      low: 0,
+    },
+    status: 'alive',
+    since: millis(T0),
+    heardAt: millis(T0),
+    rtt: undefined,
+    coordinate: undefined,
+    missing: false,
+    reaped: false,
+    toldAt: 0,
+  })
+  member = memberOf(SUBJECT)
+  observer = memberOf(B)
+})
+
+const doubt = (
+  by: NodeId,
+  after: number,
+  change: Partial<Suspicion> = {},
+  introduced = false,
+  of: Member = member,
+): void => {
+  ;(of.entry.suspicions as Map<NodeId, unknown>).set(by, suspicion(of.id, change))
+  judge.weigh(millis(T0 + after), of, introduced)
+}
+/** When it counts as failed, in milliseconds from the first suspicion. */
+const failsAfter = (): number => Math.round(judge.failsAt(millis(T0), member) - T0)
+
+describe('a suspicion of silence', () => {
+  test('by a lone observer lasts longest, and each confirmation takes it down to the least', () => {
+    const seen: number[] = []
+    for (const [index, observer] of [A, B, C].entries()) {
+      doubt(observer, index)
+      seen.push(failsAfter())
+    }
+    expect(seen).toEqual([lasts(1), lasts(2), lasts(3)])
+    expect(seen[0]).toBeCloseTo(profile.suspicionMaxMult * lasts(3), -1)
+    expect(seen[1]).toBeLessThan(seen[0]!)
+  })
+
+  test('repeated by the same observer confirms nothing', () => {
+    doubt(A, 0)
+    doubt(A, 500)
+    expect(failsAfter()).toBe(lasts(1))
+  })
+
+  test('is settled when its time is over, and no earlier', () => {
+    doubt(A, 0)
+    doubt(B, 0)
+    doubt(C, 0)
+    expect(judge.suspected(member)).toBe(true)
+    expect(judge.settle(millis(T0 + lasts(3) - 100))).toEqual([])
+    expect(judge.settle(millis(T0 + lasts(3)))).toEqual([SUBJECT])
+    expect(judge.settle(millis(T0 + 2 * lasts(3)))).toEqual([])
+  })
+
+  test('is void when a newer record of its subject is there', () => {
+    doubt(A, 0)
+    ;(member.entry as { record: unknown }).record = record(SUBJECT, { seq: 2 })
+    judge.weigh(millis(T0 + 100), member, false)
+    expect(judge.suspected(member)).toBe(false)
+    expect(failsAfter()).toBe(Number.POSITIVE_INFINITY)
+    expect(judge.settle(millis(T0 + 10 * lasts(1)))).toEqual([])
+  })
+
+  test.each([
+    [0, 1],
+    [4, 2],
+    [8, 3],
+  ])('lasts longer where this node is unwell: with a score of %i, %i times', (score, times) => {
+    for (let n = 0; n < score; n += 1) awareness.refuted()
+    doubt(A, 0)
+    expect(failsAfter()).toBeCloseTo(times * lasts(1), -1)
+  })
+
+  test('that is older than our knowledge of the subject is as old as its author says', () => {
+    doubt(A, 5_000, {}, true)
+    expect(failsAfter()).toBe(lasts(1))
+  })
+})
+
+describe('refused evidence', () => {
+  test('needs no more than the time for one refutation, however large the fleet', () => {
+    doubt(A, 0, { evidence: 'refused' })
+    expect(failsAfter()).toBe(profile.refusedGrace)
+  })
+
+  test('that follows on silence counts from when it came', () => {
+    doubt(A, 0)
+    doubt(A, 1_000, { evidence: 'refused' })
+    expect(failsAfter()).toBe(1_000 + profile.refusedGrace)
+  })
+
+  test('by one who does not observe the subject is worth no more than any word of a stranger', () => {
+    doubt(STRANGER, 0, { evidence: 'refused' })
+    expect(judge.suspected(member)).toBe(false)
+    expect(failsAfter()).toBe(Math.round(strangerTimeout(profile, SIZE)))
+    expect(failsAfter()).toBeGreaterThan(lasts(1))
+  })
+})
+
+describe('one more word changes nothing', () => {
+  test('once two observers were refused: one may be revoked, and all that it said with it', () => {
+    doubt(A, 0, { evidence: 'unreachable' })
+    doubt(B, 0, { evidence: 'refused' })
+    expect(judge.settled(millis(T0), member, 'refused')).toBe(false)
+    doubt(A, 100, { evidence: 'refused' })
+    expect(judge.settled(millis(T0), member, 'refused')).toBe(true)
+    expect(judge.settled(millis(T0), member, 'unreachable')).toBe(false)
+  })
+
+  test.each(['silence', 'unreachable'] as const)('of %s once three say it', evidence => {
+    for (const observer of [A, B, C]) {
+      expect(judge.settled(millis(T0), member, evidence)).toBe(false)
+      doubt(observer, 0, { evidence })
+    }
+    expect(judge.settled(millis(T0), member, evidence)).toBe(true)
+  })
+
+  test('but not for what a stranger says, nor when its subject has answered', () => {
+    doubt(STRANGER, 0, { evidence: 'refused' })
+    doubt(A, 0, { evidence: 'refused' })
+    expect(judge.settled(millis(T0), member, 'refused')).toBe(false)
+    doubt(B, 0, { evidence: 'refused' })
+    expect(judge.settled(millis(T0), member, 'refused')).toBe(true)
+    ;(member.entry as { record: unknown }).record = record(SUBJECT, { seq: 2 })
+    judge.weigh(millis(T0 + 100), member, false)
+    expect(judge.settled(millis(T0), member, 'refused')).toBe(false)
+  })
+})
+
+test('a newer word of a member refutes what came before, also together with a new suspicion by the same observer', () => {
+  doubt(A, 0, { evidence: 'refused' })
+  ;(member.entry as { record: unknown }).record = record(SUBJECT, { seq: 2 })
+  doubt(A, 500, { seq: 2 })
+  expect(failsAfter()).toBe(500 + lasts(1))
+})
+
+test('a node that is well again does not go on waiting as long as one that is not', () => {
+  for (let n = 0; n < 8; n += 1) awareness.refuted()
+  for (const observer of [A, B, C]) doubt(observer, 0)
+  for (let n = 0; n < 8; n += 1) awareness.probeAnswered()
+  expect(judge.nextAt()).toBeLessThanOrEqual(T0 + 1_000)
+  judge.settle(millis(T0 + 1_000))
+  expect(failsAfter()).toBe(lasts(3))
+})
+
+test('strangers confirm nothing, and count from the moment that the rings assign them', () => {
+  doubt(A, 0)
+  doubt(STRANGER, 0)
+  expect(failsAfter()).toBe(lasts(1))
+  assigned.add(STRANGER)
+  judge.settle(millis(T0 + 1_500))
+  expect(failsAfter()).toBe(lasts(2))
+})
+
+test('a node that stood still gives every suspect the time back', () => {
+  doubt(A, 0)
+  judge.postpone(millis(T0 + 9_000), 8_000)
+  expect(failsAfter()).toBe(8_000 + lasts(1))
+})
+
+describe('a suspicion that the host is unreachable', () => {
+  const UNREACHABLE = { evidence: 'unreachable' } as const
+
+  test('counts once three observers agree, and lasts the grace from the first of them at least', () => {
+    doubt(A, 0, UNREACHABLE)
+    expect(failsAfter()).toBe(lasts(1))
+    doubt(B, 100, UNREACHABLE)
+    expect(failsAfter()).toBe(lasts(2))
+    doubt(C, 200, UNREACHABLE)
+    expect(failsAfter()).toBe(profile.unreachableGrace)
+  })
+
+  test('counts with the third, when that comes late', () => {
+    doubt(A, 0, UNREACHABLE)
+    doubt(B, 0, UNREACHABLE)
+    doubt(C, 2 * profile.unreachableGrace, UNREACHABLE)
+    expect(failsAfter()).toBe(2 * profile.unreachableGrace)
+  })
+
+  test('needs no more witnesses than there are observers that nobody doubts', () => {
+    doubt(A, 0, {}, false, observer)
+    doubt(A, 0, UNREACHABLE)
+    expect(failsAfter()).toBe(lasts(1))
+    doubt(C, 0, UNREACHABLE)
+    expect(failsAfter()).toBe(profile.unreachableGrace)
+  })
+
+  test('is what a suspicion of silence by the same observer becomes, and its time of silence goes on', () => {
+    doubt(A, 0)
+    doubt(A, 300, UNREACHABLE)
+    expect(failsAfter()).toBe(lasts(1))
+    doubt(B, 300, UNREACHABLE)
+    doubt(C, 300, UNREACHABLE)
+    // Three agree: the grace is from when it was first found unreachable, not from when it fell silent.
+    expect(failsAfter()).toBe(300 + profile.unreachableGrace)
+  })
+})

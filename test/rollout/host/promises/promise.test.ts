@@ -1,0 +1,319 @@
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import type { Health, Millis } from '../../../../protocol/index.ts'
+import {
+  createPromise,
+  PROMISE_TIMES,
+  type PromiseEffect,
+  type PromiseInput,
+  type PromiseMemory,
+  type PromiseRules,
+  promiseMemorySchema,
+} from '../../../../rollout/index.ts'
+
+const MINUTE = 60_000
+const HOUR = 60 * MINUTE
+/** At the beginning of an hour. */
+const BEGIN = 480_000 * HOUR
+const RULES: PromiseRules = { ttl: undefined, repair: { attempts: 3, backoff: 10_000 }, replace: false }
+
+interface Given {
+  readonly rules?: PromiseRules
+  readonly memory?: PromiseMemory | undefined
+  readonly begin?: number
+  /** How long a repair takes, and whether it helps. */
+  readonly repair?: { readonly takes: number; readonly helps: boolean }
+}
+
+/** A promise on a clock of its own: it is woken when it asked for it, and its repairs end. */
+function host({ rules = RULES, memory, begin = BEGIN, repair = { takes: 1_000, helps: false } }: Given = {}) {
+  let now = begin
+  let wakeAt = Number.POSITIVE_INFINITY
+  let ends = Number.POSITIVE_INFINITY
+  let saved = memory
+  const done: ((PromiseEffect | { readonly type: 'ended' }) & { readonly at: number })[] = []
+  const machine = createPromise(rules, now as Millis, memory)
+  const step = (input: PromiseInput): void => {
+    for (const effect of machine.step(now as Millis, input)) {
+      if (effect.type === 'wakeAt') wakeAt = effect.at
+      else if (effect.type === 'save') saved = promiseMemorySchema.parse(machine.memory())
+      else done.push({ ...effect, at: now })
+      if (effect.type === 'repair') ends = now + repair.takes
+      if (effect.type === 'cancel') ends = now
+    }
+  }
+  const seen = (health: Health, reason = health === 'failing' ? 'it answered 503' : ''): void =>
+    step({ type: 'seen', health, reason })
+  step({ type: 'wake' })
+  return {
+    vitals: machine.vitals,
+    done,
+    step,
+    seen,
+    now: () => now,
+    /** What is on the disk. */
+    saved: () => saved,
+    pass(time: number): void {
+      const end = now + time
+      while (Math.min(wakeAt, ends) <= end) {
+        now = Math.max(now, Math.min(wakeAt, ends))
+        if (ends > now) step({ type: 'wake' })
+        else {
+          ends = Number.POSITIVE_INFINITY
+          done.push({ type: 'ended', at: now })
+          step({ type: 'repaired' })
+          if (repair.helps) seen('passing')
+        }
+      }
+      now = end
+    },
+    /** Nothing runs, and nobody looks. */
+    sleep(time: number): void {
+      now += time
+    },
+    /** When something was done, in seconds since the beginning. */
+    when: (type: PromiseEffect['type']) => done.filter(each => each.type === type).map(({ at }) => (at - begin) / 1000),
+  }
+}
+
+test('a broken promise is repaired at once, then ever later, and after its attempts no more', () => {
+  const it = host()
+  it.seen('passing')
+  it.pass(MINUTE)
+  expect(it.vitals()).toMatchObject({ state: 'kept', kept: 1000, reason: '' })
+  it.seen('failing')
+  expect(it.vitals()).toMatchObject({ state: 'repairing', reason: 'it answered 503', brokenAt: BEGIN + MINUTE })
+  it.pass(5_000)
+  expect(it.vitals().state).toBe('broken')
+  it.pass(24 * HOUR)
+  // Each takes a second; 10 s and 20 s lie between, and 40 s are given to the last.
+  expect(it.when('repair')).toEqual([60, 71, 92])
+  expect(it.done.filter(({ type }) => type === 'exhausted')).toMatchObject([
+    { attempts: 3, replace: false, at: BEGIN + 133_000 },
+  ])
+  expect(it.vitals()).toMatchObject({ state: 'broken', kept: 0, repairedAt: BEGIN + 92_000 })
+})
+
+test('a repair that helps is the last, and the outage is over when the promise was kept for a while', () => {
+  const it = host({ repair: { takes: 1_000, helps: true } })
+  it.seen('failing')
+  it.pass(HOUR)
+  expect([it.when('repair'), it.when('mended')]).toEqual([[0], [1 + PROMISE_TIMES.settled / 1000]])
+  // A new outage has all its attempts, at once.
+  it.seen('failing')
+  expect(it.when('repair')).toEqual([0, 3600])
+})
+
+test('a promise that is broken again and again has one outage: its repairs are bounded all the same', () => {
+  const it = host({ repair: { takes: 1_000, helps: true } })
+  for (let round = 0; round < 200; round++) {
+    it.seen('failing')
+    it.pass(2 * MINUTE)
+  }
+  expect([it.when('broken').length, it.when('repair').length, it.when('exhausted').length]).toEqual([1, 3, 1])
+})
+
+test('a repair that restarts the host does so as often as it may, and not for ever', () => {
+  let memory: PromiseMemory | undefined
+  const attempts: number[] = []
+  for (let start = 0; start < 10; start++) {
+    const it = host({ memory, begin: BEGIN + start * 5 * MINUTE, repair: { takes: HOUR, helps: false } })
+    it.seen('failing')
+    it.pass(2 * MINUTE)
+    for (const effect of it.done) if (effect.type === 'repair') attempts.push(effect.attempt)
+    memory = it.saved()
+  }
+  expect(attempts).toEqual([1, 2, 3])
+})
+
+test('when no repair has helped, the slot is replaced once, and not again before the promise was kept', () => {
+  const it = host({ rules: { ...RULES, replace: true } })
+  it.seen('failing')
+  it.pass(HOUR)
+  it.step({ type: 'suspended', reason: 'layer app is being replaced' })
+  it.pass(MINUTE)
+  it.step({ type: 'suspended', reason: null })
+  it.seen('failing')
+  it.pass(24 * HOUR)
+  expect(it.done.filter(({ type }) => type === 'exhausted')).toMatchObject([{ replace: true }])
+  it.seen('passing')
+  it.pass(HOUR)
+  it.seen('failing')
+  it.pass(HOUR)
+  expect(it.when('exhausted')).toHaveLength(2)
+  const bare = host({ rules: { ...RULES, repair: undefined, replace: true } })
+  bare.seen('failing')
+  expect(bare.done).toMatchObject([{ type: 'broken' }, { type: 'exhausted', attempts: 0 }, { type: 'changed' }])
+})
+
+test('while the host is being replaced nothing is repaired, what runs is broken off, and no time counts', () => {
+  const it = host({ repair: { takes: HOUR, helps: false } })
+  it.seen('passing')
+  it.pass(MINUTE)
+  it.seen('failing')
+  it.step({ type: 'suspended', reason: 'layer app is being replaced' })
+  expect(it.when('cancel')).toEqual([60])
+  it.pass(10 * HOUR)
+  expect(it.vitals()).toMatchObject({ state: 'suspended', reason: 'layer app is being replaced', kept: 1000 })
+  expect(it.when('repair')).toEqual([60])
+  it.step({ type: 'suspended', reason: null })
+  // What was seen meanwhile was the program that is gone.
+  expect(it.vitals().state).toBe('unknown')
+  expect(it.when('repair')).toHaveLength(1)
+  it.seen('failing')
+  expect(it.when('repair')).toHaveLength(2)
+})
+
+test('a slot that could not be marked is marked a minute later', () => {
+  const it = host({ rules: { ...RULES, repair: undefined, replace: true } })
+  it.seen('failing')
+  it.step({ type: 'not-replaced' })
+  it.pass(HOUR)
+  expect(it.when('exhausted')).toEqual([0, PROMISE_TIMES.mark / 1_000])
+})
+
+test('a clock that was ahead puts off neither a repair nor a report that is late', () => {
+  const ahead = host({ begin: BEGIN + 24 * HOUR, repair: { takes: 1_000, helps: false } })
+  ahead.seen('failing')
+  ahead.pass(5_000)
+  const it = host({ memory: ahead.saved() })
+  it.seen('failing')
+  it.pass(MINUTE)
+  expect(it.when('repair')).toEqual([10, 31])
+  const rules = { ttl: HOUR, repair: undefined, replace: false }
+  const said = host({ rules, begin: BEGIN + 24 * HOUR })
+  said.step({ type: 'reported', problem: null })
+  const late = host({ rules, memory: said.saved() })
+  late.pass(HOUR)
+  expect(late.vitals().state).toBe('broken')
+})
+
+test('a promise with a ttl is broken when nobody reports in for so long, or somebody says that it is', () => {
+  const rules = { ttl: HOUR, repair: undefined, replace: false }
+  const it = host({ rules })
+  expect(it.vitals().state).toBe('unknown')
+  it.pass(HOUR)
+  expect(it.vitals()).toMatchObject({ state: 'broken', reason: 'nobody has reported in yet', brokenAt: BEGIN + HOUR })
+  it.step({ type: 'reported', problem: null })
+  it.pass(HOUR - 1)
+  expect(it.vitals().state).toBe('kept')
+  it.pass(1)
+  expect(it.vitals()).toMatchObject({
+    state: 'broken',
+    reason: expect.stringMatching(/^nobody has reported in since 20/),
+  })
+  it.step({ type: 'reported', problem: null })
+  it.step({ type: 'reported', problem: 'the disk is full' })
+  expect(it.vitals()).toMatchObject({ state: 'broken', reason: 'the disk is full' })
+
+  // Another start knows what was said last, and gives whoever reports a minute where the time ran out meanwhile.
+  const memory = it.saved()
+  expect(host({ rules, memory, begin: it.now() + MINUTE }).vitals()).toMatchObject({ state: 'broken' })
+  it.step({ type: 'reported', problem: null })
+  const late = host({ rules, memory: it.saved(), begin: it.now() + 5 * HOUR })
+  expect(late.vitals().state).toBe('kept')
+  late.pass(MINUTE)
+  expect(late.vitals().state).toBe('broken')
+})
+
+test('the share is of the last 24 hours; what nobody watched does not count, and 100 % is what was never broken', () => {
+  const it = host({ rules: { ...RULES, repair: undefined } })
+  it.seen('passing')
+  it.pass(9 * HOUR)
+  it.seen('failing')
+  it.pass(1_000)
+  it.seen('passing')
+  it.pass(10 * MINUTE)
+  expect(it.vitals().kept).toBe(999)
+  it.seen('failing')
+  it.pass(HOUR)
+  expect(it.vitals().kept).toBeGreaterThanOrEqual(900)
+  expect(it.vitals().kept).toBeLessThanOrEqual(910)
+  // The host sleeps with a broken promise.
+  it.sleep(8 * HOUR)
+  it.seen('passing')
+  it.pass(10 * MINUTE)
+  expect(it.vitals().kept).toBeGreaterThanOrEqual(900)
+  it.pass(25 * HOUR)
+  expect(it.vitals().kept).toBe(1000)
+})
+
+test('the fleet is told at once that a promise is broken, and of its share every few minutes at most', () => {
+  const it = host({ rules: { ...RULES, repair: undefined } })
+  it.seen('passing')
+  it.pass(HOUR)
+  const before = it.when('changed').length
+  it.seen('failing')
+  // A check that finds new words each time is no news.
+  for (let second = 0; second < 3600; second++) {
+    it.seen('failing', `request ${second} was not answered`)
+    it.pass(1_000)
+  }
+  expect(it.when('changed').length - before).toBeLessThanOrEqual(1 + HOUR / PROMISE_TIMES.share)
+  expect(it.vitals().reason).toBe('it answered 503')
+})
+
+const event = fc.oneof(
+  fc.record({
+    type: fc.constant('seen' as const),
+    health: fc.constantFrom<Health>('passing', 'failing', 'failing', 'unknown'),
+  }),
+  fc.record({ type: fc.constant('suspended' as const), reason: fc.constantFrom('replaced', null, null) }),
+  fc.record({
+    type: fc.constant('pass' as const),
+    time: fc.oneof(fc.integer({ min: 1, max: MINUTE }), fc.integer({ min: 1, max: HOUR })),
+  }),
+  fc.record({ type: fc.constant('crash' as const), away: fc.integer({ min: 1, max: HOUR }) }),
+)
+
+test('whatever happens, crashes too: repairs of an outage are bounded and apart, none runs beside another or while it is suspended', () => {
+  fc.assert(
+    fc.property(fc.array(event, { maxLength: 60 }), fc.integer({ min: 1, max: 20 * MINUTE }), (events, takes) => {
+      const given: Given = { rules: { ...RULES, replace: true }, repair: { takes, helps: false } }
+      let it = host(given)
+      let attempts = 0
+      let replaced = 0
+      let last = Number.NEGATIVE_INFINITY
+      let suspended = false
+      let running = false
+      const judge = (): void => {
+        for (const effect of it.done.splice(0)) {
+          if (effect.type === 'broken') {
+            attempts = 0
+            replaced = 0
+            last = Number.NEGATIVE_INFINITY
+          }
+          if (effect.type === 'exhausted') replaced += 1
+          if (effect.type === 'ended') running = false
+          if (effect.type === 'repair') {
+            expect([suspended, running]).toEqual([false, false])
+            running = true
+            attempts += 1
+            expect(effect.attempt).toBe(attempts)
+            expect(effect.at - last).toBeGreaterThanOrEqual(10_000 * 2 ** Math.max(0, attempts - 2))
+            last = effect.at
+          }
+          expect(attempts).toBeLessThanOrEqual(3)
+          expect(replaced).toBeLessThanOrEqual(1)
+        }
+        const { kept = 0 } = it.vitals()
+        expect(kept).toBeGreaterThanOrEqual(0)
+        expect(kept).toBeLessThanOrEqual(1000)
+      }
+      for (const next of events) {
+        if (next.type === 'pass') it.pass(next.time)
+        else if (next.type === 'seen') it.seen(next.health)
+        else if (next.type === 'suspended') {
+          suspended = next.reason !== null
+          it.step(next)
+        } else {
+          it = host({ ...given, memory: it.saved(), begin: it.now() + next.away })
+          suspended = false
+          running = false
+        }
+        judge()
+      }
+    }),
+    { numRuns: 200 },
+  )
+})

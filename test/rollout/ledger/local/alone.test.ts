@@ -1,0 +1,69 @@
+import { expect, test } from 'vitest'
+import { millis } from '../../../../protocol/index.ts'
+import { invariants } from '../../../../rollout/ledger/index.ts'
+import { createWorld, image, planFor } from '../../replacement/world.ts'
+
+// The replacement machine of a host that goes by its own ledger, with a disk that refuses, a daemon that is killed and flips that fail.
+
+const V1 = image('v1')
+const V2 = image('v2')
+const BAD = image('bad')
+const CALM = { noQuorum: 0, crash: 0, flipFails: 0 }
+const ROUGH = { noQuorum: 0.2, crash: 0.05, flipFails: 0.2 }
+const LOCAL = { coordination: 'local', strategy: 'at-once', maxUnavailable: 1 } as const
+
+const alone = (seed: number) =>
+  createWorld(1, seed, { healthy: one => one !== BAD, faults: CALM, initial: V1, alone: true })
+
+test('it goes by every plan it gets, one permit at a time, and is back in service at the end of each', () => {
+  for (let seed = 1; seed <= 60; seed++) {
+    const world = alone(seed)
+    const [host] = world.hosts
+    for (const [wanted, end] of [
+      [V2, 'done'],
+      [BAD, 'rolled-back'],
+      [V1, 'done'],
+    ] as const) {
+      world.submit(planFor(world, { ...LOCAL, image: wanted }))
+      world.setFaults(ROUGH)
+      world.run(() => false, 20)
+      world.setFaults(CALM)
+      expect(
+        world.run(() => world.value.phase === end && host!.up, 300),
+        `seed ${seed}: ${wanted === BAD ? 'bad' : 'good'} ends ${world.value.phase}: ${world.value.reason}`,
+      ).toBe(true)
+      expect(host!.current).toBe(wanted === BAD ? V2 : wanted)
+    }
+    expect([world.violations, invariants(world.value), world.maxDisrupted]).toEqual([[], [], 1])
+    expect(world.value.denied).toEqual([BAD])
+  }
+})
+
+test('a newer plan takes the place of one that is under way', () => {
+  for (let seed = 1; seed <= 40; seed++) {
+    const world = alone(seed)
+    world.submit(planFor(world, { ...LOCAL, image: V2 }))
+    world.run(() => false, (seed % 20) / 4)
+    world.submit(planFor(world, { ...LOCAL, image: image('v3') }))
+    expect(
+      world.run(() => world.value.phase === 'done', 100),
+      `seed ${seed}`,
+    ).toBe(true)
+    expect([world.hosts[0]!.current, world.violations]).toEqual([image('v3'), []])
+  }
+})
+
+test('it waits for its maintenance window, and does nothing once the time of its plan is over', () => {
+  const world = alone(1)
+  const [host] = world.hosts
+  // 22:13 UTC when it begins.
+  const at = (cron: string) => [{ cron, duration: 300_000, zone: 'UTC' }]
+  world.submit(planFor(world, { ...LOCAL, image: V2, windows: at('30 22 * * *') }))
+  expect(world.run(() => host!.flips > 0, 3_600)).toBe(true)
+  expect(new Date(world.now).toISOString()).toMatch(/T22:3[0-4]/)
+  expect(world.run(() => world.value.phase === 'done', 100)).toBe(true)
+
+  const notAfter = millis(world.now + 60_000)
+  world.submit(planFor(world, { ...LOCAL, image: V1, windows: at('0 23 * * *'), notAfter }))
+  expect(world.run(() => host!.flips > 1, 7_200)).toBe(false)
+})

@@ -1,0 +1,124 @@
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import { type CopiesOrder, type Digest, type NodeId, type Statement, sha256 } from '../../../../protocol/index.ts'
+import {
+  createAssignment,
+  createCopyOrders,
+  type KeeperCandidate,
+  keepersOf,
+  type Place,
+} from '../../../../rollout/index.ts'
+
+const zone = fc.constantFrom('a', 'b', 'c')
+const places: fc.Arbitrary<Place[]> = fc.uniqueArray(
+  fc.record({ id: fc.stringMatching(/^[a-z]{1,6}$/).map(id => id as NodeId), zone }),
+  { minLength: 1, maxLength: 14, selector: ({ id }) => id },
+)
+const count = fc.integer({ min: 1, max: 6 })
+const image = sha256(Buffer.from('image'))
+
+test('as many keep an image as are to, the same ones in whatever order members are known', () => {
+  fc.assert(
+    fc.property(fc.string(), places, count, (name, all, copies) => {
+      const keepers = keepersOf(name, all, copies)
+      expect(new Set(keepers).size).toBe(Math.min(copies, all.length))
+      expect(keepersOf(name, [...all].reverse(), copies)).toEqual(keepers)
+    }),
+  )
+})
+
+test('who comes or goes moves one copy at most', () => {
+  fc.assert(
+    fc.property(fc.string(), places, count, (name, all, copies) => {
+      const keepers = keepersOf(name, all, copies)
+      for (const gone of all) {
+        const rest = keepersOf(
+          name,
+          all.filter(each => each !== gone),
+          copies,
+        )
+        const fresh = rest.filter(each => !keepers.includes(each))
+        expect(fresh.length).toBeLessThanOrEqual(keepers.includes(gone.id) ? 1 : 0)
+        expect(keepers.filter(each => each !== gone.id && !rest.includes(each))).toEqual([])
+      }
+    }),
+    { numRuns: 500 },
+  )
+})
+
+test('copies are in as many zones as there can be, and no zone has two more than another that could have more', () => {
+  fc.assert(
+    fc.property(fc.string(), places, count, (name, all, copies) => {
+      const keepers = keepersOf(name, all, copies)
+      const perZone = new Map(
+        [...new Set(all.map(({ zone }) => zone))].map(zone => {
+          const there = all.filter(each => each.zone === zone)
+          return [zone, { room: there.length, kept: there.filter(({ id }) => keepers.includes(id)).length }]
+        }),
+      )
+      const most = Math.max(...[...perZone.values()].map(({ kept }) => kept))
+      for (const { room, kept } of perZone.values()) if (kept < room) expect(kept).toBeGreaterThanOrEqual(most - 1)
+    }),
+  )
+})
+
+test('names are spread over the members', () => {
+  const nodes = Array.from({ length: 20 }, (_, at) => ({ id: `node-${at}` as NodeId, zone: 'z' }))
+  const load = new Map<NodeId, number>()
+  for (let at = 0; at < 2_000; at++)
+    for (const keeper of keepersOf(`team/app-${at}`, nodes, 3)) load.set(keeper, (load.get(keeper) ?? 0) + 1)
+  // 300 each on average, with a standard deviation of 16.
+  expect(Math.min(...nodes.map(({ id }) => load.get(id) ?? 0))).toBeGreaterThan(200)
+  expect(Math.max(...load.values())).toBeLessThan(400)
+})
+
+test('who has no room is passed over for the next in line, but keeps what it has', () => {
+  const candidates = fc.array(fc.record({ full: fc.boolean(), has: fc.boolean() }), { minLength: 14, maxLength: 14 })
+  fc.assert(
+    fc.property(places, candidates, count, (all, states, copies) => {
+      const members: KeeperCandidate[] = all.map((place, at) => ({
+        ...place,
+        full: states[at]!.full,
+        holds: () => states[at]!.has,
+      }))
+      const able = members.filter(member => !member.full || member.holds(image))
+      const keepers = createAssignment(members)({ image, name: 'shop', copies })
+      expect(keepers).toEqual(keepersOf('shop', able, copies))
+      expect(createAssignment(members)({ image, name: 'shop', copies }, 2).slice(0, copies)).toEqual(keepers)
+    }),
+  )
+})
+
+test('of what was said of an image the newest counts, in whatever order it comes', () => {
+  const order = fc.record({
+    image: fc.constantFrom('x', 'y').map(name => sha256(Buffer.from(name))),
+    copies: fc.nat(5),
+    clock: fc.nat(4),
+  })
+  fc.assert(
+    fc.property(fc.array(order, { maxLength: 12 }), fc.infiniteStream(fc.nat()), (all, shuffle) => {
+      const statements = all.map(
+        ({ clock, ...body }, at) =>
+          ({ id: sha256(Buffer.from(String(at))), clock, body }) as unknown as Statement<CopiesOrder>,
+      )
+      const outcome = (list: typeof statements): [Digest, Digest][] => {
+        const orders = createCopyOrders()
+        for (const each of list) orders.take(each)
+        return orders
+          .all()
+          .map(({ body, id }): [Digest, Digest] => [body.image, id])
+          .sort()
+      }
+      const other = statements
+        .map(each => ({ each, by: shuffle.next().value as number }))
+        .sort((a, b) => a.by - b.by)
+        .map(({ each }) => each)
+      expect(outcome([...other, ...statements])).toEqual(outcome(statements))
+      for (const each of statements) {
+        const orders = createCopyOrders()
+        for (const one of statements) orders.take(one)
+        expect(orders.get(each.body.image)!.clock).toBeGreaterThanOrEqual(each.clock)
+      }
+    }),
+  )
+})
