@@ -1,4 +1,3 @@
 export { type AuditQuestions, createAuditQuestions } from './audit.ts'
-export { exportImage, importImage } from './bundles.ts'
 export { createKeepQuestions, type KeepQuestions } from './drift.ts'
 export { createService } from './service.ts'
