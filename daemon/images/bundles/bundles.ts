@@ -1,15 +1,29 @@
 import { type Imported, type Plan, type Statement, toFleetError } from '../../../protocol/index.ts'
 import { openBundleFile, type StoredImage } from '../../../rollout/index.ts'
-import type { Download } from '../../api/http/index.ts'
-import type { Fleetd } from '../../app/fleetd.ts'
+import type { Images } from '../images.ts'
 import type { BundleContext } from './context.ts'
-import { exportBundle } from './export.ts'
+import { type BundleExport, exportBundle } from './export.ts'
 import { importBundle } from './import.ts'
 
-type Parts = Pick<
-  Fleetd,
-  'store' | 'trust' | 'images' | 'pushes' | 'plans' | 'retention' | 'rollouts' | 'acceptPolicy' | 'spread' | 'labels'
->
+/** The parts of the daemon that exporting and importing a bundle use. */
+export interface BundleDeps extends Pick<BundleContext, 'store' | 'trust' | 'pushes'> {
+  readonly images: BundleContext['images'] & Pick<Images, 'imported'>
+  readonly plans: { newest(): readonly Statement<Plan>[] }
+  readonly retention: Pick<BundleContext, 'during'>
+  readonly rollouts: Pick<BundleContext, 'assertPossible'> & {
+    acceptPlan(plan: Uint8Array, before: boolean): unknown
+    submit(plan: Uint8Array, signal: AbortSignal): Promise<unknown>
+  }
+  acceptPolicy(statement: Uint8Array): Promise<void>
+  /** Stores a document and gossips it to all members. */
+  spread(kind: 'policy' | 'plan', statement: Uint8Array): Promise<void>
+  labels(): { readonly group: string }
+}
+
+/** A bundle ready to be streamed, with a suggested file name. */
+export interface BundleDownload extends Pick<BundleExport, 'size' | 'send'> {
+  readonly name: string
+}
 
 const contextOf = ({
   store,
@@ -21,7 +35,7 @@ const contextOf = ({
   rollouts,
   acceptPolicy,
   spread,
-}: Parts): BundleContext => ({
+}: BundleDeps): BundleContext => ({
   store,
   trust,
   images,
@@ -37,10 +51,10 @@ const contextOf = ({
 
 /** Throws `refused` when the image is not whole here. */
 export async function exportImage(
-  fleetd: Parts,
+  fleetd: BundleDeps,
   image: StoredImage,
   options: { since: StoredImage | undefined; withPlan: boolean },
-): Promise<Download> {
+): Promise<BundleDownload> {
   const { size, send } = await exportBundle(contextOf(fleetd), image, options)
   const { name, version } = image.manifest
   return { name: `${name.replaceAll('/', '_')}-${version}.bundle`, size, send }
@@ -48,7 +62,7 @@ export async function exportImage(
 
 /** Brings in what is in the file, and begins the plans that are for this node's group. */
 export async function importImage(
-  fleetd: Parts,
+  fleetd: BundleDeps,
   path: string,
   options: { signal: AbortSignal; onProgress: (progress: { done: number; total: number }) => void },
 ): Promise<Imported> {
@@ -68,7 +82,7 @@ export async function importImage(
 
 /** A plan of this node's group is put to its ledger, as the operator would have; whether it may begin is for the ledger to say. */
 async function begin(
-  { rollouts, labels, spread }: Parts,
+  { rollouts, labels, spread }: BundleDeps,
   plan: Statement<Plan>,
   signal: AbortSignal,
 ): Promise<Imported['plans'][number]> {

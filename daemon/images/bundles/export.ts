@@ -6,7 +6,7 @@ import { type BundleContext, titleOf } from './context.ts'
 const MOST = { policies: 512, pushes: 64, plans: 16 }
 
 /** A bundle that is ready to be written. */
-export interface Outgoing {
+export interface BundleExport {
   readonly image: StoredImage
   /** All its bytes. */
   readonly size: number
@@ -22,7 +22,7 @@ export async function exportBundle(
   context: BundleContext,
   image: StoredImage,
   { since, withPlan }: { since: StoredImage | undefined; withPlan: boolean },
-): Promise<Outgoing> {
+): Promise<BundleExport> {
   const { store, trust, images, pushes } = context
   const title = titleOf(image)
   const missing = image.index.length - images.heldChunks(image)
