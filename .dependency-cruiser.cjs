@@ -1,7 +1,7 @@
 // The dependency rule of the design: protocol <- membership, rollout <- daemon, and protocol <- cli.
 const arrow = (from, allowed) => ({
   name: `${from}-may-import-only-${allowed.join('-') || 'itself'}`,
-  comment: `${from}/ may import ${allowed.join(', ') || 'nothing of ours'}; see docs/map.md`,
+  comment: `${from}/ may import ${allowed.join(', ') || 'nothing of ours'}; see docs/internals/architecture.md`,
   severity: 'error',
   from: { path: `^${from}/` },
   to: { path: '^(protocol|membership|rollout|daemon|cli|test|bench)/', pathNot: `^(${[from, ...allowed].join('|')})/` },
@@ -16,6 +16,15 @@ const surface = folder => ({
   to: { path: `^${folder}/`, pathNot: `^${folder}/index\\.ts$` },
 })
 
+// Lowest first. Each folder of daemon/ imports only those before it.
+const DAEMON = ['base', 'network', 'cluster', 'images', 'host', 'ledger', 'rollout', 'config', 'api', 'app']
+const daemonOrder = DAEMON.map((folder, at) => ({
+  name: `daemon-${folder}-imports-only-lower-folders`,
+  severity: 'error',
+  from: { path: `^daemon/${folder}/` },
+  to: { path: '^daemon/', pathNot: `^daemon/(${DAEMON.slice(0, at + 1).join('|')})/` },
+}))
+
 module.exports = {
   forbidden: [
     arrow('protocol', []),
@@ -23,6 +32,7 @@ module.exports = {
     arrow('rollout', ['protocol']),
     arrow('daemon', ['protocol', 'membership', 'rollout']),
     arrow('cli', ['protocol']),
+    ...daemonOrder,
     surface('membership'),
     surface('rollout'),
     surface('protocol/tree'),
@@ -32,7 +42,7 @@ module.exports = {
         'protocol/, membership/ and the machines of rollout/ take (now, input) and return effects: no clock, socket or file; what only computes is let in',
       severity: 'error',
       from: {
-        path: '^(protocol|membership|rollout/(audit|keep|ledger|local|replacement|swarm))/',
+        path: '^(protocol|membership|rollout/(audit|host|ledger|replacement|swarm))/',
         // It reads directories, for fleetctl and the daemon alike.
         pathNot: '^protocol/tree/',
       },
@@ -56,7 +66,7 @@ module.exports = {
       name: 'no-circular',
       severity: 'error',
       from: {},
-      to: { circular: true, viaOnly: { dependencyTypesNot: ['type-only'] } },
+      to: { circular: true },
     },
   ],
   options: {

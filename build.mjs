@@ -1,4 +1,4 @@
-// Builds dist/fleetd.js and dist/fleetctl.js: one file each, so that they start fast.
+// Builds dist/fleetd.js and dist/fleetctl.js as bundles, so that they start fast.
 // `--install` first installs the dependencies unless the checkout has those of its lock file.
 import { spawnSync } from 'node:child_process'
 import { chmodSync, copyFileSync, cpSync, existsSync, readFileSync, rmSync } from 'node:fs'
@@ -7,18 +7,15 @@ import { dirname, join, relative, resolve } from 'node:path'
 const FROM_COMMONJS =
   "import{createRequire as __createRequire}from'node:module';const require=__createRequire(import.meta.url);"
 
-/**
- * How the daemon is started. It is mostly idle: a small nursery, a malloc that gives network buffers back to the system, a collection now and
- * then (daemon/base/periodic-gc.ts) in place of V8's own, and no baseline code (see also daemon/app/late-compiling.ts). Each with its figures in docs/decisions/0007.
- */
+/** The daemon's first line tunes Node and malloc for a process that is mostly idle (docs/internals/runtime.md). */
 const DAEMON_LINE =
   '#!/usr/bin/env -S MALLOC_ARENA_MAX=1 MALLOC_MMAP_THRESHOLD_=32768 MALLOC_TRIM_THRESHOLD_=65536 MALLOC_TOP_PAD_=16384 ' +
   'node --max-semi-space-size=2 --optimize-for-size --no-memory-reducer --no-sparkplug --single-threaded-gc'
-// Linux cuts off what is longer and starts the rest without a word (BINPRM_BUF_SIZE; execve(2), since 5.1).
+// Linux silently cuts off a longer line (BINPRM_BUF_SIZE in execve(2), since 5.1).
 if (DAEMON_LINE.length > 254) throw new Error(`the daemon's first line has ${DAEMON_LINE.length} characters`)
 
 /**
- * What few daemons need stays outside their bundle: the source, and the file beside the daemon that it becomes.
+ * Modules that few daemons need are bundled separately. Maps each source to its file beside the daemon.
  * @type {Record<string, string>}
  */
 const APART = {
@@ -28,7 +25,7 @@ const APART = {
 
 if (import.meta.filename === process.argv[1]) {
   if (process.argv.includes('--install') && !isInstalled('.')) {
-    // What builds is a dev dependency, which npm leaves out where NODE_ENV is production.
+    // The build tools are dev dependencies, which npm omits when NODE_ENV is production.
     const { status } = spawnSync('npm', ['ci', '--include=dev', '--no-audit', '--no-fund'], { stdio: 'inherit' })
     if (status !== 0) process.exit(status ?? 1)
   }
@@ -40,7 +37,7 @@ if (import.meta.filename === process.argv[1]) {
 }
 
 /**
- * Whether npm has installed every package of a checkout's lock file, in its version. Optional ones, which are for other systems, may be absent.
+ * Whether npm has installed the locked version of every package. Optional ones, for other systems, may be absent.
  * @param {string} checkout
  */
 export function isInstalled(checkout) {
@@ -54,8 +51,8 @@ export function isInstalled(checkout) {
 }
 
 /**
- * Bundles the daemon, and beside it what it loads when needed. `instead` replaces modules: paths of this project as imported, with what is bundled in their place. Tests make
- * misbehaving daemons so.
+ * Bundles the daemon, and the modules that it loads on demand. `instead` maps source paths to replacements, which tests
+ * use to build misbehaving daemons.
  * @param {string} outfile
  * @param {Record<string, string>} [instead]
  * @param {string} [version] instead of package.json's
@@ -72,7 +69,7 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
     banner: { js: `${DAEMON_LINE}\n${FROM_COMMONJS}` },
     plugins: [
       {
-        // zod's messages in every language but English are a tenth of the whole, and never shown.
+        // zod's messages in other languages are a tenth of the bundle, and are never shown.
         name: 'only-english',
         setup({ onResolve }) {
           onResolve({ filter: /\/locales\/index\.js$/ }, ({ resolveDir, importer }) =>
@@ -105,7 +102,7 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
 }
 
 /**
- * An image of fleetd for layers with driver `agent`: the daemon, what it loads, and the native module that stays outside the bundle.
+ * Builds an image of fleetd for the `agent` driver: the daemon, its separate modules, the page and the native module.
  * @param {string} directory
  * @param {{ version?: string, instead?: Record<string, string> }} [options]
  */
@@ -122,7 +119,7 @@ export async function bundleAgent(directory, { version, instead } = {}) {
 }
 
 /**
- * A package and all that it needs to run.
+ * The names of a package and of all its runtime dependencies.
  * @param {string} name
  * @param {Set<string>} [found]
  */
@@ -141,8 +138,7 @@ function copyLauncher(outdir) {
 }
 
 /**
- * Bundles fleetctl, split in two by its one dynamic import: what asks the daemon, and what signs (cli/signing), whose schemas
- * take longer to parse than the rest takes to run. In one file, `fleetctl members` takes 30 ms more (docs/decisions/0008).
+ * Bundles fleetctl, split at its dynamic imports so that quick commands do not load schemas and archive formats.
  * @param {string} outdir
  */
 async function bundleControl(outdir) {
@@ -155,7 +151,7 @@ async function bundleControl(outdir) {
     splitting: true,
     chunkNames: 'fleetctl-[hash]',
     minifyIdentifiers: true,
-    // commander loads it for commands that are programs of their own; fleetctl has none, and it costs 5 ms.
+    // commander imports it for external subcommands. fleetctl has none, and loading it costs 5 ms.
     alias: { 'node:child_process': './cli/no-child-process.ts' },
     banner: { js: `#!/usr/bin/env node\n${FROM_COMMONJS}` },
   })
@@ -163,7 +159,7 @@ async function bundleControl(outdir) {
 }
 
 /**
- * Bundles the web page: a script, a style sheet and the two files that need no building. The daemon reads them when a browser asks.
+ * Bundles the web page's script and style sheet, and copies its two static files.
  * @param {string} outdir
  */
 export async function bundlePage(outdir) {
@@ -194,7 +190,7 @@ function common(version = JSON.parse(readFileSync('package.json', 'utf8')).versi
     bundle: true,
     platform: 'node',
     target: 'node20.19',
-    // What functions are called stays, for whoever reads a stack in a log. esbuild's keepNames says it again wherever a function is made, which costs 2 MB and a tenth of the start.
+    // Function names are not minified, so stack traces stay readable. esbuild's keepNames would cost 2 MB of memory.
     minifyWhitespace: true,
     minifySyntax: true,
     legalComments: 'none',

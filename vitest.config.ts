@@ -1,26 +1,26 @@
 import { defineConfig } from 'vitest/config'
 
-/** Machines, codecs and simulations: nothing there waits for a process, a socket or a clock, so two files may run at once. */
-const PURE = ['protocol', 'membership', 'rollout', 'sim', 'fuzz'].map(folder => `test/${folder}/**/*.test.ts`)
+const testsIn = (...folders: string[]): string[] => folders.map(folder => `test/${folder}/**/*.test.ts`)
 
-const limits = { testTimeout: 30_000, hookTimeout: 60_000, pool: 'forks' } as const
+/** State machines, codecs and simulations. They wait for no process, socket or clock. */
+const PURE = testsIn('protocol', 'membership', 'rollout', 'sim', 'fuzz')
+/** Fleets of real daemons. */
+const PROCESS = testsIn('process', 'netns', 'compat')
+
+/** Projects run one after the other, so that a busy simulation never starves a test that has timeouts. */
+const project = (name: string, groupOrder: number, maxWorkers: number, include: string[], exclude: string[] = []) => ({
+  test: { name, include, exclude, maxWorkers, sequence: { groupOrder }, testTimeout: 30_000, hookTimeout: 60_000 },
+})
 
 export default defineConfig({
   test: {
-    projects: [
-      { test: { ...limits, name: 'pure', include: PURE, maxWorkers: 2, sequence: { groupOrder: 0 } } },
-      {
-        test: {
-          ...limits,
-          name: 'real',
-          // What takes its time is no part of `npm test`: `npm run test:rollout` names it.
-          include: [process.env.LONG_TESTS === undefined ? 'test/**/*.test.ts' : 'test/**/*.long.ts'],
-          exclude: PURE,
-          // They share two cores with the processes that they start; one after another, so that none starves another.
-          maxWorkers: 1,
-          sequence: { groupOrder: 1 },
-        },
-      },
-    ],
+    projects:
+      process.env.LONG_TESTS === undefined
+        ? [
+            project('pure', 0, 2, PURE),
+            project('unit', 1, 2, ['test/**/*.test.ts'], [...PURE, ...PROCESS]),
+            project('process', 2, 2, PROCESS),
+          ]
+        : [project('long', 0, 1, ['test/**/*.long.ts'])],
   },
 })

@@ -1,4 +1,5 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
+import { availableParallelism, cpus } from 'node:os'
 import { join } from 'node:path'
 import Table from 'cli-table3'
 
@@ -22,9 +23,10 @@ export function report(name: string, figures: readonly Figure[]): void {
     ])
   }
   process.stdout.write(`${table.toString()}\n`)
+  const hardware = `${availableParallelism()} cores of ${cpus()[0]?.model ?? 'an unknown processor'}`
   const dir = join(import.meta.dirname, 'results')
   mkdirSync(dir, { recursive: true })
-  writeFileSync(join(dir, `${name}.json`), `${JSON.stringify({ node: process.version, figures }, null, 2)}\n`)
+  writeFileSync(join(dir, `${name}.json`), `${JSON.stringify({ node: process.version, hardware, figures }, null, 2)}\n`)
 }
 
 /** Of at least one. */

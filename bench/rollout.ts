@@ -13,7 +13,7 @@ import { rollByFleetd } from './rollout/fleet.ts'
 import { figuresOf, type Setting } from './rollout/setting.ts'
 import { simulate } from './rollout/simulated.ts'
 
-/** Of the time to the bound: issue "Rollouts". */
+/** The aim: the rollout's time as a multiple of the bound. */
 const TARGET = 1.2
 
 const { values } = parseArgs({

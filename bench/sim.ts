@@ -8,18 +8,7 @@ import { parseArgs } from 'node:util'
 import Table from 'cli-table3'
 import { build } from 'esbuild'
 import { EXPERIMENTS, type Measured } from './sim/experiments.ts'
-import { plot } from './sim/plot.ts'
-
-export interface Run {
-  readonly experiment: string
-  readonly nodes: number
-  readonly figures: readonly Measured[]
-  readonly seconds: number
-  readonly cpuSeconds: number
-  readonly peakBytes: number
-  readonly processor: string
-  readonly node: string
-}
+import { plot, type Run } from './sim/plot.ts'
 
 interface Missing {
   readonly experiment: string

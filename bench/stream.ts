@@ -18,7 +18,7 @@ const { values } = parseArgs({
   options: { mib: { type: 'string', default: '1024' }, rounds: { type: 'string', default: '5' } },
 })
 const SIZE = Number(values.mib) * 2 ** 20
-/** What is reached of the limit at least: issue "Images: a swarm close to the physical limit". */
+/** The aim: fleetd's rate as a share of the limit. */
 const TARGET = 0.5
 
 interface Transfer {

@@ -1,13 +1,15 @@
 import { createProgram, TREE } from '../cli/program.ts'
 import type { Spec } from '../cli/spec.ts'
 
-/** One command of fleetctl with its whole name. */
+/** A fleetctl command with its full name. */
 export interface Documented extends Spec {
   /** `image build <path>`. */
   readonly whole: string
 }
 
-/** Every command of fleetctl, under the headings of the man page and of docs/reference.md. Made of what --help is made of. */
+/**
+ * Every fleetctl command, under the headings of the man page and the reference. It comes from the same data as --help.
+ */
 export function commands(): { readonly heading: string; readonly commands: readonly Documented[] }[] {
   return [
     { heading: 'The fleet', commands: TREE.commands.map(spec => ({ ...spec, whole: spec.usage })) },
@@ -18,6 +20,6 @@ export function commands(): { readonly heading: string; readonly commands: reado
   ]
 }
 
-/** What every command of fleetctl takes. */
+/** The flags that every fleetctl command takes. */
 export const globalFlags = (): { flags: string; help: string }[] =>
   createProgram('', [], async () => undefined).options.map(({ flags, description }) => ({ flags, help: description }))

@@ -19,23 +19,21 @@ import { ARCHITECTURES, type Architecture, writeNative } from './native.ts'
 import { assertBuilt, MANIFEST, OUT, ROOT, run, sourceDate } from './project.ts'
 import { sbom } from './sbom.ts'
 
-/*
- * Makes the Debian package of what is built in dist/: npm run package:deb. It needs dpkg-deb and no root, and the same commit gives the same
- * bytes. --architecture makes it for another one, as all that differs is one file.
- */
+// Builds the Debian package from dist/. It needs dpkg-deb and no root, and the same commit gives the same bytes.
+// --architecture builds for another architecture, where only the native module differs.
 
 interface Deb {
   /** As package.json writes it. */
   readonly version: string
   readonly architecture: Architecture
-  /** The folder that it is written to. */
+  /** The output directory. */
   readonly out: string
 }
 
-/** Writes the package and gives its path. Throws when dist/ is missing or dpkg-deb is not there. */
+/** Writes the package and returns its path. Throws if dist/ or dpkg-deb is missing. */
 export async function makeDeb({ version, architecture, out }: Deb): Promise<string> {
   assertBuilt()
-  // Whatever the mask of whoever makes it: the package's files are for everybody.
+  // The package's files must be world-readable, whatever the builder's umask is.
   const mask = process.umask(0o022)
   const tree = mkdtempSync(join(tmpdir(), 'fleetd-deb-'))
   chmodSync(tree, 0o755)
@@ -62,7 +60,7 @@ async function fill(tree: string, architecture: Architecture): Promise<void> {
   }
   const library = join(tree, 'usr/lib/fleetd')
   cpSync(resolve(ROOT, 'dist'), library, { recursive: true })
-  // They are modules of ECMAScript, which node learns from the package.json beside them.
+  // Node learns from the package.json beside the bundles that they are ES modules.
   put('usr/lib/fleetd/package.json', `${JSON.stringify({ type: 'module' })}\n`)
   await writeNative(library, architecture)
   mkdirSync(join(tree, 'usr/bin'), { recursive: true })
@@ -105,7 +103,7 @@ function control(tree: string, version: string, architecture: Architecture): voi
 
 const source = (name: string): string => resolve(ROOT, 'packaging/debian', name)
 
-/** This machine's, in Debian's words. */
+/** This machine's architecture, as Debian names it. */
 export function ownArchitecture(): Architecture {
   const name = ({ x64: 'amd64', arm64: 'arm64', arm: 'armhf' } as Record<string, Architecture>)[arch()]
   if (name === undefined)

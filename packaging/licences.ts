@@ -3,12 +3,10 @@ import { resolve } from 'node:path'
 import satisfies from 'spdx-satisfies'
 import { ROOT } from './project.ts'
 
-/*
- * What fleetd is made of, under which licences: `tsx packaging/licences.ts` is a part of the lint and fails on a licence that is not named
- * here. Run with --texts it prints the licences of all that is in the packages, which their terms want to be passed on.
- */
+// Part of the lint: fails if a dependency has a licence that is not listed here. With --texts it prints the licence
+// texts that the packages must include.
 
-/** What may be a part of the programs: the terms ask for no more than that their text is passed on. */
+/** Licences allowed in shipped code. They require only that their text is included. */
 const SHIPPED = [
   '0BSD',
   'Apache-2.0',
@@ -20,16 +18,16 @@ const SHIPPED = [
   'MIT',
   'Unlicense',
 ]
-/** What may also build and test them: their terms are about passing on or changing, and neither is done. */
+/** Licences allowed for build and test tools too, which are neither shipped nor modified. */
 const USED = [...SHIPPED, 'CC-BY-3.0', 'CC-BY-4.0', 'MPL-2.0']
 
 export interface Part {
-  /** Where it lies, as `node_modules/zod`. */
+  /** Its path, such as `node_modules/zod`. */
   readonly path: string
   readonly version: string
   /** An SPDX expression; undefined where it names none. */
   readonly licence: string | undefined
-  /** Only builds or tests. */
+  /** Used only to build or test. */
   readonly dev: boolean
 }
 
@@ -43,7 +41,7 @@ export function parts(): Part[] {
     .map(([path, { version, license, dev }]) => ({ path, version, licence: license, dev: dev === true }))
 }
 
-/** One sentence for each part whose licence was not agreed to. */
+/** One message for each dependency whose licence is not allowed. */
 export function objections(of: readonly Part[]): string[] {
   return of.flatMap(({ path, version, licence, dev }) => {
     const name = `${path.replace(/^.*node_modules\//, '')} ${version}`
@@ -63,7 +61,10 @@ function isAllowed(licence: string, allowed: readonly string[]): boolean {
   }
 }
 
-/** The licence texts of all that is in the packages. The same text of many holders stands once for each: it names them. */
+/**
+ * The licence texts of all shipped dependencies. A text is repeated for each package, since it names the copyright
+ * holder.
+ */
 export function texts(): string {
   return parts()
     .filter(({ dev, path }) => !dev && existsSync(resolve(ROOT, path)))

@@ -4,9 +4,7 @@ import { OPTIONS } from '../daemon/config/options.ts'
 import { commands, globalFlags } from './commands.ts'
 import { MANIFEST, sourceDate } from './project.ts'
 
-/*
- * The man pages, from the same tables as --help. In the macros of man(7), which groff and mandoc both know.
- */
+// Generates the man pages from the same data as --help, in the man(7) macros that both groff and mandoc know.
 
 interface Flag {
   readonly flags: string
@@ -102,7 +100,7 @@ const listOf = (flags: readonly Flag[]): string[] =>
 
 const verbatim = (block: string): string => `.nf\n${block.split('\n').map(text).join('\n')}\n.fi`
 
-/** Text as it is: a backslash, and a dot or quote at the beginning of a line, are orders to roff; a bare hyphen may become another sign. */
+/** Escapes what roff would interpret: backslashes, hyphens, and a dot or quote at the start of a line. */
 const text = (plain: string): string =>
   plain
     .replaceAll('\\', '\\e')

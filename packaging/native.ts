@@ -3,10 +3,12 @@ import { join, resolve } from 'node:path'
 import { build } from 'esbuild'
 import { ROOT } from './project.ts'
 
-/** What the daemon's bundle leaves out, because it finds its native part beside its own package.json (build.mjs). */
+/**
+ * The package that stays outside the daemon's bundle, because it looks for its native module beside its package.json.
+ */
 const OUTSIDE = 'classic-level'
 
-/** Debian's architectures, and where the native part lies for each. */
+/** Debian's architectures, and the prebuilt native module of each. */
 export const ARCHITECTURES = {
   amd64: 'linux-x64/classic-level.node',
   arm64: 'linux-arm64/classic-level.armv8.node',
@@ -17,10 +19,12 @@ export type Architecture = keyof typeof ARCHITECTURES
 const folder = resolve(ROOT, 'node_modules', OUTSIDE)
 const { version } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8')) as { version: string }
 
-/** The one package that an installed fleetd depends on, in the version that it was tested with. */
+/** The only dependency of an installed fleetd, pinned to the version that was tested. */
 export const outside: Readonly<Record<string, string>> = { [OUTSIDE]: version }
 
-/** Writes that package into `target`/node_modules for one architecture: its script and what that needs in one file, and its native part. */
+/**
+ * Writes that package into `target`/node_modules: its JavaScript as one bundle, and one architecture's native module.
+ */
 export async function writeNative(target: string, architecture: Architecture): Promise<void> {
   const into = join(target, 'node_modules', OUTSIDE)
   mkdirSync(into, { recursive: true })

@@ -7,12 +7,9 @@ import { outside } from './native.ts'
 import { assertBuilt, MANIFEST, OUT, ROOT, run } from './project.ts'
 import { sbom } from './sbom.ts'
 
-/*
- * Makes the npm package of what is built in dist/: npm run package:npm. Nearly all that fleetd needs is in its bundles, so whoever installs
- * it gets one dependency and its handful, and not the forty that it is built of.
- */
+// Builds the npm package from dist/. Nearly everything is in the bundles, so the package has a single dependency.
 
-/** Writes the tarball into `out` and gives its path. Throws when dist/ is missing. */
+/** Writes the tarball into `out` and returns its path. Throws if dist/ is missing. */
 export function makeNpm(out: string): string {
   assertBuilt()
   const tree = mkdtempSync(join(tmpdir(), 'fleetd-npm-'))

@@ -2,10 +2,10 @@ import { execFileSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 
-/** The checkout that packages are made of. */
+/** The root of the checkout. */
 export const ROOT = resolve(import.meta.dirname, '..')
 
-/** Where packages are written unless a script is told otherwise. */
+/** The default output directory for packages. */
 export const OUT = resolve(ROOT, 'packages')
 
 interface Manifest {
@@ -20,7 +20,7 @@ interface Manifest {
 
 export const MANIFEST = JSON.parse(readFileSync(resolve(ROOT, 'package.json'), 'utf8')) as Manifest
 
-/** Runs a program in the checkout and gives what it printed. Throws when it fails; what it said of that is on stderr. */
+/** Runs a program in the checkout and returns its output. Throws if it fails; its errors go to stderr. */
 export function run(program: string, args: readonly string[], env: NodeJS.ProcessEnv = {}): string {
   return execFileSync(program, args, {
     cwd: ROOT,

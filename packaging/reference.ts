@@ -10,9 +10,7 @@ import { ROUTES, type Route } from '../protocol/index.ts'
 import { commands, globalFlags } from './commands.ts'
 import { ROOT } from './project.ts'
 
-/*
- * docs/reference.md, made from the tables that the programs themselves are made of: npm run reference writes it, and the lint says when it is old.
- */
+// Writes docs/reference.md from the tables that the programs are built from. With --check it fails if the page is out of date.
 
 export const FILE = resolve(ROOT, 'docs/reference.md')
 
@@ -21,7 +19,7 @@ export function reference(): string {
   return [
     '# Reference',
     '',
-    'Made from the code by `npm run reference`. Examples are in the other documents.',
+    'Generated from the code by `npm run docs`. Examples are in the other documents.',
     '',
     '## fleetd',
     '',
@@ -36,9 +34,9 @@ export function reference(): string {
       ),
     ]),
     '',
-    '## What only the file has',
+    '## Settings that only the file has',
     '',
-    'Lengths of time are texts such as `500ms`, `10s`, `5m`, `4h`, `30d`.',
+    'Durations are written like `500ms`, `10s`, `5m`, `4h`, `30d`.',
     '',
     ...layers(),
     '',
@@ -90,8 +88,8 @@ export function reference(): string {
     '',
     '## The local API',
     '',
-    'HTTP and JSON on the socket of `--api`. `GET /v1/openapi.json` describes what goes in and comes out; errors are problem documents (RFC 9457). A stream is one of',
-    'Server-Sent Events. Beside these there are `/healthz`, `/readyz` and `/metrics` ([metrics.md](metrics.md)).',
+    'HTTP and JSON on the socket of `--api`. `GET /v1/openapi.json` describes requests and responses; errors are problem documents (RFC 9457). Streams use',
+    'Server-Sent Events. There are also `/healthz`, `/readyz` and `/metrics` ([metrics.md](metrics.md)).',
     '',
     ...table(
       ['route', 'what', ''],
@@ -105,7 +103,7 @@ export function reference(): string {
   ].join('\n')
 }
 
-/** What every driver takes, and then what each takes besides. */
+/** The settings that all drivers share, and then each driver's own. */
 function layers(): string[] {
   const drivers = (z.toJSONSchema(layerSchema, { io: 'input', unrepresentable: 'any' }) as Node).oneOf ?? []
   const [first, ...others] = drivers
@@ -137,7 +135,7 @@ function layers(): string[] {
 }
 
 const CHECK = { name: 'it', tcp: '127.0.0.1:1' }
-/** What is set where one sets no more than has to be: the defaults, as they are after parsing. */
+/** The smallest valid settings, parsed, which shows the defaults. */
 const LEAST = {
   layers: Object.fromEntries(
     [
@@ -167,7 +165,7 @@ interface Node {
   readonly anyOf?: readonly Node[]
 }
 
-/** What the keys of layers, services and promises mean. A list's keys stand behind `[]`; what means something else in one place has its whole name. */
+/** The meaning of each setting. `[]` marks a list's keys. A key that means something else in one place has its full path. */
 const MEANINGS: Readonly<Record<string, string>> = {
   driver: 'how the layer is replaced',
   command: 'a list of the program and its arguments, or a command line for /bin/sh; run in the slot',
@@ -181,53 +179,55 @@ const MEANINGS: Readonly<Record<string, string>> = {
   'tls.ca': 'for an https URL: a PEM file with the CAs to trust',
   'tls.serverName': 'the name to send, and to expect in the certificate',
   'tls.skipVerify': 'accept any certificate',
-  env: "added to the daemon's own environment",
-  'hooks.ready': 'shell, in the current slot: exit 0 yes, 75 busy, ask again later; otherwise no',
-  'hooks.drain': 'shell, in the current slot, before the program is stopped',
-  'hooks.undrain': 'shell, in the current slot: back in service after all; without it what runs is started afresh',
+  env: 'environment variables for the program, its hooks and its checks',
+  'hooks.ready':
+    'shell command, run in the current slot before a permit is requested. Exit 0: go on; 75: busy, ask later; else it failed',
+  'hooks.drain': 'shell command, run in the current slot before the program is stopped',
+  'hooks.undrain': 'shell command that puts a drained program back in service; without it the program is restarted',
   'hooks.timeout': 'how long each hook may take',
-  'checks[].name': 'its name in health and log',
-  'checks[].http': 'URL: passes on a 2xx or 3xx answer',
+  'checks[].name': 'its name in health reports and logs (default: its kind)',
+  'checks[].http': 'URL; passes on a 2xx or 3xx response',
   'checks[].tcp': 'HOST:PORT: passes when a connection is accepted',
-  'checks[].exec': 'shell, in the slot: passes on exit 0',
-  'checks[].interval': 'from the end of one look to the beginning of the next',
-  'checks[].timeout': 'how long one look may take',
-  'checks[].failures': 'so many failures in a row make it failing',
-  'checks[].successes': 'so many successes in a row make it passing again',
-  keep: 'slots besides the current one that stay for going back',
+  'checks[].exec': 'shell command, run in the slot; passes on exit 0',
+  'checks[].interval': 'from the end of one check to the start of the next',
+  'checks[].timeout': 'how long one check may take',
+  'checks[].failures': 'consecutive failures after which it is failing',
+  'checks[].successes': 'consecutive successes after which it is passing',
+  keep: 'how many earlier slots are kept for rollbacks',
   'drift.every': 'how often the slot is compared with its image',
   'drift.ignore': 'paths in the slot that the program may write to',
-  maxAge: 'after so long the slot is replaced by its image afresh',
-  program: 'fleetd within the slot',
-  patience: "how long a new fleetd has to prove itself before the launcher goes back, on top of the plan's `deadline`",
-  prepare: 'shell, in the new slot while the host is still in service',
-  switch: 'shell, in the slot that is to be current, under a permit and drained; may be run again',
-  undo: 'the same on the way back; without it `switch` goes back too',
-  health: 'shell, in the current slot, every second: passes on exit 0',
-  launch: 'shell, in the slot with the new image: makes the host FLEET_HOST from it, once however often it is run',
-  terminate: 'shell: ends the host FLEET_HOST for good, this one or one that was launched; may be run again',
-  image: 'digest of the image that this host was made from, where no other host launched it',
+  maxAge: 'the slot is reinstalled from its image after this long',
+  program: 'the path of fleetd in the slot',
+  patience: "how long after the plan's `deadline` the launcher waits before it goes back to the old fleetd",
+  prepare: 'shell command, run in the new slot while the host is still in service',
+  switch: 'shell command that activates the new slot, run under a permit after the drain; may be repeated',
+  undo: 'the same for a rollback (default: `switch`)',
+  health: 'shell command, run in the current slot every second; passes on exit 0',
+  launch: 'shell command that creates the host FLEET_HOST from the new slot; must be idempotent',
+  terminate: 'shell command that destroys the host FLEET_HOST; must be idempotent',
+  image: 'digest of the image that this host was created from, unless another host launched it',
   unit: 'the systemd unit that runs the program in the slot',
-  scope: 'of which manager the unit is',
-  link: 'leads to the current slot; `current` in DATA_DIR/layers/NAME when it is left out',
+  scope: 'the systemd manager that has the unit',
+  link: 'a symbolic link to the current slot (default: DATA_DIR/layers/NAME/current)',
   timeout: 'how long systemd may take to start or stop it',
   stopTimeout: 'how long the program has after SIGTERM before SIGKILL',
-  port: 'where it is offered',
-  protocol: 'how it is spoken to',
-  layer: 'it is as well as this layer; leave it out for what no layer runs',
-  weight: 'its share of the callers, beside other instances',
-  'promises.NAME.http': 'URL: kept on a 2xx or 3xx answer',
+  port: 'the port that it listens on',
+  protocol: 'its transport protocol',
+  layer: 'the layer whose health it inherits',
+  weight: "this instance's share of the callers",
+  'promises.NAME.http': 'URL; kept on a 2xx or 3xx response',
   'promises.NAME.tcp': 'HOST:PORT: kept when a connection is accepted',
-  'promises.NAME.exec': 'shell: kept on exit 0',
-  'promises.NAME.ttl': 'somebody has to report in within this time: `fleetctl report NAME`',
-  'promises.NAME.interval': 'from the end of one look to the beginning of the next',
-  'promises.NAME.timeout': 'how long one look may take',
-  'promises.NAME.failures': 'so many failures in a row break it',
-  'promises.NAME.successes': 'so many successes in a row keep it again',
+  'promises.NAME.exec': 'shell command; kept on exit 0',
+  'promises.NAME.ttl': 'kept while `fleetctl report NAME` is run at least this often',
+  'promises.NAME.interval': 'from the end of one check to the start of the next',
+  'promises.NAME.timeout': 'how long one check may take',
+  'promises.NAME.failures': 'consecutive failures after which it is broken',
+  'promises.NAME.successes': 'consecutive successes after which it is kept again',
   'promises.NAME.layer': 'the layer whose program keeps it',
-  'promises.NAME.repair': 'shell, tried when it is broken; `timeout` 60s, `attempts` 3 and `backoff` 10s unless set',
-  'promises.NAME.replace': "whether the layer's slot is put in place afresh when no repair has helped",
-  drain: "how long nobody has been sent to it before its layer's program is stopped",
+  'promises.NAME.repair':
+    'shell command, run when it is broken; by default `timeout` 60s, `attempts` 3 and `backoff` 10s',
+  'promises.NAME.replace': "reinstall the layer's slot if no repair helps",
+  drain: 'how long it is out of discovery before its program is stopped',
 }
 
 /** The keys of an object as a table, deeper ones by their path. */
@@ -245,18 +245,13 @@ function keysOf(prefix: string, schema: unknown, least: unknown): string[] {
       return walk(`${path}[]`, node.items, false, (set as unknown[] | undefined)?.[0])
     const meaning = MEANINGS[`${prefix}.${path}`] ?? MEANINGS[path]
     if (meaning === undefined) throw new Error(`packaging/reference.ts has no meaning for ${prefix}.${path}`)
-    rows.push([
-      code(`${prefix}.${path}`),
-      kindOf(node),
-      required ? 'none: it has to be there' : defaultOf(node, set),
-      meaning,
-    ])
+    rows.push([code(`${prefix}.${path}`), kindOf(node), required ? 'required' : defaultOf(node, set), meaning])
   }
   walk('', schema as Node, false, least)
   return table(['key', 'value', 'default', 'meaning'], rows)
 }
 
-/** What each value of a record looks like. */
+/** The schema of a record's values. */
 const memberOf = (schema: unknown): unknown => (schema as Node).additionalProperties
 
 function kindOf({ type, const: only, enum: values, minimum, maximum, items, anyOf }: Node): string {
@@ -267,17 +262,17 @@ function kindOf({ type, const: only, enum: values, minimum, maximum, items, anyO
   if (type === 'boolean') return '`true`, `false`'
   if (type === 'integer' || type === 'number') return `${minimum ?? ''} to ${maximum ?? ''}`
   if (type === 'array') return `list of ${items?.type ?? 'text'}s`
-  return type === 'object' ? 'texts by name' : 'text'
+  return type === 'object' ? 'map of strings' : 'text'
 }
 
 function defaultOf({ type }: Node, value: unknown): string {
   if (value === undefined || value === CHECK.tcp) return ''
-  // A text in the file that is a number afterwards is a length of time.
+  // A string that is parsed into a number is a duration.
   if (typeof value === 'number' && type !== 'integer' && type !== 'number') return code(timeOf(value))
   return code(JSON.stringify(value))
 }
 
-/** Milliseconds as one would write them. */
+/** Milliseconds in the largest unit that divides them. */
 function timeOf(milliseconds: number): string {
   const units = [
     [3_600_000, 'h'],
@@ -291,7 +286,7 @@ function timeOf(milliseconds: number): string {
 const table = (heads: readonly string[], rows: readonly (readonly string[])[]): string[] =>
   [heads, heads.map(() => '---'), ...rows].map(cells => `| ${cells.map(inCell).join(' | ')} |`)
 
-/** A bar would end the cell, also within code; what stands in brackets is no HTML. */
+/** Escapes `|`, which ends a cell even in code, and `<`, which would start HTML. */
 const inCell = (text: string): string => text.replaceAll(/(?<!\\)\|/g, '\\|').replaceAll(/<(?=[^`]*$)/g, '&lt;')
 
 const code = (text: string): string => `\`${text}\``
@@ -299,7 +294,7 @@ const code = (text: string): string => `\`${text}\``
 if (import.meta.filename === process.argv[1]) {
   if (!process.argv.includes('--check')) writeFileSync(FILE, reference())
   else if (readFileSync(FILE, 'utf8') !== reference()) {
-    process.stderr.write('docs/reference.md is older than the code; run: npm run reference\n')
+    process.stderr.write('docs/reference.md is out of date; run "npm run docs"\n')
     process.exitCode = 1
   }
 }

@@ -1,8 +1,8 @@
 import { MANIFEST, run, sourceDate } from './project.ts'
 
 /**
- * What fleetd is made of as a CycloneDX document, written by npm from what is installed. Of npm's, only what would make two runs on one
- * commit differ is set anew: a random number, the time, and the name, which it takes from the checkout's folder.
+ * A CycloneDX bill of materials, written by npm. Its serial number, time and name are replaced, so that the same commit
+ * gives the same bytes.
  */
 export function sbom(): string {
   const document = JSON.parse(

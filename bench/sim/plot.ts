@@ -1,4 +1,16 @@
-import type { Run } from '../sim.ts'
+import type { Measured } from './experiments.ts'
+
+/** One experiment at one fleet size. */
+export interface Run {
+  readonly experiment: string
+  readonly nodes: number
+  readonly figures: readonly Measured[]
+  readonly seconds: number
+  readonly cpuSeconds: number
+  readonly peakBytes: number
+  readonly processor: string
+  readonly node: string
+}
 
 /** One line for each of these figures, over the size of the fleet; both axes logarithmic. */
 const LINES: readonly { experiment: string; figure: number; label: string; colour: string }[] = [

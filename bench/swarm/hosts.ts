@@ -40,7 +40,7 @@ export function passedBytes({ host }: Node): number {
 
 /**
  * Has a host's packets pass its shapers sixteen at a time, as network cards with segmentation offload take them. Rate and headers count as
- * before; the kernel, which plays every link on the processors that the hosts need, has a third of the work (docs/decisions/0062).
+ * before; the kernel, which plays every link on the processors that the hosts need, has a third of the work.
  */
 export function offload({ host }: Node): void {
   // Fewer than the shaper's burst holds, or it would cut them apart again (tc-tbf(8)).

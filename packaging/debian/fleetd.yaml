@@ -1,6 +1,6 @@
 # The configuration of fleetd on this host: man fleetd lists every setting; "fleetd --help" too.
 # Check it:  fleetd --config /etc/fleetd/fleetd.yaml --check-config
-# Take it:   systemctl reload fleetd    (event handlers, tags, quota and log level; all else: systemctl restart fleetd)
+# Apply it:  systemctl reload fleetd    (event handlers, tags, quota and log level; all else: systemctl restart fleetd)
 #
 # group: web
 # zone: rack-1

@@ -1,0 +1,122 @@
+// Writes docs/benchmarks.md from bench/results. With --check it fails if the page is out of date instead.
+import { readFileSync, writeFileSync } from 'node:fs'
+import type { Figure } from '../bench/report.ts'
+import type { Run } from '../bench/sim/plot.ts'
+
+const PAGE = 'docs/benchmarks.md'
+
+interface Results {
+  readonly node: string
+  readonly hardware: string
+  readonly figures: readonly Figure[]
+}
+
+interface Section {
+  readonly title: string
+  readonly command: string
+  readonly method: string
+  /** Result files, each with the heading of its column. They are shown side by side. */
+  readonly files: Readonly<Record<string, string>>
+  /** Splits a figure's name into its row and its column, where one file holds several contenders. */
+  readonly split?: RegExp
+}
+
+const SECTIONS: readonly Section[] = [
+  {
+    title: 'Membership beside Serf',
+    command: 'serf',
+    method:
+      'Each agent has its own network namespace, and both kinds use the `lan` profile. The loss test drops 20 % of packets and pauses a tenth of the members for 2 to 10 s at a time.',
+    files: { 'serf-20': '20', 'serf-50': '50' },
+    split: /^(?<row>.*), (?<column>fleetd|serf)$/,
+  },
+  {
+    title: 'Rollouts beside Ansible',
+    command: 'rollout',
+    method: 'Ansible rolls the same hosts with `serial`. A client calls all hosts in turn meanwhile.',
+    files: { 'rollout-fleetd': 'fleetd', 'rollout-ansible': 'Ansible', 'rollout-simulated': 'simulated' },
+  },
+  {
+    title: 'One sender, one receiver',
+    command: 'stream',
+    method: '1 GiB of random bytes on loopback, as the median of five rounds. Raw TCP with AES-GCM is the limit.',
+    files: { stream: 'measured' },
+  },
+  {
+    title: 'Swarm beside BitTorrent',
+    command: 'swarm',
+    method:
+      'T* is the least time that the shaped links allow, and F the size of the image. `links` copies the file from host to host with no encryption or checks. With 16 receivers the two cores are the limit.',
+    files: { swarm: '' },
+    split: /^(?<size>.*): (?<column>\w+), (?<row>.*)$/,
+  },
+  {
+    title: 'Bytes for the next version',
+    command: 'delta',
+    method: 'Everything on the wire in both directions, with headers and gossip.',
+    files: { delta: '' },
+    split: /^(?<row>.*): (?<column>\w+)$/,
+  },
+  { title: 'fleetctl start-up', command: 'cli', method: '', files: { cli: 'measured' } },
+]
+
+const read = <T>(name: string): T => JSON.parse(readFileSync(`bench/results/${name}.json`, 'utf8')) as T
+
+const format = ({ value, unit }: Pick<Figure, 'value' | 'unit'>): string =>
+  `${Number(value >= 100 ? value.toFixed(0) : value.toPrecision(3))} ${unit.replace(/ \(.*\)$/, '')}`.trim()
+
+type Cell = readonly [row: string, column: string, text: string]
+
+function table(cells: readonly Cell[]): string {
+  const columns = [...new Set(cells.map(([, column]) => column))]
+  const line = (texts: readonly string[]): string => `|${texts.join('|')}|`
+  const rows = [...new Set(cells.map(([row]) => row))].map(row =>
+    line([row, ...columns.map(column => cells.find(cell => cell[0] === row && cell[1] === column)?.[2] ?? '')]),
+  )
+  return [line(['', ...columns]), line(['', ...columns].map(() => '---')), ...rows].join('\n')
+}
+
+function section({ title, command, method, files, split }: Section): string {
+  const results = Object.entries(files).map(([file, heading]) => ({ heading, ...read<Results>(file) }))
+  const cells = results.flatMap(({ heading, figures }) =>
+    figures.flatMap((figure): Cell[] => {
+      const parts = split === undefined ? { row: figure.what } : split.exec(figure.what)?.groups
+      if (parts === undefined) return []
+      const { size, row, column } = parts as Partial<Record<'size' | 'row' | 'column', string>>
+      const text = `${format(figure)}${figure.held === false ? ` (aim: ${figure.target})` : ''}`
+      return [[[size, row].filter(Boolean).join(': '), [heading, column].filter(Boolean).join(' '), text]]
+    }),
+  )
+  const machines = new Set(results.map(({ hardware, node }) => `${hardware}, Node ${node}`))
+  return `## ${title}\n\n${`\`npm run bench -- ${command}\` on ${[...machines].join('; ')}. ${method}`.trim()}\n\n${table(cells)}`
+}
+
+/** The experiments of the simulator that the page shows. bench/results/sim.json has all. */
+const SIMULATED = /^(load|crash-one|crash-10|loss-30|partition|join)$/
+
+function simulated(): string {
+  const runs = read<{ runs: Run[] }>('sim').runs.filter(({ experiment }) => SIMULATED.test(experiment))
+  const cells = runs.flatMap(({ nodes, figures }) =>
+    figures.map((figure): Cell => [figure.what, `${nodes} nodes`, format(figure)]),
+  )
+  return `## Simulated fleets
+
+\`npm run bench -- sim\` on ${runs[0]?.processor}, one seed. Every node runs the real membership machine in virtual time. Frames take 1 to 4 ms and
+gossip 20 ms a hop. Bandwidth, signature checks, health reports and TCP's retransmission are left out, so bursts take real daemons longer.
+
+${table(cells)}`
+}
+
+const page = `# Benchmarks
+
+Made from \`bench/results/\` by \`npm run docs\`. Each table is one run, and each peer was measured in the same run. The speed of a shared machine
+varies, so compare ratios. A figure that misses its aim shows the aim.
+
+${[...SECTIONS.map(section), simulated()].join('\n\n')}
+`
+
+if (!process.argv.includes('--check')) writeFileSync(PAGE, page)
+else if (readFileSync(PAGE, 'utf8') !== page) {
+  console.error(`${PAGE} is out of date; run "npm run docs"`)
+  process.exit(1)
+}
