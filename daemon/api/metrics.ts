@@ -1,13 +1,24 @@
 import { readdir } from 'node:fs/promises'
 import { Counter, Gauge, Registry } from 'prom-client'
 import { health, type MemberStatus, type PromiseVitals, type RolloutStatusView } from '../../protocol/index.ts'
-import type { Fleetd } from '../app/fleetd.ts'
 import type { Tidy } from '../base/periodic-gc.ts'
+import type { ClusterDeps, HostDeps, ImageDeps, NodeDeps, RolloutDeps } from './deps.ts'
 
 const STATUSES: readonly MemberStatus[] = ['alive', 'suspect', 'failed', 'left', 'away', 'overdue']
 
-/** What `/metrics` shows, as docs/metrics.md lists it; collected when it is asked for. */
-export function createMetrics(fleetd: Fleetd, tidy: Pick<Tidy, 'collections' | 'heapAfter'>): Registry {
+interface Deps {
+  readonly node: Pick<NodeDeps, 'config' | 'version' | 'startedAt' | 'labels'>
+  readonly cluster: Pick<ClusterDeps, 'network' | 'members'>
+  readonly images: Pick<ImageDeps, 'images' | 'retention' | 'keeper' | 'copyOrders' | 'scrub'>
+  readonly host: Pick<HostDeps, 'handlers' | 'promises'>
+  readonly rollouts: Pick<RolloutDeps, 'rollouts'>
+}
+
+/** The Prometheus metrics at `/metrics`. Values are collected on each scrape. */
+export function createMetrics(deps: Deps, gc: Pick<Tidy, 'collections' | 'heapAfter'>): Registry {
+  const { node, cluster, host } = deps
+  const { images, retention, keeper, copyOrders, scrub } = deps.images
+  const { rollouts } = deps.rollouts
   const registry = new Registry()
   const gauge = <L extends string = never>(
     name: string,
@@ -21,7 +32,7 @@ export function createMetrics(fleetd: Fleetd, tidy: Pick<Tidy, 'collections' | '
       labelNames,
       registers: [registry],
       async collect() {
-        // What is gone is not shown with the value that it had.
+        // Drop series whose labels no longer exist.
         if (labelNames.length > 0) this.reset()
         await collect(this as unknown as Gauge<L>)
       },
@@ -42,8 +53,8 @@ export function createMetrics(fleetd: Fleetd, tidy: Pick<Tidy, 'collections' | '
     'fleet_info',
     'Always 1; its labels say which node this is.',
     set => {
-      const { zone, group } = fleetd.labels()
-      set.set({ node: fleetd.network.self, name: fleetd.config.name, zone, group, version: fleetd.version }, 1)
+      const { zone, group } = node.labels()
+      set.set({ node: cluster.network.self, name: node.config.name, zone, group, version: node.version }, 1)
     },
     ['node', 'name', 'zone', 'group', 'version'],
   )
@@ -52,7 +63,7 @@ export function createMetrics(fleetd: Fleetd, tidy: Pick<Tidy, 'collections' | '
     'Members by status, this one among them.',
     set => {
       for (const status of STATUSES) set.set({ status }, 0)
-      for (const { status } of fleetd.members()?.members() ?? []) set.inc({ status })
+      for (const { status } of cluster.members()?.members() ?? []) set.inc({ status })
     },
     ['status'],
   )
@@ -61,25 +72,25 @@ export function createMetrics(fleetd: Fleetd, tidy: Pick<Tidy, 'collections' | '
     'Members that are alive or suspect, by the health that they say they are in.',
     set => {
       for (const state of health.options) set.set({ health: state }, 0)
-      for (const member of fleetd.members()?.members() ?? [])
+      for (const member of cluster.members()?.members() ?? [])
         if (member.status === 'alive' || member.status === 'suspect') set.inc({ health: member.health })
     },
     ['health'],
   )
   gauge('fleet_members_alive', 'Members that are alive or suspect, this one among them.', set =>
-    set.set(fleetd.members()?.stats().alive ?? 0),
+    set.set(cluster.members()?.stats().alive ?? 0),
   )
-  gauge('fleet_members_failed', 'Members that are failed.', set => set.set(fleetd.members()?.stats().failed ?? 0))
-  gauge('fleet_links', 'Neighbours with an open link.', set => set.set(fleetd.network.links().length))
+  gauge('fleet_members_failed', 'Members that are failed.', set => set.set(cluster.members()?.stats().failed ?? 0))
+  gauge('fleet_links', 'Neighbours with an open link.', set => set.set(cluster.network.links().length))
   gauge('fleet_health_score', 'Local health score of the failure detector: 0 is well, 8 is worst.', set =>
-    set.set(fleetd.members()?.stats().healthScore ?? 0),
+    set.set(cluster.members()?.stats().healthScore ?? 0),
   )
   const perGroup = (name: string, help: string, value: (rollout: RolloutStatusView) => number): void =>
     gauge(
       name,
       help,
       set => {
-        for (const rollout of fleetd.rollouts.list()) set.set({ group: rollout.group }, value(rollout))
+        for (const rollout of rollouts.list()) set.set({ group: rollout.group }, value(rollout))
       },
       ['group'],
     )
@@ -95,49 +106,45 @@ export function createMetrics(fleetd: Fleetd, tidy: Pick<Tidy, 'collections' | '
     'fleet_rollout_nodes',
     "Nodes of the group's newest rollout by how it went there: ok, failed, or pending.",
     set => {
-      for (const { group, ok, failed, pending } of fleetd.rollouts.list())
+      for (const { group, ok, failed, pending } of rollouts.list())
         for (const [state, count] of Object.entries({ ok, failed, pending })) set.set({ group, state }, count)
     },
     ['group', 'state'],
   )
-  gauge('fleet_images_held', 'Images that this node can serve.', set => set.set(fleetd.images.holdings().length))
+  gauge('fleet_images_held', 'Images that this node can serve.', set => set.set(images.holdings().length))
   gauge('fleet_images_pinned', 'Images that stay on this node until they are unpinned.', set =>
-    set.set(fleetd.images.list().filter(image => fleetd.retention.isPinned(image.digest)).length),
+    set.set(images.list().filter(image => retention.isPinned(image.digest)).length),
   )
   gauge(
     'fleet_copies_lacking',
     'Copies of images that members were asked to keep and do not have, of all images.',
     set => {
-      const { copyOrders, keeper } = fleetd
       const standings = copyOrders.all().flatMap(({ body }) => keeper.standing(body.image) ?? [])
       const whole = (keepers: (typeof standings)[number]['keepers']): number =>
         keepers.filter(each => each.whole).length
       set.set(standings.reduce((sum, { wanted, keepers }) => sum + wanted - whole(keepers), 0))
     },
   )
-  gauge('fleet_store_bytes', 'Bytes that the chunks of all images take on the disk.', set =>
-    set.set(fleetd.retention.bytes()),
-  )
+  gauge('fleet_store_bytes', 'Bytes that the chunks of all images take on the disk.', set => set.set(retention.bytes()))
   gauge('fleet_store_quota_bytes', 'Bytes that the chunks of all images may take (--quota).', async set =>
-    set.set((await fleetd.retention.space()).quota),
+    set.set((await retention.space()).quota),
   )
   gauge('fleet_disk_free_bytes', 'Bytes that are free on the disk of the data directory.', async set =>
-    set.set((await fleetd.retention.space()).free),
+    set.set((await retention.space()).free),
   )
   gauge('fleet_disk_floor_bytes', 'Bytes that images leave free on that disk (--min-free).', async set =>
-    set.set((await fleetd.retention.space()).minFree),
+    set.set((await retention.space()).minFree),
   )
   counter(
     'fleet_image_received_bytes_total',
     'Bytes of image chunks that came from peers, as they travelled: packed where that was smaller.',
-    () => fleetd.images.traffic().received,
+    () => images.traffic().received,
   )
   counter(
     'fleet_image_sent_bytes_total',
     'Bytes of image chunks that went to peers, as they travelled.',
-    () => fleetd.images.traffic().sent,
+    () => images.traffic().sent,
   )
-  const { scrub } = fleetd
   counter(
     'fleet_scrub_chunks_total',
     'Stored chunks that were read and compared with their digests.',
@@ -153,7 +160,7 @@ export function createMetrics(fleetd: Fleetd, tidy: Pick<Tidy, 'collections' | '
       name,
       help,
       set => {
-        for (const promise of fleetd.promises.states() ?? []) {
+        for (const promise of host.promises.states() ?? []) {
           const known = value(promise)
           if (known !== undefined) set.set({ promise: promise.name }, known)
         }
@@ -166,8 +173,8 @@ export function createMetrics(fleetd: Fleetd, tidy: Pick<Tidy, 'collections' | '
   perPromise('fleet_promise_kept_ratio', 'Share of the last 24 hours in which it was kept, 0 to 1.', ({ kept }) =>
     kept === undefined ? undefined : kept / 1000,
   )
-  counter('fleet_promise_repairs_total', 'Repairs of promises that were begun.', () => fleetd.promises.repairs())
-  const handlers = fleetd.handlers.stats
+  counter('fleet_promise_repairs_total', 'Repairs of promises that were begun.', () => host.promises.repairs())
+  const handlers = host.handlers.stats
   counter('fleet_handlers_started_total', 'Runs of event handlers that were started.', () => handlers().started)
   counter('fleet_handlers_failed_total', 'Runs of event handlers that failed or timed out.', () => handlers().failed)
   counter(
@@ -185,7 +192,7 @@ export function createMetrics(fleetd: Fleetd, tidy: Pick<Tidy, 'collections' | '
     set.set(handlers().queued),
   )
   gauge('process_start_time_seconds', 'When the daemon was started, in seconds since 1970.', set =>
-    set.set(fleetd.startedAt / 1000),
+    set.set(node.startedAt / 1000),
   )
   counter('process_cpu_seconds_total', 'Processor time, of the system on its behalf too.', () => {
     const { user, system } = process.cpuUsage()
@@ -203,12 +210,12 @@ export function createMetrics(fleetd: Fleetd, tidy: Pick<Tidy, 'collections' | '
   gauge(
     'fleet_heap_after_collection_bytes',
     'Heap in use right after the latest full collection; 0 before the first.',
-    set => set.set(tidy.heapAfter() ?? 0),
+    set => set.set(gc.heapAfter() ?? 0),
   )
   counter(
     'fleet_collections_total',
     'Full collections that the daemon asked for, every five minutes and on SIGUSR2.',
-    () => tidy.collections(),
+    () => gc.collections(),
   )
   return registry
 }

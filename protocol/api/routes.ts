@@ -23,9 +23,6 @@ const image = z.strictObject({ ref: imageRef })
 const group = z.strictObject({ group: label })
 const MIB = 1024 * 1024
 
-/** Routes that are declared beside their schemas, and whose handlers are keyed by route. */
-export const KEYED_ROUTES = { ...APP_ROUTES, ...LOG_ROUTES, ...SECRET_ROUTES, ...UPLOAD_ROUTES } as const
-
 /** The local API: `METHOD PATH` and what goes in and comes out. The server, the client's types and the OpenAPI description are all made from this. */
 export const ROUTES = {
   'GET /v1/info': { summary: 'This daemon', result: fleet.infoSchema },
@@ -306,7 +303,10 @@ export const ROUTES = {
     ...sized(LIMITS.recovery),
     result: z.object({}),
   },
-  ...KEYED_ROUTES,
+  ...APP_ROUTES,
+  ...LOG_ROUTES,
+  ...SECRET_ROUTES,
+  ...UPLOAD_ROUTES,
 } as const satisfies Record<string, Route>
 
 export type Routes = typeof ROUTES

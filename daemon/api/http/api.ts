@@ -1,71 +1,62 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import { createServer as createTlsServer, type Server as TlsServer } from 'node:https'
 import type { Socket } from 'node:net'
-import type { Logger } from 'pino'
-import type { Registry } from 'prom-client'
 import { type FleetError, PROBLEM_TYPE, type PublicKey, toFleetError, toProblem } from '../../../protocol/index.ts'
 import type { Access } from './access.ts'
-import type { App } from './app.ts'
-import { type Deployers, deployerOf, offersKey } from './deployer.ts'
+import type { App, AppInit } from './app.ts'
+import { deployerOf, offersKey } from './deployer.ts'
 import { assertNotFromAPage, certified } from './guard.ts'
 import { isUnix, listen } from './listen.ts'
-import type { FleetService } from './service.ts'
 import { createTokenCheck } from './token.ts'
 
-/** One person and a few programs; more connections than that are a mistake. */
+/** The API serves an operator and a few programs; more connections than this indicate a leak. */
 const MAX_CONNECTIONS = 256
 
 const TIMEOUTS = { requestTimeout: 30_000, headersTimeout: 10_000, keepAliveTimeout: 5_000 }
-/** Each side sends a few kilobytes. Milliseconds. */
-const HANDSHAKE_TIMEOUT = 10_000
+/** A TLS handshake is only a few kilobytes each way. */
+const HANDSHAKE_TIMEOUT_MS = 10_000
 
 export interface Api {
   /**
-   * Starts serving on `unix:PATH` or `HOST:PORT`; may be called several times. Gives the address with the port that was picked, as
-   * `https://HOST:PORT` where it is served over TLS.
+   * Listens on `unix:PATH` or `HOST:PORT`; call it once per address. Returns the bound address, as `https://HOST:PORT`
+   * if it uses TLS.
    */
   listen(address: string): Promise<string>
-  /** Answers a request that came in elsewhere, and that whoever passes it on has let through. */
+  /** Handles a request that another server has received and already authorized. */
   answer(request: IncomingMessage, response: ServerResponse): void
-  /** Where it serves now. */
+  /** The bound addresses. */
   addresses(): readonly string[]
-  /** Reads the certificate again, which may have been renewed, and shows it to whoever connects from now on. Never rejects. */
+  /** Reloads the TLS certificate and uses it for new connections. Never rejects. */
   renew(): Promise<void>
-  /** Ends every stream, cuts every connection and stops listening. */
+  /** Ends all streams, closes all connections and stops listening. */
   close(): Promise<void>
 }
 
-export interface ApiInit {
-  readonly service: FleetService
-  readonly log: Logger
-  /** What `/metrics` shows. */
-  readonly metrics?: Registry
-  /** With it every TCP address is served over TLS, to who shows the token. Without it they are on loopback, and ask for nothing. */
+export interface ApiInit extends AppInit {
+  /** If set, TCP addresses use TLS and require the token. Otherwise they must be loopback, and require nothing. */
   readonly access?: Access | undefined
-  /** With it, a client over TLS may prove a deployer key instead of showing the token. */
-  readonly deployers?: Deployers
 }
 
-/** The local API, not listening yet. */
+/** Creates the API server. It does not listen until `listen` is called. */
 export function createApi(init: ApiInit): Api {
   const { log, access } = init
   let app: Promise<App> | undefined
-  /** Most daemons are asked nothing for hours, and do without the routes until they are. */
+  /** Loads the routes on the first request: most daemons get none for hours. */
   const answer = (request: IncomingMessage, response: ServerResponse, deployer?: PublicKey): void => {
     app ??= import('./app.ts').then(({ createApp }) => createApp(init))
     app.then(
       loaded => loaded.answer(request, response, deployer),
       error => {
-        log.error({ err: error }, 'the API could not be loaded')
+        log.error({ err: error }, 'failed to load the API routes')
         refuse(response, error)
       },
     )
   }
 
   const servers = new Map<Server | TlsServer, string>()
-  // Node.js closes only those that have got as far as HTTP, and waits for handshakes that nobody goes on with.
+  // Node.js closes only connections that have reached HTTP, and would wait for stalled TLS handshakes.
   const connections = new Set<Socket>()
-  // One for all addresses: who guesses at several has no more tries.
+  // All addresses share one token check, so guessing on several gives no extra attempts.
   const tcp = access === undefined ? PLAIN : guarded(access, init)
   return {
     async listen(address) {
@@ -84,7 +75,7 @@ export function createApi(init: ApiInit): Api {
         }
       })
       const bound = scheme + (await listen(server, address, { guarded: tcp !== PLAIN }))
-      server.on('error', error => log.error({ err: error }, `the API on ${bound} failed`))
+      server.on('error', error => log.error({ err: error }, `API server on ${bound} failed`))
       servers.set(server, bound)
       return bound
     },
@@ -94,9 +85,12 @@ export function createApi(init: ApiInit): Api {
       try {
         if (!(await access.renew())) return
         for (const server of servers.keys()) if ('setSecureContext' in server) server.setSecureContext(secured(access))
-        log.info({ fingerprint: access.identity.fingerprint }, 'the API is served with another certificate from now on')
+        log.info({ fingerprint: access.identity.fingerprint }, 'reloaded the API certificate')
       } catch (error) {
-        log.error({ err: error }, `the API keeps its certificate: ${toFleetError(error).message}`)
+        log.error(
+          { err: error },
+          `failed to reload the API certificate; keeping the old one: ${toFleetError(error).message}`,
+        )
       }
     },
     addresses: () => [...servers.values()],
@@ -110,29 +104,29 @@ export function createApi(init: ApiInit): Api {
   }
 }
 
-/** How connections are taken, and who is answered over them. */
-interface Kind {
+/** How a listener is created and how it authenticates requests. */
+interface ListenerKind {
   create(): Server | TlsServer
-  /** Throws why a request is not answered. Returns the key of a caller that is limited to a deployer's routes. */
+  /** Throws if the request is refused. Returns the caller's key if it is limited to a deployer's routes. */
   admit(request: IncomingMessage): PublicKey | undefined
-  /** What stands in front of the address. */
+  /** The prefix of the reported address. */
   readonly scheme: '' | 'https://'
 }
 
-/** Who may open the socket is up to its permissions. */
-const SOCKET: Kind = { create: () => createServer(TIMEOUTS), admit: () => undefined, scheme: '' }
-/** TCP with nothing asked, on loopback. */
-const PLAIN: Kind = { ...SOCKET, admit: request => void assertNotFromAPage(request) }
+/** File permissions control access to a Unix socket. */
+const SOCKET: ListenerKind = { create: () => createServer(TIMEOUTS), admit: () => undefined, scheme: '' }
+/** Loopback TCP, without authentication. */
+const PLAIN: ListenerKind = { ...SOCKET, admit: request => void assertNotFromAPage(request) }
 
 const secured = ({ identity: { key, cert } }: Access) => ({ key, cert, minVersion: 'TLSv1.3' as const })
 
-function guarded(access: Access, { log, deployers }: ApiInit): Kind {
+function guarded(access: Access, { log, deployers }: ApiInit): ListenerKind {
   const check = createTokenCheck(access, log)
-  const door = certified(host => access.identity.names(host))
+  const hostRule = certified(host => access.identity.names(host))
   return {
-    create: () => createTlsServer({ ...TIMEOUTS, ...secured(access), handshakeTimeout: HANDSHAKE_TIMEOUT }),
+    create: () => createTlsServer({ ...TIMEOUTS, ...secured(access), handshakeTimeout: HANDSHAKE_TIMEOUT_MS }),
     admit(request) {
-      assertNotFromAPage(request, door)
+      assertNotFromAPage(request, hostRule)
       if (offersKey(request)) return deployerOf(request, deployers)
       check(request)
       return undefined
@@ -149,7 +143,7 @@ function refuse(response: ServerResponse, thrown: unknown): void {
     .end(JSON.stringify(problem))
 }
 
-/** What RFC 9110 (11.6.1, 10.2.3) wants with such an answer. */
+/** The headers that RFC 9110 (11.6.1, 10.2.3) asks for with these errors. */
 function headersOf({ code, detail }: FleetError): Record<string, string> {
   if (code === 'unauthenticated') return { 'www-authenticate': 'Bearer realm="fleetd"' }
   return code === 'too-many' ? { 'retry-after': String(detail.retryAfter) } : {}

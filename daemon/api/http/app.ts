@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
 import type { Logger } from 'pino'
+import type { Registry } from 'prom-client'
 import * as z from 'zod'
 import {
   check,
@@ -18,39 +19,47 @@ import {
   toProblem,
 } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import type { ApiInit } from './api.ts'
+import type { Deployers } from './deployer.ts'
 import { DEPLOYER_ROUTES } from './deployer-routes.ts'
 import { scopeOf } from './deployer-scope.ts'
 import { sendDownload } from './download.ts'
-import type { Handler } from './handlers.ts'
+import type { ApiHandlers, Handler } from './handlers.ts'
 import { openapi } from './openapi.ts'
-import { handlersOf } from './routes.ts'
 import { serveStream } from './stream.ts'
 
-const MAX_BODY = 16 * 1024
+const MAX_BODY_BYTES = 16 * 1024
 
-/** What answers requests, whichever server they came in by. */
+export interface AppInit {
+  readonly service: ApiHandlers
+  readonly log: Logger
+  /** Served at `/metrics`. */
+  readonly metrics?: Registry
+  /** If set, a TLS client may authenticate with a deployer key instead of the token. */
+  readonly deployers?: Deployers
+}
+
+/** The router, shared by all listeners. */
 export interface App {
   /** `deployer`: the key that the caller has proved, which limits it to `DEPLOYER_ROUTES`. */
   answer(request: IncomingMessage, response: ServerResponse, deployer?: PublicKey): void
-  /** `METHOD PATH` of everything that is answered here. */
+  /** `METHOD PATH` of every route. */
   readonly routes: readonly string[]
   close(): Promise<void>
 }
 
-/** The routes. Fastify and what it compiles for them take some 3 MB, so this module is loaded by whoever is asked something. */
-export async function createApp({ service, log, metrics, deployers }: ApiInit): Promise<App> {
+/** Builds the router. Fastify and its compiled routes take about 3 MB, so import this module only when needed. */
+export async function createApp({ service: all, log, metrics, deployers }: AppInit): Promise<App> {
   const app = fastify({
     logger: false,
     exposeHeadRoutes: false,
-    bodyLimit: MAX_BODY,
+    bodyLimit: MAX_BODY_BYTES,
     routerOptions: { maxParamLength: 300 },
-    // What the router itself refuses: a path that is no UTF-8, a parameter that is too long.
+    // Errors from the router itself: a path that is not UTF-8, or a parameter that is too long.
     frameworkErrors: (error, _request, reply) => void sendProblem(reply, fromFastify(error), log),
   })
   const routes: string[] = []
   app.addHook('onRoute', ({ method, url }) => void routes.push(`${method} ${url}`))
-  // Only what a page cannot send to another site unasked.
+  // A browser can send text/plain cross-origin without a preflight request, so it is not accepted.
   app.removeContentTypeParser('text/plain')
   app.setErrorHandler((error, _request, reply) => sendProblem(reply, fromFastify(error), log))
   app.setNotFoundHandler((request, reply) =>
@@ -66,11 +75,10 @@ export async function createApp({ service, log, metrics, deployers }: ApiInit): 
   )
 
   const callers = new WeakMap<IncomingMessage, PublicKey>()
-  // Before the body is read, and for routes outside the table too.
+  // Runs before the body is read, and also covers routes that are not in ROUTES.
   app.addHook('onRequest', async request => {
     if (callers.has(request.raw)) assertDeployerRoute(request)
   })
-  const all = handlersOf(service)
   for (const [name, route] of Object.entries<Route>(ROUTES)) {
     const handler = ({ raw }: FastifyRequest): unknown => {
       const key = callers.get(raw)
@@ -84,10 +92,12 @@ export async function createApp({ service, log, metrics, deployers }: ApiInit): 
 
   app.get('/healthz', () => ({ ok: true }))
   app.get('/readyz', async (_request, reply) => {
-    const readiness = await service.readiness()
+    const readiness = all['GET /readyz']()
     return reply.code(readiness.ready ? 200 : 503).send(readiness)
   })
-  app.get('/v1/openapi.json', async () => openapi((await service.version()).version))
+  app.get('/v1/openapi.json', async (_request, reply) =>
+    openapi((await all['GET /v1/version']({}, goneSignal(reply))).version),
+  )
   if (metrics !== undefined) {
     app.get('/metrics', async (_request, reply) => reply.type(metrics.contentType).send(await metrics.metrics()))
   }
@@ -115,14 +125,15 @@ function assertDeployerRoute({ method, routeOptions: { url } }: FastifyRequest):
 
 function serveAnswer(app: FastifyInstance, name: string, route: Route, answer: HandlerFor<PlainName>): void {
   app.route({
-    ...place(name, route),
-    handler: async (request, reply) => answer(request)(receive(route, request) as never, patienceOf(request, reply)),
+    ...routeOptionsOf(name, route),
+    handler: async (request, reply) =>
+      answer(request)(receive(route, request) as never, deadlineSignal(request, reply)),
   })
 }
 
 function serveStreamAt(app: FastifyInstance, name: string, route: Route, stream: HandlerFor<StreamName>): void {
   app.route({
-    ...place(name, route),
+    ...routeOptionsOf(name, route),
     handler: async (request, reply) => {
       const received = receive(route, resumed(route, request))
       const signal = goneSignal(reply)
@@ -135,7 +146,7 @@ function serveStreamAt(app: FastifyInstance, name: string, route: Route, stream:
   })
 }
 
-/** A caller that lost a stream names the last id that it got (HTML standard, 9.2.4); it goes on behind that. */
+/** Resumes a stream after the id that a reconnecting caller sends in `Last-Event-ID` (HTML standard, 9.2.4). */
 function resumed({ resume }: Route, request: FastifyRequest): Pick<FastifyRequest, 'params' | 'query' | 'body'> {
   const last = request.headers['last-event-id']
   const { params, query, body } = request
@@ -151,7 +162,7 @@ function serveDownload(
   log: Logger,
 ): void {
   app.route({
-    ...place(name, route),
+    ...routeOptionsOf(name, route),
     handler: async (request, reply) => {
       const signal = goneSignal(reply)
       const download = await open(request)(receive(route, request) as never, signal)
@@ -161,12 +172,12 @@ function serveDownload(
   })
 }
 
-function place(name: string, route: Route): { method: 'GET' | 'POST'; url: string; bodyLimit: number } {
+function routeOptionsOf(name: string, route: Route): { method: 'GET' | 'POST'; url: string; bodyLimit: number } {
   const [method, url] = name.split(' ') as ['GET' | 'POST', string]
-  return { method, url, bodyLimit: route.maxBody ?? MAX_BODY }
+  return { method, url, bodyLimit: route.maxBody ?? MAX_BODY_BYTES }
 }
 
-/** Checks what came in against the table. Throws `bad-input` naming the field. */
+/** Validates a request against the route's schemas. Throws `bad-input` naming the field. */
 function receive(route: Route, request: Pick<FastifyRequest, 'params' | 'query' | 'body'>): Record<string, unknown> {
   const received: Record<string, unknown> = {}
   for (const part of ['params', 'query', 'body'] as const) {
@@ -182,20 +193,23 @@ function receive(route: Route, request: Pick<FastifyRequest, 'params' | 'query' 
   return received
 }
 
-/** The caller waits for so many seconds (RFC 7240). */
+/** `Prefer: wait=SECONDS`, the caller's timeout (RFC 7240). */
 const WAIT = /(?:^|[,;\s])wait=(\d{1,5})(?:$|[,;\s])/
-/** Of the time that the caller waits, how much is left for the answer to be made and to get there. */
-const TO_ANSWER = 0.15
+/** The share of the caller's timeout that is reserved for sending the response. */
+const RESPONSE_SHARE = 0.15
 
-/** Aborts when the caller has gone away, and shortly before it gives up where it says when that is: who found no quorum by then says so. */
-function patienceOf(request: FastifyRequest, reply: FastifyReply): AbortSignal {
+/**
+ * Aborts when the caller disconnects, or shortly before its timeout so that it still receives an error such as
+ * `no-quorum`.
+ */
+function deadlineSignal(request: FastifyRequest, reply: FastifyReply): AbortSignal {
   const [, seconds] = WAIT.exec(String(request.headers.prefer ?? '')) ?? []
   const gone = goneSignal(reply)
   if (seconds === undefined) return gone
-  return timeLimit(Number(seconds) * 1_000 * (1 - TO_ANSWER), gone)
+  return timeLimit(Number(seconds) * 1_000 * (1 - RESPONSE_SHARE), gone)
 }
 
-/** Aborts when the caller has gone away; also when it has its answer, and nobody listens any more. */
+/** Aborts when the response closes, because the caller disconnected or the response is complete. */
 function goneSignal(reply: FastifyReply): AbortSignal {
   const gone = new AbortController()
   reply.raw.once('close', () => gone.abort())
@@ -203,19 +217,19 @@ function goneSignal(reply: FastifyReply): AbortSignal {
 }
 
 function sendProblem(reply: FastifyReply, error: FleetError, log: Logger): FastifyReply {
-  if (error.code === 'internal') log.error({ err: error.cause ?? error }, 'a request failed')
+  if (error.code === 'internal') log.error({ err: error.cause ?? error }, 'API request failed')
   return reply
     .code(HTTP_STATUS[error.code])
     .type(PROBLEM_TYPE)
     .send(JSON.stringify(toProblem(error)))
 }
 
-/** Fastify's own refusals (a body too large, no JSON, an unknown content type) as ours. */
+/** Converts Fastify's errors (body too large, invalid JSON, unknown content type) to `FleetError`. */
 function fromFastify(error: unknown): FleetError {
   if (error instanceof FleetError) return error
   if (error instanceof z.ZodError) return new FleetError('bad-input', z.prettifyError(error))
   const status = (error as { statusCode?: unknown }).statusCode
-  if (status === 413) return new FleetError('too-large', 'the body of the request is over the limit', { cause: error })
+  if (status === 413) return new FleetError('too-large', 'the request body is too large', { cause: error })
   if (typeof status === 'number' && status >= 400 && status < 500)
     return new FleetError('bad-input', (error as Error).message, { cause: error })
   return toFleetError(error)

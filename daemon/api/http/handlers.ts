@@ -1,6 +1,6 @@
 import type {
   DownloadName,
-  KEYED_ROUTES,
+  Readiness,
   Received,
   Result,
   RouteName,
@@ -8,14 +8,12 @@ import type {
   Update,
 } from '../../../protocol/index.ts'
 
-export type KeyedName = keyof typeof KEYED_ROUTES
-
-/** Bytes that are ready to be sent. */
+/** A binary response of known size. */
 export interface Download {
-  /** What a file of it is best called. */
+  /** The suggested file name. */
   readonly name: string
   readonly size: number
-  /** Gives all of them to `write`, one piece after the other. */
+  /** Passes the content to `write`, in order. */
   send(write: (bytes: Uint8Array) => Promise<void>, signal: AbortSignal): Promise<void>
 }
 
@@ -30,3 +28,6 @@ export type Handler<N extends RouteName> = N extends StreamName
     : (received: Received<N>, signal: AbortSignal) => Result<N> | Promise<Result<N>>
 
 export type Handlers<Names extends RouteName> = { readonly [N in Names]: Handler<N> }
+
+/** A handler for every route, and the readiness probe. */
+export type ApiHandlers = Handlers<RouteName> & { readonly 'GET /readyz': () => Readiness }

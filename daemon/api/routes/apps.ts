@@ -14,19 +14,26 @@ import { hasBit, type LedgerValue } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { appStatuses, canBeAsked, isReachable, selectorOf } from '../../rollout/apps/index.ts'
 import { statusOf } from '../../rollout/index.ts'
+import type { ClusterDeps, RolloutDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
-import type { Scope } from './scope.ts'
+import { memberFinder } from './member-finder.ts'
 
 const CONCURRENCY = 32
 /** Hosts that are asked for their stage at a time: those with a permit, those that failed, and the next in line. */
 const MAX_FOLLOWED = 32
-/** After this long without a quorum, the ledger as it was last heard of has to do. */
+/** After this long without a quorum, the cached ledger value is used. */
 const LEDGER_TIMEOUT_MS = 3_000
 
 const NO_PROGRESS: HostProgress = { steps: [], problem: null, failure: null }
 
-export function appHandlers({ fleetd, members, nameOf }: Scope): Handlers<keyof typeof APP_ROUTES> {
-  const { groups, plans, appPeers } = fleetd
+interface Deps {
+  readonly cluster: Pick<ClusterDeps, 'trust' | 'members'>
+  readonly rollouts: Pick<RolloutDeps, 'groups' | 'plans' | 'appPeers'>
+}
+
+export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof APP_ROUTES> {
+  const { groups, plans, appPeers } = rollouts
+  const { members, nameOf } = memberFinder(cluster)
   const present = (): MemberView[] =>
     members()
       .members()
@@ -50,16 +57,14 @@ export function appHandlers({ fleetd, members, nameOf }: Scope): Handlers<keyof 
 
   return {
     async 'GET /v1/apps'({ query }, signal) {
-      const everybody = present()
-      const names = [...new Set(everybody.map(({ group }) => group))]
-        .filter(name => name === (query.group ?? name))
-        .sort()
+      const listed = present()
+      const names = [...new Set(listed.map(({ group }) => group))].filter(name => name === (query.group ?? name)).sort()
       const found = await Promise.all(
         names.map(async name => {
           const value =
             (await groups.read(name, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => null)) ?? groups.known(name)
           if (value === undefined) return undefined
-          const inGroup = everybody.filter(({ id, group }) => group === name && !value.fenced.includes(id))
+          const inGroup = listed.filter(({ id, group }) => group === name && !value.fenced.includes(id))
           const { reason } = statusOf(value, planOf(value), nameOf)
           return appStatuses(
             { value, members: inGroup, reason, plan: plans.get },

@@ -1,48 +1,46 @@
-import type { Divergence, Hotfixes, Kept, KeptView, NodeId } from '../../../protocol/index.ts'
-import { divergenceOf, type LedgerValue, type Runner } from '../../../rollout/index.ts'
-import type { KeepOrders } from '../../rollout/node-orders.ts'
+import type { Kept, KeptView, NodeId } from '../../../protocol/index.ts'
+import { divergenceOf } from '../../../rollout/index.ts'
+import type { ClusterDeps, HostDeps, RolloutDeps } from '../deps.ts'
+import type { ApiHandlers } from '../http/index.ts'
+import { isAlive, memberFinder } from './member-finder.ts'
 
-/** What the local API is asked about what nodes run; nodes are named as people name them. */
-export interface KeepQuestions {
-  mark(statement: Uint8Array, signal: AbortSignal): Promise<KeptView>
-  kept(node: string | undefined, signal: AbortSignal): Promise<KeptView>
-  compare(node: string | undefined, signal: AbortSignal): Promise<KeptView>
-  hotfixes(signal: AbortSignal): Promise<Hotfixes>
-  divergence(signal: AbortSignal): Promise<Divergence>
+interface Deps {
+  readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members'>
+  readonly host: Pick<HostDeps, 'evidence'>
+  readonly rollouts: Pick<RolloutDeps, 'groups' | 'keepOrders'>
 }
 
-export function createKeepQuestions(init: {
-  readonly orders: KeepOrders
-  readonly self: NodeId
-  readonly find: (reference: string) => { id: NodeId; name: string }
-  readonly nameOf: (node: NodeId) => string
-  /** Members that say of themselves to have a hotfix. */
-  readonly hotfixed: () => readonly NodeId[]
-  readonly members: () => readonly (Runner & { readonly group: string })[]
-  /** The ledger of a group by quorum, else as it was last heard of. */
-  readonly ledger: (group: string, signal: AbortSignal) => Promise<LedgerValue | undefined>
-}): KeepQuestions {
-  const { orders, self, nameOf } = init
-  const nodeOf = (reference: string | undefined): NodeId => (reference === undefined ? self : init.find(reference).id)
+/** Routes for drift, taints, hotfixes and evidence. */
+export function driftHandlers({ cluster, host, rollouts }: Deps) {
+  const orders = rollouts.keepOrders
+  const { self } = cluster.network
+  const finder = memberFinder(cluster)
+  const { find, nameOf } = finder
+  const nodeOf = (reference: string | undefined): NodeId => (reference === undefined ? self : find(reference).id)
   const view = (node: NodeId, kept: Kept): KeptView => ({ node, name: nameOf(node), ...kept })
+  const readOrCached = async (group: string, signal: AbortSignal) =>
+    (await rollouts.groups.read(group, signal).catch(() => null)) ?? rollouts.groups.known(group)
 
   return {
-    async mark(statement, signal) {
-      const { node, kept } = await orders.give(statement, signal)
+    async 'POST /v1/marks'({ body }, signal) {
+      const { node, kept } = await orders.give(body.statement, signal)
       return view(node, kept)
     },
-    async kept(reference, signal) {
-      const node = nodeOf(reference)
+    async 'GET /v1/drift'({ query }, signal) {
+      const node = nodeOf(query.node)
       return view(node, await orders.report(node, signal))
     },
-    async compare(reference, signal) {
-      const node = nodeOf(reference)
+    async 'POST /v1/drift'({ body }, signal) {
+      const node = nodeOf(body.node)
       return view(node, await orders.scan(node, signal))
     },
-    async divergence(signal) {
-      const members = init.members()
+    'GET /v1/evidence': ({ query }, signal) =>
+      host.evidence.list(query.node === undefined ? undefined : find(query.node).id, signal),
+    'GET /v1/evidence/:digest': ({ params }, signal) => host.evidence.get(params.digest, signal),
+    async 'GET /v1/divergence'(_request, signal) {
+      const members = finder.members().members()
       const groups = [...new Set(members.map(({ group }) => group))].sort()
-      const values = await Promise.all(groups.map(group => init.ledger(group, signal)))
+      const values = await Promise.all(groups.map(group => readOrCached(group, signal)))
       return {
         layers: values.flatMap(value =>
           value === undefined
@@ -55,8 +53,12 @@ export function createKeepQuestions(init: {
         unknown: groups.filter((_, at) => values[at] === undefined),
       }
     },
-    async hotfixes(signal) {
-      const nodes = init.hotfixed()
+    async 'GET /v1/hotfixes'(_request, signal) {
+      const nodes = finder
+        .members()
+        .members()
+        .filter(member => member.taint.includes('hotfix') && (member.id === self || isAlive(member.status)))
+        .map(member => member.id)
       const answers = await Promise.allSettled(nodes.map(node => orders.report(node, signal)))
       const named = (node: NodeId) => ({ node, name: nameOf(node) })
       return {
@@ -70,5 +72,5 @@ export function createKeepQuestions(init: {
         silent: nodes.filter((_, at) => answers[at]!.status === 'rejected').map(named),
       }
     },
-  }
+  } satisfies Partial<ApiHandlers>
 }

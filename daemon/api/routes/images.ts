@@ -11,24 +11,35 @@ import {
 } from '../../../protocol/index.ts'
 import type { StoredImage } from '../../../rollout/index.ts'
 import { pause } from '../../base/time-limit.ts'
-import type { FleetService } from '../http/index.ts'
-import type { Scope } from './scope.ts'
+import type { ClusterDeps, ImageDeps, NodeDeps } from '../deps.ts'
+import type { ApiHandlers } from '../http/index.ts'
+import { memberFinder } from './member-finder.ts'
+import { auditRefusal } from './refusals.ts'
 
-/** How long a member that offers an image is looked for: who has just built it may not have said so to everybody yet. Milliseconds. */
-const SOUGHT = 30_000
-/** The pause between two looks, as a share of how long it has been sought, and in milliseconds at least and at most. */
-const LOOK = { share: 0.1, least: 10, most: 250 } as const
+/** How long to wait for a member to offer an image. The offer of a new image takes a while to spread. */
+const OFFER_TIMEOUT_MS = 30_000
+/** The delay between polls for an offer: a share of the time waited so far, within bounds. */
+const OFFER_POLL = { share: 0.1, minMs: 10, maxMs: 250 } as const
 
-/** Images as the API offers them. */
-export function imageAnswers({ fleetd, members, nameOf, noted }: Scope) {
-  const { trust, images, retention, network, keeper, copyOrders } = fleetd
+interface Deps {
+  readonly node: Pick<NodeDeps, 'labels'>
+  readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members' | 'audit' | 'spread'>
+  readonly images: Pick<ImageDeps, 'store' | 'images' | 'retention' | 'keeper' | 'copyOrders'>
+}
+
+/** Routes for images and their replicas. An image reference is `name:version`, a digest or a digest prefix. */
+export function imageHandlers(deps: Deps) {
+  const { cluster } = deps
+  const { trust, network, audit } = cluster
+  const { store, images, retention, keeper, copyOrders } = deps.images
+  const { members, nameOf } = memberFinder(cluster)
   const copiesOf = (image: StoredImage['digest']): Copies | null => {
     const standing = keeper.standing(image)
     if (standing === undefined) return null
     const keepers = standing.keepers.map(({ node, whole }) => ({
       node,
       name: nameOf(node),
-      zone: fleetd.members()?.find(node)?.zone ?? fleetd.labels().zone,
+      zone: cluster.members()?.find(node)?.zone ?? deps.node.labels().zone,
       whole,
     }))
     return { wanted: standing.wanted, keepers }
@@ -47,7 +58,7 @@ export function imageAnswers({ fleetd, members, nameOf, noted }: Scope) {
     copies: copiesOf(image.digest),
   })
   const nameOfImage = ({ digest, manifest: { name, version } }: StoredImage) => ({ digest, name, version })
-  /** An image that may not be here yet: by whole digest it can be asked of others. */
+  /** Resolves a reference to an image that may not be on this host. Only a full digest can be looked up on peers. */
   const digestOf = (reference: string): StoredImage['digest'] => {
     if (/^[0-9a-f]{64}$/.test(reference)) return reference as StoredImage['digest']
     try {
@@ -56,22 +67,22 @@ export function imageAnswers({ fleetd, members, nameOf, noted }: Scope) {
       if (toFleetError(error).code !== 'not-found') throw error
       throw new FleetError(
         'not-found',
-        `image ${JSON.stringify(reference)} is not known on this host, and others are asked for whole digests alone; a host that has it prints that: fleetctl image inspect ${reference}`,
+        `image ${JSON.stringify(reference)} is not known on this host, and fetching it from peers needs its full digest; get that on a host that has it: fleetctl image inspect ${reference}`,
       )
     }
   }
-  /** Throws `unavailable` when nobody offers an image that is not even known here. */
-  const offered = async (image: StoredImage['digest'], signal: AbortSignal): Promise<void> => {
+  /** Waits until the image is known here or a member offers it. Throws `unavailable` on timeout. */
+  const waitForOffer = async (image: StoredImage['digest'], signal: AbortSignal): Promise<void> => {
     const began = performance.now()
     while (images.get(image) === undefined && !images.isOffered(image)) {
-      const sought = performance.now() - began
-      if (sought > SOUGHT)
-        throw new FleetError('unavailable', `no member that can be reached has image ${image.slice(0, 12)}`)
-      await pause(Math.min(LOOK.most, LOOK.least + LOOK.share * sought), signal)
+      const waited = performance.now() - began
+      if (waited > OFFER_TIMEOUT_MS)
+        throw new FleetError('unavailable', `no reachable member has image ${image.slice(0, 12)}`)
+      await pause(Math.min(OFFER_POLL.maxMs, OFFER_POLL.minMs + OFFER_POLL.share * waited), signal)
       signal.throwIfAborted()
     }
   }
-  /** An image that is here, or that members were told to keep. */
+  /** Resolves a reference to an image that is on this host or is named in a replica order. */
   const known = (reference: string): Pick<ImageCopies, 'digest' | 'name' | 'version'> => {
     const isMeant = ({ body: { image, name, version } }: ReturnType<typeof copyOrders.all>[number]): boolean =>
       `${name}:${version}` === reference || image === reference
@@ -88,22 +99,27 @@ export function imageAnswers({ fleetd, members, nameOf, noted }: Scope) {
     const image = known(reference)
     return { ...image, copies: copiesOf(image.digest), orderedAt: copyOrders.get(image.digest)?.clock ?? 0 }
   }
+  const setPinned = async (reference: string, pinned: boolean) => {
+    const image = images.resolve(reference)
+    await retention.pin(image.digest, pinned)
+    return { ...nameOfImage(image), pinned }
+  }
 
   return {
-    images: () => ({ images: images.list().map(imageView) }),
-    image(reference) {
-      const image = images.resolve(reference)
+    'GET /v1/images': () => ({ images: images.list().map(imageView) }),
+    'GET /v1/images/:ref'({ params }) {
+      const image = images.resolve(params.ref)
       const endorsers =
         image.endorsement === undefined ? [] : open(ENDORSEMENT, trust.demand().fleet, image.endorsement).signers
       return { ...imageView(image), manifest: image.manifest, endorsers }
     },
-    async diffImages(first, second, signal) {
+    async 'GET /v1/images/:ref/diff'({ params, query }, signal) {
       const { differenceOf } = await import('../../../rollout/index.ts')
-      const [from, to] = [images.resolve(first), images.resolve(second)]
-      const difference = await differenceOf(fleetd.store, from.digest, to.digest, signal)
+      const [from, to] = [images.resolve(query.since), images.resolve(params.ref)]
+      const difference = await differenceOf(store, from.digest, to.digest, signal)
       return { from: nameOfImage(from), to: nameOfImage(to), ...difference }
     },
-    async buildImage(build, progress, signal) {
+    async 'POST /v1/images/build'({ body: build }, progress, signal) {
       trust.demand()
       const kind =
         build.kind ?? ((await stat(build.path).catch(() => undefined))?.isDirectory() === true ? 'tree' : 'file')
@@ -115,26 +131,29 @@ export function imageAnswers({ fleetd, members, nameOf, noted }: Scope) {
       const { digest, newChunks, warnings } = built
       return { digest, name, version, size, chunks, newChunks, ...(warnings.length > 0 ? { warnings } : {}) }
     },
-    endorseImage: (reference, statement) => images.endorse(images.resolve(reference).digest, statement),
-    async fetchImage(reference, progress, signal) {
+    async 'POST /v1/images/:ref/endorsement'({ params, body }) {
+      await images.endorse(images.resolve(params.ref).digest, body.statement)
+      return {}
+    },
+    async 'POST /v1/images/:ref/fetch'({ params }, progress, signal) {
       trust.demand()
       let last: FetchProgress = { done: 0, total: 0, reused: 0, rate: 0, etaSeconds: null, peers: 0 }
-      const digest = digestOf(reference)
-      await offered(digest, signal)
+      const digest = digestOf(params.ref)
+      await waitForOffer(digest, signal)
       const image = await images.fetch(digest, {
         signal,
         onProgress(next) {
           last = next
-          progress(next)
+          void progress(next)
         },
       })
       return { ...last, done: image.manifest.size, total: image.manifest.size, etaSeconds: 0 }
     },
-    async verifyImage(reference, repair, progress, signal) {
-      const image = images.resolve(reference)
+    async 'POST /v1/images/:ref/verify'({ params, query }, progress, signal) {
+      const image = images.resolve(params.ref)
       const result = await images.verify(image.digest, {
         signal,
-        repair,
+        repair: query.repair === 'true',
         onProgress: done => progress({ done, total: image.manifest.size }),
       })
       return {
@@ -145,25 +164,13 @@ export function imageAnswers({ fleetd, members, nameOf, noted }: Scope) {
         repaired: result.repaired,
       }
     },
-    async exportImage(reference, options) {
-      const { exportImage } = await import('../../images/bundles/index.ts')
-      const since = options.since === undefined ? undefined : images.resolve(options.since)
-      return exportImage(fleetd, images.resolve(reference), { since, withPlan: options.withPlan })
-    },
-    async importImage(path, progress, signal) {
-      const { importImage } = await import('../../images/bundles/index.ts')
-      return importImage(fleetd, path, { signal, onProgress: progress })
-    },
-    async pinImage(reference, pinned) {
-      const image = images.resolve(reference)
-      await retention.pin(image.digest, pinned)
-      return { ...nameOfImage(image), pinned }
-    },
-    async removeImage(reference) {
-      const image = images.resolve(reference)
+    'POST /v1/images/:ref/pin': ({ params }) => setPinned(params.ref, true),
+    'POST /v1/images/:ref/unpin': ({ params }) => setPinned(params.ref, false),
+    async 'POST /v1/images/:ref/remove'({ params }) {
+      const image = images.resolve(params.ref)
       return { ...nameOfImage(image), bytes: await retention.remove(image.digest) }
     },
-    async collectImages(options) {
+    async 'POST /v1/images/gc'({ body: options }) {
       const known = new Map(images.list().map(image => [image.digest, nameOfImage(image)]))
       const { images: gone, chunks, bytes, space } = await retention.collect(options)
       return {
@@ -174,24 +181,24 @@ export function imageAnswers({ fleetd, members, nameOf, noted }: Scope) {
         ...space,
       }
     },
-    imageCopies,
-    async orderCopies(reference, statement) {
+    'GET /v1/images/:ref/copies': ({ params }) => imageCopies(params.ref),
+    async 'POST /v1/images/:ref/copies'({ params: { ref: reference }, body: { statement } }) {
       const { digest, name, version } = known(reference)
-      await noted('copies-refused', `a word on the copies of ${name}:${version}`, async () => {
+      await auditRefusal(audit, 'copies-refused', `a replica order for ${name}:${version}`, async () => {
         const { body } = openCopiesOrder(trust.demand(), statement)
         if (body.image !== digest)
           throw new FleetError(
             'bad-input',
-            `what was signed is about image ${body.image.slice(0, 12)}, not ${reference}`,
+            `the signed order is for image ${body.image.slice(0, 12)}, not ${reference}`,
           )
-        // On the disk here, and on its way to the others, before anybody goes by it.
-        await fleetd.spread('copies', statement)
+        // Store and gossip the order before acting on it.
+        await cluster.spread('copies', statement)
         copyOrders.take(statement, false)
       })
       return imageCopies(digest)
     },
-    imagePeers(reference) {
-      const digest = digestOf(reference)
+    'GET /v1/images/:ref/peers'({ params }) {
+      const digest = digestOf(params.ref)
       const traffic = images.peers(digest)
       const offering = members()
         .members()
@@ -212,5 +219,5 @@ export function imageAnswers({ fleetd, members, nameOf, noted }: Scope) {
         }),
       }
     },
-  } satisfies Partial<FleetService>
+  } satisfies Partial<ApiHandlers>
 }

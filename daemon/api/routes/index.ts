@@ -1,3 +1,39 @@
-export { type AuditQuestions, createAuditQuestions } from './audit.ts'
-export { createKeepQuestions, type KeepQuestions } from './drift.ts'
-export { createService } from './service.ts'
+// The handlers of the HTTP API, one file per subject and keyed by route. Requests arrive already validated against
+// the schemas in protocol/api. A handler throws `FleetError`, whose code becomes the HTTP status.
+import type { ServerDeps } from '../deps.ts'
+import type { ApiHandlers } from '../http/index.ts'
+import { appHandlers } from './apps.ts'
+import { auditHandlers } from './audit.ts'
+import { bundleHandlers } from './bundles.ts'
+import { driftHandlers } from './drift.ts'
+import { eventHandlers } from './events.ts'
+import { imageHandlers } from './images.ts'
+import { ledgerHandlers } from './ledger.ts'
+import { logHandlers } from './logs.ts'
+import { memberHandlers } from './members.ts'
+import { monitorHandlers } from './monitor.ts'
+import { nodeHandlers } from './node.ts'
+import { policyHandlers } from './policy.ts'
+import { rolloutHandlers } from './rollouts.ts'
+import { secretHandlers } from './secrets.ts'
+import { uploadHandlers } from './uploads.ts'
+
+export { createDeployers } from './deployer-checks.ts'
+
+export const createApiHandlers = (deps: ServerDeps): ApiHandlers => ({
+  ...nodeHandlers(deps),
+  ...memberHandlers(deps),
+  ...policyHandlers(deps),
+  ...eventHandlers(deps),
+  ...monitorHandlers(deps),
+  ...imageHandlers(deps),
+  ...bundleHandlers(deps),
+  ...uploadHandlers(deps),
+  ...rolloutHandlers(deps),
+  ...ledgerHandlers(deps),
+  ...appHandlers(deps),
+  ...logHandlers(deps),
+  ...secretHandlers(deps),
+  ...driftHandlers(deps),
+  ...auditHandlers(deps),
+})

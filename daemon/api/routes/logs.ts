@@ -1,9 +1,16 @@
 import type { MemberView } from '../../../membership/index.ts'
 import { FleetError, type LOG_ROUTES } from '../../../protocol/index.ts'
+import type { ClusterDeps, HostDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
-import type { Scope } from './scope.ts'
+import { memberFinder } from './member-finder.ts'
 
-export function logHandlers({ fleetd, members, find }: Scope): Handlers<keyof typeof LOG_ROUTES> {
+interface Deps {
+  readonly cluster: Pick<ClusterDeps, 'trust' | 'members'>
+  readonly host: Pick<HostDeps, 'logs'>
+}
+
+export function logHandlers({ cluster, host }: Deps): Handlers<keyof typeof LOG_ROUTES> {
+  const { members, find } = memberFinder(cluster)
   return {
     async 'GET /v1/logs/:group/:app'({ params: { group, app }, query }, update, signal) {
       const only = query.node === undefined ? undefined : find(query.node)
@@ -21,7 +28,7 @@ export function logHandlers({ fleetd, members, find }: Scope): Handlers<keyof ty
         throw new FleetError('not-found', `${subject} app ${app}; see "fleetctl status"`)
       }
       const { since = null, tail = null } = query
-      return fleetd.logs.stream({ layer: app, hosts, since, tail, follow: query.follow === 'true' }, update, signal)
+      return host.logs.stream({ layer: app, hosts, since, tail, follow: query.follow === 'true' }, update, signal)
     },
   }
 }

@@ -1,18 +1,25 @@
-import { FleetError, type Members, type MemberView, type NodeId } from '../../../protocol/index.ts'
+import type { Members, MemberView, NodeId } from '../../../protocol/index.ts'
 import { promisesOf } from '../../host/promises/index.ts'
 import { instancesOf, scrapeTargets } from '../../host/services/index.ts'
-import type { FleetService } from '../http/index.ts'
+import type { HostDeps } from '../deps.ts'
+import type { ApiHandlers } from '../http/index.ts'
+import { changeTags, forceLeave, joinFleet, type MemberActionDeps } from './member-actions.ts'
 import { watchMembers } from './member-changes.ts'
+import { memberFinder } from './member-finder.ts'
 import { estimatedRtt, rttOf } from './rtt.ts'
-import type { Scope } from './scope.ts'
 
-/** Members, what they offer and how far they are, as the API offers them. */
-export function memberAnswers({ fleetd, members, find }: Scope) {
-  const { network, audit } = fleetd
+interface Deps extends MemberActionDeps {
+  readonly host: Pick<HostDeps, 'promises'>
+}
+
+/** Routes for members, their services, host promises and round-trip times. */
+export function memberHandlers(deps: Deps) {
+  const { network } = deps.cluster
+  const { members, find } = memberFinder(deps.cluster)
   const instances = (name: string | undefined) =>
     instancesOf(members().members()).filter(({ service }) => name === undefined || service === name)
 
-  const everybody = (): Members => {
+  const listMembers = (): Members => {
     const all = members().members()
     const me = all.find(member => member.id === network.self)
     const views = all.map(
@@ -44,52 +51,30 @@ export function memberAnswers({ fleetd, members, find }: Scope) {
   }
 
   return {
-    members: everybody,
-    watchMembers: signal => watchMembers(async () => everybody().members, signal),
-    services: name => ({ services: instances(name) }),
-    scrapeTargets: name => scrapeTargets(instances(name)),
-    promises(reference) {
-      const node = reference === undefined ? undefined : find(reference).id
+    'GET /v1/members': listMembers,
+    async 'GET /v1/members/watch'(_request, update, signal) {
+      for await (const change of watchMembers(async () => listMembers().members, signal)) await update(change)
+      return undefined
+    },
+    'GET /v1/services': ({ query }) => ({ services: instances(query.service) }),
+    'GET /v1/sd/prometheus': ({ query }) => scrapeTargets(instances(query.service)),
+    'GET /v1/promises'({ query }) {
+      const node = query.node === undefined ? undefined : find(query.node).id
       return { promises: promisesOf(members().members()).filter(each => node === undefined || each.node === node) }
     },
-    report: async (name, problem) => fleetd.promises.report(name, problem ?? null),
-    rtt(from, to) {
+    async 'POST /v1/promises/:name/report'({ params, body }) {
+      await deps.host.promises.report(params.name, body.problem ?? null)
+      return {}
+    },
+    'GET /v1/rtt'({ query: { from, to } }) {
       const view = (id: NodeId) => members().find(id)!
       return rttOf(network.self, view(find(from).id), view(to === undefined ? network.self : find(to).id))
     },
-
-    async forceLeave(reference, prune) {
-      // One that was installed anew has the name of the one before: it is not the one to be sent away.
-      const gone = members()
-        .members()
-        .filter(member => member.name === reference && ['failed', 'overdue', 'left'].includes(member.status))
-      const { id, name, status } = gone.length === 1 ? gone[0]! : find(reference)
-      if (status === 'alive' || status === 'suspect')
-        throw new FleetError(
-          'refused',
-          `${name} is alive; ask it to leave ("fleetctl leave" there), or put it out for good ("fleetctl revoke ${name} --reason ...")`,
-        )
-      if (status === 'away')
-        throw new FleetError(
-          'refused',
-          `${name} is away, as one of class intermittent may be; wait until it is overdue, or put it out for good ("fleetctl revoke ${name} --reason ...")`,
-        )
-      if (status === 'left' && !prune) return
-      members().dismiss(id, prune)
-      audit.note({
-        kind: 'force-leave',
-        subject: id,
-        by: 'fleetctl',
-        text: `${name}, which was ${status}, counts as left from here on${prune ? ' and is listed no more' : ''}`,
-      })
+    'POST /v1/join': ({ body }, signal) => joinFleet(deps, body, signal),
+    'POST /v1/force-leave'({ body }) {
+      forceLeave(deps, body.node, body.prune)
+      return {}
     },
-    async changeTags(change) {
-      const before = members().record().tags
-      // In the order of their names: a Serf client sends what it sets in an order of chance.
-      const kept = Object.entries({ ...before, ...change.set }).filter(([key]) => !change.delete.includes(key))
-      const tags = Object.fromEntries(kept.sort(([a], [b]) => (a < b ? -1 : 1)))
-      await fleetd.changeTags(tags)
-      return { tags }
-    },
-  } satisfies Partial<FleetService>
+    'POST /v1/tags': ({ body }) => changeTags(deps, body),
+  } satisfies Partial<ApiHandlers>
 }

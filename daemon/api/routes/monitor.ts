@@ -1,36 +1,34 @@
 import { type Monitored, toDocument } from '../../../protocol/index.ts'
-import type { LogLevel, LogTap } from '../../base/log.ts'
-import type { Happening, Happenings } from '../../cluster/event-bus.ts'
+import type { Happening } from '../../cluster/event-bus.ts'
+import type { ClusterDeps, NodeDeps } from '../deps.ts'
+import type { ApiHandlers } from '../http/index.ts'
 
-/** Tells the log at this level, and everything that happens, until the signal aborts. */
-export function monitor(
-  tap: LogTap,
-  happenings: Happenings,
-  level: LogLevel,
-  update: (seen: Monitored) => void,
-  signal: AbortSignal,
-): Promise<void> {
-  return new Promise(done => {
-    const ends = [
-      tap.listen(level, line => update({ type: 'log', ...line })),
-      happenings.listen(happening => update(seenAs(happening))),
-    ]
-    const end = (): void => {
-      for (const each of ends) each()
-      done()
-    }
-    if (signal.aborted) end()
-    else signal.addEventListener('abort', end, { once: true })
-  })
+interface Deps {
+  readonly node: Pick<NodeDeps, 'logTap'>
+  readonly cluster: Pick<ClusterDeps, 'happenings'>
 }
 
-function seenAs(happening: Happening): Monitored {
-  switch (happening.type) {
+/** Streams log lines, member events, user events and queries until the caller disconnects. */
+export const monitorHandlers = ({ node, cluster }: Deps) =>
+  ({
+    async 'GET /v1/monitor'({ query }, update, signal) {
+      const unsubscribers = [
+        node.logTap.listen(query.level, line => void update({ type: 'log', ...line })),
+        cluster.happenings.listen(notice => void update(toMonitored(notice))),
+      ]
+      if (!signal.aborted) await new Promise(done => signal.addEventListener('abort', done, { once: true }))
+      for (const unsubscribe of unsubscribers) unsubscribe()
+      return undefined
+    },
+  }) satisfies Partial<ApiHandlers>
+
+function toMonitored(notice: Happening): Monitored {
+  switch (notice.type) {
     case 'members':
       return {
         type: 'members',
-        event: happening.event,
-        members: happening.members.map(({ id, name, addresses, status, group, zone, tags }) => ({
+        event: notice.event,
+        members: notice.members.map(({ id, name, addresses, status, group, zone, tags }) => ({
           id,
           name,
           addrs: addresses,
@@ -41,14 +39,14 @@ function seenAs(happening: Happening): Monitored {
         })),
       }
     case 'event': {
-      const { event } = happening
+      const { event } = notice
       return { type: 'event', ...event, payload: toDocument(event.payload) }
     }
     case 'query': {
-      const { id, ltime, asker, name, payload, deadline } = happening.query
+      const { id, ltime, asker, name, payload, deadline } = notice.query
       return { type: 'query', id, ltime, asker, name, payload: toDocument(payload), deadline }
     }
     default:
-      return happening satisfies never
+      return notice satisfies never
   }
 }

@@ -1,26 +1,37 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { FleetError, type NodeId, openRecovery, type RolloutStatusView, toFleetError } from '../../../protocol/index.ts'
+import { FleetError, type RolloutStatusView, toFleetError } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { selectorOf } from '../../rollout/apps/index.ts'
 import { findImage, lackingOf, lineageOf } from '../../rollout/index.ts'
-import type { FleetService } from '../http/index.ts'
-import type { Scope } from './scope.ts'
+import type { ClusterDeps, ImageDeps, RolloutDeps } from '../deps.ts'
+import type { ApiHandlers } from '../http/index.ts'
+import { assertDeployerMayRun } from './deployer-checks.ts'
+import { memberFinder } from './member-finder.ts'
 
-/** How often it is looked whether this node has heard of a newer ledger. Milliseconds. */
-const WATCH_EVERY = 250
-/** And how often the voters are asked though it has not: each time costs all of them an answer. Milliseconds. */
-const READ_EVERY = 5_000
-/** After so long without an answer by enough voters whoever watches is told. Milliseconds. */
-const NO_QUORUM = 15_000
-/** And one that nothing is known of here is given up after so long. Milliseconds. */
-const UNHEARD = 60_000
+/** How often a watch polls the ledger cache for a newer value. */
+const POLL_INTERVAL_MS = 250
+/** How often a watch reads from the voters while the cache is unchanged. Each read costs every voter a reply. */
+const READ_INTERVAL_MS = 5_000
+/** After this long without a quorum, a watch reports the last known status with that reason. */
+const QUORUM_TIMEOUT_MS = 15_000
+/** A watch fails after this long if it has no status at all to report. */
+const FIRST_STATUS_TIMEOUT_MS = 60_000
 
-/** Rollouts and the ledger as the API offers them. */
-export function rolloutAnswers({ fleetd, members, find, nameOf, noted }: Scope) {
-  const { images, rollouts } = fleetd
+interface Deps {
+  readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'audit'>
+  readonly images: Pick<ImageDeps, 'images'>
+  readonly rollouts: Pick<RolloutDeps, 'groups' | 'rollouts'>
+}
+
+/** Routes that draft, start, control and watch rollouts. */
+export function rolloutHandlers(deps: Deps) {
+  const { trust } = deps.cluster
+  const { images } = deps.images
+  const { rollouts } = deps.rollouts
+  const { find } = memberFinder(deps.cluster)
   return {
-    async draft(group, { image, ...scope }, signal) {
-      members()
+    async 'GET /v1/rollouts/:group/draft'({ params: { group }, query: { image, ...scope } }, signal) {
+      trust.demand()
       const stored = await findImage(images, image, signal)
       if (stored.endorsement === undefined)
         throw new FleetError(
@@ -39,89 +50,68 @@ export function rolloutAnswers({ fleetd, members, find, nameOf, noted }: Scope) 
         roster: roster.map(({ layers: _, ...entry }) => entry),
       }
     },
-    async submitPlan(statement, signal) {
-      members()
+    async 'POST /v1/rollouts'({ body: { statement } }, signal) {
+      await assertDeployerMayRun(deps.cluster, images, statement, signal)
+      trust.demand()
       return rollouts.submit(statement, signal)
     },
-    order: (statement, signal) => rollouts.order(statement, signal),
-    async rollouts(signal) {
+    'POST /v1/orders': ({ body }, signal) => rollouts.order(body.statement, signal),
+    async 'GET /v1/rollouts'(_request, signal) {
       await rollouts.survey(signal)
       return { rollouts: rollouts.list() }
     },
-    async rollout(group, signal) {
-      members()
-      return rollouts.status(group, signal)
+    async 'GET /v1/rollouts/:group'({ params }, signal) {
+      trust.demand()
+      return rollouts.status(params.group, signal)
     },
-    async history(group, signal) {
-      members()
-      return rollouts.history(group, signal)
+    async 'GET /v1/rollouts/:group/history'({ params }, signal) {
+      trust.demand()
+      return rollouts.history(params.group, signal)
     },
-    async *watchRollout(group, signal) {
-      let told = ''
-      // What this node has heard of it is better than nothing, where no quorum answers.
-      let last = rollouts.list().find(each => each.group === group)
-      const began = performance.now()
-      let readAt = Number.NEGATIVE_INFINITY
-      let seen: unknown
-      for (; !signal.aborted; await sleep(WATCH_EVERY)) {
-        if (fleetd.groups.known(group) === seen && performance.now() - readAt < READ_EVERY) continue
-        readAt = performance.now()
-        let status: RolloutStatusView
-        try {
-          status = await rollouts.status(group, timeLimit(NO_QUORUM, signal))
-          last = status
-        } catch (error) {
-          if (signal.aborted) return
-          const { code, message } = toFleetError(error)
-          if (code !== 'no-quorum' && code !== 'timeout') throw error
-          if (last === undefined && performance.now() - began > UNHEARD) throw error
-          if (last === undefined) continue
-          status = { ...last, reason: code === 'timeout' ? 'too few voters answer to say how it stands' : message }
-        }
-        seen = fleetd.groups.known(group)
-        const text = JSON.stringify(status)
-        if (text !== told) yield status
-        told = text
-      }
+    async 'GET /v1/rollouts/:group/watch'({ params }, update, signal) {
+      for await (const status of watchRollout(deps.rollouts, params.group, signal)) void update(status)
+      return undefined
     },
-    async explain(_group, reference, signal) {
-      const node = find(reference)
+    async 'GET /v1/rollouts/:group/explain/:node'({ params }, signal) {
+      const node = find(params.node)
       return { node: node.id, name: node.name, group: node.group, reason: await rollouts.explain(node.id, signal) }
     },
-    async draftRecovery(group, signal) {
-      members()
-      return fleetd.draftRecovery(group, signal)
-    },
-    async recover(statement, signal) {
-      await noted('recovery-refused', 'a recovery', async () => {
-        const recovery = openRecovery(fleetd.trust.demand(), statement)
-        await fleetd.assertLost(recovery.body.group, signal)
-        // On the disk here, and on its way to the others, before anybody goes by it.
-        await fleetd.spread('recovery', statement)
-        fleetd.acceptRecovery(recovery)
-      })
-    },
-    async ledger(group, signal) {
-      members()
-      const value = await fleetd.groups.read(group, signal)
-      if (value === null) throw new FleetError('no-quorum', `too few voters of the ledger of group ${group} answer`)
-      const named = (node: NodeId) => ({ node, name: nameOf(node) })
-      return {
-        group,
-        version: value.version,
-        epoch: value.epoch,
-        voters: value.voters.map(named),
-        generation: value.generation,
-        plan: value.plan,
-        phase: value.phase,
-        reason: value.reason,
-        nextToken: value.nextToken,
-        permits: value.permits.map(({ token, node, kind, since }) => ({ token, kind, since, ...named(node) })),
-        targets: { ...value.targets },
-        denied: value.denied,
-        fenced: value.fenced,
-        progressAt: value.progressAt,
+  } satisfies Partial<ApiHandlers>
+}
+
+/** Yields the current status of a group's rollout, then every change, until the signal aborts. */
+async function* watchRollout(
+  { groups, rollouts }: Deps['rollouts'],
+  group: string,
+  signal: AbortSignal,
+): AsyncGenerator<RolloutStatusView> {
+  let sent = ''
+  // The cached status is the fallback while there is no quorum.
+  let last = rollouts.list().find(each => each.group === group)
+  const began = performance.now()
+  let readAt = Number.NEGATIVE_INFINITY
+  let seen: unknown
+  for (; !signal.aborted; await sleep(POLL_INTERVAL_MS)) {
+    if (groups.known(group) === seen && performance.now() - readAt < READ_INTERVAL_MS) continue
+    readAt = performance.now()
+    let status: RolloutStatusView
+    try {
+      status = await rollouts.status(group, timeLimit(QUORUM_TIMEOUT_MS, signal))
+      last = status
+    } catch (error) {
+      if (signal.aborted) return
+      const { code, message } = toFleetError(error)
+      if (code !== 'no-quorum' && code !== 'timeout') throw error
+      if (last === undefined && performance.now() - began > FIRST_STATUS_TIMEOUT_MS) throw error
+      if (last === undefined) continue
+      status = {
+        ...last,
+        reason: code === 'timeout' ? 'too few voters answer; showing the last known status' : message,
       }
-    },
-  } satisfies Partial<FleetService>
+    }
+    seen = groups.known(group)
+    const text = JSON.stringify(status)
+    if (text !== sent) yield status
+    sent = text
+  }
 }

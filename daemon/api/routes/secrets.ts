@@ -11,8 +11,17 @@ import {
 import { isOver, type LedgerValue } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { type Entry, isByOperator, openNewEntry, versionsToKeep } from '../../host/secrets/index.ts'
+import type { ClusterDeps, HostDeps, NodeDeps, RolloutDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
-import type { Scope } from './scope.ts'
+import { memberFinder } from './member-finder.ts'
+import { auditRefusal } from './refusals.ts'
+
+interface Deps {
+  readonly node: Pick<NodeDeps, 'now'>
+  readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'audit'>
+  readonly host: Pick<HostDeps, 'secrets'>
+  readonly rollouts: Pick<RolloutDeps, 'groups' | 'appPeers'>
+}
 
 /** For reading a ledger and the manifests that it names. */
 const USAGE_TIMEOUT_MS = 4_000
@@ -44,16 +53,16 @@ function usesIn({ targets, history, phase }: LedgerValue): Use[] {
 
 /** The releases that use a secret, by the group's ledger. */
 async function usageOf(
-  { fleetd }: Scope,
+  { rollouts: { groups, appPeers } }: Deps,
   { group, name }: Pick<Secret, 'group' | 'name'>,
   outer: AbortSignal,
 ): Promise<Usage> {
   const signal = timeLimit(USAGE_TIMEOUT_MS, outer)
-  const ledger = await fleetd.groups.read(group, signal).catch(() => null)
-  const known = ledger ?? fleetd.groups.known(group)
+  const ledger = await groups.read(group, signal).catch(() => null)
+  const known = ledger ?? groups.known(group)
   const releases = await Promise.all(
     (known === undefined ? [] : usesIn(known)).map(async use => {
-      const manifest = await fleetd.appPeers.manifest(use.image, signal)
+      const manifest = await appPeers.manifest(use.image, signal)
       return { ...use, isKnown: manifest !== undefined, version: manifest?.release?.secrets[name] }
     }),
   )
@@ -69,8 +78,8 @@ async function usageOf(
   }
 }
 
-async function assertUnused(scope: Scope, secret: Secret, signal: AbortSignal): Promise<void> {
-  const { apps, doubt } = await usageOf(scope, secret, signal)
+async function assertUnused(deps: Deps, secret: Secret, signal: AbortSignal): Promise<void> {
+  const { apps, doubt } = await usageOf(deps, secret, signal)
   if (apps.length > 0)
     throw new FleetError(
       'conflict',
@@ -83,9 +92,10 @@ async function assertUnused(scope: Scope, secret: Secret, signal: AbortSignal): 
     )
 }
 
-export function secretHandlers(scope: Scope): Handlers<keyof typeof SECRET_ROUTES> {
-  const { fleetd, members, nameOf, noted } = scope
-  const { trust } = fleetd
+export function secretHandlers(deps: Deps): Handlers<keyof typeof SECRET_ROUTES> {
+  const { cluster, host } = deps
+  const { trust, audit } = cluster
+  const { members, nameOf } = memberFinder(cluster)
 
   const viewOf = (statement: Statement<Secret>): SecretView => ({
     name: statement.body.name,
@@ -104,7 +114,7 @@ export function secretHandlers(scope: Scope): Handlers<keyof typeof SECRET_ROUTE
   return {
     async 'GET /v1/secrets/:group'({ params }, signal) {
       trust.demand()
-      const { newest, unreachable } = await fleetd.secrets.catalog(params.group, null, signal)
+      const { newest, unreachable } = await host.secrets.catalog(params.group, null, signal)
       const secrets = [...newest.values()].filter(({ body }) => body.payload !== null).map(viewOf)
       return { secrets: secrets.sort((a, b) => a.name.localeCompare(b.name, 'en')), unreachable }
     },
@@ -112,8 +122,8 @@ export function secretHandlers(scope: Scope): Handlers<keyof typeof SECRET_ROUTE
     async 'GET /v1/secrets/:group/:name/draft'({ params: { group, name } }, signal) {
       const authority = trust.demand()
       const [{ newest }, { versions, doubt }] = await Promise.all([
-        fleetd.secrets.catalog(group, name, signal),
-        usageOf(scope, { group, name }, signal),
+        host.secrets.catalog(group, name, signal),
+        usageOf(deps, { group, name }, signal),
       ])
       const current = newest.get(name)
       // The operator signs this list unseen, so a former operator must not be able to put a host on it.
@@ -129,14 +139,14 @@ export function secretHandlers(scope: Scope): Handlers<keyof typeof SECRET_ROUTE
     async 'POST /v1/secrets/:group'({ params: { group }, body }, signal) {
       const authority = trust.demand()
       let entry!: Entry
-      await noted('secret-refused', `a change to a secret of group ${group}`, async () => {
-        entry = openNewEntry(authority, body.statement, body.payload ?? null, fleetd.now())
+      await auditRefusal(audit, 'secret-refused', `a change to a secret of group ${group}`, async () => {
+        entry = openNewEntry(authority, body.statement, body.payload ?? null, deps.node.now())
         if (entry.statement.body.group !== group)
           throw new FleetError('bad-input', `the statement is for group ${entry.statement.body.group}, not ${group}`)
-        if (entry.payload === null) await assertUnused(scope, entry.statement.body, signal)
+        if (entry.payload === null) await assertUnused(deps, entry.statement.body, signal)
       })
       const { id, body: secret } = entry.statement
-      return { name: secret.name, version: id, hosts: await fleetd.secrets.publish(entry, signal) }
+      return { name: secret.name, version: id, hosts: await host.secrets.publish(entry, signal) }
     },
   }
 }

@@ -9,13 +9,19 @@ import {
 } from '../../../protocol/index.ts'
 import { mib, parseIndexPart, type StoredImage, Uploads } from '../../../rollout/index.ts'
 import type { Retention } from '../../images/index.ts'
+import type { ClusterDeps, ImageDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
 import { findInFleet } from './image-lookup.ts'
-import type { Scope } from './scope.ts'
 
-/** Images that a client builds from its own files. */
-export function uploadHandlers({ fleetd }: Scope): Handlers<keyof typeof UPLOAD_ROUTES> {
-  const { trust, store, images, retention } = fleetd
+interface Deps {
+  readonly cluster: Pick<ClusterDeps, 'trust'>
+  readonly images: Pick<ImageDeps, 'store' | 'images' | 'retention'>
+}
+
+/** Routes through which a client uploads an image that it has built from its own files. */
+export function uploadHandlers(deps: Deps): Handlers<keyof typeof UPLOAD_ROUTES> {
+  const { trust } = deps.cluster
+  const { store, images, retention } = deps.images
   const uploads = new Uploads(store)
   return {
     async 'POST /v1/uploads/missing'({ body }) {

@@ -2,33 +2,32 @@ import { isIPv6 } from 'node:net'
 import { arch, availableParallelism, platform } from 'node:os'
 import type { Logger } from 'pino'
 import { FleetError, isToken, ROUTES, tokenIn } from '../../../protocol/index.ts'
-import type { Fleetd } from '../../app/fleetd.ts'
 import { readTokenFile } from '../../base/token-file.ts'
 import type { Events } from '../../cluster/events/index.ts'
 import type { Members } from '../../cluster/members/index.ts'
 import { endpointOf, parseAddress } from '../../network/index.ts'
-import type { FleetService } from '../http/index.ts'
+import type { ClusterDeps, NodeDeps } from '../deps.ts'
+import { changeTags, forceLeave, joinFleet, type MemberActionDeps } from '../routes/member-actions.ts'
+import { memberFinder } from '../routes/member-finder.ts'
 import type { SerfBackend } from './backend.ts'
 import type { SerfRpc } from './server.ts'
 
 const SERF = 'Serf clients'
 
-/** The port of members where an address names none, as in Serf. */
+/** Serf's default port, used when a join address has none. */
 const DEFAULT_PORT = 7946
 
-/** The parts of the daemon that clients of Serf's protocol reach. */
 export interface SerfBackendInit {
-  readonly fleetd: Fleetd
-  readonly service: Pick<FleetService, 'join' | 'changeTags' | 'forceLeave'>
-  /** `[type[,type][:name]=]script`, as they are configured now. */
+  readonly node: Pick<NodeDeps, 'config' | 'dataDir' | 'logTap' | 'labels' | 'now' | 'requestStop'>
+  readonly cluster: MemberActionDeps['cluster'] & Pick<ClusterDeps, 'events' | 'queries' | 'happenings'>
+  /** The current event handlers, each as `[type[,type][:name]=]script`. */
   eventHandlers(): readonly string[]
 }
 
-/** `--serf-rpc`: serves Serf's clients. Undefined where nobody asked for it. Throws `unavailable`, or what is wrong with the token's file. */
+/** Loads and starts the Serf RPC server if `--serf-rpc` is set. Throws `unavailable`, or the token file's error. */
 export async function serveSerf(init: SerfBackendInit, log: Logger): Promise<SerfRpc | undefined> {
-  const { serfRpc, serfRpcAuthFile } = init.fleetd.config
+  const { serfRpc, serfRpcAuthFile } = init.node.config
   if (serfRpc === undefined) return undefined
-  // Loaded only here: most daemons have no such clients.
   const { createSerfRpc } = await import('./index.ts')
   const token = serfRpcAuthFile === undefined ? undefined : tokenIn(await readTokenFile(serfRpcAuthFile, SERF), SERF)
   const rpc = await createSerfRpc({
@@ -41,30 +40,28 @@ export async function serveSerf(init: SerfBackendInit, log: Logger): Promise<Ser
   return rpc
 }
 
-/** What Serf's RPC protocol needs, from the parts of the daemon. What needs a fleet throws `unclaimed` where there is none. */
-export function createSerfBackend({ fleetd, service, eventHandlers }: SerfBackendInit): SerfBackend {
-  const { queries, happenings, logTap } = fleetd
-  const members = (): Members => {
-    fleetd.trust.demand()
-    return fleetd.members()!
-  }
+/** Implements Serf's commands on the daemon. Those that need a fleet throw `unclaimed` until it has joined one. */
+function createSerfBackend(init: SerfBackendInit): SerfBackend {
+  const { node: self, cluster, eventHandlers } = init
+  const { queries, happenings } = cluster
+  const { members } = memberFinder(cluster)
   const events = (): Events => {
-    fleetd.trust.demand()
-    return fleetd.events()!
+    cluster.trust.demand()
+    return cluster.events()!
   }
   return {
-    now: fleetd.now,
+    now: self.now,
     members: () => members().members(),
     async join(targets, signal) {
       let reached = 0
-      for (const token of targets.filter(isToken)) reached += (await service.join({ token }, signal)).reached.length
+      for (const token of targets.filter(isToken)) reached += (await joinFleet(init, { token }, signal)).reached.length
       const addresses = targets.filter(target => !isToken(target)).map(withPort)
-      if (addresses.length > 0) reached += (await service.join({ addresses }, signal)).reached.length
+      if (addresses.length > 0) reached += (await joinFleet(init, { addresses }, signal)).reached.length
       return reached
     },
     leave: () => members().leave(),
-    stop: () => fleetd.requestStop({ leave: true }),
-    forceLeave: (node, prune) => service.forceLeave(node, prune),
+    stop: () => self.requestStop({ leave: true }),
+    forceLeave: async (node, prune) => forceLeave(init, node, prune),
     async changeTags(set, remove) {
       const change = ROUTES['POST /v1/tags'].body.safeParse({
         set,
@@ -75,7 +72,7 @@ export function createSerfBackend({ fleetd, service, eventHandlers }: SerfBacken
         const why = issue.code === 'invalid_key' ? issue.issues[0]!.message : issue.message
         throw new FleetError('bad-input', `tag ${JSON.stringify(issue.path.at(-1))}: ${why}`)
       }
-      await service.changeTags(change.data)
+      await changeTags(init, change.data)
     },
     async fire(event) {
       await events().fire(event)
@@ -91,9 +88,9 @@ export function createSerfBackend({ fleetd, service, eventHandlers }: SerfBacken
       return found?.coordinate ?? undefined
     },
     listen: listener => happenings.listen(listener),
-    logs: (level, listener) => logTap.listen(level, listener),
+    logs: (level, listener) => self.logTap.listen(level, listener),
     stats: () => ({
-      agent: { name: fleetd.config.name },
+      agent: { name: self.config.name },
       runtime: {
         os: platform(),
         arch: arch(),
@@ -101,22 +98,22 @@ export function createSerfBackend({ fleetd, service, eventHandlers }: SerfBacken
         cpu_count: String(availableParallelism()),
       },
       serf: {
-        ...counts(fleetd.members()),
-        member_time: String(fleetd.dataDir.epoch),
-        event_time: String(fleetd.events()?.ltime() ?? 0),
+        ...counts(cluster.members()),
+        member_time: String(self.dataDir.epoch),
+        event_time: String(cluster.events()?.ltime() ?? 0),
         query_time: String(queries.ltime()),
-        // News is handed to connections at once, and waits in no queue of ours.
+        // fleetd has no broadcast queues: messages go straight to the connections.
         ...{ intent_queue: '0', event_queue: '0', query_queue: '0' },
         encrypted: 'true',
       },
-      tags: { ...(fleetd.members()?.record().tags ?? fleetd.labels().tags) },
+      tags: { ...(cluster.members()?.record().tags ?? self.labels().tags) },
       event_handlers: Object.fromEntries(eventHandlers().flatMap(handlerEntries)),
     }),
   }
 }
 
 function counts(members: Members | undefined): Record<string, string> {
-  const { failed, left, healthScore, coordinateResets } = members?.stats() ?? NOBODY
+  const { failed, left, healthScore, coordinateResets } = members?.stats() ?? EMPTY_STATS
   return {
     members: String(members?.members().length ?? 0),
     failed: String(failed),
@@ -125,16 +122,16 @@ function counts(members: Members | undefined): Record<string, string> {
     coordinate_resets: String(coordinateResets),
   }
 }
-const NOBODY = { failed: 0, left: 0, healthScore: 0, coordinateResets: 0 }
+const EMPTY_STATS = { failed: 0, left: 0, healthScore: 0, coordinateResets: 0 }
 
-/** One line for each of a handler's filters: `user:deploy = ./deploy.sh`, as Serf's agent has them. */
+/** Splits a handler into one entry per filter, as Serf's agent lists them: `user:deploy = ./deploy.sh`. */
 function handlerEntries(spec: string): [filter: string, script: string][] {
   const equals = spec.indexOf('=')
   const filters = equals < 0 ? ['*'] : spec.slice(0, equals).split(',')
   return filters.map(filter => [filter.includes(':') ? filter : `${filter}:`, spec.slice(equals + 1)])
 }
 
-/** A host alone is a member's address as well. */
+/** Adds the default port to a bare host. */
 const withPort = (address: string): string =>
   isIPv6(address)
     ? `[${address}]:${DEFAULT_PORT}`

@@ -2,30 +2,14 @@ import type { Socket } from 'node:net'
 import type { Logger } from 'pino'
 import { toFleetError } from '../../../protocol/index.ts'
 import type { SerfBackend } from './backend.ts'
+import type { SerfClient } from './client.ts'
 import { decodeMap, encodeResponse, headerSchema, type RequestHeader, type Seq, shaped } from './codec.ts'
 import { COMMANDS, type Command, type Reply } from './commands/index.ts'
 import { createFramer } from './framer.ts'
-import { createGate, type Gate } from './gate.ts'
+import { createGate } from './gate.ts'
 import { SERF_LIMITS } from './limits.ts'
-import { createPendingQueries, type PendingQueries } from './pending.ts'
+import { createPendingQueries } from './pending.ts'
 import { TEXTS } from './texts.ts'
-
-/** One connection, as commands see it. */
-export interface Client {
-  readonly backend: SerfBackend
-  readonly gate: Gate
-  readonly log: Logger
-  /** Aborts when the connection has ended. */
-  readonly signal: AbortSignal
-  /** Event streams under the number of the command that began them, and what ends each. */
-  readonly streams: Map<Seq, () => void>
-  monitor: { readonly seq: Seq; readonly end: () => void } | undefined
-  /** Queries of this client that are under way. */
-  queries: number
-  readonly pending: PendingQueries
-  /** Sends a record of a stream. A client that does not take what it asked for is cut off. */
-  send(seq: Seq, body: unknown): void
-}
 
 export interface SessionInit {
   readonly socket: Socket
@@ -43,7 +27,7 @@ export interface SessionInit {
 export async function serve({ socket, backend, token, log, stopping }: SessionInit): Promise<void> {
   const gone = new AbortController()
   const gate = createGate(token)
-  const client: Client = {
+  const client: SerfClient = {
     backend,
     gate,
     log,
@@ -117,7 +101,7 @@ export async function serve({ socket, backend, token, log, stopping }: SessionIn
  * value that is no request.
  */
 function createConversation(
-  client: Client,
+  client: SerfClient,
   reply: (seq: Seq, reply: Reply) => Promise<boolean>,
 ): (value: Uint8Array) => Promise<boolean> {
   /** A request whose body is still to come. `refused`: it has its answer, and the body is only to be read past. */

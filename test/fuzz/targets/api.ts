@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import fc from 'fast-check'
 import pino from 'pino'
-import { type Api, createApi, type FleetService } from '../../../daemon/api/http/index.ts'
+import { type Api, type ApiHandlers, createApi } from '../../../daemon/api/http/index.ts'
 import { openapi } from '../../../daemon/api/http/openapi.ts'
 import { FleetError, formatToken, ROUTES, toDocument } from '../../../protocol/index.ts'
 import { callsOf, type Description } from '../../daemon/api/http/calls.ts'
@@ -15,7 +15,7 @@ import { STATEMENTS } from './statement.ts'
 
 const NAMES = Object.keys(ROUTES)
 /** A daemon that has nothing: what reaches it has passed the checks of the API. */
-const service = new Proxy({} as FleetService, {
+const service = new Proxy({} as ApiHandlers, {
   get: () => () => {
     throw new FleetError('not-found', 'there is nothing here')
   },

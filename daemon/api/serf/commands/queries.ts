@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import * as z from 'zod'
 import type { SerfAnswer } from '../backend.ts'
+import type { SerfClient } from '../client.ts'
 import { counter, flag, payload, type Seq, text, textMap, texts } from '../codec.ts'
 import { SERF_LIMITS } from '../limits.ts'
-import type { Client } from '../session.ts'
 import { INTERNAL_PREFIX } from '../stream-events.ts'
 import { TEXTS } from '../texts.ts'
 import { type Command, command } from './command.ts'
@@ -61,7 +61,7 @@ export const query: Command = command(
 const somewhere = (expression: string): string => `[\\s\\S]*(?:${expression})[\\s\\S]*`
 
 /** Answers may be there before the reply to the command is: they wait for it. */
-function inOrder(client: Client, seq: Seq): { on(answer: SerfAnswer): void; begin(): void } {
+function inOrder(client: SerfClient, seq: Seq): { on(answer: SerfAnswer): void; begin(): void } {
   const send = ({ type, name, payload }: SerfAnswer): void =>
     client.send(seq, { Type: type, From: name, Payload: type === 'ack' ? null : payload })
   let waiting: SerfAnswer[] | undefined = []

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import pino from 'pino'
 import { Registry } from 'prom-client'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { type Api, createApi, type FleetService } from '../../../../daemon/api/http/index.ts'
+import { type Api, type ApiHandlers, createApi } from '../../../../daemon/api/http/index.ts'
 import { problemSchema } from '../../../../protocol/api/problem.ts'
 import {
   type RouteName as AnyRoute,
@@ -14,7 +14,6 @@ import {
   FleetError,
   formatToken,
   HTTP_STATUS,
-  KEYED_ROUTES,
   type KeyPair,
   type Millis,
   nextEntry,
@@ -34,8 +33,9 @@ import { AUTHORITY, INVITE_OF_NODE, INVITED, NODE, OPERATOR, PEER, PEER_KEY, sig
 import { plan } from '../../../rollout/ledger/fixtures.ts'
 import { type Ask, ask } from './ask.ts'
 import { type Fake, fakeService, keptPromise, member, RECOVERED } from './fake/index.ts'
+import { UNFAKED_ROUTES } from './fake/unfaked.ts'
 
-type RouteName = Exclude<AnyRoute, keyof typeof KEYED_ROUTES>
+type RouteName = Exclude<AnyRoute, keyof typeof UNFAKED_ROUTES>
 /** What a route is asked, of a daemon that belongs to a fleet, unless `before` changes that. */
 type Asked<N extends RouteName> = Partial<Call<N>> & { readonly before?: (fake: Fake) => void }
 /** Each route is shown to do its work, and to refuse what it should with the code that callers rely on. */
@@ -244,8 +244,8 @@ let fake: Fake
 let api: Api
 let address: string
 /** Whatever is asked next throws this, also where the fake itself does not. */
-const service = new Proxy({} as FleetService, {
-  get: (_, name: keyof FleetService) => {
+const service = new Proxy({} as ApiHandlers, {
+  get: (_, name: keyof ApiHandlers) => {
     const error = fake.failNext
     fake.failNext = undefined
     if (error !== undefined) throw error
@@ -291,7 +291,7 @@ async function put(name: RouteName, { before, ...parts }: Asked<RouteName>, unti
   })
 }
 
-const NAMES = Object.keys(ROUTES).filter(name => !(name in KEYED_ROUTES)) as RouteName[]
+const NAMES = Object.keys(ROUTES).filter(name => !(name in UNFAKED_ROUTES)) as RouteName[]
 
 describe('every route', () => {
   test.each(NAMES)('%s does its work, and its answer is what the description says', async name => {
@@ -356,7 +356,7 @@ describe('every route', () => {
   test('no route is served that is not in the table, described and tested', async () => {
     const { createApp } = await import('../../../../daemon/api/http/app.ts')
     const app = await createApp({ service, log: pino({ level: 'silent' }), metrics: new Registry() })
-    expect(app.routes.toSorted()).toEqual([...Object.keys(CASES), ...Object.keys(KEYED_ROUTES), ...OTHERS].toSorted())
+    expect(app.routes.toSorted()).toEqual([...Object.keys(CASES), ...Object.keys(UNFAKED_ROUTES), ...OTHERS].toSorted())
     const description = (await ask(address, '/v1/openapi.json')).json() as unknown as { paths: Record<string, object> }
     const described = Object.entries(description.paths).flatMap(([path, methods]) =>
       Object.keys(methods).map(method => `${method.toUpperCase()} ${path.replaceAll(/\{(\w+)\}/g, ':$1')}`),

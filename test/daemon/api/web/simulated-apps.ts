@@ -1,4 +1,4 @@
-import type { FleetService } from '../../../../daemon/api/http/index.ts'
+import type { ApiHandlers } from '../../../../daemon/api/http/index.ts'
 import { pause } from '../../../../daemon/base/time-limit.ts'
 import type { AppHost, AppView, LogUpdate, MemberView, Millis, RolloutHost } from '../../../../protocol/index.ts'
 import type { Fake } from '../http/fake/index.ts'
@@ -52,7 +52,7 @@ function rolloutHostOf({ status }: Fake, { id, name, layers }: MemberView, at: n
 const LINES = ['listening on :8080', 'GET /orders 200 4 ms', HOSTILE_LINE]
 
 /** Answers the page's questions about apps from the fake's members and rollout. */
-export function simulatedAppHandlers(fake: Fake): Partial<FleetService['handlers']> {
+export function simulatedAppHandlers(fake: Fake): Partial<ApiHandlers> {
   const inGroup = (group: string): MemberView[] => fake.members.filter(member => member.group === group)
   return {
     'GET /v1/apps': ({ query }) => ({

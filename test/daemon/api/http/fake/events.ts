@@ -1,5 +1,5 @@
-import type { FleetService } from '../../../../../daemon/api/http/index.ts'
 import type { Ground } from './fake.ts'
+import type { FleetService } from './service.ts'
 
 /** Events, queries and the log. */
 export const eventCalls = ({ fake, trip, listeners }: Ground) =>

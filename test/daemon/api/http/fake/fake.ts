@@ -1,4 +1,4 @@
-import type { FleetService } from '../../../../../daemon/api/http/index.ts'
+import type { ApiHandlers } from '../../../../../daemon/api/http/index.ts'
 import type {
   Ask,
   Authority,
@@ -26,10 +26,11 @@ import type {
   ServiceInstance,
   Statement,
 } from '../../../../../protocol/index.ts'
+import type { FleetService } from './service.ts'
 
 /** A daemon's state without a daemon: signatures are really checked, everything else is set by the test. */
 export interface Fake {
-  readonly service: FleetService
+  readonly service: FleetService & ApiHandlers
   readonly id: NodeId
   authority: Authority | undefined
   members: MemberView[]

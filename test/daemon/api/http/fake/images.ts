@@ -1,5 +1,4 @@
 import { tmpdir } from 'node:os'
-import type { FleetService } from '../../../../../daemon/api/http/index.ts'
 import {
   type Digest,
   ENDORSEMENT,
@@ -14,6 +13,7 @@ import { type BuildRequest, buildImage, type ImageStore } from '../../../../../r
 import { manifestOf } from '../../../../support/manifest.ts'
 import type { Ground } from './fake.ts'
 import { nodeId } from './samples.ts'
+import type { FleetService } from './service.ts'
 
 async function trueDigest(request: BuildRequest): Promise<Digest> {
   const nowhere = { hold: () => ({ keep() {}, release() {} }), has: () => true, async put() {}, async addImage() {} }

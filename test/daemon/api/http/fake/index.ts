@@ -1,4 +1,3 @@
-import type { FleetService } from '../../../../../daemon/api/http/index.ts'
 import {
   type Address,
   type Authority,
@@ -6,17 +5,19 @@ import {
   FleetError,
   type ImageDetail,
   type Info,
-  KEYED_ROUTES,
   type Millis,
 } from '../../../../../protocol/index.ts'
 import { eventCalls } from './events.ts'
 import type { Fake, Ground, State } from './fake.ts'
+import { handlersOf } from './forwarding.ts'
 import { imageCalls } from './images.ts'
 import { keepingCalls } from './keeping.ts'
 import { memberCalls } from './members.ts'
 import { nodeCalls } from './node.ts'
 import { rolloutCalls } from './rollouts.ts'
 import { CHECKUP, IDLE, member, nodeId } from './samples.ts'
+import type { FleetService } from './service.ts'
+import { UNFAKED_ROUTES } from './unfaked.ts'
 
 export type { Fake } from './fake.ts'
 export { keptPromise, member, nodeId, RECOVERED } from './samples.ts'
@@ -129,7 +130,7 @@ export function fakeService(): Fake {
   const ground: Ground = { fake, tags, listeners, trip, demand, find, info }
   const service: FleetService = {
     // These routes are tested against real daemons. Here they only have to exist.
-    handlers: Object.fromEntries(Object.keys(KEYED_ROUTES).map(name => [name, notFaked(name)])) as never,
+    handlers: Object.fromEntries(Object.keys(UNFAKED_ROUTES).map(name => [name, notFaked(name)])) as never,
     ...nodeCalls(ground),
     ...memberCalls(ground),
     ...eventCalls(ground),
@@ -137,5 +138,6 @@ export function fakeService(): Fake {
     ...rolloutCalls(ground),
     ...keepingCalls(ground),
   }
-  return Object.assign(fake, { service })
+  const keyed = Object.assign(service, handlersOf(service), { 'GET /readyz': () => service.readiness() as never })
+  return Object.assign(fake, { service: Object.assign(keyed, { handlers: keyed }) })
 }

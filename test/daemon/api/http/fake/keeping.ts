@@ -1,7 +1,7 @@
-import type { FleetService } from '../../../../../daemon/api/http/index.ts'
 import { createAuditCheck, FleetError, type Millis, openMarkOrder, readLine } from '../../../../../protocol/index.ts'
 import type { Ground } from './fake.ts'
 import { divergenceFrom, EVIDENCE, KEPT } from './samples.ts'
+import type { FleetService } from './service.ts'
 
 /** What nodes run beside what they should, with evidence and the audit log. */
 export const keepingCalls = ({ fake, trip, demand }: Ground) =>

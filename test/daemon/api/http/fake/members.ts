@@ -1,8 +1,8 @@
-import type { FleetService } from '../../../../../daemon/api/http/index.ts'
 import { createMemberChanges, inParts } from '../../../../../daemon/api/routes/member-changes.ts'
 import { scrapeTargets } from '../../../../../daemon/host/services/index.ts'
 import { FleetError, type MemberView } from '../../../../../protocol/index.ts'
 import type { Ground } from './fake.ts'
+import type { FleetService } from './service.ts'
 
 /** Members, and what runs on them. */
 export const memberCalls = ({ fake, trip, listeners }: Ground) =>

@@ -1,4 +1,3 @@
-import type { FleetService } from '../../../../../daemon/api/http/index.ts'
 import {
   authorityFrom,
   FleetError,
@@ -8,6 +7,7 @@ import {
   withRevocation,
 } from '../../../../../protocol/index.ts'
 import type { Ground } from './fake.ts'
+import type { FleetService } from './service.ts'
 
 /** What a daemon says of itself, and what makes it part of a fleet. */
 export const nodeCalls = ({ fake, trip, demand, info, tags }: Ground) =>

@@ -1,4 +1,3 @@
-import type { FleetService } from '../../../../../daemon/api/http/index.ts'
 import {
   FleetError,
   type MemberView,
@@ -10,6 +9,7 @@ import {
 } from '../../../../../protocol/index.ts'
 import type { Ground } from './fake.ts'
 import { RECOVERED } from './samples.ts'
+import type { FleetService } from './service.ts'
 
 /** Plans, orders and the ledger. */
 export const rolloutCalls = ({ fake, trip, demand, find, listeners }: Ground) =>

@@ -1,3 +1,4 @@
+import type { Download, Handlers } from '../../../../../daemon/api/http/index.ts'
 import type {
   Ask,
   AuditList,
@@ -54,8 +55,8 @@ import type {
   Verified,
   VersionInfo,
   Why,
-} from '../../../protocol/index.ts'
-import type { Download, Handlers, KeyedName } from './handlers.ts'
+} from '../../../../../protocol/index.ts'
+import type { KeyedName } from './unfaked.ts'
 
 type Answer<T> = T | Promise<T>
 

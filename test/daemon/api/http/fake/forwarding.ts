@@ -1,3 +1,4 @@
+import type { Handlers } from '../../../../../daemon/api/http/index.ts'
 import {
   type DownloadName,
   type PlainName,
@@ -5,9 +6,9 @@ import {
   type RouteName,
   type StreamName,
   toDocument,
-} from '../../../protocol/index.ts'
-import type { Handlers, KeyedName } from './handlers.ts'
+} from '../../../../../protocol/index.ts'
 import type { FleetService } from './service.ts'
+import type { KeyedName } from './unfaked.ts'
 
 /** The handler of every route. */
 export const handlersOf = (service: FleetService): Handlers<RouteName> => ({

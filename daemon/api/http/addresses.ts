@@ -1,0 +1,30 @@
+import { join } from 'node:path'
+import { endpointOf, parseAddress } from '../../network/index.ts'
+import type { NodeDeps } from '../deps.ts'
+import { type Access, openAccess } from './access.ts'
+import { isUnix } from './listen.ts'
+
+/** `--api`, or by default a Unix socket in the data directory. */
+export const apiAddresses = ({ config, dataDir }: Pick<NodeDeps, 'config' | 'dataDir'>): readonly string[] =>
+  config.api ?? [`unix:${join(dataDir.path, 'fleetd.sock')}`]
+
+export const tcpAddresses = (addresses: readonly string[]): readonly string[] =>
+  addresses.filter(address => !isUnix(address))
+
+/** Loads the token and certificate for TCP clients. Undefined without `--api-token-file` or without a TCP address. */
+export async function configuredAccess(
+  node: Pick<NodeDeps, 'config' | 'dataDir' | 'now'>,
+): Promise<Access | undefined> {
+  const { config, dataDir, now } = node
+  const tcp = tcpAddresses(apiAddresses(node))
+  if (config.apiTokenFile === undefined || tcp.length === 0) return undefined
+  const hosts = [...tcp, ...config.advertise].map(address => endpointOf(parseAddress(address)).host)
+  return openAccess({
+    tokenFile: config.apiTokenFile,
+    certFile: config.apiCertFile,
+    keyFile: config.apiKeyFile,
+    directory: dataDir.path,
+    names: [config.name, ...hosts.filter(host => host !== '0.0.0.0' && host !== '::')],
+    now,
+  })
+}

@@ -1,0 +1,50 @@
+import type { Logger } from 'pino'
+import { assertMayPush } from '../../../protocol/index.ts'
+import type { Audit } from '../../cluster/audit/index.ts'
+import type { Pushes } from '../../images/tags/index.ts'
+import type { ClusterDeps, ImageDeps, NodeDeps } from '../deps.ts'
+import type { Registry } from './registry.ts'
+
+interface Deps {
+  readonly node: Pick<NodeDeps, 'config' | 'dataDir'>
+  readonly cluster: Pick<ClusterDeps, 'trust' | 'audit'>
+  readonly images: Pick<ImageDeps, 'store' | 'images' | 'retention' | 'pushes'>
+}
+
+/** Loads and starts the OCI registry if `--oci` is set. */
+export async function serveRegistry(deps: Deps, log: Logger): Promise<Registry | undefined> {
+  const { config, dataDir } = deps.node
+  if (config.oci === undefined) return undefined
+  const { trust, audit } = deps.cluster
+  const { store, images, retention, pushes } = deps.images
+  const { createRegistry } = await import('./index.ts')
+  const registry = await createRegistry({
+    store,
+    images,
+    pushes: auditedPushes(pushes, audit),
+    directory: dataDir.path,
+    log,
+    node: trust.self,
+    assertMayPush: () => assertMayPush(trust.demand(), trust.self),
+    makeRoom: retention.makeRoom,
+  })
+  const address = await registry.listen(config.oci)
+  log.info({ address }, `a registry for container images is at ${address}`)
+  return registry
+}
+
+/** Records pushes to, and deletes from, this registry in the audit log. */
+const auditedPushes = (pushes: Pushes, audit: Audit): Pushes => ({
+  ...pushes,
+  async publish(push) {
+    await pushes.publish(push)
+    const { repository, reference, pushed } = push
+    audit.note({
+      kind: pushed === null ? 'image-removed' : 'image-added',
+      subject: `${repository}:${reference}`,
+      by: 'a client of the registry',
+      text: `${repository}:${reference} was ${pushed === null ? 'deleted from' : 'pushed to'} the fleet's registries here`,
+      detail: pushed === null ? {} : { image: pushed.image },
+    })
+  },
+})

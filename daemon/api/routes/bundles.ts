@@ -1,0 +1,29 @@
+import type { ClusterDeps, ImageDeps, NodeDeps, RolloutDeps } from '../deps.ts'
+import type { ApiHandlers } from '../http/index.ts'
+
+interface Deps {
+  readonly node: Pick<NodeDeps, 'labels'>
+  readonly cluster: Pick<ClusterDeps, 'trust' | 'acceptPolicy' | 'spread'>
+  readonly images: Pick<ImageDeps, 'store' | 'images' | 'pushes' | 'retention'>
+  readonly rollouts: Pick<RolloutDeps, 'plans' | 'rollouts'>
+}
+
+/** Routes that export and import bundles. The bundle code is loaded on first use. */
+export function bundleHandlers(deps: Deps) {
+  const { trust, acceptPolicy, spread } = deps.cluster
+  const { store, images, pushes, retention } = deps.images
+  const { plans, rollouts } = deps.rollouts
+  const { labels } = deps.node
+  const bundleDeps = { store, trust, images, pushes, plans, retention, rollouts, acceptPolicy, spread, labels }
+  return {
+    async 'GET /v1/images/:ref/bundle'({ params, query }) {
+      const { exportImage } = await import('../../images/bundles/index.ts')
+      const since = query.since === undefined ? undefined : images.resolve(query.since)
+      return exportImage(bundleDeps, images.resolve(params.ref), { since, withPlan: query.plan === 'true' })
+    },
+    async 'POST /v1/images/import'({ body }, update, signal) {
+      const { importImage } = await import('../../images/bundles/index.ts')
+      return importImage(bundleDeps, body.path, { signal, onProgress: update })
+    },
+  } satisfies Partial<ApiHandlers>
+}

@@ -1,0 +1,71 @@
+// Checks for deployer keys. Submissions that hosts would reject later are rejected here, before they block a group.
+import {
+  assertDeployersUnderstood,
+  assertMayRun,
+  FleetError,
+  grantsOf,
+  isDeployerPlan,
+  open,
+  openPlan,
+  POLICY,
+} from '../../../protocol/index.ts'
+import { findImage, planRefused } from '../../rollout/index.ts'
+import type { ClusterDeps, ImageDeps, RolloutDeps } from '../deps.ts'
+import type { Deployers } from '../http/index.ts'
+
+/** The lookups that the HTTP server needs to limit a deployer key to its grants. */
+export const createDeployers = (deps: {
+  readonly cluster: Pick<ClusterDeps, 'trust'>
+  readonly images: Pick<ImageDeps, 'images'>
+  readonly rollouts: Pick<RolloutDeps, 'groups'>
+}): Deployers => ({
+  grantsOf(key) {
+    const policy = deps.cluster.trust.authority()?.policy
+    return policy === undefined ? [] : grantsOf(policy, [key])
+  },
+  layerOf: (group, generation) =>
+    deps.rollouts.groups.known(group)?.history.find(past => past.generation === generation)?.layer,
+  resolve: reference => deps.images.images.resolve(reference).digest,
+})
+
+/** Rejects, and audits, a deployer's plan whose image the deployer may not run or that is misnamed in the plan. */
+export async function assertDeployerMayRun(
+  { trust, audit }: Pick<ClusterDeps, 'trust' | 'audit'>,
+  images: ImageDeps['images'],
+  statement: Uint8Array,
+  signal: AbortSignal,
+): Promise<void> {
+  // An invalid statement is rejected and audited when it is submitted.
+  const plan = attempt(() => openPlan(trust.demand(), statement))
+  if (plan === undefined || !isDeployerPlan(trust.demand().policy, plan)) return
+  try {
+    const { image, version, layer, group } = plan.body
+    const { manifest, endorsement } = await findImage(images, image, signal)
+    assertMayRun(trust.demand(), { manifest, endorsement, layer, group, plan })
+    const actual = `${manifest.name}:${manifest.version}`
+    if (version !== actual)
+      throw new FleetError('refused', `the plan gives image ${actual} another name; draft it again`)
+  } catch (error) {
+    planRefused(audit.note, statement, plan, error)
+    throw error
+  }
+}
+
+/** Rejects a policy that adds deployers while some member runs a fleetd that does not support them. */
+export function assertMembersSupportPolicy(
+  cluster: Pick<ClusterDeps, 'trust' | 'members'>,
+  statement: Uint8Array,
+): void {
+  const { trust } = cluster
+  const next = attempt(() => open(POLICY, trust.demand().fleet, statement))
+  if (next !== undefined)
+    assertDeployersUnderstood(trust.demand().policy, next.body, cluster.members()?.members() ?? [])
+}
+
+function attempt<T>(work: () => T): T | undefined {
+  try {
+    return work()
+  } catch {
+    return undefined
+  }
+}

@@ -1,0 +1,55 @@
+import { FleetError, type NodeId, openRecovery } from '../../../protocol/index.ts'
+import type { ClusterDeps, RolloutDeps } from '../deps.ts'
+import type { ApiHandlers } from '../http/index.ts'
+import { memberFinder } from './member-finder.ts'
+import { auditRefusal } from './refusals.ts'
+
+interface Deps {
+  readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'audit' | 'spread'>
+  readonly rollouts: Pick<RolloutDeps, 'groups' | 'draftRecovery' | 'assertLost' | 'acceptRecovery'>
+}
+
+/** Routes that read a group's ledger and recover it after it has lost its quorum. */
+export function ledgerHandlers({ cluster, rollouts }: Deps) {
+  const { trust, audit } = cluster
+  const { nameOf } = memberFinder(cluster)
+  return {
+    async 'GET /v1/ledger/:group'({ params: { group } }, signal) {
+      trust.demand()
+      const value = await rollouts.groups.read(group, signal)
+      if (value === null)
+        throw new FleetError('no-quorum', `cannot read the ledger of group ${group}: too few voters answer`)
+      const named = (node: NodeId) => ({ node, name: nameOf(node) })
+      return {
+        group,
+        version: value.version,
+        epoch: value.epoch,
+        voters: value.voters.map(named),
+        generation: value.generation,
+        plan: value.plan,
+        phase: value.phase,
+        reason: value.reason,
+        nextToken: value.nextToken,
+        permits: value.permits.map(({ token, node, kind, since }) => ({ token, kind, since, ...named(node) })),
+        targets: { ...value.targets },
+        denied: value.denied,
+        fenced: value.fenced,
+        progressAt: value.progressAt,
+      }
+    },
+    async 'GET /v1/ledger/:group/recovery'({ params }, signal) {
+      trust.demand()
+      return rollouts.draftRecovery(params.group, signal)
+    },
+    async 'POST /v1/recoveries'({ body: { statement } }, signal) {
+      await auditRefusal(audit, 'recovery-refused', 'a recovery', async () => {
+        const recovery = openRecovery(trust.demand(), statement)
+        await rollouts.assertLost(recovery.body.group, signal)
+        // Store and gossip the recovery before acting on it.
+        await cluster.spread('recovery', statement)
+        rollouts.acceptRecovery(recovery)
+      })
+      return {}
+    },
+  } satisfies Partial<ApiHandlers>
+}

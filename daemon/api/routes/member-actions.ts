@@ -1,0 +1,95 @@
+// Membership changes that both the HTTP API and the Serf RPC server offer.
+import {
+  type Address,
+  FleetError,
+  isToken,
+  type Join,
+  type Joined,
+  parseToken,
+  type Tags,
+  type TagsChange,
+} from '../../../protocol/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import { DialError, parseAddress } from '../../network/index.ts'
+import type { ClusterDeps, NodeDeps } from '../deps.ts'
+import { isAlive, memberFinder } from './member-finder.ts'
+
+const JOIN_TIMEOUT_MS = 5_000
+
+export interface MemberActionDeps {
+  readonly node: Pick<NodeDeps, 'now'>
+  readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members' | 'audit' | 'enter' | 'changeTags'>
+}
+
+/** Redeems an invite, or dials members of the current fleet. Throws `unavailable` if no address answered. */
+export async function joinFleet({ node, cluster }: MemberActionDeps, join: Join, signal: AbortSignal): Promise<Joined> {
+  const { members } = memberFinder(cluster)
+  let addresses: readonly Address[]
+  if ('token' in join) {
+    if (!isToken(join.token)) throw new FleetError('bad-input', 'not an invite token')
+    const token = parseToken(join.token, node.now())
+    await cluster.enter(token)
+    addresses = token.bootstrap
+  } else {
+    cluster.trust.demand()
+    addresses = join.addresses.map(parseAddress)
+  }
+  const reached: string[] = []
+  const failed: { address: string; reason: string }[] = []
+  await Promise.all(
+    addresses.map(async address => {
+      members().join([address])
+      try {
+        await cluster.network.connect(undefined, [address], timeLimit(JOIN_TIMEOUT_MS, signal))
+        reached.push(address)
+      } catch (error) {
+        const isStranger = error instanceof DialError && error.failure === 'stranger'
+        failed.push({
+          address,
+          reason: isStranger ? 'the peer at this address is not a member of this fleet' : (error as Error).message,
+        })
+      }
+    }),
+  )
+  if (reached.length === 0 && failed.length > 0) {
+    throw new FleetError(
+      'unavailable',
+      `no member answered: ${failed.map(({ address, reason }) => `${address}: ${reason}`).join('; ')}; the daemon keeps retrying in the background`,
+    )
+  }
+  return { fleet: cluster.trust.demand().fleet, reached, failed }
+}
+
+/** Marks a failed or overdue node as left; `prune` also removes it from the member list. Throws `refused` for others. */
+export function forceLeave({ cluster }: MemberActionDeps, reference: string, prune: boolean): void {
+  const { members, find } = memberFinder(cluster)
+  // A reinstalled host reuses its name, so prefer the member of that name that is gone.
+  const gone = members()
+    .members()
+    .filter(member => member.name === reference && ['failed', 'overdue', 'left'].includes(member.status))
+  const { id, name, status } = gone.length === 1 ? gone[0]! : find(reference)
+  const revoke = `revoke it permanently ("fleetctl revoke ${name} --reason ...")`
+  if (isAlive(status)) throw new FleetError('refused', `${name} is alive; run "fleetctl leave" on it, or ${revoke}`)
+  if (status === 'away')
+    throw new FleetError(
+      'refused',
+      `${name} is away, which is normal for class intermittent; wait until it is overdue, or ${revoke}`,
+    )
+  if (status === 'left' && !prune) return
+  members().dismiss(id, prune)
+  cluster.audit.note({
+    kind: 'force-leave',
+    subject: id,
+    by: 'fleetctl',
+    text: `${name} (${status}) was marked as left${prune ? ' and removed from the member list' : ''}`,
+  })
+}
+
+export async function changeTags({ cluster }: MemberActionDeps, change: TagsChange): Promise<Tags> {
+  const before = memberFinder(cluster).members().record().tags
+  const kept = Object.entries({ ...before, ...change.set }).filter(([key]) => !change.delete.includes(key))
+  // Sorted by key, because Serf clients send tags in random order.
+  const tags = Object.fromEntries(kept.sort(([a], [b]) => (a < b ? -1 : 1)))
+  await cluster.changeTags(tags)
+  return { tags }
+}

@@ -1,0 +1,41 @@
+import type { MemberView } from '../../../membership/index.ts'
+import { FleetError, type NodeId } from '../../../protocol/index.ts'
+import type { Members } from '../../cluster/members/index.ts'
+import type { ClusterDeps } from '../deps.ts'
+
+export type MemberFinderDeps = Pick<ClusterDeps, 'trust' | 'members'>
+
+export interface MemberFinder {
+  /** Throws `unclaimed` until the daemon has joined a fleet. */
+  members(): Members
+  /** Finds a member by name, id, or a prefix of either. Throws `not-found`, or `conflict` if several match. */
+  find(reference: string): MemberView
+  /** Falls back to the id for an unknown node. */
+  nameOf(node: NodeId): string
+}
+
+export function memberFinder(cluster: MemberFinderDeps): MemberFinder {
+  const members = (): Members => {
+    cluster.trust.demand()
+    return cluster.members()!
+  }
+  const find = (reference: string): MemberView => {
+    const all = members().members()
+    const exact = all.filter(member => member.name === reference || member.id === reference)
+    const found =
+      exact.length > 0
+        ? exact
+        : all.filter(member => member.id.startsWith(reference) || member.name.startsWith(reference))
+    if (found.length === 0)
+      throw new FleetError('not-found', `no member ${JSON.stringify(reference)}; see "fleetctl members"`)
+    if (found.length > 1)
+      throw new FleetError(
+        'conflict',
+        `${JSON.stringify(reference)} matches several members: ${found.map(member => `${member.name} (${member.id})`).join(', ')}; give the full id`,
+      )
+    return found[0]!
+  }
+  return { members, find, nameOf: node => cluster.members()?.find(node)?.name ?? node }
+}
+
+export const isAlive = (status: string): boolean => status === 'alive' || status === 'suspect'

@@ -1,0 +1,56 @@
+import { FleetError, type Info, parseToken } from '../../../protocol/index.ts'
+import type { ClusterDeps, HostDeps, NodeDeps } from '../deps.ts'
+import type { ApiHandlers } from '../http/index.ts'
+
+interface Deps {
+  readonly node: Omit<NodeDeps, 'logTap'>
+  readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members' | 'checkup' | 'enter'>
+  readonly host: Pick<HostDeps, 'keeping'>
+}
+
+/** Routes about this daemon itself. */
+export function nodeHandlers({ node, cluster, host }: Deps) {
+  const { trust, network } = cluster
+  const info = (): Info => {
+    const labels = node.labels()
+    return {
+      id: network.self,
+      name: node.config.name,
+      version: node.version,
+      fleet: trust.authority()?.fleet ?? null,
+      class: labels.class,
+      zone: labels.zone,
+      group: labels.group,
+      tags: cluster.members()?.record().tags ?? labels.tags,
+      epoch: node.dataDir.epoch,
+      services: cluster.members()?.find(network.self)?.services ?? [],
+      addresses: network.addresses(),
+      api: node.api(),
+      apiFingerprint: node.apiFingerprint(),
+      dataDir: node.dataDir.path,
+      taint: host.keeping.taints(),
+      pid: process.pid,
+      startedAt: node.startedAt,
+    }
+  }
+
+  return {
+    'GET /v1/info': info,
+    'GET /v1/version': () => ({ version: node.version, api: 1, node: process.version }),
+    'GET /readyz': () => ({ ready: true, reason: trust.authority() === undefined ? 'it belongs to no fleet yet' : '' }),
+    'GET /v1/checkup': (_, signal) => cluster.checkup.run(signal),
+    async 'POST /v1/claim'({ body: { chain, token } }) {
+      if (trust.authority() !== undefined)
+        throw new FleetError('refused', `this daemon is a member of fleet ${trust.demand().fleet.slice(0, 12)} already`)
+      const parsed = parseToken(token, node.now())
+      if (Buffer.compare(chain[0]!, parsed.chain[0]!) !== 0)
+        throw new FleetError('bad-input', 'the invite token and the policy belong to different fleets')
+      await cluster.enter(parsed)
+      return info()
+    },
+    'POST /v1/leave'() {
+      node.requestStop({ leave: true })
+      return {}
+    },
+  } satisfies Partial<ApiHandlers>
+}

@@ -1,0 +1,39 @@
+import { assertNotFromTheFuture, open, POLICY, type PolicyView, toDocument } from '../../../protocol/index.ts'
+import type { ClusterDeps, NodeDeps } from '../deps.ts'
+import type { ApiHandlers } from '../http/index.ts'
+import { assertMembersSupportPolicy } from './deployer-checks.ts'
+import { auditRefusal } from './refusals.ts'
+
+interface Deps {
+  readonly node: Pick<NodeDeps, 'now'>
+  readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'audit' | 'acceptPolicy' | 'acceptRevocation' | 'spread'>
+}
+
+/** Routes for the fleet's policy and its revoked nodes. */
+export function policyHandlers({ node, cluster }: Deps) {
+  const { trust, audit } = cluster
+  const policyView = (): PolicyView => {
+    const { fleet, chain, policy } = trust.demand()
+    return { fleet, chain: chain.map(({ bytes }) => toDocument(bytes)), policy }
+  }
+  return {
+    'GET /v1/policy': policyView,
+    async 'POST /v1/policy'({ body: { statement } }) {
+      assertMembersSupportPolicy(cluster, statement)
+      await auditRefusal(audit, 'policy-refused', 'a policy', () => {
+        assertNotFromTheFuture(open(POLICY, trust.demand().fleet, statement), node.now())
+        return cluster.acceptPolicy(statement)
+      })
+      await cluster.spread('policy', statement)
+      return policyView()
+    },
+    'GET /v1/revocations': () => ({
+      revocations: [...trust.demand().revoked.values()].map(({ body, signers }) => ({ ...body, by: signers })),
+    }),
+    async 'POST /v1/revocations'({ body: { statement } }) {
+      await auditRefusal(audit, 'revocation-refused', 'a revocation', () => cluster.acceptRevocation(statement))
+      await cluster.spread('revocation', statement)
+      return {}
+    },
+  } satisfies Partial<ApiHandlers>
+}
