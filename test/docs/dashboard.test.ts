@@ -4,7 +4,7 @@ import { dashboardExpressions, documentedMetrics } from './metrics.ts'
 /** What an expression of the dashboard may hold besides metrics and their labels. */
 const FUNCTIONS = ['sum', 'max', 'count', 'by', 'rate']
 
-test('each expression of the dashboard names metrics that there are, by labels that they have', () => {
+test('the dashboard uses only documented metrics and labels', () => {
   const metrics = documentedMetrics()
   const expressions = dashboardExpressions()
   expect(expressions.length).toBeGreaterThan(10)
@@ -15,7 +15,7 @@ test('each expression of the dashboard names metrics that there are, by labels t
     const labels = named.flatMap(name => metrics.get(name)!.labels)
     const unknown = words.filter(word => ![...named, ...labels, ...FUNCTIONS].includes(word))
     expect(unknown, `${panel}: ${expr}`).toEqual([])
-    // A counter alone says nothing; a gauge has no rate.
+    // Counters need rate(), and gauges must not use it.
     for (const name of named)
       expect(expr.includes(`rate(${name}{`), `${panel}: ${expr}`).toBe(metrics.get(name)!.type === 'counter')
   }

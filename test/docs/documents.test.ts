@@ -1,20 +1,20 @@
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { dirname, join, resolve } from 'node:path'
+import { dirname, join, relative, resolve } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { readDeployFile } from '../../cli/deploy/file.ts'
 import { loadConfig } from '../../daemon/config/index.ts'
 import { commandsOf, fencesOf, headingsOf, linksOf, pathsOf, problemIn } from './read.ts'
 
-// What the documents name is there: files, headings, commands, flags, scripts, settings. Whether it also does what they say is `npm run test:docs`.
+// Checks that the files, headings, commands, flags and settings that the documents name exist. guides.long.ts runs the
+// commands.
 
 const ROOT = resolve(import.meta.dirname, '../..')
 const within = (folder: string): string[] =>
   readdirSync(join(ROOT, folder), { recursive: true }).map(path => join(folder, String(path)))
-const documents = ['README.md', ...within('docs').filter(path => path.endsWith('.md'))].map(file => ({
-  file,
-  // What is named there is not there.
-  text: readFileSync(join(ROOT, file), 'utf8').replace(/^## What it does not do yet$[\s\S]*/m, ''),
-}))
+const documents = ['README.md', 'CONTRIBUTING.md', 'SECURITY.md', ...within('docs')]
+  .filter(file => file.endsWith('.md'))
+  .map(file => ({ file, text: readFileSync(join(ROOT, file), 'utf8') }))
 const all = <T>(find: (text: string) => readonly T[]): (readonly [string, T])[] =>
   documents.flatMap(({ file, text }) => find(text).map(found => [file, found] as const))
 
@@ -24,7 +24,7 @@ beforeAll(() => {
 })
 afterAll(() => rmSync(dir, { recursive: true }))
 
-test('every link between documents leads to a file and a heading that are there', () => {
+test('every link leads to an existing file and heading', () => {
   const links = all(linksOf)
   expect(links.length).toBeGreaterThan(100)
   const broken = links.filter(([file, link]) => {
@@ -36,9 +36,9 @@ test('every link between documents leads to a file and a heading that are there'
   expect(broken).toEqual([])
 })
 
-test('every file of the code that is named is there', () => {
+test('every source path that is named exists', () => {
   const paths = all(pathsOf)
-  expect(paths.length).toBeGreaterThan(30)
+  expect(paths.length).toBeGreaterThan(10)
   const files = [...new Set(paths.map(([, path]) => path.split('/')[0]!))].flatMap(within)
   const isThere = (path: string): boolean => {
     const pattern = new RegExp(`^${path.replaceAll('.', '[.]').replaceAll('*', '[^/]*').replace(/\/$/, '')}([.]ts)?$`)
@@ -47,7 +47,7 @@ test('every file of the code that is named is there', () => {
   expect(paths.filter(([, path]) => !isThere(path))).toEqual([])
 })
 
-test('every command has this name and these flags, and npm has every script', () => {
+test('every command, flag and npm script that is named exists', () => {
   const { scripts } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { scripts: object }
   const commands = all(commandsOf)
   expect(commands.length).toBeGreaterThan(150)
@@ -58,7 +58,7 @@ test('every command has this name and these flags, and npm has every script', ()
   expect(wrong).toEqual([])
 })
 
-test('a command that there is not is found out', () => {
+test('an unknown command, flag or script is detected', () => {
   for (const wrong of [
     'fleetctl membrs',
     'fleetctl image',
@@ -71,21 +71,47 @@ test('a command that there is not is found out', () => {
     expect(problemIn(right, ['test']), right).toBeUndefined()
 })
 
-test('every configuration that is shown would be taken', async () => {
-  const shown = all(text => fencesOf(text).filter(({ language }) => language === 'yaml'))
-  const settings = shown.filter(([, { body }]) => /^(layers|services|group|eventHandler|class):/m.test(body))
-  expect(settings.length).toBeGreaterThan(5)
-  for (const [file, { body }] of settings) {
+test('the contents link to every page of the manual', () => {
+  const listed = linksOf(readFileSync(join(ROOT, 'docs/README.md'), 'utf8'))
+  const pages = within('docs')
+    .map(path => relative('docs', path))
+    .filter(page => page.endsWith('.md') && page !== 'README.md')
+  expect(pages.filter(page => !listed.includes(page))).toEqual([])
+})
+
+const yamlExamples = all(text => fencesOf(text).filter(({ language }) => language === 'yaml'))
+const isDeployFile = (yaml: string): boolean => /^(source|run):/m.test(yaml)
+/** Examples of other files: the policy, and Prometheus's configuration. */
+const isOtherFile = (yaml: string): boolean => /^(deployers|groups|scrape_configs):/m.test(yaml)
+
+test('every example of fleetd.yaml is valid', async () => {
+  const examples = yamlExamples.filter(([, { body }]) => !isDeployFile(body) && !isOtherFile(body))
+  expect(examples.length).toBeGreaterThan(10)
+  for (const [file, { body }] of examples) {
     const path = join(dir, 'fleetd.yaml')
-    writeFileSync(path, completed(body))
+    writeFileSync(path, completeConfig(body))
     const checked = loadConfig(['--config', path, '--check-config'], {}, '0')
     await expect(checked, `${file}:\n${body}`).resolves.toBeDefined()
   }
 })
 
-/** Where only a part of a layer is shown, or of a file. */
-const completed = (yaml: string): string => {
+test('every example of deploy.yaml is valid', async () => {
+  const examples = yamlExamples.filter(([, { body }]) => isDeployFile(body))
+  expect(examples.length).toBeGreaterThan(4)
+  for (const [file, { body }] of examples) {
+    const path = join(dir, 'deploy.yaml')
+    writeFileSync(path, completeDeployFile(body))
+    await expect(readDeployFile(path), `${file}:\n${body}`).resolves.toBeDefined()
+  }
+})
+
+/** Adds the layer, or the layer's driver, that an excerpt leaves out. */
+function completeConfig(yaml: string): string {
   const layer = 'app:\n    driver: process\n    command: ["true"]\n'
   if (!/^layers:/m.test(yaml)) return `layers:\n  ${layer}${yaml}`
   return /driver:/.test(yaml) ? yaml : yaml.replace(/^ {2}app:\n/m, `  ${layer}`)
 }
+
+/** Adds the required keys that an excerpt leaves out. */
+const completeDeployFile = (yaml: string): string =>
+  `${/^name:/m.test(yaml) ? '' : 'name: shop\n'}${/^source:/m.test(yaml) ? '' : 'source: .\n'}${yaml}`

@@ -21,7 +21,7 @@ rm -rf /
 \`\`\`
 `
 
-test('what is typed, where, and which files there are is read from the fences of a document, and nothing else is', () => {
+test('commands, hosts and files are read from fences, and other text is ignored', () => {
   expect(stepsOf(DOCUMENT.replace('$ not-a-prompt\n', ''))).toEqual([
     { file: 'fleetd.yaml', content: 'group: web\n' },
     { line: 'echo one \\\n  two', on: ['beta'], prints: [], code: 0 },
@@ -34,7 +34,7 @@ test('what is typed, where, and which files there are is read from the fences of
   ])
 })
 
-test('a line that fails, or prints something else, is an error that shows it; a token is what an invite printed last', async () => {
+test('a failing command or wrong output is reported, and TOKEN is the last invite', async () => {
   const typed: string[] = []
   const alpha = {
     name: 'alpha',

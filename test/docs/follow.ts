@@ -4,17 +4,19 @@ import type { Computer } from '../support/hosts.ts'
 import { eventually } from '../support/wait.ts'
 
 /*
- * Follows a document as a person would. What is typed stands in fences of `sh`; a first line `# on beta` says where (`# on every host`: everywhere), and
- * without one it is where it was before. What a file holds stands in a fence of its language whose first line is a comment with its name. Anything else
- * is only to be read. Where a line begins with `$ `, the lines below are what it prints: digits may differ, and so may spaces, and ` ...` stands for
- * anything. A line that ends with `# not followed: WHY` is not typed.
+ * Runs the commands of a document.
+ *
+ * - Commands are in `sh` fences. A first line `# on beta` or `# on every host` picks the hosts; without one, they stay.
+ * - A fence whose first line is a comment with a file name is written to every host.
+ * - The lines below a `$ ` command are its expected output. Digits and spacing may differ, and `...` matches anything.
+ * - A command that ends with `# not followed: WHY` is skipped.
  */
 
 export interface Step {
   readonly line: string
   /** Names of computers, or undefined for the one of the step before. */
   readonly on: readonly string[] | 'every' | undefined
-  /** What it prints, where the document says so. */
+  /** The expected output, if the document shows any. */
   readonly prints: readonly string[]
   /** A trailing `# exit 5`. */
   readonly code: number
@@ -23,7 +25,7 @@ export interface FileStep {
   readonly file: string
   readonly content: string
 }
-/** What happens to a host, and is no command: `<!-- beta: cable down -->`, `cable up`, or `power off` (its daemon is killed). */
+/** A fault: `<!-- beta: cable down -->`, `cable up`, or `power off`, which kills the daemon. */
 export interface Mishap {
   readonly computer: string
   readonly what: string
@@ -66,15 +68,15 @@ function commands(lines: readonly string[]): Step[] {
     on = undefined
     open = ''
   }
-  // Where a block goes on where it began: each of its lines is typed there.
+  // Every command of a fence runs on the hosts that its first line names.
   return steps.map((step, at) => ({ ...step, on: step.on ?? (at > 0 ? steps[0]!.on : undefined) }))
 }
 
-/** Does all of it. Throws at the first line that does not do what the document says, with what it printed. */
+/** Runs every step and returns the number of commands. Throws at the first one that differs from the document. */
 export async function follow(
   markdown: string,
   computers: ReadonlyMap<string, Computer>,
-  { patience = 60 }: { /** How long news may take to arrive, seconds. */ readonly patience?: number } = {},
+  { patience = 60 }: { /** Seconds to wait for expected output. */ readonly patience?: number } = {},
 ): Promise<number> {
   let here: readonly Computer[] = [[...computers.values()][0]!]
   let token = ''
@@ -95,7 +97,7 @@ export async function follow(
     }
     if (step.on === 'every') here = [...computers.values()]
     else if (step.on !== undefined) here = step.on.map(name => known(computers, name))
-    // The one thing in a document that nobody can know: the token that an invite printed a moment ago.
+    // A placeholder stands for the token that the last invite printed.
     const line = step.line.replaceAll(/\bfleet1\.\w+\.\.\./g, () => token).replaceAll(/\bTOKEN\b/g, () => token)
     for (const computer of here) {
       typed++
@@ -116,7 +118,7 @@ function known(computers: ReadonlyMap<string, Computer>, name: string): Computer
   return found
 }
 
-/** A line whose output is shown is typed until it prints that: news takes a moment to arrive. */
+/** Repeats a command that has expected output until it matches, because state takes time to spread. */
 async function type(computer: Computer, { line, prints, code }: Step, seconds: number): Promise<string> {
   let saw = { code: -1, output: '' }
   const once = async (): Promise<boolean> => {

@@ -6,7 +6,7 @@ import { office } from '../support/hosts.ts'
 import { skipped } from '../support/netns.ts'
 import { follow } from './follow.ts'
 
-// Every document that says so in its first line is followed from its first command to its last, on hosts that were made for it: `npm run test:docs`.
+// Runs each guide whose first line has the mark below, on hosts made for it.
 
 const DOCS = resolve(import.meta.dirname, '../../docs')
 const MARK = /^<!-- followed by test\/docs on (.+?)(?: at ([\d.]+))?(?: with (\w+))? -->\n/
@@ -18,7 +18,7 @@ const documents = readdirSync(DOCS)
     return names === undefined ? [] : [{ file, text, names: names.split(', '), network, program }]
   })
 
-describe.skipIf(skipped('test/docs'))('what the documents say can be done', () => {
+describe.skipIf(skipped('test/docs'))('the guides work as written', () => {
   test.for(documents)('$file', { timeout: 600_000 }, async ({ file, text, names, network, program }, { skip }) => {
     if (program !== undefined && spawnSync('sh', ['-c', `command -v ${program}`]).status !== 0)
       skip(`${program} not installed`)

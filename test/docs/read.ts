@@ -2,7 +2,7 @@ import { TREE } from '../../cli/program.ts'
 import type { Flag, Spec } from '../../cli/spec.ts'
 import { ALL_OPTIONS } from '../../daemon/config/options.ts'
 
-// What a document of markdown holds, as far as it can be compared with what there is.
+// Extracts the parts of a Markdown document that can be checked against the code.
 
 export interface Fence {
   readonly language: string
@@ -31,13 +31,13 @@ export const headingsOf = (markdown: string): string[] =>
       .replaceAll(' ', '-'),
   )
 
-/** Paths of this project in running text, such as `daemon/host/drift/` or `cli/spec.ts`. What stands for many, as `NAME.ts`, is none. */
+/** Project paths in inline code, such as `daemon/host/drift/` or `cli/spec.ts`. */
 export const pathsOf = (markdown: string): string[] =>
   inlineOf(markdown).filter(code =>
     /^(protocol|membership|rollout|daemon|cli|test|bench|packaging|docs)\/[\w./*-]*$/.test(code),
   )
 
-/** Lines of shell in fences, and in running text, that begin with one of our programs or npm, without what is around them. */
+/** The fleetd, fleetctl and npm commands in `sh` fences and inline code. */
 export const commandsOf = (markdown: string): string[] =>
   [
     ...fencesOf(markdown)
@@ -69,7 +69,7 @@ const GLOBAL = [
 const long = ({ flags }: Pick<Flag, 'flags'>): string => /--[\w-]+/.exec(flags)![0]
 const DAEMON = [...ALL_OPTIONS.map(long), '--config', '--check-config', '--help', '--version']
 
-/** What is wrong with a command line as far as names go; undefined when nothing is. */
+/** Names the unknown command, flag or script in a command line, if there is one. */
 export function problemIn(command: string, scripts: readonly string[]): string | undefined {
   const [program, ...words] = command.replaceAll(/"[^"]*"|'[^']*'/g, 'TEXT').split(/\s+/)
   if (program === 'npm') return scripts.includes(words[1]!) ? undefined : `there is no script ${words[1]}`
@@ -87,7 +87,7 @@ const unknown = (flags: readonly string[], known: readonly string[]): string | u
 
 const nameOf = ({ usage }: Spec): string => usage.split(' ')[0]!
 
-/** The command that is meant; undefined where only flags are given; what is wrong where there is none. */
+/** Finds the command's spec. Returns undefined if only flags are given, and an error text if it is unknown. */
 function specOf(words: readonly string[]): Spec | string | undefined {
   const named = words.findIndex(
     (word, at) =>
@@ -95,7 +95,7 @@ function specOf(words: readonly string[]): Spec | string | undefined {
   )
   if (named < 0) return undefined
   const [first, second] = words.slice(named)
-  // Stands for any of them.
+  // A placeholder for any command.
   if (first === 'COMMAND') return undefined
   const group = TREE.groups.find(({ name }) => name === first)
   const spec = (group?.commands ?? TREE.commands).find(each => nameOf(each) === (group === undefined ? first : second))

@@ -20,7 +20,7 @@ beforeAll(() => {
 })
 afterAll(() => rmSync(dir, { recursive: true, force: true }))
 
-it('documents a file that is good, with the defaults that it says', async () => {
+it('documents a valid file with the real defaults', async () => {
   const path = join(dir, 'fleetd.yaml')
   writeFileSync(path, blocks('yaml')[0]!)
   const { config } = (await loadConfig(['--config', path], {}, '1'))!
@@ -32,7 +32,7 @@ it('documents a file that is good, with the defaults that it says', async () => 
   ])
 })
 
-it('documents commands whose scripts do what they seem to', async () => {
+it('documents example scripts that work', async () => {
   const commands = blocks('sh')[0]!.trimEnd().split('\n')
   const specs = commands.map(line => /^fleetd --event-handler '(.*)'$/.exec(line)![1]!)
   const { config } = (await loadConfig(
