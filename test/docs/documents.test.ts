@@ -39,7 +39,7 @@ test('every link leads to an existing file and heading', () => {
 test('every source path that is named exists', () => {
   const paths = all(pathsOf)
   expect(paths.length).toBeGreaterThan(10)
-  const files = [...new Set(paths.map(([, path]) => path.split('/')[0]!))].flatMap(within)
+  const files = [...new Set(paths.map(([, path]) => path.split('/')[0]!))].flatMap(top => [top, ...within(top)])
   const isThere = (path: string): boolean => {
     const pattern = new RegExp(`^${path.replaceAll('.', '[.]').replaceAll('*', '[^/]*').replace(/\/$/, '')}([.]ts)?$`)
     return files.some(file => pattern.test(file))
