@@ -1,8 +1,8 @@
 import { isIPv6 } from 'node:net'
 
-/** Who is counted as one at `address`: an IPv4 address, or the /64 of an IPv6 address, in which one host may have as many as it likes. */
+/** The key under which a client is rate limited: its IPv4 address, or its IPv6 /64, which one host may own entirely. */
 export function askerOf(address: string): string {
-  // RFC 4291, 2.5.5.2: how a socket of both families names who came by IPv4.
+  // A dual-stack socket reports IPv4 clients as IPv4-mapped addresses (RFC 4291, 2.5.5.2).
   const [, mapped] = /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(address) ?? []
   if (mapped !== undefined) return mapped
   if (!isIPv6(address)) return address

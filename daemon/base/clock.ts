@@ -1,9 +1,9 @@
 import { type Millis, millis } from '../../protocol/index.ts'
 
 /**
- * Wall-clock time that never goes back: machines and timers live on it. It follows the wall clock forward (after a suspend, or
- * when the clock is set), and when that is set back it goes on at its own pace until the wall clock has caught up.
- * With fractions of a millisecond, because round trips have them; what is written down is whole (`wholeMillis`).
+ * A wall clock that never goes back, for state machines and timers. It follows forward jumps (a suspend, a clock
+ * change). After a backward jump it runs on the monotonic clock until the wall clock catches up. It has fractions of a
+ * millisecond, for round-trip times; use `wholeMillis` for values that are stored.
  */
 export function createClock(
   wall: () => number = Date.now,
@@ -16,5 +16,5 @@ export function createClock(
   }
 }
 
-/** The same clock, in whole milliseconds as statements want them. */
+/** Rounds a clock down to whole milliseconds, which signed statements require. */
 export const wholeMillis = (clock: () => Millis) => (): Millis => millis(Math.floor(clock()))

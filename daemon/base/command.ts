@@ -3,49 +3,49 @@ import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
 import { environmentWith } from './environment.ts'
 import { SECRET_CONTEXT_BYTES } from './redaction.ts'
 
-/** How long output is still waited for once the command has ended; something that left its group may hold it open. Milliseconds. */
-const LAST_OUTPUT = 500
-/** Bytes that are read of an output file. */
-const END = 4 * 1024 + SECRET_CONTEXT_BYTES
+/** How long to wait for output after the command exits. A child that left its process group may hold the pipe open. */
+const OUTPUT_WAIT_MS = 500
+/** How much of the end of an output file is read. */
+const TAIL_BYTES = 4 * 1024 + SECRET_CONTEXT_BYTES
 
-/** Where, as whom and with which environment a command runs. */
+/** The directory, user and environment of a command. */
 export interface Shell {
   readonly cwd: string
   readonly env: Readonly<Record<string, string>>
-  /** It does not inherit the daemon's environment. */
+  /** Do not inherit the daemon's environment. */
   readonly isolated?: boolean
-  /** The daemon's own user if absent. */
+  /** Defaults to the daemon's user. */
   readonly account?: { readonly uid: number; readonly gid: number } | undefined
-  /** What gets the command line as its last argument. The default is `/bin/sh -c`. */
+  /** The program that receives the command line as its last argument. The default is `/bin/sh -c`. */
   readonly interpreter?: readonly string[]
-  /** Removes secrets from its output before that is logged or reported. */
+  /** Removes secrets from the output before it is logged or reported. */
   readonly redact?: (output: string) => string
 }
 
 export interface CommandRun extends Shell {
   /** A shell command line. */
   readonly command: string
-  /** Milliseconds until it and all that it started is killed. */
+  /** Milliseconds until the command's process group is killed. */
   readonly timeout: number
   readonly signal: AbortSignal
-  /** Given to it to read. Without it there is nothing to read. */
+  /** Standard input. Defaults to /dev/null. */
   readonly stdin?: Uint8Array
   /**
-   * A file for its output, of which `onOutput` gets the end when it is over: a command that is to outlive this process must not write to a pipe that ends with it
-   * (SIGPIPE).
+   * Write output to this file, and pass its tail to `onOutput` at exit. For commands that must outlive the daemon: a
+   * pipe would kill them with SIGPIPE.
    */
   readonly outputFile?: string
   onStart?(pid: number): void
   onOutput(stream: 'stdout' | 'stderr', chunk: Buffer): void
 }
 
-/** How a command ended. `code` null: by a signal, `by`. */
+/** How a command ended. `code` is null if the signal `by` killed it. */
 export type CommandEnd =
   | { readonly end: 'exited'; readonly code: number | null; readonly by: NodeJS.Signals | null }
   | { readonly end: 'timeout' | 'cancelled' }
   | { readonly end: 'not-run'; readonly error: Error }
 
-/** Runs a command line with /bin/sh. What it leaves running in its process group ends with it. Never throws. */
+/** Runs a command line with /bin/sh, and kills the rest of its process group when it exits. Never throws. */
 export function runCommand(run: CommandRun): Promise<CommandEnd> {
   const { command, cwd, env, timeout, signal, stdin, outputFile, onOutput } = run
   return new Promise(resolve => {
@@ -65,7 +65,7 @@ export function runCommand(run: CommandRun): Promise<CommandEnd> {
         detached: true,
       })
     } catch (error) {
-      // Node throws some of what can go wrong, such as want of memory, and tells the rest by an event.
+      // spawn throws some errors, such as ENOMEM, and emits the others as events.
       if (typeof output === 'number') closeSync(output)
       return resolve({ end: 'not-run', error: error as Error })
     }
@@ -75,7 +75,7 @@ export function runCommand(run: CommandRun): Promise<CommandEnd> {
       try {
         process.kill(-child.pid, 'SIGKILL')
       } catch {
-        // Nothing of it is left.
+        // The process group is already empty.
       }
     }
     const cancel = (): void => end('cancelled')
@@ -85,19 +85,19 @@ export function runCommand(run: CommandRun): Promise<CommandEnd> {
     if (child.pid !== undefined) run.onStart?.(child.pid)
     child.stdout?.on('data', chunk => onOutput('stdout', chunk))
     child.stderr?.on('data', chunk => onOutput('stderr', chunk))
-    // Not every command reads what it is given.
+    // Ignore EPIPE from commands that do not read their input.
     child.stdin?.on('error', () => undefined)
     child.stdin?.end(stdin)
     let isOver = false
     const finish = (how: CommandEnd): void => {
-      // One that could not be started says so twice.
+      // A failed spawn emits both `error` and `close`.
       if (isOver) return
       isOver = true
       clearTimeout(timer)
       clearTimeout(lastOutput)
       signal.removeEventListener('abort', cancel)
       if (typeof output === 'number') {
-        onOutput('stdout', endOf(output))
+        onOutput('stdout', tailOf(output))
         closeSync(output)
       }
       resolve(how)
@@ -110,13 +110,13 @@ export function runCommand(run: CommandRun): Promise<CommandEnd> {
         child.stdout?.destroy()
         child.stderr?.destroy()
         child.stdin?.destroy()
-      }, LAST_OUTPUT)
+      }, OUTPUT_WAIT_MS)
     })
     child.once('close', (code, by) => finish(killed === undefined ? { end: 'exited', code, by } : { end: killed }))
   })
 }
 
-function endOf(file: number): Buffer {
-  const bytes = Buffer.alloc(END)
-  return bytes.subarray(0, readSync(file, bytes, 0, END, Math.max(0, fstatSync(file).size - END)))
+function tailOf(file: number): Buffer {
+  const bytes = Buffer.alloc(TAIL_BYTES)
+  return bytes.subarray(0, readSync(file, bytes, 0, TAIL_BYTES, Math.max(0, fstatSync(file).size - TAIL_BYTES)))
 }

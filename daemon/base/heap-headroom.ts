@@ -1,19 +1,19 @@
 import { setFlagsFromString } from 'node:v8'
 
-/** How much the heap may grow between two full collections, of what the first left. Percent. */
-const GROWTH = 100
-/** By then a transfer has the buffers that it needs, or is a slow one and needs few. Milliseconds. */
-const FOR = 10_000
+/** How much the heap may grow between two full collections, relative to its size after the first. */
+const GROWTH_PERCENT = 100
+/** After this long a transfer has allocated its buffers, or is slow and needs few. */
+const DURATION_MS = 10_000
 
 let timer: NodeJS.Timeout | undefined
 
 /**
- * Has V8 collect less often for a while. The daemon is started to keep its heap small (docs/decisions/0007), and so the buffers that a
- * transfer takes as it begins would set off one full collection after the other, each of which frees nothing (0064).
+ * Makes V8 collect less often for a while. The daemon's V8 flags keep the heap small, so the buffers that a transfer
+ * allocates at its start would trigger a series of full collections that free nothing.
  */
 export function giveHeapRoom(): void {
-  setFlagsFromString(`--heap-growing-percent=${GROWTH}`)
+  setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`)
   clearTimeout(timer)
-  // 0 leaves it to V8 again.
-  timer = setTimeout(() => setFlagsFromString('--heap-growing-percent=0'), FOR).unref()
+  // 0 restores V8's default.
+  timer = setTimeout(() => setFlagsFromString('--heap-growing-percent=0'), DURATION_MS).unref()
 }

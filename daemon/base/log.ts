@@ -4,25 +4,27 @@ import { type LogLevel, type Millis, millis } from '../../protocol/index.ts'
 export type LogFormat = 'json' | 'pretty'
 export type { LogLevel }
 
-/** One line of the log as a value. */
-export interface LogLine {
+/** A parsed log line. */
+export interface DaemonLogLine {
   readonly at: Millis
   readonly level: LogLevel
   readonly message: string
-  /** What was logged along: layer, node and the like. */
+  /** Structured fields, such as `layer` and `node`. */
   readonly fields: Readonly<Record<string, unknown>>
 }
 
-/** Lets others read the log along, at a level of their own, whatever goes to stderr. */
+/** Streams the log to listeners, each at its own level, independently of what goes to stderr. */
 export interface LogTap {
-  /** Tells every line at this level and above, at once; gives back what ends it. What the listener itself logs it is not told. */
-  listen(level: LogLevel, listener: (line: LogLine) => void): () => void
+  /**
+   * Calls `listener` synchronously for lines at `level` or above, except those it logs itself. Returns an unsubscribe
+   * function.
+   */
+  listen(level: LogLevel, listener: (line: DaemonLogLine) => void): () => void
 }
 
 /**
- * The daemon's log, to stderr, and the tap on it. Pretty lines are for a person at a terminal; JSON, one object a line with `level` as a word
- * and `time` in RFC 3339, is for whatever collects them. Lines are written before the call returns, so that a crash shows
- * what led to it; nothing runs in a thread of its own.
+ * Creates the daemon's log on stderr, and a tap on it. `pretty` is for terminals; `json` writes one object per line,
+ * with `level` as a name and `time` in RFC 3339. Writes are synchronous, so a crash loses no lines.
  */
 export async function createLog(
   level: string,
@@ -48,10 +50,10 @@ type Write = { write(line: string): unknown }
 
 async function destinationOf(format: LogFormat): Promise<Write> {
   const destination = pino.destination({ dest: 2, sync: true })
-  // A line that the disk has no room for is no reason to end: it is written with the next that there is room for.
+  // A full disk must not crash the daemon. The line stays buffered and goes out with the next successful write.
   destination.on('error', () => undefined)
   if (format === 'json') return destination
-  // Loaded only where somebody reads along. The formatter alone: its stream is closed by the first line that cannot be written.
+  // Imported lazily. Only the formatter is used, because pino-pretty's stream closes on the first write error.
   const { prettyFactory } = await import('pino-pretty')
   const pretty = prettyFactory({
     colorize: process.stderr.isTTY,
@@ -62,14 +64,14 @@ async function destinationOf(format: LogFormat): Promise<Write> {
 }
 
 /**
- * Stands between the loggers and where lines go. A logger throws away what is below its level before it makes a line of it: so the level
- * of all of them is the lowest that anybody wants just now, and each gets what it asked for.
+ * Sits between the loggers and the destination. A logger drops lines below its level before formatting them, so all
+ * loggers are set to the lowest level that any consumer wants, and the tap filters for each consumer.
  */
 function createTap(own: string, destination: Write) {
-  const listeners = new Set<{ readonly value: number; readonly listener: (line: LogLine) => void }>()
+  const listeners = new Set<{ readonly value: number; readonly listener: (line: DaemonLogLine) => void }>()
   const loggers: WeakRef<Logger>[] = []
   let ownValue = rankOf(own)
-  let telling = false
+  let notifying = false
 
   const lowest = (): string => {
     const value = Math.min(ownValue, ...[...listeners].map(each => each.value))
@@ -83,19 +85,19 @@ function createTap(own: string, destination: Write) {
   }
 
   const stream = {
-    // Asks pino to say of each line what it is (pino docs, "Metadata").
+    // Makes pino set `lastLevel` before each write (pino docs, "Metadata").
     [Symbol.for('pino.metadata')]: true,
     lastLevel: 0,
     write(text: string): void {
       const value = stream.lastLevel
       if (value >= ownValue) destination.write(text)
-      if (telling || ![...listeners].some(each => value >= each.value)) return
-      telling = true
+      if (notifying || ![...listeners].some(each => value >= each.value)) return
+      notifying = true
       try {
         const line = parse(text, value)
         for (const each of listeners) if (value >= each.value) each.listener(line)
       } finally {
-        telling = false
+        notifying = false
       }
     },
   }
@@ -106,12 +108,12 @@ function createTap(own: string, destination: Write) {
       loggers.push(new WeakRef(logger))
       logger.level = lowest()
     },
-    /** From here on lines of this level and above go to the destination. */
+    /** Sets the level of the destination. Listeners keep their own. */
     setLevel(level: string): void {
       ownValue = rankOf(level)
       setLevels()
     },
-    listen(level: LogLevel, listener: (line: LogLine) => void): () => void {
+    listen(level: LogLevel, listener: (line: DaemonLogLine) => void): () => void {
       const entry = { value: rankOf(level), listener }
       listeners.add(entry)
       setLevels()
@@ -125,7 +127,7 @@ function createTap(own: string, destination: Write) {
 
 const rankOf = (level: string): number => pino.levels.values[level] ?? Number.POSITIVE_INFINITY
 
-function parse(text: string, value: number): LogLine {
+function parse(text: string, value: number): DaemonLogLine {
   const { time, msg, level: _, ...fields } = JSON.parse(text) as Record<string, unknown>
   return {
     at: millis(new Date(time as string | number).getTime()),

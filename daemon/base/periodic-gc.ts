@@ -1,36 +1,33 @@
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 
-/** How often an idle daemon has its garbage collected. V8 only does so when it allocates, and a quiet daemon hardly does. Milliseconds. */
-const EVERY = 300_000
-/** Starting and joining leave more garbage than hours of quiet would. Milliseconds. */
-const FIRST_AFTER = EVERY / 5
+/** V8 collects only when it allocates, which an idle daemon rarely does, so collections are forced at this interval. */
+const INTERVAL_MS = 300_000
+/** The first collection comes sooner: starting and joining leave more garbage than hours of idling. */
+const FIRST_DELAY_MS = INTERVAL_MS / 5
 
 export interface Tidy {
   /** Collections so far. */
   collections(): number
-  /** Bytes of the heap that were in use right after the latest; undefined before the first. */
+  /** Heap bytes in use right after the last collection. Undefined before the first. */
   heapAfter(): number | undefined
   stop(): void
 }
 
-/**
- * Has the garbage collected now and then, and on SIGUSR2, and remembers what was left: whether a daemon grows can only be seen from
- * that.
- */
+/** Collects garbage periodically and on SIGUSR2, and records the remaining heap size, which is what reveals a leak. */
 export function startTidying(gc = collectGarbage): Tidy {
   let collections = 0
   let heapAfter: number | undefined
   const collect = (): void => {
-    // It moves the heap together. V8's own collections do not: there are many of them while an image comes in, and they would each do it (docs/decisions/0042).
+    // Compact only here: V8's own collections are frequent during image transfers, and compacting in each is slow.
     setFlagsFromString('--compact-on-every-full-gc')
     gc()
     setFlagsFromString('--no-compact-on-every-full-gc')
     collections += 1
     heapAfter = process.memoryUsage().heapUsed
   }
-  const interval = setInterval(collect, EVERY).unref()
-  const first = setTimeout(collect, FIRST_AFTER).unref()
+  const interval = setInterval(collect, INTERVAL_MS).unref()
+  const first = setTimeout(collect, FIRST_DELAY_MS).unref()
   process.on('SIGUSR2', collect)
   return {
     collections: () => collections,
@@ -43,7 +40,10 @@ export function startTidying(gc = collectGarbage): Tidy {
   }
 }
 
-/** What `node --expose-gc` gives. The context is made anew each time: kept, it would hold more than a collection of a quiet daemon frees. */
+/**
+ * Equivalent to `gc()` under `node --expose-gc`. The context is not cached: it would retain more than a collection
+ * frees.
+ */
 function collectGarbage(): void {
   setFlagsFromString('--expose-gc')
   const gc: () => void = runInNewContext('gc')

@@ -1,4 +1,6 @@
-/** Runs tasks one after another, in the order in which they were given. A task that rejects does not hold up the next. */
+/**
+ * Runs tasks one after another, in the order in which they were given. A task that rejects does not hold up the next.
+ */
 export type SerialQueue = <T>(task: () => Promise<T>) => Promise<T>
 
 export function createSerialQueue(): SerialQueue {

@@ -1,11 +1,11 @@
 /**
- * A signal that is aborted after so many milliseconds, with a TimeoutError, or with one of the others. In place of
- * `AbortSignal.any([signal, AbortSignal.timeout(time)])`: Node.js 20 holds what a signal is made of weakly, the timer of one that nobody else
- * holds goes with the next collection of garbage, and what was to be bounded waits for ever (nodejs/node#54614 and its like).
+ * A signal that aborts with a TimeoutError after `time` milliseconds, or when one of `others` aborts. Use it in place
+ * of `AbortSignal.any([signal, AbortSignal.timeout(time)])`: Node.js 20 holds source signals weakly, so that timeout
+ * can be garbage collected and never fire (nodejs/node#54614).
  */
 export function timeLimit(time: number, ...others: readonly AbortSignal[]): AbortSignal {
   const late = new AbortController()
-  // The timer holds the controller, and that its signal.
+  // The timer keeps the controller, and so its signal, from being collected.
   setTimeout(
     () => late.abort(new DOMException('The operation was aborted due to timeout', 'TimeoutError')),
     time,
@@ -14,8 +14,8 @@ export function timeLimit(time: number, ...others: readonly AbortSignal[]): Abor
 }
 
 /**
- * Does `work` under a signal that is aborted when `outer` is or after `timeout` milliseconds. Nothing stays attached to
- * `outer` afterwards: it may live for months and see one of these a second, which AbortSignal.any would hold on to.
+ * Runs `work` with a signal that aborts with `outer` or after `timeout` milliseconds. Unlike AbortSignal.any, it leaves
+ * nothing attached to `outer`, which may live for months and see one call a second.
  */
 export async function withDeadline<T>(
   outer: AbortSignal,

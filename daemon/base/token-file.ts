@@ -1,7 +1,7 @@
 import { open } from 'node:fs/promises'
 import { FleetError, MAX_TOKEN_FILE, type TokenFile } from '../../protocol/index.ts'
 
-/** A file with a token, for `tokenIn` or `bearerIn` to look at. Throws `bad-input` when it cannot be read. */
+/** Reads a token file for `tokenIn` or `bearerIn` to validate. Throws `bad-input` if it cannot be read. */
 export async function readTokenFile(path: string, use: string): Promise<TokenFile> {
   const failed = (cause: Error): never => {
     throw new FleetError('bad-input', `cannot read the token for ${use} in ${path}: ${cause.message}`, { cause })

@@ -1,4 +1,6 @@
-/** setTimeout fires at once for delays over 24 days, and the clock may be set meanwhile. A machine that is woken early asks again. */
+/**
+ * setTimeout fires at once for delays over 24 days, and the clock may jump. A machine woken early sets the timer again.
+ */
 const MAX_DELAY_MS = 60 * 60_000
 
 /** The timer behind a state machine's `wakeAt` effect. */

@@ -11,38 +11,38 @@ import { lock } from './lock.ts'
 import { createStores, FOLDERS, type Stores } from './stores.ts'
 
 /**
- * Everything that a daemon keeps:
+ * Everything that a daemon stores:
  *
- *   format        the version of this layout; written last when the directory is made
+ *   format        the version of this layout; written last when the directory is created
  *   node.key      the 32-byte seed of the node's key
- *   state/        what this node alone can know, a file each with a checksum (Files, Stores), `epoch` among them
- *   db/           what others can give again, in LevelDB; its lock is the directory's lock
- *   events/       user events: what was fired, delivered and is kept, in a journal (daemon/cluster/events)
+ *   state/        state that no peer can restore, such as `epoch`, in checksummed files (Files, Stores)
+ *   db/           state that peers can restore, in LevelDB; its lock also locks the directory
+ *   events/       the journal of fired and delivered user events (daemon/cluster/events)
  *   layers/       the slots of each layer, its run settings and its program's output
  *   data/         FLEET_DATA of each layer
- *   fleetd.pid    who has the directory open, for messages
+ *   fleetd.pid    the process that holds the lock, for error messages
  *
- * format, node.key and state/ are one identity. They live and die together: a node that lost any of it has forgotten promises
- * and must not speak as who it was, and one whose directory was wiped is another node. So they are never copied apart, never
- * restored from a backup, and what is missing or damaged is an error that names the file, never a fresh start.
+ * format, node.key and state/ together are the node's identity. A node that lost part of them may have forgotten Paxos
+ * promises and must not reuse its key; a wiped directory is a new node. So they must never be copied separately or
+ * restored from a backup, and a missing or damaged file is an error that names the file, never a fresh start.
  */
 export interface DataDir extends Stores, Pick<Files, 'readFile' | 'writeDurably'> {
   /** Absolute. */
   readonly path: string
   readonly key: KeyPair
-  /** This start's number: greater than that of every earlier one, and on disk before it is known. */
+  /** The number of this start. Greater than all earlier ones, and synced to disk before it is used. */
   readonly epoch: number
   readonly db: Database
   /** What the setting `releases` defaults to. */
   readonly acceptsReleases: boolean
-  /** Waits for writes under way and gives the directory free. */
+  /** Waits for pending writes and releases the lock. */
   close(): Promise<void>
 }
 
 /**
- * Opens, or makes, a data directory for this process alone. Throws a FleetError that names the directory: `conflict` with the pid
- * when another daemon has it, `refused` when a newer fleetd or another user has written it (nothing is touched then), `corrupt` naming the file
- * when what is there does not make sense, `no-space`, or `unavailable`.
+ * Opens or creates a data directory and locks it. Throws a FleetError that names the path: `conflict`, with the pid, if
+ * another daemon holds it; `refused`, without changing anything, if it belongs to a newer fleetd or another user;
+ * `corrupt` for a damaged file; `no-space`; or `unavailable`.
  */
 export async function openDataDir(dir: string, log?: Logger): Promise<DataDir> {
   const path = resolve(dir)
@@ -51,9 +51,12 @@ export async function openDataDir(dir: string, log?: Logger): Promise<DataDir> {
     await assertOwn(path)
     await mkdir(path, { recursive: true, mode: 0o700 })
     const { mode } = await stat(path)
-    // Search permission alone is what programs need that run as another user (./sharing.ts).
+    // Search permission alone is fine: programs that run as another user need it (./sharing.ts).
     if ((mode & 0o066) !== 0)
-      log?.warn({ path, mode: (mode & 0o777).toString(8) }, `other users can look into ${path}; run: chmod 700 ${path}`)
+      log?.warn(
+        { path, mode: (mode & 0o777).toString(8) },
+        `other users have access to ${path}; run: chmod 700 ${path}`,
+      )
   } catch (error) {
     const found = diskError(error, path)
     if (found.code !== 'unavailable') throw found
@@ -88,14 +91,14 @@ export async function openDataDir(dir: string, log?: Logger): Promise<DataDir> {
   }
 }
 
-/** What root writes into the directory of the service's own user, that one can never read again. */
+/** Refuses to run as root in a service user's directory: that user could not read the files that root writes. */
 async function assertOwn(path: string): Promise<void> {
   const key = await stat(join(path, 'node.key')).catch(() => undefined)
-  // Whoever is started by systemd runs as its unit says.
+  // Under systemd the unit chooses the user, so root is intended.
   const isByHand = process.geteuid?.() === 0 && process.env.INVOCATION_ID === undefined
   if (key === undefined || key.uid === 0 || !isByHand) return
   throw new FleetError(
     'refused',
-    `${path} belongs to the user with id ${key.uid}, who could not read what root writes there: start fleetd as that one (a service with "systemctl start fleetd"), or use another --data-dir`,
+    `${path} belongs to uid ${key.uid}, which could not read files written by root; start fleetd as that user (for a service, "systemctl start fleetd"), or use another --data-dir`,
   )
 }

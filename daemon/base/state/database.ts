@@ -1,21 +1,21 @@
 import { Level } from 'level'
 import { FleetError } from '../../../protocol/index.ts'
+import { createSerialQueue } from '../serial-queue.ts'
 import { diskError } from './disk-error.ts'
 
 /**
- * Values by name in LevelDB, for what other nodes can give again (manifests, chunk indexes): LevelDB drops the rest of its log
- * behind a damaged record without a word, so nothing that this node alone has promised is kept here. A write that has
- * resolved is on disk.
+ * A key-value store in LevelDB, only for data that peers can restore (manifests, chunk indexes): after a damaged
+ * record, LevelDB silently drops the rest of its log. Writes resolve once they are synced to disk.
  */
 export interface Database {
   get(name: string): Promise<Uint8Array | undefined>
   put(name: string, value: Uint8Array): Promise<void>
   del(name: string): Promise<void>
-  /** All values whose name begins so, with the rest of their names. */
+  /** The entries whose name starts with `prefix`, with the prefix removed from the names. */
   list(prefix: string): Promise<[string, Uint8Array][]>
 }
 
-/** An open database, and with it the operating system's lock on its folder. */
+/** An open database. It holds the operating system's lock on its folder. */
 export interface OpenDatabase extends Database {
   close(): Promise<void>
 }
@@ -30,7 +30,7 @@ export async function openDatabase(folder: string): Promise<OpenDatabase | undef
     throw asDatabaseError(error, folder)
   }
   let refused: FleetError | undefined
-  let turn: Promise<void> = Promise.resolve()
+  const writes = createSerialQueue()
 
   const read = async <T>(work: Promise<T>): Promise<T> => {
     try {
@@ -39,10 +39,10 @@ export async function openDatabase(folder: string): Promise<OpenDatabase | undef
       throw asDatabaseError(error, folder)
     }
   }
-  // LevelDB acknowledges writes behind one that failed and loses them when it is opened again: its log has a hole then. So
-  // each write waits for the one before, and after a failure none is taken.
-  const write = (work: () => Promise<void>): Promise<void> => {
-    const mine = turn.then(async () => {
+  // LevelDB acknowledges writes that follow a failed one, then loses them on reopening because its log has a hole.
+  // So writes are serialized, and all are refused after a failure.
+  const write = (work: () => Promise<void>): Promise<void> =>
+    writes(async () => {
       if (refused !== undefined) throw refused
       try {
         await work()
@@ -50,15 +50,12 @@ export async function openDatabase(folder: string): Promise<OpenDatabase | undef
         const { code, message } = asDatabaseError(error, folder)
         refused = new FleetError(
           code,
-          `the database in ${folder} takes no writes since one failed (${message}); see to the disk, then restart fleetd`,
+          `the database in ${folder} is read-only after a failed write (${message}); fix the disk, then restart fleetd`,
           { cause: error },
         )
         throw asDatabaseError(error, folder)
       }
     })
-    turn = mine.catch(() => undefined)
-    return mine
-  }
   return {
     get: name => read(level.get(name) as Promise<Uint8Array | undefined>),
     put: (name, value) => write(() => level.put(name, value, { sync: true })),
@@ -68,7 +65,7 @@ export async function openDatabase(folder: string): Promise<OpenDatabase | undef
       return entries.map(([name, value]) => [name.slice(prefix.length), value])
     },
     async close() {
-      await turn
+      await writes(async () => undefined)
       await level.close()
     },
   }
@@ -79,7 +76,7 @@ function asDatabaseError(error: unknown, folder: string): FleetError {
   if (found.code === 'no-space' || !/corruption/i.test(found.message)) return found
   return new FleetError(
     'corrupt',
-    `the database in ${folder} is damaged (${found.message}); delete that one folder: what it held comes again from other members`,
+    `the database in ${folder} is damaged (${found.message}); delete only that folder, and its content is fetched again from other members`,
     { cause: error, detail: { file: folder } },
   )
 }

@@ -3,12 +3,12 @@ import { dirname } from 'node:path'
 import { diskError } from './disk-error.ts'
 
 /**
- * Replaces a file's content for good: once this resolves, a crash leaves the new content, and before that the old one or
- * the new one, always whole. One write to a path at a time: the caller sees to the order. Throws `no-space` with the old
- * content in place, or `unavailable` naming the path.
+ * Replaces a file atomically and syncs it: a crash leaves the whole old or the whole new content, and the new one once
+ * this resolves. The caller must serialize writes to one path. Throws `no-space`, with the old content intact, or
+ * `unavailable`.
  */
 export async function writeDurably(path: string, content: string | Uint8Array, mode = 0o600): Promise<void> {
-  const temporary = `${path}${UNFINISHED}`
+  const temporary = `${path}${TEMPORARY_SUFFIX}`
   try {
     const file = await open(temporary, 'w', mode)
     try {
@@ -20,16 +20,16 @@ export async function writeDurably(path: string, content: string | Uint8Array, m
     await rename(temporary, path)
     await syncDirectory(dirname(path))
   } catch (error) {
-    // It holds nothing that anybody was promised; on a full disk its space is needed.
+    // The temporary file was never acknowledged, and a full disk needs its space.
     await rm(temporary, { force: true }).catch(() => undefined)
     throw diskError(error, path)
   }
 }
 
-/** What the name of a file ends in that a crash may have cut short. No group, layer or other thing that files are named after can be called so. */
-export const UNFINISHED = '~new'
+/** The suffix of temporary files, which a crash may leave incomplete. No group or layer name can contain `~`. */
+export const TEMPORARY_SUFFIX = '~new'
 
-/** A rename is on disk only once its directory is (open(2), fsync(2)). */
+/** Syncs a directory, which is needed to make a rename in it durable (fsync(2)). */
 export async function syncDirectory(path: string): Promise<void> {
   const directory = await open(path, 'r')
   try {

@@ -2,21 +2,21 @@ import { mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { FleetError, sha256 } from '../../../protocol/index.ts'
 import { diskError } from './disk-error.ts'
-import { syncDirectory, UNFINISHED, writeDurably } from './durable.ts'
+import { syncDirectory, TEMPORARY_SUFFIX, writeDurably } from './durable.ts'
 
 /**
- * Small durable values by name (`fleet`, `ledger/web`), each in a file of its own with a checksum. A promise resolves once
- * the disk has what it speaks of. Writes to one name happen one after another, in the order in which they were asked for.
+ * Small named values (`fleet`, `ledger/web`), each in its own checksummed file. Writes resolve once they are synced to
+ * disk, and writes to one name run in the order of the calls.
  */
 export interface Files {
-  /** Undefined when there is no such file. Throws `corrupt` naming the file when it is not what was written under this name. */
+  /** Undefined if the file does not exist. Throws `corrupt` if its checksum does not match. */
   readFile(name: string): Promise<Uint8Array | undefined>
-  /** Throws `no-space` with the old content in place. */
+  /** Throws `no-space`, with the old content intact. */
   writeDurably(name: string, bytes: Uint8Array): Promise<void>
   remove(name: string): Promise<void>
-  /** The names in a folder, `ledger`, without the folder and in order; those at the top for ''. */
+  /** The sorted names in a folder such as `ledger`, without the folder. Pass '' for the top level. */
   names(folder: string): Promise<string[]>
-  /** Waits for writes under way; later ones are refused. Idempotent. */
+  /** Waits for pending writes and refuses later ones. Idempotent. */
   close(): Promise<void>
 }
 
@@ -25,15 +25,15 @@ const NAME = new RegExp(`^(?:${PART}/)?${PART}$`)
 const MAGIC = 'fleetd '
 const HEADER = MAGIC.length + 64 + 1
 
-/** Opens the folder, which is made if need be, and clears away what a crash cut short. */
+/** Creates the folders if needed, and removes temporary files that a crash left behind. */
 export async function openFiles(root: string, folders: readonly string[]): Promise<Files> {
-  const turns = new Map<string, Promise<void>>()
+  const pending = new Map<string, Promise<void>>()
   let closed = false
 
   for (const folder of [root, ...folders.map(name => join(root, name))]) {
     try {
       await mkdir(folder, { recursive: true, mode: 0o700 })
-      for (const name of await readdir(folder)) if (name.endsWith(UNFINISHED)) await rm(join(folder, name))
+      for (const name of await readdir(folder)) if (name.endsWith(TEMPORARY_SUFFIX)) await rm(join(folder, name))
       await syncDirectory(dirname(folder))
     } catch (error) {
       throw diskError(error, folder)
@@ -41,18 +41,17 @@ export async function openFiles(root: string, folders: readonly string[]): Promi
   }
 
   const pathOf = (name: string): string => {
-    if (!NAME.test(name)) throw new FleetError('internal', `not a name of a file: ${name}`)
+    if (!NAME.test(name)) throw new FleetError('internal', `invalid state file name: ${name}`)
     return join(root, name)
   }
 
-  const inTurn = (name: string, change: (path: string) => Promise<void>): Promise<void> => {
+  const serialized = (name: string, change: (path: string) => Promise<void>): Promise<void> => {
     const path = pathOf(name)
-    if (closed)
-      return Promise.reject(new FleetError('unavailable', `the daemon stops; ${path} is not written any more`))
-    const mine = (turns.get(name) ?? Promise.resolve()).catch(() => undefined).then(() => change(path))
-    turns.set(name, mine)
+    if (closed) return Promise.reject(new FleetError('unavailable', `cannot write ${path}: the daemon is stopping`))
+    const mine = (pending.get(name) ?? Promise.resolve()).catch(() => undefined).then(() => change(path))
+    pending.set(name, mine)
     const done = (): void => {
-      if (turns.get(name) === mine) turns.delete(name)
+      if (pending.get(name) === mine) pending.delete(name)
     }
     mine.then(done, done)
     return mine
@@ -67,9 +66,9 @@ export async function openFiles(root: string, folders: readonly string[]): Promi
       })
       return content === undefined ? undefined : unseal(name, path, content)
     },
-    writeDurably: (name, bytes) => inTurn(name, path => writeDurably(path, seal(name, bytes))),
+    writeDurably: (name, bytes) => serialized(name, path => writeDurably(path, seal(name, bytes))),
     remove: name =>
-      inTurn(name, async path => {
+      serialized(name, async path => {
         try {
           await rm(path, { force: true })
           await syncDirectory(dirname(path))
@@ -81,17 +80,17 @@ export async function openFiles(root: string, folders: readonly string[]): Promi
       const found = await readdir(join(root, folder)).catch((error: unknown) => {
         throw diskError(error, join(root, folder))
       })
-      return found.filter(name => !name.endsWith(UNFINISHED)).sort()
+      return found.filter(name => !name.endsWith(TEMPORARY_SUFFIX)).sort()
     },
     async close() {
       closed = true
-      await Promise.allSettled(turns.values())
+      await Promise.allSettled(pending.values())
     },
   }
 }
 
-// The checksum covers the name, so that a file that was copied to another name does not pass for that other one: not on
-// a disk that takes `Web` and `web` for one name either.
+// The checksum covers the name, so a file copied to another name fails the check. So does `Web` read as `web` on a
+// case-insensitive file system.
 const checksum = (name: string, bytes: Uint8Array): string => sha256(Buffer.from(`${name}\0`), bytes)
 
 function seal(name: string, bytes: Uint8Array): Uint8Array {
@@ -101,13 +100,13 @@ function seal(name: string, bytes: Uint8Array): Uint8Array {
 function unseal(name: string, path: string, content: Buffer): Uint8Array {
   const bytes = Uint8Array.from(content.subarray(HEADER))
   const expected = `${MAGIC}${checksum(name, bytes)}\n`
-  if (content.subarray(0, HEADER).toString('latin1') !== expected) throw damaged(name, path)
+  if (content.subarray(0, HEADER).toString('latin1') !== expected) throw damagedFileError(name, path)
   return bytes
 }
 
-/** A file whose content cannot be believed: says what the operator can do. */
-export function damaged(name: string, path: string): FleetError {
-  return new FleetError('corrupt', `${path} is damaged: its content is not what was written; ${remedy(name)}`, {
+/** The error for a damaged state file, with the remedy for that kind of file. */
+export function damagedFileError(name: string, path: string): FleetError {
+  return new FleetError('corrupt', `${path} is damaged: its content differs from what was written; ${remedy(name)}`, {
     detail: { file: path },
   })
 }
@@ -116,18 +115,18 @@ function remedy(name: string): string {
   const [store, item = ''] = name.split('/')
   switch (store) {
     case 'peers':
-      return 'delete it: the node finds the others again through --join or mDNS'
+      return 'delete it: the node finds its peers again through --join or mDNS'
     case 'documents':
-      return 'delete it: other members pass it on again'
+      return 'delete it: other members will send the document again'
     case 'handlers':
-      return 'delete it: event handlers go on with the user events from then on'
+      return 'delete it: event handlers will resume with the next user event'
     case 'intent':
-      return `see what layer ${item} runs, then delete it: the node gives back the permit that it may hold at the next start`
+      return `check what layer ${item} runs, then delete it: the node releases any permit that it holds at the next start`
     default:
-      return NEW_IDENTITY
+      return NEW_IDENTITY_REMEDY
   }
 }
 
-/** The only way on for a node that may have forgotten a promise. */
-export const NEW_IDENTITY =
-  'this node cannot go on under its identity: have the fleet forget it (fleetctl revoke), empty the whole data directory and let it join anew'
+/** The only remedy for a node that may have forgotten a Paxos promise. */
+export const NEW_IDENTITY_REMEDY =
+  'this node cannot keep its identity: revoke it (fleetctl revoke), empty the whole data directory and join it again'

@@ -1,6 +1,6 @@
-// The data directory: identity, start counter and small durable values, for one daemon at a time.
-// What is written here is on disk before anybody is told so; nothing is ever made up for what is missing or damaged.
-// It knows no network and gives no meaning to what it keeps.
+// The data directory: the node's identity, its epoch and small durable values, locked by one daemon at a time.
+// Writes are synced before they are acknowledged. Missing or damaged state is an error, never replaced by a default.
+// This folder does not use the network or interpret what it stores.
 export { type DataDir, openDataDir } from './data-dir.ts'
 export type { Database } from './database.ts'
 export { diskError } from './disk-error.ts'

@@ -6,10 +6,9 @@ import { diskError } from './disk-error.ts'
 import { identify, isAlive } from './process-identity.ts'
 
 /**
- * Opens the database of a data directory, which keeps every other process out until it is closed. LevelDB holds a lock of
- * the operating system on it (fcntl(2)), which ends with the process however that ends: there is no stale lock to judge, and no
- * pid to mistake for another, in another container or after a reboot. The pid beside it only serves to name who has it.
- * Throws `conflict` naming the directory and that pid.
+ * Locks a data directory by opening its database. LevelDB's fcntl(2) lock ends with the process, so there are no stale
+ * locks, and no pids to confuse across containers or reboots. The pid file is only for the error message. Throws
+ * `conflict` with the directory and that pid.
  */
 export async function lock(path: string): Promise<OpenDatabase> {
   const pidFile = join(path, 'fleetd.pid')
@@ -38,19 +37,19 @@ export async function lock(path: string): Promise<OpenDatabase> {
   }
 }
 
-// A lock of fcntl(2) belongs to the process and is lost when the process closes any descriptor of the file, which a
-// second attempt to open the database would do. So this process must know by itself what it has.
+// A process loses an fcntl(2) lock when it closes any descriptor of the file, as a second attempt to open the database
+// would. So the process tracks its own locks.
 const held = new Set<string>()
 
 function inUse(path: string, pid: number | undefined): FleetError {
   return new FleetError(
     'conflict',
-    `${path} is in use by another fleetd${pid === undefined ? '' : ` (pid ${pid})`}; stop that one, or use another --data-dir`,
+    `${path} is in use by another fleetd${pid === undefined ? '' : ` (pid ${pid})`}; stop it, or use another --data-dir`,
     { detail: pid === undefined ? {} : { pid } },
   )
 }
 
-/** Undefined when the file is not there yet, or is that of an earlier holder. */
+/** The pid of the lock holder. Undefined if the pid file is missing or stale. */
 async function holder(pidFile: string): Promise<number | undefined> {
   const [pid = '', startTime = ''] = (await readFile(pidFile, 'latin1').catch(() => '')).trim().split(' ')
   return (await isAlive({ pid: Number(pid), startTime })) ? Number(pid) : undefined

@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 
-/** A process for as long as it lives: a pid alone may be another's by tomorrow. */
+/** Identifies a process by pid and start time, because pids are reused. */
 export interface ProcessIdentity {
   readonly pid: number
   /** Start time in clock ticks since boot: field 22 of /proc/PID/stat, proc(5). */

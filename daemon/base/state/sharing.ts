@@ -10,7 +10,8 @@ const LIST = 0o004
 
 /**
  * Lets programs that run as another user reach their slots and FLEET_DATA, and nothing else of the data directory.
- * Layers for which `isShared` is false stay closed: an image of an older fleetd holds its private files as world-readable.
+ * Layers for which `isShared` is false stay closed: an image of an older fleetd holds its private files as
+ * world-readable.
  */
 export async function shareWithPrograms(dataDir: string, isShared: (layer: string) => boolean): Promise<void> {
   const { mode } = await stat(dataDir)
@@ -24,7 +25,7 @@ export async function shareWithPrograms(dataDir: string, isShared: (layer: strin
   await share(dataDir)
 }
 
-/** Creates a directory if need be, and lets everybody pass through it. */
+/** Creates a directory if needed, and gives all users search permission on it. */
 export async function share(path: string): Promise<void> {
   await mkdir(path, { recursive: true, mode: 0o700 })
   const { mode } = await stat(path)

@@ -1,17 +1,18 @@
 import { join } from 'node:path'
 import * as z from 'zod'
 import { type Address, type Digest, decode, encode, LIMITS, type NodeId, parseNodeId } from '../../../protocol/index.ts'
-import { damaged, type Files } from './files.ts'
+import { createSerialQueue } from '../serial-queue.ts'
+import { damagedFileError, type Files } from './files.ts'
 
-/** This node's place in its fleet. */
+/** What proves this node's membership of its fleet. */
 export interface FleetState {
   /** The policies, from policy 1 on, as signed. */
   readonly chain: readonly Uint8Array[]
-  /** The CERTIFICATE envelope, which carries the invite that it hangs from. */
+  /** The CERTIFICATE envelope, which includes the invite that authorized it. */
   readonly certificate: Uint8Array
 }
 
-/** What a daemon keeps beyond its key, in the forms that its parts use. Every promise resolves once the disk has it. */
+/** Typed access to the state files. Writes resolve once they are synced to disk. */
 export interface Stores {
   readonly fleet: {
     /** Undefined while the node belongs to no fleet. */
@@ -21,36 +22,36 @@ export interface Stores {
   /** A set that only grows. */
   readonly revocations: {
     load(): Promise<readonly Uint8Array[]>
-    /** Adds those that are not there yet. */
+    /** Skips envelopes that are already stored. */
     add(envelopes: readonly Uint8Array[]): Promise<void>
   }
-  /** Where others were last reached: what a restart during an outage starts from. */
+  /** The last known addresses of peers, so that a node can rejoin after a restart during an outage. */
   readonly peers: {
     load(): Promise<readonly (readonly [NodeId, readonly Address[]])[]>
     save(peers: readonly (readonly [NodeId, readonly Address[]])[]): Promise<void>
   }
-  /** Plans, orders and what else is signed and passed on. */
+  /** Signed documents that spread to every member, such as plans and orders. */
   readonly documents: {
     load(): Promise<readonly Uint8Array[]>
-    /** Idempotent: what was added first under `id` stays. */
+    /** Idempotent: the first document stored under `id` is kept. */
     add(id: Digest, document: Uint8Array): Promise<void>
     remove(id: Digest): Promise<void>
   }
-  /** The state of the voter that this node is, by group. There is no way to forget one. */
+  /** This node's voter state, by group. It cannot be deleted. */
   readonly ledger: {
     load(group: string): Promise<Uint8Array | undefined>
     groups(): Promise<readonly string[]>
     save(group: string, state: Uint8Array): Promise<void>
   }
-  /** This node's own ledger, by group. There is no way to forget one. */
+  /** This node's local ledger, by group. It cannot be deleted. */
   readonly local: {
     load(group: string): Promise<Uint8Array | undefined>
     save(group: string, ledger: Uint8Array): Promise<void>
   }
-  /** What a layer's replacement has bound itself to, by layer. */
+  /** The replacement that each layer has committed to, so that it resumes after a crash. */
   readonly intent: {
     load(layer: string): Promise<Uint8Array | undefined>
-    /** Null: nothing any more. */
+    /** Null removes the intent. */
     save(layer: string, intent: Uint8Array | null): Promise<void>
   }
 }
@@ -69,17 +70,17 @@ const peersSchema = z.array(
 
 /** `root` is only for messages. */
 export function createStores(files: Files, root: string): Stores {
-  /** What a file holds, checked. Throws `corrupt`. */
+  /** Reads and validates a file. Throws `corrupt`. */
   const load = async <T>(name: string, schema: z.ZodType<T>): Promise<T | undefined> => {
     const bytes = await files.readFile(name)
     if (bytes === undefined) return undefined
     try {
       return schema.parse(decode(bytes, Number.MAX_SAFE_INTEGER))
     } catch {
-      throw damaged(name, join(root, name))
+      throw damagedFileError(name, join(root, name))
     }
   }
-  let adding: Promise<void> = Promise.resolve()
+  const revocationWrites = createSerialQueue()
 
   return {
     fleet: {
@@ -91,17 +92,14 @@ export function createStores(files: Files, root: string): Stores {
     },
     revocations: {
       load: async () => (await load('revocations', revocationsSchema)) ?? [],
-      add(envelopes) {
-        // One after another: each starts from what the one before has written.
-        const mine = adding.then(async () => {
+      // Serialized, because each call reads the file, changes it and writes it back.
+      add: envelopes =>
+        revocationWrites(async () => {
           const all: Uint8Array[] = [...((await load('revocations', revocationsSchema)) ?? [])]
           const before = all.length
           for (const bytes of envelopes) if (!all.some(known => Buffer.compare(known, bytes) === 0)) all.push(bytes)
           if (all.length > before) await files.writeDurably('revocations', encode(all))
-        })
-        adding = mine.catch(() => undefined)
-        return mine
-      },
+        }),
     },
     peers: {
       load: async () => (await load('peers', peersSchema)) ?? [],

@@ -1,3 +1,3 @@
-// Looks after what this host runs: compares slots with their images, marks what was changed or has become too old, and carries out what operators
-// say of it. A mark replaces nothing: the replacement machine does, under a permit.
+// The drift monitor: compares slots with their images, taints those that changed or exceeded their maximum age, and
+// applies operators' taint and hotfix orders. It only taints; the replacement machine reinstalls, under a permit.
 export { createKeeping, type Keeping, type KeptSlot } from './monitor.ts'

@@ -1,4 +1,3 @@
-import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import {
   type Evidence,
@@ -14,41 +13,45 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import { driftOf, type ImageStore, type SlotMark, taintsOf, tooOldAt, withMark } from '../../../rollout/index.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { Noting } from '../../cluster/audit/index.ts'
-import type { Driver } from '../drivers/index.ts'
-import { fitted, LOG_TAIL, withContent } from '../evidence/index.ts'
+import type { DriverHealth, DriverSlots, DriverSteps } from '../drivers/index.ts'
+import { LOG_TAIL_BYTES, shrinkToLimit, withContent } from '../evidence/index.ts'
 import { createReadPace } from './pace.ts'
 
-/** Bytes a second that a comparison reads: of the disk's time and of one core it takes about a hundredth. */
-const RATE = 8 * 1024 * 1024
-/** The longest that one timer sleeps: longer ones overflow, and clocks are set. */
-const LOOK_AGAIN = 60 * 60_000
-/** How long a hotfix may last. */
-const LONGEST_HOTFIX = 7 * 86_400_000
+/** The read rate of a drift scan. It takes about 1% of a disk and of a core. */
+const SCAN_BYTES_PER_SECOND = 8 * 1024 * 1024
+/** The longest timer delay. Very long delays overflow, and the clock may jump. */
+const MAX_DELAY_MS = 60 * 60_000
+const MAX_HOTFIX_MS = 7 * 86_400_000
 
-/** One layer of this host, as far as its slot is looked after. */
+/** A layer of this host, as the drift monitor sees it. */
 export interface KeptSlot {
   readonly name: string
-  readonly driver: Driver
+  readonly driver: DriverSlots & DriverHealth & Pick<DriverSteps, 'surge'>
   labelOf(): string | null
-  /** The marks of its slot have changed. */
+  /** Called when the slot's taints change. */
   marked(): void
 }
 
-/** Looks after what runs: compares slots with their images, ages them, and marks them when an operator says so. It replaces nothing itself. */
+/** Taints slots that have drifted, are too old or are named by an operator. It does not replace them. */
 export interface Keeping {
-  /** Begins to watch a slot, or takes up its new settings. */
+  /** Starts watching a slot, or applies its new settings. */
   watch(slot: KeptSlot): void
-  /** Marks what a layer runs, so that it is put in place afresh. Throws `not-found` where nothing is installed. */
+  /** Taints a layer's current slot, so that it is reinstalled. Throws `not-found` if nothing is installed. */
   mark(layer: string, mark: Omit<SlotMark, 'at'>): Promise<void>
-  /** Carries out an operator's order, which was found to be one, to be for this node, and to be about what it runs. Throws `refused` or `not-found`. */
+  /**
+   * Applies a taint or hotfix order that the caller has verified to be for this node. Throws `refused` or `not-found`.
+   */
   order(order: Statement<MarkOrder>): Promise<void>
   report(): Pick<Kept, 'layers'>
-  /** Compares all layers now. */
+  /** Scans all layers for drift now. */
   scan(signal: AbortSignal): Promise<void>
-  /** What is there of a layer before its slot is given up; with a comparison where it is marked. Undefined where there is nothing. */
+  /**
+   * Collects evidence before a slot is replaced, with a drift scan if it is tainted. Undefined if nothing is installed.
+   */
   evidence(layer: string, cause: Evidence['cause'], reason: string, signal: AbortSignal): Promise<Evidence | undefined>
-  /** The kinds of marks that this node has. */
+  /** The kinds of taint on this node's slots. */
   taints(): string[]
   stop(): Promise<void>
 }
@@ -58,10 +61,10 @@ export function createKeeping(init: {
   readonly name: string
   readonly store: ImageStore
   readonly note: Noting
-  /** Keeps an image from being collected while the work goes on. */
+  /** Pins an image against garbage collection while `work` runs. */
   readonly during: <T>(image: NonNullable<KeptLayer['image']>, work: () => Promise<T>) => Promise<T>
   readonly now: () => Millis
-  /** By what it is judged whether the time of a mark has come. */
+  /** The trusted clock, which decides when a hotfix expires. */
   readonly latest: () => Millis
   readonly random: Random
   readonly log: Logger
@@ -69,7 +72,7 @@ export function createKeeping(init: {
   const slots: KeptSlot[] = []
   const { node, note, now, latest, log } = init
   const stopping = new AbortController()
-  const one = pLimit(1)
+  const scans = createSerialQueue()
   const compared = new Map<string, NonNullable<KeptLayer['compared']>>()
   const timers = new Map<string, NodeJS.Timeout>()
   const nextScan = new Map<string, number>()
@@ -78,7 +81,7 @@ export function createKeeping(init: {
     const before = slot.driver.current().marks.find(({ why }) => why === added.why)
     if (before?.reason === added.reason && before.due === added.due) return
     await slot.driver.mark(marks => withMark(marks, { ...added, at: now() }))
-    log.warn({ layer: slot.name, why: added.why }, `layer ${slot.name} is marked: ${added.reason}`)
+    log.warn({ layer: slot.name, why: added.why }, `layer ${slot.name} is tainted: ${added.reason}`)
     note({
       kind: added.why === 'drift' || added.why === 'hotfix' ? added.why : 'taint',
       subject: slot.name,
@@ -90,21 +93,21 @@ export function createKeeping(init: {
   }
 
   const compare = (slot: KeptSlot, signal: AbortSignal): Promise<void> =>
-    one(async () => {
+    scans(async () => {
       signal.throwIfAborted()
       const { digest, directory, slot: name, marks } = slot.driver.current()
       if (digest === undefined || directory === undefined) return
-      // It was opened so that it would differ.
+      // A slot under a hotfix is expected to differ.
       if (marks.some(({ why }) => why === 'hotfix')) return
       try {
         const drift = await init.during(digest, () =>
           driftOf(init.store, digest, directory, {
             signal,
             ignore: slot.driver.settings().drift.ignore,
-            pace: createReadPace(RATE, signal),
+            pace: createReadPace(SCAN_BYTES_PER_SECOND, signal),
           }),
         )
-        // What was compared may have been replaced, or opened, meanwhile.
+        // The slot may have been replaced, or opened for a hotfix, during the scan.
         const after = slot.driver.current()
         if (after.slot !== name || after.marks.some(({ why }) => why === 'hotfix')) return
         compared.set(slot.name, { at: now(), ...drift, differences: [...drift.differences], error: null })
@@ -112,7 +115,7 @@ export function createKeeping(init: {
         const some = drift.differences.slice(0, 4).map(({ path, what }) => `${path} (${what})`)
         const writes = drift.differences.some(({ what }) => what === 'extra')
         const advice = writes
-          ? '; a program keeps its data in $FLEET_DATA, and scratch files in its "writable" paths'
+          ? '; programs should write data to $FLEET_DATA, and scratch files to their "writable" paths'
           : ''
         const more = drift.total > some.length ? ` and ${drift.total - some.length} more` : ''
         await mark(slot, {
@@ -124,7 +127,7 @@ export function createKeeping(init: {
       } catch (error) {
         if (signal.aborted) return
         const { message } = toFleetError(error)
-        log.warn({ layer: slot.name, reason: message }, `layer ${slot.name} could not be compared with its image`)
+        log.warn({ layer: slot.name, reason: message }, `failed to scan layer ${slot.name} for drift`)
         const none = { files: 0, bytes: 0, differences: [], total: 0 }
         compared.set(slot.name, { at: now(), ...none, error: message.slice(0, 1024) })
       }
@@ -137,20 +140,20 @@ export function createKeeping(init: {
     return tooOldAt(since, maxAge, node, slot.name)
   }
 
-  const ageOf = async (slot: KeptSlot): Promise<void> => {
+  const taintIfTooOld = async (slot: KeptSlot): Promise<void> => {
     const end = until(slot)
     if (end === null || now() < end) return
     await mark(slot, {
       why: 'age',
-      reason: `it runs since ${new Date(slot.driver.current().since!).toISOString()}, and its maximum age is over`,
+      reason: `the slot has exceeded its maximum age; it has run since ${new Date(slot.driver.current().since!).toISOString()}`,
       by: '',
       due: millis(0),
     })
   }
 
-  /** What is to be done for this slot next, and when. */
-  const look = async (slot: KeptSlot): Promise<void> => {
-    await ageOf(slot)
+  /** Runs the age check, and the drift scan if it is due. */
+  const runDueChecks = async (slot: KeptSlot): Promise<void> => {
+    await taintIfTooOld(slot)
     if (now() >= nextScan.get(slot.name)!) {
       await compare(slot, stopping.signal)
       nextScan.set(slot.name, now() + slot.driver.settings().drift.every)
@@ -163,10 +166,10 @@ export function createKeeping(init: {
     const next = Math.min(nextScan.get(slot.name)!, aged ? Number.POSITIVE_INFINITY : end)
     const timer = setTimeout(
       () =>
-        look(slot)
-          .catch(error => log.error({ err: error, layer: slot.name }, 'a slot could not be looked after'))
+        runDueChecks(slot)
+          .catch(error => log.error({ err: error, layer: slot.name }, 'failed to check a slot for drift and age'))
           .finally(() => schedule(slot)),
-      Math.min(LOOK_AGAIN, Math.max(1_000, next - now())),
+      Math.min(MAX_DELAY_MS, Math.max(1_000, next - now())),
     )
     clearTimeout(timers.get(slot.name))
     timers.set(slot.name, timer.unref())
@@ -198,7 +201,7 @@ export function createKeeping(init: {
   return {
     watch(slot) {
       if (!slots.includes(slot)) slots.push(slot)
-      // Nodes that were started together do not read all their disks together.
+      // Jitter, so that nodes that started together do not all scan at once.
       const soon = now() + init.random.int(slot.driver.settings().drift.every)
       nextScan.set(slot.name, Math.min(soon, nextScan.get(slot.name) ?? soon))
       schedule(slot)
@@ -208,7 +211,7 @@ export function createKeeping(init: {
       const by = signers.join(' ')
       const chosen =
         body.layer === null ? slots.filter(({ driver }) => driver.current().digest !== undefined) : [slotOf(body.layer)]
-      if (chosen.length === 0) throw new FleetError('refused', 'this node runs nothing that could be replaced')
+      if (chosen.length === 0) throw new FleetError('refused', 'this node has no installed layer to replace')
       const [slot] = chosen as [KeptSlot]
       switch (body.act) {
         case 'taint':
@@ -216,7 +219,7 @@ export function createKeeping(init: {
           break
         case 'hotfix':
           assertHotfixTime(body.until, latest())
-          // Marked first: whatever happens behind it, the slot is known to be open.
+          // Taint first, so that a crash cannot leave the slot writable and untainted.
           await mark(slot, { why: 'hotfix', reason: body.reason, by, due: body.until })
           await slot.driver.open()
           break
@@ -231,7 +234,7 @@ export function createKeeping(init: {
           break
         }
         default:
-          throw new FleetError('refused', `${body.act} is not about what a node runs`)
+          throw new FleetError('refused', `${body.act} is not a taint or hotfix order`)
       }
     },
     report,
@@ -250,16 +253,16 @@ export function createKeeping(init: {
             driftOf(init.store, digest, directory, {
               signal,
               ignore: driver.settings().drift.ignore,
-              pace: createReadPace(RATE, signal),
+              pace: createReadPace(SCAN_BYTES_PER_SECOND, signal),
             }),
           )
           .then(found => withContent(found, directory))
           .catch(error => {
-            log.warn({ layer, reason: toFleetError(error).message }, 'evidence is kept without a comparison')
+            log.warn({ layer, reason: toFleetError(error).message }, 'drift scan failed; saving evidence without it')
             return null
           })
       const { state, reason: why } = driver.state()
-      return fitted({
+      return shrinkToLimit({
         ...{
           format: 'fleetd/evidence/1',
           node,
@@ -272,7 +275,7 @@ export function createKeeping(init: {
         },
         ...{ cause, reason: reason.slice(0, 2048), program: { state, reason: why.slice(0, 2048) } },
         health: driver.health(),
-        log: await driver.output(LOG_TAIL).catch(() => ''),
+        log: await driver.output(LOG_TAIL_BYTES).catch(() => ''),
         drift,
       })
     },
@@ -280,13 +283,16 @@ export function createKeeping(init: {
     async stop() {
       stopping.abort()
       for (const timer of timers.values()) clearTimeout(timer)
-      await one(async () => undefined)
+      await scans(async () => undefined)
     },
   }
 }
 
 function assertHotfixTime(until: Millis, now: Millis): void {
-  if (until <= now) throw new FleetError('refused', 'the time of the hotfix is over already')
-  if (until - now > LONGEST_HOTFIX)
-    throw new FleetError('refused', 'a hotfix lasts seven days at most; build an image for what has to stay longer')
+  if (until <= now) throw new FleetError('refused', "the hotfix's end time is in the past")
+  if (until - now > MAX_HOTFIX_MS)
+    throw new FleetError(
+      'refused',
+      'a hotfix lasts seven days at most; build an image for changes that must last longer',
+    )
 }

@@ -45,8 +45,9 @@ export async function findAccount(text: string): Promise<Account> {
 const PRIVILEGED_GROUPS = ['root', 'sudo', 'wheel', 'admin', 'docker', 'lxd', 'disk', 'shadow']
 
 /**
- * The account that a release runs as. Throws `refused` unless the host allows it. `allowed` is the setting `releaseUsers`,
- * whose entries match `user` as it is written. Without it, any user is allowed that is not root or as good as root.
+ * The account that a release runs as. Throws `refused` unless the host allows it. `allowed` is the setting
+ * `releaseUsers`, whose entries match `user` as it is written. Without it, any user is allowed that is not root or as
+ * good as root.
  */
 export async function releaseAccount(user: string, allowed: readonly string[] | undefined): Promise<Account> {
   const account = await findAccount(user)

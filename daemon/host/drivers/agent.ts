@@ -2,19 +2,20 @@ import { basename, resolve } from 'node:path'
 import { FleetError } from '../../../protocol/index.ts'
 import type { AgentConfig } from './config.ts'
 import type { Driver } from './driver.ts'
-import { createLaunch, type Refused } from './launch.ts'
-import { createSlotted, type DriverInit } from './slotted.ts'
+import { createLauncherFiles, type LauncherRollback } from './launch.ts'
+import { createBaseDriver, type DriverInit } from './slotted.ts'
 
 /**
- * The `agent` driver: fleetd replaces itself. A flip points the launcher at the other slot and ends this daemon; the next one reads the intent and
- * goes on under the same permit. One that is not well goes back in the same way, as long as it can; one that cannot is taken
- * back by the launcher. Either way the daemon that runs then finds the permit in the register and gives it back.
+ * The `agent` driver, with which fleetd replaces itself. A flip points the launcher at the other slot and exits; the
+ * next daemon reads the stored intent and continues under the same permit. An unhealthy daemon rolls back the same way,
+ * and the launcher rolls back one that cannot. The daemon that then runs finds the permit in the ledger and releases
+ * it.
  */
 export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver =>
-  createSlotted(config, init, ({ slots, changed }) => {
-    const launch = createLaunch(init.directory, config.program)
-    let refused: Refused | undefined
-    /** Nothing says so on disk that would have to be taken away. */
+  createBaseDriver(config, init, ({ slots, changed }) => {
+    const launcher = createLauncherFiles(init.directory, config.program)
+    let refused: LauncherRollback | undefined
+    /** No trial or refusal file is left to remove. */
     let settled = false
     let givenUp = false
     let ending = false
@@ -22,67 +23,66 @@ export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver
     return {
       async start() {
         assertLaunched(init.directory, process.env)
-        const slot = await launch.current()
+        const slot = await launcher.current()
         const before = slots.current().slot ?? null
         if (slot !== before)
           init.log.info(
             { slot, before },
-            `layer ${init.layer}: this fleetd is of slot ${slot ?? '(none)'}, the one before was of ${before ?? '(none)'}`,
+            `layer ${init.layer}: fleetd now runs from slot ${slot ?? '(none)'} (previously ${before ?? '(none)'})`,
           )
-        // The launcher started what the link says, whatever was written down here before it.
+        // The launcher's link decides what runs, so it overrides the stored slot state.
         await slots.correct(slot)
-        refused = await launch.refused()
+        refused = await launcher.refused()
         if (refused !== undefined)
           init.log.error(
             { slot: refused.slot },
-            `layer ${init.layer}: the launcher went back from slot ${refused.slot}: ${refused.reason}`,
+            `layer ${init.layer}: the launcher rolled back from slot ${refused.slot}: ${refused.reason}`,
           )
         changed()
       },
       async stop(leaveRunning) {
-        // Who leaves is not to be started again, as one is that ends before it has proved itself.
-        if (!leaveRunning) await launch.settle()
+        // End the trial when leaving the fleet, or the launcher would take the exit for a crash and restart fleetd.
+        if (!leaveRunning) await launcher.endTrial()
       },
-      // This daemon runs: it was never out of service.
+      // The daemon was never out of service, so there is nothing to restart.
       restart: async () => undefined,
 
       async prepare(_image, directory) {
         if (refused?.slot !== basename(directory)) return
-        await launch.forgive()
+        await launcher.clearRollback()
         refused = undefined
       },
 
       async flip(image, signal, { within = 0 }) {
         const slot = slots.find(image)!
-        if (refused?.slot === slot) throw new FleetError('refused', `the new fleetd was taken back: ${refused.reason}`)
-        const trial = await launch.trial()
+        if (refused?.slot === slot)
+          throw new FleetError('refused', `the launcher rolled back the new fleetd: ${refused.reason}`)
+        const trial = await launcher.trial()
         settled = false
-        // The way back is no trial: there is nothing further back. Until the link has moved it is still this one's.
-        const returns = trial?.back === slot
-        if (!returns)
-          await launch.begin({
+        // A rollback gets no trial, as it has no fallback. The current trial stays in force until the link has moved.
+        const isRollback = trial?.back === slot
+        if (!isRollback)
+          await launcher.beginTrial({
             seconds: Math.ceil((within + config.patience) / 1000),
             back: slots.current().slot ?? null,
           })
-        await launch.point(slot)
-        if (returns) await launch.settle()
+        await launcher.point(slot)
+        if (isRollback) await launcher.endTrial()
         ending = true
         changed()
-        init.log.info(
-          { slot },
-          `layer ${init.layer}: this daemon ends, and that of slot ${slot} is started in its place`,
-        )
+        init.log.info({ slot }, `layer ${init.layer}: exiting so that the launcher starts fleetd from slot ${slot}`)
         init.restart?.()
         await ended(signal)
         throw new FleetError('unavailable', 'the daemon is being replaced')
       },
 
       async settle(failed) {
-        // There is no slot to go back to, and there is the fleetd that the launcher began with: it takes this one back when its trial is over.
-        givenUp ||= failed && slots.current().previous === undefined && (await launch.trial()) !== undefined
+        // With no previous slot, leave the trial running: when it expires, the launcher falls back to the packaged
+        // fleetd.
+        givenUp ||= failed && slots.current().previous === undefined && (await launcher.trial()) !== undefined
         if (settled || givenUp) return
-        await launch.settle()
-        await launch.forgive()
+        await launcher.endTrial()
+        await launcher.clearRollback()
         refused = undefined
         settled = true
       },
@@ -90,12 +90,12 @@ export const createAgentDriver = (config: AgentConfig, init: DriverInit): Driver
       state: () =>
         ending
           ? { state: 'stopping', reason: 'fleetd is being replaced', pid: process.pid, run: 1 }
-          : { state: 'running', reason: 'this fleetd runs', pid: process.pid, run: 1 },
+          : { state: 'running', reason: 'fleetd is running', pid: process.pid, run: 1 },
       output: async () => '',
     }
   })
 
-/** Throws `bad-input` unless fleetd-launcher for this layer started this daemon: nobody else would start the next one. */
+/** Throws `bad-input` unless this layer's fleetd-launcher started the daemon. Nothing else would start the next one. */
 function assertLaunched(directory: string, { FLEET_LAUNCHER }: NodeJS.ProcessEnv): void {
   if (FLEET_LAUNCHER !== undefined && resolve(FLEET_LAUNCHER) === resolve(directory)) return
   const found = FLEET_LAUNCHER === undefined ? 'it was not' : `it was started for ${FLEET_LAUNCHER}`

@@ -20,33 +20,33 @@ export type ContainerConfig = z.infer<typeof containerSchema>
 /** The layer is fleetd itself, started by fleetd-launcher. */
 const agentSchema = z.strictObject({
   driver: z.literal('agent'),
-  /** fleetd within the slot. */
+  /** The path of fleetd within the slot. */
   program: relativePath.default('fleetd.js'),
   ...layerFields,
   /**
-   * How long a new fleetd has to prove itself before the launcher goes back, on top of the plan's `deadline`, within which it goes back by itself if it can.
-   * Longer only delays the return of a host whose new fleetd hangs.
+   * How long after the plan's `deadline` the launcher waits before it rolls back a new fleetd. Within the deadline,
+   * fleetd rolls itself back if it can. A longer time only delays recovery from a fleetd that hangs.
    */
   patience: duration.default(60_000),
 })
 export type AgentConfig = z.infer<typeof agentSchema>
 
-/** A shell command line of the operator's, alone or with how long it may take. */
+/** A shell command line, optionally with a timeout. */
 const stepOf = (timeout: number) =>
   z
     .union([commandLine, z.strictObject({ run: commandLine, timeout: duration.default(timeout) })])
     .transform(given => (typeof given === 'string' ? { run: given, timeout } : given))
 
-export type StepConfig = z.infer<ReturnType<typeof stepOf>>
+export type InstallCommandConfig = z.infer<ReturnType<typeof stepOf>>
 
-/** The operator's commands bring the host to an image. Exit 0: done; 75: busy, ask later; otherwise it failed. */
+/** The operator's commands install the image. Exit 0 means done, 75 busy (retry later), anything else failed. */
 const execSchema = z.strictObject({
   driver: z.literal('exec'),
-  /** Run in the slot once the image is unpacked there, while the host is still in service; may take as long as it takes. */
+  /** Runs in the slot after unpacking, while the host is still in service, so it may be slow. */
   prepare: stepOf(3_600_000).optional(),
-  /** Run in the slot whose image is to be current from now on, under a permit and drained. May be run again. */
+  /** Runs in the slot that becomes current, under a permit and after the drain. Must be idempotent. */
   switch: stepOf(300_000),
-  /** The same, on the way back to the image before; without it `switch` goes back too. */
+  /** Like `switch`, for a rollback. Defaults to `switch`. */
   undo: stepOf(300_000).optional(),
   /** A check, run every second in the current slot. */
   health: stepOf(5_000).optional(),
@@ -54,31 +54,31 @@ const execSchema = z.strictObject({
 })
 export type ExecConfig = z.infer<typeof execSchema>
 
-/** systemd runs the program in the slot, by a unit of the operator's that names the link to it. */
+/** systemd runs the program, from an operator's unit that refers to a link to the current slot. */
 const serviceSchema = z.strictObject({
   driver: z.literal('service'),
   unit: z.string().regex(/^[A-Za-z0-9:_.\\@-]{1,255}$/, 'expected the name of a unit, such as shop.service'),
-  /** Of which manager the unit is. */
+  /** The systemd instance that manages the unit. */
   scope: z.enum(['system', 'user']).default('system'),
-  /** Leads to the current slot. By default `current` in the layer's directory, DATA_DIR/layers/NAME. */
+  /** The link to the current slot. Defaults to DATA_DIR/layers/NAME/current. */
   link: text.refine(path => path.startsWith('/') && !path.endsWith('/'), 'expected an absolute path').optional(),
-  /** How long systemd may take to start or stop it. */
+  /** How long systemd may take to start or stop the unit. */
   timeout: duration.default(90_000),
   ...layerFields,
 })
 export type ServiceConfig = z.infer<typeof serviceSchema>
 
-/** The layer is the host itself: another is launched beside it, and it goes once that one has taken over. */
+/** The layer is the host itself: a successor is launched, and this host is terminated once that has taken over. */
 const instanceSchema = z.strictObject({
   driver: z.literal('instance'),
   /**
-   * Run in the slot that holds the new image: boots a host from it, with a fleetd that is given an invite and `--replaces "$FLEET_REPLACES"`. May be run again, and
-   * makes one host for each FLEET_HOST however often it is.
+   * Runs in the new image's slot. It boots a host whose fleetd gets an invite and `--replaces "$FLEET_REPLACES"`. Must
+   * be idempotent: at most one host for each FLEET_HOST.
    */
   launch: stepOf(600_000),
-  /** Ends the host FLEET_HOST for good, this one or one that was launched. May be run again, also when there is no such host. */
+  /** Destroys the host FLEET_HOST, which is this host or its successor. Must succeed if the host is already gone. */
   terminate: stepOf(600_000),
-  /** The image that this host was made from, where no other launched it: until somebody says so, the next plan replaces it whatever it is. */
+  /** The image of a host that fleetd did not launch. If unset, the next plan replaces the host whatever it runs. */
   image: digest.optional(),
   ...layerFields,
 })
@@ -86,7 +86,7 @@ export type InstanceConfig = z.infer<typeof instanceSchema>
 
 const DRIVERS = ['process', 'container', 'service', 'exec', 'agent', 'instance']
 
-/** One layer of the host: what runs in its slot, and how it is known to be well. */
+/** The settings of one layer: what runs in its slot, and how its health is checked. */
 export const layerSchema = z.discriminatedUnion(
   'driver',
   [processSchema, containerSchema, serviceSchema, execSchema, agentSchema, instanceSchema],

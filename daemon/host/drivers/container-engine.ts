@@ -10,7 +10,7 @@ const MAX_OUTPUT_BYTES = 4 * 1024 * 1024
 const REMOVAL_WAIT_MS = 5_000
 const REMOVAL_POLL_MS = 200
 
-/** In order of preference, with a question that only a working engine answers. */
+/** The engines in order of preference, each with a command that succeeds only if the engine works. */
 const PROBES = {
   podman: '--format={{.Host.Security.Rootless}}',
   docker: '--format={{json .SecurityOptions}}',
@@ -27,7 +27,7 @@ interface CallOptions {
   readonly timeoutMs?: number
 }
 
-/** Runs the engine's client with the daemon's own environment. Throws `unavailable` with the client's complaint. */
+/** Runs the engine's client with the daemon's own environment. Throws `unavailable` with the client's error. */
 export function call(
   engine: Pick<Engine, 'name'>,
   args: readonly string[],

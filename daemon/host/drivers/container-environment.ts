@@ -1,5 +1,5 @@
 import { FleetError } from '../../../protocol/index.ts'
-import type { Instance } from './runtime.ts'
+import type { ProgramInstance } from './runtime.ts'
 
 /** Both engines read an env file with a line buffer of 64 KiB. */
 const MAX_LINE_BYTES = 65_000
@@ -32,7 +32,7 @@ export function assertVariableName(name: string): void {
   )
 }
 
-export function containerEnvironment({ env, run }: Pick<Instance, 'env' | 'run'>): ContainerEnvironment {
+export function containerEnvironment({ env, run }: Pick<ProgramInstance, 'env' | 'run'>): ContainerEnvironment {
   let file = ''
   const flags: string[] = []
   const client: Record<string, string> = {}

@@ -8,12 +8,12 @@ import { EngineImages } from './container-images.ts'
 import { checkSources, clearScratch, type Mount, planMounts, prepareMounts } from './container-mounts.ts'
 import { type ContainerUser, findUser } from './container-user.ts'
 import type { Invocation } from './program.ts'
-import type { Instance, Runtime, RuntimeInit } from './runtime.ts'
+import type { ProgramInstance, Runtime, RuntimeInit } from './runtime.ts'
 import type { Workload } from './workload.ts'
 
 /**
- * The supervisor has the output and runs the checks, so the engine does neither. Device nodes that a container made in
- * FLEET_DATA would work on the host.
+ * The supervisor captures the output and runs the checks, so the engine does neither. Containers may not create device
+ * nodes, because those in FLEET_DATA would work on the host.
  */
 const FIXED_FLAGS = ['--rm', '--pull=never', '--log-driver=none', '--no-healthcheck', '--cap-drop=MKNOD']
 
@@ -27,7 +27,7 @@ export const createContainerRuntime = (init: RuntimeInit): Runtime => new Contai
 class ContainerRuntime implements Runtime {
   /** The same for every release of the layer, so the engine itself never lets two of them run. */
   private readonly name: string
-  /** Private to the daemon. */
+  /** A directory that only the daemon can enter. */
   private readonly directory: string
   private readonly data: string
   private readonly images: EngineImages
@@ -59,13 +59,13 @@ class ContainerRuntime implements Runtime {
   }
 
   /** Finds out what would stop the container from starting while the old one still serves. */
-  async activate(instance: Instance): Promise<void> {
+  async activate(instance: ProgramInstance): Promise<void> {
     containerEnvironment(instance)
     await checkSources(this.plan(instance).mounts, this.data)
     await this.loadAndFindUser(await this.engine(), instance)
   }
 
-  async invocation(instance: Instance): Promise<Invocation> {
+  async invocation(instance: ProgramInstance): Promise<Invocation> {
     const { run, image } = instance
     const engine = await this.engine()
     // A container outlives a client that crashed.
@@ -92,7 +92,7 @@ class ContainerRuntime implements Runtime {
     return { command: [engine.name, 'run', ...flags, ...program], env: environment.client }
   }
 
-  async shell({ slot, image }: Instance): Promise<Shell> {
+  async shell({ slot, image }: ProgramInstance): Promise<Shell> {
     const { name } = await this.engine()
     // The container has every other variable already. A hook is told which image it is asked about.
     const interpreter = [name, 'exec', '--env=FLEET_IMAGE', this.name, '/bin/sh', '-c'] as const
@@ -101,7 +101,7 @@ class ContainerRuntime implements Runtime {
 
   async stopped(): Promise<void> {
     const engine = await this.engineIfAny()
-    // The program has had its time to stop.
+    // The program's stop timeout has already passed.
     if (engine !== undefined) await removeContainer(engine, this.name, 0)
     await rm(join(this.directory, 'env'), { force: true })
     await clearScratch(join(this.directory, 'scratch'))
@@ -119,7 +119,7 @@ class ContainerRuntime implements Runtime {
     return { mounts, ports: workload.run.ports.map(publishFlag) }
   }
 
-  private async loadAndFindUser(engine: Engine, { image, slot, run }: Instance): Promise<ContainerUser> {
+  private async loadAndFindUser(engine: Engine, { image, slot, run }: ProgramInstance): Promise<ContainerUser> {
     const layout = await this.images.ensure(engine, image, slot)
     const user = run.user ?? layout.user
     const key = `${image}/${user}`

@@ -10,14 +10,14 @@ import {
 import type { SlotMark } from '../../../rollout/index.ts'
 import type { Shell } from '../../base/command.ts'
 
-/** A hook's word. `busy`: ask again later (exit 75, EX_TEMPFAIL of sysexits.h). */
+/** The result of a hook. `busy` means retry later (exit 75, EX_TEMPFAIL in sysexits.h). */
 export interface HookAnswer {
   readonly answer: 'ok' | 'busy' | 'failed'
-  /** How it ended, with the last line of its output: one sentence for an operator. */
+  /** For the operator: how the hook ended, with its last line of output. */
   readonly reason: string
 }
 
-/** What the program of a layer does at this moment. `backoff`: it ended by itself and waits to be started again. */
+/** The state of a layer's program. `backoff`: it exited and is waiting to be restarted. */
 export interface ProgramState {
   readonly state: 'stopped' | 'starting' | 'running' | 'backoff' | 'stopping'
   readonly reason: string
@@ -68,94 +68,108 @@ export const fixedSettings = ({ drift, maxAge }: Pick<RunSettings, 'drift' | 'ma
   undeployed: false,
 })
 
-/** How a layer of this host is replaced. Every step may be repeated: a daemon that was killed in the middle of one does it again. */
-export interface Driver {
-  /** Recovers what is on disk, and adopts or starts the program of the current slot. Throws `corrupt` where the slots' state does not make sense. */
+/** Starts and stops a driver. */
+export interface DriverLifecycle {
+  /** Recovers the stored state, then adopts or starts the current slot's program. Throws `corrupt` if it is damaged. */
   start(): Promise<void>
-  /** Ends staging and the watch over the program; ends the program too unless it is to be left running. Nothing can be done with the driver afterwards. */
+  /** Stops staging and supervision, and the program too unless `leaveRunning`. The driver cannot be used afterwards. */
   stop(options: { leaveRunning: boolean }): Promise<void>
+}
+
+/** The steps of a replacement. All are idempotent, because a daemon that was killed during one repeats it. */
+export interface DriverSteps {
   /**
-   * Unpacks an image into a slot that is neither current nor, where there is another, previous. Afterwards the slot is complete
-   * on disk and read-only; whatever ends it on the way leaves the slot empty. A slot that holds the image already is used as it
-   * is. Goes on beside flips; one staging at a time.
+   * Unpacks an image into a slot other than the current one and, if possible, the previous one. On success the slot is
+   * synced and read-only; on failure it is empty. A slot that already holds the image is reused. One staging runs at a
+   * time, concurrently with flips.
    */
   stage(
     image: { digest: Digest },
     unpack: (directory: string, signal: AbortSignal) => Promise<void>,
     signal: AbortSignal,
   ): Promise<void>
-  /** Whether the layer may be taken out of service for `image` now. `ok` where there is no such hook or nothing runs yet. */
+  /** Asks whether the layer may go out of service for `image` now. `ok` if there is no hook or nothing is installed. */
   ready(image: Digest, signal: AbortSignal): Promise<HookAnswer>
-  /** Takes the program out of service, so that it can be stopped without anybody noticing. `ok` as with `ready`. */
+  /** Takes the program out of service, so that stopping it affects no client. `ok` in the same cases as `ready`. */
   drain(image: Digest, signal: AbortSignal): Promise<HookAnswer>
-  /** Puts a drained program back in service: by its hook, else by starting it afresh. Throws `unavailable` while that does not succeed. */
+  /** Returns a drained program to service, by its hook or else by a restart. Throws `unavailable` on failure. */
   undrain(signal: AbortSignal): Promise<void>
   /**
-   * Makes the slot with this image current and runs it; resolves when the program was started, which does not yet make it
-   * healthy. A no-op where it is current and running. Once begun it is not cancelled: half a flip helps nobody. Where the new
-   * slot cannot be made current, the program that ran before is started again.
-   * Throws `not-found` when no slot holds the image, `refused` when it is no use to try it again, and what `busy` makes
-   * when it is to be tried again later.
+   * Makes the image's slot current and starts its program, without waiting for it to be healthy. Does nothing if it is
+   * already current and running. A flip that has begun is not cancelled, and if it fails the old program is restarted.
+   * Throws `not-found` if no slot holds the image, `refused` if a retry cannot help, and `busy()` to be retried later.
    */
   flip(image: Digest, signal: AbortSignal, options?: FlipOptions): Promise<void>
   /** Undoes a flip that changed only the run settings. */
   restoreSettings(): Promise<void>
-  settings(): ActiveSettings
+  /**
+   * Commits to what runs now and disables automatic rollback. Called before the permit is released, and again when no
+   * intent is stored. `failed`: the program is unhealthy, and there was no previous image to roll back to.
+   */
+  settle(failed?: boolean): Promise<void>
   /** The last restart plan that was carried out. */
   restartedFor(): Digest | undefined
   /**
-   * What runs now is to stay: nothing may go back by itself any more. Before the permit is given back, and again when nothing is bound. `failed`: it is
-   * not well, and there was nothing before it to go back to.
+   * Present only if the layer is the host itself. Then `flip` launches one successor with the image, however often it
+   * is called, and `undrain` terminates that successor. Only `retire` changes this host.
    */
-  settle(failed?: boolean): Promise<void>
+  readonly surge?: Surge
+}
+
+/** What is installed in a layer, and the taints of its current slot. */
+export interface DriverSlots {
   current(): {
     readonly digest: Digest | undefined
     readonly slot: string | undefined
     readonly previous: Digest | undefined
     readonly directory: string | undefined
-    /** When it became current; undefined where that is not known. */
+    /** When the slot became current, if known. */
     readonly since: Millis | undefined
     readonly marks: readonly SlotMark[]
   }
+  settings(): ActiveSettings
+  slots(): readonly SlotInfo[]
+  /** The images that are unpacked in a slot. */
+  holds(): readonly Digest[]
   /**
-   * Changes the marks of the current slot. A marked slot is not taken for one that holds its image: the image is staged into another, and flipping to
-   * that is what ends the marks.
+   * Changes the taints of the current slot. A tainted slot does not count as holding its image, so the image is staged
+   * into another slot. Flipping to that one clears the taints.
    */
   mark(change: (marks: readonly SlotMark[]) => readonly SlotMark[]): Promise<void>
-  /** Gives the owner of the current slot's content the right to write in it. */
+  /** Makes the current slot writable by its owner, for a hotfix. */
   open(): Promise<void>
-  /** The end of what the program has written, at most so many bytes. */
-  output(bytes: number): Promise<string>
-  slots(): readonly SlotInfo[]
-  /** Images that are unpacked in a slot. */
-  holds(): readonly Digest[]
-  state(): ProgramState
-  /**
-   * `passing`: the program runs, each check has passed since it was started, and none is past its failures. `failing`: the
-   * program does not run, or a check has failed as often in a row as it may. `unknown`: nothing is installed, or a check has yet to pass.
-   */
-  health(): { readonly health: Health; readonly reason: string }
-  /** Called on every change of health or state, and once at once. One listener; the latest replaces the one before. */
-  onHealth(listener: () => void): void
-  /**
-   * Only of a layer that is the host itself. There `flip` launches a host with the image beside this one, once however often it is called, and `undrain` ends
-   * that one again; nothing of this host changes but by `retire`.
-   */
-  readonly surge?: Surge
 }
 
-/** The host that was launched in the place of this one. */
+/** The state, health and output of a layer's program. */
+export interface DriverHealth {
+  state(): ProgramState
+  /**
+   * `passing`: the program runs, every check has passed since it started, and none has reached its failure threshold.
+   * `failing`: the program does not run, or a check has reached that threshold.
+   * `unknown`: nothing is installed, or a check has not passed yet.
+   */
+  health(): { readonly health: Health; readonly reason: string }
+  /** Calls `listener` immediately and on every change of health or state. Replaces the previous listener. */
+  onHealth(listener: () => void): void
+  /** The last `bytes` bytes of the program's output. */
+  output(bytes: number): Promise<string>
+}
+
+/** Installs, runs and replaces one layer of this host. Consumers should take only the roles that they need. */
+export type Driver = DriverLifecycle & DriverSteps & DriverSlots & DriverHealth
+
+/** Replacement of the whole host by a successor that is launched beside it. */
 export interface Surge {
-  /** How it does; undefined while there is none. `passing`: it is a member, runs the image that it was launched with, and is well. */
+  /** The successor's health, if one was launched. `passing`: it has joined, runs the expected image and is healthy. */
   heir(): { readonly node: NodeId | undefined; readonly health: Health; readonly reason: string } | undefined
-  /** Ends this host for good. */
+  /** Terminates this host permanently. */
   retire(signal: AbortSignal): Promise<void>
 }
 
-/** What a driver throws that is to be asked again later, for as long as that takes. */
+/** The error that a driver throws to be retried later, with no limit on the retries. */
 export const busy = (reason: string): FleetError => new FleetError('unavailable', reason, { detail: { busy: true } })
 
-/** Why a flip came to nothing, as the replacement machine tells it apart. */
+/** Classifies a failed flip for the replacement machine. */
 export function flipFailure(error: unknown): { why: 'busy' | 'refused' | 'failed'; reason: string } {
   const { code, message, detail } = toFleetError(error)
   return { why: detail.busy === true ? 'busy' : code === 'refused' ? 'refused' : 'failed', reason: message }

@@ -6,13 +6,13 @@ import { writeDurably } from '../../base/state/index.ts'
 import type { ExecConfig } from './config.ts'
 import { type Driver, flipFailure } from './driver.ts'
 import { createProgramRecord } from './program-record.ts'
-import { createSlotted, type DriverInit } from './slotted.ts'
-import { runStep } from './step.ts'
+import { createBaseDriver, type DriverInit } from './slotted.ts'
+import { runInstallCommand } from './step.ts'
 
 /**
- * The `exec` driver: the operator's own commands bring the host to an image, whatever that takes: the other of two partitions, a bootloader's
- * variable, a kernel, somebody's API. fleetd unpacks the image, says when, and remembers which is current. Each command may be run
- * again after a crash or a reboot in its middle, so it has to be one that may.
+ * The `exec` driver: the operator's commands install the image, for example by switching partitions, setting a
+ * bootloader variable or calling an API. fleetd unpacks the image, decides when to switch and records which is current.
+ * The commands must be idempotent, because they run again after a crash or reboot.
  */
 export function createExecDriver(config: ExecConfig, init: DriverInit): Driver {
   const { health, ...rest } = config
@@ -20,14 +20,14 @@ export function createExecDriver(config: ExecConfig, init: DriverInit): Driver {
     ...rest.checks,
     ...(health === undefined ? [] : [{ ...HEALTH, ...health, name: 'health', exec: health.run }]),
   ]
-  return createSlotted({ ...rest, checks }, init, ({ slots, environment, changed }) => {
+  return createBaseDriver({ ...rest, checks }, init, ({ slots, environment, changed }) => {
     const record = join(init.directory, 'step.json')
-    // Nothing but its timeout ends what changes the host, the end of this daemon neither.
-    const lasting = {
+    // Commands that change the host outlive the daemon. Only their timeout kills them.
+    const detached = {
       record: createProgramRecord(join(init.directory, 'command.json')),
       outputFile: join(init.directory, 'command.log'),
     }
-    let begun: Begun | undefined
+    let pending: PendingCommand | undefined
     let run = 1
 
     const step = (
@@ -36,53 +36,56 @@ export function createExecDriver(config: ExecConfig, init: DriverInit): Driver {
       cwd: string,
       signal?: AbortSignal,
     ): Promise<void> =>
-      runStep(config[name], {
+      runInstallCommand(config[name], {
         ...{ name, cwd, log: init.log, env: { ...environment(image), FLEET_DIRECTORY: cwd } },
-        ...(signal === undefined ? { lasting } : { signal }),
+        ...(signal === undefined ? { detached } : { signal }),
       })
-    const note = async (next: Begun | undefined): Promise<void> => {
+    const savePending = async (next: PendingCommand | undefined): Promise<void> => {
       if (next === undefined) await rm(record, { force: true })
       else await writeDurably(record, JSON.stringify(next))
-      begun = next
+      pending = next
       changed()
     }
-    /** Back to what is current, or was before it, leads the opposite of the way that was gone; what was begun goes on as it began. */
-    const wayTo = (image: Digest): Begun['step'] => {
+    /** Chooses `switch` or `undo`. An interrupted command is repeated; a rollback runs the opposite command. */
+    const commandFor = (image: Digest): PendingCommand['step'] => {
       const { digest, previous } = slots.current()
       if (config.undo === undefined) return 'switch'
-      if (begun?.image === image) return begun.step
-      if (digest === image) return begun === undefined ? 'switch' : STEPS[begun.step]
+      if (pending?.image === image) return pending.step
+      if (digest === image) return pending === undefined ? 'switch' : STEPS[pending.step]
       return previous === image ? 'undo' : 'switch'
     }
-    /** The way back that a daemon before this one had begun. */
+    /** A rollback that an earlier daemon started and this one resumes. */
     let unfinished: Promise<void> = Promise.resolve()
     const goTo = async (image: Digest): Promise<void> => {
-      const way = wayTo(image)
-      const before = begun
-      await note({ step: way, image })
+      const command = commandFor(image)
+      const before = pending
+      await savePending({ step: command, image })
       try {
-        await step(way, image, join(init.directory, 'slots', slots.find(image)!))
+        await step(command, image, join(init.directory, 'slots', slots.find(image)!))
       } catch (error) {
-        // Who is busy has done nothing yet.
-        if (flipFailure(error).why === 'busy') await note(before)
+        // A busy command has changed nothing.
+        if (flipFailure(error).why === 'busy') await savePending(before)
         throw error
       }
       await slots.use(image)
       run += 1
-      await note(undefined)
+      await savePending(undefined)
     }
 
     return {
       async start() {
-        begun = await readBegun(record)
+        pending = await readPending(record)
         changed()
-        if (begun === undefined || begun.image !== slots.current().digest) return
-        // Whoever goes back to what is current is not asked to again. It may take long, and the daemon has to start.
-        unfinished = goTo(begun.image).catch(error =>
-          init.log.error({ err: error }, `layer ${init.layer}: the way back that was begun before the restart failed`),
+        if (pending === undefined || pending.image !== slots.current().digest) return
+        // Nothing else retries a rollback to the current image. It may be slow, so startup does not wait for it.
+        unfinished = goTo(pending.image).catch(error =>
+          init.log.error(
+            { err: error },
+            `layer ${init.layer}: failed to resume the rollback that a restart interrupted`,
+          ),
         )
       },
-      // What the commands have brought about outlives fleetd.
+      // Nothing to stop: what the commands installed outlives fleetd.
       stop: async () => undefined,
       restart: async () => undefined,
       prepare: (image, directory, signal) => step('prepare', image, directory, signal),
@@ -90,13 +93,14 @@ export function createExecDriver(config: ExecConfig, init: DriverInit): Driver {
         await unfinished
         await goTo(image)
       },
-      async mend(image) {
+      async resume(image) {
         await unfinished
-        if (begun !== undefined) await goTo(image)
+        if (pending !== undefined) await goTo(image)
       },
       state() {
-        if (begun === undefined) return { state: 'running', reason: 'the image was switched to', pid: undefined, run }
-        const reason = `command ${begun.step} was begun for image ${begun.image.slice(0, 12)} and is not done`
+        if (pending === undefined)
+          return { state: 'running', reason: 'the switch to the image is complete', pid: undefined, run }
+        const reason = `command ${pending.step} for image ${pending.image.slice(0, 12)} has not completed`
         return { state: 'starting', reason, pid: undefined, run }
       },
       output: async () => '',
@@ -104,15 +108,15 @@ export function createExecDriver(config: ExecConfig, init: DriverInit): Driver {
   })
 }
 
-/** A command that was begun and has not succeeded: it may have done a part of its work, or all of it before a reboot. */
-interface Begun {
+/** A command that started and has not succeeded. It may have done part of its work, or all of it before a reboot. */
+interface PendingCommand {
   readonly step: keyof typeof STEPS
   readonly image: Digest
 }
-/** Each with what leads the other way. */
+/** Maps each command to its opposite. */
 const STEPS = { switch: 'undo', undo: 'switch' } as const
 
-const begunSchema: z.ZodType<Begun> = z.object({
+const pendingSchema: z.ZodType<PendingCommand> = z.object({
   step: z.enum(['switch', 'undo']),
   image: z
     .string()
@@ -120,17 +124,17 @@ const begunSchema: z.ZodType<Begun> = z.object({
     .transform(parseDigest),
 })
 
-/** Throws `corrupt` where it cannot be told what was begun. */
-async function readBegun(path: string): Promise<Begun | undefined> {
+/** Throws `corrupt` if the file is damaged. */
+async function readPending(path: string): Promise<PendingCommand | undefined> {
   const text = await readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return undefined
     throw error
   })
   if (text === undefined) return undefined
   try {
-    return begunSchema.parse(JSON.parse(text))
+    return pendingSchema.parse(JSON.parse(text))
   } catch (cause) {
-    throw new FleetError('corrupt', `${path} is damaged; see which image the host really runs, then remove the file`, {
+    throw new FleetError('corrupt', `${path} is damaged; check which image the host runs, then remove the file`, {
       cause,
     })
   }

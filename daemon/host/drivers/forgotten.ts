@@ -4,12 +4,13 @@ import type { Logger } from 'pino'
 import type { Random } from '../../../protocol/index.ts'
 import { createProgram } from './program.ts'
 
-/** How long a program that nobody looks after any more may take to end. Milliseconds. */
-const GRACE = 10_000
+/** The time between SIGTERM and SIGKILL for an orphaned program. */
+const GRACE_MS = 10_000
 
 /**
- * Ends programs of layers that this fleetd does not run programs for: removed from the configuration, renamed, or given another driver. Otherwise they would go
- * on unwatched, and beside those that take their place. `root`: where the layers' directories are; `kept`: layers of the driver `process`.
+ * Stops the programs of layers that were removed, renamed or given another driver. They would otherwise run
+ * unsupervised beside their replacements. `root` holds the layer directories; `kept` names the layers that fleetd still
+ * supervises.
  */
 export async function endForgotten(
   root: string,
@@ -24,9 +25,9 @@ export async function endForgotten(
     )
     if (kept.has(name) || !ran) continue
     const log = init.log.child({ layer: name })
-    log.warn(`layer ${name} is configured no more as one whose program fleetd runs: what is left of that is ended`)
+    log.warn(`layer ${name} is no longer configured as a supervised program; stopping its remaining processes`)
     const program = createProgram({ ...init, directory, log, now: () => performance.now(), onChange: () => undefined })
-    await program.endLeftover(GRACE)
+    await program.endLeftover(GRACE_MS)
     await program.release()
     await rm(join(directory, 'program.json'), { force: true })
   }

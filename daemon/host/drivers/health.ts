@@ -1,31 +1,31 @@
 import type { Health } from '../../../protocol/index.ts'
 
-/** What is known of one check since the program was started. */
-export interface Tally {
-  /** In a row, up to now. */
+/** The results of one check since the program started. */
+export interface CheckTally {
+  /** Consecutive failures. */
   readonly failures: number
-  /** In a row, up to now. */
+  /** Consecutive successes. */
   readonly successes: number
   readonly verdict: 'waiting' | 'passing' | 'failing'
-  /** What was wrong at the last look; empty when nothing was. */
+  /** Why the check last failed. Empty once it passes. */
   readonly problem: string
 }
 
 export interface Thresholds {
-  /** Failures in a row that make it failing, from 1. */
+  /** Consecutive failures after which a check is failing. At least 1. */
   readonly failures: number
-  /** Successes in a row that make it passing, from 1. */
+  /** Consecutive successes after which a check is passing. At least 1. */
   readonly successes: number
 }
 
-export const UNKNOWN: Tally = { failures: 0, successes: 0, verdict: 'waiting', problem: '' }
+export const UNKNOWN: CheckTally = { failures: 0, successes: 0, verdict: 'waiting', problem: '' }
 
-/** The tally after one more look. `problem` is undefined when the check passed. */
-export function tallied(before: Tally, problem: string | undefined, thresholds: Thresholds): Tally {
+/** Adds one result to a tally. `problem` is undefined if the check passed. */
+export function addResult(before: CheckTally, problem: string | undefined, thresholds: Thresholds): CheckTally {
   if (problem === undefined) {
     const successes = before.successes + 1
     const verdict = successes >= thresholds.successes ? 'passing' : before.verdict
-    // What is not yet trusted again still says why.
+    // Keep the last problem until the check is passing again.
     return { failures: 0, successes, verdict, problem: verdict === 'passing' ? '' : before.problem }
   }
   const failures = before.failures + 1
@@ -33,8 +33,8 @@ export function tallied(before: Tally, problem: string | undefined, thresholds: 
   return { failures, successes: 0, verdict, problem }
 }
 
-/** The health of a running program. Passing: each check has passed, and none is failing. With no checks, running is all that is asked. */
-export function healthOf(checks: readonly { readonly name: string; readonly tally: Tally }[]): {
+/** Combines the checks of a running program: passing if all have passed and none is failing, or if there are none. */
+export function healthOf(checks: readonly { readonly name: string; readonly tally: CheckTally }[]): {
   health: Health
   reason: string
 } {

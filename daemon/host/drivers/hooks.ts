@@ -6,14 +6,14 @@ import type { CommonConfig } from './config.ts'
 import type { HookAnswer } from './driver.ts'
 
 const BUSY = 75 // EX_TEMPFAIL, sysexits.h
-/** Characters of output that are kept: the last ones. */
-const KEPT_OUTPUT = 4 * 1024
+/** How much of the end of a hook's output is kept. */
+const OUTPUT_TAIL_CHARS = 4 * 1024
 
 export type HookRun = Omit<CommandRun, 'stdin' | 'onOutput'>
 
-/** Runs a command line and says how it ended. What it leaves running in its process group ends with it. Never throws. */
+/** Runs a command line and reports how it ended. Kills the rest of its process group. Never throws. */
 export async function runHook(run: HookRun): Promise<HookAnswer & { readonly output: string }> {
-  const kept = KEPT_OUTPUT + (run.redact === undefined ? 0 : SECRET_CONTEXT_BYTES)
+  const kept = OUTPUT_TAIL_CHARS + (run.redact === undefined ? 0 : SECRET_CONTEXT_BYTES)
   let lines = ''
   // The streams are joined line by line, so that one cannot land inside a secret in the other.
   const unfinished = { stdout: '', stderr: '' }
@@ -27,22 +27,26 @@ export async function runHook(run: HookRun): Promise<HookAnswer & { readonly out
       unfinished[stream] = text.slice(end).slice(-kept)
     },
   })
-  const output = redactEnd(lines + unfinished.stdout + unfinished.stderr, KEPT_OUTPUT, run.redact ?? (text => text))
+  const output = redactEnd(
+    lines + unfinished.stdout + unfinished.stderr,
+    OUTPUT_TAIL_CHARS,
+    run.redact ?? (text => text),
+  )
   const lastLine = output.trimEnd().split('\n').at(-1) ?? ''
-  const why = explain(ended, run)
+  const why = describeCommandEnd(ended, run)
   return { answer: answerOf(ended), reason: lastLine === '' ? why : `${why}: ${lastLine}`, output }
 }
 
-/** Asks a hook of a layer, and tells the log what it said. `ok` where the operator has none. */
-export async function askHook(
+/** Runs a layer's hook and logs the result. `ok` if the hook is not configured. */
+export async function runLayerHook(
   name: 'ready' | 'drain' | 'undrain',
   hooks: CommonConfig['hooks'],
-  setting: Shell & Pick<HookRun, 'signal'>,
+  shell: Shell & Pick<HookRun, 'signal'>,
   log: Logger,
 ): Promise<HookAnswer> {
   const command = hooks[name]
   if (command === undefined) return { answer: 'ok', reason: `there is no ${name} hook` }
-  const { answer, reason, output } = await runHook({ command, ...setting, timeout: hooks.timeout })
+  const { answer, reason, output } = await runHook({ command, ...shell, timeout: hooks.timeout })
   log[answer === 'failed' ? 'warn' : 'info']({ hook: name, answer, output }, `hook ${name}: ${reason}`)
   return { answer, reason: `hook ${name}: ${reason}` }
 }
@@ -52,17 +56,17 @@ function answerOf(ended: CommandEnd): HookAnswer['answer'] {
   return ended.code === 0 ? 'ok' : ended.code === BUSY ? 'busy' : 'failed'
 }
 
-/** How a command ended, in words that follow its name. */
-export function explain(ended: CommandEnd, { timeout, cwd }: { timeout: number; cwd: string }): string {
+/** Describes how a command ended, for use after "NAME: " in a message. */
+export function describeCommandEnd(ended: CommandEnd, { timeout, cwd }: { timeout: number; cwd: string }): string {
   switch (ended.end) {
     case 'exited':
-      return ended.code === null ? `ended by ${ended.by}` : `exit ${ended.code}`
+      return ended.code === null ? `killed by ${ended.by}` : `exit ${ended.code}`
     case 'timeout':
-      return `it did not end within ${timeout / 1000} s`
+      return `timed out after ${timeout / 1000} s`
     case 'cancelled':
-      return 'it was cancelled'
+      return 'cancelled'
     case 'not-run':
-      return `it could not be run in ${cwd}: ${ended.error.message}`
+      return `failed to start in ${cwd}: ${ended.error.message}`
     default:
       return ended satisfies never
   }

@@ -1,6 +1,8 @@
-// How a layer of this host is replaced: unpack into a slot, stop what runs, make the slot current, run it, watch over it.
-// A driver does what it is told and may be told twice; when and whether is decided by the replacement machine.
-// It knows no network and no ledger.
+// Drivers replace a layer of this host: they unpack an image into a slot, stop the old program, make the slot current,
+// then run and check the new program. The replacement machine decides when; every step is idempotent.
+// Drivers do not use the fleet's network or the ledger.
+//
+// The drivers are at the top level. They share slots/, checks/, process/ (supervision), container/ and logs/.
 import { createAgentDriver } from './agent.ts'
 import type { LayerConfig } from './config.ts'
 import type { Driver } from './driver.ts'
@@ -15,6 +17,10 @@ export { type LayerConfig, layerSchema } from './config.ts'
 export {
   type ActiveSettings,
   type Driver,
+  type DriverHealth,
+  type DriverLifecycle,
+  type DriverSlots,
+  type DriverSteps,
   type FlipOptions,
   flipFailure,
   type HookAnswer,
@@ -22,7 +28,7 @@ export {
   type SlotInfo,
 } from './driver.ts'
 export { endForgotten } from './forgotten.ts'
-export { explain } from './hooks.ts'
+export { describeCommandEnd } from './hooks.ts'
 export { LOG_FILE, type LogView, withLog } from './log-view.ts'
 export { PINNED_SETTINGS, readPins } from './pinned-settings.ts'
 export type { ProgramHost } from './runtime.ts'

@@ -6,22 +6,22 @@ import { createSerialQueue } from '../../base/serial-queue.ts'
 import { writeDurably } from '../../base/state/index.ts'
 
 const recordSchema = z.object({
-  /** When this host was first seen, by the wall clock. */
+  /** When fleetd first started on this host, by the wall clock. */
   since: fields.time,
   marks: z.array(slotMarkSchema).max(16),
-  /** The host that was, or is about to be, launched in the place of this one: on disk before anybody is asked for it, and until it is ended. */
+  /** The successor. Stored before the launch command runs, and until the successor is terminated. */
   launch: z.object({ host: fields.label, image: fields.digest, drained: z.boolean() }).nullable(),
 })
 export type InstanceRecord = z.infer<typeof recordSchema>
 
-/** What a host remembers of itself and of the one that takes its place. */
+/** The `instance` driver's stored state: this host's age and taints, and its successor. */
 export interface InstanceFile {
   get(): InstanceRecord
   /** On disk when it resolves. */
   change(change: (record: InstanceRecord) => InstanceRecord): Promise<void>
 }
 
-/** Throws `corrupt` on a file that makes no sense: a host may have been launched that only it knows of. */
+/** Throws `corrupt` if the file is damaged, because it may be the only record of a launched host. */
 export async function openInstanceFile(path: string): Promise<InstanceFile> {
   const inTurn = createSerialQueue()
   let record = await read(path)
@@ -46,7 +46,7 @@ async function read(path: string): Promise<InstanceRecord> {
   } catch {
     throw new FleetError(
       'corrupt',
-      `${path} is damaged; see whether a host was launched in the place of this one and end it, then remove the file`,
+      `${path} is damaged; terminate any host that was launched to replace this one, then remove the file`,
     )
   }
 }

@@ -8,43 +8,44 @@ import { createChecks } from './checks.ts'
 import type { InstanceConfig } from './config.ts'
 import type { Driver, HookAnswer } from './driver.ts'
 import { fixedSettings } from './driver.ts'
-import { askHook } from './hooks.ts'
+import { runLayerHook } from './hooks.ts'
 import { type InstanceFile, openInstanceFile } from './instance-record.ts'
 import { createSlots } from './slots.ts'
 import type { DriverInit, Kin } from './slotted.ts'
-import { runStep } from './step.ts'
+import { runInstallCommand } from './step.ts'
 
-/** How often it is looked how the new host does, while there is one. Milliseconds. */
-const LOOK = 500
-const COPY_AGAIN = 5_000
-/** How long a new host that has its own image waits for a copy of the one before: nobody may have that any more. Milliseconds. */
-const PATIENCE = 20_000
+/** How often the successor's health is polled. */
+const POLL_INTERVAL_MS = 500
+const FETCH_RETRY_MS = 5_000
+/** How long a new host waits for a copy of the previous image, which no member may have any more. */
+const PREVIOUS_IMAGE_TIMEOUT_MS = 20_000
 
 /**
- * The `instance` driver: what is replaced is the host. A flip has the operator's command launch another, made from the new image; how that one does is what
- * counts from then on. Only `retire` ends this host. What was launched is on disk before the command runs, and until it is ended, so that none is forgotten.
+ * The `instance` driver, which replaces the whole host. A flip runs the operator's command to launch a successor from
+ * the new image, and the successor's health then decides the rollout. Only `retire` terminates this host. The successor
+ * is recorded on disk before the command runs, so that a crash cannot leak a host.
  */
 export function createInstanceDriver(config: InstanceConfig, init: DriverInit): Driver {
   const { directory, layer, log } = init
-  const kin = init.kin as Kin
+  const succession = init.kin as Kin
   const slots = createSlots(directory, () => config.keep)
   const life = new AbortController()
   const staging = createSerialQueue()
-  const turns = createSerialQueue()
-  const made = kin.launched?.image ?? config.image
+  const steps = createSerialQueue()
+  const hostImage = succession.launched?.image ?? config.image
   let file: InstanceFile
   let listener: () => void = () => undefined
   let timer: NodeJS.Timeout | undefined
-  let told = ''
-  /** Every host keeps a copy of what it was made from, and a new one of what was there before: they may leave with the old hosts. */
-  let copied = kin.launched === undefined
+  let lastReported = ''
+  /** A new host fetches its own image and the previous one, whose replicas may vanish with the old hosts. */
+  let copied = succession.launched === undefined
 
   const environment = (image: Digest | undefined): Record<string, string> => ({
     ...config.env,
     FLEET_NODE: init.node,
     FLEET_LAYER: layer,
     FLEET_IMAGE: image ?? '',
-    FLEET_IMAGE_CURRENT: made ?? '',
+    FLEET_IMAGE_CURRENT: hostImage ?? '',
     FLEET_SLOT: '',
   })
   const checks = createChecks(config.checks, () => listener())
@@ -53,24 +54,27 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
     const { signal } = life
     while (!signal.aborted) {
       try {
-        await kin.fetch(image, signal)
+        await succession.fetch(image, signal)
         break
       } catch (error) {
-        log.warn({ err: error }, `layer ${layer}: this host has no copy of its own image yet`)
-        await sleep(COPY_AGAIN, undefined, { signal }).catch(() => undefined)
+        log.warn({ err: error }, `layer ${layer}: failed to fetch this host's own image; retrying`)
+        await sleep(FETCH_RETRY_MS, undefined, { signal }).catch(() => undefined)
       }
     }
-    const before = previous === null ? undefined : kin.fetch(previous, signal).catch(() => undefined)
-    await Promise.race([before, sleep(PATIENCE, undefined, { signal, ref: false }).catch(() => undefined)])
+    const before = previous === null ? undefined : succession.fetch(previous, signal).catch(() => undefined)
+    await Promise.race([
+      before,
+      sleep(PREVIOUS_IMAGE_TIMEOUT_MS, undefined, { signal, ref: false }).catch(() => undefined),
+    ])
     copied = true
     listener()
   }
 
-  const heir = (): { node: NodeId | undefined; health: Health; reason: string } | undefined => {
+  const successorStatus = (): { node: NodeId | undefined; health: Health; reason: string } | undefined => {
     const { launch } = file.get()
     if (launch === null) return undefined
     const { host, image } = launch
-    const member = kin.find(host)
+    const member = succession.find(host)
     if (member === undefined)
       return { node: undefined, health: 'unknown', reason: `the new host, ${host}, has not joined yet` }
     const { id: node, status } = member
@@ -80,9 +84,9 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
       return {
         node,
         health: 'unknown',
-        reason: `the new host, ${host}, has yet to say that it runs ${image.slice(0, 12)}${runs ? `; it runs ${runs.slice(0, 12)}` : ''}`,
+        reason: `the new host, ${host}, has not yet reported image ${image.slice(0, 12)}${runs ? `; it runs ${runs.slice(0, 12)}` : ''}`,
       }
-    const how = member.reason === '' ? `is ${member.health}` : `says: ${member.reason}`
+    const how = member.reason === '' ? `is ${member.health}` : `reports: ${member.reason}`
     return { node, health: member.health, reason: `the new host, ${host}, ${how}` }
   }
 
@@ -90,39 +94,39 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
     clearInterval(timer)
     if (file.get().launch !== null && !life.signal.aborted)
       timer = setInterval(() => {
-        const now = JSON.stringify(heir())
-        if (now === told) return
-        told = now
+        const now = JSON.stringify(successorStatus())
+        if (now === lastReported) return
+        lastReported = now
         listener()
-      }, LOOK)
+      }, POLL_INTERVAL_MS)
     listener()
   }
 
-  const inTurn = <T>(signal: AbortSignal | undefined, step: () => Promise<T>): Promise<T> =>
-    turns(async () => {
+  const serialized = <T>(signal: AbortSignal | undefined, step: () => Promise<T>): Promise<T> =>
+    steps(async () => {
       if (life.signal.aborted) throw new FleetError('unavailable', `layer ${layer}: the daemon is stopping`)
       signal?.throwIfAborted()
       return step()
     })
 
   const hook = (name: 'ready' | 'drain' | 'undrain', image: Digest, signal: AbortSignal): Promise<HookAnswer> =>
-    askHook(name, config.hooks, { cwd: directory, env: environment(image), signal }, log)
+    runLayerHook(name, config.hooks, { cwd: directory, env: environment(image), signal }, log)
 
   const terminate = (host: string, signal?: AbortSignal): Promise<void> =>
-    runStep(config.terminate, {
-      ...{ name: 'terminate', cwd: directory, log, env: { ...environment(made), FLEET_HOST: host } },
+    runInstallCommand(config.terminate, {
+      ...{ name: 'terminate', cwd: directory, log, env: { ...environment(hostImage), FLEET_HOST: host } },
       ...(signal === undefined ? {} : { signal }),
     })
 
   return {
     start: () =>
-      inTurn(undefined, async () => {
+      serialized(undefined, async () => {
         await mkdir(directory, { recursive: true, mode: 0o755 })
         file = await openInstanceFile(join(directory, 'instance.json'))
         await slots.load()
         await slots.sweep()
-        checks.reset({ cwd: directory, env: environment(made) })
-        if (made !== undefined) void copy({ image: made, previous: kin.launched?.previous ?? null })
+        checks.reset({ cwd: directory, env: environment(hostImage) })
+        if (hostImage !== undefined) void copy({ image: hostImage, previous: succession.launched?.previous ?? null })
         watch()
       }),
 
@@ -130,7 +134,7 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
       life.abort()
       clearInterval(timer)
       await staging(async () => undefined)
-      await turns(async () => checks.stop())
+      await steps(async () => checks.stop())
     },
 
     stage: ({ digest }, unpack, signal) =>
@@ -145,30 +149,31 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
       try {
         await file.change(({ launch, ...rest }) => ({ ...rest, launch: launch && { ...launch, drained: true } }))
       } catch (error) {
-        // On a full disk it is asked again, like a hook that is busy.
+        // On a full disk, answer `busy` so that the drain is retried.
         return { answer: 'busy', reason: toFleetError(error).message }
       }
       return hook('drain', image, signal)
     },
 
     undrain: signal =>
-      inTurn(signal, async () => {
+      serialized(signal, async () => {
         const { launch } = file.get()
-        const image = made ?? launch?.image
-        // In service first: what takes its place may have done some of its work. Where there is nothing, an operator has drained the host.
+        const image = hostImage ?? launch?.image
+        // Undrain before terminating the successor, which may be serving already. With no successor, an operator
+        // drained this host.
         if (image !== undefined && (launch === null || launch.drained)) {
           const { answer, reason } = await hook('undrain', image, signal)
           if (answer !== 'ok') throw new FleetError('unavailable', reason)
         }
         if (launch === null) return
         await terminate(launch.host)
-        kin.forget(launch.host)
+        succession.forget(launch.host)
         await file.change(record => ({ ...record, launch: null }))
         watch()
       }),
 
     flip: (image, signal) =>
-      inTurn(signal, async () => {
+      serialized(signal, async () => {
         const slot = slots.find(image)
         if (slot === undefined)
           throw new FleetError(
@@ -177,15 +182,19 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
           )
         const before = file.get().launch
         if (before !== null && before.image !== image)
-          throw new FleetError('refused', `${before.host} was launched with another image and has to be ended first`)
+          throw new FleetError(
+            'refused',
+            `host ${before.host} was launched with another image and must be terminated first`,
+          )
         const host =
-          before?.host ?? `${kin.name.replace(/-[0-9a-f]{6}$/, '').slice(0, 56)}-${randomBytes(3).toString('hex')}`
+          before?.host ??
+          `${succession.name.replace(/-[0-9a-f]{6}$/, '').slice(0, 56)}-${randomBytes(3).toString('hex')}`
         if (before === null) await file.change(record => ({ ...record, launch: { host, image, drained: false } }))
         const cwd = join(directory, 'slots', slot)
-        const replaces = kin.ask({ host, image, previous: made ?? null })
+        const replaces = succession.ask({ host, image, previous: hostImage ?? null })
         const env = { ...environment(image), FLEET_HOST: host, FLEET_REPLACES: replaces, FLEET_DIRECTORY: cwd }
-        await runStep(config.launch, { name: 'launch', cwd, log, env })
-        log.info({ layer, host }, `layer ${layer}: host ${host} is launched beside this one`)
+        await runInstallCommand(config.launch, { name: 'launch', cwd, log, env })
+        log.info({ layer, host }, `layer ${layer}: launched host ${host} to replace this one`)
         watch()
       }),
     settle: async () => undefined,
@@ -194,28 +203,29 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
     restartedFor: () => undefined,
 
     current: () => ({
-      digest: made,
+      digest: hostImage,
       slot: undefined,
-      previous: kin.launched?.previous ?? undefined,
+      previous: succession.launched?.previous ?? undefined,
       directory: undefined,
       since: file.get().since,
       marks: file.get().marks,
     }),
     mark: change => file.change(record => ({ ...record, marks: [...change(record.marks)].slice(0, 16) })),
-    // A host is open to whoever may log in to it.
+    // There is no sealed slot to make writable.
     open: async () => undefined,
-    output: async bytes => (await kin.story()).slice(-bytes),
+    output: async bytes => (await succession.story()).slice(-bytes),
     slots: () => slots.list(),
     holds: () => slots.list().flatMap(({ digest }) => digest ?? []),
-    state: () => ({ state: 'running', reason: 'this host runs', pid: undefined }),
+    state: () => ({ state: 'running', reason: 'this host is running', pid: undefined }),
     health() {
-      if (!copied) return { health: 'unknown', reason: 'it has yet to get a copy of the image that it was made from' }
+      if (!copied)
+        return { health: 'unknown', reason: 'this host has not yet fetched the image that it was launched from' }
       return checks.health()
     },
     onHealth(next) {
       listener = next
       next()
     },
-    surge: { heir, retire: signal => inTurn(signal, () => terminate(kin.name)) },
+    surge: { heir: successorStatus, retire: signal => serialized(signal, () => terminate(succession.name)) },
   }
 }

@@ -3,42 +3,41 @@ import { join } from 'node:path'
 import { FleetError } from '../../../protocol/index.ts'
 import { syncDirectory, writeDurably } from '../../base/state/index.ts'
 
-// What fleetd shares with fleetd-launcher (daemon/host/launcher): files in the layer's directory `launch`, as described there. The launcher is older
-// than any fleetd that reads this, so neither names nor meanings can change.
+// The files in LAYER/launch that fleetd shares with fleetd-launcher, described in daemon/host/launcher. An installed
+// launcher is older than the fleetd that it starts, so their names and meanings can never change.
 
-/** A fleetd that has not proved itself yet. */
+/** The period in which a new fleetd must become healthy, or the launcher rolls it back. */
 export interface Trial {
-  /** How long it has. */
   readonly seconds: number
-  /** The slot to go back to; null: what the launcher began with. */
+  /** The slot to roll back to. Null: the packaged fleetd. */
   readonly back: string | null
 }
 
-/** A slot whose fleetd the launcher has gone back from. */
-export interface Refused {
+/** A slot whose fleetd the launcher has rolled back. */
+export interface LauncherRollback {
   readonly slot: string
   readonly reason: string
 }
 
-export interface Launch {
-  /** The slot that is started; null: what the launcher began with. */
+export interface LauncherFiles {
+  /** The slot that the launcher starts. Null: the packaged fleetd. */
   current(): Promise<string | null>
   trial(): Promise<Trial | undefined>
-  refused(): Promise<Refused | undefined>
-  /** Before `point`: what is started next has to prove itself. */
-  begin(trial: Trial): Promise<void>
-  /** From the next start on this slot's program is started. Throws `refused` when it has none that can be run. */
+  refused(): Promise<LauncherRollback | undefined>
+  /** Puts the next fleetd on trial. Call it before `point`. */
+  beginTrial(trial: Trial): Promise<void>
+  /** Makes the launcher start this slot's fleetd from now on. Throws `refused` if the slot has no such executable. */
   point(slot: string): Promise<void>
-  /** What runs has proved itself. */
-  settle(): Promise<void>
-  /** What was refused may be tried again. */
-  forgive(): Promise<void>
+  /** Ends the trial, so that the running fleetd stays. */
+  endTrial(): Promise<void>
+  /** Clears the record of a rollback, so that the slot can be tried again. */
+  clearRollback(): Promise<void>
 }
 
 const NONE = '-'
 
-/** `directory`: of the layer. `program`: fleetd within a slot. */
-export function createLaunch(directory: string, program: string): Launch {
+/** `directory` is the layer's directory, and `program` the path of fleetd within a slot. */
+export function createLauncherFiles(directory: string, program: string): LauncherFiles {
   const folder = join(directory, 'launch')
   const file = (name: string): string => join(folder, name)
   const targetOf = (slot: string | null): string => (slot === null ? NONE : `../slots/${slot}/${program}`)
@@ -54,16 +53,12 @@ export function createLaunch(directory: string, program: string): Launch {
     },
     trial: async () => parseTrial(await orUndefined(readFile(file('trial'), 'utf8'))),
     refused: async () => parseRefused(await orUndefined(readFile(file('refused'), 'utf8'))),
-    begin: ({ seconds, back }) => writeDurably(file('trial'), `${seconds} ${targetOf(back)}\n`),
+    beginTrial: ({ seconds, back }) => writeDurably(file('trial'), `${seconds} ${targetOf(back)}\n`),
     async point(slot) {
       await access(join(folder, targetOf(slot)), constants.X_OK).catch(error => {
-        throw new FleetError(
-          'refused',
-          `the image has no program ${program} that can be run; see "program" of the layer`,
-          {
-            cause: error,
-          },
-        )
+        throw new FleetError('refused', `the image has no executable ${program}; check the layer's "program" setting`, {
+          cause: error,
+        })
       })
       const next = file('current.new')
       await rm(next, { force: true })
@@ -71,8 +66,8 @@ export function createLaunch(directory: string, program: string): Launch {
       await rename(next, file('current'))
       await syncDirectory(folder)
     },
-    settle: () => remove('trial'),
-    forgive: () => remove('refused'),
+    endTrial: () => remove('trial'),
+    clearRollback: () => remove('refused'),
   }
 }
 
@@ -81,7 +76,7 @@ export function parseTrial(text: string | undefined): Trial | undefined {
   return target === undefined ? undefined : { seconds: Number(seconds), back: slotOf(target) }
 }
 
-export function parseRefused(text: string | undefined): Refused | undefined {
+export function parseRefused(text: string | undefined): LauncherRollback | undefined {
   const [, target, reason = ''] = /^(\S+) (.*)\n/.exec(text ?? '') ?? []
   const slot = slotOf(target)
   return slot === null ? undefined : { slot, reason }

@@ -32,7 +32,7 @@ export interface Stamp {
   readonly at: number
 }
 
-export interface Segment extends Header {
+export interface LogSegment extends Header {
   readonly path: string
   /** The position after its last byte. */
   readonly end: number
@@ -59,11 +59,11 @@ async function withFile<T>(path: string, flags: number, use: (file: FileHandle) 
 }
 
 /** The bytes of a segment between two positions. Fewer if the file has just been truncated. */
-export const readSegment = ({ path, base, start }: Segment, from: number, to: number): Promise<Buffer> =>
+export const readSegment = ({ path, base, start }: LogSegment, from: number, to: number): Promise<Buffer> =>
   withFile(path, constants.O_RDONLY, file => readAt(file, start + from - base, to - from))
 
-/** Looks at a log file and brings its index up to date. Undefined if there is no such file. */
-export async function scanSegment(path: string, previous?: Segment): Promise<Segment | undefined> {
+/** Updates a log file's index. Undefined if the file does not exist. */
+export async function scanSegment(path: string, previous?: LogSegment): Promise<LogSegment | undefined> {
   try {
     return await withFile(path, constants.O_RDONLY, file => scan(path, file, previous))
   } catch (error) {
@@ -72,7 +72,7 @@ export async function scanSegment(path: string, previous?: Segment): Promise<Seg
   }
 }
 
-async function scan(path: string, file: FileHandle, previous: Segment | undefined): Promise<Segment> {
+async function scan(path: string, file: FileHandle, previous: LogSegment | undefined): Promise<LogSegment> {
   const stored = await readIndex(path)
   const { size, mtimeMs } = await file.stat()
   let known = stored ?? emptySegment(path, previous?.end ?? 0, await endsMidLine(previous))
@@ -93,18 +93,18 @@ async function scan(path: string, file: FileHandle, previous: Segment | undefine
   return segment
 }
 
-function emptySegment(path: string, base: number, midLine: boolean): Segment {
+function emptySegment(path: string, base: number, midLine: boolean): LogSegment {
   const headHash = hashOf(Buffer.alloc(0))
   return { path, base, start: 0, midLine, headLength: 0, headHash, end: base, at: 0, stampCount: 0 }
 }
 
-export async function endsMidLine(segment: Segment | undefined): Promise<boolean> {
+export async function endsMidLine(segment: LogSegment | undefined): Promise<boolean> {
   if (segment === undefined) return false
   if (segment.end === segment.base) return segment.midLine
   return (await readSegment(segment, segment.end - 1, segment.end))[0] !== NEWLINE
 }
 
-async function isIntact(known: Segment, file: FileHandle, size: number): Promise<boolean> {
+async function isIntact(known: LogSegment, file: FileHandle, size: number): Promise<boolean> {
   if (size < known.start + known.end - known.base) return false
   return hashOf(await readAt(file, known.start, known.headLength)).equals(known.headHash)
 }
@@ -128,7 +128,7 @@ const stampAt = (entries: Buffer, offset: number, base: number): Stamp => ({
   at: entries.readUIntBE(offset + 6, 6),
 })
 
-function readIndex(path: string): Promise<Segment | undefined> {
+function readIndex(path: string): Promise<LogSegment | undefined> {
   return withFile(indexOf(path), constants.O_RDONLY, async index => {
     const header = await readAt(index, 0, HEADER_BYTES)
     if (header.length < HEADER_BYTES) return undefined
@@ -163,7 +163,7 @@ function encodeHeader({ base, start, headLength, midLine, headHash }: Header): B
 }
 
 /** Writes the header and the newest stamp. */
-function writeIndex(segment: Segment): Promise<void> {
+function writeIndex(segment: LogSegment): Promise<void> {
   const { path, base, end, at, stampCount } = segment
   const flags = constants.O_WRONLY | constants.O_CREAT | (stampCount <= 1 ? constants.O_TRUNC : 0)
   return withFile(indexOf(path), flags, async index => {
@@ -177,7 +177,7 @@ function writeIndex(segment: Segment): Promise<void> {
 }
 
 /** Hands the index over to `copy`, a file that holds the segment's bytes from its first offset on. */
-export async function moveIndex(segment: Segment, copy: string): Promise<void> {
+export async function moveIndex(segment: LogSegment, copy: string): Promise<void> {
   await rename(indexOf(segment.path), indexOf(copy))
   await withFile(indexOf(copy), constants.O_WRONLY, index =>
     index.write(encodeHeader({ ...segment, start: 0 }), 0, HEADER_BYTES, 0),
@@ -185,7 +185,7 @@ export async function moveIndex(segment: Segment, copy: string): Promise<void> {
 }
 
 /** Reads a segment's stamps, and returns a search for the first that passes a test which all later ones pass too. */
-export async function loadStamps(segment: Segment): Promise<(test: (stamp: Stamp) => boolean) => StampRange> {
+export async function loadStamps(segment: LogSegment): Promise<(test: (stamp: Stamp) => boolean) => StampRange> {
   const entries = (await readFile(indexOf(segment.path)).catch(() => Buffer.alloc(0))).subarray(HEADER_BYTES)
   const count = Math.min(segment.stampCount, Math.floor(entries.length / ENTRY_BYTES))
   const get = (at: number): Stamp => (at < count ? stampAt(entries, at * ENTRY_BYTES, segment.base) : segment)

@@ -1,5 +1,5 @@
 import { createSerialQueue, type SerialQueue } from '../../base/serial-queue.ts'
-import { loadStamps, NEWLINE, readSegment, type Segment, scanSegment } from './log-segment.ts'
+import { type LogSegment, loadStamps, NEWLINE, readSegment, scanSegment } from './log-segment.ts'
 
 export const LOG_FILE = 'app.log'
 const BLOCK_BYTES = 64 * 1024
@@ -10,11 +10,11 @@ export class LogView {
   readonly end: number
   /** When it was last written to. */
   readonly at: number
-  private readonly segments: readonly Segment[]
+  private readonly segments: readonly LogSegment[]
 
   constructor(
-    rotated: Segment | undefined,
-    readonly current: Segment,
+    rotated: LogSegment | undefined,
+    readonly current: LogSegment,
   ) {
     this.segments = rotated !== undefined && rotated.end <= current.base ? [rotated, current] : [current]
     this.end = current.end
@@ -82,21 +82,21 @@ export class LogView {
 }
 
 /** The supervisor rotates a log while others read it, and they know each other only by its path. */
-const lanes = new Map<string, { readonly lane: SerialQueue; users: number }>()
+const queues = new Map<string, { readonly queue: SerialQueue; users: number }>()
 
-/** Updates a log's index and calls `use`, while nobody else in this daemon does. Undefined: there is no log. */
+/** Updates a log's index and calls `use` with exclusive access. The view is undefined if there is no log. */
 export async function withLog<T>(path: string, use: (view: LogView | undefined) => Promise<T> | T): Promise<T> {
-  const shared = lanes.get(path) ?? { lane: createSerialQueue(), users: 0 }
-  lanes.set(path, shared)
+  const shared = queues.get(path) ?? { queue: createSerialQueue(), users: 0 }
+  queues.set(path, shared)
   shared.users += 1
   try {
-    return await shared.lane(async () => {
+    return await shared.queue(async () => {
       const rotated = await scanSegment(`${path}.1`)
       const current = await scanSegment(path, rotated)
       return use(current && new LogView(rotated, current))
     })
   } finally {
     shared.users -= 1
-    if (shared.users === 0) lanes.delete(path)
+    if (shared.users === 0) queues.delete(path)
   }
 }

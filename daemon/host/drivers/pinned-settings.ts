@@ -15,7 +15,9 @@ export interface Pin {
   readonly before?: Workload | undefined
 }
 
-/** The run settings that each image in a slot was started with, so that going back to an image goes back to them too. */
+/**
+ * The run settings that each image in a slot was started with, so that going back to an image goes back to them too.
+ */
 export interface PinnedSettings {
   load(): Promise<void>
   get(image: Digest): Pin | undefined

@@ -7,10 +7,10 @@ import { withDeadline } from '../../base/time-limit.ts'
 import { runHook } from './hooks.ts'
 import { explainTlsError, tlsOptionsOf } from './probe-tls.ts'
 
-/** Bytes of an answer that are read; what comes after them does not matter. */
-const MAX_BODY = 16 * 1024
+/** The rest of a longer response body is ignored. */
+const MAX_BODY_BYTES = 16 * 1024
 
-/** One look: resolves, never later than its timeout, with what is wrong in one sentence, or undefined when it passed. Never throws. */
+/** Runs a check once, within its timeout. Resolves with the problem, or undefined if it passed. Never throws. */
 export async function probe(check: CheckConfig, shell: Shell, signal: AbortSignal): Promise<string | undefined> {
   const { timeout } = check
   if (check.http !== undefined) {
@@ -31,7 +31,7 @@ export async function probe(check: CheckConfig, shell: Shell, signal: AbortSigna
   return result.answer === 'ok' ? undefined : `${check.exec}: ${result.reason}`
 }
 
-/** Passes on a 2xx or 3xx answer that comes whole within the deadline; redirections are not followed. */
+/** Passes on a complete 2xx or 3xx response within the deadline. Redirects are not followed. */
 function probeHttp(
   check: CheckConfig & { http: string },
   tls: https.RequestOptions,
@@ -41,19 +41,19 @@ function probeHttp(
   return new Promise(resolve => {
     const late = `${url} did not answer within ${timeout} ms`
     const { get } = /^https:/i.test(url) ? https : http
-    // A connection of its own each time: one that is kept would say nothing of whether new ones are taken.
+    // No keep-alive: a reused connection would not show whether the server accepts new ones.
     const request = get(url, { ...tls, signal, agent: false, headers: { 'user-agent': 'fleetd' } }, response => {
       const { statusCode = 0 } = response
       const verdict = statusCode >= 200 && statusCode < 400 ? undefined : `${url} answered ${statusCode}`
       let received = 0
       response.on('data', (chunk: Buffer) => {
         received += chunk.byteLength
-        if (received < MAX_BODY) return
+        if (received < MAX_BODY_BYTES) return
         resolve(verdict)
         request.destroy()
       })
       response.once('end', () => resolve(verdict))
-      response.once('error', error => resolve(signal.aborted ? late : `${url} broke off its answer: ${error.message}`))
+      response.once('error', error => resolve(signal.aborted ? late : `${url} aborted its response: ${error.message}`))
     })
     request.once('error', error =>
       resolve(signal.aborted ? late : `${url}: ${explainTlsError(error, check.tls) ?? textOf(error)}`),
@@ -78,6 +78,6 @@ function probeTcp(target: string, timeout: number, signal: AbortSignal): Promise
 }
 
 function textOf(error: NodeJS.ErrnoException): string {
-  if (error.code === 'ECONNREFUSED') return 'nothing listens there (ECONNREFUSED)'
+  if (error.code === 'ECONNREFUSED') return 'connection refused (ECONNREFUSED)'
   return error.code ?? error.message
 }

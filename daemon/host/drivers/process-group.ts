@@ -2,15 +2,15 @@ import type { ProcessIdentity } from '../../base/state/index.ts'
 import { hasVariable, listProcesses, processInfo, sendSignal } from './process-table.ts'
 
 /**
- * Signals every process of the group that `leader` leads or led. The number of a group that still has members is given to no
- * new process (POSIX fork): where it now belongs to somebody else, the group is empty and nothing is signalled.
+ * Signals the process group of `leader`, even if that has exited. POSIX does not reuse the id of a group that has
+ * members, so if another process has the pid now, the group is empty and nothing is signalled.
  */
 export async function signalGroup(leader: ProcessIdentity, signal: NodeJS.Signals): Promise<void> {
   const holder = processInfo(leader.pid)
   if (holder === undefined || holder.startTime === leader.startTime) sendSignal(-leader.pid, signal)
 }
 
-/** The group leader in whose environment `name` is `value`, the oldest where there are several. */
+/** Finds the oldest process group leader whose environment has `name=value`. */
 export async function findByEnvironment(name: string, value: string): Promise<ProcessIdentity | undefined> {
   let oldest: ProcessIdentity | undefined
   for (const pid of listProcesses()) {

@@ -3,14 +3,17 @@ import { dirname } from 'node:path'
 import { FleetError } from '../../../protocol/index.ts'
 import type { Shell } from '../../base/command.ts'
 import { type Account, DEFAULT_USER, findAccount, isRoot, releaseAccount } from './accounts.ts'
-import type { Instance, Runtime, RuntimeInit } from './runtime.ts'
+import type { ProgramInstance, Runtime, RuntimeInit } from './runtime.ts'
 import { assertReachable, handOverPrivateFiles, openPaths, prepareData } from './slot-access.ts'
 import type { Workload } from './workload.ts'
 
 const SETPRIV = '/usr/bin/setpriv'
 
-/** What goes before a release's command so that setuid files give it nothing. A container could have left one in FLEET_DATA. */
-const confinement = ({ fromRelease }: Instance, account: Shell['account']): string[] =>
+/**
+ * What goes before a release's command so that setuid files give it nothing. A container could have left one in
+ * FLEET_DATA.
+ */
+const confinement = ({ fromRelease }: ProgramInstance, account: Shell['account']): string[] =>
   fromRelease && account !== undefined && existsSync(SETPRIV) ? [SETPRIV, '--no-new-privs', '--'] : []
 
 /** Runs the program in the slot directly. Only a root daemon can run it as another user. */
@@ -23,7 +26,7 @@ export function createProcessRuntime({ layer, host }: RuntimeInit): Runtime {
     return run.user === undefined ? undefined : findAccount(run.user)
   }
 
-  async function shell(instance: Instance): Promise<Shell> {
+  async function shell(instance: ProgramInstance): Promise<Shell> {
     const account = await accountOf(instance)
     const isolated = instance.fromRelease || account !== undefined
     const defaults = {

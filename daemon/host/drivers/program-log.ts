@@ -2,11 +2,11 @@ import { appendFileSync, constants, type FSWatcher, ftruncateSync, openSync, rea
 import { appendFile, chmod, chown, open, realpath, rm } from 'node:fs/promises'
 import type { Logger } from 'pino'
 import { type Redact, redactEnd, SECRET_CONTEXT_BYTES } from '../../base/redaction.ts'
-import { endsMidLine, moveIndex, type Segment } from './log-segment.ts'
+import { endsMidLine, type LogSegment, moveIndex } from './log-segment.ts'
 import { type LogView, withLog } from './log-view.ts'
 
 /** The log is rotated at this size, in bytes. One rotated file is kept. */
-export const LOG_LIMIT = 16 * 1024 * 1024
+export const MAX_LOG_BYTES = 16 * 1024 * 1024
 /** It is also rotated when its index has this many entries (3 MiB). */
 const MAX_STAMPS = 256 * 1024
 /** Lines that are written within this time may get the same timestamp. */
@@ -27,7 +27,7 @@ export interface ProgramLog {
   watch(): void
   /** Resolves when all that was written so far is recorded. */
   unwatch(): Promise<void>
-  /** Its end, at most so many bytes; empty where there is none. */
+  /** The last `bytes` bytes of the log. Empty if there is none. */
   tail(bytes: number, redact?: Redact): Promise<string>
   /** Records growth once. Past the limit, the content moves to `PATH.1` while the program goes on writing. */
   cut(): Promise<void>
@@ -38,7 +38,7 @@ export function createProgramLog(path: string, log: Logger): ProgramLog {
     withLog(path, async view => {
       if (view === undefined) return
       const { base, end, stampCount } = view.current
-      if (end - base > LOG_LIMIT || stampCount >= MAX_STAMPS) await rotate(view.current, log)
+      if (end - base > MAX_LOG_BYTES || stampCount >= MAX_STAMPS) await rotate(view.current, log)
     })
   const tryCut = (): Promise<void> =>
     cut().catch(error => log.warn({ err: error, path }, "cannot index or rotate the program's log"))
@@ -83,7 +83,7 @@ async function tailOf(view: LogView, bytes: number, redact: Redact | undefined):
 }
 
 /** Copies and truncates, because the program keeps its descriptor. */
-async function rotate(segment: Segment, log: Logger): Promise<void> {
+async function rotate(segment: LogSegment, log: Logger): Promise<void> {
   const { path, base, start, end } = segment
   const copy = `${path}.1`
   const file = await open(path, 'r+')
@@ -98,7 +98,7 @@ async function rotate(segment: Segment, log: Logger): Promise<void> {
       offset += bytesRead
     }
     // What the program writes between the last read and the truncation is lost, so nothing is awaited between them.
-    for (let left = LOG_LIMIT, length = 1; length > 0 && left > 0; left -= length, offset += length) {
+    for (let left = MAX_LOG_BYTES, length = 1; length > 0 && left > 0; left -= length, offset += length) {
       length = readSync(file.fd, buffer, 0, COPY_BYTES, offset)
       if (length > 0) appendFileSync(copy, buffer.subarray(0, length))
     }
@@ -120,8 +120,8 @@ interface GrowthWatcher {
   stop(): void
 }
 
-/** Calls `look` when a file changes, at most once per interval. A quiet file costs nothing, and a busy one little. */
-function watchGrowth(path: string, look: () => Promise<void>): GrowthWatcher {
+/** Calls `onGrowth` when a file changes, at most once per interval. An idle file costs nothing. */
+function watchGrowth(path: string, onGrowth: () => Promise<void>): GrowthWatcher {
   let watcher: FSWatcher | undefined
   let resting: NodeJS.Timeout | undefined
   let isStopped = false
@@ -136,19 +136,19 @@ function watchGrowth(path: string, look: () => Promise<void>): GrowthWatcher {
     } catch {
       // There is no such file yet, or no watch to be had. The poll tries again.
     }
-    // Catches up with what was written while nobody listened.
-    void look()
+    // Catch up with what was written while the file was not watched.
+    void onGrowth()
   }
   const wake = (): void => {
     if (isBusy) return
     isBusy = true
     watcher?.close()
     watcher = undefined
-    void look().then(() => {
+    void onGrowth().then(() => {
       if (!isStopped) resting = setTimeout(listen, STAMP_INTERVAL_MS).unref()
     })
   }
-  const poll = setInterval(() => (watcher === undefined ? wake() : void look()), POLL_INTERVAL_MS).unref()
+  const poll = setInterval(() => (watcher === undefined ? wake() : void onGrowth()), POLL_INTERVAL_MS).unref()
   listen()
   return {
     renew() {

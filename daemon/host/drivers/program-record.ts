@@ -7,21 +7,21 @@ import { RUN_VARIABLE } from './run-markers.ts'
 export { RUN_VARIABLE }
 
 const schema = z.object({
-  /** A pid and a start time mean something until the next boot alone. */
+  /** The boot id. A pid and start time are valid only within one boot. */
   boot: z.string(),
   run: z.string(),
-  /** The directory that it was started in. */
+  /** The program's working directory. */
   cwd: z.string(),
-  /** Null between the decision to start it and the knowledge of its pid. */
+  /** Null from the decision to start the program until its pid is known. */
   process: z.object({ pid: z.number().int().positive(), startTime: z.string() }).nullable(),
 })
 type Entry = z.infer<typeof schema>
 
-/** Which process is the program, on disk: what lets a daemon that was killed find it again, and never take another for it. */
+/** Records the program's process on disk, so that the next daemon can adopt it and never mistakes another for it. */
 export interface ProgramRecord {
-  /** Before it is started. */
+  /** Call before spawning the program. */
   begin(run: string, cwd: string): Promise<void>
-  /** Once it is. */
+  /** Call once the program has a pid. */
   complete(run: string, cwd: string, process: ProcessIdentity): Promise<void>
   clear(): Promise<void>
   /** The program that an earlier daemon started and that still runs. */
@@ -63,6 +63,6 @@ async function read(path: string): Promise<Entry | undefined> {
   }
 }
 
-/** random(4): new at each boot. Empty where the system has none. */
+/** The kernel's random id for this boot (random(4)). Empty if the system has none. */
 const bootId = async (): Promise<string> =>
   (await readFile('/proc/sys/kernel/random/boot_id', 'utf8').catch(() => '')).trim()

@@ -8,6 +8,7 @@ import { environmentWith } from '../../base/environment.ts'
 import type { Redact } from '../../base/redaction.ts'
 import { isAlive, type ProcessIdentity } from '../../base/state/index.ts'
 import { pause } from '../../base/time-limit.ts'
+import { createWakeTimer } from '../../base/wake-timer.ts'
 import type { ProgramState } from './driver.ts'
 import { LOG_FILE } from './log-view.ts'
 import { processInfo } from './process-table.ts'
@@ -17,8 +18,8 @@ import { RUN_VARIABLE, withDescriptors } from './run-markers.ts'
 import { RunProcesses } from './run-processes.ts'
 import { createSupervisor, type SupervisorEffect, type SupervisorInput } from './supervisor.ts'
 
-/** How often a process that is not our child, and so sends no exit event, is looked at. Milliseconds. */
-const ADOPTED_POLL = 250
+/** How often an adopted process is polled. It is not our child, so it sends no exit event. */
+const ADOPTED_POLL_MS = 250
 /** The waits between the scans of a new run. They find unmarked children while those still have a parent. */
 const EARLY_SCANS_MS = [500, 4_500, 25_000]
 const DEFAULT_STOP_TIMEOUT_MS = 10_000
@@ -36,21 +37,23 @@ export interface ProgramSpec {
   invocation(): Promise<Invocation>
 }
 
-/** One program of this host and its watch. */
+/** A supervised program. */
 export interface Program {
-  /** Takes over the program that an earlier daemon left running in the directory, or starts it; one from another directory is ended first. */
+  /**
+   * Adopts the program that an earlier daemon left running, or starts it. One from another directory is stopped first.
+   */
   adoptOrStart(spec: ProgramSpec, grace: number): Promise<void>
-  /** Ends what an earlier daemon left running, where nothing is to run. */
+  /** Stops whatever an earlier daemon left running, and starts nothing. */
   endLeftover(grace: number): Promise<void>
-  /** Resolves when it runs, or its first try has failed and it will be tried again. */
+  /** Resolves when the program runs, or when its first start has failed and a retry is scheduled. */
   start(spec: ProgramSpec): Promise<void>
   /** SIGTERM to all its processes, after `grace` milliseconds SIGKILL. Resolves when none is left. */
   stop(grace: number): Promise<void>
-  /** Ends the watch and leaves the program be. */
+  /** Stops supervising and leaves the program running. */
   release(): Promise<void>
-  /** The end of what it and those before it have written, at most so many bytes. */
+  /** The last `bytes` bytes of output, across runs. */
   output(bytes: number, redact?: Redact): Promise<string>
-  /** `run` tells one start of the program from the next. */
+  /** `run` increases with each start of the program. */
   state(): ProgramState & { readonly run: number; readonly cwd: string | undefined }
 }
 
@@ -61,8 +64,8 @@ interface Live {
 }
 
 /**
- * Carries out what the supervisor machine decides. The program leads a process group of its own and writes to a file, so that
- * it outlives this daemon; which process it is stands on disk.
+ * Performs the supervisor machine's effects. The program has its own process group and writes to a file, so it outlives
+ * the daemon. Its pid is recorded on disk for the next daemon.
  */
 export function createProgram(init: {
   readonly directory: string
@@ -81,10 +84,10 @@ export function createProgram(init: {
   const waiting = new Set<() => void>()
   let spec: ProgramSpec | undefined
   let live: Live | undefined
-  let timer: NodeJS.Timeout | undefined
+  const timer = createWakeTimer(now, () => input({ type: 'wake' }))
   let scanTimer: NodeJS.Timeout | undefined
   let lastGrace = DEFAULT_STOP_TIMEOUT_MS
-  /** While what a crashed run has left behind is being ended. */
+  /** Set while the processes that a crashed run left behind are being stopped. */
   let sweep: { readonly processes: RunProcesses; readonly done: Promise<void> } | undefined
 
   const input = (next: SupervisorInput): void => {
@@ -92,10 +95,10 @@ export function createProgram(init: {
     for (const effect of machine.step(millis(now()), next)) perform(effect)
   }
 
-  /** Owns a promise until it has ended, so that `release` can wait for it. */
+  /** Tracks background work, so that `release` can wait for it. */
   const own = (work: Promise<void>): void => {
     const task = work
-      .catch(error => log.error({ err: error }, 'a step of the supervisor failed in a way that it should not'))
+      .catch(error => log.error({ err: error }, 'unexpected error in the program supervisor'))
       .finally(() => tasks.delete(task))
     tasks.add(task)
   }
@@ -113,9 +116,7 @@ export function createProgram(init: {
         if (live?.run === effect.run) beginSweep(live.processes, spec?.stopTimeout ?? lastGrace)
         return
       case 'wakeAt':
-        clearTimeout(timer)
-        timer = setTimeout(() => input({ type: 'wake' }), Math.max(0, effect.at - now()))
-        return
+        return timer.set(effect.at)
       case 'changed':
         return changed()
       default:
@@ -128,29 +129,32 @@ export function createProgram(init: {
     if (state === 'backoff') log.warn(reason)
     else log.info({ pid: live?.process.pid }, reason)
     init.onChange()
-    for (const look of [...waiting]) look()
+    for (const recheck of [...waiting]) recheck()
   }
 
   const settled = (done: () => boolean): Promise<void> =>
     new Promise(resolve => {
-      const look = (): void => {
+      const recheck = (): void => {
         if (!done()) return
-        waiting.delete(look)
+        waiting.delete(recheck)
         resolve()
       }
-      waiting.add(look)
-      look()
+      waiting.add(recheck)
+      recheck()
     })
 
   const launch = async (run: number, { invocation, cwd }: ProgramSpec): Promise<void> => {
-    // The record names the run before this one until nothing of that is left.
+    // Keep the previous run's record until all its processes are gone.
     await sweep?.done
     if (life.signal.aborted) return
     if (machine.view().state === 'stopping') return input({ type: 'ended', run, why: 'it was stopped' })
     const name = randomUUID()
-    // A full disk must not keep the program down. Without a record a daemon that is killed could not adopt it: said, and risked.
+    // A full disk must not keep the program down, so start it anyway. Without a record, the next daemon cannot adopt
+    // it.
     const recorded = (work: Promise<void>): Promise<void> =>
-      work.catch(error => log.error({ err: error }, 'which process the program is could not be written down'))
+      work.catch(error =>
+        log.error({ err: error }, "failed to record the program's pid; a restarted fleetd cannot adopt it"),
+      )
     await recorded(record.begin(name, cwd))
     let child: ChildProcess
     try {
@@ -175,7 +179,7 @@ export function createProgram(init: {
       child.once('error', error => resolve(error.message))
     })
     if (child.pid === undefined) return input({ type: 'ended', run, why: await ended })
-    // Even if it has ended, it is not collected before the event loop turns.
+    // Even if the child has exited, it is not reaped before the event loop turns, so /proc still has it.
     const process = { pid: child.pid, startTime: processInfo(child.pid)?.startTime ?? '' }
     const { processes } = track(run, name, process)
     await recorded(record.complete(name, cwd, process))
@@ -222,18 +226,18 @@ export function createProgram(init: {
   const watch = async ({ run, process }: Live): Promise<void> => {
     while (!life.signal.aborted && live?.run === run) {
       if (!(await isAlive(process))) return input({ type: 'ended', run, why: 'it is gone' })
-      await pause(ADOPTED_POLL, life.signal)
+      await pause(ADOPTED_POLL_MS, life.signal)
     }
   }
 
-  /** Makes a process from before this daemon the present run. */
+  /** Makes a process that an earlier daemon started the current run. */
   const adopt = ({ run: name, process }: { run: string; process: ProcessIdentity }): void => {
     const adopted = track(machine.view().run + 1, name, process)
     input({ type: 'adopt' })
     own(watch(adopted))
   }
 
-  /** The program that an earlier daemon left running. If it is gone, what it had started is ended. */
+  /** Finds the program that an earlier daemon left running. If it has exited, stops its orphaned children. */
   const recover = async (grace: number): ReturnType<typeof record.find> => {
     lastGrace = grace
     const found = await record.find()
@@ -242,7 +246,7 @@ export function createProgram(init: {
     const orphans = new RunProcesses({ name: last.run, logFile, leader: last.process ?? undefined, isOrphaned: true })
     const pids = (await orphans.scan()).map(({ pid }) => pid)
     if (pids.length === 0) return undefined
-    log.warn({ pids }, 'the program is gone, and what it had started still runs: that is ended first')
+    log.warn({ pids }, 'the program exited and left child processes running; stopping them first')
     await orphans.endWithin(grace, life.signal)
     return undefined
   }
@@ -257,7 +261,7 @@ export function createProgram(init: {
       }
       spec = next
       output.watch()
-      log.info({ pid: found.process.pid }, 'the program still runs from before this daemon')
+      log.info({ pid: found.process.pid }, 'adopted the program that was running before fleetd restarted')
       adopt(found)
     },
     async endLeftover(grace) {
@@ -278,18 +282,19 @@ export function createProgram(init: {
       input({ type: 'stop', grace })
       await settled(() => life.signal.aborted || machine.view().state === 'stopped')
       await sweep?.done
-      for (const each of [hurry, timer, scanTimer]) clearTimeout(each)
+      timer.cancel()
+      for (const each of [hurry, scanTimer]) clearTimeout(each)
       live = undefined
       await Promise.all([output.unwatch(), life.signal.aborted ? undefined : record.clear()])
     },
     async release() {
-      // A start that is under way comes to its end first, so that the next daemon finds its pid on disk.
+      // Let a pending start finish, so that the next daemon finds its pid on disk.
       await settled(() => machine.view().state !== 'starting' || sweep !== undefined)
       life.abort()
-      clearTimeout(timer)
+      timer.cancel()
       clearTimeout(scanTimer)
       await Promise.all([...tasks, output.unwatch()])
-      for (const look of [...waiting]) look()
+      for (const recheck of [...waiting]) recheck()
     },
     output: (bytes, redact) => output.tail(bytes, redact),
     state: () => {

@@ -4,7 +4,7 @@ import { pause } from '../../base/time-limit.ts'
 import { listProcesses, type ProcessInfo, processInfo, procFile, sendSignal } from './process-table.ts'
 import { isMarked } from './run-markers.ts'
 
-/** How often processes that were told to end are looked at: soon at first, as most end at once. */
+/** The poll interval for signalled processes. It starts short, because most exit at once. */
 const GONE_POLL_MS = { first: 5, last: 100 }
 /** A scan lets the event loop turn after this many processes. */
 const SCAN_BATCH = 128
@@ -18,13 +18,13 @@ const MAX_LISTINGS = 4
 const ENGINE_HELPER =
   /^(conmon(rs)?|containerd-shim|aardvark-dns|slirp4netns|pasta(\.avx2)?|passt(\.avx2)?|fuse-overlayfs|rootlessport.*|podman pause)$/
 
-export interface Run {
+export interface ProgramRun {
   /** The value of FLEET_RUN. */
   readonly name: string
   readonly logFile: string
   /** The process that was started. Undefined if its pid never reached the disk. */
   readonly leader: ProcessIdentity | undefined
-  /** The leader ended while no daemon watched, so a session with its number may be somebody else's by now. */
+  /** The leader exited while no daemon ran, so its session id may have been reused. */
   readonly isOrphaned?: boolean
 }
 
@@ -34,7 +34,7 @@ export class RunProcesses {
   private known: readonly ProcessInfo[] = []
   private isKilling = false
 
-  constructor(private readonly run: Run) {}
+  constructor(private readonly run: ProgramRun) {}
 
   /** Reads one small file for each process of the host, and a few more for those that are younger than the run. */
   async scan(): Promise<readonly ProcessInfo[]> {
@@ -53,7 +53,7 @@ export class RunProcesses {
         const parent = all.get(info.parent)
         if (!members.has(info.pid) && !sessions.has(info.session) && !(parent && found.has(parent))) continue
         found.add(info)
-        // A session that a living stranger leads is not the run's, whatever is started in it.
+        // Do not claim a session whose leader is a live process outside the run.
         if (info.session === info.pid || all.get(info.session)?.hasEnded !== false) sessions.add(info.session)
       }
     }

@@ -21,7 +21,7 @@ export interface ProgramHost {
 }
 
 /** One image in its slot, with all that is needed to run it. */
-export interface Instance {
+export interface ProgramInstance {
   readonly image: Digest
   readonly slot: string
   /** With this host's values in place of variables. */
@@ -42,16 +42,19 @@ export interface RuntimeInit {
 
 /** Turns the content of a slot into a process: directly, or through a container engine. Every step may be repeated. */
 export interface Runtime {
-  /** Throws `refused`, with the remedy, if this host cannot or may not run it. Changes nothing. `run` has its variables expanded. */
+  /**
+   * Throws `refused`, with the remedy, if this host cannot or may not run it. Changes nothing. `run` has its variables
+   * expanded.
+   */
   verify(workload: Pick<Workload, 'run' | 'fromRelease'>): Promise<void>
   /** Slow work on a slot that was just unpacked, while the old program still serves. */
   load(image: Digest, slot: string, signal: AbortSignal): Promise<void>
   /** Prepares a sealed slot for these settings. Called once before it becomes current, while nothing runs in it. */
-  activate(instance: Instance): Promise<void>
+  activate(instance: ProgramInstance): Promise<void>
   /** Called before each start of the program, while none of it runs. */
-  invocation(instance: Instance): Promise<Invocation>
+  invocation(instance: ProgramInstance): Promise<Invocation>
   /** How its hooks and `exec` checks run. Must not disturb a running program. */
-  shell(instance: Instance): Promise<Shell>
+  shell(instance: ProgramInstance): Promise<Shell>
   /** Called after the supervised process was stopped, to end whatever outlives it. */
   stopped(): Promise<void>
   /** No slot holds the image any more. */

@@ -1,7 +1,7 @@
 import { type Digest, FleetError } from '../../../protocol/index.ts'
 import { createContainerRuntime } from './container-runtime.ts'
 import { createProcessRuntime } from './process-runtime.ts'
-import type { Instance, Runtime, RuntimeInit } from './runtime.ts'
+import type { ProgramInstance, Runtime, RuntimeInit } from './runtime.ts'
 import { expandRun, missingTags, type Workload } from './workload.ts'
 
 /** The runtimes of one layer, and how a workload becomes something that they can run on this host. */
@@ -10,7 +10,7 @@ export interface Runtimes {
   of(workload: Workload): Runtime | undefined
   /** Throws `refused`, with the remedy, if this host cannot or may not run it. Changes nothing. */
   verify(workload: Workload): Promise<void>
-  instance(workload: Workload, place: Placement, signal: AbortSignal): Promise<Instance>
+  instance(workload: Workload, place: Placement, signal: AbortSignal): Promise<ProgramInstance>
 }
 
 export interface Placement {

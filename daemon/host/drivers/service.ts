@@ -5,26 +5,34 @@ import { syncDirectory, writeDurably } from '../../base/state/index.ts'
 import { pause } from '../../base/time-limit.ts'
 import type { ServiceConfig } from './config.ts'
 import type { Driver } from './driver.ts'
-import { createSlotted, type DriverInit } from './slotted.ts'
+import { createBaseDriver, type DriverInit } from './slotted.ts'
 import { createUnit, type UnitState } from './unit.ts'
 
-/** How often systemd is asked how the unit is: each is a process of a few milliseconds. */
-const LOOK_EVERY = 2_000
-/** So many looks in a row may go without an answer: systemd itself starts anew now and then, which says nothing of the unit. */
+/** How often the unit's state is polled. Each poll runs systemctl for a few milliseconds. */
+const POLL_INTERVAL_MS = 2_000
+/** Consecutive failed polls that are tolerated. systemd restarts itself at times, which does not affect the unit. */
 const MAX_UNANSWERED = 2
 
 /**
- * The `service` driver: systemd runs what is in the slot. The operator's unit names the link (`link`, by default `current` in the layer's
- * directory); a flip has it point to the other slot and restarts the unit.
+ * The `service` driver: systemd runs the program. The operator's unit refers to `link` (by default `current` in the
+ * layer's directory). A flip points the link at the other slot and restarts the unit.
  */
 export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Driver =>
-  createSlotted(config, init, ({ slots, changed }) => {
+  createBaseDriver(config, init, ({ slots, changed }) => {
     const unit = createUnit(config.unit, config.scope, config.timeout)
     const link = config.link ?? join(init.directory, 'current')
-    /** There from before the link moves until systemd has been asked to restart the unit: systemd does not tell which slot it runs. */
+    /**
+     * This file exists from before the link moves until the unit is restarted, as systemd cannot tell which slot it
+     * runs.
+     */
     const due = join(init.directory, 'restart-due')
     const life = new AbortController()
-    let seen: UnitState = { state: 'stopped', reason: 'the unit was not looked at yet', pid: undefined, invocation: '' }
+    let seen: UnitState = {
+      state: 'stopped',
+      reason: 'the unit has not been checked yet',
+      pid: undefined,
+      invocation: '',
+    }
     let run = 0
     let unanswered = 0
     let watching: Promise<void> = Promise.resolve()
@@ -36,9 +44,9 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
       if (next.state !== before.state || next.reason !== before.reason || next.invocation !== before.invocation)
         changed()
     }
-    const look = async (): Promise<void> => {
+    const poll = async (): Promise<void> => {
       try {
-        see(await unit.look())
+        see(await unit.poll())
         unanswered = 0
       } catch (error) {
         unanswered += 1
@@ -48,12 +56,12 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
     }
     const watch = async (): Promise<void> => {
       while (!life.signal.aborted) {
-        if (slots.current().digest !== undefined) await look()
-        await pause(LOOK_EVERY, life.signal)
+        if (slots.current().digest !== undefined) await poll()
+        await pause(POLL_INTERVAL_MS, life.signal)
       }
     }
 
-    /** Has the link lead to the current slot. */
+    /** Points the link at the current slot. */
     const point = async (): Promise<void> => {
       const { directory } = slots.current()
       if (directory === undefined) return
@@ -74,9 +82,9 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
     return {
       async start() {
         if (slots.current().directory !== undefined) {
-          // A daemon that was killed in a flip left the unit on the other slot.
+          // A daemon that was killed during a flip may have left the link on the other slot.
           await point()
-          // Not waited for: a unit that hangs while it starts would hold up the daemon, and with it the way back.
+          // Not awaited: a unit that hangs on start would block the daemon, and with it the rollback.
           const started = existsSync(due) ? unit.restart().then(restarted) : unit.start()
           started.catch(error =>
             init.log.error({ err: error }, `layer ${init.layer}: unit ${config.unit} could not be started`),
@@ -91,16 +99,16 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
       },
       async restart() {
         await unit.restart()
-        await look()
+        await poll()
       },
       async flip(image) {
-        await look()
+        await poll()
         const before = { slot: slots.current().slot ?? null, ...seen }
         await slots.use(image)
         try {
           await point()
         } catch (error) {
-          // The unit is still that of before, and nobody may take it for the new one.
+          // The unit still runs the old slot, so the new one must not be reported as current.
           await slots.correct(before.slot)
           run += 1
           changed()
@@ -113,20 +121,21 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
           error => error,
         )
         await restarted()
-        await look()
+        await poll()
         if (refused === undefined) return
-        // What did not restart the unit may not say how it is either, for a moment.
+        // If systemctl failed to restart the unit, it may briefly fail to report its state too.
         while (unanswered > 0 && unanswered <= MAX_UNANSWERED) {
-          await pause(LOOK_EVERY / 4, life.signal)
-          await look()
+          await pause(POLL_INTERVAL_MS / 4, life.signal)
+          await poll()
         }
         init.log.warn({ err: refused }, `layer ${init.layer}: unit ${config.unit} could not be restarted`)
-        // Where it was not even tried, what ran before still runs. Otherwise the checks and the deadline have the say now, as with a program that ends by itself.
+        // If systemd never attempted the restart, the old program still runs: undo the flip. Otherwise the checks and
+        // the deadline decide, as for a program that crashes.
         if (before.state !== 'running' || seen.state !== 'running' || seen.invocation !== before.invocation) return
         await slots.correct(before.slot)
         await point()
         await restarted()
-        // Its checks begin anew, in its own slot.
+        // Restart the checks, in the old slot.
         run += 1
         changed()
         throw refused

@@ -28,8 +28,8 @@ export const handOverPrivateFiles = (slot: string, { uid, gid }: Account): Promi
 const looksLikeFile = (path: string): boolean => !path.endsWith('/') && /^[^.].*\.\w+$/.test(basename(path))
 
 /**
- * Lets the program write to paths of its slot. A missing `writable` directory is created. For any other missing path, the
- * directory above it is opened, so that the program can create a file or a directory there itself.
+ * Lets the program write to paths of its slot. A missing `writable` directory is created. For any other missing path,
+ * the directory above it is opened, so that the program can create a file or a directory there itself.
  */
 export async function openPaths(
   slot: string,

@@ -1,32 +1,31 @@
 import { chmod, lstat, open, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 
-/** Nor does a directory keep the set-group-id bit that it has from the one above it: no image says so, and it would count as drift. */
+/**
+ * Mode masks. Directories also lose an inherited set-group-id bit, which is not in the image and would count as drift.
+ */
 const NO_WRITE = { directory: 0o0555, file: 0o7555, other: 0o7555 }
 
-/**
- * Takes away the right to write in a directory tree and has all of it on disk when it resolves. What is in a slot is not
- * changed: it is replaced. Rejects with an AbortError when aborted.
- */
+/** Makes a directory tree read-only and syncs it to disk. Slots are replaced, never edited. Rejects if aborted. */
 export const seal = (path: string, signal: AbortSignal): Promise<void> =>
   walk(path, 'children-first', async (entry, kind, mode) => {
     signal.throwIfAborted()
-    // What its owner cannot read could be neither run, checked nor synced.
+    // The owner needs read permission to run, scan and sync the entry.
     await chmod(entry, (mode & NO_WRITE[kind]) | (kind === 'directory' ? 0o500 : 0o400))
     if (kind !== 'other') await sync(entry)
   })
 
-/** Makes a sealed tree removable, as far as it is this user's. Resolves where there is none. */
+/** Makes the parts of a sealed tree that this user owns removable. Does nothing if the tree is missing. */
 export const unseal = (path: string): Promise<void> =>
   walk(path, 'parent-first', async (entry, kind, mode) => {
     if (kind !== 'directory') return
     await chmod(entry, mode | 0o700).catch((error: NodeJS.ErrnoException) => {
-      // A program that runs as another user has made it; the rest can go all the same.
+      // A program that runs as another user created this directory. The rest can still be removed.
       if (error.code !== 'EPERM') throw error
     })
   })
 
-/** Gives the owner the right to write in a directory tree: the opposite of `seal`, for a hotfix. */
+/** Makes a sealed tree writable by its owner, for a hotfix. */
 export const makeWritable = (path: string): Promise<void> =>
   walk(path, 'parent-first', async (entry, kind, mode) => {
     if (kind !== 'other') await chmod(entry, (mode & 0o7777) | (kind === 'directory' ? 0o700 : 0o200))

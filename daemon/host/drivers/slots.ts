@@ -15,7 +15,7 @@ const ASIDE = 'aside-'
 
 const slotName = z.string().regex(/^[a-i]$/)
 const stateSchema = z.object({
-  /** What each slot holds, complete; a slot that is empty or being filled is not in here. */
+  /** The complete slots. One that is empty or being filled is not listed. */
   slots: z.record(
     slotName,
     z.object({
@@ -27,7 +27,7 @@ const stateSchema = z.object({
       order: z.number().int().nonnegative(),
       /** When it last became current, by the wall clock. Absent in what an older fleetd wrote. */
       since: z.number().int().nonnegative().optional(),
-      /** Why it is not to be run for ever. They go with the slot's content and not before. */
+      /** The slot's taints. They last until its content is replaced. */
       marks: z.array(slotMarkSchema).max(MAX_MARKS).default([]),
     }),
   ),
@@ -36,17 +36,19 @@ const stateSchema = z.object({
 })
 type SlotState = z.infer<typeof stateSchema>
 
-/** Where images are unpacked: slots a, b, ... of which one is current. What it says to be in a slot is on disk, complete. */
+/**
+ * A layer's slots a, b, ..., of which one is current. A slot is listed as holding an image only once that is synced.
+ */
 export interface Slots {
-  /** Reads the state; resolves with the slots whose directory is missing, which are empty from here on. Throws `corrupt`. */
+  /** Loads the state. Returns the slots whose directory is missing, which now count as empty. Throws `corrupt`. */
   load(): Promise<readonly string[]>
-  /** Removes what a crash left in empty slots, and slots that `keep` does not allow any more. Gives what this user may not delete. */
+  /** Removes crash leftovers and slots beyond `keep`. Returns the paths that this user may not delete. */
   sweep(): Promise<readonly string[]>
-  /** Has the image unpacked into a slot and sealed, unless a slot holds it. One at a time. */
+  /** Unpacks the image into a slot and seals it, unless a slot holds it. The caller must serialize calls. */
   fill(image: Digest, unpack: (directory: string) => Promise<void>, signal: AbortSignal): Promise<void>
   /** Makes the slot with this image current. Throws `not-found`. */
   use(image: Digest): Promise<void>
-  /** Takes note that something else has made this slot current, or, null, none of them. A slot that is empty cannot be: throws `corrupt`. */
+  /** Records that this slot (null: none) was made current by other means. Throws `corrupt` if the slot is empty. */
   correct(slot: string | null): Promise<void>
   current(): {
     readonly digest: Digest | undefined
@@ -56,13 +58,13 @@ export interface Slots {
     readonly since: Millis | undefined
     readonly marks: readonly SlotMark[]
   }
-  /** The slot that holds the image: one without marks where there is one. */
+  /** The slot that holds the image, preferring an untainted one. */
   find(image: Digest): string | undefined
   /** The directory of the slot that `find` gives. */
   directoryOf(image: Digest): string | undefined
   /** Empties every slot but the current one. */
   clearOthers(): Promise<void>
-  /** Sets the marks of the current slot. On disk when it resolves. */
+  /** Sets the taints of the current slot. On disk when it resolves. */
   mark(change: (marks: readonly SlotMark[]) => readonly SlotMark[]): Promise<void>
   list(): readonly SlotInfo[]
 }
@@ -78,7 +80,7 @@ export function createSlots(directory: string, keep: () => number): Slots {
   let state: SlotState = { slots: {}, current: null, previous: null }
   let filling: string | undefined
 
-  /** Changes the state on disk, then in memory. What `change` sees is the latest there is; it may throw to leave it. */
+  /** Changes the state on disk, then in memory. `change` gets the latest state, and may throw to leave it unchanged. */
   const commit = (change: (state: SlotState) => SlotState): Promise<void> =>
     inTurn(async () => {
       const next = change(state)
@@ -97,7 +99,7 @@ export function createSlots(directory: string, keep: () => number): Slots {
     await unseal(path(name))
     await rm(path(name), { recursive: true, force: true })
   }
-  /** What something that ran as another user has left there may not be ours to delete. Then it is put aside, for each start to try again. */
+  /** Deletes a slot. If another user's files prevent that, it is moved aside, and each start tries again. */
   const remove = async (slot: string): Promise<string | undefined> => {
     try {
       await erase(slot)
@@ -170,9 +172,9 @@ export function createSlots(directory: string, keep: () => number): Slots {
     },
 
     async fill(image, unpack, signal) {
-      // A marked slot does not count: what it holds is what is to be replaced.
+      // A tainted slot does not count, because it is the one to be replaced.
       if (holding(image).some(isClean)) return
-      // Said to be empty before it is touched, and to be full only after all of it is on disk.
+      // Record the slot as empty before touching it, and as full only after it is synced.
       await commit(now => {
         filling = victim(names(), now)
         return without(now, filling)
@@ -181,7 +183,7 @@ export function createSlots(directory: string, keep: () => number): Slots {
       try {
         await remove(slot)
         await mkdir(path(slot))
-        // Whatever the umask is: the program may run as another user.
+        // Override the umask: the program may run as another user.
         for (const each of [root, path(slot)]) await chmod(each, 0o755)
         await unpack(path(slot))
         await seal(path(slot), signal)
@@ -192,7 +194,7 @@ export function createSlots(directory: string, keep: () => number): Slots {
           return { ...now, slots: { ...now.slots, [slot]: { image, order, marks: [] } } }
         })
       } catch (error) {
-        // To give the space back; where this fails too, the next fill or start does it.
+        // Free the space. If this fails too, the next fill or start does it.
         await remove(slot).catch(() => undefined)
         throw error
       } finally {
@@ -204,7 +206,7 @@ export function createSlots(directory: string, keep: () => number): Slots {
       commit(now => {
         const slot = find(image)
         if (slot === undefined)
-          throw new FleetError('not-found', `no slot holds image ${image.slice(0, 12)}; it has to be staged first`)
+          throw new FleetError('not-found', `no slot holds image ${image.slice(0, 12)}; stage it first`)
         if (slot === now.current) return now
         const slots = { ...now.slots, [slot]: { ...now.slots[slot]!, since: Date.now() } }
         return { ...now, slots, current: slot, previous: now.current }
@@ -215,7 +217,8 @@ export function createSlots(directory: string, keep: () => number): Slots {
         if (slot === now.current) return now
         if (slot === null) return { ...now, current: null, previous: null }
         const held = now.slots[slot]
-        if (held === undefined) throw new FleetError('corrupt', `slot ${slot} of ${root} runs, and is said to be empty`)
+        if (held === undefined)
+          throw new FleetError('corrupt', `slot ${slot} of ${root} is running but is recorded as empty`)
         const slots = { ...now.slots, [slot]: { ...held, since: Date.now() } }
         return { ...now, slots, current: slot, previous: now.current }
       }),
@@ -230,7 +233,7 @@ export function createSlots(directory: string, keep: () => number): Slots {
   }
 }
 
-/** The slot to fill next: an empty one, else the one staged longest ago that is not in use, and only as a last resort the previous. */
+/** The slot to fill next: an empty one, else the oldest unused one, and the previous one only as a last resort. */
 function victim(names: readonly string[], state: SlotState): string {
   const oldestFirst = names
     .filter(name => name !== state.current)
@@ -262,10 +265,10 @@ async function readState(file: string, root: string): Promise<SlotState> {
     const state = stateSchema.parse(JSON.parse(text))
     if ([state.current, state.previous].every(slot => slot === null || state.slots[slot] !== undefined)) return state
   } catch {
-    // Said below.
+    // Reported below.
   }
   throw new FleetError(
     'corrupt',
-    `${file} is damaged; look into ${root} to see what ran there, then remove the file to begin with empty slots`,
+    `${file} is damaged; check in ${root} what was running, then remove the file to start with empty slots`,
   )
 }

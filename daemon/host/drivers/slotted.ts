@@ -17,7 +17,7 @@ import { type Checks, createChecks } from './checks.ts'
 import type { CommonConfig } from './config.ts'
 import type { ActiveSettings, Driver, FlipOptions, HookAnswer, ProgramState } from './driver.ts'
 import { fixedSettings } from './driver.ts'
-import { askHook } from './hooks.ts'
+import { runLayerHook } from './hooks.ts'
 import { makeWritable } from './slot-tree.ts'
 import { createSlots, type Slots } from './slots.ts'
 
@@ -28,33 +28,33 @@ export interface DriverInit {
   readonly node: NodeId
   readonly random: Random
   readonly log: Logger
-  /** Milliseconds of a clock that never goes back; that of the process unless given. */
+  /** A monotonic clock in milliseconds. Defaults to `performance.now`. */
   readonly now?: () => number
-  /** Ends this daemon, so that another is started in its place. Nothing that it runs ends with it. */
+  /** Exits the daemon so that the launcher starts another. Supervised programs keep running. */
   readonly restart?: () => void
-  /** Given to layers that are the host itself. */
+  /** Only for the `instance` driver. */
   readonly kin?: Kin
 }
 
-/** What a host knows of the one that it was launched in the place of, and of the one that is launched in its own. */
+/** What the `instance` driver needs to know about this host's predecessor and successor. */
 export interface Kin {
-  /** This host's name towards the commands that launch and end hosts. */
+  /** This host's name for the launch and terminate commands (FLEET_HOST). */
   readonly name: string
-  /** How this layer's host came to be; undefined where no other launched it. */
+  /** The launch that created this host. Undefined if fleetd did not launch it. */
   readonly launched: Pick<Launch, 'image' | 'previous'> | undefined
-  /** What the new host has to show, so that it is known to be the one: `FLEET_REPLACES`. */
+  /** Creates the token (`FLEET_REPLACES`) with which the new host proves that it is the successor. */
   ask(launch: Pick<Launch, 'host' | 'image' | 'previous'>): string
-  /** The member that was launched under this name in the place of this host. */
-  find(host: string): Relative | undefined
-  /** It was ended: it is not to be missed. */
+  /** The member that was launched under this name to replace this host. */
+  find(host: string): SuccessorMember | undefined
+  /** Reports that a successor was terminated, so that its absence is not treated as a failure. */
   forget(host: string): void
-  /** Brings an image to this host. */
+  /** Downloads an image to this host. */
   fetch(image: Digest, signal: AbortSignal): Promise<void>
-  /** What this host has done, as its audit log has it, which goes with its disks: the end of it. */
+  /** The end of this host's audit log, which will be lost with its disks. */
   story(): Promise<string>
 }
 
-export interface Relative {
+export interface SuccessorMember {
   readonly id: NodeId
   readonly status: string
   readonly health: Health
@@ -62,30 +62,30 @@ export interface Relative {
   readonly layers: readonly LayerStatus[]
 }
 
-/** What a kind of driver does with its slots. Steps wait for one another; all may be repeated. */
-export interface Runner {
-  /** Takes up what runs in the current slot, or starts it; ends what is left where nothing is to run. */
+/** The part that differs between drivers. Its steps are serialized, and must be idempotent. */
+export interface DriverRunner {
+  /** Adopts or starts the current slot's program. Stops leftovers if nothing should run. */
   start(): Promise<void>
-  /** Nothing is asked of it afterwards. */
+  /** The runner is not used afterwards. */
   stop(leaveRunning: boolean): Promise<void>
-  /** Runs what is current afresh. */
+  /** Restarts the current slot's program. */
   restart(): Promise<void>
-  /** Makes the slot with this image current, by `slots.use`, and runs it. A slot holds it. */
+  /** Makes the image's slot current, with `slots.use`, and runs it. The image is already staged. */
   flip(image: Digest, signal: AbortSignal, options: FlipOptions): Promise<void>
   /** For a runner whose settings depend on the image. Without it, the layer's configuration always applies. */
   readonly perImage?: PerImageSettings
   settle?(failed: boolean): Promise<void>
-  /** Ends what a flip has begun and not done: `image` is still current, and is to stay. */
-  mend?(image: Digest): Promise<void>
-  /** What is to be done with an image besides unpacking it, before it can be run. */
+  /** Cleans up after an incomplete flip, returning to `image`, which is still current. */
+  resume?(image: Digest): Promise<void>
+  /** Prepares an image after it is unpacked and before its slot is sealed. */
   prepare?(image: Digest, directory: string, signal: AbortSignal): Promise<void>
-  /** `run` tells one start from the next: what checks saw of an earlier one says nothing of this one. */
+  /** `run` changes with each start, so that check results of an earlier run are discarded. */
   state(): ProgramState & { readonly run: number }
   output(bytes: number): Promise<string>
 }
 
 export interface PerImageSettings {
-  /** Those of the current slot. */
+  /** The settings of the current slot. */
   active(): ActiveSettings & Pick<CommonConfig, 'checks' | 'hooks' | 'keep'>
   /** How hooks and checks about `image` run. Undefined until the program's user and secrets were found. */
   shell(image: Digest): Shell | undefined
@@ -95,31 +95,31 @@ export interface PerImageSettings {
   healthChanged(health: Health): void
 }
 
-/** What a runner is given. */
-export interface Surroundings {
+/** What the base driver provides to a runner. */
+export interface RunnerContext {
   readonly slots: Slots
   /** The FLEET_ variables that describe the layer, for commands about an image. */
   variables(image: Digest | undefined): Record<string, string>
   /** The same, and the `env` of the layer's configuration. */
   environment(image: Digest | undefined): Record<string, string>
-  /** `state` says something else than before. */
+  /** Call when the runner's `state` has changed. */
   changed(): void
-  /** Runs a step that the runner starts by itself, after those that are under way. */
+  /** Queues a step that the runner starts by itself behind the pending ones. */
   inTurn(step: () => Promise<void>): Promise<void>
 }
 
-/** The part of a driver that is the same for all: slots, staging, hooks, checks, and that one step waits for the other. */
-export function createSlotted(
+/** Builds a driver from a runner, adding what drivers share: slots, staging, hooks, checks and serialized steps. */
+export function createBaseDriver(
   config: CommonConfig,
   init: DriverInit,
-  createRunner: (surroundings: Surroundings) => Runner,
+  createRunner: (context: RunnerContext) => DriverRunner,
 ): Driver {
   const { directory, layer, log } = init
   const slots = createSlots(directory, () => active().keep)
   const life = new AbortController()
-  // Fetching and unpacking may take an hour; going back must not wait for it.
+  // Staging has its own queue: it may take an hour, and a rollback must not wait for it.
   const staging = createSerialQueue()
-  const turns = createSerialQueue()
+  const steps = createSerialQueue()
   let listener: () => void = () => undefined
   let checkedRun: number | undefined
 
@@ -176,9 +176,9 @@ export function createSlotted(
     },
   })
 
-  /** Steps that touch what runs wait for one another. */
+  /** Serializes the steps that affect the running program. */
   const inTurn = <T>(signal: AbortSignal | undefined, step: () => Promise<T>): Promise<T> =>
-    turns(async () => {
+    steps(async () => {
       if (life.signal.aborted) throw new FleetError('unavailable', `layer ${layer}: the daemon is stopping`)
       signal?.throwIfAborted()
       return step()
@@ -189,7 +189,7 @@ export function createSlotted(
     if (cwd === undefined) return { answer: 'ok', reason: 'nothing is installed yet' }
     const shell = shellFor(image, cwd)
     if (shell === undefined) return { answer: 'ok', reason: 'the program cannot be started, so it has no hooks' }
-    return askHook(name, active().hooks, { ...shell, signal }, log)
+    return runLayerHook(name, active().hooks, { ...shell, signal }, log)
   }
 
   return {
@@ -198,17 +198,17 @@ export function createSlotted(
         await mkdir(directory, { recursive: true, mode: 0o755 })
         restartedFor = (await readFile(restartFile, 'utf8').catch(() => undefined)) as Digest | undefined
         for (const slot of await slots.load()) {
-          log.error({ slot }, `slot ${slot} of layer ${layer} is gone from ${directory}; it counts as empty`)
+          log.error({ slot }, `slot ${slot} of layer ${layer} is missing from ${directory}; treating it as empty`)
         }
         await runner.start()
         for (const path of await slots.sweep())
-          log.warn({ path }, `${path} belongs to another user and is in nobody's use any more: delete it as root`)
+          log.warn({ path }, `cannot delete unused ${path}, which belongs to another user; delete it as root`)
       }),
 
     async stop({ leaveRunning }) {
       life.abort()
       await staging(async () => undefined)
-      await turns(async () => {
+      await steps(async () => {
         checks?.stop()
         await runner.stop(leaveRunning)
       })
@@ -239,7 +239,7 @@ export function createSlotted(
     undrain: signal =>
       inTurn(signal, async () => {
         const { digest } = slots.current()
-        if (digest !== undefined) await runner.mend?.(digest)
+        if (digest !== undefined) await runner.resume?.(digest)
         const { hooks } = active()
         if (hooks.undrain !== undefined && digest !== undefined) {
           const { answer, reason } = await hook('undrain', digest, signal)
@@ -251,7 +251,7 @@ export function createSlotted(
       inTurn(signal, async () => {
         if (slots.find(image) === undefined) {
           const name = `image ${image.slice(0, 12)}`
-          throw new FleetError('not-found', `no slot of layer ${layer} holds ${name}; it has to be staged first`)
+          throw new FleetError('not-found', `no slot of layer ${layer} holds ${name}; stage it first`)
         }
         const { keepSettings = false, restartFor = restartedFor } = options
         const runs = slots.current().slot === slots.find(image) && runner.state().state === 'running'

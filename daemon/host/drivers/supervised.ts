@@ -6,10 +6,16 @@ import { timeLimit } from '../../base/time-limit.ts'
 import type { Driver, FlipOptions } from './driver.ts'
 import { createPinnedSettings, PINNED_SETTINGS, type Pin } from './pinned-settings.ts'
 import { createProgram, type Program, type ProgramSpec } from './program.ts'
-import type { Instance, ProgramHost } from './runtime.ts'
+import type { ProgramHost, ProgramInstance } from './runtime.ts'
 import { createRuntimes, type Runtimes } from './runtimes.ts'
 import { unseal } from './slot-tree.ts'
-import { createSlotted, type DriverInit, type PerImageSettings, type Runner, type Surroundings } from './slotted.ts'
+import {
+  createBaseDriver,
+  type DriverInit,
+  type DriverRunner,
+  type PerImageSettings,
+  type RunnerContext,
+} from './slotted.ts'
 import { DEFAULT_RUN, isSameWorkload, releaseWorkload, type Workload, withImmediate } from './workload.ts'
 
 /** After this long in good health, a program's settings count as proven. */
@@ -21,33 +27,29 @@ export interface SupervisedInit extends DriverInit {
 }
 
 /**
- * The driver of programs that fleetd runs itself, as processes or in containers. `configured` is the layer in the host's
- * configuration. Without it, each image is a release that brings its own settings.
+ * The driver of programs that fleetd runs itself, as processes or in containers. `configured` is the layer in the
+ * host's configuration. Without it, each image is a release that brings its own settings.
  */
 export const createSupervisedDriver = (configured: Workload | undefined, init: SupervisedInit): Driver =>
-  createSlotted(
-    configured?.run ?? DEFAULT_RUN,
-    init,
-    surroundings => new SupervisedRunner(configured, init, surroundings),
-  )
+  createBaseDriver(configured?.run ?? DEFAULT_RUN, init, context => new SupervisedRunner(configured, init, context))
 
-class SupervisedRunner implements Runner, PerImageSettings {
+class SupervisedRunner implements DriverRunner, PerImageSettings {
   readonly perImage = this
   private readonly pins
   private readonly program: Program
   private readonly runtimes: Runtimes
   /** What the current run was started with. */
-  private started: { readonly instance: Instance; readonly shell: Shell } | undefined
+  private started: { readonly instance: ProgramInstance; readonly shell: Shell } | undefined
   private proving: NodeJS.Timeout | undefined
 
   constructor(
     private readonly configured: Workload | undefined,
     private readonly init: SupervisedInit,
-    private readonly around: Surroundings,
+    private readonly context: RunnerContext,
   ) {
     const { directory, random, log, now = () => performance.now() } = init
     this.pins = createPinnedSettings(join(directory, PINNED_SETTINGS))
-    this.program = createProgram({ directory, random, now, log, onChange: around.changed })
+    this.program = createProgram({ directory, random, now, log, onChange: context.changed })
     this.runtimes = createRuntimes(init)
   }
 
@@ -58,7 +60,7 @@ class SupervisedRunner implements Runner, PerImageSettings {
     const { stopTimeout } = this.active()
     if (spec === undefined) {
       await this.program.endLeftover(stopTimeout)
-      return this.around.changed()
+      return this.context.changed()
     }
     // A program that is adopted is not started, and its checks still need their shell.
     await this.resolve().catch(error => this.init.log.error({ err: error }, "cannot resolve the program's settings"))
@@ -94,29 +96,29 @@ class SupervisedRunner implements Runner, PerImageSettings {
   }
 
   async restore(): Promise<void> {
-    const { digest } = this.around.slots.current()
+    const { digest } = this.context.slots.current()
     const before = digest && this.pins.get(digest)?.before
     if (digest !== undefined && before !== undefined) await this.switchTo(digest, { workload: before, proven: true })
   }
 
   async settle(): Promise<void> {
     const workload = this.current()
-    if (workload?.runtime === 'nothing') await this.around.slots.clearOthers()
+    if (workload?.runtime === 'nothing') await this.context.slots.clearOthers()
     if (workload?.purge === true) {
       const data = this.init.host.dataDirectory(this.init.layer)
       await unseal(data)
       await rm(data, { recursive: true, force: true })
     }
-    const held = this.around.slots.list().flatMap(({ digest }) => digest ?? [])
+    const held = this.context.slots.list().flatMap(({ digest }) => digest ?? [])
     for (const [image, pin] of await this.pins.retain(held)) await this.runtimes.of(pin.workload)?.unload(image)
   }
 
   /**
-   * Settings that never worked are not worth keeping. If the program fails with them and the configuration has others, those
-   * apply at once: the operator has corrected a mistake, and no permit is needed for a program that is down.
+   * Settings that never worked are not worth keeping. If the program fails with them and the configuration has others,
+   * those apply at once: the operator has corrected a mistake, and no permit is needed for a program that is down.
    */
   healthChanged(health: Health): void {
-    const { digest } = this.around.slots.current()
+    const { digest } = this.context.slots.current()
     const pin = digest && this.pins.get(digest)
     if (health !== 'passing') {
       clearTimeout(this.proving)
@@ -132,9 +134,9 @@ class SupervisedRunner implements Runner, PerImageSettings {
     const { state } = this.program.state()
     const hasFailed = state === 'backoff' || (state === 'running' && health === 'failing')
     if (!hasFailed || !this.active().changed) return
-    this.around
+    this.context
       .inTurn(async () => {
-        if (this.around.slots.current().digest !== digest || this.pins.get(digest) !== pin) return
+        if (this.context.slots.current().digest !== digest || this.pins.get(digest) !== pin) return
         this.init.log.warn('the program never became healthy with its old run settings; applying the configured ones')
         await this.switchTo(digest, { workload: this.desired(digest), proven: false })
       })
@@ -163,9 +165,9 @@ class SupervisedRunner implements Runner, PerImageSettings {
     return shell && { ...shell, env: { ...shell.env, FLEET_IMAGE: image } }
   }
 
-  state(): ReturnType<Runner['state']> {
+  state(): ReturnType<DriverRunner['state']> {
     const state = this.program.state()
-    // An undeployed app does all that is asked of it.
+    // An undeployed app counts as running, so that it is healthy.
     return this.current()?.runtime === 'nothing' ? { ...state, state: 'running', reason: 'it is undeployed' } : state
   }
 
@@ -194,13 +196,15 @@ class SupervisedRunner implements Runner, PerImageSettings {
   }
 
   private current(): Workload | undefined {
-    const { digest } = this.around.slots.current()
+    const { digest } = this.context.slots.current()
     return digest && this.pinned(digest)
   }
 
-  /** Slots of an older fleetd have no pinned settings, and a layer may have moved between configuration and releases. */
+  /**
+   * Slots of an older fleetd have no pinned settings, and a layer may have moved between configuration and releases.
+   */
   private async pinMissing(): Promise<void> {
-    const { digest, previous } = this.around.slots.current()
+    const { digest, previous } = this.context.slots.current()
     for (const image of [digest, previous]) {
       if (image === undefined || this.pins.get(image) !== undefined) continue
       try {
@@ -211,13 +215,13 @@ class SupervisedRunner implements Runner, PerImageSettings {
     }
   }
 
-  private instanceOf(workload: Workload, image: Digest, slot: string): Promise<Instance> {
-    const placement = { image, slot, variables: this.around.variables(image) }
+  private instanceOf(workload: Workload, image: Digest, slot: string): Promise<ProgramInstance> {
+    const placement = { image, slot, variables: this.context.variables(image) }
     return this.runtimes.instance(workload, placement, timeLimit(SECRETS_TIMEOUT_MS))
   }
 
-  private async resolve(): Promise<Instance> {
-    const { digest, directory } = this.around.slots.current()
+  private async resolve(): Promise<ProgramInstance> {
+    const { digest, directory } = this.context.slots.current()
     const workload = this.current()!
     const instance = await this.instanceOf(workload, digest!, directory!)
     const shell = await this.runtimes.of(workload)!.shell(instance)
@@ -226,7 +230,7 @@ class SupervisedRunner implements Runner, PerImageSettings {
   }
 
   private spec(): ProgramSpec | undefined {
-    const { directory: cwd } = this.around.slots.current()
+    const { directory: cwd } = this.context.slots.current()
     const workload = this.current()
     const runtime = workload && this.runtimes.of(workload)
     if (cwd === undefined || runtime === undefined) return undefined
@@ -236,7 +240,7 @@ class SupervisedRunner implements Runner, PerImageSettings {
 
   private async startProgram(): Promise<void> {
     const spec = this.spec()
-    if (spec === undefined) this.around.changed()
+    if (spec === undefined) this.context.changed()
     else await this.program.start(spec)
   }
 
@@ -248,7 +252,7 @@ class SupervisedRunner implements Runner, PerImageSettings {
   }
 
   private async switchTo(image: Digest, pin: Pin): Promise<void> {
-    const { slots } = this.around
+    const { slots } = this.context
     const slot = slots.directoryOf(image)!
     const activate = async (): Promise<void> =>
       this.runtimes.of(pin.workload)?.activate(await this.instanceOf(pin.workload, image, slot))

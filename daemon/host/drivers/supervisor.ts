@@ -1,13 +1,13 @@
 import { type Millis, millis, type Random } from '../../../protocol/index.ts'
-import { failuresAfter, RESTART, restartDelay } from './backoff.ts'
+import { failuresAfter, RESTART_MS, restartDelay } from './backoff.ts'
 
 const FOREGROUND =
   ' and left processes in the background, but it must stay in the foreground (no "&", and no daemon mode)'
 
-/** `run` counts the starts of the program: what is said of an earlier run than the present one is ignored. */
+/** `run` counts the starts of the program. Inputs about an earlier run are ignored. */
 export type SupervisorInput =
   | { readonly type: 'start' }
-  /** A program from before this daemon was found running. Only before anything was started. */
+  /** A program that an earlier daemon started is still running. Valid only in the `stopped` state. */
   | { readonly type: 'adopt' }
   /** `grace`: milliseconds between SIGTERM and SIGKILL. */
   | { readonly type: 'stop'; readonly grace: number }
@@ -20,14 +20,14 @@ export type SupervisorInput =
 
 export type SupervisorEffect =
   | { readonly type: 'spawn'; readonly run: number }
-  /** SIGTERM to the processes of the run; say `gone` when none is left. */
+  /** Send SIGTERM to the run's processes, and answer with `gone` when none is left. */
   | { readonly type: 'terminate'; readonly run: number }
   /** SIGKILL to whatever is left of the run. */
   | { readonly type: 'kill'; readonly run: number }
   /** End what the first process has left behind. The next `spawn` has to wait for that. */
   | { readonly type: 'sweep'; readonly run: number }
   | { readonly type: 'wakeAt'; readonly at: Millis }
-  /** `view` says something else than before. */
+  /** `view` has changed. */
   | { readonly type: 'changed' }
 
 type State =
@@ -35,7 +35,7 @@ type State =
   | { readonly at: 'starting'; readonly failures: number; readonly after: string | undefined }
   | { readonly at: 'running'; readonly failures: number; readonly since: Millis }
   | { readonly at: 'backoff'; readonly failures: number; readonly until: Millis; readonly reason: string }
-  /** `killAt` is null while the start that is to be undone is still under way, and once SIGKILL was sent. */
+  /** `killAt` is null while the spawn is still pending, and after SIGKILL was sent. */
   | {
       readonly at: 'stopping'
       readonly stage: 'spawning' | 'terminating' | 'killing'
@@ -50,9 +50,8 @@ export interface Supervisor {
 }
 
 /**
- * Decides when one program is started, ended and started again. Promises: no run begins before the one before it has ended;
- * after `stop` none begins until `start`; a program that ends by itself is started again after the waits of backoff.ts.
- * `now` is a clock that never goes back.
+ * The state machine that starts, stops and restarts one program. It guarantees that runs never overlap, that none
+ * starts between `stop` and `start`, and that a program that exits is restarted with backoff. `now` must be monotonic.
  */
 export function createSupervisor(random: Random): Supervisor {
   let state: State = { at: 'stopped', reason: 'the program has not been started' }
@@ -109,7 +108,7 @@ export function createSupervisor(random: Random): Supervisor {
       case 'running':
         return terminate(now, grace, false)
       case 'stopping': {
-        // Told to hurry, it does; more patience than was given first is not given later.
+        // A second stop can shorten the grace period but never extend it.
         const killAt = state.killAt === null ? null : millis(Math.min(state.killAt, now + grace))
         state = { ...state, grace: Math.min(state.grace, grace), killAt, again: false }
         if (killAt !== null) effects.push({ type: 'wakeAt', at: killAt })
@@ -134,10 +133,10 @@ export function createSupervisor(random: Random): Supervisor {
         const failures = failuresAfter(state.failures, ranFor)
         const delay = restartDelay(failures, random)
         const until = millis(now + delay)
-        // What its first process left behind may hold the port that the next run needs.
+        // Leftover processes may hold the port that the next run needs.
         effects.push({ type: 'sweep', run }, { type: 'wakeAt', at: until })
-        const advice = detached && ranFor < RESTART.settledAfter ? FOREGROUND : ''
-        const reason = `the program ended (${why})${advice}; it is started again in ${(delay / 1000).toFixed(1)} s`
+        const advice = detached && ranFor < RESTART_MS.settledAfter ? FOREGROUND : ''
+        const reason = `the program ended (${why})${advice}; restarting in ${(delay / 1000).toFixed(1)} s`
         return enter({ at: 'backoff', failures, until, reason })
       }
       case 'stopping':
@@ -209,7 +208,7 @@ function reasonOf(state: State): string {
     case 'starting':
       return state.after === undefined
         ? 'the program is being started'
-        : `the program ended (${state.after}) and is being started again`
+        : `the program ended (${state.after}) and is being restarted`
     case 'running':
       return 'the program is running'
     case 'stopping':

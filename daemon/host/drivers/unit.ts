@@ -3,19 +3,22 @@ import { FleetError } from '../../../protocol/index.ts'
 import { environmentWith } from '../../base/environment.ts'
 import type { ProgramState } from './driver.ts'
 
-/** How long systemctl may take to say how a unit is. Milliseconds. */
-const LOOK_LIMIT = 5_000
-const OUTPUT_LIMIT = 64 * 1024
+/** The timeout for reading a unit's state or journal. */
+const QUERY_TIMEOUT_MS = 5_000
+const MAX_OUTPUT_BYTES = 64 * 1024
 
-/** One unit of systemd, by the programs that come with it. */
+/** Controls one systemd unit through systemctl and journalctl. */
 export interface Unit {
-  /** Throws `unavailable` with what systemctl said. Resolves when the job is over: for a unit of Type=notify, when it is ready. */
+  /**
+   * Resolves when the job is done (for Type=notify, when the unit is ready). Throws `unavailable` with systemctl's
+   * error.
+   */
   start(): Promise<void>
   restart(): Promise<void>
   stop(): Promise<void>
-  /** `invocation` is another at each start. */
-  look(): Promise<UnitState>
-  /** The end of its journal; empty where that cannot be read. */
+  /** The unit's state. `invocation` changes with each start. */
+  poll(): Promise<UnitState>
+  /** The last lines of the unit's journal. Empty if it cannot be read. */
   journal(lines: number): Promise<string>
 }
 
@@ -28,7 +31,9 @@ export function createUnit(name: string, scope: 'system' | 'user', timeout: numb
   const job = async (verb: 'start' | 'restart' | 'stop'): Promise<void> => {
     await run('systemctl', [`--${scope}`, verb, name], timeout)
   }
-  /** Also where systemd has given up on what ran before (StartLimitBurst=): it would refuse the image that takes its place, and be it the one to go back to. */
+  /**
+   * Resets the failed state first. After StartLimitBurst=, systemd would refuse to start any image, even a rollback.
+   */
   const restart = async (): Promise<void> => {
     await run('systemctl', [`--${scope}`, 'reset-failed', name], timeout).catch(() => undefined)
     await job('restart')
@@ -37,23 +42,23 @@ export function createUnit(name: string, scope: 'system' | 'user', timeout: numb
     start: () => job('start'),
     restart,
     stop: () => job('stop'),
-    look: async () =>
+    poll: async () =>
       unitState(
         name,
-        await run('systemctl', [`--${scope}`, 'show', '--property', PROPERTIES.join(','), name], LOOK_LIMIT),
+        await run('systemctl', [`--${scope}`, 'show', '--property', PROPERTIES.join(','), name], QUERY_TIMEOUT_MS),
       ),
     journal: lines =>
       run(
         'journalctl',
         [`--${scope}`, '--unit', name, '--lines', `${lines}`, '--output', 'cat', '--no-pager'],
-        LOOK_LIMIT,
+        QUERY_TIMEOUT_MS,
       ).catch(() => ''),
   }
 }
 
 const PROPERTIES = ['LoadState', 'ActiveState', 'SubState', 'Result', 'MainPID', 'InvocationID']
 
-/** What `systemctl show` printed, as the state of what runs. See ActiveState in org.freedesktop.systemd1(5). */
+/** Parses the output of `systemctl show`. See ActiveState in org.freedesktop.systemd1(5). */
 export function unitState(name: string, shown: string): UnitState {
   const of = Object.fromEntries(shown.split('\n').map(line => line.split(/=(.*)/s).slice(0, 2) as [string, string]))
   const pid = Number(of.MainPID) > 0 ? Number(of.MainPID) : undefined
@@ -65,7 +70,7 @@ export function unitState(name: string, shown: string): UnitState {
     case 'reloading':
       return being('running', now)
     case 'activating':
-      // What waits for RestartSec= ended by itself.
+      // `auto-restart`: the program exited, and systemd is waiting for RestartSec=.
       return being(of.SubState === 'auto-restart' ? 'backoff' : 'starting', now)
     case 'deactivating':
       return being('stopping', now)
@@ -84,13 +89,18 @@ export const unitIn = (reason: string): string | undefined => /^unit (\S+) /.exe
 
 function run(program: string, args: readonly string[], timeout: number): Promise<string> {
   return new Promise((resolve, reject) => {
-    execFile(program, args, { timeout, env: environmentWith({}), maxBuffer: OUTPUT_LIMIT }, (error, stdout, stderr) => {
-      if (error === null) return resolve(stdout)
-      const why =
-        error.killed === true
-          ? `it did not end within ${timeout / 1000} s`
-          : stderr.trim().split('\n').at(-1) || error.message
-      reject(new FleetError('unavailable', `${program} ${args.slice(1).join(' ')}: ${why}`, { cause: error }))
-    })
+    execFile(
+      program,
+      args,
+      { timeout, env: environmentWith({}), maxBuffer: MAX_OUTPUT_BYTES },
+      (error, stdout, stderr) => {
+        if (error === null) return resolve(stdout)
+        const why =
+          error.killed === true
+            ? `timed out after ${timeout / 1000} s`
+            : stderr.trim().split('\n').at(-1) || error.message
+        reject(new FleetError('unavailable', `${program} ${args.slice(1).join(' ')}: ${why}`, { cause: error }))
+      },
+    )
   })
 }

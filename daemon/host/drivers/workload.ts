@@ -36,8 +36,8 @@ export function configuredWorkload({ driver, ...run }: ProcessConfig | Container
 }
 
 /**
- * The settings of a configured layer that apply as soon as the daemon starts. They do not change how the program runs, and a
- * broken hook must be fixable: it would block the rollout that applies the others.
+ * The settings of a configured layer that apply as soon as the daemon starts. They do not change how the program runs,
+ * and a broken hook must be fixable: it would block the rollout that applies the others.
  */
 const immediate = ({ hooks, drift, keep, maxAge }: RunSettings): Partial<RunSettings> => ({
   hooks,

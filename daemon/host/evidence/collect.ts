@@ -4,18 +4,18 @@ import { type Evidence, LIMITS } from '../../../protocol/index.ts'
 import type { Drift } from '../../../rollout/index.ts'
 
 /** Bytes of the program's last output. */
-export const LOG_TAIL = 16 * 1024
-/** Changed files are kept with their content up to this size each, and so much in all. */
-const CONTENT = { each: 16 * 1024, all: 96 * 1024 }
+export const LOG_TAIL_BYTES = 16 * 1024
+/** Limits on the saved content of changed files: per file, and in total. */
+const MAX_CONTENT_BYTES = { each: 16 * 1024, all: 96 * 1024 }
 
-/** How a slot differs from its image, with what small files that were changed or added hold: what would be gone with the slot. */
+/** Adds the content of small changed or added files to a drift report, since it is lost when the slot is replaced. */
 export async function withContent(drift: Drift, directory: string): Promise<NonNullable<Evidence['drift']>> {
-  let left = CONTENT.all
+  let left = MAX_CONTENT_BYTES.all
   const differences: NonNullable<Evidence['drift']>['differences'] = []
   for (const { path, what } of drift.differences) {
     const content =
       what === 'content' || what === 'extra' ? await smallFile(join(directory, path)).catch(() => undefined) : undefined
-    if (content === undefined || content.byteLength > Math.min(CONTENT.each, left)) {
+    if (content === undefined || content.byteLength > Math.min(MAX_CONTENT_BYTES.each, left)) {
       differences.push({ path, what })
       continue
     }
@@ -25,8 +25,8 @@ export async function withContent(drift: Drift, directory: string): Promise<NonN
   return { total: drift.total, differences }
 }
 
-/** Makes a bundle fit: its log gives way first, then the contents of files, then the differences. */
-export function fitted(evidence: Evidence): Evidence {
+/** Shrinks evidence to the size limit: first its log, then file contents and the list of differences. */
+export function shrinkToLimit(evidence: Evidence): Evidence {
   const fits = (given: Evidence): boolean => Buffer.byteLength(JSON.stringify(given)) <= LIMITS.evidence
   if (fits(evidence)) return evidence
   const quiet = { ...evidence, log: evidence.log.slice(-1_024) }
@@ -36,8 +36,8 @@ export function fitted(evidence: Evidence): Evidence {
   return { ...quiet, drift: drift === null ? null : { ...drift, differences: bare.slice(0, 8) } }
 }
 
-/** A regular file that is not read when it is large: what somebody put into a slot may be anything. */
+/** Reads a small regular file. Anything else is skipped, because a drifted slot may contain anything. */
 async function smallFile(path: string): Promise<Buffer | undefined> {
   const info = await lstat(path)
-  return info.isFile() && info.size <= CONTENT.each ? readFile(path) : undefined
+  return info.isFile() && info.size <= MAX_CONTENT_BYTES.each ? readFile(path) : undefined
 }

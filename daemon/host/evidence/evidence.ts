@@ -23,16 +23,16 @@ import {
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Noting } from '../../cluster/audit/index.ts'
 import type { Network } from '../../network/index.ts'
-import { type Bundle, openBundles } from './bundles.ts'
+import { type EvidenceBundle, openBundles } from './bundles.ts'
 
-/** Other nodes that keep a copy. */
+/** How many other nodes store a copy of each bundle. */
 const COPIES = 2
 const SERVICE = { keep: 'evidence-keep', list: 'evidence-list', get: 'evidence-get' } as const
-const ASK_TIMEOUT = 5_000
-/** A bundle without its copies is offered again after this. Milliseconds. */
-const OFFER_AGAIN = 10_000
-/** Bundles that a node takes from others: so many at once, and one every minute after that. */
-const TAKEN = { burst: 64 * 60, rate: 1, each: 60 }
+const REQUEST_TIMEOUT_MS = 5_000
+/** The delay before retrying a bundle that has too few copies. */
+const COPY_RETRY_MS = 10_000
+/** The rate limit for bundles from peers: a burst of 64, then one a minute. */
+const RECEIVE_LIMIT = { burst: 64 * 60, rate: 1, each: 60 }
 
 const listSchema = z
   .array(
@@ -52,23 +52,26 @@ const listSchema = z
   )
   .max(2_048)
 
-/** Keeps what was there before a slot is given up: here, and at two others, because what took a host down may take its disk too. */
+/** Stores evidence locally and on two peers, because whatever broke a host may destroy its disk too. */
 export interface EvidenceKeeper {
-  /** On this disk when it resolves; the copies are on their way. Never rejects: what cannot be kept is said, and keeps nobody from going on. */
+  /**
+   * Resolves once stored locally; copying continues in the background. Errors are logged, so that they block no
+   * rollout.
+   */
   keep(evidence: Evidence): Promise<void>
-  /** Resolves when every bundle has its copies, at the latest after so many milliseconds. */
-  copied(patience: number): Promise<void>
-  /** Of all members that answer. */
+  /** Waits for one attempt to copy the bundles that lack copies, for at most `timeoutMs`. */
+  copied(timeoutMs: number): Promise<void>
+  /** Lists the bundles on all members that respond. */
   list(node: NodeId | undefined, signal: AbortSignal): Promise<EvidenceList>
-  /** From whoever keeps it. Throws `not-found` or `conflict`. */
-  get(beginning: string, signal: AbortSignal): Promise<EvidenceView>
+  /** Fetches a bundle by digest prefix from any member that has it. Throws `not-found` or `conflict`. */
+  get(digestPrefix: string, signal: AbortSignal): Promise<EvidenceView>
   stop(): Promise<void>
 }
 
 export async function createEvidence(init: {
   readonly directory: string
   readonly network: Network
-  /** Members that answer, in any order. */
+  /** The live members, in any order. */
   readonly alive: () => readonly NodeId[]
   readonly nameOf: (node: NodeId) => string
   readonly note: Noting
@@ -77,35 +80,36 @@ export async function createEvidence(init: {
 }): Promise<EvidenceKeeper> {
   const { network, note, now, log } = init
   const bundles = await openBundles(join(init.directory, 'evidence'), log)
-  const pace = createBucket(TAKEN.rate, TAKEN.burst)
+  const pace = createBucket(RECEIVE_LIMIT.rate, RECEIVE_LIMIT.burst)
   const stopping = new AbortController()
-  /** Own bundles that lack copies, and who has one. */
+  /** This node's bundles that lack copies, with the peers that have one. */
   const lacking = new Map<Digest, Set<NodeId>>()
   let offering: Promise<void> | undefined
   let again: NodeJS.Timeout | undefined
 
   const ask = (node: NodeId, service: string, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array> =>
     network.request(node, service, body, {
-      signal: timeLimit(ASK_TIMEOUT, signal, stopping.signal),
+      signal: timeLimit(REQUEST_TIMEOUT_MS, signal, stopping.signal),
     })
 
-  const tellGone = (gone: readonly Bundle[]): void => {
+  const auditEvicted = (gone: readonly EvidenceBundle[]): void => {
     for (const { digest, evidence } of gone)
       note({
         kind: 'evidence',
         subject: evidence.name,
-        text: `evidence ${digest.slice(0, 12)} of ${evidence.name} had to make room for newer`,
+        text: `evidence ${digest.slice(0, 12)} of ${evidence.name} was deleted to make room for newer evidence`,
         detail: { digest, node: evidence.node, state: 'gone' },
       })
   }
 
   network.serve(SERVICE.keep, async (from, body) => {
     const evidence = openEvidence(body)
-    if (evidence.node !== from) throw new FleetError('unauthorized', 'a node may only give evidence of itself')
+    if (evidence.node !== from) throw new FleetError('unauthorized', 'a node may only submit its own evidence')
     const digest = sha256(body)
     if (bundles.has(digest)) return new Uint8Array()
-    if (!pace.take(now(), TAKEN.each)) throw new FleetError('unavailable', 'it has taken much evidence already')
-    tellGone(await bundles.put(digest, body, evidence))
+    if (!pace.take(now(), RECEIVE_LIMIT.each))
+      throw new FleetError('unavailable', 'evidence rate limit exceeded; try again later')
+    auditEvicted(await bundles.put(digest, body, evidence))
     return new Uint8Array()
   })
   network.serve(SERVICE.list, () => encode(bundles.list()))
@@ -126,7 +130,7 @@ export async function createEvidence(init: {
         await ask(node, SERVICE.keep, bytes, stopping.signal)
         holders.add(node)
       } catch (error) {
-        log.debug({ node, reason: toFleetError(error).message }, 'evidence was not taken')
+        log.debug({ node, reason: toFleetError(error).message }, 'failed to copy evidence to a peer')
       }
     }
     if (holders.size >= COPIES) lacking.delete(digest)
@@ -137,19 +141,21 @@ export async function createEvidence(init: {
       for (const [digest, holders] of lacking) await offerOne(digest, holders)
     })().finally(() => {
       offering = undefined
-      if (lacking.size > 0 && !stopping.signal.aborted) again = setTimeout(offer, OFFER_AGAIN).unref()
+      if (lacking.size > 0 && !stopping.signal.aborted) again = setTimeout(offer, COPY_RETRY_MS).unref()
     })
   }
 
-  const listAt = async (node: NodeId, signal: AbortSignal): Promise<readonly Bundle[]> => {
+  const listAt = async (node: NodeId, signal: AbortSignal): Promise<readonly EvidenceBundle[]> => {
     if (node === network.self) return bundles.list()
     const found = check(listSchema, decode(await ask(node, SERVICE.list, new Uint8Array(), signal), LIMITS.rpcMessage))
     return found.success ? found.data : []
   }
-  const everywhere = async (signal: AbortSignal): Promise<Map<Digest, { bundle: Bundle; holders: NodeId[] }>> => {
+  const everywhere = async (
+    signal: AbortSignal,
+  ): Promise<Map<Digest, { bundle: EvidenceBundle; holders: NodeId[] }>> => {
     const nodes = [network.self, ...init.alive().filter(node => node !== network.self)]
     const answers = await Promise.allSettled(nodes.map(node => listAt(node, signal)))
-    const all = new Map<Digest, { bundle: Bundle; holders: NodeId[] }>()
+    const all = new Map<Digest, { bundle: EvidenceBundle; holders: NodeId[] }>()
     for (const [at, answer] of answers.entries())
       for (const bundle of answer.status === 'fulfilled' ? answer.value : []) {
         const known = all.get(bundle.digest)
@@ -163,28 +169,28 @@ export async function createEvidence(init: {
     async keep(evidence) {
       const { digest, bytes } = encodeEvidence(evidence)
       try {
-        tellGone(await bundles.put(digest, bytes, evidence))
+        auditEvicted(await bundles.put(digest, bytes, evidence))
       } catch (error) {
-        log.error({ err: error, layer: evidence.layer }, 'evidence could not be kept')
+        log.error({ err: error, layer: evidence.layer }, 'failed to store evidence')
         return
       }
       note({
         kind: 'evidence',
         subject: evidence.layer,
-        text: `evidence ${digest.slice(0, 12)} of slot ${evidence.slot} was kept: ${evidence.reason}`.slice(0, 1024),
+        text: `saved evidence ${digest.slice(0, 12)} of slot ${evidence.slot}: ${evidence.reason}`.slice(0, 1024),
         detail: { digest, layer: evidence.layer, image: evidence.image, cause: evidence.cause },
       })
       lacking.set(digest, new Set())
       offer()
     },
-    async copied(patience) {
+    async copied(timeoutMs) {
       if (lacking.size === 0) return
       offer()
       let timer: NodeJS.Timeout | undefined
       await Promise.race([
         offering,
         new Promise<void>(done => {
-          timer = setTimeout(done, patience)
+          timer = setTimeout(done, timeoutMs)
         }),
       ])
       clearTimeout(timer)
@@ -201,29 +207,31 @@ export async function createEvidence(init: {
           })),
       }
     },
-    async get(beginning, signal) {
-      const all = [...(await everywhere(signal)).values()].filter(({ bundle }) => bundle.digest.startsWith(beginning))
+    async get(digestPrefix, signal) {
+      const all = [...(await everywhere(signal)).values()].filter(({ bundle }) =>
+        bundle.digest.startsWith(digestPrefix),
+      )
       const [found, ...others] = all
       if (found === undefined)
         throw new FleetError(
           'not-found',
-          `no member that answers keeps evidence ${beginning}; see "fleetctl evidence list"`,
+          `no reachable member has evidence ${digestPrefix}; see "fleetctl evidence list"`,
         )
       if (others.length > 0)
-        throw new FleetError(
-          'conflict',
-          `${beginning} may be any of ${all.length} bundles of evidence; give more of it`,
-        )
+        throw new FleetError('conflict', `${digestPrefix} matches ${all.length} evidence bundles; give a longer prefix`)
       const { digest } = found.bundle
       for (const holder of found.holders) {
         const bytes =
           holder === network.self
             ? await bundles.get(digest)
             : await ask(holder, SERVICE.get, encode(digest), signal).catch(() => undefined)
-        // Whoever sends something else has not got it.
+        // Skip a holder whose bytes do not match the digest.
         if (bytes !== undefined && sha256(bytes) === digest) return { digest, evidence: openEvidence(bytes) }
       }
-      throw new FleetError('unavailable', `none of those who keep evidence ${digest.slice(0, 12)} can give it just now`)
+      throw new FleetError(
+        'unavailable',
+        `failed to fetch evidence ${digest.slice(0, 12)} from any member that has it; try again later`,
+      )
     },
     async stop() {
       stopping.abort()

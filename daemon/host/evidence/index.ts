@@ -1,4 +1,4 @@
-// What was there before a slot is given up: put together here, kept in files named by their content, and copied to two other nodes.
-// It decides nothing about replacement, and keeps nobody from it for long.
-export { fitted, LOG_TAIL, withContent } from './collect.ts'
+// Evidence: what is saved of a slot before it is replaced. It is stored by digest and copied to two other nodes. This
+// folder makes no replacement decisions, and delays a replacement only for a bounded time.
+export { LOG_TAIL_BYTES, shrinkToLimit, withContent } from './collect.ts'
 export { createEvidence, type EvidenceKeeper } from './evidence.ts'

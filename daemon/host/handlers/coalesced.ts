@@ -3,9 +3,9 @@ import type { Millis } from '../../../protocol/index.ts'
 import type { UserEvent } from '../../cluster/event-bus.ts'
 
 /**
- * User events with those left out that a later one of the same name stands for: only where both were fired to be coalesced,
- * and came within the periods. The order is kept. An event that must not be coalesced sends what is gathered out before it
- * (Serf lets it overtake), so the cursors that come out only ever grow: who has had one has had, or been spared, all before it.
+ * Coalesces user events: of those with one name that asked for it within the periods, only the last is yielded. An
+ * event that cannot be coalesced flushes the pending ones first (Serf lets it overtake them). So cursors only grow, and
+ * every event before a yielded one was either yielded or superseded.
  */
 export async function* coalesced(
   events: AsyncIterable<UserEvent>,
@@ -30,16 +30,16 @@ export async function* coalesced(
         yield event
       }
       next = iterator.next()
-      next.catch(() => undefined) // whoever awaits it next has the error
+      next.catch(() => undefined) // the next await gets the error
     }
     yield* coalescer.flush()
   } finally {
-    // Not awaited: it would wait for an event that may never come. Who gave us the events ends them by their signal.
+    // Not awaited: it would wait for an event that may never come. The caller ends the source with its signal.
     iterator.return?.().catch(() => undefined)
   }
 }
 
-/** What the promise gives, or 'time' once so many milliseconds have passed; Infinity waits for ever. */
+/** Resolves with the promise's value, or with 'time' after the timeout. Infinity means no timeout. */
 async function within<T>(promise: Promise<T>, milliseconds: number): Promise<T | 'time'> {
   if (milliseconds === Number.POSITIVE_INFINITY) return promise
   let timer: NodeJS.Timeout | undefined

@@ -2,27 +2,31 @@ import * as z from 'zod'
 import { decode, encode, FleetError, sha256 } from '../../../protocol/index.ts'
 import type { HandlerSpec } from './spec.ts'
 
-/** How far each handler has come in this node's user events. On disk, so that no event is handled twice, and none is passed over. */
+/**
+ * Each handler's position in the user event log. Stored on disk, so that a restart neither repeats nor skips events.
+ */
 export interface Cursors {
   /** Undefined for a handler that has had no event yet. */
   get(spec: HandlerSpec): number | undefined
   /** Resolves once it is on disk. Throws `no-space` or `unavailable`. */
   set(spec: HandlerSpec, cursor: number): Promise<void>
-  /** Only these are kept: one that comes back begins with the events from then on. Resolves once that is on disk. Throws as `set` does. */
+  /**
+   * Durably drops the cursors of all other handlers. One that is added again starts with new events. Throws like `set`.
+   */
   keep(specs: readonly HandlerSpec[]): Promise<void>
 }
 
-/** Where they are kept: DataDir, under the name FILE. */
+/** The part of DataDir that stores the cursors. */
 export interface CursorStore {
   readFile(name: string): Promise<Uint8Array | undefined>
   writeDurably(name: string, bytes: Uint8Array): Promise<void>
 }
 
 const FILE = 'handlers'
-const MAX_FILE = 64 * 1024
+const MAX_FILE_BYTES = 64 * 1024
 const schema = z.array(z.tuple([z.string(), z.number().int().min(0)]))
 
-/** Throws `corrupt` when what is on disk is not what was written. */
+/** Throws `corrupt` if the file is damaged. */
 export async function openCursors(store: CursorStore): Promise<Cursors> {
   const bytes = await store.readFile(FILE)
   const cursors = new Map<string, number>(bytes === undefined ? [] : parse(bytes))
@@ -35,7 +39,7 @@ export async function openCursors(store: CursorStore): Promise<Cursors> {
       try {
         await store.writeDurably(FILE, encode([...cursors]))
       } catch (error) {
-        // Another handler's write must not say that this one has come so far.
+        // Roll back, or another handler's write would persist this cursor.
         if (before === undefined) cursors.delete(key)
         else cursors.set(key, before)
         throw error
@@ -50,16 +54,16 @@ export async function openCursors(store: CursorStore): Promise<Cursors> {
   }
 }
 
-/** A handler is its text: whoever changes that has a new one, which begins with the events from then on. */
+/** A handler is identified by its text. An edited handler is a new one, and starts with new events. */
 const keyOf = (spec: HandlerSpec): string => sha256(Buffer.from(spec.text))
 
 function parse(bytes: Uint8Array): [string, number][] {
   try {
-    return schema.parse(decode(bytes, MAX_FILE))
+    return schema.parse(decode(bytes, MAX_FILE_BYTES))
   } catch (error) {
     throw new FleetError(
       'corrupt',
-      `state/${FILE} does not hold how far the event handlers have come; delete it: they go on with the events from then on`,
+      `state/${FILE}, which holds the event handlers' cursors, is damaged; delete it: handlers will resume with the next user event`,
       { cause: error },
     )
   }

@@ -9,16 +9,17 @@ import type { Cursors } from './cursors.ts'
 import type { ScriptResult } from './script.ts'
 import { type HandlerSpec, kindOf, matches } from './spec.ts'
 
-/** Member events and queries that wait for one handler at most; one more and the oldest is dropped. */
+/** The most member events and queries queued for one handler. Beyond it the oldest is dropped. */
 export const QUEUE_LIMIT = 256
-/** How long it waits before it reads the events again after that has failed. Milliseconds. */
-const RETRY = 1_000
+/** The delay before reading the event log again after an error. */
+const RETRY_MS = 1_000
 
-/** This node's user events on disk; of `Events` what handlers need. */
+/** The part of the user event log that handlers need. */
 export interface EventLog {
   /**
-   * Those behind `cursor`, in order; `follow`: then waits for more, until the signal is aborted; `news`: without those from before this node was in the fleet. Throws with `oldest` in its detail when
-   * what follows the cursor is kept no more, with `newest` when there is no such cursor yet.
+   * Yields the events after `cursor`, in order. `follow` waits for more until the signal aborts; `news` skips events
+   * from before this node joined. Throws with `oldest` in its detail if the next event was pruned, and with `newest` if
+   * the cursor is past the end of the log.
    */
   since(
     cursor: number | undefined,
@@ -28,113 +29,110 @@ export interface EventLog {
 }
 
 /** What handlers have done since the daemon started. */
-export interface Counts {
+export interface HandlerCounts {
   started: number
   failed: number
   timedOut: number
-  /** Member events and queries that a full queue, or their deadline, took away. */
+  /** Member events and queries dropped because the queue was full or their deadline had passed. */
   dropped: number
 }
 
 export interface HandlerInit {
   readonly spec: HandlerSpec
   readonly cursors: Cursors
-  /** Lets a few scripts run at a time, of all handlers. */
+  /** Limits how many scripts run at once, across all handlers. */
   readonly pool: LimitFunction
-  readonly counts: Counts
+  readonly counts: HandlerCounts
   readonly now: () => Millis
   readonly log: Logger
-  /** Ends a script that runs. */
+  /** Kills the running script. */
   readonly kill: AbortSignal
-  run(spec: HandlerSpec, happening: Happening, signal: AbortSignal): Promise<ScriptResult>
+  run(spec: HandlerSpec, occurrence: Happening, signal: AbortSignal): Promise<ScriptResult>
 }
 
-/** One handler: runs its script for one thing after another, in the order in which they happened. */
-export interface Handler {
+/** Runs one handler's script for one event at a time, in order. */
+export interface EventHandler {
   readonly spec: HandlerSpec
-  /** A member event or query. Takes no time: the script runs when its turn comes. */
-  take(happening: Happening): void
-  /** A user event is there to be read; the first one tells a new handler where to begin. */
-  heard(event: UserEvent): void
-  /** Where user events come from. */
+  /** Queues a member event or query, and returns at once. */
+  enqueue(occurrence: Happening): void
+  /** Signals a new user event in the log. The first one sets a new handler's starting position. */
+  notify(event: UserEvent): void
+  /** Sets the source of user events. */
   follow(events: EventLog): void
   queued(): number
-  /** Starts nothing any more. Resolves when what runs has ended. `forGood`: it was taken out, and begins anew if it comes back. */
-  stop(options: { forGood: boolean }): Promise<void>
+  /**
+   * Starts no more scripts, and waits for the running one. `removed`: the handler was deleted from the configuration.
+   */
+  stop(options: { removed: boolean }): Promise<void>
 }
 
-export function createHandler(init: HandlerInit): Handler {
+export function createHandler(init: HandlerInit): EventHandler {
   const { spec, cursors, pool, counts, log } = init
   const stopping = new AbortController()
-  const lane = createSerialQueue()
+  const scripts = createSerialQueue()
   const waiting: Happening[] = []
   let draining: Promise<void> | undefined
   let cursor = cursors.get(spec)
   let events: EventLog | undefined
   let reading: Promise<void> | undefined
-  let placed: Promise<void> | undefined
+  let initialSave: Promise<void> | undefined
   let full = false
-  /** The newest event that was read, and the newest of those that are for this handler. */
-  let seen = 0
-  let mine = 0
+  /** The cursors of the last event that was read, and of the last one that matched this handler. */
+  let lastRead = 0
+  let lastMatched = 0
 
-  /** Where to go on after a restart, when no script is about to start that writes it down. */
-  const keepPlace = async (place: number): Promise<void> => {
+  /** Saves the cursor when no script is about to start and save it. */
+  const saveCursor = async (place: number): Promise<void> => {
     await cursors
       .set(spec, place)
-      .catch(error =>
-        log.warn({ err: error, handler: spec.text }, 'the place of an event handler was not written down'),
-      )
+      .catch(error => log.warn({ err: error, handler: spec.text }, "failed to save an event handler's cursor"))
   }
 
-  /** In this handler's turn, once one of the few places is free. `first` is done right before; when it throws, nothing is run. */
-  const inTurn = (happening: Happening, first?: () => Promise<void>): Promise<void> =>
-    lane(() =>
+  /** Runs the script after this handler's earlier ones, once the pool has room. If `first` throws, it does not run. */
+  const inTurn = (occurrence: Happening, first?: () => Promise<void>): Promise<void> =>
+    scripts(() =>
       pool(async () => {
         if (stopping.signal.aborted) return
-        if (happening.type === 'query' && init.now() >= happening.query.deadline) {
+        if (occurrence.type === 'query' && init.now() >= occurrence.query.deadline) {
           counts.dropped++
-          log.debug({ handler: spec.text, query: happening.query.name }, 'nobody waits for this query any more')
+          log.debug({ handler: spec.text, query: occurrence.query.name }, 'dropped a query whose deadline has passed')
           return
         }
         await first?.()
         counts.started++
-        await handle(happening)
+        await handle(occurrence)
       }),
     )
 
-  const handle = async (happening: Happening): Promise<void> => {
-    const about = { handler: spec.text, event: kindOf(happening) }
+  const handle = async (occurrence: Happening): Promise<void> => {
+    const about = { handler: spec.text, event: kindOf(occurrence) }
     const startedAt = init.now()
-    const result = await init.run(spec, happening, init.kill)
+    const result = await init.run(spec, occurrence, init.kill)
     const took = init.now() - startedAt
-    if (result.ok) log.debug({ ...about, took }, 'an event handler has run')
+    if (result.ok) log.debug({ ...about, took }, 'event handler finished')
     else {
       counts.failed++
       if (result.ended.end === 'timeout') counts.timedOut++
       log.warn({ ...about, took }, `an event handler failed: ${result.reason}`)
     }
-    if (happening.type !== 'query') return
+    if (occurrence.type !== 'query') return
     if (result.cut > 0)
-      log.warn(
-        { ...about, cut: result.cut },
-        `the response of a query handler was cut at ${result.stdout.length} bytes`,
-      )
-    // No output is no response, as with Serf: a node that has nothing to say stays silent.
+      log.warn({ ...about, cut: result.cut }, `query handler response truncated to ${result.stdout.length} bytes`)
+    // As in Serf, empty output sends no response.
     if (!result.ok || result.stdout.length === 0) return
     try {
-      await happening.query.respond(result.stdout)
+      await occurrence.query.respond(result.stdout)
     } catch (error) {
-      log.warn(about, `the response of a query handler could not be given: ${toFleetError(error).message}`)
+      log.warn(about, `failed to send a query handler's response: ${toFleetError(error).message}`)
     }
   }
 
   const drain = async (): Promise<void> => {
     while (!stopping.signal.aborted) {
-      const happening = waiting.shift()
-      if (happening === undefined) break
+      const occurrence = waiting.shift()
+      if (occurrence === undefined) break
       if (waiting.length === 0) full = false
-      await inTurn(happening).catch(error =>
+      await inTurn(occurrence).catch(error =>
         log.error({ err: error, handler: spec.text }, 'an event handler could not be run'),
       )
     }
@@ -148,7 +146,7 @@ export function createHandler(init: HandlerInit): Handler {
     full = true
     log.warn(
       { handler: spec.text },
-      `an event handler is too slow: ${QUEUE_LIMIT} events wait for it, and the oldest are dropped until it has caught up`,
+      `an event handler is too slow: ${QUEUE_LIMIT} events are queued; dropping the oldest until it catches up`,
     )
   }
 
@@ -156,19 +154,19 @@ export function createHandler(init: HandlerInit): Handler {
     const wanted = only(from.since(cursor, { follow: true, news: true }, signal))
     for await (const event of coalesced(wanted, init.now)) {
       await inTurn({ type: 'event', event }, async () => {
-        // On disk before the script starts: a crash in between loses one start, and never makes two.
+        // Save the cursor before the script starts: a crash in between skips the event, but never runs it twice.
         await cursors.set(spec, event.cursor)
         cursor = event.cursor
       })
       if (signal.aborted) return
     }
-    if (!signal.aborted) throw new FleetError('internal', 'the user events came to an end')
+    if (!signal.aborted) throw new FleetError('internal', 'the user event stream ended unexpectedly')
   }
   async function* only(all: AsyncIterable<UserEvent>): AsyncGenerator<UserEvent> {
     for await (const event of all) {
-      seen = event.cursor
+      lastRead = event.cursor
       if (!matches(spec, { type: 'user', name: event.name })) continue
-      mine = event.cursor
+      lastMatched = event.cursor
       yield event
     }
   }
@@ -176,7 +174,7 @@ export function createHandler(init: HandlerInit): Handler {
   const keepReading = async (): Promise<void> => {
     const { signal } = stopping
     while (!signal.aborted) {
-      // Ends what is still asked of the log when this attempt fails.
+      // Cancels the pending read of the log if this attempt fails.
       const attempt = new AbortController()
       const end = (): void => attempt.abort()
       signal.addEventListener('abort', end, { once: true })
@@ -189,13 +187,13 @@ export function createHandler(init: HandlerInit): Handler {
         if (next !== undefined) {
           log.error(
             { handler: spec.text, from: cursor, to: next },
-            `an event handler missed user events and goes on behind ${next}: ${toFleetError(error).message}`,
+            `an event handler missed user events and resumes after cursor ${next}: ${toFleetError(error).message}`,
           )
           cursor = next
           continue
         }
-        log.error({ err: error, handler: spec.text }, 'user events cannot be handled now; it is tried again')
-        await sleep(RETRY, undefined, { signal }).catch(() => undefined)
+        log.error({ err: error, handler: spec.text }, 'failed to handle user events; retrying')
+        await sleep(RETRY_MS, undefined, { signal }).catch(() => undefined)
       } finally {
         signal.removeEventListener('abort', end)
       }
@@ -207,16 +205,16 @@ export function createHandler(init: HandlerInit): Handler {
 
   return {
     spec,
-    take(happening) {
+    enqueue(occurrence) {
       if (stopping.signal.aborted) return
       if (waiting.length >= QUEUE_LIMIT) dropOldest()
-      waiting.push(happening)
+      waiting.push(occurrence)
       draining ??= drain()
     },
-    heard(event) {
+    notify(event) {
       if (cursor === undefined) {
         cursor = event.cursor - 1
-        placed = keepPlace(cursor)
+        initialSave = saveCursor(cursor)
       }
       readOnceKnown()
     },
@@ -225,16 +223,16 @@ export function createHandler(init: HandlerInit): Handler {
       readOnceKnown()
     },
     queued: () => waiting.length,
-    async stop({ forGood }) {
+    async stop({ removed }) {
       stopping.abort()
-      await Promise.all([placed, reading, draining, lane(async () => undefined)])
-      // All that it has read was for others, or has been handled: they need not be there any more when it goes on.
-      if (!forGood && cursor !== undefined && mine <= cursor && seen > cursor) await keepPlace(seen)
+      await Promise.all([initialSave, reading, draining, scripts(async () => undefined)])
+      // Every event read so far was handled or did not match. Save the cursor, so that pruning them leaves no gap.
+      if (!removed && cursor !== undefined && lastMatched <= cursor && lastRead > cursor) await saveCursor(lastRead)
     },
   }
 }
 
-/** Where to go on when the log cannot give what follows the cursor; undefined when it is something else that failed. */
+/** The cursor to resume from after a gap in the log. Undefined for other errors. */
 function afterGap(error: unknown): number | undefined {
   const { oldest, newest } = toFleetError(error).detail
   if (typeof oldest === 'number') return oldest - 1

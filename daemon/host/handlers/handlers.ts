@@ -3,20 +3,20 @@ import type { Logger } from 'pino'
 import type { Millis, NodeId } from '../../../protocol/index.ts'
 import type { Happening, Happenings } from '../../cluster/event-bus.ts'
 import { type CursorStore, openCursors } from './cursors.ts'
-import { type Counts, createHandler, type EventLog, type Handler } from './handler.ts'
-import { createMemberNews } from './member-events.ts'
+import { createHandler, type EventHandler, type EventLog, type HandlerCounts } from './handler.ts'
+import { createMemberEventBatcher } from './member-events.ts'
 import { runScript } from './script.ts'
-import { type Self, stdinOf, variablesOf } from './script-input.ts'
+import { type HandlerNode, stdinOf, variablesOf } from './script-input.ts'
 import { type HandlerSpec, isInternal, kindOf, matches, readsEvents } from './spec.ts'
 
-/** How long scripts that run have to end when the daemon stops. Milliseconds. */
-const STOP_GRACE = 5_000
+/** How long running scripts get to finish when the daemon stops. */
+const STOP_GRACE_MS = 5_000
 
 export interface HandlersConfig {
   readonly eventHandler: readonly HandlerSpec[]
   /** Milliseconds that a script may run. */
   readonly handlerTimeout: number
-  /** Scripts that run at the same time, of all handlers. */
+  /** How many scripts may run at once, across all handlers. */
   readonly handlerConcurrency: number
 }
 
@@ -24,38 +24,38 @@ export interface HandlersInit {
   readonly config: HandlersConfig
   readonly happenings: Happenings
   readonly store: CursorStore
-  readonly self: () => Self
+  readonly self: () => HandlerNode
   readonly nameOf: (node: NodeId) => string | undefined
   readonly now: () => Millis
   readonly log: Logger
 }
 
 export interface Handlers {
-  /** Where user events come from. Until it is known they wait. */
+  /** Sets the source of user events. None is handled before this is called. */
   follow(events: EventLog): void
-  /** Takes another configuration. A handler whose text stays as it is goes on undisturbed; what waits for one that is gone is dropped. */
+  /** Applies a new configuration. Unchanged handlers keep running; the queues of removed ones are dropped. */
   configure(config: HandlersConfig): void
-  stats(): Counts & { readonly handlers: number; readonly running: number; readonly queued: number }
-  /** Starts nothing any more; resolves when what runs has ended, or was killed after five seconds. */
+  stats(): HandlerCounts & { readonly handlers: number; readonly running: number; readonly queued: number }
+  /** Starts no more scripts. Resolves when the running ones have exited, or were killed after five seconds. */
   stop(): Promise<void>
 }
 
 /**
- * Runs this host's event handlers for what it is told of. Nobody who tells waits for a script. Throws `corrupt` when the file
- * that says how far they have come is damaged.
+ * Runs this host's event handlers for events from the bus. Publishers never wait for a script. Throws `corrupt` if the
+ * cursor file is damaged.
  */
 export async function createHandlers(init: HandlersInit): Promise<Handlers> {
   const { happenings, now, log } = init
   const cursors = await openCursors(init.store)
   const kill = new AbortController()
-  const counts: Counts = { started: 0, failed: 0, timedOut: 0, dropped: 0 }
+  const counts: HandlerCounts = { started: 0, failed: 0, timedOut: 0, dropped: 0 }
   let config = init.config
   const pool = pLimit(config.handlerConcurrency)
-  let handlers = new Map<string, Handler>()
+  let handlers = new Map<string, EventHandler>()
   const ending = new Set<Promise<void>>()
   let events: EventLog | undefined
 
-  const create = (spec: HandlerSpec): Handler =>
+  const create = (spec: HandlerSpec): EventHandler =>
     createHandler({
       spec,
       cursors,
@@ -64,18 +64,18 @@ export async function createHandlers(init: HandlersInit): Promise<Handlers> {
       now,
       log,
       kill: kill.signal,
-      run: ({ script }, happening, signal) =>
+      run: ({ script }, occurrence, signal) =>
         runScript({
           script,
-          variables: variablesOf(happening, init.self(), init.nameOf),
-          stdin: stdinOf(happening),
+          variables: variablesOf(occurrence, init.self(), init.nameOf),
+          stdin: stdinOf(occurrence),
           timeout: config.handlerTimeout,
           signal,
         }),
     })
 
-  const end = (handler: Handler, forGood: boolean): void => {
-    const ended = handler.stop({ forGood }).finally(() => ending.delete(ended))
+  const end = (handler: EventHandler, removed: boolean): void => {
+    const ended = handler.stop({ removed }).finally(() => ending.delete(ended))
     ending.add(ended)
   }
 
@@ -86,7 +86,7 @@ export async function createHandlers(init: HandlersInit): Promise<Handlers> {
     handlers = new Map()
     cursors
       .keep(next.eventHandler)
-      .catch(error => init.log.warn({ err: error }, 'how far the event handlers have come could not be written'))
+      .catch(error => init.log.warn({ err: error }, "failed to save the event handlers' cursors"))
     for (const spec of next.eventHandler) {
       const kept = before.get(spec.text)
       before.delete(spec.text)
@@ -97,25 +97,25 @@ export async function createHandlers(init: HandlersInit): Promise<Handlers> {
     for (const gone of before.values()) end(gone, true)
   }
 
-  const hand = (happening: Happening): void => {
-    const kind = kindOf(happening)
-    for (const handler of handlers.values()) if (matches(handler.spec, kind)) handler.take(happening)
+  const dispatch = (occurrence: Happening): void => {
+    const kind = kindOf(occurrence)
+    for (const handler of handlers.values()) if (matches(handler.spec, kind)) handler.enqueue(occurrence)
   }
-  const news = createMemberNews(now, hand)
-  const deaf = happenings.listen(happening => {
-    if (handlers.size === 0 || isInternal(kindOf(happening))) return
-    switch (happening.type) {
+  const memberEvents = createMemberEventBatcher(now, dispatch)
+  const unsubscribe = happenings.listen(occurrence => {
+    if (handlers.size === 0 || isInternal(kindOf(occurrence))) return
+    switch (occurrence.type) {
       case 'members':
-        news.add(happening)
+        memberEvents.add(occurrence)
         return
       case 'event':
-        for (const handler of handlers.values()) if (readsEvents(handler.spec)) handler.heard(happening.event)
+        for (const handler of handlers.values()) if (readsEvents(handler.spec)) handler.notify(occurrence.event)
         return
       case 'query':
-        hand(happening)
+        dispatch(occurrence)
         return
       default:
-        happening satisfies never
+        occurrence satisfies never
     }
   })
   configure(config)
@@ -133,16 +133,16 @@ export async function createHandlers(init: HandlersInit): Promise<Handlers> {
       queued: [...handlers.values()].reduce((sum, handler) => sum + handler.queued(), 0),
     }),
     async stop() {
-      deaf()
-      news.stop()
+      unsubscribe()
+      memberEvents.stop()
       for (const handler of handlers.values()) end(handler, false)
       handlers = new Map()
-      const patience = setTimeout(() => {
-        log.warn('event handlers that still run are killed: the daemon stops')
+      const killTimer = setTimeout(() => {
+        log.warn('killing event handlers that are still running, because the daemon is stopping')
         kill.abort()
-      }, STOP_GRACE)
+      }, STOP_GRACE_MS)
       await Promise.allSettled(ending)
-      clearTimeout(patience)
+      clearTimeout(killTimer)
     },
   }
 }

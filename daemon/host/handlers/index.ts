@@ -1,6 +1,6 @@
-// Event handlers: the operator's scripts, run for what happens to members, for user events and for queries.
-// A few at a time, each for so long, and nobody who delivers an event waits for one; user events are read from a durable cursor.
-// It knows Happenings and the log of user events, and nothing of how either comes about.
+// Event handlers: the operator's scripts for member events, user events and queries.
+// Scripts have a timeout and a concurrency limit, and never block delivery. User events are read from a durable cursor.
+// This folder depends only on the event bus and the user event log, not on how events arrive.
 export type { EventLog } from './handler.ts'
 export { createHandlers, type Handlers, type HandlersConfig } from './handlers.ts'
-export type { Self } from './script-input.ts'
+export type { HandlerNode } from './script-input.ts'

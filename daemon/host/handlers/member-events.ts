@@ -8,38 +8,38 @@ import {
 import type { Millis } from '../../../protocol/index.ts'
 import type { Happening, MembersEvent } from '../../cluster/event-bus.ts'
 
-type MembersHappening = Extract<Happening, { type: 'members' }>
+type MemberBatch = Extract<Happening, { type: 'members' }>
 
-/** Gathers what happens to members, and tells it for many at once: one run of a script for a rack that went dark, not forty. */
-export interface MemberNews {
-  add(happening: MembersHappening): void
-  /** Forgets what is gathered. */
+/** Batches member events, so that a failed rack runs a script once and not forty times. */
+export interface MemberEventBatcher {
+  add(batch: MemberBatch): void
+  /** Drops the pending events. */
   stop(): void
 }
 
-export function createMemberNews(
+export function createMemberEventBatcher(
   now: () => Millis,
-  tell: (happening: MembersHappening) => void,
+  emit: (batch: MemberBatch) => void,
   periods: CoalescePeriods = COALESCE,
-): MemberNews {
+): MemberEventBatcher {
   const coalescer = createCoalescer<{ event: MembersEvent; member: MemberView }>(({ member }) => member.id, {
     ...periods,
     merge: lastOfMember,
   })
   let timer: NodeJS.Timeout | undefined
 
-  const tellAll = (news: readonly { event: MembersEvent; member: MemberView }[]): void => {
+  const emitAll = (changes: readonly { event: MembersEvent; member: MemberView }[]): void => {
     const byEvent = new Map<MembersEvent, MemberView[]>()
-    for (const { event, member } of news) {
+    for (const { event, member } of changes) {
       const members = byEvent.get(event)
       if (members === undefined) byEvent.set(event, [member])
       else members.push(member)
     }
-    for (const [event, members] of byEvent) tell({ type: 'members', event, members })
+    for (const [event, members] of byEvent) emit({ type: 'members', event, members })
   }
   const wake = (): void => {
     timer = undefined
-    tellAll(coalescer.due(now()))
+    emitAll(coalescer.due(now()))
     arm()
   }
   const arm = (): void => {
@@ -49,7 +49,7 @@ export function createMemberNews(
 
   return {
     add({ event, members }) {
-      for (const member of members) tellAll(coalescer.add(now(), { event, member }))
+      for (const member of members) emitAll(coalescer.add(now(), { event, member }))
       arm()
     },
     stop: () => clearTimeout(timer),

@@ -5,7 +5,7 @@ import { whereabouts } from '../../network/index.ts'
 import { kindOf } from './spec.ts'
 
 /** This node as scripts see it. */
-export interface Self {
+export interface HandlerNode {
   readonly id: NodeId
   readonly name: string
   readonly class: string
@@ -15,16 +15,15 @@ export interface Self {
 }
 
 /**
- * The variables that a script runs with, beside the daemon's own: Serf's under Serf's names, and under FLEET_ what Serf does
- * not know. Documented one by one in docs/handlers.md. Times are milliseconds since 1970. NUL characters, which no variable can
- * hold, are left out.
+ * The environment variables added for a script: Serf's under their own names, and the rest under FLEET_. All are listed
+ * in docs/handlers.md. Times are Unix milliseconds. NUL characters, which no variable can hold, are removed.
  */
 export function variablesOf(
-  happening: Happening,
-  self: Self,
+  occurrence: Happening,
+  self: HandlerNode,
   nameOf: (node: NodeId) => string | undefined,
 ): Record<string, string> {
-  const kind = kindOf(happening).type
+  const kind = kindOf(occurrence).type
   const variables: Record<string, string> = {
     SERF_EVENT: kind,
     SERF_SELF_NAME: self.name,
@@ -35,7 +34,7 @@ export function variablesOf(
     FLEET_CLASS: self.class,
     FLEET_GROUP: self.group,
     FLEET_ZONE: self.zone,
-    ...ofHappening(happening, nameOf),
+    ...eventVariables(occurrence, nameOf),
   }
   for (const [tag, value] of Object.entries(self.tags))
     variables[`SERF_TAG_${tag.toUpperCase().replace(/[^A-Z0-9_]/g, '_')}`] = value
@@ -43,12 +42,12 @@ export function variablesOf(
   return variables
 }
 
-function ofHappening(happening: Happening, nameOf: (node: NodeId) => string | undefined): Record<string, string> {
-  switch (happening.type) {
+function eventVariables(occurrence: Happening, nameOf: (node: NodeId) => string | undefined): Record<string, string> {
+  switch (occurrence.type) {
     case 'members':
-      return { FLEET_MEMBERS: String(happening.members.length) }
+      return { FLEET_MEMBERS: String(occurrence.members.length) }
     case 'event': {
-      const { event } = happening
+      const { event } = occurrence
       return {
         SERF_USER_EVENT: event.name,
         SERF_USER_LTIME: String(event.ltime),
@@ -62,7 +61,7 @@ function ofHappening(happening: Happening, nameOf: (node: NodeId) => string | un
       }
     }
     case 'query': {
-      const { query } = happening
+      const { query } = occurrence
       return {
         SERF_QUERY_NAME: query.name,
         SERF_QUERY_LTIME: String(query.ltime),
@@ -75,21 +74,21 @@ function ofHappening(happening: Happening, nameOf: (node: NodeId) => string | un
       }
     }
     default:
-      return happening satisfies never
+      return occurrence satisfies never
   }
 }
 
-/** What a script reads, as Serf writes it: a line for each member, or the payload, which ends in a newline unless it is empty. */
-export function stdinOf(happening: Happening): Uint8Array {
-  switch (happening.type) {
+/** A script's stdin, as in Serf: one line per member, or the payload, which ends in a newline unless it is empty. */
+export function stdinOf(occurrence: Happening): Uint8Array {
+  switch (occurrence.type) {
     case 'members':
-      return Buffer.from(happening.members.map(memberLine).join(''))
+      return Buffer.from(occurrence.members.map(memberLine).join(''))
     case 'event':
-      return withNewline(happening.event.payload)
+      return withNewline(occurrence.event.payload)
     case 'query':
-      return withNewline(happening.query.payload)
+      return withNewline(occurrence.query.payload)
     default:
-      return happening satisfies never
+      return occurrence satisfies never
   }
 }
 
@@ -106,5 +105,5 @@ function memberLine({ name, addresses, tags }: MemberView): string {
   return `${[name, whereabouts(addresses)?.host ?? '', tags.role ?? '', pairs.join(',')].map(clean).join('\t')}\n`
 }
 
-/** A tab or newline as its two-character escape, so that a line is one member and a tab parts two fields. */
+/** Escapes tabs and newlines, which separate fields and members. */
 const clean = (text: string): string => text.replaceAll('\t', '\\t').replaceAll('\n', '\\n')

@@ -1,16 +1,16 @@
 import { type CommandEnd, runCommand } from '../../base/command.ts'
-import { explain } from '../drivers/index.ts'
+import { describeCommandEnd } from '../drivers/index.ts'
 
-/** Bytes of stdout that are kept, the first ones; the most that a response to a query may have. */
-export const OUTPUT_LIMIT = 64 * 1024
-/** Bytes of stderr that are kept, the last ones: the log says how they end. */
-const KEPT_STDERR = 4 * 1024
+/** How many bytes of stdout are kept, from the start. This is the size limit of a query response. */
+export const MAX_STDOUT_BYTES = 64 * 1024
+/** How much of the end of stderr is kept for the log. */
+const STDERR_TAIL_BYTES = 4 * 1024
 
 export interface ScriptRun {
   readonly script: string
   readonly variables: Readonly<Record<string, string>>
   readonly stdin: Uint8Array
-  /** Milliseconds until it and all that it started is killed. */
+  /** Milliseconds until the script's process group is killed. */
   readonly timeout: number
   readonly signal: AbortSignal
 }
@@ -18,10 +18,10 @@ export interface ScriptRun {
 export interface ScriptResult {
   readonly ended: CommandEnd
   readonly ok: boolean
-  /** How it ended, with the last line of stderr. */
+  /** How the script ended, with the last line of stderr. */
   readonly reason: string
   readonly stdout: Uint8Array
-  /** Bytes of stdout past OUTPUT_LIMIT, which are gone. */
+  /** How many bytes of stdout were discarded beyond MAX_STDOUT_BYTES. */
   readonly cut: number
 }
 
@@ -39,20 +39,20 @@ export async function runScript({ script, variables, stdin, timeout, signal }: S
     stdin,
     onOutput(stream, chunk) {
       if (stream === 'stderr') {
-        stderr = Buffer.concat([stderr, chunk]).subarray(-KEPT_STDERR)
+        stderr = Buffer.concat([stderr, chunk]).subarray(-STDERR_TAIL_BYTES)
         return
       }
-      if (bytes < OUTPUT_LIMIT) kept.push(chunk.subarray(0, OUTPUT_LIMIT - bytes))
+      if (bytes < MAX_STDOUT_BYTES) kept.push(chunk.subarray(0, MAX_STDOUT_BYTES - bytes))
       bytes += chunk.length
     },
   })
   const lastLine = stderr.toString('utf8').trimEnd().split('\n').at(-1) ?? ''
-  const why = explain(ended, run)
+  const why = describeCommandEnd(ended, run)
   return {
     ended,
     ok: ended.end === 'exited' && ended.code === 0,
     reason: lastLine === '' ? why : `${why}: ${lastLine}`,
     stdout: Buffer.concat(kept),
-    cut: Math.max(0, bytes - OUTPUT_LIMIT),
+    cut: Math.max(0, bytes - MAX_STDOUT_BYTES),
   }
 }

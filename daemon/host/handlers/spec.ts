@@ -1,7 +1,7 @@
 import { FleetError } from '../../../protocol/index.ts'
 import type { Happening } from '../../cluster/event-bus.ts'
 
-/** What a handler can be for, in Serf's words. */
+/** The event types that a handler can filter on, with Serf's names. */
 export const EVENT_TYPES = [
   'member-join',
   'member-leave',
@@ -14,32 +14,31 @@ export const EVENT_TYPES = [
 ] as const
 export type EventType = (typeof EVENT_TYPES)[number]
 
-export interface Filter {
+export interface HandlerFilter {
   readonly type: EventType
   /** Only the user event or query of this name. */
   readonly name?: string
 }
 
-/** One event handler: what it is for, and the shell command line that is run. */
+/** An event handler: its filters and its shell command line. */
 export interface HandlerSpec {
-  /** As it was written; a handler's identity across reloads and restarts. */
+  /** The spec as written. It identifies the handler across reloads and restarts. */
   readonly text: string
-  readonly filters: readonly Filter[]
+  readonly filters: readonly HandlerFilter[]
   readonly script: string
 }
 
-/** Bytes of a whole spec. */
-const MAX_SPEC = 16 * 1024
-const MAX_NAME = 128
+const MAX_SPEC_BYTES = 16 * 1024
+const MAX_NAME_BYTES = 128
 
 /**
- * Serf's syntax: `[type[,type][:name]=]script`. What stands before the first `=` says what the script is for; without one it is
- * for everything. Stricter than Serf, which takes a script as `FOO=1 ./x` for a handler of the unheard-of event FOO and
- * never runs it. Throws `bad-input` naming the part that is wrong and what is allowed.
+ * Parses Serf's syntax, `[type[,type][:name]=]script`. Without a filter the script gets every event. This is stricter
+ * than Serf, which reads `FOO=1 ./x` as a handler for an unknown event FOO and never runs it. Throws `bad-input`.
  */
 export function parseHandlerSpec(text: string): HandlerSpec {
-  if (Buffer.byteLength(text) > MAX_SPEC) throw refusal(text, `it is longer than ${MAX_SPEC} bytes; put it in a script`)
-  if (text.includes('\0')) throw refusal(text, 'it has a NUL character in it')
+  if (Buffer.byteLength(text) > MAX_SPEC_BYTES)
+    throw refusal(text, `it is longer than ${MAX_SPEC_BYTES} bytes; put it in a script`)
+  if (text.includes('\0')) throw refusal(text, 'it contains a NUL character')
   const equals = text.indexOf('=')
   const script = (equals < 0 ? text : text.slice(equals + 1)).trim()
   if (script === '') throw refusal(text, 'there is no script; expected [TYPE[,TYPE][:NAME]=]SCRIPT')
@@ -54,27 +53,27 @@ export function parseHandlerSpec(text: string): HandlerSpec {
   }
 }
 
-function parseFilter(spec: string, part: string): Filter {
+function parseFilter(spec: string, part: string): HandlerFilter {
   const colon = part.indexOf(':')
   const type = colon < 0 ? part : part.slice(0, colon)
   if (!isEventType(type))
     throw refusal(
       spec,
-      `${JSON.stringify(type.slice(0, 80))} is no type of event; expected ${EVENT_TYPES.join(', ')} ` +
-        '(a script that has an = itself is written *=SCRIPT)',
+      `${JSON.stringify(type.slice(0, 80))} is not an event type; expected ${EVENT_TYPES.join(', ')} ` +
+        '(write a script that contains = as *=SCRIPT)',
     )
   if (colon < 0) return { type }
   const name = part.slice(colon + 1)
   if (type !== 'user' && type !== 'query')
     throw refusal(spec, `${JSON.stringify(part)}: only user and query can have a :NAME`)
   if (name === '')
-    throw refusal(spec, `${JSON.stringify(part)}: there is no name behind the colon; leave the colon out to mean all`)
-  if (Buffer.byteLength(name) > MAX_NAME)
-    throw refusal(spec, `the name behind ${type}: is longer than ${MAX_NAME} bytes`)
+    throw refusal(spec, `${JSON.stringify(part)}: the name after the colon is empty; omit the colon to match all names`)
+  if (Buffer.byteLength(name) > MAX_NAME_BYTES)
+    throw refusal(spec, `the name after ${type}: is longer than ${MAX_NAME_BYTES} bytes`)
   if (name.startsWith('_'))
     throw refusal(
       spec,
-      `${JSON.stringify(part)}: names that begin with _ are the fleet's own and not given to handlers`,
+      `${JSON.stringify(part)}: names that begin with _ are reserved for fleetd and never reach handlers`,
     )
   return { type, name }
 }
@@ -84,30 +83,30 @@ const isEventType = (text: string): text is EventType => (EVENT_TYPES as readonl
 const refusal = (spec: string, why: string): FleetError =>
   new FleetError('bad-input', `event handler ${JSON.stringify(spec.slice(0, 120))}: ${why}`)
 
-/** What happened, as far as filters look at it. */
-export interface Kind {
+/** The parts of an event that filters match on. */
+export interface EventKind {
   readonly type: Exclude<EventType, '*'>
-  /** Of a user event or query. */
+  /** Only for user events and queries. */
   readonly name?: string
 }
 
-export function kindOf(happening: Happening): Kind {
-  switch (happening.type) {
+export function kindOf(occurrence: Happening): EventKind {
+  switch (occurrence.type) {
     case 'members':
-      return { type: `member-${happening.event}` }
+      return { type: `member-${occurrence.event}` }
     case 'event':
-      return { type: 'user', name: happening.event.name }
+      return { type: 'user', name: occurrence.event.name }
     case 'query':
-      return { type: 'query', name: happening.query.name }
+      return { type: 'query', name: occurrence.query.name }
     default:
-      return happening satisfies never
+      return occurrence satisfies never
   }
 }
 
-/** Names that begin with `_` are the fleet's own, and go to no handler. */
-export const isInternal = (kind: Kind): boolean => kind.name?.startsWith('_') === true
+/** Names that begin with `_` are reserved for fleetd and never reach handlers. */
+export const isInternal = (kind: EventKind): boolean => kind.name?.startsWith('_') === true
 
-export const matches = (spec: HandlerSpec, kind: Kind): boolean =>
+export const matches = (spec: HandlerSpec, kind: EventKind): boolean =>
   !isInternal(kind) &&
   spec.filters.some(
     ({ type, name }) => type === '*' || (type === kind.type && (name === undefined || name === kind.name)),

@@ -1,29 +1,30 @@
 #!/bin/sh
 # fleetd-launcher DIR PROGRAM [FLAGS...]
 #
-# Starts fleetd for a host whose layer with driver `agent` replaces fleetd itself, and takes back a new fleetd that does not
-# prove itself. It is small so that it need never change: nothing replaces it but the package that brought it.
+# Starts fleetd on a host with an `agent` layer, and rolls back a new fleetd that does not become healthy.
+# Only the package updates this script, so it is kept small enough never to need a change.
 #
 #   DIR       the layer's directory, DATA_DIR/layers/NAME
-#   PROGRAM   the fleetd to begin with, from the package; in use until the first image is there, and the last way back
+#   PROGRAM   the packaged fleetd, used until the first image is installed and as the last fallback
 #
-# What it shares with fleetd (daemon/host/drivers/launch.ts) is in DIR/launch:
+# It shares the files in DIR/launch with fleetd's `agent` driver:
 #
-#   current   a link to the fleetd to start; none: PROGRAM
-#   trial     there while `current` has not proved itself. First line: `SECONDS BACK`, how long it has and the link's target
-#             before, `-` for PROGRAM. Then a line for each start. fleetd removes it once it has proved itself
-#   refused   `TARGET REASON`: what was gone back from last
-#   leaving   fleetd leaves the fleet, and ends its programs first: that may take longer than a stop
+#   current   a link to the fleetd to start; if absent, PROGRAM
+#   trial     exists until `current` has become healthy, when fleetd removes it. The first line is `SECONDS BACK`: the
+#             time limit and the link's previous target, `-` for PROGRAM. Each start adds a line
+#   refused   `TARGET REASON`: the last rollback
+#   leaving   fleetd is leaving the fleet and stops its programs first, which may take longer than a normal stop
 #
-# It ends when fleetd ends and nothing else is to be started, with fleetd's own exit code: starting it again is up to the service
-# manager. In a systemd unit: KillMode=process, NotifyAccess=all.
+# When fleetd exits and no other version is to be started, the launcher exits with the same code and leaves the restart
+# to the service manager. In a systemd unit, set KillMode=process and NotifyAccess=all.
 set -u
 
-# Starts of a fleetd that has not proved itself, a reboot in the middle counted.
+# How often a fleetd on trial is started, including starts after a reboot.
 tries=3
-# Seconds that one has to end after SIGTERM; fleetd takes 15 at most.
+# Seconds between SIGTERM and SIGKILL. fleetd needs at most 15.
 grace=20
-# And when the service manager stops the unit, which kills the launcher alone after 20: a fleetd that hangs would live on, with the lock of its directory.
+# The same, when the service manager stops the unit. It kills only the launcher after 20 s, so a hung fleetd must be
+# killed sooner, or it would keep the data directory locked.
 last=18
 
 [ $# -ge 2 ] || { echo 'usage: fleetd-launcher DIR PROGRAM [FLAGS...]' >&2; exit 2; }
@@ -41,12 +42,12 @@ asked=0
 say() { echo "fleetd-launcher: $*" >&2; }
 tell() { [ -z "$child" ] || kill "-$1" "$child" 2>/dev/null; }
 alarm() {
-  # A signal in so many seconds. The sleep ends with the timer.
+  # Sends SIGUSR1 to the launcher after $1 seconds. Killing the timer also kills its sleep.
   ( s=; trap '[ -z "$s" ] || kill "$s" 2>/dev/null; exit' TERM; sleep "$1" & s=$!; wait "$s"; kill -USR1 $$ 2>/dev/null ) &
   timer=$!
 }
 disarm() { [ -z "$timer" ] || kill "$timer" 2>/dev/null; timer=; }
-# What was started has to prove itself, and has not yet.
+# True while the fleetd that was started is still on trial.
 unproved() { [ -n "$back" ] && [ -e "$dir/trial" ] && [ "$(target)" = "$now" ]; }
 target() { readlink "$dir/current" || echo -; }
 
@@ -56,7 +57,7 @@ trap 'tell HUP' HUP
 trap 'expired=$((expired + 1))' USR1
 
 go_back() { # BACK TARGET REASON
-  say "going back from $2: $3"
+  say "rolling back from $2: $3"
   printf '%s %s\n' "$2" "$3" > "$dir/refused.new" && mv -f "$dir/refused.new" "$dir/refused"
   if [ "$1" = - ]; then
     rm -f "$dir/current"
@@ -66,7 +67,7 @@ go_back() { # BACK TARGET REASON
     ln -s "$1" "$dir/current.new" && mv -f "$dir/current.new" "$dir/current"
   fi
   sync
-  # Last: until then a launcher that is killed here does all of this again.
+  # Last, so that a launcher that is killed before this repeats the rollback.
   rm -f "$dir/trial"
 }
 
@@ -78,11 +79,11 @@ while :; do
     read -r seconds back < "$dir/trial"
     case $seconds in '' | *[!0-9]*) back=; esac
     if [ -z "$back" ] || [ "$back" = "$now" ]; then
-      # Damaged, or nothing was switched yet.
+      # The trial file is damaged, or the link was not switched yet.
       rm -f "$dir/trial"
       back=
     elif [ "$(wc -l < "$dir/trial")" -gt "$tries" ]; then
-      go_back "$back" "$now" "it ended $tries times before it had proved itself"
+      go_back "$back" "$now" "it exited $tries times before becoming healthy"
       continue
     else
       echo started >> "$dir/trial"
@@ -96,7 +97,7 @@ while :; do
   FLEET_LAUNCHER=${dir%/launch} FLEET_LAUNCHED=$now "$program" "$@" &
   child=$!
   if [ -n "$stopping" ]; then
-    # It came before there was a child to tell.
+    # The signal arrived before the child existed.
     tell TERM
     disarm
     alarm "$last"
@@ -109,7 +110,8 @@ while :; do
     wait "$child"
     status=$?
     if ! kill -0 "$child" 2>/dev/null; then
-      # A signal ends `wait` early, and then this was not fleetd's own code. Asked again, the shell has that, or 127 when it has told it.
+      # A signal interrupts `wait`, so the status may not be fleetd's. A second `wait` gives the real one, or 127 if
+      # the first already did.
       wait "$child"
       late=$?
       [ "$late" = 127 ] || status=$late
@@ -126,12 +128,12 @@ while :; do
   disarm
 
   [ -z "$stopping" ] || exit "$status"
-  # It pointed to another before it ended.
+  # fleetd switched the link before it exited: start the new target.
   [ "$(target)" = "$now" ] || continue
   unproved || exit "$status"
   if [ "$asked" -gt 0 ]; then
-    go_back "$back" "$now" "it did not prove itself within $seconds s"
+    go_back "$back" "$now" "it did not become healthy within $seconds s"
   else
-    say "$now ended ($status) before it had proved itself"
+    say "$now exited ($status) before becoming healthy"
   fi
 done

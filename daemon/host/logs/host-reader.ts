@@ -1,18 +1,18 @@
 import type { MemberView } from '../../../membership/index.ts'
 import { FleetError, type LogLine, type NodeId, toFleetError } from '../../../protocol/index.ts'
-import type { Page, PageRequest } from './page.ts'
+import type { LogPage, PageRequest } from './page.ts'
 
 const RETRY_MS = 2_000
 
 export type LogHost = Pick<MemberView, 'id' | 'name' | 'status' | 'features' | 'version'>
-export type Selection = Pick<PageRequest, 'layer' | 'since' | 'tail' | 'follow'>
+export type LogSelection = Pick<PageRequest, 'layer' | 'since' | 'tail' | 'follow'>
 
 export interface ReaderInit {
-  fetch(node: NodeId, request: PageRequest): Promise<Page>
+  fetch(node: NodeId, request: PageRequest): Promise<LogPage>
   notice(node: NodeId, message: string): void
 }
 
-/** One host's place in a merged log. It holds at most one page. */
+/** Reads one host's output for a merged log. It buffers at most one page. */
 export class HostReader {
   /** Fetched, and not yet passed on. */
   lines: LogLine[] = []
@@ -27,12 +27,12 @@ export class HostReader {
 
   constructor(
     private host: LogHost,
-    private selection: Selection,
+    private selection: LogSelection,
     private readonly init: ReaderInit,
   ) {}
 
   /** Begins a round, which reads up to where the host's log ends now. */
-  begin(host: LogHost, selection: Selection, maxBytes: number): void {
+  begin(host: LogHost, selection: LogSelection, maxBytes: number): void {
     this.selection = selection
     this.host = host
     this.until = null
@@ -58,11 +58,11 @@ export class HostReader {
     }
   }
 
-  private fetch(maxBytes: number): Promise<Page> {
+  private fetch(maxBytes: number): Promise<LogPage> {
     return this.init.fetch(this.host.id, { ...this.selection, cursor: this.cursor, until: this.until, maxBytes })
   }
 
-  /** Asks a host that has failed in the background, so that it does not hold up the others again. */
+  /** Retries a failed host in the background, so that it does not hold up the others again. */
   private async probe(maxBytes: number): Promise<void> {
     if (this.isProbing || performance.now() < this.retryAt) return
     this.isProbing = true

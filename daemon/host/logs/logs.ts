@@ -18,17 +18,17 @@ import {
 import { withDeadline } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
 import { type Driver, LOG_FILE, unitIn, withLog } from '../drivers/index.ts'
-import type { LogHost, Selection } from './host-reader.ts'
+import type { LogHost, LogSelection } from './host-reader.ts'
 import { mergeLogs } from './merge.ts'
-import { type Page, type PageRequest, pageRequestSchema, pageSchema, readPage } from './page.ts'
+import { type LogPage, type PageRequest, pageRequestSchema, pageSchema, readPage } from './page.ts'
 
 const SERVICE = 'log-page'
 const PAGE_TIMEOUT_MS = 5_000
 /** Each stream buffers a few MiB and polls its hosts. */
 const MAX_STREAMS = 32
 
-export interface LogQuery extends Selection {
-  /** The hosts to read. A follower calls it again and again. */
+export interface LogQuery extends LogSelection {
+  /** The hosts to read. Called repeatedly in follow mode. */
   hosts(): readonly LogHost[]
 }
 
@@ -52,7 +52,7 @@ export interface LogsInit {
 export function createLogs({ network, layer: layerOf, redact, now }: LogsInit): Logs {
   const streams = new Set<AbortController>()
 
-  async function readLocal(request: PageRequest): Promise<Page> {
+  async function readLocal(request: PageRequest): Promise<LogPage> {
     const layer = layerOf(request.layer)
     if (layer === undefined) throw new FleetError('not-found', `it has no layer ${request.layer}`)
     return withLog(join(layer.directory, LOG_FILE), view => {
@@ -61,7 +61,7 @@ export function createLogs({ network, layer: layerOf, redact, now }: LogsInit): 
     })
   }
 
-  async function fetch(node: NodeId, request: PageRequest, outer: AbortSignal): Promise<Page> {
+  async function fetch(node: NodeId, request: PageRequest, outer: AbortSignal): Promise<LogPage> {
     if (node === network.self) return readLocal(request)
     return withDeadline(outer, PAGE_TIMEOUT_MS, async signal => {
       const answer = await network.request(node, SERVICE, encode(request), { signal }).catch(error => {
@@ -79,11 +79,11 @@ export function createLogs({ network, layer: layerOf, redact, now }: LogsInit): 
         throw new FleetError('unavailable', `this daemon already serves ${MAX_STREAMS} log streams; use another member`)
       const stream = new AbortController()
       const signal = AbortSignal.any([caller, stream.signal])
-      // Every request that is under way listens to it.
+      // Every pending request adds a listener to this signal.
       setMaxListeners(0, signal)
       streams.add(stream)
       try {
-        const fetchPage = (node: NodeId, request: PageRequest): Promise<Page> => fetch(node, request, signal)
+        const fetchPage = (node: NodeId, request: PageRequest): Promise<LogPage> => fetch(node, request, signal)
         const totals = await mergeLogs({ selection, hosts, send, signal, now: now(), fetch: fetchPage })
         if (stream.signal.aborted) throw new FleetError('unavailable', 'the daemon is stopping; run the command again')
         if (totals.answered === 0) throw new FleetError('unavailable', `no host sent output of ${selection.layer}`)

@@ -1,12 +1,12 @@
 import pLimit from 'p-limit'
 import type { LogLine, LogTotals, LogUpdate, NodeId } from '../../../protocol/index.ts'
 import { pause } from '../../base/time-limit.ts'
-import { HostReader, type LogHost, type ReaderInit, type Selection } from './host-reader.ts'
+import { HostReader, type LogHost, type LogSelection, type ReaderInit } from './host-reader.ts'
 import { MAX_PAGE_BYTES, MIN_PAGE_BYTES } from './page.ts'
 
 export const MAX_HOSTS = 1024
 const CONCURRENCY = 32
-/** The pages of all hosts together. */
+/** The size limit for the pages of all hosts together. */
 const BUFFER_BYTES = MAX_HOSTS * MIN_PAGE_BYTES
 const UPDATE_CHARACTERS = 64 * 1024
 /** What the other fields of a line take in JSON, roughly. */
@@ -16,7 +16,7 @@ const POLL_MS = 250
 const POLL_MS_PER_HOST = 5
 
 export interface MergeInit extends Pick<ReaderInit, 'fetch'> {
-  readonly selection: Selection
+  readonly selection: LogSelection
   /** The hosts that have the layer now. */
   hosts(): readonly LogHost[]
   /** Resolves when the caller has taken the update. Nothing is fetched meanwhile. */
@@ -40,7 +40,7 @@ export async function mergeLogs(init: MergeInit): Promise<LogTotals> {
       notice(null, `showing ${MAX_HOSTS} of ${all.length} hosts; use --node for one of the others`)
     const hosts = all.slice(0, MAX_HOSTS)
     const pageBytes = Math.min(MAX_PAGE_BYTES, Math.floor(BUFFER_BYTES / hosts.length))
-    // `tail` limits the past. Of a host that answers only later, all is shown that it has written since the start.
+    // `tail` limits only past output. A host that responds late shows everything that it wrote since the stream began.
     const isLate = !isFirst && selection.tail !== null
     const wanted = isLate ? { ...selection, tail: null, since: Math.max(selection.since ?? 0, init.now) } : selection
     const active = hosts.map(host => {

@@ -13,7 +13,7 @@ const NEWLINE = 0x0a
 /** Hosts keep no state for a reader: each request says where to go on. */
 export const pageRequestSchema = z.object({
   layer: fields.label,
-  /** The `next` of the page before. Null for the first page, which `since` and `tail` place. */
+  /** The previous page's `next`. Null for the first page, whose start is set by `since` and `tail`. */
   cursor: fields.counter.nullable(),
   since: fields.counter.nullable(),
   tail: fields.counter.nullable(),
@@ -32,7 +32,7 @@ export const pageSchema = z.object({
   /** Output between the cursor and this page was rotated away or truncated before it was read. */
   skipped: z.boolean(),
 })
-export type Page = z.infer<typeof pageSchema>
+export type LogPage = z.infer<typeof pageSchema>
 
 export interface PageContext {
   readonly redact: Redact
@@ -40,7 +40,7 @@ export interface PageContext {
 }
 
 /** Reads the next lines of a log, with their times and without secrets. */
-export async function readPage(view: LogView, request: PageRequest, { redact, now }: PageContext): Promise<Page> {
+export async function readPage(view: LogView, request: PageRequest, { redact, now }: PageContext): Promise<LogPage> {
   // A cursor beyond the end belongs to a log that was deleted.
   const cursor = request.cursor !== null && request.cursor > view.end ? 0 : request.cursor
   const from = await view.seek(cursor ?? (await firstPosition(view, request)))

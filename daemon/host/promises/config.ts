@@ -4,43 +4,40 @@ import { fields, LIMITS, serviceName, settings } from '../../../protocol/index.t
 const { checkFields, commandLine, duration, longDuration } = settings
 
 const repairSchema = z.strictObject({
-  /** A shell command line. How it ends is written down; whether it helped, the check says. */
+  /** A shell command line. Its result is recorded, but only the check decides whether the repair worked. */
   run: commandLine,
   timeout: duration.default(60_000),
-  /** Of one outage. */
+  /** The most attempts per outage. */
   attempts: z.number().int().min(1).max(100).default(3),
-  /** From the end of the first to the second; doubles each time, up to an hour. Longer than what is repaired takes to be well again. */
+  /** The delay after the first attempt. It doubles each time, up to an hour. It should exceed the time to recover. */
   backoff: duration.default(10_000),
 })
 
-/** One promise of the host. Times are milliseconds after parsing. */
+/** The settings of one host promise. Times are milliseconds after parsing. */
 const oneSchema = z
   .strictObject({
     ...checkFields,
-    /** Somebody has to report in within this time: `fleetctl report`. */
+    /** `fleetctl report` must be called at least this often. */
     ttl: longDuration(1_000).optional(),
-    /** The layer whose program keeps it. */
+    /** The layer whose program is responsible for this host promise. */
     layer: fields.label.optional(),
     /** Tried before anything is replaced. */
     repair: z
       .union([commandLine, repairSchema])
       .transform(given => (typeof given === 'string' ? repairSchema.parse({ run: given }) : given))
       .optional(),
-    /** Where no repair has helped, the layer's slot is put in place afresh. */
+    /** Reinstall the layer's slot if no repair works. */
     replace: z.boolean().default(false),
   })
   .refine(
     ({ http, tcp, exec, ttl }) => [http, tcp, exec, ttl].filter(kind => kind !== undefined).length === 1,
-    'a promise has one of http, tcp, exec and ttl',
+    'a host promise needs exactly one of http, tcp, exec and ttl',
   )
   .refine(({ tls, http }) => tls === undefined || /^https:/i.test(http ?? ''), {
     path: ['tls'],
     message: 'tls applies only to a promise with an https:// URL',
   })
-  .refine(
-    ({ replace, layer }) => !replace || layer !== undefined,
-    'replace needs the layer whose slot is put in place afresh',
-  )
+  .refine(({ replace, layer }) => !replace || layer !== undefined, 'replace needs "layer", the layer to reinstall')
 
 export const promisesSchema = z
   .record(serviceName, oneSchema)

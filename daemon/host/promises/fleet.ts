@@ -1,16 +1,16 @@
 import type { MemberView } from '../../../membership/index.ts'
 import type { KeptPromise } from '../../../protocol/index.ts'
 
-/** Every promise of every member, as each said last; none of members that have left. Of one that is not there nobody knows how it does. */
+/** The host promises of all members that have not left, as last reported. Those of a failed member are `unknown`. */
 export function promisesOf(members: readonly MemberView[]): KeptPromise[] {
   return members
     .filter(({ status }) => status !== 'left')
     .flatMap(({ id, name: nodeName, status, promises }) =>
       promises.map(({ name, state, reason, kept, brokenAt, repairedAt }): KeptPromise => {
-        const there = status === 'alive' || status === 'suspect'
+        const isReachable = status === 'alive' || status === 'suspect'
         return {
           ...{ promise: name, node: id, nodeName, status },
-          ...(there ? { state, reason } : { state: 'unknown', reason: `${nodeName} is ${status}` }),
+          ...(isReachable ? { state, reason } : { state: 'unknown', reason: `${nodeName} is ${status}` }),
           kept: kept === undefined ? null : kept / 1000,
           brokenAt: brokenAt ?? null,
           repairedAt: repairedAt ?? null,

@@ -1,5 +1,6 @@
-// Promises that this host keeps: checks of what it is there for, a repair where one is broken, and how long each was kept (docs/promises.md).
-// What is done when is decided in rollout/host/promises; here it is carried out, with no network. A slot is only marked, never replaced.
+// Host promises: health objectives that this host checks, repairs when they break, and tracks over time. The state
+// machine in rollout/host/promises decides; this folder performs its effects. It may taint a slot, but never replaces
+// one.
 export { type PromisesConfig, promisesSchema } from './config.ts'
 export { promisesOf } from './fleet.ts'
 export { createPromises, type Promises } from './promises.ts'

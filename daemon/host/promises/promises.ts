@@ -19,6 +19,7 @@ import {
   promiseMemorySchema,
 } from '../../../rollout/index.ts'
 import type { DataDir } from '../../base/state/index.ts'
+import { createWakeTimer, type WakeTimer } from '../../base/wake-timer.ts'
 import type { Audit } from '../../cluster/audit/index.ts'
 import { type Checks, createChecks } from '../drivers/checks.ts'
 import { runHook } from '../drivers/hooks.ts'
@@ -28,28 +29,28 @@ const FILE = 'promises'
 const fileSchema = z.record(serviceName, promiseMemorySchema)
 
 export interface Promises {
-  /** As the vitals tell it; undefined where there is none. */
+  /** The states for the health report. Undefined if there are no host promises. */
   states(): readonly PromiseVitals[] | undefined
-  /** Somebody reports in for a promise with a `ttl`; `problem` null: all is well. Throws `not-found`, or `refused` for one that a check looks after. */
+  /** Reports on a host promise with a `ttl`; null means healthy. Throws `not-found`, or `refused` if it has a check. */
   report(name: string, problem: string | null): void
-  /** A layer of this host has changed. */
+  /** Re-evaluates which host promises are suspended. Call it when a layer changes. */
   reconsider(): void
   /** Repairs since this daemon was started. */
   repairs(): number
-  /** Begins to look; `onChange` is not called before. */
+  /** Starts the checks. `onChange` is not called before this. */
   start(): void
-  /** Ends every look and repair, and writes down what was counted. */
+  /** Stops all checks and repairs, and saves the history. */
   stop(): Promise<void>
 }
 
-export interface PromisesInit {
+export interface HostPromisesInit {
   readonly config: PromisesConfig
   readonly store: Pick<DataDir, 'readFile' | 'writeDurably'>
-  /** Why nobody holds the host to a promise of this layer, or of none, at this moment; null: it has to be kept. */
+  /** Why the host promises of this layer (undefined: of no layer) are suspended now. Null if they apply. */
   suspended(layer: string | undefined): string | null
-  /** Marks what the layer runs, so that it is put in place afresh. */
+  /** Taints the layer's slot, so that it is reinstalled. */
   replace(layer: string, reason: string): Promise<void>
-  /** Where and with what commands run. */
+  /** The directory and environment of checks and repairs. */
   readonly setting: { readonly cwd: string; readonly env: Readonly<Record<string, string>> }
   readonly audit: Pick<Audit, 'note' | 'flushed'>
   onChange(): void
@@ -57,37 +58,48 @@ export interface PromisesInit {
   readonly log: Logger
 }
 
-interface Kept {
+interface TrackedPromise {
   readonly name: string
   readonly config: PromisesConfig[string]
   readonly machine: PromiseMachine
   readonly checks: Checks | undefined
   suspended: string | null
-  timer: NodeJS.Timeout | undefined
-  /** Of the repair that runs. */
+  readonly timer: WakeTimer
+  /** Cancels the running repair. */
   repairing: AbortController | undefined
 }
 
-/** Throws `corrupt` where what was counted is damaged on the disk. */
-export async function createPromises(init: PromisesInit): Promise<Promises> {
+/** Throws `corrupt` if the stored history is damaged. */
+export async function createPromises(init: HostPromisesInit): Promise<Promises> {
   const { config, store, audit, setting, now, log } = init
   const running = new Set<Promise<void>>()
   let repairs = 0
   let stopped = true
   const remembered = Object.keys(config).length === 0 ? {} : await load(init)
 
-  const promises = Object.entries(config).map(([name, config]): Kept => {
+  const promises = Object.entries(config).map(([name, config]): TrackedPromise => {
     const { ttl, repair, replace } = config
     const kind = config.http !== undefined ? 'http' : config.tcp !== undefined ? 'tcp' : 'exec'
-    const looks = ttl === undefined ? [{ ...config, name: kind }] : []
+    const checkConfigs = ttl === undefined ? [{ ...config, name: kind }] : []
     const checks =
-      looks.length === 0 ? undefined : createChecks(looks, () => input(promise, { type: 'seen', ...checks!.health() }))
+      checkConfigs.length === 0
+        ? undefined
+        : createChecks(checkConfigs, () => input(promise, { type: 'seen', ...checks!.health() }))
     const machine = createPromise({ ttl, repair, replace }, now(), remembered[name])
-    const promise: Kept = { name, config, machine, checks, suspended: null, timer: undefined, repairing: undefined }
+    const timer = createWakeTimer(now, () => input(promise, { type: 'wake' }), { unref: true })
+    const promise: TrackedPromise = {
+      name,
+      config,
+      machine,
+      checks,
+      suspended: null,
+      timer,
+      repairing: undefined,
+    }
     return promise
   })
 
-  const input = (promise: Kept, next: PromiseInput): void => {
+  const input = (promise: TrackedPromise, next: PromiseInput): void => {
     if (stopped) return
     let saved: Promise<void> = Promise.resolve()
     for (const effect of promise.machine.step(now(), next)) {
@@ -99,10 +111,15 @@ export async function createPromises(init: PromisesInit): Promise<Promises> {
   const save = (): Promise<void> =>
     store
       .writeDurably(FILE, encode(Object.fromEntries(promises.map(({ name, machine }) => [name, machine.memory()]))))
-      // A full disk may be the very thing that is to be repaired.
-      .catch(error => log.warn({ reason: toFleetError(error).message }, 'how promises were kept could not be written'))
+      // Only warn: a full disk may be what the repair is meant to fix.
+      .catch(error => log.warn({ reason: toFleetError(error).message }, 'failed to save the host promise history'))
 
-  const note = ({ name, config }: Kept, kind: 'promise' | 'repair', text: string, detail: object = {}): void =>
+  const note = (
+    { name, config }: TrackedPromise,
+    kind: 'promise' | 'repair',
+    text: string,
+    detail: object = {},
+  ): void =>
     audit.note({
       kind,
       subject: name,
@@ -112,18 +129,20 @@ export async function createPromises(init: PromisesInit): Promise<Promises> {
 
   const own = (work: Promise<void>): void => {
     const owned = work
-      .catch(error => log.error({ err: error }, 'a promise could not be looked after as it should'))
+      .catch(error => log.error({ err: error }, 'unexpected error while repairing a host promise'))
       .finally(() => running.delete(owned))
     running.add(owned)
   }
 
-  const perform = (promise: Kept, effect: Exclude<PromiseEffect, { type: 'save' }>, saved: Promise<void>): void => {
+  const perform = (
+    promise: TrackedPromise,
+    effect: Exclude<PromiseEffect, { type: 'save' }>,
+    saved: Promise<void>,
+  ): void => {
     const { name } = promise
     switch (effect.type) {
       case 'wakeAt':
-        clearTimeout(promise.timer)
-        promise.timer = setTimeout(() => input(promise, { type: 'wake' }), Math.max(0, effect.at - now())).unref()
-        return
+        return promise.timer.set(effect.at)
       case 'changed':
         return init.onChange()
       case 'repair':
@@ -144,7 +163,7 @@ export async function createPromises(init: PromisesInit): Promise<Promises> {
         const tried = effect.attempts === 0 ? '' : `; ${effect.attempts} repairs did not help`
         const reason = `promise ${name} is broken: ${effect.reason}${tried}`
         if (effect.replace) return own(replace(promise, reason.slice(0, 1024)))
-        const text = `${reason}, and nothing more is tried`
+        const text = `${reason}; giving up`
         log.error({ promise: name }, text)
         return note(promise, 'promise', text, { state: 'broken' })
       }
@@ -153,21 +172,18 @@ export async function createPromises(init: PromisesInit): Promise<Promises> {
     }
   }
 
-  const replace = async (promise: Kept, reason: string): Promise<void> => {
+  const replace = async (promise: TrackedPromise, reason: string): Promise<void> => {
     try {
       await init.replace(promise.config.layer!, reason)
     } catch (error) {
       const why = toFleetError(error).message
-      log.error(
-        { promise: promise.name },
-        `${reason}; its slot could not be marked to be replaced, which is tried again: ${why}`,
-      )
+      log.error({ promise: promise.name }, `${reason}; failed to taint its slot for reinstallation, will retry: ${why}`)
       input(promise, { type: 'not-replaced' })
     }
   }
 
   const repair = async (
-    promise: Kept,
+    promise: TrackedPromise,
     { attempt, reason }: { attempt: number; reason: string },
     signal: AbortSignal,
     saved: Promise<void>,
@@ -176,12 +192,12 @@ export async function createPromises(init: PromisesInit): Promise<Promises> {
     const { run: command, timeout, attempts } = config.repair!
     const which = `repair ${attempt} of ${attempts} of promise ${name}`
     repairs += 1
-    note(promise, 'repair', `${which} begins (${reason}): ${command}`, { state: 'begun' })
-    // Both are on the disk before it begins: it may take the host down with it.
+    note(promise, 'repair', `${which} started (${reason}): ${command}`, { state: 'begun' })
+    // Sync the attempt count and the audit entry first: the repair may take the host down.
     await saved
     await audit.flushed().catch(() => undefined)
     const { answer, reason: end, output } = await runHook({ command, ...setting, timeout, signal })
-    const how = signal.aborted ? `is broken off: ${signal.reason}` : `has ended: ${end}`
+    const how = signal.aborted ? `was cancelled: ${signal.reason}` : `finished: ${end}`
     log[answer === 'ok' ? 'info' : 'warn']({ promise: name, attempt, output }, `${which} ${how}`)
     note(promise, 'repair', `${which} ${how}`, { state: answer, output: output.trimEnd().slice(-512) })
     promise.repairing = undefined
@@ -209,7 +225,10 @@ export async function createPromises(init: PromisesInit): Promise<Promises> {
         throw new FleetError('not-found', `this host has no promise ${name}; its promises are: ${others}`)
       }
       if (promise.checks !== undefined)
-        throw new FleetError('refused', `promise ${name} has a check of its own; only one with a ttl is reported on`)
+        throw new FleetError(
+          'refused',
+          `promise ${name} has its own check; only a host promise with a ttl accepts reports`,
+        )
       input(promise, { type: 'reported', problem })
     },
     reconsider,
@@ -227,8 +246,8 @@ export async function createPromises(init: PromisesInit): Promise<Promises> {
       stopped = true
       for (const { checks, repairing, timer } of promises) {
         checks?.stop()
-        repairing?.abort('fleetd stops')
-        clearTimeout(timer)
+        repairing?.abort('fleetd is stopping')
+        timer.cancel()
       }
       await Promise.all(running)
       if (promises.length > 0) await save()
@@ -236,11 +255,11 @@ export async function createPromises(init: PromisesInit): Promise<Promises> {
   }
 }
 
-/** What is remembered of the promises of the last start. What another version wrote and this one cannot read is counted anew. */
-async function load({ store, log }: PromisesInit): Promise<Readonly<Record<string, PromiseMemory>>> {
+/** Loads the history of the host promises. It starts over if another version wrote it in an unknown format. */
+async function load({ store, log }: HostPromisesInit): Promise<Readonly<Record<string, PromiseMemory>>> {
   const bytes = await store.readFile(FILE)
   if (bytes === undefined) return {}
   const found = fileSchema.safeParse(decode(bytes, LIMITS.rpcMessage))
-  if (!found.success) log.warn({}, 'how promises were kept before cannot be read; it is counted anew')
+  if (!found.success) log.warn({}, 'cannot read the host promise history; starting a new one')
   return found.data ?? {}
 }

@@ -8,18 +8,18 @@ import {
 } from '../../../protocol/index.ts'
 
 export interface Applicant {
-  /** As the connection has authenticated it. */
+  /** The node id that the connection authenticated. */
   readonly node: NodeId
   readonly certificate: Uint8Array
-  /** The group that it says it is in. This is necessary, so that every holder is visible in the group, and never enough. */
+  /** The group that the node claims. Required, so that every holder is visible in the group, but never sufficient. */
   readonly claims: string | undefined
 }
 
 export type MayHold = (statement: Statement<Secret>) => boolean
 
 /**
- * Decides which secrets a host may hold. Sender and receiver both ask this before a value moves. Throws for a certificate
- * that is invalid or revoked.
+ * Decides which secrets a host may hold. Sender and receiver both ask this before a value moves. Throws for a
+ * certificate that is invalid or revoked.
  */
 export function admissionOf(authority: Authority, { node, certificate, claims }: Applicant, now: Millis): MayHold {
   const certified = checkCertificate(authority, certificate, now)

@@ -2,12 +2,12 @@ import type { MemberView } from '../../../membership/index.ts'
 import { FleetError, LIMITS, type NodeId, open, SECRET, type Secret, type Statement } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { isAuthorized } from './entry.ts'
-import { isReachable, knowsSecrets, type Peers, type PeersInit } from './peers.ts'
+import { isReachable, knowsSecrets, type PeersInit, type SecretPeers } from './peers.ts'
 import type { SecretStore } from './store.ts'
 import { isNewer, newestOf } from './versions.ts'
 import { PAGE_ITEMS, pageOf, type RequestOf, type ResponseOf } from './wire.ts'
 
-/** Members that are asked at a time. No more are asked once `ENOUGH_HOLDERS` had something to tell. */
+/** How many members are queried at once. Querying stops once `ENOUGH_HOLDERS` have reported secrets. */
 const BATCH = 16
 const ENOUGH_HOLDERS = 5
 const TIMEOUT_MS = 6_000
@@ -24,7 +24,7 @@ export interface Catalog {
 
 export interface CatalogReaderInit extends Pick<PeersInit, 'trust' | 'group'> {
   readonly store: SecretStore
-  readonly peers: Peers
+  readonly peers: SecretPeers
 }
 
 /** Finds out which secrets a group has, from any member of the fleet. Statements are verified; no value moves. */

@@ -1,7 +1,7 @@
 /** A part of a value, or an encoding of it, that is shorter than this would match ordinary text. */
 const MIN_PART_LENGTH = 8
 
-/** The ways in which a program is likely to print a value or a telling part of it, besides the value itself. */
+/** The encodings and recognizable parts of a value that a program is likely to print. */
 export function disguisesOf(value: string): string[] {
   const lines = value.split(/[\r\n]+/).map(line => line.trim())
   const parts = [...lines, ...passwordsIn(value)].filter(part => part.length >= MIN_PART_LENGTH)
@@ -48,7 +48,7 @@ function escapesOf(text: string): string[] {
 const hex = (character: string, digits: number): string => character.charCodeAt(0).toString(16).padStart(digits, '0')
 const unicodeEscape = (character: string): string => `\\u${hex(character, 4)}`
 
-/** By itself, and at each of the three alignments that it can have inside longer data, such as a Basic credential. */
+/** Encodes a value alone, and at each of its three alignments inside longer data such as a Basic credential. */
 function base64Of(bytes: Buffer): string[] {
   const inner = [0, 1, 2].map(skipped => {
     const rest = bytes.subarray(skipped)

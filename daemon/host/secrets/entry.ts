@@ -28,7 +28,9 @@ export const isByOperator = ({ policy }: Authority, statement: Statement<Secret>
 const notByOperator = (): FleetError =>
   new FleetError('unauthorized', 'the secret is not signed by an operator of this fleet; name the right key with --key')
 
-/** Releases still need what a former operator signed, so a statement counts if it is dated before its signer's removal. */
+/**
+ * Releases still need what a former operator signed, so a statement counts if it is dated before its signer's removal.
+ */
 export function isAuthorized({ chain }: Authority, statement: Statement<Secret>): boolean {
   const last = chain.findLastIndex(({ body }) => isSignedUnder(body, statement))
   return last >= 0 && statement.clock <= (chain[last + 1]?.clock ?? Infinity)
@@ -53,7 +55,7 @@ export function entryOf(statement: Statement<Secret>, payload: Uint8Array | null
   return { statement, payload: new Uint8Array(payload) }
 }
 
-/** Opens what is submitted now. Only an operator of the current policy may sign that. */
+/** Verifies a newly submitted entry. Only an operator of the current policy may sign one. */
 export function openNewEntry(authority: Authority, bytes: Uint8Array, payload: Uint8Array | null, now: Millis): Entry {
   const statement = openStatement(authority, bytes)
   if (!isByOperator(authority, statement)) throw notByOperator()

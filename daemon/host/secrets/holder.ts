@@ -9,13 +9,13 @@ import {
 } from '../../../protocol/index.ts'
 import type { Audit, Note } from '../../cluster/audit/index.ts'
 import { type Entry, entryOf, openStatement, sizeOf } from './entry.ts'
-import type { Peers, PeersInit } from './peers.ts'
+import type { PeersInit, SecretPeers } from './peers.ts'
 import type { SecretStore } from './store.ts'
 import { type PackedEntry, pageOf, type RequestOf, type ResponseOf } from './wire.ts'
 
 export interface HolderInit extends Pick<PeersInit, 'trust' | 'group' | 'now'> {
   readonly store: SecretStore
-  readonly peers: Peers
+  readonly peers: SecretPeers
   readonly audit: Pick<Audit, 'note'>
   readonly log: Logger
   readonly onStored: (entry: Entry) => void
@@ -52,8 +52,8 @@ export class Holder {
   }
 
   /**
-   * Asks a peer for these versions and stores what it sends. `isPinned`: a release names them, so this host's clock need not
-   * agree with the signer's.
+   * Asks a peer for these versions and stores what it sends. `isPinned`: a release names them, so this host's clock
+   * need not agree with the signer's.
    */
   async fetch(
     peer: NodeId,

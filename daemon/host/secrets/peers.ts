@@ -6,7 +6,7 @@ import { withDeadline } from '../../base/time-limit.ts'
 import type { Trust } from '../../cluster/trust/index.ts'
 import type { Network } from '../../network/index.ts'
 import { admissionOf, type MayHold } from './admission.ts'
-import { parse, type RequestOf, type ResponseOf, SERVICES, type Service } from './wire.ts'
+import { parse, type RequestOf, type ResponseOf, SERVICES, type SecretRpc } from './wire.ts'
 
 const REQUEST_TIMEOUT_MS = 3_000
 
@@ -23,7 +23,7 @@ export const isReachable = ({ status }: MemberView): boolean => status === 'aliv
 export const knowsSecrets = ({ features }: MemberView): boolean => features.includes('releases')
 
 /** The other hosts: who can be asked about secrets, how, and what each may hold. */
-export class Peers {
+export class SecretPeers {
   private readonly random = seededRandom(randomInt(2 ** 32))
 
   constructor(private readonly init: PeersInit) {}
@@ -60,7 +60,7 @@ export class Peers {
     return this.admission(this.self, this.certificate())
   }
 
-  serve<S extends Service>(
+  serve<S extends SecretRpc>(
     service: S,
     answer: (from: NodeId, request: RequestOf<S>) => ResponseOf<S> | Promise<ResponseOf<S>>,
   ): void {
@@ -68,7 +68,7 @@ export class Peers {
     this.init.network.serve(service, async (from, body) => encode(await answer(from, parse(schema, body))))
   }
 
-  async ask<S extends Service>(
+  async ask<S extends SecretRpc>(
     node: NodeId,
     service: S,
     request: RequestOf<S>,

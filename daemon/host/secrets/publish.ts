@@ -4,17 +4,17 @@ import { FleetError, LIMITS, type SecretDelivery, toFleetError } from '../../../
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Entry } from './entry.ts'
 import { type Holder, pack } from './holder.ts'
-import { isReachable, knowsSecrets, type Peers } from './peers.ts'
+import { isReachable, knowsSecrets, type SecretPeers } from './peers.ts'
 
 const CONCURRENCY = 32
 /** Hosts that were not reached in this time get the entry from the others. */
 const TIMEOUT_MS = 5_000
-/** Hosts that an error names. */
+/** The most hosts that an error message lists. */
 const MAX_NAMED = 5
 
 /** Hands an entry to every member of its group that may hold it. Throws unless at least one has it on disk. */
 export async function publish(
-  { peers, holder }: { readonly peers: Peers; readonly holder: Holder },
+  { peers, holder }: { readonly peers: SecretPeers; readonly holder: Holder },
   entry: Entry,
   outer: AbortSignal,
 ): Promise<SecretDelivery[]> {

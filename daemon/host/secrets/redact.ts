@@ -4,13 +4,15 @@ import { disguisesOf } from './encodings.ts'
 const MARKER = '[redacted]'
 /** A shorter pattern is replaced only where it is not part of a longer word. */
 const MIN_INSIDE_WORD = 8
-/** Text is often the tail of a file or one read of it. This much of a value is recognized where the text cuts it off. */
+/**
+ * Text is often the tail of a file or one read of it. This much of a value is recognized where the text cuts it off.
+ */
 const MIN_CUT_LENGTH = 10
 const HASH_BITS = 16
 
 const isWordCharacter = (character: string | undefined): boolean => /[\p{L}\p{N}]/u.test(character ?? '')
 
-/** Of the `MIN_REDACTED_LENGTH` characters at `at`. */
+/** Hashes the `MIN_REDACTED_LENGTH` characters at `at`. */
 function hashAt(text: string, at: number): number {
   let hash = 0
   for (let offset = 0; offset < MIN_REDACTED_LENGTH; offset++)
@@ -18,11 +20,13 @@ function hashAt(text: string, at: number): number {
   return hash >>> (32 - HASH_BITS)
 }
 
-/** Replaces values in one pass over the text, however many there are: patterns are looked up by their first characters. */
+/**
+ * Replaces values in one pass over the text, however many there are: patterns are looked up by their first characters.
+ */
 export class Redactor {
   private readonly byStart = new Map<number, Set<string>>()
   private readonly byEnd = new Map<number, Set<string>>()
-  /** By hash, whether any pattern starts or ends so. Allocated with the first value. */
+  /** A filter by hash: whether any pattern starts or ends with these characters. Allocated with the first value. */
   private filter: Uint8Array | undefined
 
   /** A value is never forgotten: it may still be in a log when it is no longer stored. */

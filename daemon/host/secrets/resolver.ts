@@ -3,12 +3,12 @@ import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { CatalogReader } from './catalog.ts'
 import { textOf } from './entry.ts'
 import type { Holder } from './holder.ts'
-import type { Peers } from './peers.ts'
+import type { SecretPeers } from './peers.ts'
 import { versionsInSlots } from './slots.ts'
 import type { SecretStore } from './store.ts'
 import { isRemoval } from './versions.ts'
 
-/** Members that are asked at a time. */
+/** How many members are queried at once. */
 const BATCH = 4
 const TIMEOUT_MS = 6_000
 /** A host that has just joined is not known to every holder yet. */
@@ -17,7 +17,7 @@ const RETRY_MS = [250, 750]
 export interface ResolverInit {
   readonly dataDir: string
   readonly store: SecretStore
-  readonly peers: Peers
+  readonly peers: SecretPeers
   readonly holder: Holder
   readonly catalog: CatalogReader
   readonly group: () => string
@@ -25,7 +25,7 @@ export interface ResolverInit {
   readonly isOnline: () => boolean
 }
 
-/** What asking the group for a version has shown. */
+/** The outcome of searching the group for a version. */
 interface Search {
   isWithheld: boolean
   failure: string | undefined
@@ -47,7 +47,7 @@ export class Resolver {
     const entry = store.get(version)
     if (entry?.payload == null) throw this.removed(name, version)
     const { body } = entry.statement
-    // A host that has changed its group keeps running what it ran, and lends the old group's secrets to nothing else.
+    // A host that changed its group keeps running its old release, but gives the old group's secrets to no other.
     const isForUs = !isOnline() || body.group === group() || (await versionsInSlots(dataDir)).has(version)
     if (body.name === name && isForUs) return textOf(entry.payload)
     throw new FleetError(

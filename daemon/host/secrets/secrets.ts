@@ -5,7 +5,7 @@ import type { Audit } from '../../cluster/audit/index.ts'
 import { type Catalog, CatalogReader } from './catalog.ts'
 import { type Entry, textOf } from './entry.ts'
 import { auditNote, Holder } from './holder.ts'
-import { Peers, type PeersInit } from './peers.ts'
+import { type PeersInit, SecretPeers } from './peers.ts'
 import { publish } from './publish.ts'
 import { Redactor } from './redact.ts'
 import { Resolver } from './resolver.ts'
@@ -47,7 +47,7 @@ export async function createSecrets(init: SecretsInit): Promise<Secrets> {
   store.all().forEach(onStored)
 
   let isOnline = false
-  const peers = new Peers(init)
+  const peers = new SecretPeers(init)
   const holder = new Holder({ store, peers, trust, audit, group, now, log, onStored })
   const catalog = new CatalogReader({ store, peers, trust, group })
   const sync = new Sync({ store, peers, holder, group, log })
@@ -59,7 +59,7 @@ export async function createSecrets(init: SecretsInit): Promise<Secrets> {
     catalog: (ofGroup, name, signal) => catalog.read(ofGroup, name, signal),
     async publish(entry, signal) {
       const deliveries = await publish({ peers, holder }, entry, signal)
-      // A holder has noted it when it stored it.
+      // A host that holds the secret already wrote the audit entry when it stored it.
       if (store.get(entry.statement.id) === undefined) audit.note(auditNote(entry))
       return deliveries
     },

@@ -2,22 +2,22 @@ import type { Logger } from 'pino'
 import { type Digest, LIMITS, type NodeId, type Secret, type Statement, sha256 } from '../../../protocol/index.ts'
 import { pause } from '../../base/time-limit.ts'
 import type { Holder } from './holder.ts'
-import type { Peers } from './peers.ts'
+import type { SecretPeers } from './peers.ts'
 import type { SecretStore } from './store.ts'
 import { fatesOf } from './versions.ts'
 import { PAGE_ITEMS, type RequestOf } from './wire.ts'
 
-/** Before a round: events are gathered, and the member record of a new neighbor arrives. */
+/** The delay before a round, so that triggers are batched and a new neighbor's member record can arrive. */
 const GATHER_MS = 500
 const RETRY_MS = [1_000, 4_000, 16_000]
-/** Between rounds that nothing prompted. A host that holds no secret makes none. */
+/** The interval of periodic rounds. A host that holds no secret runs none. */
 const IDLE_MS = 5 * 60_000
-/** Random members that a round asks. */
+/** How many random members a round queries. */
 const FANOUT = 3
 
 export interface SyncInit {
   readonly store: SecretStore
-  readonly peers: Peers
+  readonly peers: SecretPeers
   readonly holder: Holder
   readonly group: () => string
   readonly log: Logger

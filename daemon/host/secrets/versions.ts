@@ -1,6 +1,6 @@
 import { type Digest, LIMITS, type Secret, type Statement } from '../../../protocol/index.ts'
 
-/** Older versions that stay although no release is known to use them. */
+/** How many older versions are kept even though no release is known to use them. */
 const RECENT_VERSIONS = 8
 /** Versions signed this close together may not know of each other, so neither drops the other. */
 const CONCURRENT_MS = LIMITS.clockSkew
@@ -9,13 +9,13 @@ type Signed = Statement<Secret>
 
 export const isRemoval = ({ body }: Signed): boolean => body.payload === null
 
-/** By the signer's clock. The id breaks a tie, so that all hosts agree. */
+/** Orders versions by the signer's clock. The id breaks a tie, so that all hosts agree. */
 export const isNewer = (a: Signed, b: Signed): boolean => (a.clock === b.clock ? a.id > b.id : a.clock > b.clock)
 
 export const newestOf = (statements: readonly Signed[]): Signed | undefined =>
   statements.reduce<Signed | undefined>((best, each) => (best && isNewer(best, each) ? best : each), undefined)
 
-/** What the statements about one secret say of each of them. `dropped`: only a slot may still need it. */
+/** The status of each version, given all statements about its secret. `dropped`: only a slot may still need it. */
 export function fatesOf(history: readonly Signed[]): (statement: Signed) => 'kept' | 'dropped' | 'removed' {
   const removal = newestOf(history.filter(isRemoval))
   const newest = newestOf(history)

@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { check, decode, FleetError, fields, LIMITS, MAX_SECRET_PAYLOAD, secretName } from '../../../protocol/index.ts'
 
-/** Statements or entries in one answer. Their signatures are verified without a pause. */
+/** The most statements or entries in one response. Verifying their signatures blocks the event loop. */
 export const PAGE_ITEMS = 64
 const PAGE_BYTES = LIMITS.rpcMessage / 2
 
@@ -37,9 +37,9 @@ export const SERVICES = {
   'secret-store': { request: packedEntry, response: z.null() },
 } as const
 
-export type Service = keyof typeof SERVICES
-export type RequestOf<S extends Service> = z.infer<(typeof SERVICES)[S]['request']>
-export type ResponseOf<S extends Service> = z.infer<(typeof SERVICES)[S]['response']>
+export type SecretRpc = keyof typeof SERVICES
+export type RequestOf<S extends SecretRpc> = z.infer<(typeof SERVICES)[S]['request']>
+export type ResponseOf<S extends SecretRpc> = z.infer<(typeof SERVICES)[S]['response']>
 
 /** The error quotes nothing of the message, which may hold a value. */
 export function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array): T {

@@ -3,7 +3,7 @@ import type { MemberView } from '../../../membership/index.ts'
 import { type Address, FleetError, type ServiceInstance } from '../../../protocol/index.ts'
 import { endpointOf } from '../../network/index.ts'
 
-/** The first IPv4 and the first IPv6 address of a member, in the order in which it names them. */
+/** The first IPv4 and the first IPv6 address that a member advertises. */
 export function hostsOf(addresses: readonly Address[]): {
   readonly v4: string | undefined
   readonly v6: string | undefined
@@ -12,7 +12,7 @@ export function hostsOf(addresses: readonly Address[]): {
   return { v4: hosts.find(isIPv4), v6: hosts.find(host => host.includes(':')) }
 }
 
-/** Undefined for what is no address of its own: a name, or a way through another member. */
+/** The IP address in a multiaddr. Undefined for DNS names and relayed addresses. */
 function hostOf(address: Address): string | undefined {
   if (!/^\/ip[46]\//.test(address)) return undefined
   try {
@@ -23,7 +23,7 @@ function hostOf(address: Address): string | undefined {
   }
 }
 
-/** Who may be sent somebody: a member that is there, with a service that is well and not about to stop. */
+/** Whether an instance should get traffic: its member is up, and the service is healthy and not about to stop. */
 export const isAvailable = ({
   status,
   health,
@@ -31,7 +31,7 @@ export const isAvailable = ({
 }: Pick<ServiceInstance, 'status' | 'health' | 'weight'>): boolean =>
   (status === 'alive' || status === 'suspect') && health === 'passing' && weight > 0
 
-/** Every instance of every service, those that are not available too; none of members that have left. The same for the same list of members. */
+/** All service instances, available or not, of members that have not left. Cached for each member list. */
 export function instancesOf(members: readonly MemberView[]): readonly ServiceInstance[] {
   const known = found.get(members) ?? findInstances(members)
   found.set(members, known)
@@ -57,7 +57,9 @@ function findInstances(members: readonly MemberView[]): ServiceInstance[] {
 
 const order = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0)
 
-/** Instances as Prometheus's HTTP service discovery wants them: it scrapes the unwell ones too, and forgets those that are not told. */
+/**
+ * Formats instances for Prometheus HTTP service discovery. Unhealthy ones are included, or it would stop scraping them.
+ */
 export function scrapeTargets(
   instances: readonly ServiceInstance[],
 ): { targets: string[]; labels: Record<string, string> }[] {

@@ -5,7 +5,7 @@ import { type Checks, createChecks } from '../drivers/checks.ts'
 import type { ActiveSettings } from '../drivers/index.ts'
 import type { ServicesConfig } from './config.ts'
 
-/** A layer's health, and where it stands in its replacement. */
+/** A layer's health and replacement state. */
 export interface LayerCondition {
   readonly health: Health
   readonly state: LayerStatus['state']
@@ -15,17 +15,17 @@ type ReleasedServices = Pick<ActiveSettings, 'services' | 'shell'>
 
 /** What this host offers to others. */
 export interface Services {
-  /** As its record says it; undefined where there is none. */
+  /** The services for this node's record. Undefined if there are none. */
   offered(): Service[] | undefined
   /** The layer that offers a service; null for a service of no layer, undefined for one that is not offered. */
   layerOf(service: string): string | null | undefined
   /** Sets the services that the release in a layer declares. */
   release(layer: string, services: ReleasedServices): void
-  /** How each does now. */
+  /** The current health and weight of each service. */
   states(): readonly ServiceVitals[] | undefined
-  /** Resolves when those who were sent to the services of this layer, or of the whole host, have had time to notice that they are no more. */
+  /** Waits the longest `drain` time of a layer's services (null: the whole host's), so that clients can move away. */
   quiesce(layer: string | null, signal: AbortSignal): Promise<void>
-  /** Begins to look; `onChange` is not called before. */
+  /** Starts the checks. `onChange` is not called before this. */
   start(): void
   stop(): void
 }
@@ -34,9 +34,9 @@ export interface ServicesInit {
   readonly config: ServicesConfig
   /** Undefined for a layer that this host does not have. */
   readonly layer: (name: string) => LayerCondition | undefined
-  /** All of the host is out of service: an operator wants it so, or another host is taking its place. */
+  /** Whether the whole host is out of service, because an operator drained it or a successor is replacing it. */
   readonly drained: () => boolean
-  /** Where and with what commands of checks run. */
+  /** The directory and environment of `exec` checks. */
   readonly setting: { readonly cwd: string; readonly env: Readonly<Record<string, string>> }
   onChange(): void
 }
@@ -56,7 +56,7 @@ export function createServices({ config, layer, drained, setting, onChange }: Se
   const configured = offersOf(config)
   const released = new Map<string, { readonly source: ReleasedServices; readonly offers: readonly Offer[] }>()
 
-  /** Of two with one name, the one from the host's configuration or from the older layer counts. */
+  /** If two services share a name, the one from the host's configuration or from the older layer wins. */
   const offers = (): Offer[] =>
     [...configured, ...[...released.values()].flatMap(each => each.offers)]
       .filter((offer, at, all) => all.findIndex(({ name }) => name === offer.name) === at)
@@ -105,7 +105,7 @@ export function createServices({ config, layer, drained, setting, onChange }: Se
   }
 }
 
-/** From the permit to the new program: what runs is about to be stopped, or has just been. */
+/** The states between taking the permit and running the new program. Services have weight 0 in them. */
 const GOING_DOWN: readonly LayerStatus['state'][] = ['draining', 'starting', 'reverting']
 const BADNESS: readonly Health[] = ['passing', 'unknown', 'failing']
 const worse = (a: Health, b: Health): Health => (BADNESS.indexOf(a) > BADNESS.indexOf(b) ? a : b)

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { createLog, type LogLine } from '../../../daemon/base/log.ts'
+import { createLog, type DaemonLogLine } from '../../../daemon/base/log.ts'
 
 // The daemon's own level is `error`, so that these lines do not fill the test's stderr.
 const logged = async () => {
   const { log, tap } = await createLog('error', 'json')
-  const lines: LogLine[] = []
-  return { log, tap, lines, listener: (line: LogLine) => void lines.push(line) }
+  const lines: DaemonLogLine[] = []
+  return { log, tap, lines, listener: (line: DaemonLogLine) => void lines.push(line) }
 }
 
 test('who listens gets lines at its own level, of loggers made before and after, until it ends', async () => {
@@ -30,7 +30,7 @@ test('who listens gets lines at its own level, of loggers made before and after,
 
 test('two listeners each get their own level', async () => {
   const { log, tap, lines, listener } = await logged()
-  const other: LogLine[] = []
+  const other: DaemonLogLine[] = []
   tap.listen('trace', listener)
   tap.listen('warn', line => void other.push(line))
   log.trace('t')

@@ -101,7 +101,7 @@ describe('a data directory', () => {
     const before = everyFile()
     await expect(openDataDir(path)).rejects.toMatchObject({
       code: 'refused',
-      message: expect.stringContaining(`user with id ${isRoot ? 1234 : process.getuid!()}`),
+      message: expect.stringContaining(`uid ${isRoot ? 1234 : process.getuid!()}`),
     })
     expect(everyFile()).toEqual(before)
   })
@@ -179,14 +179,14 @@ describe('a data directory', () => {
   it('takes no name that leads elsewhere', async () => {
     const dir = await open()
     for (const name of ['../node.key', '/etc/passwd', 'a/b/c', '.hidden', '', 'a/', 'ledger/..', 'x~new'])
-      expect(() => dir.writeDurably(name, bytes('x'))).toThrow(/not a name/)
+      expect(() => dir.writeDurably(name, bytes('x'))).toThrow(/invalid state file name/)
   })
 })
 
 describe('a second daemon on the same directory', () => {
   it('is refused in the same process and in another, naming the directory and the pid', async () => {
     const dir = await open()
-    const message = `${path} is in use by another fleetd (pid ${process.pid}); stop that one, or use another --data-dir`
+    const message = `${path} is in use by another fleetd (pid ${process.pid}); stop it, or use another --data-dir`
     await expect(openDataDir(path)).rejects.toMatchObject({ code: 'conflict', message })
     expect(await firstLine(run('open-child.ts', path))).toEqual({ error: message })
     symlinkSync(path, join(base, 'link'))
@@ -208,7 +208,7 @@ describe('a second daemon on the same directory', () => {
     const dir = await open()
     writeFileSync(join(path, 'fleetd.pid'), `${process.ppid} 1\n`)
     expect(await firstLine(run('open-child.ts', path))).toEqual({
-      error: `${path} is in use by another fleetd; stop that one, or use another --data-dir`,
+      error: `${path} is in use by another fleetd; stop it, or use another --data-dir`,
     })
     await dir.close()
   })
@@ -270,7 +270,7 @@ describe('a directory of a newer version', () => {
     const before = everyFile()
     await expect(openDataDir(path)).rejects.toMatchObject({
       code: 'refused',
-      message: `${path} was written by a newer fleetd (format 2; this build understands up to 1); start that one, or use another --data-dir`,
+      message: `${path} was written by a newer fleetd (format 2; this build understands up to 1); run the newer fleetd, or use another --data-dir`,
     })
     expect(everyFile()).toEqual(before)
   })
@@ -293,12 +293,12 @@ describe('what is damaged or missing', () => {
       await dir.intent.save('app', bytes('intent'))
     })
   const stores: [string, (dir: DataDir) => Promise<unknown>, RegExp][] = [
-    ['state/fleet', dir => dir.fleet.load(), /empty the whole data directory and let it join anew/],
+    ['state/fleet', dir => dir.fleet.load(), /empty the whole data directory and join it again/],
     ['state/revocations', dir => dir.revocations.load(), /empty the whole data directory/],
-    ['state/peers', dir => dir.peers.load(), /delete it: the node finds the others again/],
+    ['state/peers', dir => dir.peers.load(), /delete it: the node finds its peers again/],
     [`state/documents/${'d'.repeat(64)}`, dir => dir.documents.load(), /delete it: other members/],
     ['state/ledger/web', dir => dir.ledger.load('web'), /empty the whole data directory/],
-    ['state/intent/app', dir => dir.intent.load('app'), /see what layer app runs, then delete it/],
+    ['state/intent/app', dir => dir.intent.load('app'), /check what layer app runs, then delete it/],
   ]
 
   it.each(stores)('%s: one flipped bit or a lost end is named, with what can be done', async (name, load, way) => {
@@ -355,7 +355,7 @@ describe('what is damaged or missing', () => {
   it('is not another node because of one flipped bit in its key', async () => {
     await fill()
     flip('node.key', 5)
-    await expect(openDataDir(path)).rejects.toThrow(/node\.key is not the key that the rest .* belongs to/)
+    await expect(openDataDir(path)).rejects.toThrow(/node\.key does not match the rest of this data directory/)
     truncateSync(join(path, 'node.key'), 31)
     await expect(openDataDir(path)).rejects.toThrow(/node\.key is damaged \(31 bytes instead of 32\)/)
   })
@@ -389,7 +389,7 @@ describe('what is damaged or missing', () => {
     expect(warnings).toEqual([])
     chmodSync(path, 0o755)
     await (await openDataDir(path, log)).close()
-    expect(warnings).toEqual([`other users can look into ${path}; run: chmod 700 ${path}`])
+    expect(warnings).toEqual([`other users have access to ${path}; run: chmod 700 ${path}`])
   })
 })
 
@@ -426,7 +426,7 @@ describe('a full disk', () => {
       await dir.ledger.save('web', contentOf(3))
       expect(await dir.ledger.load('web')).toEqual(Uint8Array.from(contentOf(3)))
       // LevelDB would take writes again, and lose them.
-      await expect(dir.db.put('manifest/new', bytes('x'))).rejects.toThrow(/takes no writes since one failed/)
+      await expect(dir.db.put('manifest/new', bytes('x'))).rejects.toThrow(/is read-only after a failed write/)
       await dir.close()
       const again = await openDataDir(join(small, 'data'))
       expect(await again.db.list('manifest/')).toEqual([['old', Buffer.from('old')]])

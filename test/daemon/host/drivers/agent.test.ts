@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { createDriver, type Driver, flipFailure } from '../../../../daemon/host/drivers/index.ts'
 import { seededRandom } from '../../../../protocol/index.ts'
-import { image, type Lab, lab, never, node, parse, quiet } from './support.ts'
+import { hostIn, image, type Lab, lab, never, node, parse, quiet } from './support.ts'
 
 // What fleetd itself does with the files that it shares with its launcher; test/daemon/host/launcher has the other side, test/process/drivers both.
 
@@ -24,6 +24,7 @@ afterEach(async () => {
 async function started(): Promise<Driver> {
   const driver = createDriver(parse({ driver: 'agent', patience: '5s' }), {
     ...{ layer: 'agent', directory: place.directory, node, random: seededRandom(7), log: quiet },
+    host: hostIn(place.directory),
     restart: () => {
       restarts += 1
     },
@@ -41,7 +42,7 @@ async function replaced(driver: Driver, name: string, within = 10_000): Promise<
   await driver.stage({ digest: image(name) }, unpack, never)
   const before = restarts
   const ending = new AbortController()
-  const flipping = driver.flip(image(name), ending.signal, within).catch(flipFailure)
+  const flipping = driver.flip(image(name), ending.signal, { within }).catch(flipFailure)
   while (restarts === before) await new Promise(resolve => setTimeout(resolve, 1))
   ending.abort()
   await flipping
@@ -97,7 +98,7 @@ test('what the launcher went back from is not tried again under the same permit,
   const again = await started()
   expect(again.current().digest).toBeUndefined()
   const failure = await again.flip(image('v1'), never).catch(flipFailure)
-  expect(failure).toEqual({ why: 'refused', reason: 'the new fleetd was taken back: it ended 3 times' })
+  expect(failure).toEqual({ why: 'refused', reason: 'the launcher rolled back the new fleetd: it ended 3 times' })
   await again.settle()
   expect((await replaced(again, 'v1')).current().digest).toBe(image('v1'))
 })

@@ -10,7 +10,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } 
 import { environmentWith } from '../../../../daemon/base/environment.ts'
 import { createContainerRuntime } from '../../../../daemon/host/drivers/container-runtime.ts'
 import { runHook } from '../../../../daemon/host/drivers/hooks.ts'
-import type { Instance, Runtime } from '../../../../daemon/host/drivers/runtime.ts'
+import type { ProgramInstance, Runtime } from '../../../../daemon/host/drivers/runtime.ts'
 import { type NodeId, settings, sha256 } from '../../../../protocol/index.ts'
 import {
   busyboxImage,
@@ -52,7 +52,7 @@ function runtimeOf({ node = 'n1', releaseUsers = undefined as string[] | undefin
   return createContainerRuntime({ node: node as NodeId, layer: 'shop', directory: dir, host, log })
 }
 
-function instanceOf(written: object, secrets: Record<string, string> = {}): Instance {
+function instanceOf(written: object, secrets: Record<string, string> = {}): ProgramInstance {
   const run = settings.runSchema.parse(written)
   return { image, slot, run, fromRelease: true, env: { FLEET_DATA: data, ...run.env, ...secrets } }
 }
@@ -65,11 +65,11 @@ describe.skipIf(!canRun('containers under podman', PODMAN_NEEDS, { asRoot: true 
   afterAll(() => close())
   beforeEach(async () => writeFiles(slot, await busyboxImage({ 'var/cache/old': '' }, { User: 'app', Cmd: ['id'] })))
 
-  async function start(runtime: Runtime, instance: Instance): Promise<ChildProcess> {
+  async function start(runtime: Runtime, instance: ProgramInstance): Promise<ChildProcess> {
     const { command, env } = await runtime.invocation(instance)
     return spawn(command[0]!, command.slice(1), { env: environmentWith(env), stdio: ['ignore', 'pipe', 'inherit'] })
   }
-  const outputOf = async (runtime: Runtime, instance: Instance): Promise<string> =>
+  const outputOf = async (runtime: Runtime, instance: ProgramInstance): Promise<string> =>
     text((await start(runtime, instance)).stdout!)
   const containers = (): Promise<string> => run('podman', 'ps', '--all', '--quiet')
 
@@ -156,7 +156,8 @@ esac`
 
 describe('under a fake docker', () => {
   const inBin = (name: string): string => join(dir, 'bin', name)
-  const commandOf = async (instance: Instance, runtime = runtimeOf()) => (await runtime.invocation(instance)).command
+  const commandOf = async (instance: ProgramInstance, runtime = runtimeOf()) =>
+    (await runtime.invocation(instance)).command
 
   beforeEach(async () => {
     const layout = new Layout()

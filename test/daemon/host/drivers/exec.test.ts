@@ -104,7 +104,10 @@ test('a switch that was begun is undone when the host stays, whether it failed o
   await stage('v2')
   writeFileSync(at('how'), 'exit 1')
   await expect(driver.flip(image('v2'), never)).rejects.toThrow(/command switch: exit 1/)
-  expect(driver.health()).toMatchObject({ health: 'failing', reason: expect.stringContaining('switch was begun') })
+  expect(driver.health()).toMatchObject({
+    health: 'failing',
+    reason: expect.stringMatching(/switch for image .* has not completed/),
+  })
   await driver.flip(image('v1'), never)
   expect(await said()).toEqual([expect.stringContaining('undo v1 a')])
   expect(driver.health().health).toBe('passing')
@@ -185,5 +188,5 @@ test('a command that cannot be started is a failure and no more', async () => {
   await stage('v1')
   await unseal(at('slots'))
   rmSync(at('slots/a'), { recursive: true })
-  await expect(driver.flip(image('v1'), never)).rejects.toThrow(/could not be run in/)
+  await expect(driver.flip(image('v1'), never)).rejects.toThrow(/failed to start in/)
 })

@@ -1,9 +1,9 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { healthOf, tallied, UNKNOWN } from '../../../../daemon/host/drivers/health.ts'
+import { addResult, healthOf, UNKNOWN } from '../../../../daemon/host/drivers/health.ts'
 
 const looks = (results: readonly boolean[], thresholds = { failures: 3, successes: 1 }) =>
-  results.reduce((tally, ok) => tallied(tally, ok ? undefined : 'answered 500', thresholds), UNKNOWN)
+  results.reduce((tally, ok) => addResult(tally, ok ? undefined : 'answered 500', thresholds), UNKNOWN)
 const one = (tally: ReturnType<typeof looks>) => healthOf([{ name: 'http', tally }])
 
 describe('health', () => {

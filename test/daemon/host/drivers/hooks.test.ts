@@ -38,14 +38,14 @@ describe('a hook', () => {
   it.each([
     ['exits with anything else', 'echo no; exit 1', 'exit 1: no'],
     ['does not exist', './no-such-hook 2>/dev/null', 'exit 127'],
-    ['is killed', 'kill -KILL $$', 'ended by SIGKILL'],
+    ['is killed', 'kill -KILL $$', 'killed by SIGKILL'],
   ])('has failed when it %s', async (_, command, reason) => {
     expect(await run(command)).toMatchObject({ answer: 'failed', reason })
   })
 
   it('is killed with all that it started when its time is over', async () => {
     const answer = await run('echo waiting; sleep 600 & sleep 600', { timeout: 200 })
-    expect(answer).toMatchObject({ answer: 'failed', reason: 'it did not end within 0.2 s: waiting' })
+    expect(answer).toMatchObject({ answer: 'failed', reason: 'timed out after 0.2 s: waiting' })
     await eventually('both to be gone', () => runningIn(place.directory).length === 0)
   })
 
@@ -54,7 +54,7 @@ describe('a hook', () => {
     const answer = run('touch begun; sleep 600', { signal: abort.signal })
     await eventually('the hook to begin', () => existsSync(join(place.directory, 'begun')))
     abort.abort()
-    expect(await answer).toMatchObject({ answer: 'failed', reason: 'it was cancelled' })
+    expect(await answer).toMatchObject({ answer: 'failed', reason: 'cancelled' })
     await eventually('it to be gone', () => runningIn(place.directory).length === 0)
     expect(await run('exit 0', { signal: abort.signal })).toMatchObject({ answer: 'failed' })
   })
@@ -83,7 +83,7 @@ describe('a hook', () => {
   it('has failed where its directory is missing', async () => {
     expect(await run('exit 0', { cwd: join(place.directory, 'nowhere') })).toMatchObject({
       answer: 'failed',
-      reason: expect.stringContaining('it could not be run in'),
+      reason: expect.stringContaining('failed to start in'),
     })
   })
 })

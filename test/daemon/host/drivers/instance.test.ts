@@ -4,7 +4,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import { createDriver, type Driver, type Kin } from '../../../../daemon/host/drivers/index.ts'
 import { type Digest, seededRandom } from '../../../../protocol/index.ts'
 import { eventually } from '../../../support/wait.ts'
-import { image, type Lab, lab, never, node, parse, quiet } from './support.ts'
+import { hostIn, image, type Lab, lab, never, node, parse, quiet } from './support.ts'
 
 let place: Lab
 let driver: Driver
@@ -43,7 +43,7 @@ async function started(config: Record<string, unknown> = {}, launched?: Kin['lau
     ...config,
   }
   const setting = { layer: 'host', directory: place.directory, node, random: seededRandom(7), log: quiet, kin }
-  driver = createDriver(parse(whole), setting)
+  driver = createDriver(parse(whole), { ...setting, host: hostIn(place.directory) })
   await driver.start()
 }
 const stage = (version: string): Promise<void> =>
@@ -94,7 +94,10 @@ test('the new host is well once it is a member, runs its image, and says so', as
   await driver.flip(image('v2'), never)
   expect(driver.surge!.heir()).toMatchObject({ health: 'unknown', reason: expect.stringMatching(/has not joined yet/) })
   joins(image('v1'))
-  expect(driver.surge!.heir()).toMatchObject({ health: 'unknown', reason: expect.stringMatching(/has yet to say/) })
+  expect(driver.surge!.heir()).toMatchObject({
+    health: 'unknown',
+    reason: expect.stringMatching(/has not yet reported/),
+  })
   joins(image('v2'), 'unknown')
   expect(driver.surge!.heir()).toMatchObject({ health: 'unknown' })
   const before = told

@@ -52,7 +52,7 @@ describe('an http check', () => {
 
   it('says that nothing listens', async () => {
     const url = `http://127.0.0.1:${await freePort()}/`
-    expect(await look({ http: url })).toBe(`${url}: nothing listens there (ECONNREFUSED)`)
+    expect(await look({ http: url })).toBe(`${url}: connection refused (ECONNREFUSED)`)
   })
 
   it.each([
@@ -71,7 +71,7 @@ describe('an http check', () => {
         response.write('half', () => response.destroy())
       }),
     )
-    expect(await look({ http: `http://127.0.0.1:${port}/` })).toContain('broke off its answer')
+    expect(await look({ http: `http://127.0.0.1:${port}/` })).toContain('aborted its response')
   })
 
   it('fails on what does not speak HTTP', async () => {
@@ -100,7 +100,7 @@ describe('a tcp check', () => {
 
   it('says that nothing listens', async () => {
     const port = await freePort()
-    expect(await look({ tcp: `127.0.0.1:${port}` })).toBe(`127.0.0.1:${port}: nothing listens there (ECONNREFUSED)`)
+    expect(await look({ tcp: `127.0.0.1:${port}` })).toBe(`127.0.0.1:${port}: connection refused (ECONNREFUSED)`)
   })
 
   it('takes an IPv6 host in brackets', async () => {
@@ -128,6 +128,6 @@ describe('an exec check', () => {
   })
 
   it('says that it took too long', async () => {
-    expect(await look({ exec: 'sleep 600', timeout: '50ms' })).toBe('sleep 600: it did not end within 0.05 s')
+    expect(await look({ exec: 'sleep 600', timeout: '50ms' })).toBe('sleep 600: timed out after 0.05 s')
   })
 })

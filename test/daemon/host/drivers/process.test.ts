@@ -196,7 +196,7 @@ describe('the process driver', () => {
     await install(driver, 'v1')
     await eventually('two crashes', () => reasons.filter(reason => reason.includes('(exit 9)')).length >= 2)
     expect(reasons.find(reason => reason.includes('exit 9'))).toMatch(
-      /^the program ended \(exit 9\); it is started again in \d+\.\d s$/,
+      /^the program ended \(exit 9\); restarting in \d+\.\d s$/,
     )
   })
 

@@ -1,7 +1,7 @@
 import { appendFileSync, closeSync, mkdirSync, statSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { createProgramLog, LOG_LIMIT } from '../../../../daemon/host/drivers/program-log.ts'
+import { createProgramLog, MAX_LOG_BYTES } from '../../../../daemon/host/drivers/program-log.ts'
 import { eventually } from '../../../support/wait.ts'
 import { type Lab, lab, quiet, textOf } from './support.ts'
 
@@ -29,7 +29,7 @@ describe("a program's log", () => {
   it('is cut too where there is no room for what it held', async () => {
     const log = createProgramLog(path, quiet)
     closeSync(await log.open())
-    appendFileSync(path, Buffer.alloc(LOG_LIMIT + 1, 'x'))
+    appendFileSync(path, Buffer.alloc(MAX_LOG_BYTES + 1, 'x'))
     mkdirSync(`${path}.1`)
     await log.cut()
     expect(statSync(path).size).toBe(0)
@@ -38,11 +38,11 @@ describe("a program's log", () => {
   it('is cut at its limit while the program writes on to the same file', async () => {
     const log = createProgramLog(path, quiet)
     const descriptor = await log.open()
-    appendFileSync(path, Buffer.alloc(LOG_LIMIT, 'x'))
+    appendFileSync(path, Buffer.alloc(MAX_LOG_BYTES, 'x'))
     writeSync(descriptor, 'the last line before\n')
     await log.cut()
     expect(statSync(path).size).toBe(0)
-    expect(statSync(`${path}.1`).size).toBe(LOG_LIMIT + 21)
+    expect(statSync(`${path}.1`).size).toBe(MAX_LOG_BYTES + 21)
     writeSync(descriptor, 'the first line after\n')
     closeSync(descriptor)
     expect(textOf(path)).toBe('the first line after\n')
@@ -51,10 +51,10 @@ describe("a program's log", () => {
   it('moves aside at a start when it is over its limit', async () => {
     const log = createProgramLog(path, quiet)
     closeSync(await log.open())
-    appendFileSync(path, Buffer.alloc(LOG_LIMIT + 1, 'x'))
+    appendFileSync(path, Buffer.alloc(MAX_LOG_BYTES + 1, 'x'))
     closeSync(await log.open())
     expect(textOf(path)).toBe('\n')
-    expect(statSync(`${path}.1`).size).toBe(LOG_LIMIT + 1)
+    expect(statSync(`${path}.1`).size).toBe(MAX_LOG_BYTES + 1)
   })
 
   it('starts each run on a line of its own', async () => {

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { RESTART, restartDelay } from '../../../../daemon/host/drivers/backoff.ts'
+import { RESTART_MS, restartDelay } from '../../../../daemon/host/drivers/backoff.ts'
 import {
   createSupervisor,
   type Supervisor,
@@ -162,7 +162,7 @@ describe('the supervisor machine', () => {
   it('doubles the wait from 200 ms to 30 s with jitter down to its half', () => {
     fc.assert(
       fc.property(fc.integer(), fc.integer({ min: 1, max: 1_000 }), (seed, failures) => {
-        const full = Math.min(RESTART.last, RESTART.first * 2 ** Math.min(failures - 1, 30))
+        const full = Math.min(RESTART_MS.last, RESTART_MS.first * 2 ** Math.min(failures - 1, 30))
         const delay = restartDelay(failures, seededRandom(seed))
         expect(delay).toBeGreaterThanOrEqual(full / 2)
         expect(delay).toBeLessThanOrEqual(full)

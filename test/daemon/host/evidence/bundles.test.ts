@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import pino from 'pino'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { openBundles } from '../../../../daemon/host/evidence/bundles.ts'
-import { fitted, withContent } from '../../../../daemon/host/evidence/collect.ts'
+import { shrinkToLimit, withContent } from '../../../../daemon/host/evidence/collect.ts'
 import {
   type Digest,
   type Evidence,
@@ -61,11 +61,11 @@ test('what is too large for a bundle gives way, and the rest of it is kept', () 
   const differences = Array.from({ length: 64 }, (_, index) => ({
     ...{ path: `${index}`.repeat(1_000), what: 'content', content: 'x'.repeat(20_000) },
   }))
-  const small = fitted(evidence(one, 1, { log: '\u0001'.repeat(60_000), drift: { total: 99, differences } }))
+  const small = shrinkToLimit(evidence(one, 1, { log: '\u0001'.repeat(60_000), drift: { total: 99, differences } }))
   expect(encodeEvidence(small).bytes.byteLength).toBeLessThanOrEqual(LIMITS.evidence)
   expect(openEvidence(encodeEvidence(small).bytes)).toMatchObject({ reason: 'http 500', drift: { total: 99 } })
   const fine = evidence(one, 1, { log: 'short' })
-  expect(fitted(fine)).toBe(fine)
+  expect(shrinkToLimit(fine)).toBe(fine)
 })
 
 test('small files that were changed or added are kept whole, others are named', async () => {

@@ -128,7 +128,7 @@ describe('a slow script', () => {
     await eventually('the first to run', () => handlers.stats().running === 1)
     for (let i = 0; i < QUEUE_LIMIT + 3; i++) happenings.tell({ type: 'query', query: query('q', `${i}`) })
     expect(handlers.stats()).toMatchObject({ queued: QUEUE_LIMIT, dropped: 3 })
-    expect(warnings).toEqual([expect.stringMatching(/too slow: 256 events wait for it/)])
+    expect(warnings).toEqual([expect.stringMatching(/too slow: 256 events are queued/)])
     writeFileSync(join(dir, 'go'), '')
     await eventually('two runs', () => linesOf('out').length >= 2)
     expect(linesOf('out').slice(0, 2)).toEqual(['first', '3'])
@@ -198,7 +198,9 @@ describe('user events', () => {
     const second = await start([spec])
     second.follow(events)
     await until('out', ['1', '4'])
-    expect(warnings).toEqual([expect.stringMatching(/missed user events and goes on behind 3: they are kept no more/)])
+    expect(warnings).toEqual([
+      expect.stringMatching(/missed user events and resumes after cursor 3: they are kept no more/),
+    ])
   })
 
   it('that are from before this node was in the fleet are not run', async () => {
@@ -265,7 +267,7 @@ describe('user events', () => {
     const handlers = await start([`user=cat >> ${dir}/out`], {}, () => broken)
     handlers.follow(events)
     events.fire(userEvent(1, 'a', '1'))
-    await eventually('the failure to be logged', () => warnings.some(text => /cannot be handled now/.test(text)))
+    await eventually('the failure to be logged', () => warnings.some(text => /failed to handle user events/.test(text)))
     expect(linesOf('out')).toEqual([])
     broken = false
     await until('out', ['1'])

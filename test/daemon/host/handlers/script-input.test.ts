@@ -3,13 +3,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import type { Happening } from '../../../../daemon/cluster/event-bus.ts'
-import { OUTPUT_LIMIT, runScript } from '../../../../daemon/host/handlers/script.ts'
-import { type Self, stdinOf, variablesOf } from '../../../../daemon/host/handlers/script-input.ts'
+import { MAX_STDOUT_BYTES, runScript } from '../../../../daemon/host/handlers/script.ts'
+import { type HandlerNode, stdinOf, variablesOf } from '../../../../daemon/host/handlers/script-input.ts'
 import type { Address, NodeId } from '../../../../protocol/index.ts'
 import { eventually } from '../../../support/wait.ts'
 import { member, query, userEvent } from './support.ts'
 
-const self: Self = {
+const self: HandlerNode = {
   id: 'id-of-me' as NodeId,
   name: 'me',
   class: 'cloud',
@@ -101,8 +101,8 @@ it('is no trouble when a script does not read what it is given', async () => {
 })
 
 it('keeps the first 64 KiB of output and counts the rest; stderr only explains', async () => {
-  const { stdout, cut, ok } = await run(`head -c ${OUTPUT_LIMIT + 1000} /dev/zero; echo noise >&2`, event)
-  expect([stdout.length, cut, ok]).toEqual([OUTPUT_LIMIT, 1000, true])
+  const { stdout, cut, ok } = await run(`head -c ${MAX_STDOUT_BYTES + 1000} /dev/zero; echo noise >&2`, event)
+  expect([stdout.length, cut, ok]).toEqual([MAX_STDOUT_BYTES, 1000, true])
   expect(await run('echo out; echo first >&2; echo no disk >&2; exit 3', event)).toMatchObject({
     ok: false,
     reason: 'exit 3: no disk',
@@ -111,7 +111,7 @@ it('keeps the first 64 KiB of output and counts the rest; stderr only explains',
 
 it('kills a script that takes too long, with what it has started', async () => {
   const result = await run('sh -c \'echo $$ > "$DIR/grandchild"; exec sleep 600\' & sleep 600', event, 1_000)
-  expect(result).toMatchObject({ ok: false, ended: { end: 'timeout' }, reason: 'it did not end within 1 s' })
+  expect(result).toMatchObject({ ok: false, ended: { end: 'timeout' }, reason: 'timed out after 1 s' })
   const pid = readFileSync(join(dir, 'grandchild'), 'utf8').trim()
   await eventually('the grandchild to be gone', () => {
     try {

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { EVENT_TYPES, type Filter, matches, parseHandlerSpec } from '../../../../daemon/host/handlers/spec.ts'
+import { EVENT_TYPES, type HandlerFilter, matches, parseHandlerSpec } from '../../../../daemon/host/handlers/spec.ts'
 
 describe('the text of an event handler', () => {
   it.each([
@@ -22,14 +22,14 @@ describe('the text of an event handler', () => {
   it.each([
     ['', /there is no script/],
     ['user=', /there is no script; expected \[TYPE\[,TYPE\]\[:NAME\]=\]SCRIPT/],
-    ['member-joined=./x', /"member-joined" is no type of event; expected member-join, .*query, \*/],
-    ['FOO=1 ./x', /"FOO" is no type of event.*written \*=SCRIPT/],
-    ['=./x', /"" is no type of event/],
-    ['user,,query=./x', /"" is no type of event/],
+    ['member-joined=./x', /"member-joined" is not an event type; expected member-join, .*query, \*/],
+    ['FOO=1 ./x', /"FOO" is not an event type.*contains = as \*=SCRIPT/],
+    ['=./x', /"" is not an event type/],
+    ['user,,query=./x', /"" is not an event type/],
     ['member-join:web=./x', /"member-join:web": only user and query can have a :NAME/],
     ['*:a=./x', /"\*:a": only user and query/],
-    ['query:=./x', /there is no name behind the colon/],
-    ['query:_serf_ping=./x', /begin with _ are the fleet's own/],
+    ['query:=./x', /the name after the colon is empty/],
+    ['query:_serf_ping=./x', /begin with _ are reserved for fleetd/],
     [`user:${'n'.repeat(129)}=./x`, /longer than 128 bytes/],
     ['user=./x\0', /NUL/],
     [`./${'x'.repeat(16_384)}`, /longer than 16384 bytes/],
@@ -37,7 +37,7 @@ describe('the text of an event handler', () => {
     expect(() => parseHandlerSpec(text)).toThrow(message)
   })
 
-  const filter: fc.Arbitrary<Filter> = fc.oneof(
+  const filter: fc.Arbitrary<HandlerFilter> = fc.oneof(
     fc.record({ type: fc.constantFrom(...EVENT_TYPES) }),
     fc.record({
       type: fc.constantFrom('user' as const, 'query' as const),

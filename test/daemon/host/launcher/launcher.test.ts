@@ -99,7 +99,7 @@ test('one that ends three times before it has proved itself is taken back', asyn
   expect(await launch(program('first', `[ -e launch/refused ] && exit 5; ${SWITCH}`))).toBe(5)
   const tried = 'current --name n0 ../slots/a/fleetd'
   expect(ran()).toEqual(['first --name n0 -', tried, tried, tried, 'first --name n0 -'])
-  expect(read('launch/refused')).toMatch(/^\.\.\/slots\/a\/fleetd it ended 3 times/)
+  expect(read('launch/refused')).toMatch(/^\.\.\/slots\/a\/fleetd it exited 3 times/)
   expect([read('launch/trial'), read('launch/current')]).toEqual(['', ''])
 })
 
@@ -110,7 +110,7 @@ test('one that hangs is ended when its time is over, and the slot before is star
   writeFileSync(at('launch/trial'), '1 ../slots/a/fleetd\n')
   expect(await launch('/bin/false')).toBe(6)
   expect(ran()).toEqual(['current --name n0 ../slots/b/fleetd', 'current --name n0 ../slots/a/fleetd'])
-  expect(read('launch/refused')).toMatch(/did not prove itself within 1 s/)
+  expect(read('launch/refused')).toMatch(/did not become healthy within 1 s/)
 })
 
 test('a trial that was begun and came to nothing ends with the next start', async () => {

@@ -2,11 +2,11 @@ import { appendFileSync, closeSync, openSync, statSync, utimesSync, writeFileSyn
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { withLog } from '../../../../daemon/host/drivers/index.ts'
-import { createProgramLog, LOG_LIMIT } from '../../../../daemon/host/drivers/program-log.ts'
+import { createProgramLog, MAX_LOG_BYTES } from '../../../../daemon/host/drivers/program-log.ts'
 import {
+  type LogPage,
   MAX_PAGE_BYTES,
   MIN_PAGE_BYTES,
-  type Page,
   type PageRequest,
   pageSchema,
   readPage,
@@ -15,7 +15,7 @@ import { MAX_LOG_LINE } from '../../../../protocol/index.ts'
 import { type Lab, lab, quiet } from '../drivers/support.ts'
 
 const SECRET = 'QWERTY\nZXCVB'
-const FILLER = `${'x'.repeat(1023)}\n`.repeat(LOG_LIMIT / 1024)
+const FILLER = `${'x'.repeat(1023)}\n`.repeat(MAX_LOG_BYTES / 1024)
 
 describe('a page of a log', () => {
   let place: Lab
@@ -33,13 +33,13 @@ describe('a page of a log', () => {
     utimesSync(path, second, second)
     await look()
   }
-  const page = async (request: Partial<PageRequest> = {}, now = 0): Promise<Page> => {
+  const page = async (request: Partial<PageRequest> = {}, now = 0): Promise<LogPage> => {
     const defaults = { layer: 'app', cursor: null, since: null, tail: null, until: null, follow: false }
     const context = { redact: (text: string) => text.replaceAll(SECRET, '***'), now }
     const full = { ...defaults, maxBytes: MAX_PAGE_BYTES, ...request }
     return pageSchema.parse(await withLog(path, view => readPage(view!, full, context)))
   }
-  const all = async (request: Partial<PageRequest> = {}): Promise<Page['lines']> => {
+  const all = async (request: Partial<PageRequest> = {}): Promise<LogPage['lines']> => {
     const { lines, next, end } = await page(request)
     return next < end ? [...lines, ...(await all({ ...request, cursor: next }))] : lines
   }

@@ -77,10 +77,10 @@ test('a repair runs once its entry is written, and what came of it is written wi
   await eventually('the repair to have ended', () => told('repair').length === 2)
   await reaches('kept')
   expect(readFileSync(join(dir, 'seen'), 'utf8')).toMatch(
-    /repair 1 of 3 of promise it begins \(check exec: .*\): cp audit seen/,
+    /repair 1 of 3 of promise it started \(check exec: .*\): cp audit seen/,
   )
   expect(notes.at(-1)).toMatchObject({
-    text: 'repair 1 of 3 of promise it has ended: exit 0: mended it',
+    text: 'repair 1 of 3 of promise it finished: exit 0: mended it',
     detail: { promise: 'it', state: 'ok', output: 'mended it' },
   })
   expect([promises.repairs(), state.written > 0]).toEqual([1, true])
@@ -100,7 +100,7 @@ test('a promise whose layer is empty when the daemon starts is not held against 
   expect(notes[0]!.text).toMatch(/^promise it is broken/)
 })
 
-test('a repair is broken off, with all that it started, when the host is taken out of service, and when fleetd stops', async () => {
+test('a repair is cancelled, with all that it started, when the host is taken out of service, and when fleetd stops', async () => {
   const lasting = 'echo $$ > pid; sleep 600 & sleep 600'
   const { promises, state, told } = await host(lasting)
   const begun = (): Promise<unknown> => eventually('the repair to run', () => existsSync(join(dir, 'pid')))
@@ -108,7 +108,7 @@ test('a repair is broken off, with all that it started, when the host is taken o
   state.suspended = 'layer app is being replaced'
   promises.reconsider()
   await eventually('it to be broken off', () => told('repair').length === 2)
-  expect(told('repair')[1]).toBe('repair 1 of 3 of promise it is broken off: layer app is being replaced')
+  expect(told('repair')[1]).toBe('repair 1 of 3 of promise it was cancelled: layer app is being replaced')
   expect(promises.states()).toMatchObject([{ state: 'suspended', reason: 'layer app is being replaced' }])
   const group = Number(readFileSync(join(dir, 'pid'), 'utf8'))
   await eventually('nothing of it to run', () => {
@@ -124,7 +124,7 @@ test('a repair is broken off, with all that it started, when the host is taken o
   const other = await host(lasting)
   await begun()
   await other.promises.stop()
-  expect(other.told('repair').at(-1)).toBe('repair 1 of 3 of promise it is broken off: fleetd stops')
+  expect(other.told('repair').at(-1)).toBe('repair 1 of 3 of promise it was cancelled: fleetd is stopping')
 })
 
 test('when no repair has helped the slot is marked, with the reason; a later start does not begin again', async () => {
@@ -133,7 +133,7 @@ test('when no repair has helped the slot is marked, with the reason; a later sta
   const { promises, state, marks, told } = await host(repair, { config })
   await eventually('the slot to be marked', () => marks.length > 0)
   expect(marks).toEqual([expect.stringMatching(/^app: promise it is broken: check exec: .*; 2 repairs did not help$/)])
-  expect(told('repair').at(-1)).toBe('repair 2 of 2 of promise it has ended: exit 3')
+  expect(told('repair').at(-1)).toBe('repair 2 of 2 of promise it finished: exit 3')
   await promises.stop()
   const next = await host(repair, { config, kept: state.file! })
   await next.reaches('broken')
@@ -148,7 +148,7 @@ test('what another version has written of promises is counted anew', async () =>
 
 test('only a promise with a ttl is reported on', async () => {
   const { promises } = await host('true')
-  expect(() => promises.report('it', null)).toThrow(/has a check of its own/)
+  expect(() => promises.report('it', null)).toThrow(/has its own check/)
   expect(() => promises.report('other', null)).toThrow(/no promise other; its promises are: it/)
 })
 
