@@ -8,15 +8,15 @@ import { plainFingerprint } from './fingerprint.ts'
 import type { TlsTarget } from './tls.ts'
 import { readToken } from './token-file.ts'
 
-/** Asks the daemon. Every failure is a `FleetError`: the daemon's own, `unavailable` when none answers, or `timeout`. */
+/** The daemon's API. Every failure is a `FleetError`: the daemon's own, `unavailable` or `timeout`. */
 export interface Client {
   readonly address: string
-  call<N extends PlainName>(name: N, ...input: Input<N>): Promise<Result<N>>
-  /** Runs until the stream's result is there. Throws `unavailable` when the daemon stopped before. */
+  call<N extends PlainName>(name: N, ...input: CallArgs<N>): Promise<Result<N>>
+  /** Resolves with the stream's result. Throws `unavailable` if the daemon stops first. */
   stream<N extends FiniteName>(name: N, input: Call<N>, onUpdate: (update: Update<N>) => void): Promise<Result<N>>
-  /** What a stream tells, for as long as the caller reads on and the daemon is there. */
+  /** Yields a stream's updates until the caller stops reading or the daemon ends it. */
   updates<N extends StreamName>(name: N, input: Call<N>): AsyncGenerator<Update<N>>
-  /** Bytes, `size` of them. Reading throws `unavailable` when the daemon does not send them all. */
+  /** Downloads `size` bytes. Reading throws `unavailable` if the daemon sends fewer. */
   download<N extends DownloadName>(
     name: N,
     input: Call<N>,
@@ -25,18 +25,18 @@ export interface Client {
 
 /** Streams that end by themselves, with a result. */
 type FiniteName = { [N in StreamName]: undefined extends Result<N> ? never : N }[StreamName]
-type Input<N extends PlainName> = keyof Call<N> extends never ? [] : [input: Call<N>]
+type CallArgs<N extends PlainName> = keyof Call<N> extends never ? [] : [input: Call<N>]
 interface Parts {
   readonly params?: Readonly<Record<string, string>>
   readonly query?: Readonly<Record<string, string | readonly string[] | undefined>>
   readonly body?: unknown
 }
 
-/** Where a daemon is asked, and how it knows us and we know it. */
-export interface Door {
+/** A daemon's address, with what client and daemon need to authenticate each other. */
+export interface ApiEndpoint {
   /** `unix:PATH`, `HOST:PORT` or `https://HOST:PORT`. */
   readonly address: string
-  /** For `https` alone: a token is never sent where others can read it. */
+  /** Used only with `https`, so that the token is never sent in the clear. */
   readonly tokenFile?: string | undefined
   readonly fingerprint?: string | undefined
 }
@@ -45,55 +45,55 @@ export interface Door {
 export type Prover = (socket: TLSSocket) => string
 
 export interface ClientInit {
-  readonly door: Door
-  /** Used over TLS without a token file. Gives what proves the caller's key on a connection, if it has a key. */
+  readonly endpoint: ApiEndpoint
+  /** Used over TLS without a token file. Resolves to undefined if the caller has no key. */
   readonly prover?: () => Promise<Prover | undefined>
-  /** For one answer. Milliseconds. */
+  /** Time limit for one response, in milliseconds. */
   readonly timeout: number
-  /** Ends whatever is under way. */
+  /** Aborts all requests in flight. */
   readonly signal: AbortSignal
 }
 
-/** The largest answer that is taken in. A fleet of 4 000 members is about 4 MiB. */
-const MAX_ANSWER = 64 * 1024 * 1024
+/** The member list of a fleet of 4,000 is about 4 MiB. */
+const MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 
-/** A connection over which nothing comes is asked for a sign of life after so long, and is over when ten such questions in as many seconds have no answer. Milliseconds. */
-const KEEP_ALIVE = 15_000
+/** Idle time before TCP keep-alive probes start. Ten unanswered probes, a second apart, close the connection. */
+const KEEP_ALIVE_MS = 15_000
 
-export function createClient({ door, prover, timeout, signal }: ClientInit): Client {
-  const { address } = door
-  const where = target(door)
+export function createClient({ endpoint, prover, timeout, signal }: ClientInit): Client {
+  const { address } = endpoint
+  const where = target(endpoint)
   let credential: Promise<Prover | undefined> | undefined
   const loadCredential = async (): Promise<Prover | undefined> => {
-    if (door.tokenFile === undefined) return prover?.()
-    const token = await readToken(door.tokenFile)
+    if (endpoint.tokenFile === undefined) return prover?.()
+    const token = await readToken(endpoint.tokenFile)
     return () => `Bearer ${token}`
   }
 
-  const ask = async (name: string, parts: Parts, patience: number | undefined): Promise<IncomingMessage> => {
+  const send = async (name: string, parts: Parts, timeoutMs: number | undefined): Promise<IncomingMessage> => {
     signal.throwIfAborted()
     if (isTls(where)) credential ??= loadCredential()
     const authorize = await credential
-    const limit = patience === undefined ? UNLIMITED : limitOf(patience, address)
+    const limit = timeoutMs === undefined ? UNLIMITED : limitOf(timeoutMs, address)
     const stop = AbortSignal.any([signal, ...limit.signals])
     const [method, path] = name.split(' ') as [string, string]
     const body = parts.body === undefined || parts.body instanceof Uint8Array ? parts.body : JSON.stringify(parts.body)
     const type = typeof body === 'string' ? 'application/json' : 'application/octet-stream'
     try {
       const socket = isTls(where) ? await (await import('./tls.ts')).connectTls(where, stop) : connect(where)
-      // A host that vanishes says nothing, and whoever follows something would wait for ever.
-      socket.setKeepAlive(true, KEEP_ALIVE)
+      // Without keep-alive, a stream from a host that vanished would hang forever.
+      socket.setKeepAlive(true, KEEP_ALIVE_MS)
       return await new Promise((done, fail) => {
         const request = startRequest({
-          // A connection of its own, and no agent: one command asks one or two things.
+          // One connection per request and no agent, since most commands make only one or two requests.
           createConnection: () => socket,
           method,
           path: fill(path, parts),
           headers: {
             ...(isTls(where) ? { host: address.slice(HTTPS.length) } : {}),
             ...(authorize === undefined ? {} : { authorization: authorize(socket as TLSSocket) }),
-            // RFC 7240: the daemon can then say why it has no answer, where the caller would only know that none came.
-            ...(patience === undefined ? {} : { prefer: `wait=${Math.max(1, Math.ceil(patience / 1_000))}` }),
+            // RFC 7240: lets the daemon report why it cannot answer before the client times out.
+            ...(timeoutMs === undefined ? {} : { prefer: `wait=${Math.max(1, Math.ceil(timeoutMs / 1_000))}` }),
             ...(body === undefined ? {} : { 'content-type': type, 'content-length': Buffer.byteLength(body) }),
           },
         })
@@ -105,7 +105,7 @@ export function createClient({ door, prover, timeout, signal }: ClientInit): Cli
         })
         request.once('error', fail)
         request.once('response', response => {
-          // What comes later of it is late too.
+          // The timeout covers the response body too.
           stop.addEventListener('abort', () => response.destroy(stop.reason as Error), { once: true })
           done(response)
         })
@@ -119,8 +119,8 @@ export function createClient({ door, prover, timeout, signal }: ClientInit): Cli
 
   return {
     address,
-    async call<N extends PlainName>(name: N, ...input: Input<N>) {
-      const response = await ask(name, input[0] ?? {}, timeout)
+    async call<N extends PlainName>(name: N, ...input: CallArgs<N>) {
+      const response = await send(name, input[0] ?? {}, timeout)
       const text = await textOf(response, address)
       const answer = jsonOf(text, address)
       if (response.statusCode !== 200) throw problemError(answer, response, address)
@@ -137,7 +137,7 @@ export function createClient({ door, prover, timeout, signal }: ClientInit): Cli
       for await (const { event, value } of events(name, input)) if (event === 'update') yield value as Update<N>
     },
     async download(name, input) {
-      const response = await ask(name, input as Parts, undefined)
+      const response = await send(name, input as Parts, undefined)
       if (response.statusCode !== 200)
         throw problemError(jsonOf(await textOf(response, address), address), response, address)
       const size = Number(response.headers['content-length'])
@@ -163,7 +163,7 @@ export function createClient({ door, prover, timeout, signal }: ClientInit): Cli
   }
 
   async function* events(name: string, input: Parts): AsyncGenerator<{ event: string; value: unknown }> {
-    const response = await ask(name, input, undefined)
+    const response = await send(name, input, undefined)
     if (response.statusCode !== 200)
       throw problemError(jsonOf(await textOf(response, address), address), response, address)
     try {
@@ -182,7 +182,7 @@ const HTTPS = 'https://'
 type Target = { path: string } | { host: string; port: number } | TlsTarget
 const isTls = (where: Target): where is TlsTarget => 'address' in where
 
-function target({ address, fingerprint }: Door): Target {
+function target({ address, fingerprint }: ApiEndpoint): Target {
   if (address.startsWith('unix:')) return { path: address.slice('unix:'.length) }
   const secure = address.startsWith(HTTPS)
   const match = /^(\[[^\]/]+\]|[^:/]+):(\d{1,5})$/.exec(secure ? address.slice(HTTPS.length) : address)
@@ -197,7 +197,7 @@ function target({ address, fingerprint }: Door): Target {
   if (fingerprint !== undefined && pinned === undefined)
     throw new FleetError(
       'bad-input',
-      `--api-fingerprint ${JSON.stringify(fingerprint.slice(0, 120))} is none; it is the SHA-256 of a certificate, as "fleetctl info" on its host prints it`,
+      `--api-fingerprint ${JSON.stringify(fingerprint.slice(0, 120))} is invalid; expected a certificate's SHA-256, as "fleetctl info" prints it on the daemon's host`,
     )
   return { ...where, address, fingerprint: pinned }
 }
@@ -211,24 +211,24 @@ function fill(path: string, { params = {}, query = {} }: Parts): string {
   return search === '' ? filled : `${filled}?${search}`
 }
 
-/** How long an answer may take. */
+/** The timeout of one request. */
 interface Limit {
   readonly signals: readonly AbortSignal[]
   release(): void
 }
 const UNLIMITED: Limit = { signals: [], release: () => undefined }
 
-function limitOf(patience: number, address: string): Limit {
+function limitOf(timeoutMs: number, address: string): Limit {
   const over = new AbortController()
   const timer = setTimeout(
     () =>
       over.abort(
         new FleetError(
           'timeout',
-          `the daemon at ${address} did not answer within ${patience / 1000} s; give it longer with --timeout`,
+          `the daemon at ${address} did not answer within ${timeoutMs / 1000} s; raise --timeout`,
         ),
       ),
-    patience,
+    timeoutMs,
   )
   return { signals: [over.signal], release: () => clearTimeout(timer) }
 }
@@ -265,7 +265,8 @@ async function textOf(response: IncomingMessage, address: string): Promise<strin
   try {
     for await (const part of response as AsyncIterable<Buffer>) {
       size += part.byteLength
-      if (size > MAX_ANSWER) throw new FleetError('too-large', `the answer of ${address} is over ${MAX_ANSWER} bytes`)
+      if (size > MAX_RESPONSE_BYTES)
+        throw new FleetError('too-large', `the response from ${address} exceeds ${MAX_RESPONSE_BYTES} bytes`)
       parts.push(part)
     }
   } catch (error) {
@@ -283,13 +284,13 @@ function jsonOf(text: string, address: string): unknown {
 }
 
 const notFleetd = (address: string, cause?: unknown): FleetError =>
-  new FleetError('unavailable', `what answers at ${address} is not a fleetd that this fleetctl understands`, { cause })
+  new FleetError('unavailable', `the server at ${address} is not a fleetd that this fleetctl understands`, { cause })
 
 function problemError(answer: unknown, response: IncomingMessage, address: string): FleetError {
   const problem = (answer ?? {}) as Partial<Problem>
   if (typeof problem.code !== 'string' || typeof problem.detail !== 'string')
     return notFleetd(address, new Error(`HTTP ${response.statusCode}`))
-  // Which part of a request it was in says nothing to who gave a flag.
+  // Drop the `body.` or `query.` prefix, which means nothing to a user who passed a flag.
   const message = problem.detail.replace(/^(?:body|query|params)\.(?=[\w.]+: )/, '')
   return new FleetError(problem.code as ErrorCode, message, { detail: problem.particulars ?? {} })
 }

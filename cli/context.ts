@@ -2,12 +2,12 @@ import { existsSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { FleetError } from '../protocol/errors.ts'
-import { type Client, createClient, type Door, type Prover } from './client.ts'
+import { type ApiEndpoint, type Client, createClient, type Prover } from './client.ts'
 import { fitted } from './fit.ts'
 import { keyFileOf } from './key-source.ts'
 import { createPaint, type Paint } from './paint.ts'
 
-/** What came with every command. */
+/** The options that every command accepts. */
 export interface GlobalOptions {
   readonly api?: string
   readonly apiTokenFile?: string
@@ -18,7 +18,7 @@ export interface GlobalOptions {
   readonly key?: string
 }
 
-/** The process around a command, so that a command can be read without one. */
+/** The process's streams and environment, passed in so that tests can replace them. */
 export interface Terminal {
   readonly stdout: NodeJS.WriteStream
   readonly stderr: NodeJS.WriteStream
@@ -26,34 +26,34 @@ export interface Terminal {
   readonly env: NodeJS.ProcessEnv
 }
 
-/** What a command works with. */
+/** What every action receives: the API client, the output helpers and the abort signal. */
 export interface Context {
   readonly client: Client
   readonly terminal: Terminal
   readonly json: boolean
   readonly paint: Paint
-  /** True when standard output is a terminal, and text is wanted: redraw, colour, hints. */
+  /** True for text output to a terminal, which enables redrawing and colour. */
   readonly live: boolean
-  /** Columns of the terminal; undefined where nothing has to fit. */
+  /** The terminal's width in columns. Undefined if output should not be wrapped. */
   readonly width: number | undefined
   /** The key's path, or `KEY_IN_VARIABLE`. Safe to print. */
   readonly keyFile: string
-  /** Aborts on Ctrl-C, and when a --timeout that was given is over. */
+  /** Aborts on Ctrl-C, or when an explicit --timeout expires. */
   readonly signal: AbortSignal
-  /** A line of text on standard output, as it is. */
+  /** Prints a line to standard output, unwrapped. */
   print(text: string): void
-  /** Text for a person: lines that are wider than the terminal are broken at words. */
+  /** Prints text, wrapped at word boundaries to the terminal's width. */
   say(text: string): void
-  /** One JSON value on standard output, on one line. */
+  /** Prints one JSON value on one line. */
   emit(value: unknown): void
-  /** The answer in the form that was asked for. */
+  /** Prints `value` with --format json, otherwise `text()`. */
   show(value: unknown, text: () => string): void
-  /** What to do next, for a person at a terminal; silent otherwise. */
+  /** Suggests a next step on standard error, only if that is a terminal. */
   hint(text: string): void
 }
 
-/** How long one answer may take. Commands that follow something take as long as it takes. */
-const PATIENCE = 10_000
+/** The default time limit for one request. Streams have none. */
+const REQUEST_TIMEOUT_MS = 10_000
 
 export function createContext(
   options: GlobalOptions,
@@ -67,15 +67,15 @@ export function createContext(
   const signal = options.timeout === undefined ? interrupted : AbortSignal.any([interrupted, deadline(options.timeout)])
   const color = live && options.color && (env.NO_COLOR ?? '') === '' && env.TERM !== 'dumb'
   const print = (text: string): void => void stdout.write(text + '\n')
-  // A terminal that does not know its width says 0.
+  // A terminal of unknown width reports 0 columns.
   const width = live ? stdout.columns || undefined : undefined
   const say = (text: string): void => print(fitted(text, width))
   const emit = (value: unknown): void => print(JSON.stringify(value))
   const context: Context = {
     client: createClient({
-      door: doorOf(options, env),
+      endpoint: endpointOf(options, env),
       prover: async () => proverOf?.(context),
-      timeout: options.timeout ?? PATIENCE,
+      timeout: options.timeout ?? REQUEST_TIMEOUT_MS,
       signal,
     }),
     terminal,
@@ -96,11 +96,11 @@ export function createContext(
   return context
 }
 
-/** Where the daemon is, and what it takes to be let in: as the options say, or the environment; else the local daemon's socket. */
-export function doorOf(
+/** The daemon's address and credentials: from the options, then the environment, then the local socket. */
+export function endpointOf(
   { api, apiTokenFile, apiFingerprint }: Pick<GlobalOptions, 'api' | 'apiTokenFile' | 'apiFingerprint'>,
   env: NodeJS.ProcessEnv,
-): Door {
+): ApiEndpoint {
   return {
     address: api ?? env.FLEETCTL_API ?? defaultAddress(env),
     tokenFile: (apiTokenFile ?? env.FLEETCTL_API_TOKEN_FILE) || undefined,
@@ -108,20 +108,19 @@ export function doorOf(
   }
 }
 
-/** Where the system's own daemon has its data: of root, and of the Debian package. */
-const SYSTEM = '/var/lib/fleetd'
+/** The data directory of a daemon that runs as root or from the Debian package. */
+const SYSTEM_DATA_DIR = '/var/lib/fleetd'
 
 function defaultAddress(env: NodeJS.ProcessEnv): string {
   const own = join(homedir(), '.local/share/fleetd')
-  const isSystem = process.getuid?.() === 0 || (!existsSync(join(own, 'fleetd.sock')) && existsSync(SYSTEM))
-  return `unix:${env.FLEETD_DATA_DIR ?? (isSystem ? SYSTEM : own)}/fleetd.sock`
+  const isSystem = process.getuid?.() === 0 || (!existsSync(join(own, 'fleetd.sock')) && existsSync(SYSTEM_DATA_DIR))
+  return `unix:${env.FLEETD_DATA_DIR ?? (isSystem ? SYSTEM_DATA_DIR : own)}/fleetd.sock`
 }
 
 function deadline(timeout: number): AbortSignal {
   const controller = new AbortController()
   setTimeout(
-    () =>
-      controller.abort(new FleetError('timeout', `not done within ${timeout / 1000} s; give it longer with --timeout`)),
+    () => controller.abort(new FleetError('timeout', `timed out after ${timeout / 1000} s; raise --timeout`)),
     timeout,
   ).unref()
   return controller.signal

@@ -5,10 +5,10 @@ export interface ServerEvent {
   readonly data: string
 }
 
-/** Bounds what one event can make us buffer. */
-const MAX_EVENT = 16 * 1024 * 1024
+/** Limits the memory that one event can use. */
+const MAX_EVENT_CHARS = 16 * 1024 * 1024
 
-/** The events of a `text/event-stream` (HTML standard, 9.2.6), as far as the daemon uses it. */
+/** Parses the subset of `text/event-stream` (HTML standard, 9.2.6) that the daemon sends. */
 export async function* eventsOf(stream: AsyncIterable<Uint8Array>): AsyncGenerator<ServerEvent> {
   const decoder = new TextDecoder()
   let rest = ''
@@ -16,7 +16,7 @@ export async function* eventsOf(stream: AsyncIterable<Uint8Array>): AsyncGenerat
   let data: string[] = []
   for await (const part of stream) {
     rest += decoder.decode(part, { stream: true })
-    if (rest.length > MAX_EVENT) throw new FleetError('too-large', 'the daemon sent an event that is too large')
+    if (rest.length > MAX_EVENT_CHARS) throw new FleetError('too-large', 'the daemon sent an event that is too large')
     const lines = rest.split('\n')
     rest = lines.pop()!
     for (const line of lines) {

@@ -1,4 +1,4 @@
-/** `AB:CD...` or `sha256:abcd...` in one form. Undefined where it is none. */
+/** Normalizes `AB:CD...` or `sha256:abcd...` to upper-case hex. Undefined if it is not a SHA-256 fingerprint. */
 export function plainFingerprint(text: string): string | undefined {
   const digits = text
     .replace(/^sha-?256[:=]/i, '')

@@ -1,24 +1,24 @@
 import stringWidth from 'fast-string-width'
 import { wrapAnsi } from 'fast-wrap-ansi'
 
-/** Columns that a text takes on a terminal: some characters take two, and escape sequences none. */
+/** A text's width in terminal columns: some characters take two, and escape sequences take none. */
 export const widthOf = stringWidth
 
-/** What a line that had to be broken goes on with. */
-const HANG = 2
-/** Stands for a space at which no line is broken. */
-const KEPT = '\u00a0'
+/** Extra indentation of a wrapped line's continuation. */
+const HANGING_INDENT = 2
+/** A no-break space, which stands in for a space while text is wrapped. */
+const NO_BREAK_SPACE = '\u00a0'
 
-/** What becomes of a word that is wider than the terminal: it is left whole, for the terminal to break, or broken. */
+/** How to treat a word that is wider than the terminal: leave it whole or split it. */
 type Words = 'whole' | 'hard'
 
-/** A command that somebody copies: it stays on one line, for the terminal to break, which copies as one. */
-export const unbroken = (command: string): string => command.replaceAll(' ', KEPT)
+/** Protects a command from wrapping, so that it can be copied from the terminal as one line. */
+export const unbroken = (command: string): string => command.replaceAll(' ', NO_BREAK_SPACE)
 
-/** Text that is done with: what was kept together is as it was. */
-export const rejoined = (text: string): string => text.replaceAll(KEPT, ' ')
+/** Restores the spaces that `unbroken` replaced. */
+export const rejoined = (text: string): string => text.replaceAll(NO_BREAK_SPACE, ' ')
 
-/** `text` as a block behind `prefix`: its lines are broken at words, and the others begin below the first. */
+/** Wraps `text` after `prefix`, and indents the following lines to align with the first. */
 export function block(prefix: string, text: string, width: number | undefined, words: Words = 'whole'): string {
   if (width === undefined) return prefix + text
   const indent = widthOf(prefix)
@@ -26,7 +26,7 @@ export function block(prefix: string, text: string, width: number | undefined, w
   return [prefix + first, ...others.map(line => ' '.repeat(indent) + line)].join('\n')
 }
 
-/** Every line that is wider than the terminal, broken at words. */
+/** Wraps each line that is wider than the terminal at word boundaries. */
 export function fitted(text: string, width: number | undefined, words: Words = 'whole'): string {
   if (width === undefined) return rejoined(text)
   const lines = text.split('\n').map(line => (widthOf(line) <= width ? line : brokenLine(line, width, words)))
@@ -38,11 +38,11 @@ const wrapped = (text: string, width: number, words: Words): string[] =>
 
 function brokenLine(line: string, width: number, words: Words): string {
   const lead = /^ */.exec(line)![0]
-  const [first = '', ...others] = wrapped(line.slice(lead.length), width - lead.length - HANG, words)
-  return [lead + first, ...others.map(other => lead + ' '.repeat(HANG) + other)].join('\n')
+  const [first = '', ...others] = wrapped(line.slice(lead.length), width - lead.length - HANGING_INDENT, words)
+  return [lead + first, ...others.map(other => lead + ' '.repeat(HANGING_INDENT) + other)].join('\n')
 }
 
-/** The text in at most so many columns; where something had to go, an ellipsis says so. */
+/** Truncates `text` to `width` columns, ending in an ellipsis. */
 export function cut(text: string, width: number): string {
   if (widthOf(text) <= width) return text
   let kept = ''

@@ -9,13 +9,13 @@ import type { Tint } from './paint.ts'
 import { bar } from './progress.ts'
 import { plain, stamp } from './text.ts'
 
-/** Exit codes of a followed rollout, over and above those of errors. */
-const ENDED: Partial<Record<RolloutPhase, number>> = { done: 0, aborted: 1, 'rolled-back': 3 }
+/** The exit code for each final phase of a followed rollout. */
+const EXIT_CODE_BY_PHASE: Partial<Record<RolloutPhase, number>> = { done: 0, aborted: 1, 'rolled-back': 3 }
 const PAUSED = 4
 
-/** A daemon that replaces itself is away for some seconds: its rollout goes on meanwhile. */
-const AWAY = 60_000
-const RETRY = 500
+/** How long to keep reconnecting. A daemon that upgrades itself is down for seconds while its rollout continues. */
+const RECONNECT_FOR_MS = 60_000
+const RETRY_MS = 500
 
 export const phaseTint = (phase: RolloutPhase): Tint => {
   switch (phase) {
@@ -38,31 +38,31 @@ export const phaseTint = (phase: RolloutPhase): Tint => {
 
 export interface Followed {
   readonly group: string
-  /** Undefined: the newest one. */
+  /** Undefined follows the newest generation. */
   readonly generation: number | undefined
-  /** Whether a pause ends it, with exit code 4. */
+  /** Stop following with exit code 4 if the rollout is paused. */
   readonly untilPaused: boolean
-  /** An end other than `done` that the caller has asked for, and that is not reported as a failure. */
+  /** A final phase other than `done` that the caller expects, and that is not reported as a failure. */
   readonly wanted?: RolloutPhase
 }
 
-/** Shows a rollout until it ends, and gives the exit code: 0 done, 1 aborted, 3 rolled back, 4 paused. */
+/** Shows a rollout until it ends, and returns the exit code: 0 done, 1 aborted, 3 rolled back, 4 paused. */
 export async function follow(context: Context, followed: Followed): Promise<number> {
   const view = createView(context)
   const stages = watchHostStages(context, followed.group, view.note)
   let { generation } = followed
-  /** Since when the daemon has not been heard; undefined while it speaks, or is silent because nothing changes. */
-  let awaySince: number | undefined
+  /** When the stream was lost. Undefined while it is connected, even if it is quiet. */
+  let lostAt: number | undefined
 
   /** Undefined when the stream ended before the rollout did. */
   const watch = async (): Promise<Outcome | undefined> => {
     const params = { group: followed.group }
     try {
       for await (const status of context.client.updates('GET /v1/rollouts/:group/watch', { params })) {
-        awaySince = undefined
-        // One that is waited for, where there was none yet.
+        lostAt = undefined
+        // If the group had no rollout yet, follow the first one that starts.
         if (status.phase !== 'idle') generation ??= status.generation
-        if (status.generation < (generation ?? 0)) continue // the daemon has not heard yet of what was submitted
+        if (status.generation < (generation ?? 0)) continue // the daemon has not seen the submitted plan yet
         await stages.poll(status.generation)
         view.show(status)
         const outcome = outcomeOf(status, generation ?? status.generation, followed.untilPaused)
@@ -70,7 +70,7 @@ export async function follow(context: Context, followed: Followed): Promise<numb
       }
       return undefined
     } finally {
-      awaySince ??= performance.now()
+      lostAt ??= performance.now()
     }
   }
 
@@ -78,16 +78,16 @@ export async function follow(context: Context, followed: Followed): Promise<numb
     for (;;) {
       const outcome = await watch().catch((error: unknown) => {
         const away = error instanceof FleetError && error.code === 'unavailable'
-        if (!away || context.signal.aborted || performance.now() - awaySince! > AWAY) throw error
+        if (!away || context.signal.aborted || performance.now() - lostAt! > RECONNECT_FOR_MS) throw error
         return undefined
       })
       if (outcome?.status.phase === followed.wanted && outcome?.superseded === false) return 0
       if (outcome !== undefined) return conclude(context, outcome, stages.failures())
-      await wait(RETRY, undefined, { signal: context.signal })
+      await wait(RETRY_MS, undefined, { signal: context.signal })
     }
   } catch (error) {
     if (context.signal.aborted)
-      context.hint(`The rollout goes on; follow it with: fleetctl rollout status --group ${followed.group} --watch`)
+      context.hint(`The rollout continues; follow it with: fleetctl rollout status --group ${followed.group} --watch`)
     throw error
   } finally {
     stages.stop()
@@ -103,17 +103,17 @@ interface Outcome {
 function outcomeOf(status: RolloutStatusView, generation: number, untilPaused: boolean): Outcome | undefined {
   if (status.generation > generation) return { code: 1, status, superseded: true }
   if (status.phase === 'paused' && untilPaused) return { code: PAUSED, status, superseded: false }
-  const code = ENDED[status.phase]
+  const code = EXIT_CODE_BY_PHASE[status.phase]
   return code === undefined ? undefined : { code, status, superseded: false }
 }
 
 interface View {
   show(status: RolloutStatusView): void
-  /** A line that stays, above the status. */
+  /** Prints a permanent line above the status. */
   note(line: string): void
 }
 
-/** In a terminal the status is drawn over itself. In a file or pipe every change is a line. */
+/** A terminal redraws the status in place. A file or pipe gets one line per change. */
 function createView(context: Context): View {
   if (context.json) return { show: context.emit, note: () => undefined }
   if (!context.live) {
@@ -136,20 +136,21 @@ function createView(context: Context): View {
   }
 }
 
-/** What those who hold a permit are. */
-const goingNow = (strategy: RolloutStatusView['strategy']): string =>
+/** The label for the hosts that hold a permit. */
+const permitLabel = (strategy: RolloutStatusView['strategy']): string =>
   strategy === 'surge' ? 'being replaced now' : 'down now'
 
 export function oneLine(status: RolloutStatusView): string {
   const { group, generation, phase, image, total, ok, failed, pending, permits, reason, strategy } = status
-  const down = permits.length === 0 ? '' : `; ${goingNow(strategy)}: ${permits.map(permit => permit.name).join(', ')}`
+  const down =
+    permits.length === 0 ? '' : `; ${permitLabel(strategy)}: ${permits.map(permit => permit.name).join(', ')}`
   const why = reason === '' ? '' : `; ${reason}`
   return plain(
     `${group} generation ${generation} ${phase}: ${image?.version ?? '-'} on ${ok} of ${total}, ${failed} failed, ${pending} pending${down}${why}`,
   )
 }
 
-/** The state of a rollout in a few lines that fit the terminal: the live view goes back by as many as it wrote. */
+/** A rollout's status as lines that fit the terminal. The live view counts them to move the cursor back up. */
 export function draw(status: RolloutStatusView, { paint, width }: Context): string[] {
   const { group, generation, phase, image, total, ok, failed, pending, permits, waves, reason } = status
   const head = plain(`${group}  generation ${generation}  ${image?.version ?? '-'}`)
@@ -160,7 +161,7 @@ export function draw(status: RolloutStatusView, { paint, width }: Context): stri
     ...waves.map((wave, at) =>
       plain(`wave ${at + 1}: ${wave.ok} of ${wave.nodes} ok, ${wave.state}${untilText(wave.until)}`),
     ),
-    plain(`${goingNow(status.strategy)}: ${down || 'nobody'}`),
+    plain(`${permitLabel(status.strategy)}: ${down || 'none'}`),
     ...(reason === '' ? [] : [plain(`reason: ${reason}`)]),
   ]
   return fitted(lines.join('\n'), width, 'hard').split('\n')
@@ -177,7 +178,7 @@ function conclude(
   if (superseded) {
     throw new FleetError(
       'conflict',
-      `generation ${generation} of group ${group} has begun since; see: fleetctl rollout list`,
+      `the rollout was superseded by generation ${generation} of group ${group}; see: fleetctl rollout list`,
       {
         detail: { generation },
       },
@@ -193,7 +194,7 @@ function conclude(
   terminal.stderr.write(plain(`fleetctl: rollout: generation ${generation} of group ${group} is ${phase}${why}`) + '\n')
   if (code === PAUSED)
     hint(
-      `Go on with: fleetctl rollout resume --group ${group}\nTake it back with: fleetctl rollout undo --group ${group}\nWhere neither is allowed, end it with: fleetctl rollout abort --group ${group}`,
+      `Resume it with: fleetctl rollout resume --group ${group}\nRoll it back with: fleetctl rollout undo --group ${group}\nIf neither is allowed, abort it with: fleetctl rollout abort --group ${group}`,
     )
   return code
 }

@@ -3,7 +3,7 @@ import type { Context } from './context.ts'
 import { plain } from './text.ts'
 
 const POLL_MS = 500
-/** A host that stays in one stage says why after this long, and no more often. */
+/** A host that stays in one stage has its reason printed after this long, and no more often. */
 const EXPLAIN_AFTER_MS = 10_000
 
 const LABELS: Readonly<Record<HostStage, string>> = {
@@ -23,7 +23,7 @@ export interface Failure {
   readonly output: string
 }
 
-/** Reports each stage that a host enters while a rollout is followed. An older daemon has none to tell. */
+/** Reports each stage that a host enters while a rollout is followed. An older daemon reports no stages. */
 export interface HostStages {
   /** Catches up now, and keeps polling for this generation. Never rejects. */
   poll(generation: number): Promise<void>

@@ -20,7 +20,7 @@ export function keyFileOf(flag: string | undefined, { FLEETCTL_KEY: variable = '
 
 const isUnprintable = (value: string): boolean => mayBeKey(value) && !existsSync(value)
 
-/** Hides in `message` whatever it quotes of a private key that is on the command line, also one split into words. */
+/** Redacts any part of a private key from the command line that `message` quotes, even if the shell split the key. */
 export function withoutKeys(message: string, argv: readonly string[]): string {
   const line = argv.join(' ')
   if (![line, ...argv].some(text => keyContentOf(text) !== undefined)) return message

@@ -1,6 +1,6 @@
 import { run } from './run.ts'
 
-// Who reads our output may stop reading (`fleetctl members | head -1`): that is no error.
+// A closed pipe (`fleetctl members | head -1`) is not an error.
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
   if (error.code !== 'EPIPE') throw error
   process.exit(0)

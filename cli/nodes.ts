@@ -2,7 +2,7 @@ import type { MemberView } from '../protocol/api/index.ts'
 import { FleetError } from '../protocol/errors.ts'
 import type { Context } from './context.ts'
 
-/** The member that a person means: by name, by id, or by the beginning of one. Throws `not-found`, or `conflict` naming the candidates. */
+/** Finds a member by name, id or a prefix of either. Throws `not-found`, or `conflict` if several match. */
 export async function findNode({ client }: Context, text: string): Promise<MemberView> {
   const { members } = await client.call('GET /v1/members')
   const exact = members.filter(member => member.id === text || member.name === text)
@@ -15,20 +15,20 @@ export async function findNode({ client }: Context, text: string): Promise<Membe
     const candidates = matching.slice(0, 5).map(member => `${member.name} (${member.id})`)
     throw new FleetError(
       'conflict',
-      `${JSON.stringify(text)} may mean any of ${candidates.join(', ')}; give more of its id`,
+      `${JSON.stringify(text)} is ambiguous: it matches ${candidates.join(', ')}; use a longer name or id`,
     )
   }
   return found
 }
 
-/** The group that was named, or this daemon's own. */
+/** Returns `group`, or this daemon's own group if it is undefined. */
 export async function groupOr(context: Context, group: string | undefined): Promise<string> {
   return group ?? (await context.client.call('GET /v1/info')).group
 }
 
-/** Names the groups that there are where no member is in this one: who asks for it has mistyped it, as a rule. */
+/** Lists the existing groups if `group` has no members, since that is usually a typo. */
 export async function hintAtGroups(context: Context, group: string): Promise<void> {
   const { members } = await context.client.call('GET /v1/members')
   const groups = [...new Set(members.map(member => member.group))].sort()
-  if (!groups.includes(group)) context.hint(`No member is in group ${group}; there are: ${groups.join(', ')}`)
+  if (!groups.includes(group)) context.hint(`No member is in group ${group}; existing groups: ${groups.join(', ')}`)
 }

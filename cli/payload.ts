@@ -1,12 +1,12 @@
 import { plain } from './text.ts'
 
-/** A payload of the API, unpadded base64url, as bytes. */
+/** Decodes an API payload, which is unpadded base64url. */
 export const bytesOf = (payload: string): Buffer => Buffer.from(payload, 'base64url')
 
-/** A payload for a person: as text, on one line, with nothing in it that a terminal would obey. */
+/** A payload as one line of text, without control characters. */
 export const payloadText = (payload: string): string => plain(bytesOf(payload).toString().trimEnd())
 
-/** A payload for a program: `payload` as text where it is UTF-8, and otherwise `payloadBase64`. */
+/** A payload for JSON output: `payload` if it is UTF-8, otherwise `payloadBase64`. */
 export function payloadFields(payload: string): { payload: string } | { payloadBase64: string } {
   const bytes = bytesOf(payload)
   const text = bytes.toString()

@@ -1,10 +1,14 @@
 import { Command, Option } from 'commander'
 import { APPS } from './commands/apps.ts'
+import { AUDIT } from './commands/audit.ts'
+import { COMPLETION } from './commands/completion.ts'
+import { DRIFT, EVIDENCE, HOTFIX } from './commands/drift.ts'
 import { FLEET } from './commands/fleet.ts'
 import { IMAGE } from './commands/image.ts'
-import { AUDIT, EVIDENCE, HOTFIX, KEEP } from './commands/keep.ts'
+import { LEDGER } from './commands/ledger.ts'
 import { LOGS } from './commands/logs.ts'
-import { COMPLETION, KEY, LEDGER, NODE, POLICY } from './commands/other.ts'
+import { NODE } from './commands/node.ts'
+import { KEY, POLICY } from './commands/policy.ts'
 import { QUERIES } from './commands/queries.ts'
 import { ROLLOUT } from './commands/rollout.ts'
 import { SECRET } from './commands/secret.ts'
@@ -13,9 +17,9 @@ import type { Group, Spec } from './spec.ts'
 import { duration, oneOf } from './values.ts'
 
 const GROUPS: readonly Group[] = [SECRET, IMAGE, ROLLOUT, NODE, LEDGER, HOTFIX, EVIDENCE, AUDIT, POLICY, KEY]
-const COMMANDS: readonly Spec[] = [...APPS, ...LOGS, ...FLEET, ...QUERIES, ...KEEP, COMPLETION]
+const COMMANDS: readonly Spec[] = [...APPS, ...LOGS, ...FLEET, ...QUERIES, ...DRIFT, COMPLETION]
 
-/** Every command as data: --help, the man page and docs/reference.md are made of it. */
+/** Every command as data. --help, the man page and docs/reference.md are generated from it. */
 export const TREE = { commands: COMMANDS, groups: GROUPS } as const
 
 export const EXIT_CODES: Readonly<Record<number, string>> = {
@@ -31,7 +35,7 @@ export const EXIT_CODES: Readonly<Record<number, string>> = {
   9: 'timed out',
 }
 
-/** A command that was asked for: its name, the options that every command has, and its work. */
+/** Runs a parsed command, given its name, the global options, its action's loader and its arguments. */
 export type Perform = (
   what: string,
   options: GlobalOptions,
@@ -40,22 +44,24 @@ export type Perform = (
 ) => Promise<void>
 
 /**
- * The command line. Of the groups only the one that `argv` asks for is filled in: building all forty commands costs as
- * much as running one of them.
+ * Builds the command-line parser. Only the group that `argv` names gets its subcommands, because building all of them
+ * takes as long as running one.
  */
 export function createProgram(version: string, argv: readonly string[], perform: Perform): Command {
   const program = new Command('fleetctl')
-    .description('Asks and commands the fleetd on this host, and through it the fleet.')
+    .description('Control a fleet through one of its fleetd daemons.')
     .helpCommand(false)
-    .option('--api <addr>', 'unix:PATH, HOST:PORT or https://HOST:PORT of the daemon (env FLEETCTL_API)')
+    .option('--api <addr>', "the daemon's address: unix:PATH, HOST:PORT or https://HOST:PORT (env FLEETCTL_API)")
     .option('--api-token-file <file>', 'the token for https://, in a file of mode 0600 (env FLEETCTL_API_TOKEN_FILE)')
     .option(
       '--api-fingerprint <sha256>',
-      'the certificate that https:// has to show, as "fleetctl info" on its host prints it (env FLEETCTL_API_FINGERPRINT; default: one that this host trusts)',
+      'the certificate to expect over https://, as "fleetctl info" prints it on that host (env FLEETCTL_API_FINGERPRINT; default: any that this host trusts)',
     )
     .addOption(new Option('--format <format>', 'text or json').default('text').argParser(oneOf('text', 'json')))
-    .addOption(new Option('--timeout <time>', 'how long it may take (default: 10s for an answer)').argParser(duration))
-    .option('--no-color', 'no colour (also: NO_COLOR)')
+    .addOption(
+      new Option('--timeout <time>', 'time limit for the command (default: 10s per request)').argParser(duration),
+    )
+    .option('--no-color', 'disable colour (env NO_COLOR)')
     .option(
       '--key <file>',
       'operator, publisher or deployer key (env FLEETCTL_KEY, a file or the key itself; default: ~/.config/fleetctl/operator.key)',
@@ -65,16 +71,16 @@ export function createProgram(version: string, argv: readonly string[], perform:
       'after',
       `
 Example:
-  fleetctl init && fleetctl invite      a first fleet; the token goes to the next host
-  fleetctl COMMAND --help               what a command does, with an example
+  fleetctl init && fleetctl invite      create a fleet and a token for the next host
+  fleetctl COMMAND --help               show a command's flags and an example
 
 Exit: ${Object.entries(EXIT_CODES)
         .map(each => each.join(' '))
         .join(', ')}`,
     )
   quiet(program)
-  // Only right behind the program's name: `image build` has a --version of its own.
-  if (argv[0] === '--version') program.version(version, '--version', 'the version of fleetctl')
+  // Only as the first argument, because `image build` has its own --version.
+  if (argv[0] === '--version') program.version(version, '--version', 'print the version of fleetctl')
   for (const spec of COMMANDS) add(program, spec, perform)
   for (const group of GROUPS) {
     const parent = quiet(program.command(group.name)).description(group.summary).helpCommand(false)
@@ -94,7 +100,7 @@ function add(parent: Command, spec: Spec, perform: Perform): void {
   }
   command.addHelpText('after', `\nExample:\n  ${spec.example}`)
   command.action(async (...given: unknown[]) => {
-    const args = given.slice(0, -1) // the arguments and the options; last comes the command itself
+    const args = given.slice(0, -1) // arguments and options; commander appends the command itself
     const { timeout, ...options } = command.optsWithGlobals() as GlobalOptions
     if (timeout === undefined) return perform(pathOf(command), options, spec.load, args)
     if (spec.ownTimeout !== true) return perform(pathOf(command), { ...options, timeout }, spec.load, args)
@@ -102,7 +108,7 @@ function add(parent: Command, spec: Spec, perform: Perform): void {
   })
 }
 
-/** Errors are ours to print; commander only throws them. */
+/** Makes commander throw its errors instead of printing them; run.ts prints them. */
 function quiet(command: Command): Command {
   return command
     .exitOverride()
@@ -110,7 +116,7 @@ function quiet(command: Command): Command {
     .showSuggestionAfterError(true)
 }
 
-/** `image build`, without the program's own name. */
+/** A command's full name without the program's, such as `image build`. */
 export function pathOf(command: Command): string {
   const names: string[] = []
   for (let at: Command | null = command; at?.parent != null; at = at.parent) names.unshift(at.name())

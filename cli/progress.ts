@@ -1,6 +1,6 @@
 import type { Context } from './context.ts'
 
-/** One line that is redrawn in place, for a person who waits. Writes to standard error, and nothing where that is no terminal. */
+/** A progress line that is redrawn in place on standard error. Silent if that is not a terminal. */
 export interface ProgressLine {
   draw(text: string): void
   clear(): void
@@ -14,10 +14,10 @@ export function progressLine({ json, terminal: { stderr } }: Context): ProgressL
   }
 }
 
-const BAR = 24
+const BAR_COLUMNS = 24
 
 /** `share` is 0 to 1. */
-export function bar(share: number, width = BAR): string {
+export function bar(share: number, width = BAR_COLUMNS): string {
   const full = Math.round(Math.max(0, Math.min(1, share)) * width)
   return '█'.repeat(full) + '░'.repeat(width - full)
 }

@@ -7,16 +7,16 @@ import { createProgram, pathOf } from './program.ts'
 import { plain } from './text.ts'
 import { VERSION } from './version.ts'
 
-/** 128 + SIGINT, as shells count it. */
+/** Exit code 128 + SIGINT, by shell convention. */
 const INTERRUPTED = 130
 const USAGE = 2
 
-/** Runs one command line and gives its exit code. */
+/** Runs one command line and returns its exit code. */
 export async function run(argv: readonly string[], terminal: Terminal, interrupted: AbortSignal): Promise<number> {
-  // What shells ask while somebody types (see `fleetctl completion`).
+  // The completion scripts call this hidden command (see `fleetctl completion`).
   if (argv[0] === '__complete')
     return (await import('./completion/index.ts')).complete(argv.slice(1), terminal, interrupted)
-  // As other tools have it: `fleetctl help image build`.
+  // `fleetctl help image build` is `fleetctl image build --help`.
   if (argv[0] === 'help') return run([...argv.slice(1), '--help'], terminal, interrupted)
   let code = 0
   let what = ''
@@ -29,7 +29,7 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
     try {
       code = (await action(context, ...(args as never[]))) ?? 0
     } catch (error) {
-      // What an abort interrupts reports all sorts of errors; the reason for it is the one to tell.
+      // Aborted operations throw all sorts of errors, so report the abort's reason instead.
       throw context.signal.aborted ? context.signal.reason : error
     }
   })
@@ -60,12 +60,12 @@ function report(error: FleetError, what: string, argv: readonly string[], { stde
     stderr.write(JSON.stringify({ error: { ...error.detail, code: error.code, message } }) + '\n')
     return
   }
-  // Where several things are wrong, `detail.more` has the rest.
+  // `detail.more` lists further problems, if there are several.
   const more = Array.isArray(error.detail.more) ? error.detail.more.map(each => withoutKeys(String(each), argv)) : []
   for (const line of [message, ...more]) stderr.write(`fleetctl: ${what === '' ? '' : `${what}: `}${plain(line)}\n`)
 }
 
-/** Commander's two lines (what is wrong, what was meant) as one sentence. */
+/** Joins commander's error and its suggestion into one line. */
 function usageError(error: CommanderError, what: string): FleetError {
   // Commander quotes an unknown option, which here may be the secret.
   if (what === 'secret set' && ['commander.unknownOption', 'commander.excessArguments'].includes(error.code))
@@ -82,7 +82,7 @@ function usageError(error: CommanderError, what: string): FleetError {
   return new FleetError('bad-input', sentence.replace(/\.$/, '').replace('is invalid. ', 'is invalid: ') + more)
 }
 
-/** The command that a line names, as far as its words are known. For lines that were not understood. */
+/** The deepest command that `argv` names, for reporting a usage error. */
 function commandIn(program: Command, argv: readonly string[]): Command {
   let command = program
   for (const [at, word] of argv.entries()) {
@@ -98,7 +98,7 @@ const takesValue = (word: string | undefined): boolean =>
   word !== undefined &&
   ['--api', '--api-token-file', '--api-fingerprint', '--format', '--timeout', '--key'].includes(word)
 
-/** Also where the command line was not understood. */
+/** Reads `argv` directly, so that it also works when parsing failed. */
 function wantsJson(argv: readonly string[]): boolean {
   return argv.some((word, at) => word === '--format=json' || (word === '--format' && argv[at + 1] === 'json'))
 }

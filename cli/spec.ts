@@ -1,7 +1,7 @@
 import type { Context } from './context.ts'
 
-/** What does a command's work; a number is its exit code where that is not 0. */
-export type Action<A extends readonly never[] = readonly never[]> = (
+/** Runs a command. Resolves to its exit code, or to undefined for 0. */
+export type CommandAction<A extends readonly never[] = readonly never[]> = (
   context: Context,
   ...args: A
 ) => Promise<number | undefined>
@@ -9,24 +9,24 @@ export type Action<A extends readonly never[] = readonly never[]> = (
 export interface Flag {
   readonly flags: string
   readonly help: string
-  /** Given what was gathered before when the flag may be repeated. Throws `InvalidArgumentError`. */
+  /** Parses the value. A repeated flag also gets its previous result. Throws `InvalidArgumentError`. */
   readonly parse?: (text: string, before?: never) => unknown
   readonly required?: true
 }
 
-/** One command as data. Actions that need much code load it when they run and not before: starting fast is a promise. */
+/** One command as data. `load` lets a large action be imported on demand, so that fleetctl starts fast. */
 export interface Spec {
   /** Name and arguments: `members`, `join <address|token>`. */
   readonly usage: string
   readonly summary: string
-  /** What its one argument may be, where that is a fixed list. */
+  /** The allowed values of the command's only argument. */
   readonly choices?: readonly string[]
   readonly flags?: readonly Flag[]
-  /** --timeout is this command's own business, and comes with its options: it ends nothing by itself. */
+  /** Pass --timeout to the action as an option, instead of aborting the command when it expires. */
   readonly ownTimeout?: true
-  /** Shown by --help: what somebody would type, and what comes of it. */
+  /** Shown by --help: a command line and what it does. */
   readonly example: string
-  readonly load: () => Promise<Action>
+  readonly load: () => Promise<CommandAction>
 }
 
 export interface Group {

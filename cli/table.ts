@@ -2,36 +2,36 @@ import { block, cut, fitted, rejoined, unbroken, widthOf } from './fit.ts'
 import type { Paint, Tint } from './paint.ts'
 import { plain } from './text.ts'
 
-export interface Cell {
+export interface TableCell {
   readonly text: string
   readonly tint?: Tint
 }
 
-export interface Column<T> {
+export interface TableColumn<T> {
   readonly head: string
-  readonly cell: (row: T) => string | Cell
+  readonly cell: (row: T) => string | TableCell
   readonly align?: 'right'
-  /** Gives up its place in a narrow terminal before those that say nothing. */
+  /** In a narrow terminal, this column is moved out of the row before the others. */
   readonly spare?: true
 }
 
 const GAP = '  '
-/** A last column of at least so many columns is read with ease when its text is broken into lines. */
-const READABLE = 32
-const DETAIL = ' '.repeat(6)
-const NOTHING = '-'
+/** The last column is wrapped in place only if it gets at least this width. */
+const MIN_WRAP_COLUMNS = 32
+const DETAIL_INDENT = ' '.repeat(6)
+const EMPTY_CELL = '-'
 
 /**
- * Aligned columns, two spaces apart. Where they are wider than `width`, nothing is cut: a last column that has the room is broken into lines
- * in its place; otherwise what finds no place in a row's line stands below it, with its column's name. Without `width` every row is
- * one line: the reader is a program.
+ * Formats aligned columns, two spaces apart. If the table is wider than `width`, the last column is wrapped if it has
+ * room; otherwise the columns that do not fit are printed below each row, with their names. Without `width`, every row
+ * is one line, for scripts.
  */
-export function table<T>(columns: readonly Column<T>[], rows: readonly T[], paint: Paint, width?: number): string {
+export function table<T>(columns: readonly TableColumn<T>[], rows: readonly T[], paint: Paint, width?: number): string {
   const cells = rows.map(row =>
     columns.map(column => {
       const made = column.cell(row)
       const cell = typeof made === 'string' ? { text: made } : made
-      return { ...cell, text: plain(cell.text) || NOTHING }
+      return { ...cell, text: plain(cell.text) || EMPTY_CELL }
     }),
   )
   const widths = columns.map((column, at) => Math.max(column.head.length, ...cells.map(row => widthOf(row[at]!.text))))
@@ -39,11 +39,11 @@ export function table<T>(columns: readonly Column<T>[], rows: readonly T[], pain
   const before = sum(widths.slice(0, last)) + GAP.length * last
   const all = columns.map((_, at) => at)
   const fits = width === undefined || before + widths[last]! <= width
-  const breaks = !fits && width - before >= READABLE
-  const shown = fits || breaks ? all : chosen(columns, widths, width)
+  const breaks = !fits && width - before >= MIN_WRAP_COLUMNS
+  const shown = fits || breaks ? all : fittingColumns(columns, widths, width)
   const room = breaks ? width : undefined
 
-  const line = (row: readonly Cell[]): string => {
+  const line = (row: readonly TableCell[]): string => {
     const placed = shown.map((at, place) => {
       const { text: whole, tint } = row[at]!
       const text = fits || breaks ? whole : cut(whole, widths[at]!)
@@ -62,22 +62,24 @@ export function table<T>(columns: readonly Column<T>[], rows: readonly T[], pain
       'hard',
     )
   }
-  const details = (row: readonly Cell[]): string[] => {
-    const hidden = byPlace(columns, all).filter(at => !shown.includes(at) && row[at]!.text !== NOTHING)
-    // A name stays beside the beginning of what it names.
+  const details = (row: readonly TableCell[]): string[] => {
+    const hidden = byPriority(columns, all).filter(at => !shown.includes(at) && row[at]!.text !== EMPTY_CELL)
+    // Keep each column name on the same line as the start of its value.
     const named = hidden.map(at => `${paint('dim', columns[at]!.head.toLowerCase())}${unbroken(' ')}${row[at]!.text}`)
-    return packed(named, width! - DETAIL.length).map(line => rejoined(fitted(DETAIL + line, width, 'hard')))
+    return packed(named, width! - DETAIL_INDENT.length).map(line =>
+      rejoined(fitted(DETAIL_INDENT + line, width, 'hard')),
+    )
   }
   const head = line(columns.map(column => ({ text: column.head, tint: 'bold' })))
   return [head, ...cells.flatMap(row => [line(row), ...details(row)])].join('\n')
 }
 
-/** The columns that a line of `width` has room for, in their order: the first, then who comes first, spare ones last. */
-function chosen<T>(columns: readonly Column<T>[], widths: number[], width: number): number[] {
+/** The indexes of the columns that fit in `width`. The first is always shown, and spare ones are considered last. */
+function fittingColumns<T>(columns: readonly TableColumn<T>[], widths: number[], width: number): number[] {
   widths[0] = Math.min(widths[0]!, width)
   const found = [0]
   let room = width - widths[0]
-  for (const at of byPlace(columns, columns.map((_, at) => at).slice(1))) {
+  for (const at of byPriority(columns, columns.map((_, at) => at).slice(1))) {
     const need = widths[at]! + GAP.length
     if (need > room) continue
     room -= need
@@ -86,7 +88,7 @@ function chosen<T>(columns: readonly Column<T>[], widths: number[], width: numbe
   return found.sort((a, b) => a - b)
 }
 
-/** As many of them on one line as it has room for; one that is wider has a line of its own. */
+/** Packs items into lines of at most `room` columns. A wider item gets its own line. */
 function packed(some: readonly string[], room: number): string[] {
   const lines: string[] = []
   for (const each of some) {
@@ -97,18 +99,18 @@ function packed(some: readonly string[], room: number): string[] {
   return lines
 }
 
-/** Those that say most come first. */
-const byPlace = <T>(columns: readonly Column<T>[], some: readonly number[]): number[] => [
+/** Orders column indexes so that spare columns come last. */
+const byPriority = <T>(columns: readonly TableColumn<T>[], some: readonly number[]): number[] => [
   ...some.filter(at => columns[at]!.spare !== true),
   ...some.filter(at => columns[at]!.spare),
 ]
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((total, each) => total + each, 0)
 
-/** `label  value` lines; a value that is wider than the terminal goes on below itself. */
+/** Formats `label value` lines. A value that is wider than the terminal wraps with a hanging indent. */
 export function fields(rows: readonly (readonly [string, string])[], paint: Paint, width?: number): string {
   const label = Math.max(...rows.map(([name]) => name.length))
   return rows
-    .map(([name, value]) => block(`${paint('bold', name.padEnd(label))}  `, plain(value) || NOTHING, width))
+    .map(([name, value]) => block(`${paint('bold', name.padEnd(label))}  `, plain(value) || EMPTY_CELL, width))
     .join('\n')
 }

@@ -1,6 +1,6 @@
 /**
- * Text that came from elsewhere, safe to print: another node may put escape sequences or reversed writing into a reason, and
- * a terminal would obey.
+ * Makes untrusted text safe to print. Another node could put escape sequences or bidirectional overrides into a reason,
+ * and the terminal would act on them.
  */
 export const plain = (text: string): string => text.replaceAll(/[\p{Cc}\u202a-\u202e\u2066-\u2069]/gu, ' ')
 
@@ -17,12 +17,12 @@ export function size(bytes: number): string {
 
 export const short = (digest: string): string => digest.slice(0, 12)
 
-/** A time for people, to the second; JSON has it in milliseconds. */
+/** Formats a time in UTC, to the second. JSON output keeps the milliseconds. */
 export const stamp = (at: number): string => `${new Date(at).toISOString().slice(0, 19)}Z`
 
 export const plural = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`
 
-/** A length of time as people say it: `45s`, `3h 20m`. The two largest units are enough. */
+/** Formats a duration in its two largest units: `45s`, `3h 20m`. */
 export function span(ms: number): string {
   if (ms < 1_000) return `${ms}ms`
   const seconds = Math.round(ms / 1_000)
@@ -40,7 +40,7 @@ export function span(ms: number): string {
     .join(' ')
 }
 
-/** `/ip4/192.0.2.1/tcp/7946` as people write it. */
+/** Formats `/ip4/192.0.2.1/tcp/7946` as `192.0.2.1:7946`. */
 export function hostPort(address: string): string {
   const [, protocol, host, transport, port] = address.split('/')
   if (transport !== 'tcp' || host === undefined || port === undefined) return address

@@ -7,15 +7,15 @@ import { plainFingerprint } from './fingerprint.ts'
 export interface TlsTarget {
   readonly host: string
   readonly port: number
-  /** As it was given, for messages. */
+  /** The address as the user gave it, for messages. */
   readonly address: string
-  /** SHA-256 of the certificate that has to be shown, as `plainFingerprint` gives it. Without it the host's authorities decide. */
+  /** The expected certificate's SHA-256, from `plainFingerprint`. If undefined, the host's trusted CAs are used. */
   readonly fingerprint: string | undefined
 }
 
 /**
- * A connection to a daemon that has shown the right certificate; until then nothing is sent, the token least of all. Throws `unauthorized` when the
- * certificate is another one, or one that nobody vouches for.
+ * Connects and verifies the daemon's certificate before anything is sent, above all the token. Throws `unauthorized` if
+ * the certificate is untrusted or does not match the fingerprint.
  */
 export async function connectTls(
   { host, port, address, fingerprint }: TlsTarget,
@@ -24,10 +24,10 @@ export async function connectTls(
   const socket = connect({
     host,
     port,
-    // RFC 6066, 3: a name, and no IP address.
+    // RFC 6066, section 3: the server name must not be an IP address.
     ...(isIP(host) === 0 ? { servername: host } : {}),
     minVersion: 'TLSv1.3',
-    // It is judged below, where the sentence can say what was shown and what to do.
+    // `verifyCertificate` checks it instead, so that the error can give the fingerprint and a remedy.
     rejectUnauthorized: false,
   })
   const abort = (): void => void socket.destroy(signal.reason as Error)
@@ -35,7 +35,7 @@ export async function connectTls(
   try {
     signal.throwIfAborted()
     await once(socket, 'secureConnect')
-    judge(socket, address, fingerprint)
+    verifyCertificate(socket, address, fingerprint)
     return socket
   } catch (error) {
     socket.destroy()
@@ -45,21 +45,21 @@ export async function connectTls(
   }
 }
 
-function judge(socket: TLSSocket, address: string, expected: string | undefined): void {
+function verifyCertificate(socket: TLSSocket, address: string, expected: string | undefined): void {
   const shown = socket.getPeerX509Certificate()?.fingerprint256
-  if (shown === undefined) throw new FleetError('unauthorized', `${address} shows no certificate`)
+  if (shown === undefined) throw new FleetError('unauthorized', `${address} presented no certificate`)
   if (expected === undefined) {
     if (socket.authorized) return
     throw new FleetError(
       'unauthorized',
-      `nobody vouches for the certificate of ${address} (${socket.authorizationError}); if "fleetctl info" on its host says the same fingerprint, give --api-fingerprint ${shown}`,
+      `the certificate of ${address} is not trusted (${socket.authorizationError}); if "fleetctl info" on that host prints the same fingerprint, pass --api-fingerprint ${shown}`,
       { detail: { fingerprint: shown } },
     )
   }
   if (plainFingerprint(shown) !== expected)
     throw new FleetError(
       'unauthorized',
-      `${address} shows another certificate than the one of --api-fingerprint: somebody may stand between, or it has a new one; its fingerprint is ${shown}, look with "fleetctl info" on its host`,
+      `the certificate of ${address} does not match --api-fingerprint: it was replaced, or the connection is being intercepted; its fingerprint is ${shown}, compare it with "fleetctl info" on that host`,
       { detail: { fingerprint: shown } },
     )
 }
@@ -68,7 +68,7 @@ function notTls(error: NodeJS.ErrnoException, address: string): Error {
   if (error.code !== 'ERR_SSL_WRONG_VERSION_NUMBER' && error.code !== 'ERR_SSL_PACKET_LENGTH_TOO_LONG') return error
   return new FleetError(
     'unavailable',
-    `what answers at ${address} does not speak TLS; name it without https://, or give that daemon --api-token-file`,
+    `the server at ${address} does not speak TLS; omit https://, or start that daemon with --api-token-file`,
     { cause: error },
   )
 }

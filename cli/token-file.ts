@@ -5,7 +5,7 @@ import { bearerIn, MAX_TOKEN_FILE } from '../protocol/token-file.ts'
 
 const API = 'the API'
 
-/** The token in the file. Throws `bad-input` when there is none that is fit for it, and `refused` when others can read it. */
+/** Reads the API token. Throws `bad-input` if the file has no valid token, and `refused` if other users can read it. */
 export async function readToken(path: string): Promise<string> {
   const failed = (cause: Error): never => {
     if (mayBeToken(path))

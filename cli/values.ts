@@ -2,7 +2,7 @@ import { InvalidArgumentError } from 'commander'
 
 const UNITS: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 }
 
-/** `30s`, `5m`, `1.5h`: milliseconds. */
+/** Parses `30s`, `5m` or `1.5h` into milliseconds. */
 export function duration(text: string): number {
   const match = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)$/.exec(text)
   if (match === null) throw new InvalidArgumentError('expected a length of time such as 500ms, 30s, 5m, 24h or 7d')
@@ -16,29 +16,29 @@ export function positive(text: string): number {
   return value
 }
 
-/** A whole number, 0 among them. */
+/** Parses a whole number that may be 0. */
 export function count(text: string): number {
   return text === '0' ? 0 : positive(text)
 }
 
-/** A place in this node's order of events, as text: it goes into a URL. */
+/** Validates an event cursor. It stays a string because it goes into a URL. */
 export function cursor(text: string): string {
   if (!/^\d{1,15}$/.test(text)) throw new InvalidArgumentError('expected the cursor of an event, a whole number')
   return text
 }
 
-/** A count, or a share of the roster. */
+/** Parses a count, or a percentage of the roster. */
 export function countOrShare(text: string): number | string {
   if (/^(100|[1-9]?[0-9])%$/.test(text)) return text
   return positive(text)
 }
 
-/** `1%,10%,50%`: growing counts or shares. */
+/** Parses increasing counts or percentages, such as `1%,10%,50%`. */
 export function waves(text: string): (number | string)[] {
   return text.split(',').map(part => countOrShare(part.trim()))
 }
 
-/** `key=value`, gathered over repeats. */
+/** Parses `key=value` for a repeatable flag. */
 export function pair(text: string, before: Readonly<Record<string, string>> = {}): Record<string, string> {
   const at = text.indexOf('=')
   if (at < 1) throw new InvalidArgumentError('expected KEY=VALUE')
@@ -53,7 +53,7 @@ export function pattern(text: string): RegExp {
   }
 }
 
-/** `key=REGULAR-EXPRESSION`, gathered over repeats; every one must match. */
+/** Parses `key=REGEXP` for a repeatable flag. All the patterns must match. */
 export function patternPair(text: string, before: Readonly<Record<string, string>> = {}): Record<string, string> {
   const pairs = pair(text, before)
   pattern(text.slice(text.indexOf('=') + 1))
@@ -64,13 +64,13 @@ export function collect(text: string, before: readonly string[] = []): string[] 
   return [...before, text]
 }
 
-/** Also says what it takes, for completion. */
-export interface Choice<A extends readonly unknown[], T> {
+/** A parser that also lists its allowed values, for shell completion. */
+export interface ChoiceParser<A extends readonly unknown[], T> {
   (text: string, ...before: A): T
   readonly choices: readonly string[]
 }
 
-export function oneOf(...choices: readonly string[]): Choice<[], string> {
+export function oneOf(...choices: readonly string[]): ChoiceParser<[], string> {
   const parse = (text: string): string => {
     if (!choices.includes(text)) throw new InvalidArgumentError(`expected ${choices.join(', ')}`)
     return text
@@ -78,10 +78,9 @@ export function oneOf(...choices: readonly string[]): Choice<[], string> {
   return Object.assign(parse, { choices })
 }
 
-/** What a rollout may be like. */
 const STRATEGIES = ['rolling', 'canary', 'waves', 'surge', 'at-once'] as const
-export type Strategy = (typeof STRATEGIES)[number]
-export const strategy = oneOf(...STRATEGIES) as Choice<[], Strategy>
+export type StrategyFlag = (typeof STRATEGIES)[number]
+export const strategy = oneOf(...STRATEGIES) as ChoiceParser<[], StrategyFlag>
 
 const COORDINATIONS = ['group', 'local'] as const
 export const coordination = Object.assign(
@@ -89,8 +88,8 @@ export const coordination = Object.assign(
   { choices: COORDINATIONS },
 )
 
-/** The same, gathered over repeats. */
-export function someOf(...choices: readonly string[]): Choice<[before?: readonly string[]], string[]> {
+/** Like `oneOf`, for a repeatable flag. */
+export function someOf(...choices: readonly string[]): ChoiceParser<[before?: readonly string[]], string[]> {
   const one = oneOf(...choices)
   return Object.assign((text: string, before: readonly string[] = []) => [...before, one(text)], { choices })
 }

@@ -1,11 +1,16 @@
+// Commands that list members or change this node's membership.
+
+import { readFileSync } from 'node:fs'
 import { setTimeout as wait } from 'node:timers/promises'
 import type { Members, MemberView } from '../../protocol/api/index.ts'
+import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 import type { Tint } from '../paint.ts'
-import { type Cell, type Column, table } from '../table.ts'
-import { hostPort, layer } from '../text.ts'
+import { fields, type TableCell, type TableColumn, table } from '../table.ts'
+import { hostPort, layer, plain, short, stamp } from '../text.ts'
+import { VERSION } from '../version.ts'
 
-interface Options {
+interface MembersOptions {
   readonly status?: readonly string[]
   readonly name?: RegExp
   readonly tag?: Readonly<Record<string, string>>
@@ -15,44 +20,44 @@ interface Options {
   readonly sort?: 'name' | 'rtt'
 }
 
-const EVERY = 1_000
+const WATCH_INTERVAL_MS = 1_000
 
-export async function run(context: Context, options: Options): Promise<undefined> {
+export async function members(context: Context, options: MembersOptions): Promise<undefined> {
   const read = async (): Promise<Members> => {
     const { members } = await context.client.call('GET /v1/members')
     return { members: members.filter(filter(options)).sort(ORDER[options.sort ?? 'name']) }
   }
   if (options.watch !== true) {
     const members = await read()
-    context.show(members, () => render(members, context))
+    context.show(members, () => membersTable(members, context))
     return
   }
   let shown = ''
   while (!context.signal.aborted) {
     const members = await read()
-    const now = context.json ? JSON.stringify(members) : render(members, context)
+    const now = context.json ? JSON.stringify(members) : membersTable(members, context)
     if (now !== shown) {
       if (context.live) context.terminal.stdout.write('\x1b[H\x1b[2J')
       context.print(now + (context.json || context.live ? '' : '\n'))
     }
     shown = now
-    await wait(EVERY, undefined, { signal: context.signal })
+    await wait(WATCH_INTERVAL_MS, undefined, { signal: context.signal })
   }
 }
 
 const byName = (a: MemberView, b: MemberView): number => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0)
-/** Measured where it was, otherwise estimated; undefined where neither is known. */
+/** The measured round-trip time, or else the estimate. Undefined if neither is known. */
 const distance = (member: MemberView): number | undefined => member.rttMs ?? member.estimatedRttMs ?? undefined
 const ORDER = {
   name: byName,
-  /** Nearest first; those whose distance is not known, this node among them, come last. */
+  /** Nearest first. Members with no known round-trip time, including this node, come last. */
   rtt: (a: MemberView, b: MemberView): number => {
     const [near, far] = [distance(a) ?? Number.MAX_VALUE, distance(b) ?? Number.MAX_VALUE]
     return near - far || byName(a, b)
   },
 } as const
 
-function filter({ status, name, tag = {}, group, zone }: Options): (member: MemberView) => boolean {
+function filter({ status, name, tag = {}, group, zone }: MembersOptions): (member: MemberView) => boolean {
   const tags = Object.entries(tag).map(([key, pattern]) => [key, new RegExp(`^(?:${pattern})$`)] as const)
   return member =>
     (status === undefined || status.includes(member.status)) &&
@@ -62,7 +67,7 @@ function filter({ status, name, tag = {}, group, zone }: Options): (member: Memb
     tags.every(([key, pattern]) => pattern.test(member.tags[key] ?? ''))
 }
 
-const STATUS: Readonly<Record<MemberView['status'], Tint>> = {
+const STATUS_TINTS: Readonly<Record<MemberView['status'], Tint>> = {
   alive: 'green',
   suspect: 'yellow',
   failed: 'red',
@@ -70,14 +75,14 @@ const STATUS: Readonly<Record<MemberView['status'], Tint>> = {
   away: 'dim',
   overdue: 'red',
 }
-const HEALTH: Readonly<Record<MemberView['health'], Tint>> = { passing: 'green', failing: 'red', unknown: 'dim' }
+const HEALTH_TINTS: Readonly<Record<MemberView['health'], Tint>> = { passing: 'green', failing: 'red', unknown: 'dim' }
 
-/** A drained host is as alive as its daemon. */
-const status = ({ status, drained }: MemberView): Cell =>
-  drained === null ? { text: status, tint: STATUS[status] } : { text: `${status}, drained`, tint: 'yellow' }
+/** Draining does not change a member's status, so both are shown. */
+const status = ({ status, drained }: MemberView): TableCell =>
+  drained === null ? { text: status, tint: STATUS_TINTS[status] } : { text: `${status}, drained`, tint: 'yellow' }
 
 /** A layer whose program is down or fails its checks is not shown as running. */
-function layersOf({ layers, health }: MemberView): Cell {
+function layersOf({ layers, health }: MemberView): TableCell {
   // An older daemon reports only the host's health, which identifies the layer if there is just one.
   const assumed = layers.length === 1 ? health : undefined
   const shown = layers.map(each => {
@@ -89,29 +94,171 @@ function layersOf({ layers, health }: MemberView): Cell {
   return shown.some(({ isFailing }) => isFailing) ? { text, tint: 'red' } : { text }
 }
 
-const COLUMNS: readonly Column<MemberView>[] = [
+const MEMBERS_COLUMNS: readonly TableColumn<MemberView>[] = [
   { head: 'NAME', cell: member => member.name },
   { head: 'STATUS', cell: status },
   { head: 'ADDR', cell: member => (member.addrs[0] === undefined ? '' : hostPort(member.addrs[0])), spare: true },
   { head: 'CLASS', cell: member => member.class, spare: true },
   { head: 'ZONE', cell: member => member.zone, spare: true },
   { head: 'GROUP', cell: member => member.group, spare: true },
-  { head: 'HEALTH', cell: member => ({ text: member.health, tint: HEALTH[member.health] }) },
+  { head: 'HEALTH', cell: member => ({ text: member.health, tint: HEALTH_TINTS[member.health] }) },
   { head: 'LAYERS', cell: layersOf },
-  { head: 'RTT', cell: rtt, spare: true },
+  { head: 'RTT', cell: rttCell, spare: true },
 ]
 
-/** `~`: estimated. */
-function rtt(member: MemberView): string {
+/** A leading `~` marks an estimate. */
+function rttCell(member: MemberView): string {
   const known = distance(member)
   return known === undefined ? '' : `${member.rttMs === null ? '~' : ''}${known.toFixed(1)} ms`
 }
 
-const TAINT: Column<MemberView> = { head: 'TAINT', cell: member => ({ text: member.taint.join(' '), tint: 'yellow' }) }
+const TAINT_COLUMN: TableColumn<MemberView> = {
+  head: 'TAINT',
+  cell: member => ({ text: member.taint.join(' '), tint: 'yellow' }),
+}
 
-/** Taints have a column where there are any. */
-function render({ members }: Members, { paint, width }: Context): string {
+/** The TAINT column appears only if a member is tainted. */
+function membersTable({ members }: Members, { paint, width }: Context): string {
   const tainted = members.some(member => member.taint.length > 0)
-  const columns = tainted ? COLUMNS.toSpliced(COLUMNS.length - 2, 0, TAINT) : COLUMNS
+  const columns = tainted ? MEMBERS_COLUMNS.toSpliced(MEMBERS_COLUMNS.length - 2, 0, TAINT_COLUMN) : MEMBERS_COLUMNS
   return table(columns, members, paint, width)
+}
+
+export async function rtt(context: Context, from: string, to: string | undefined): Promise<undefined> {
+  const rtt = await context.client.call('GET /v1/rtt', { query: { from, to } })
+  context.show(
+    rtt,
+    () =>
+      `${plain(rtt.from.name)} <-> ${plain(rtt.to.name)}: ${rtt.rttMs.toFixed(1)} ms (${rtt.measured ? 'measured' : 'estimated'})`,
+  )
+}
+
+export async function info(context: Context): Promise<undefined> {
+  const info = await context.client.call('GET /v1/info')
+  context.show(info, () =>
+    fields(
+      [
+        ['id', info.id],
+        ['name', info.name],
+        ['fleet', info.fleet ?? 'none yet; make one with "fleetctl init" or join one with "fleetctl join TOKEN"'],
+        ['class', info.class],
+        ['zone', info.zone],
+        ['group', info.group],
+        [
+          'tags',
+          Object.entries(info.tags)
+            .map(([key, value]) => `${key}=${value}`)
+            .join(' '),
+        ],
+        ['taint', info.taint.join(' ') || 'none'],
+        ['services', info.services.map(({ name, port, health }) => `${name}:${port} (${health})`).join(' ')],
+        ['addresses', info.addresses.join(' ')],
+        ['api', info.api.join(' ')],
+        ...(info.apiFingerprint === undefined ? [] : [['fingerprint', info.apiFingerprint] as const]),
+        ['data', info.dataDir],
+        ['version', info.version],
+        ['pid', String(info.pid)],
+        ['started', `${stamp(info.startedAt)}, epoch ${info.epoch}`],
+      ],
+      context.paint,
+      context.width,
+    ),
+  )
+  return
+}
+
+interface TagsOptions {
+  readonly set?: Readonly<Record<string, string>>
+  readonly delete?: readonly string[]
+}
+
+export async function tags(context: Context, options: TagsOptions): Promise<undefined> {
+  const { client } = context
+  const { tags } =
+    options.set === undefined && options.delete === undefined
+      ? await client.call('GET /v1/info')
+      : await client.call('POST /v1/tags', { body: { set: { ...options.set }, delete: [...(options.delete ?? [])] } })
+  context.show(
+    { tags },
+    () =>
+      Object.entries(tags)
+        .map(([key, value]) => plain(`${key}=${value}`))
+        .join('\n') || 'no tags',
+  )
+  return
+}
+
+export async function join(context: Context, targets: readonly string[]): Promise<number> {
+  const tokens = targets.filter(target => target.startsWith('fleet1.'))
+  if (tokens.length > 0 && targets.length > 1)
+    throw new FleetError('bad-input', 'give one token, or addresses, not both')
+  const [token] = tokens
+  const body = token === undefined ? { addresses: [...targets] } : { token }
+  const joined = await context.client.call('POST /v1/join', { body })
+  context.show(joined, () =>
+    [
+      `member of fleet ${short(joined.fleet)}; reached: ${joined.reached.join(', ') || 'none yet'}`,
+      ...joined.failed.map(({ address, reason }) => `  ${address}: ${reason}; retrying`),
+    ].join('\n'),
+  )
+  return joined.reached.length === 0 && joined.failed.length > 0 ? 1 : 0
+}
+
+/** How often to check whether the daemon has exited, and the longest that its shutdown can take. */
+const EXIT_POLL_MS = 100
+const MAX_SHUTDOWN_MS = 185_000
+
+export async function leave(context: Context): Promise<undefined> {
+  const { client, signal } = context
+  const { pid } = await client.call('GET /v1/info')
+  await client.call('POST /v1/leave')
+  context.show({ left: true }, () => 'this node has left the fleet; its daemon is stopping')
+  if (!client.address.startsWith('unix:') || !canWaitFor(pid)) return
+  context.hint('waiting for the daemon and its programs to exit')
+  // Wait, because a script's next step may delete the data directory.
+  for (const until = Date.now() + MAX_SHUTDOWN_MS; isFleetd(pid) && Date.now() < until; )
+    await wait(EXIT_POLL_MS, undefined, { signal })
+  return
+}
+
+const readProc = (pid: number, file: string): string => {
+  try {
+    return readFileSync(`/proc/${pid}/${file}`, 'utf8')
+  } catch {
+    return ''
+  }
+}
+/** The daemon's pid names another process here if the socket leads to another host or into a container. */
+const isFleetd = (pid: number): boolean => readProc(pid, 'cmdline').includes('fleetd')
+/** False if the daemon is a container's main process: its exit would kill this command too. */
+function canWaitFor(pid: number): boolean {
+  const parent = /\) \S (\d+) /.exec(readProc(pid, 'stat'))?.[1]
+  const isOfInit = pid === 1 || parent === '1'
+  return isFleetd(pid) && (!isOfInit || /^(systemd|init)\n$/.test(readProc(1, 'comm')))
+}
+
+export async function forceLeave(
+  context: Context,
+  node: string,
+  { prune = false }: { prune?: boolean },
+): Promise<undefined> {
+  await context.client.call('POST /v1/force-leave', { body: { node, prune } })
+  context.show({ node, prune }, () =>
+    plain(prune ? `removed ${node} from the member list; it will rejoin if it is alive` : `marked ${node} as left`),
+  )
+  return
+}
+
+export async function version(context: Context): Promise<undefined> {
+  try {
+    const fleetd = await context.client.call('GET /v1/version')
+    context.show({ fleetctl: VERSION, fleetd: fleetd.version, api: fleetd.api, node: fleetd.node }, () =>
+      [`fleetctl ${VERSION}`, `fleetd   ${fleetd.version} (API v${fleetd.api}, Node ${fleetd.node})`].join('\n'),
+    )
+    return
+  } catch (error) {
+    // Print fleetctl's own version even if no daemon answers.
+    context.show({ fleetctl: VERSION, fleetd: null }, () => `fleetctl ${VERSION}`)
+    throw error
+  }
 }

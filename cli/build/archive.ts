@@ -11,7 +11,7 @@ const HEAD_BYTES = 512
 /** Formats that would otherwise pass for a program when the file has the execute bit. */
 const UNSUPPORTED: Readonly<Record<string, RegExp>> = { bzip2: /^BZh[1-9]/, '7z': /^7z\xbc\xaf/, rar: /^Rar!/ }
 
-/** Unpacks a tar or zip archive, told by its content. Undefined for any other file. */
+/** Unpacks a tar or zip archive, detected by its content. Undefined for any other file. */
 export async function openArchive(
   location: string,
   file: FileEntry,

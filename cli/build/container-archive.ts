@@ -7,8 +7,16 @@ import tar from 'tar-stream'
 import * as z from 'zod'
 import { FleetError } from '../../protocol/index.ts'
 import type { BlobStore } from './container-blobs.ts'
-import { addJson, type Descriptor, describe, indexSchema, MEDIA_TYPE, type Origin, parseAs } from './container-image.ts'
-import type { Blob } from './content.ts'
+import {
+  addJson,
+  type BlobDescriptor,
+  type ContainerOrigin,
+  describe,
+  indexSchema,
+  MEDIA_TYPE,
+  parseAs,
+} from './container-image.ts'
+import type { ContentBlob } from './content.ts'
 
 const MAX_ENTRIES = 20_000
 const MAX_LINKS = 8
@@ -20,13 +28,13 @@ const savedSchema = z.array(
 )
 
 /** Looks up a path of the archive. */
-type Files = (path: string) => Blob | undefined
+type Files = (path: string) => ContentBlob | undefined
 
 /** `location` is `FILE`, or `FILE:NAME` for one of several images. The content decides the format, not the prefix. */
-export async function openArchive(location: string, directory: string, store: BlobStore): Promise<Origin> {
+export async function openArchive(location: string, directory: string, store: BlobStore): Promise<ContainerOrigin> {
   const { path, name } = await locate(location, directory)
   const files = await extract(path, store)
-  const fetch = async ({ digest, size }: Descriptor): Promise<Blob> => {
+  const fetch = async ({ digest, size }: BlobDescriptor): Promise<ContentBlob> => {
     const blob = store.get(digest)
     if (blob?.size === size) return blob
     throw new FleetError('corrupt', `${digest} is missing from the archive or damaged; ${SAVE_AGAIN}`)
@@ -62,7 +70,7 @@ const normal = (path: string): string => posix.join('/', path)
 async function extract(path: string, store: BlobStore): Promise<Files> {
   const compression = await compressionOf(createReadStream(path, { end: 3 }))
   if (compression === 'zstd') throw new FleetError('bad-input', 'it is compressed with zstd; run "zstd -d" on it first')
-  const entries = new Map<string, Blob | string>()
+  const entries = new Map<string, ContentBlob | string>()
   const reader = tar.extract()
   const consume = async (): Promise<void> => {
     let count = 0
@@ -98,12 +106,16 @@ function pick<T>(images: readonly T[], namesOf: (image: T) => readonly string[],
 }
 
 /** The image of an OCI layout, which `docker save` also writes since Docker 25. */
-async function layoutRoot(files: Files, store: BlobStore, name: string | undefined): Promise<Descriptor | undefined> {
+async function layoutRoot(
+  files: Files,
+  store: BlobStore,
+  name: string | undefined,
+): Promise<BlobDescriptor | undefined> {
   const index = files('index.json')
   if (index === undefined) return undefined
   const manifests = parseAs(indexSchema, await store.json(index, 'index.json'), 'index.json').manifests ?? []
   if (manifests.length === 0) return undefined
-  const namesOf = ({ annotations }: Descriptor): string[] =>
+  const namesOf = ({ annotations }: BlobDescriptor): string[] =>
     ['io.containerd.image.name', 'org.opencontainers.image.ref.name'].flatMap(key => annotations?.[key] ?? [])
   if (name) return pick(manifests, namesOf, name)
   const distinct = [...new Map(manifests.map(entry => [entry.digest, entry])).values()]
@@ -114,7 +126,7 @@ async function layoutRoot(files: Files, store: BlobStore, name: string | undefin
 }
 
 /** Writes the manifest that the older layout of `docker save` lacks. */
-async function savedRoot(files: Files, store: BlobStore, name: string | undefined): Promise<Blob> {
+async function savedRoot(files: Files, store: BlobStore, name: string | undefined): Promise<ContentBlob> {
   const list = files('manifest.json')
   if (list === undefined)
     throw new FleetError(
@@ -123,7 +135,7 @@ async function savedRoot(files: Files, store: BlobStore, name: string | undefine
     )
   const saved = parseAs(savedSchema, await store.json(list, 'manifest.json'), 'manifest.json')
   const image = pick(saved, ({ RepoTags }) => RepoTags ?? [], name)
-  const file = (path: string, digest?: string): Blob => {
+  const file = (path: string, digest?: string): ContentBlob => {
     const blob = files(path)
     if (blob !== undefined && (digest === undefined || digest === blob.digest)) return blob
     throw new FleetError('corrupt', `${JSON.stringify(path)} is missing from the archive or damaged; ${SAVE_AGAIN}`)
@@ -131,7 +143,7 @@ async function savedRoot(files: Files, store: BlobStore, name: string | undefine
   const config = file(image.Config, /[0-9a-f]{64}/.exec(image.Config)?.[0])
   const what = 'the image configuration'
   const { diff_ids } = parseAs(rootfsSchema, await store.json(config, what), what).rootfs
-  const layers: Descriptor[] = []
+  const layers: BlobDescriptor[] = []
   for (const [position, path] of (image.Layers ?? []).entries()) {
     const compression = await compressionOf(file(path).bytes())
     // The configuration has the digests of uncompressed layers. The engine checks the others when it loads them.

@@ -5,23 +5,23 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { type Digest, FleetError } from '../../protocol/index.ts'
-import type { Blob } from './content.ts'
+import type { ContentBlob } from './content.ts'
 
 /** The largest manifest, index or image configuration. Registries accept manifests of this size. */
 export const MAX_DOCUMENT_BYTES = 4 * 1024 * 1024
 
 /** Temporary files, each named by the digest of the bytes that were written to it. */
 export interface BlobStore {
-  add(bytes: AsyncIterable<Uint8Array> | Iterable<Uint8Array>, maxBytes?: number): Promise<Blob>
-  get(digest: string): Blob | undefined
+  add(bytes: AsyncIterable<Uint8Array> | Iterable<Uint8Array>, maxBytes?: number): Promise<ContentBlob>
+  get(digest: string): ContentBlob | undefined
   /** Parses a blob. `what` names it in errors. */
-  json(blob: Blob, what: string): Promise<unknown>
+  json(blob: ContentBlob, what: string): Promise<unknown>
   close(): Promise<void>
 }
 
 export async function createBlobStore(signal: AbortSignal): Promise<BlobStore> {
   const directory = await mkdtemp(join(tmpdir(), 'fleetctl-image-'))
-  const blobs = new Map<string, Blob>()
+  const blobs = new Map<string, ContentBlob>()
   let files = 0
   return {
     async add(bytes, maxBytes = Number.POSITIVE_INFINITY) {

@@ -6,7 +6,7 @@ const IDLE_TIMEOUT_MS = 30_000
 const MAX_REDIRECTS = 5
 const MAX_ANSWER_BYTES = 256 * 1024
 
-export interface Request {
+export interface RegistryRequest {
   readonly accept?: string | undefined
   readonly authorization?: string | undefined
   /** Makes it a POST. */
@@ -30,7 +30,12 @@ export function assertAllowed(url: URL, registry: URL): void {
 }
 
 /** Follows redirects. Credentials go only to the origin that they were meant for. */
-export async function request(first: URL, options: Request, registry: URL, signal: AbortSignal): Promise<Response> {
+export async function request(
+  first: URL,
+  options: RegistryRequest,
+  registry: URL,
+  signal: AbortSignal,
+): Promise<Response> {
   let url = first
   for (let redirects = 0; redirects <= MAX_REDIRECTS; redirects++) {
     assertAllowed(url, registry)
@@ -44,7 +49,11 @@ export async function request(first: URL, options: Request, registry: URL, signa
   throw new FleetError('unavailable', `${first.host} redirects more than ${MAX_REDIRECTS} times`)
 }
 
-function send(url: URL, { accept, authorization, form }: Request, signal: AbortSignal): Promise<IncomingMessage> {
+function send(
+  url: URL,
+  { accept, authorization, form }: RegistryRequest,
+  signal: AbortSignal,
+): Promise<IncomingMessage> {
   const headers = {
     'user-agent': 'fleetctl',
     ...(accept && { accept }),

@@ -2,7 +2,7 @@ import pLimit from 'p-limit'
 import * as z from 'zod'
 import { check, FleetError, LIMITS, objectionText } from '../../protocol/index.ts'
 import type { BlobStore } from './container-blobs.ts'
-import type { Blob } from './content.ts'
+import type { ContentBlob } from './content.ts'
 
 export const MEDIA_TYPE = {
   manifest: 'application/vnd.oci.image.manifest.v1+json',
@@ -31,26 +31,26 @@ const descriptorSchema = z.object({
   platform: platformSchema.optional(),
   annotations: z.record(z.string(), z.string()).nullish(),
 })
-export type Descriptor = z.infer<typeof descriptorSchema>
+export type BlobDescriptor = z.infer<typeof descriptorSchema>
 
 export const indexSchema = z.object({ manifests: z.array(descriptorSchema).max(MAX_MANIFESTS).nullable() })
 const manifestSchema = z.object({ config: descriptorSchema, layers: z.array(descriptorSchema).max(LIMITS.blobs) })
 
 /** An archive or a registry. */
-export interface Origin {
+export interface ContainerOrigin {
   /** The manifest or index of the image. */
-  readonly root: Blob
+  readonly root: ContentBlob
   /** False for a platform that an archive lists and does not hold. */
-  has(descriptor: Descriptor): boolean
+  has(descriptor: BlobDescriptor): boolean
   /** Throws unless the bytes match the digest. */
-  fetch(descriptor: Descriptor, kind: 'manifests' | 'blobs'): Promise<Blob>
+  fetch(descriptor: BlobDescriptor, kind: 'manifests' | 'blobs'): Promise<ContentBlob>
 }
 
 /** One platform's image, without its layers yet. */
 interface Image {
-  readonly descriptor: Descriptor & { readonly platform: Platform }
-  readonly documents: readonly Blob[]
-  readonly layers: readonly Descriptor[]
+  readonly descriptor: BlobDescriptor & { readonly platform: Platform }
+  readonly documents: readonly ContentBlob[]
+  readonly layers: readonly BlobDescriptor[]
 }
 
 export function parseAs<T>(schema: z.ZodType<T>, raw: unknown, what: string): T {
@@ -59,13 +59,13 @@ export function parseAs<T>(schema: z.ZodType<T>, raw: unknown, what: string): T 
   return parsed.data
 }
 
-export const describe = (mediaType: string, { digest, size }: Blob): Descriptor => ({
+export const describe = (mediaType: string, { digest, size }: ContentBlob): BlobDescriptor => ({
   mediaType,
   digest: `sha256:${digest}`,
   size,
 })
 
-export const addJson = (store: BlobStore, value: unknown): Promise<Blob> =>
+export const addJson = (store: BlobStore, value: unknown): Promise<ContentBlob> =>
   store.add([Buffer.from(JSON.stringify(value))])
 
 export function parsePlatforms(text: string): string[] {
@@ -81,10 +81,10 @@ const isIndex = (raw: unknown): boolean => typeof raw === 'object' && raw !== nu
 
 /** The objects of the wanted platforms, the root first. One platform gives its manifest, several give a new index. */
 export async function collectImage(
-  origin: Origin,
+  origin: ContainerOrigin,
   store: BlobStore,
   wanted: readonly string[] | undefined,
-): Promise<{ blobs: Blob[]; warnings: string[] }> {
+): Promise<{ blobs: ContentBlob[]; warnings: string[] }> {
   const offered = await listImages(origin, store, origin.root, { depth: 0, visited: new Set() })
   const images: Image[] = []
   for (const descriptor of choose(offered, wanted)) images.push(await readImage(origin, store, descriptor))
@@ -110,9 +110,9 @@ type Offer = Image['descriptor']
 const isLinux = ({ platform }: Offer): boolean => platform.os === 'linux'
 
 async function listImages(
-  origin: Origin,
+  origin: ContainerOrigin,
   store: BlobStore,
-  blob: Blob,
+  blob: ContentBlob,
   { depth, visited }: { readonly depth: number; readonly visited: Set<string> },
 ): Promise<Offer[]> {
   const raw = await store.json(blob, 'the manifest')
@@ -149,7 +149,7 @@ function choose(offered: readonly Offer[], wanted: readonly string[] | undefined
   return chosen.size === 0 ? linux : linux.filter(offer => chosen.has(offer))
 }
 
-async function readImage(origin: Origin, store: BlobStore, entry: Descriptor): Promise<Image> {
+async function readImage(origin: ContainerOrigin, store: BlobStore, entry: BlobDescriptor): Promise<Image> {
   const manifest = await origin.fetch(entry, 'manifests')
   const raw = await store.json(manifest, 'the manifest')
   const { schemaVersion, mediaType } = parseAs(headSchema, raw, 'the manifest')
@@ -170,7 +170,7 @@ const headSchema = z.object({
   mediaType: z.enum([MEDIA_TYPE.manifest, MEDIA_TYPE.dockerManifest]).optional(),
 })
 
-async function fetchLayers(origin: Origin, layers: readonly Descriptor[]): Promise<Blob[]> {
+async function fetchLayers(origin: ContainerOrigin, layers: readonly BlobDescriptor[]): Promise<ContentBlob[]> {
   const limit = pLimit(PARALLEL_DOWNLOADS)
   try {
     return await Promise.all(layers.map(layer => limit(() => origin.fetch(layer, 'blobs'))))

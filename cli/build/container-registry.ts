@@ -2,10 +2,10 @@ import * as z from 'zod'
 import { FleetError } from '../../protocol/index.ts'
 import { type BlobStore, MAX_DOCUMENT_BYTES } from './container-blobs.ts'
 import { type Credentials, findCredentials } from './container-credentials.ts'
-import { isLoopback, type Request, type Response, readJson, request } from './container-http.ts'
-import { type Descriptor, MEDIA_TYPE, type Origin } from './container-image.ts'
+import { isLoopback, type RegistryRequest, type Response, readJson, request } from './container-http.ts'
+import { type BlobDescriptor, type ContainerOrigin, MEDIA_TYPE } from './container-image.ts'
 import { DOCKER_HUB, parseReference, type Reference } from './container-reference.ts'
-import type { Blob } from './content.ts'
+import type { ContentBlob } from './content.ts'
 
 const MANIFEST_TYPES = [MEDIA_TYPE.index, MEDIA_TYPE.manifest, MEDIA_TYPE.dockerList, MEDIA_TYPE.dockerManifest].join()
 
@@ -22,12 +22,12 @@ export async function openRegistry(
   store: BlobStore,
   env: NodeJS.ProcessEnv,
   interrupted: AbortSignal,
-): Promise<Origin> {
+): Promise<ContainerOrigin> {
   const reference = parseReference(location)
   const failed = new AbortController()
   const session = new Session(reference, env, AbortSignal.any([interrupted, failed.signal]))
 
-  async function download(kind: 'manifests' | 'blobs', version: string, maxBytes: number): Promise<Blob> {
+  async function download(kind: 'manifests' | 'blobs', version: string, maxBytes: number): Promise<ContentBlob> {
     const { body } = await session.get(`${kind}/${version}`, kind === 'manifests' ? MANIFEST_TYPES : undefined)
     const blob = await store.add(body, maxBytes).catch((error: Error) => {
       if (error instanceof FleetError) throw error
@@ -39,7 +39,7 @@ export async function openRegistry(
     return blob
   }
 
-  async function fetch({ digest, size }: Descriptor, kind: 'manifests' | 'blobs'): Promise<Blob> {
+  async function fetch({ digest, size }: BlobDescriptor, kind: 'manifests' | 'blobs'): Promise<ContentBlob> {
     try {
       const maxBytes = kind === 'manifests' ? Math.min(size, MAX_DOCUMENT_BYTES) : size
       const blob = store.get(digest) ?? (await download(kind, digest, maxBytes))
@@ -111,7 +111,7 @@ class Session {
     const url = new URL(realm)
     const service = parameter('service')
     const query = { ...(service && { service }), scope: `repository:${this.reference.repository}:pull` }
-    let options: Request = { authorization: basic }
+    let options: RegistryRequest = { authorization: basic }
     if (credentials && 'refreshToken' in credentials) {
       const grant = { grant_type: 'refresh_token', refresh_token: credentials.refreshToken, client_id: 'fleetctl' }
       options = { form: new URLSearchParams({ ...query, ...grant }) }

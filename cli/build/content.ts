@@ -1,7 +1,7 @@
 import type { Digest, Manifest } from '../../protocol/index.ts'
 
 /** One object of a container image: its manifest, its configuration or a layer. */
-export interface Blob {
+export interface ContentBlob {
   readonly digest: Digest
   readonly size: number
   /** May be called more than once. */
@@ -23,7 +23,7 @@ export type Content = {
   | {
       readonly kind: 'oci'
       /** The image manifest or index first, then every object that it refers to, each once. */
-      readonly blobs: readonly Blob[]
+      readonly blobs: readonly ContentBlob[]
     }
 )
 

@@ -14,14 +14,14 @@ import { createMeter } from './meter.ts'
 import { isUnknownRoute } from './unsupported.ts'
 
 /** A stream of bytes that is cut into chunks by itself: a tar, a file, or one blob of a container image. */
-export interface Part {
+export interface MeasuredPart {
   readonly refs: readonly ChunkRef[]
   bytes(): AsyncIterable<Uint8Array>
 }
 
 /** Content whose chunks are known: either read on this machine, or that of an image in the fleet. */
 export type Measured = { readonly fields: ContentFields } & (
-  | { readonly parts: readonly Part[] }
+  | { readonly parts: readonly MeasuredPart[] }
   | { readonly stored: Digest }
 )
 
@@ -31,7 +31,7 @@ const sizeOf = (refs: readonly ChunkRef[]): number => refs.reduce((sum, { length
 export async function measure(context: Context, content: Content): Promise<Measured> {
   const sources = content.kind === 'oci' ? content.blobs : [content]
   const meter = createMeter(context, 'reading')
-  const parts: Part[] = []
+  const parts: MeasuredPart[] = []
   let done = 0
   try {
     for (const source of sources) {
@@ -54,7 +54,7 @@ export async function measure(context: Context, content: Content): Promise<Measu
   return { fields: fieldsOf(content, parts), parts }
 }
 
-function fieldsOf(content: Content, parts: readonly Part[]): ContentFields {
+function fieldsOf(content: Content, parts: readonly MeasuredPart[]): ContentFields {
   const refs = parts.flatMap(part => part.refs)
   const fields = { kind: content.kind, size: sizeOf(refs), chunks: refs.length, index: sha256(encodeIndex(refs)) }
   if (content.kind !== 'oci') return fields

@@ -14,7 +14,7 @@ import {
 } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { Batches } from './batches.ts'
-import type { Measured, Part } from './measure.ts'
+import type { Measured, MeasuredPart } from './measure.ts'
 import { createMeter } from './meter.ts'
 import { explainUnknownRoute } from './unsupported.ts'
 
@@ -85,7 +85,7 @@ function reuse(context: Context, source: Digest, manifest: string): Promise<Buil
 }
 
 async function findMissing(
-  parts: readonly Part[],
+  parts: readonly MeasuredPart[],
   ask: (index: Uint8Array) => Promise<{ missing: readonly number[] }>,
 ): Promise<Missing> {
   const refs = parts.flatMap(part => part.refs)
@@ -129,7 +129,7 @@ async function sendChunks(context: Context, id: string, { fields, parts }: Local
 }
 
 /** The chunks of a part. Throws `conflict` unless they are those that were measured. */
-async function* reread(part: Part): AsyncGenerator<[ChunkRef, Uint8Array]> {
+async function* reread(part: MeasuredPart): AsyncGenerator<[ChunkRef, Uint8Array]> {
   let count = 0
   let isSame = true
   // After a difference the rest is still read, because the source can then name the file that changed.

@@ -4,7 +4,7 @@ import type { Spec } from '../spec.ts'
 export const LOGS: readonly Spec[] = [
   {
     usage: 'logs <app>',
-    summary: "show an app's output from all hosts, merged by time",
+    summary: "Show an app's output from all hosts, merged by time",
     flags: [
       { flags: '--group <group>', help: 'the group, if the app runs in several' },
       { flags: '--node <node>', help: 'only this host, by name or id' },

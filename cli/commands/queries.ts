@@ -1,29 +1,31 @@
-import { run as forceLeave } from '../actions/force-leave.ts'
-import { run as monitor } from '../actions/monitor.ts'
-import { run as query } from '../actions/query.ts'
-import { run as reachability } from '../actions/reachability.ts'
+import { monitor, query, reachability } from '../actions/events.ts'
+import { forceLeave } from '../actions/members.ts'
 import type { Spec } from '../spec.ts'
 import { collect, oneOf, pair } from '../values.ts'
 
 export const QUERIES: readonly Spec[] = [
   {
     usage: 'query <name> [payload]',
-    summary: 'ask many nodes at once, and show who has heard it and what they answer',
+    summary: 'Send a query to many nodes, and print their acks and responses',
     flags: [
-      { flags: '--node <node>', help: 'only this one, by name or id (repeatable)', parse: collect },
-      { flags: '--tag <key=regexp>', help: 'whole value of the tag matches, RE2 syntax (repeatable)', parse: pair },
+      { flags: '--node <node>', help: 'only this node, by name or id (repeatable)', parse: collect },
+      {
+        flags: '--tag <key=regexp>',
+        help: 'only nodes whose whole tag value matches, in RE2 syntax (repeatable)',
+        parse: pair,
+      },
       { flags: '--group <group>', help: 'only this group (repeatable)', parse: collect },
       { flags: '--zone <zone>', help: 'only this zone (repeatable)', parse: collect },
-      { flags: '--no-ack', help: 'do not ask for a sign that it was heard' },
+      { flags: '--no-ack', help: 'do not request acknowledgements' },
     ],
     ownTimeout: true,
     example: `fleetctl query uptime --tag role=db --timeout 15s
-    --timeout is how long answers are waited for (default: grows with the fleet, 3s for 9 nodes)`,
+    --timeout is how long to wait for responses (default: grows with the fleet, 3s for 9 nodes)`,
     load: async () => query,
   },
   {
     usage: 'reachability',
-    summary: 'does everybody who is alive answer? exits with 1 when not',
+    summary: 'Test that every live member responds; exits with 1 if one does not',
     flags: [{ flags: '--verbose', help: 'show each answer' }],
     ownTimeout: true,
     example: 'fleetctl reachability --verbose',
@@ -31,19 +33,19 @@ export const QUERIES: readonly Spec[] = [
   },
   {
     usage: 'force-leave <node>',
-    summary: 'have done with a node that is failed: it counts as left',
-    flags: [{ flags: '--prune', help: 'and list it no more' }],
+    summary: 'Mark a failed node as left',
+    flags: [{ flags: '--prune', help: 'also remove it from the member list' }],
     example: `fleetctl force-leave gamma --prune
-    needs no key, and does nothing to a node that lives: for that there are "leave" on it, and "revoke"`,
+    needs no key and has no effect on a live node; for that, run "leave" on the node or use "revoke"`,
     load: async () => forceLeave,
   },
   {
     usage: 'monitor',
-    summary: "follow this daemon's log, member events, user events and queries",
+    summary: "Stream this daemon's log, member events, user events and queries",
     flags: [
       {
         flags: '--log-level <level>',
-        help: 'trace, debug, info, warn or error (default: info), whatever the daemon itself logs',
+        help: "trace, debug, info, warn or error (default: info), regardless of the daemon's own log level",
         parse: oneOf('trace', 'debug', 'info', 'warn', 'error'),
       },
     ],

@@ -1,103 +1,100 @@
-import { run as rolloutExplain } from '../actions/rollout-explain.ts'
-import { run as rolloutHistory } from '../actions/rollout-history.ts'
-import { run as rolloutList } from '../actions/rollout-list.ts'
-import { run as rolloutStatus } from '../actions/rollout-status.ts'
+import { rolloutExplain, rolloutHistory, rolloutList, rolloutStatus } from '../actions/rollout.ts'
 import type { Flag, Group, Spec } from '../spec.ts'
 import { collect, coordination, countOrShare, duration, patternPair, positive, strategy, waves } from '../values.ts'
 import { GROUP_FLAG } from './fleet.ts'
 
-const REASON: Flag = { flags: '--reason <text>', help: 'why; shown in status and kept' }
+const REASON: Flag = { flags: '--reason <text>', help: 'a note to store with the rollout and show in its status' }
 
-const KEEP_ORDER: Flag = {
+const SIGN_ORDER: Flag = {
   flags: '--sign <file>',
-  help: 'sign it and keep it in this file, to be handed in on the web page',
+  help: 'save the signed order to submit on the web page, instead of sending it',
 }
 
 const order = (verb: 'pause' | 'resume' | 'promote' | 'abort', summary: string, more: string): Spec => ({
   usage: verb,
   summary,
-  flags: [GROUP_FLAG, REASON, KEEP_ORDER],
+  flags: [GROUP_FLAG, REASON, SIGN_ORDER],
   example: `fleetctl rollout ${verb} --group web\n    ${more}`,
   load: async () => (await import('../signing/index.ts')).orders(verb),
 })
 
 export const ROLLOUT: Group = {
   name: 'rollout',
-  summary: 'bring the hosts of a group to an image, a few at a time',
+  summary: 'Roll out an image to a group, a few hosts at a time',
   commands: [
     {
       usage: 'start',
-      summary: 'sign a plan, submit it and follow it to its end',
+      summary: 'Sign a plan, submit it and follow the rollout until it ends',
       flags: [
-        { flags: '--layer <layer>', help: 'what to replace, as the hosts name it in their configuration' },
-        { flags: '--image <image>', help: 'name:version, a digest or the beginning of one' },
+        { flags: '--layer <layer>', help: "the layer to replace, as named in the hosts' configuration" },
+        { flags: '--image <image>', help: 'name:version, a digest or a digest prefix' },
         GROUP_FLAG,
         { flags: '--select <key=regexp>', help: 'only hosts with this tag (repeatable)', parse: patternPair },
         {
           flags: '--strategy <strategy>',
-          help: 'rolling (default), canary, waves, surge (new hosts first, then the old ones go), or at-once: all down at the same time',
+          help: 'rolling (default), canary, waves, surge (start new hosts before removing old ones) or at-once (all down together)',
           parse: strategy,
         },
         {
           flags: '--coordination <group|local>',
-          help: 'local: each host goes by itself when it has the plan, with no voter in reach (default: group)',
+          help: 'with local, each host upgrades as soon as it has the plan and needs no voter (default: group)',
           parse: coordination,
         },
         {
           flags: '--max-unavailable <n|p%>',
-          help: 'how many may be down at once (default: 1; never more than the policy allows)',
+          help: 'hosts that may be down at once (default: 1; capped by the policy)',
           parse: countOrShare,
         },
-        { flags: '--canary <n>', help: 'how many go first, with strategy canary (default: 1)', parse: positive },
+        { flags: '--canary <n>', help: 'hosts to upgrade first, with strategy canary (default: 1)', parse: positive },
         {
           flags: '--waves <n|p%,...>',
-          help: 'how many have gone by the end of each wave, with strategy waves (default: 1%,10%,50%,100%)',
+          help: 'total hosts upgraded by the end of each wave, with strategy waves (default: 1%,10%,50%,100%)',
           parse: waves,
         },
         {
           flags: '--soak <time>',
-          help: 'how long canaries or a wave must stay well before the next go (default: 5m with waves, otherwise 0s)',
+          help: 'how long canaries or a wave must stay healthy before the rollout continues (default: 5m with waves, otherwise 0s)',
           parse: duration,
         },
         {
           flags: '--analysis <time>',
-          help: 'how long all must stay well after the last before it is done (default: 0s)',
+          help: 'how long all hosts must stay healthy after the last upgrade (default: 0s)',
           parse: duration,
         },
-        { flags: '--max-per-zone <n>', help: 'how many of one zone may be down at once', parse: positive },
-        { flags: '--order-by <tag>', help: 'hosts go by the value of this tag, lowest first' },
+        { flags: '--max-per-zone <n>', help: 'hosts in one zone that may be down at once', parse: positive },
+        { flags: '--order-by <tag>', help: 'order hosts by the value of this tag, lowest first' },
         {
           flags: '--window <cron/duration/zone>',
-          help: 'go forward only in this window (repeatable): "0 2 * * SAT/3h/Europe/Berlin"',
+          help: 'only upgrade hosts in this maintenance window (repeatable): "0 2 * * SAT/3h/Europe/Berlin"',
           parse: collect,
         },
         { flags: '--min-healthy <time>', help: 'how long a host must stay healthy (default: 30s)', parse: duration },
         {
           flags: '--deadline <time>',
-          help: 'how long a host may take to get there (default: 5m, or twice --min-healthy)',
+          help: 'how long a host may take to pass --min-healthy (default: 5m, or twice --min-healthy if that is longer)',
           parse: duration,
         },
         {
           flags: '--max-failed <n>',
-          help: 'undo when so many failed (default: 3 with rolling, or half of the hosts where that is less; otherwise 1)',
+          help: 'roll back once this many hosts have failed (default: 3 with rolling, but at most half of the hosts; otherwise 1)',
           parse: positive,
         },
         {
           flags: '--progress-deadline <time>',
-          help: 'paused when nothing moves for so long on top of --deadline (default: 10m)',
+          help: 'pause if there is no progress for this long beyond --deadline (default: 10m)',
           parse: duration,
         },
         {
           flags: '--expires <time>',
-          help: 'no step is taken so long after it was signed (default: 7d)',
+          help: 'how long the plan is valid after it is signed (default: 7d)',
           parse: duration,
         },
         REASON,
-        { flags: '--file <plan.yaml>', help: 'the same settings from a file; flags win' },
-        { flags: '--force', help: 'even where this image failed before' },
-        { flags: '--dry-run', help: 'say what would happen, and do nothing' },
-        { flags: '--detach', help: 'do not follow it' },
-        { flags: '--sign <file>', help: 'sign it and keep it in this file, for other operators to approve' },
+        { flags: '--file <plan.yaml>', help: 'read these settings from a file; flags take precedence' },
+        { flags: '--force', help: 'roll out an image that failed before' },
+        { flags: '--dry-run', help: 'show what would happen, and change nothing' },
+        { flags: '--detach', help: 'start the rollout and do not follow it' },
+        { flags: '--sign <file>', help: 'save the signed plan for other operators to approve, instead of starting it' },
       ],
       example: `fleetctl rollout start --layer app --image shop:v2 --group web --max-unavailable 25% --strategy canary
     exits with 0 when it is done, 3 when it was rolled back, 4 when it is paused`,
@@ -105,66 +102,73 @@ export const ROLLOUT: Group = {
     },
     {
       usage: 'approve <file>',
-      summary: 'sign a plan that another operator has kept with start --sign',
+      summary: 'Sign a plan that another operator saved with start --sign',
       flags: [
-        { flags: '--dry-run', help: 'show what it is, and sign nothing' },
-        { flags: '--detach', help: 'do not follow it' },
+        { flags: '--dry-run', help: 'show the plan, and sign nothing' },
+        { flags: '--detach', help: 'start the rollout and do not follow it' },
       ],
       example: `fleetctl rollout approve plan.signed --key ./second.key
-    the last signature that the policy demands submits it; before that the file is passed on`,
+    the last required signature starts the rollout; until then, pass the file to the next operator`,
       load: async () => (await import('../signing/index.ts')).approve,
     },
     {
       usage: 'status',
-      summary: "where a group's rollout stands",
-      flags: [GROUP_FLAG, { flags: '--watch', help: 'follow it to its end' }],
+      summary: "Show the progress of a group's rollout",
+      flags: [GROUP_FLAG, { flags: '--watch', help: 'follow the rollout until it ends' }],
       example: 'fleetctl rollout status --group web --watch',
       load: async () => rolloutStatus,
     },
     {
       usage: 'list',
-      summary: 'the newest rollout of every group',
+      summary: 'List the newest rollout of every group',
       example: 'fleetctl rollout list',
       load: async () => rolloutList,
     },
     {
       usage: 'history',
-      summary: "a group's generations, the newest first",
+      summary: "List a group's rollouts, newest first",
       flags: [GROUP_FLAG],
       example: 'fleetctl rollout history --group web',
       load: async () => rolloutHistory,
     },
-    order('pause', 'grant no more permits', 'hosts that are down finish; then nothing moves until resume'),
-    order('resume', 'go on after a pause', 'goes back to where the pause found it'),
+    order('pause', 'Pause a rollout', 'hosts that are down finish their upgrade; no other host starts until resume'),
+    order('resume', 'Resume a paused rollout', 'continues in the phase in which it was paused'),
     order(
       'promote',
-      'do not wait for canaries, a wave or a soak',
-      'the next wave, or all hosts, may go now; still at most K at a time',
+      'Skip the wait for canaries, a wave or a soak',
+      'the next wave, or all remaining hosts, may start now, within the budget',
     ),
-    order('abort', 'stop where it is', 'hosts that were replaced stay on the new image; a new plan may start'),
+    order(
+      'abort',
+      'Stop a rollout without rolling back',
+      'upgraded hosts stay on the new image, and a new plan may start',
+    ),
     {
       usage: 'undo',
-      summary: 'take it back',
+      summary: 'Roll a group back to its previous image',
       flags: [
         GROUP_FLAG,
         {
           flags: '--to <generation>',
-          help: 'back to what this generation brought (default: to the one before)',
+          help: "go back to this generation's image (default: the previous one)",
           parse: positive,
         },
         REASON,
-        { flags: '--detach', help: 'with --to: do not follow it' },
-        { flags: '--force', help: 'with --to: also past an image that has no way back, or to one that failed here' },
-        KEEP_ORDER,
+        { flags: '--detach', help: 'with --to: do not follow the rollout' },
+        {
+          flags: '--force',
+          help: 'with --to: allow going back past an irreversible image, or to one that failed in this group',
+        },
+        SIGN_ORDER,
       ],
       example: `fleetctl rollout undo --group web
-    brings every replaced host back to the image before, at most K at a time; needs no canary and waits for no window`,
+    rolls back every upgraded host within the budget, without canaries or maintenance windows`,
       load: async () => (await import('../signing/index.ts')).undo,
     },
     {
       usage: 'explain <node>',
-      summary: 'why a host does or does not go on, in one sentence',
-      flags: [{ flags: '--group <group>', help: "group (default: the host's own)" }],
+      summary: 'Explain what a host is doing or waiting for in a rollout',
+      flags: [{ flags: '--group <group>', help: "the group (default: the host's own)" }],
       example: 'fleetctl rollout explain gamma',
       load: async () => rolloutExplain,
     },

@@ -1,10 +1,10 @@
 import type { MemberView } from '../../protocol/api/index.ts'
 import type { Client } from '../client.ts'
 import { short, size } from '../text.ts'
-import type { Candidate, Live } from './wanted.ts'
+import type { Completion, Live } from './wanted.ts'
 
-/** The names that the daemon knows now, each with what tells it from the others. `group` is the one that was given on the line. */
-export async function liveNames(client: Client, what: Live, group: string | undefined): Promise<Candidate[]> {
+/** Fetches completion candidates from the daemon. `group` is the --group already on the command line. */
+export async function liveNames(client: Client, what: Live, group: string | undefined): Promise<Completion[]> {
   switch (what) {
     case 'node':
       return nodes(await members(client))
@@ -39,8 +39,8 @@ export async function liveNames(client: Client, what: Live, group: string | unde
 
 const members = async (client: Client): Promise<readonly MemberView[]> => (await client.call('GET /v1/members')).members
 
-/** By name; where two have the same, by id. */
-function nodes(all: readonly MemberView[]): Candidate[] {
+/** Completes nodes by name, or by id if the name is not unique. */
+function nodes(all: readonly MemberView[]): Completion[] {
   const sameName = new Map<string, number>()
   for (const { name } of all) sameName.set(name, (sameName.get(name) ?? 0) + 1)
   return all.map(({ name, id, status, group }) =>
@@ -50,8 +50,10 @@ function nodes(all: readonly MemberView[]): Candidate[] {
   )
 }
 
-function counted(all: readonly MemberView[], namesOf: (member: MemberView) => readonly string[]): Candidate[] {
+function counted(all: readonly MemberView[], namesOf: (member: MemberView) => readonly string[]): Completion[] {
   const counts = new Map<string, number>()
   for (const member of all) for (const name of namesOf(member)) counts.set(name, (counts.get(name) ?? 0) + 1)
-  return [...counts].sort(([a], [b]) => (a < b ? -1 : 1)).map(([word, count]) => ({ word, help: `${count} of them` }))
+  return [...counts]
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .map(([word, count]) => ({ word, help: `${count} member${count === 1 ? '' : 's'}` }))
 }

@@ -1,17 +1,17 @@
 import type { Context } from '../context.ts'
 
 /**
- * What each shell does: it hands the words up to the cursor to `fleetctl __complete`, the last of them as far as it is typed, and offers the
- * lines that come back: `WORD<tab>WHAT IT IS`. A line `:files` stands for the names of files, which the shell knows best.
+ * Each script passes the words up to the cursor to `fleetctl __complete`, and offers the `WORD<tab>DESCRIPTION` lines
+ * that it prints. A `:files` line asks the shell to complete file names itself.
  */
 const BASH = `# bash completion of fleetctl; load it with: source <(fleetctl completion bash)
 _fleetctl() {
-  # bash splits words at ":" and "=" as well, and "shop:v1" is one word: split at blanks alone.
+  # bash also splits words at ":" and "=", but "shop:v1" is one word, so split at blanks only.
   local line=\${COMP_LINE:0:COMP_POINT} words current candidate rest
   read -ra words <<<"$line"
   [[ $line == *[[:space:]] ]] && words+=('')
   current=\${words[\${#words[@]} - 1]}
-  # What stands before the last of them stays on the line, so it is no part of what is put in.
+  # bash keeps the text up to the last ":" or "=", so strip it from each candidate.
   local before=\${current%"\${current##*[:=]}"}
   COMPREPLY=()
   while IFS=$'\\t' read -r candidate rest; do

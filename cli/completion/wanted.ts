@@ -1,7 +1,7 @@
 import type { Command, Option } from 'commander'
 
-/** A word that may come next, and what it is. */
-export interface Candidate {
+/** A completion and its description. */
+export interface Completion {
   readonly word: string
   readonly help: string
 }
@@ -10,21 +10,21 @@ export interface Candidate {
 export const LIVE = ['node', 'image', 'group', 'zone', 'layer', 'service', 'evidence', 'generation'] as const
 export type Live = (typeof LIVE)[number]
 
-/** What belongs at the end of a line. */
-export interface Wanted {
-  /** Words that are known without a daemon, and begin as the last one does. */
-  readonly words: readonly Candidate[]
+/** What can complete the last word of a command line. */
+export interface CompletionRequest {
+  /** Matching candidates that need no daemon. */
+  readonly words: readonly Completion[]
   readonly live?: Live
   readonly files: boolean
-  /** The last word as far as it is typed; of `--flag=value` only the value. */
+  /** The partial last word. For `--flag=value`, only the value. */
   readonly typed: string
-  /** `--flag=`, which every candidate has in front of it again. */
+  /** The `--flag=` prefix to put back in front of every candidate. */
   readonly before: string
-  /** Options that were given before, by name: `api`, `group`. */
+  /** Options earlier on the line, by name, such as `api` and `group`. */
   readonly given: Readonly<Record<string, string>>
 }
 
-/** What the placeholder in `<...>` or `[...]` asks for. */
+/** What to complete for each placeholder in `<...>` or `[...]`. */
 const MEANING: Readonly<Record<string, Live | 'files'>> = {
   node: 'node',
   a: 'node',
@@ -42,10 +42,10 @@ const MEANING: Readonly<Record<string, Live | 'files'>> = {
 }
 
 /**
- * Reads a command line that is not finished; its last word is the one to complete, and may be empty. `program` is filled in for it (see
- * createProgram).
+ * Parses a partial command line. Its last word, which may be empty, is the one to complete. `program` must have been
+ * created for this line (see `createProgram`).
  */
-export function wantedBy(program: Command, line: readonly string[]): Wanted {
+export function wantedBy(program: Command, line: readonly string[]): CompletionRequest {
   const typed = line.at(-1) ?? ''
   const { command, place, awaiting, given, onlyArguments } = readBefore(program, line.slice(0, -1))
   const nothing = { words: [], files: false, typed, before: '', given }
@@ -71,7 +71,7 @@ export function wantedBy(program: Command, line: readonly string[]): Wanted {
 
 interface Before {
   readonly command: Command
-  /** How many arguments stand there. */
+  /** The number of positional arguments so far. */
   readonly place: number
   /** The option whose value comes next. */
   readonly awaiting: Option | undefined
@@ -109,7 +109,7 @@ function readBefore(program: Command, words: readonly string[]): Before {
 
 const takesValue = (option: Option): boolean => option.required || option.optional
 
-/** Of the command, or of the program that it belongs to. */
+/** Finds an option on the command or one of its parents. */
 function optionOf(command: Command, flag: string): Option | undefined {
   for (let at: Command | null = command; at !== null; at = at.parent) {
     const found = at.options.find(option => option.long === flag || option.short === flag)
@@ -118,26 +118,26 @@ function optionOf(command: Command, flag: string): Option | undefined {
   return undefined
 }
 
-function flagsOf(command: Command): Candidate[] {
-  const flags: Candidate[] = []
+function flagsOf(command: Command): Completion[] {
+  const flags: Completion[] = []
   for (let at: Command | null = command; at !== null; at = at.parent)
     flags.push(...at.options.map(option => ({ word: option.long!, help: option.description })))
-  return [...flags, { word: '--help', help: 'what it does, with an example' }]
+  return [...flags, { word: '--help', help: 'show help and an example' }]
 }
 
-function valuesOf(option: Option, typed: string): Pick<Wanted, 'words' | 'files'> & { live?: Live } {
+function valuesOf(option: Option, typed: string): Pick<CompletionRequest, 'words' | 'files'> & { live?: Live } {
   const { choices } = (option.parseArg ?? {}) as { choices?: readonly string[] }
   if (choices !== undefined) return { words: beginning(choices.map(toCandidate), typed), files: false }
   return meaningOf(/[<[]([^>\]]*)[>\]]/.exec(option.flags)?.[1] ?? '')
 }
 
-function meaningOf(placeholder: string): Pick<Wanted, 'words' | 'files'> & { live?: Live } {
+function meaningOf(placeholder: string): Pick<CompletionRequest, 'words' | 'files'> & { live?: Live } {
   const meaning = placeholder === 'service' ? 'service' : MEANING[placeholder]
   if (meaning === 'files') return { words: [], files: true }
   return meaning === undefined ? { words: [], files: false } : { words: [], files: false, live: meaning }
 }
 
-const toCandidate = (word: string): Candidate => ({ word, help: '' })
+const toCandidate = (word: string): Completion => ({ word, help: '' })
 
-export const beginning = (candidates: readonly Candidate[], typed: string): Candidate[] =>
+export const beginning = (candidates: readonly Completion[], typed: string): Completion[] =>
   candidates.filter(({ word }) => word.startsWith(typed))

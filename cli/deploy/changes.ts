@@ -2,14 +2,14 @@ import type { Manifest } from '../../protocol/index.ts'
 import { short } from '../text.ts'
 
 /** One setting that differs between two releases. `null`: it is not set. */
-export interface Change {
+export interface ReleaseChange {
   readonly setting: string
   readonly from: string | null
   readonly to: string | null
 }
 
 /** The run settings, secret versions and selector that differ. */
-export function changesBetween(before: Manifest | undefined, after: Manifest): Change[] {
+export function changesBetween(before: Manifest | undefined, after: Manifest): ReleaseChange[] {
   const [from, to] = [settingsOf(before), settingsOf(after)]
   return [...new Set([...from.keys(), ...to.keys()])]
     .sort()
@@ -17,7 +17,7 @@ export function changesBetween(before: Manifest | undefined, after: Manifest): C
     .map(setting => ({ setting, from: from.get(setting) ?? null, to: to.get(setting) ?? null }))
 }
 
-export function describeChange({ setting, from, to }: Change): string {
+export function describeChange({ setting, from, to }: ReleaseChange): string {
   if (from === null) return `+ ${setting}: ${to}`
   return to === null ? `- ${setting}: ${from}` : `~ ${setting}: ${from} -> ${to}`
 }

@@ -79,7 +79,7 @@ export async function readDeployFile(place: string): Promise<DeployFile> {
 /** The group that the current directory's deploy file names, if it is about `app` or no app is given. */
 export async function deployFileGroup(app?: string): Promise<string | undefined> {
   if ((await findDeployFile('.')) === undefined) return undefined
-  // A mistake in the file must not keep anybody from looking at an app, or rolling it back.
+  // A mistake in the file must not prevent inspecting an app or rolling it back.
   const file = await readDeployFile('.').catch(() => undefined)
   return app === undefined || file?.layer === app ? file?.group : undefined
 }
@@ -121,7 +121,7 @@ const TEXT_SETTINGS = [
   'rollout.select',
 ]
 
-/** Where text is meant, `8080`, `1.10`, `007` and `true` stay the text that was typed. */
+/** In a text field, `8080`, `1.10`, `007` and `true` keep the exact text that was typed. */
 function keepAsWritten(document: Document): void {
   for (const setting of TEXT_SETTINGS) {
     const node = document.getIn(setting.split('.'), true)

@@ -3,8 +3,8 @@ import { measure } from '../build/index.ts'
 import type { Context } from '../context.ts'
 import { follow } from '../follow.ts'
 import { findNode } from '../nodes.ts'
-import { assertMayDeploy } from '../signing/fleet.ts'
-import type { Options } from '../signing/rollout-start.ts'
+import { assertMayDeploy } from '../signing/authority.ts'
+import type { RolloutStartOptions } from '../signing/rollout-start.ts'
 import { plural, short } from '../text.ts'
 import { demandApp, findApp } from './group.ts'
 import { preflight } from './preflight.ts'
@@ -36,7 +36,7 @@ const announce = (context: Context, text: string): void => (context.json ? undef
 export async function restart(
   context: Context,
   name: string,
-  { node, ...flags }: Options & { readonly node?: string },
+  { node, ...flags }: RolloutStartOptions & { readonly node?: string },
 ): Promise<number> {
   const app = await demandApp(context, name, flags.group)
   const { group, target } = app
@@ -70,7 +70,7 @@ export async function restart(
 export async function rollback(
   context: Context,
   name: string,
-  { to, ...flags }: Options & { readonly to?: string },
+  { to, ...flags }: RolloutStartOptions & { readonly to?: string },
 ): Promise<number> {
   const app = await demandApp(context, name, flags.group)
   const { group, rollout, target } = app
@@ -103,7 +103,9 @@ export async function rollback(
 
 type Image = AppView['earlier'][number]
 
-/** After an aborted rollout the hosts that took part go back to the target. Otherwise all go to the release before it. */
+/**
+ * After an aborted rollout, the hosts that took part go back to the target. Otherwise all go to the release before it.
+ */
 function previousOf({ app, group, target, rollout, hosts, earlier }: AppView): Image {
   const isMixed =
     rollout?.phase === 'aborted' &&
@@ -136,7 +138,7 @@ const EMPTY_TAR = new Uint8Array(1024)
 export async function undeploy(
   context: Context,
   name: string,
-  { purge, ...flags }: Options & { readonly purge?: true },
+  { purge, ...flags }: RolloutStartOptions & { readonly purge?: true },
 ): Promise<number> {
   // The data of an app that was undeployed earlier can still be purged.
   const app =

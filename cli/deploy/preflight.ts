@@ -12,7 +12,10 @@ export interface Host {
   readonly hasLayer: boolean
 }
 
-/** Asks the hosts that an image is for whether they can run it. Prints their notes, and throws `refused` naming those that cannot. */
+/**
+ * Asks the target hosts whether they can run an image. Prints their notes, and throws `refused` naming those that
+ * cannot.
+ */
 export async function preflight(
   context: Context,
   {

@@ -10,7 +10,7 @@ import {
 import type { ContentFields } from '../build/content.ts'
 import { type Measured, upload } from '../build/index.ts'
 import type { Context } from '../context.ts'
-import { endorsementOf } from '../signing/fleet.ts'
+import { endorsementOf } from '../signing/authority.ts'
 import { short } from '../text.ts'
 import type { Signer } from './roll-out.ts'
 

@@ -12,10 +12,10 @@ import {
   toDocument,
 } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
-import { readAuthority } from '../signing/fleet.ts'
+import { readAuthority } from '../signing/authority.ts'
 import { loadKey } from '../signing/key-store.ts'
 import { alreadyDown } from '../signing/lint.ts'
-import { draftPlan, type Options, signAndSubmit } from '../signing/rollout-start.ts'
+import { draftPlan, type RolloutStartOptions, signAndSubmit } from '../signing/rollout-start.ts'
 import { warn } from './preflight.ts'
 
 /** Exit code of a followed rollout that paused. */
@@ -39,7 +39,7 @@ export interface Rollout {
   readonly group: string
   readonly layer: string
   readonly image: Digest
-  readonly options: Options
+  readonly options: RolloutStartOptions
   readonly purpose?: Plan['purpose']
   /** The hosts that the plan is for. The default is all that the image is for. */
   readonly hosts?: readonly NodeId[] | undefined
@@ -70,7 +70,7 @@ export async function rollOut(context: Context, signer: Signer, rollout: Rollout
   return 1
 }
 
-/** A first rollout that fails has nothing to go back to. It pauses, and would block every other rollout of its group. */
+/** A failed first rollout has nothing to go back to. It pauses, and would block every other rollout of its group. */
 async function endFailedFirstRollout(context: Context, signer: Signer, group: string, app: string): Promise<boolean> {
   const [found] = (await context.client.call('GET /v1/apps', { query: { app, group } })).apps
   if (found?.rollout?.phase !== 'paused' || found.target !== null) return false
@@ -89,7 +89,7 @@ export const isUnderWay = (rollout: AppView['rollout']): rollout is NonNullable<
   rollout !== null && rollout.phase !== 'rolled-back' && rollout.phase !== 'aborted'
 
 /** The pace of the app's last deploy, for a command that has no deploy file. Flags override it. */
-export function paceOf({ pace, hosts }: AppView, flags: Options): Options {
+export function paceOf({ pace, hosts }: AppView, flags: RolloutStartOptions): RolloutStartOptions {
   if (pace === null) return flags
   const maxUnavailable = Math.max(1, Math.min(pace.maxUnavailable, hosts.length - 1))
   const times =

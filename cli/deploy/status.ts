@@ -1,6 +1,6 @@
 import type { AppHost, AppView } from '../../protocol/api/index.ts'
 import type { Context } from '../context.ts'
-import { type Column, table } from '../table.ts'
+import { type TableColumn, table } from '../table.ts'
 import { plain } from '../text.ts'
 import { demandApp, readApps } from './group.ts'
 
@@ -9,7 +9,7 @@ const MAX_LISTED = 10
 
 const isHealthy = ({ healthy, hosts }: AppView): boolean => hosts.length > 0 && healthy === hosts.length
 
-const COLUMNS: readonly Column<AppView>[] = [
+const COLUMNS: readonly TableColumn<AppView>[] = [
   { head: 'APP', cell: ({ app }) => app },
   { head: 'GROUP', cell: ({ group }) => group },
   { head: 'TARGET', cell: ({ target }) => (target === null ? '' : (target.version ?? target.digest.slice(0, 12))) },

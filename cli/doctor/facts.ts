@@ -5,10 +5,10 @@ import { VERSION } from '../version.ts'
 import { gatherReleases } from './release-facts.ts'
 import type { Facts, LedgerFact } from './types.ts'
 
-/** Ledgers that are read at once: each asks several members. */
-const AT_ONCE = 8
+/** Limited because each ledger read contacts several members. */
+const MAX_CONCURRENT_LEDGER_READS = 8
 
-/** Asks the daemon for all that the checks need. Throws when it does not answer. */
+/** Fetches everything that the checks need from the daemon. Throws if it does not answer. */
 export async function gather({ client }: Context): Promise<Facts> {
   const info = await client.call('GET /v1/info')
   const fleetctl = VERSION
@@ -22,7 +22,7 @@ export async function gather({ client }: Context): Promise<Facts> {
     client.call('GET /v1/rollouts'),
     client.call('GET /v1/promises', { query: {} }),
   ])
-  const atOnce = pLimit(AT_ONCE)
+  const limit = pLimit(MAX_CONCURRENT_LEDGER_READS)
   const ledgerOf = async (group: string): Promise<LedgerFact> => {
     try {
       return { group, ledger: await client.call('GET /v1/ledger/:group', { params: { group } }) }
@@ -34,7 +34,7 @@ export async function gather({ client }: Context): Promise<Facts> {
   const [checkup, releases, ...ledgers] = await Promise.all([
     client.call('GET /v1/checkup'),
     gatherReleases(client, members),
-    ...groups.map(group => atOnce(() => ledgerOf(group))),
+    ...groups.map(group => limit(() => ledgerOf(group))),
   ])
   return { fleetctl, info, checkup, members, rollouts, ledgers, promises, ...releases }
 }

@@ -2,26 +2,26 @@ import { span as inWords, plural, size } from '../text.ts'
 import { type Check, type Facts, type Finding, names } from './types.ts'
 
 /**
- * Clocks that are further apart than this are worth a look, and further than that are a problem. Milliseconds. Nothing here needs clocks to
- * agree to the second; but a statement from more than five minutes ahead is refused (LIMITS.clockSkew), invites and plans expire, and windows open.
+ * Clock skew that is a warning, and that is a problem. Clocks need not agree to the second, but a statement dated over
+ * five minutes ahead is refused (LIMITS.clockSkew), and expiry times and maintenance windows depend on them.
  */
-const CLOCK = { look: 5_000, problem: 60_000 }
+const CLOCK_SKEW_MS = { warning: 5_000, problem: 60_000 }
 
-/** The failure detector calls itself unwell from here on (docs/metrics.md). */
-const SLOW = 4
+/** The failure detector's health score from which this node counts as degraded. */
+const DEGRADED_SCORE = 4
 
 const span = (ms: number): string => inWords(Math.abs(Math.round(ms)))
 const aheadOrBehind = (ms: number): string => `${span(ms)} ${ms > 0 ? 'ahead' : 'behind'}`
-const severity = (ms: number): Finding['severity'] => (Math.abs(ms) >= CLOCK.problem ? 'problem' : 'warning')
+const severity = (ms: number): Finding['severity'] => (Math.abs(ms) >= CLOCK_SKEW_MS.problem ? 'problem' : 'warning')
 const NTP = 'timedatectl set-ntp true'
 
-interface Apart {
+interface ClockOffset {
   readonly name: string
-  /** How far it is ahead of this daemon's at least, whatever the question took. */
+  /** How far the peer's clock is ahead of this daemon's, less the measurement error. */
   readonly ahead: number
 }
 
-const clocks = ({ checkup }: Facts): Apart[] =>
+const clocks = ({ checkup }: Facts): ClockOffset[] =>
   checkup.peers.flatMap(({ name, clock }) => {
     if (clock === null) return []
     const sure = Math.max(0, Math.abs(clock.aheadMs) - clock.errorMs)
@@ -30,19 +30,19 @@ const clocks = ({ checkup }: Facts): Apart[] =>
 
 const CLOCKS: Check = {
   name: 'clock',
-  look(facts) {
+  inspect(facts) {
     const { info, checkup } = facts
     const found: Finding[] = []
     const all = clocks(facts)
-    const off = all.filter(({ ahead }) => Math.abs(ahead) >= CLOCK.look)
+    const off = all.filter(({ ahead }) => Math.abs(ahead) >= CLOCK_SKEW_MS.warning)
     const sorted = all.map(({ ahead }) => ahead).sort((a, b) => a - b)
     const middle = sorted[Math.floor(sorted.length / 2)] ?? 0
     const ours = all.length > 1 && 2 * off.filter(({ ahead }) => ahead * middle > 0).length > all.length
     if (ours) {
       found.push({
         severity: severity(middle),
-        what: `the clock of this host is ${aheadOrBehind(-middle)}, by what ${off.length} of ${plural(all.length, 'member')} say`,
-        mend: 'Let this host set its clock over the network, and start its daemon again if it was ahead.',
+        what: `the clock of this host is ${aheadOrBehind(-middle)}, according to ${off.length} of ${plural(all.length, 'member')}`,
+        mend: 'Enable NTP on this host, and restart fleetd if the clock was ahead.',
         on: info.name,
         run: NTP,
       })
@@ -50,7 +50,7 @@ const CLOCKS: Check = {
       found.push({
         severity: severity(off[0]!.ahead),
         what: `the clocks of this host and of ${off[0]!.name} are ${span(off[0]!.ahead)} apart`,
-        mend: 'Let both hosts set their clocks over the network.',
+        mend: 'Enable NTP on both hosts.',
         on: `${info.name} and ${off[0]!.name}`,
         run: NTP,
       })
@@ -59,16 +59,16 @@ const CLOCKS: Check = {
         found.push({
           severity: severity(ahead),
           what: `the clock of ${name} is ${aheadOrBehind(ahead)}`,
-          mend: 'Let that host set its clock over the network, and start its daemon again if it was ahead.',
+          mend: 'Enable NTP on that host, and restart fleetd if the clock was ahead.',
           on: name,
           run: NTP,
         })
     const drift = checkup.at - checkup.wall
-    if (drift >= CLOCK.look)
+    if (drift >= CLOCK_SKEW_MS.warning)
       found.push({
         severity: severity(drift),
-        what: `this daemon still lives ${span(drift)} ahead of its host, whose clock was set back: its own never goes back`,
-        mend: 'Start it again.',
+        what: `the daemon's clock is ${span(drift)} ahead of the host's: the host's clock was set back, and the daemon's never goes back`,
+        mend: 'Restart fleetd.',
         on: info.name,
         run: 'systemctl restart fleetd',
       })
@@ -76,7 +76,7 @@ const CLOCKS: Check = {
   },
   good(facts) {
     const all = clocks(facts)
-    if (all.length === 0) return 'nobody to compare clocks with'
+    if (all.length === 0) return 'no other member to compare clocks with'
     const most = Math.max(...all.map(({ ahead }) => Math.abs(ahead)))
     return `within ${most < 1_000 ? 'a second' : span(most)} of ${plural(all.length, 'other member')}`
   },
@@ -84,15 +84,15 @@ const CLOCKS: Check = {
 
 const DISK: Check = {
   name: 'disk',
-  look({ info, checkup: { disk } }) {
+  inspect({ info, checkup: { disk } }) {
     const { free, minFree, used, quota, path } = disk
     const run = 'fleetctl image gc --all'
     if (free < minFree)
       return [
         {
           severity: 'problem',
-          what: `the disk of ${path} has ${size(free)} left, which is less than the ${size(minFree)} that images leave free (--min-free): no image is fetched any more`,
-          mend: 'Make room on that disk, or let the images go that are not needed here.',
+          what: `the disk of ${path} has ${size(free)} left, below the minimum of ${size(minFree)} (--min-free): images can no longer be fetched`,
+          mend: 'Free space on that disk, or remove unused images.',
           on: info.name,
           run,
         },
@@ -101,8 +101,8 @@ const DISK: Check = {
       return [
         {
           severity: 'problem',
-          what: `images take ${size(used)}, which is all that they may (--quota): no image is fetched any more`,
-          mend: 'Let the images go that are not needed here, unpin some, or give them more room with --quota.',
+          what: `images use ${size(used)}, which fills the quota (--quota): images can no longer be fetched`,
+          mend: 'Remove unused images, unpin some, or raise --quota.',
           on: info.name,
           run,
         },
@@ -111,8 +111,8 @@ const DISK: Check = {
       return [
         {
           severity: 'warning',
-          what: `the disk of ${path} has ${size(free)} left; at ${size(minFree)} no image is fetched any more`,
-          mend: 'Make room on that disk, or let the images go that are not needed here.',
+          what: `the disk of ${path} has ${size(free)} left; fetching images stops at ${size(minFree)}`,
+          mend: 'Free space on that disk, or remove unused images.',
           on: info.name,
           run,
         },
@@ -120,19 +120,19 @@ const DISK: Check = {
     return []
   },
   good: ({ checkup: { disk } }) =>
-    `${size(disk.free)} free, of which images leave ${size(disk.minFree)}; they take ${size(disk.used)} of ${size(disk.quota)}`,
+    `${size(disk.free)} free, ${size(disk.minFree)} reserved; images use ${size(disk.used)} of ${size(disk.quota)}`,
 }
 
 const IMAGES: Check = {
   name: 'images',
-  look: ({ info, checkup: { damagedChunks } }) =>
+  inspect: ({ info, checkup: { damagedChunks } }) =>
     damagedChunks === 0
       ? []
       : [
           {
             severity: 'problem',
-            what: `${plural(damagedChunks, 'stored chunk')} no longer ${damagedChunks === 1 ? 'matches its digest' : 'match their digests'}, and no member has given back what they were`,
-            mend: 'Look at the disk, for bits do not rot by themselves, and see which images have to be built again.',
+            what: `${plural(damagedChunks, 'stored chunk')} no longer ${damagedChunks === 1 ? 'matches its digest' : 'match their digests'}, and no member has supplied a good copy`,
+            mend: 'Check the disk for faults, and find the images that need to be rebuilt.',
             on: info.name,
             run: 'fleetctl image list',
           },
@@ -142,14 +142,14 @@ const IMAGES: Check = {
 
 const LOAD: Check = {
   name: 'load',
-  look: ({ info, checkup: { healthScore } }) =>
-    healthScore < SLOW
+  inspect: ({ info, checkup: { healthScore } }) =>
+    healthScore < DEGRADED_SCORE
       ? []
       : [
           {
             severity: 'warning',
             what: `this daemon is slow to answer its neighbours (health score ${healthScore} of 8)`,
-            mend: 'See what keeps this host busy; the daemon needs its share of the processor on time.',
+            mend: 'Find what keeps this host busy; fleetd needs CPU time promptly to answer probes.',
             on: info.name,
             run: 'top -o %CPU',
           },
@@ -159,7 +159,7 @@ const LOAD: Check = {
 
 const HEALTH: Check = {
   name: 'health',
-  look({ members, info }) {
+  inspect({ members, info }) {
     const failing = members.filter(
       ({ health, status }) => health === 'failing' && (status === 'alive' || status === 'suspect'),
     )
@@ -172,7 +172,7 @@ const HEALTH: Check = {
             {
               severity: 'problem' as const,
               what: `a check of this host fails: ${here.reason}`,
-              mend: 'See what led to what it runs, and take it back or mend it.',
+              mend: 'Find out what changed, then roll it back or fix it.',
               on: info.name,
               run: `fleetctl why ${info.name}`,
             },
@@ -183,7 +183,7 @@ const HEALTH: Check = {
             {
               severity: 'problem' as const,
               what: `checks fail on ${names(others.map(({ name }) => name))}${others.length === 1 ? `: ${others[0]!.reason}` : ''}`,
-              mend: 'See what led to what they run, and take it back or mend it.',
+              mend: 'Find out what changed, then roll it back or fix it.',
               on: info.name,
               run: `fleetctl why ${others[0]!.name}`,
             },

@@ -8,7 +8,7 @@ const programsHere = ({ releases, info }: Facts): string[] =>
 
 const ISOLATION: Check = {
   name: 'isolation',
-  look(facts) {
+  inspect(facts) {
     const { info, checkup } = facts
     const apps = programsHere(facts)
     if (checkup.user === undefined || checkup.user.uid === 0 || apps.length === 0) return []
@@ -20,7 +20,7 @@ const ISOLATION: Check = {
           `${checkup.user.name}: they can read ${info.dataDir}/node.key, use its API socket, ` +
           "and read each other's data and secrets",
         mend:
-          'Whoever may deploy to this host can act as this member. To keep programs apart from the daemon, ' +
+          'Anyone who may deploy to this host can act as this member. To keep programs apart from the daemon, ' +
           'run fleetd as root (User=root in its unit) with a data directory that root owns.',
         on: info.name,
         run: 'systemctl edit fleetd',
@@ -52,7 +52,7 @@ function refusalsOf({ app, group, refusals }: ReleaseFact, { info }: Facts): Fin
 
 const RELEASES: Check = {
   name: 'releases',
-  look(facts) {
+  inspect(facts) {
     if (facts.releasesError === undefined) return facts.releases.flatMap(release => refusalsOf(release, facts))
     return [
       {
@@ -75,7 +75,7 @@ const changedLayers = ({ layers }: MemberView): string[] =>
 
 const SETTINGS: Check = {
   name: 'settings',
-  look({ members, info }) {
+  inspect({ members, info }) {
     const changed = new Map<string, { layer: string; group: string; hosts: string[] }>()
     for (const member of members.filter(isReachable))
       for (const layer of changedLayers(member)) {

@@ -6,10 +6,10 @@ const failedIn = ({ members }: Facts, group: string): string[] =>
 
 const QUORUM: Check = {
   name: 'quorum',
-  look(facts) {
+  inspect(facts) {
     const { members, ledgers, info } = facts
     const statuses = new Map(members.map(({ id, status }) => [id, status]))
-    const lives = (node: (typeof members)[number]['id']): boolean =>
+    const isLive = (node: (typeof members)[number]['id']): boolean =>
       ['alive', 'suspect'].includes(statuses.get(node) ?? '')
     return ledgers.flatMap((fact): Finding[] => {
       const { group } = fact
@@ -18,25 +18,25 @@ const QUORUM: Check = {
         return [
           {
             severity: 'problem',
-            what: `the ledger of group ${group} cannot be read from a majority of its voters, and no host there may be replaced: ${fact.error}`,
+            what: `the ledger of group ${group} cannot be read from a majority of its voters, so none of its hosts can be replaced: ${fact.error}`,
             mend:
               failed.length === 0
-                ? 'None of its hosts is down. A voter whose disk was full votes no more until its fleetd is restarted: make room, and restart it on each host of the group whose log says so.'
-                : `Bring back the hosts of the group that are down (${names(failed)}): its voters are among them. If they will never come back: fleetctl ledger recover ${group}.`,
+                ? 'No host of the group is down. A voter whose disk filled up stops voting until it is restarted: free space and restart fleetd on each host whose log reports this.'
+                : `Bring back the hosts of the group that are down (${names(failed)}): they include its voters. If they will never come back: fleetctl ledger recover ${group}.`,
             on: failed[0] ?? info.name,
             run: failed.length === 0 ? 'systemctl restart fleetd' : 'systemctl start fleetd',
           },
         ]
       }
       const { voters } = fact.ledger
-      const gone = voters.filter(({ node }) => !lives(node))
+      const gone = voters.filter(({ node }) => !isLive(node))
       if (gone.length === 0) return []
       const spare = voters.length - gone.length - (Math.floor(voters.length / 2) + 1)
       return [
         {
           severity: 'warning',
-          what: `${names(gone.map(({ name }) => name))}, of the ${voters.length} voters of group ${group}, ${isAre(gone.length)} down${spare > 0 ? '' : '; when one more fails, no host there may be replaced'}`,
-          mend: 'Bring it back with its own data directory; if it will never come back, write it off: another host takes its place.',
+          what: `${names(gone.map(({ name }) => name))}, of the ${voters.length} voters of group ${group}, ${isAre(gone.length)} down${spare > 0 ? '' : '; one more failure loses the quorum and blocks rollouts'}`,
+          mend: 'Bring the voter back with its data directory. If it will never come back, write it off so that another host replaces it.',
           on: gone[0]!.name,
           run: 'systemctl start fleetd',
         },
@@ -51,7 +51,7 @@ const QUORUM: Check = {
 
 const ROLLOUTS: Check = {
   name: 'rollouts',
-  look(facts) {
+  inspect(facts) {
     const { rollouts, members, info } = facts
     const failed = new Set(members.filter(({ status }) => status === 'failed').map(({ id }) => id))
     const paused = rollouts
@@ -60,7 +60,7 @@ const ROLLOUTS: Check = {
         ({ group, generation, reason }): Finding => ({
           severity: 'problem',
           what: `generation ${generation} of group ${group} is paused${reason === '' ? '' : `: ${reason}`}`,
-          mend: `Mend that and let it go on, or take it back with: fleetctl rollout undo --group ${group}; where neither is allowed, end it with: fleetctl rollout abort --group ${group}`,
+          mend: `Fix the cause and resume, or roll back with: fleetctl rollout undo --group ${group}; if neither is allowed, abort with: fleetctl rollout abort --group ${group}`,
           on: info.name,
           run: `fleetctl rollout resume --group ${group}`,
         }),
@@ -72,7 +72,7 @@ const ROLLOUTS: Check = {
           ({ name, token }): Finding => ({
             severity: 'problem',
             what: `${name} failed while it held permit ${token} of group ${group}, and counts as down until it is back`,
-            mend: 'Bring it back; only when it is really gone, free its permit with this.',
+            mend: 'Bring the host back. Write it off to release its permit only if it is permanently gone.',
             on: info.name,
             run: `fleetctl node write-off ${name} --reason "it is gone"`,
           }),
@@ -86,13 +86,13 @@ const ROLLOUTS: Check = {
 
 const VERSIONS: Check = {
   name: 'versions',
-  look({ fleetctl, info, members }) {
+  inspect({ fleetctl, info, members }) {
     const found: Finding[] = []
     if (fleetctl !== info.version)
       found.push({
         severity: 'warning',
-        what: `this fleetctl is ${fleetctl}, and the daemon that it asks is ${info.version}`,
-        mend: 'Install both from the same package, and start the daemon again.',
+        what: `this fleetctl is ${fleetctl}, but the daemon is ${info.version}`,
+        mend: 'Install both from the same package, and restart the daemon.',
         on: info.name,
         run: 'systemctl restart fleetd',
       })
@@ -104,7 +104,7 @@ const VERSIONS: Check = {
       found.push({
         severity: 'warning',
         what: `the fleet runs ${counts.size} versions of fleetd: ${most![0]} on ${plural(most![1].length, 'member')}, ${others.map(([version, on]) => `${version} on ${names(on)}`).join(', ')}`,
-        mend: 'That is as it should be while fleetd is replaced host by host; otherwise bring the others to the same version.',
+        mend: 'This is expected during a rolling upgrade of fleetd; otherwise upgrade the remaining hosts.',
         on: others[0]![1][0]!,
         run: 'fleetctl version',
       })
@@ -116,38 +116,38 @@ const VERSIONS: Check = {
 
 const TAINTS: Check = {
   name: 'taints',
-  look({ members, info }) {
+  inspect({ members, info }) {
     const tainted = members.filter(({ taint }) => taint.length > 0)
     const [first] = tainted
     if (first === undefined) return []
     return [
       {
         severity: 'warning',
-        what: `${names(tainted.map(({ name, taint }) => `${name} (${taint.join(', ')})`))} ${tainted.length === 1 ? 'runs' : 'run'} something that is not to be trusted`,
-        mend: 'They are replaced by themselves as the budget of their group allows; see what differs with this.',
+        what: `${names(tainted.map(({ name, taint }) => `${name} (${taint.join(', ')})`))} ${isAre(tainted.length)} tainted`,
+        mend: "Tainted hosts are reinstalled automatically as their group's budget allows. Check what differs.",
         on: info.name,
         run: `fleetctl drift ${first.name}`,
       },
     ]
   },
-  good: () => 'every slot is its image, as far as it was compared',
+  good: () => 'no member is tainted',
 }
 
 const PROMISES: Check = {
   name: 'promises',
-  look: ({ promises, info }) =>
+  inspect: ({ promises, info }) =>
     promises
       .filter(({ state }) => state === 'broken')
       .map(
         ({ promise, nodeName, reason }): Finding => ({
           severity: 'problem',
-          what: `${nodeName} does not keep its promise ${promise}: ${reason}`,
-          mend: 'See what was tried, and mend what is behind it.',
+          what: `promise ${promise} is broken on ${nodeName}: ${reason}`,
+          mend: 'Check which repairs were tried, and fix the cause.',
           on: info.name,
           run: `fleetctl why ${nodeName}`,
         }),
       ),
-  good: ({ promises }) => (promises.length === 0 ? 'none are made' : `none of ${promises.length} is broken`),
+  good: ({ promises }) => (promises.length === 0 ? 'none configured' : `none of ${promises.length} is broken`),
 }
 
 export const ROLLOUTS_AND_IMAGES: readonly Check[] = [QUORUM, ROLLOUTS, VERSIONS, TAINTS, PROMISES]

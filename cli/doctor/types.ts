@@ -1,13 +1,13 @@
 import type { Checkup, Info, KeptPromise, LedgerView, MemberView, RolloutStatusView } from '../../protocol/api/index.ts'
 
-/** All that the doctor knows: what the daemon told when it was asked. */
+/** The input of all checks, as fetched from the daemon. */
 export interface Facts {
   /** fleetctl's own version. */
   readonly fleetctl: string
   readonly info: Info
-  /** What the daemon found out about its host and the way to others. */
+  /** The daemon's own measurements of its host and its connectivity. */
   readonly checkup: Checkup
-  /** Empty while the daemon belongs to no fleet, like all that follows. */
+  /** This and the following lists are empty if the daemon belongs to no fleet. */
   readonly members: readonly MemberView[]
   readonly rollouts: readonly RolloutStatusView[]
   readonly ledgers: readonly LedgerFact[]
@@ -28,35 +28,34 @@ export interface ReleaseFact {
   readonly refusals: readonly { readonly name: string; readonly reason: string }[]
 }
 
-/** A group's ledger as it was read from a majority of its voters, or why it could not be. */
+/** A group's ledger as read from a quorum, or the error from reading it. */
 export type LedgerFact =
   | { readonly group: string; readonly ledger: LedgerView }
   | { readonly group: string; readonly ledger: null; readonly error: string }
 
-/** Something that is wrong, and how to mend it. */
+/** A problem and its fix. The field names are part of the JSON output. */
 export interface Finding {
-  /** `problem`: something does not work, or will not when it is needed. `warning`: it works, and somebody should look. */
+  /** `problem`: something is broken, or will fail when needed. `warning`: it works but needs attention. */
   readonly severity: 'problem' | 'warning'
-  /** One sentence, with what it comes from. */
+  /** What is wrong and why, in one sentence. */
   readonly what: string
-  /** One sentence. */
+  /** How to fix it. */
   readonly mend: string
-  /** The host on which `run` is to be run, by name. */
+  /** The name of the host on which to execute `run`. */
   readonly on: string
-  /** A command line. */
+  /** The suggested command. */
   readonly run: string
 }
 
-/** One thing that is looked at. */
 export interface Check {
   readonly name: string
-  /** None: all is well with it. */
-  readonly look: (facts: Facts) => readonly Finding[]
-  /** What to say when all is well. */
+  /** Returns no findings if the check passes. */
+  readonly inspect: (facts: Facts) => readonly Finding[]
+  /** The summary to print if the check passes. */
   readonly good: (facts: Facts) => string
 }
 
-/** Names for a sentence: the first of them, and how many more there are. */
+/** Lists the first `most` names, and counts the rest. */
 export function names(all: readonly string[], most = 5): string {
   const rest = all.length - most
   return rest > 0 ? `${all.slice(0, most).join(', ')} and ${rest} more` : all.join(', ')

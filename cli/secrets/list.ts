@@ -1,10 +1,10 @@
 import type { SecretView } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
-import { type Column, table } from '../table.ts'
+import { type TableColumn, table } from '../table.ts'
 import { plain, short, stamp } from '../text.ts'
 import { findGroup, type GroupOption } from './target.ts'
 
-const COLUMNS: readonly Column<SecretView>[] = [
+const COLUMNS: readonly TableColumn<SecretView>[] = [
   { head: 'NAME', cell: ({ name }) => name },
   { head: 'VERSION', cell: ({ version }) => short(version) },
   { head: 'SET', cell: ({ setAt }) => stamp(setAt) },

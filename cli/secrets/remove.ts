@@ -1,6 +1,6 @@
 import { FleetError, millis, SECRET, sign, toDocument } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
-import { assertOperator, readAuthority } from '../signing/fleet.ts'
+import { assertOperator, readAuthority } from '../signing/authority.ts'
 import { loadKey } from '../signing/key-store.ts'
 import { deliveryLines } from './deliveries.ts'
 import { assertSecretName, findGroup, type GroupOption } from './target.ts'

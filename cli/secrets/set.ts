@@ -15,7 +15,7 @@ import {
   toDocument,
 } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
-import { assertOperator, readAuthority } from '../signing/fleet.ts'
+import { assertOperator, readAuthority } from '../signing/authority.ts'
 import { loadKey } from '../signing/key-store.ts'
 import { short } from '../text.ts'
 import { deliveryLines } from './deliveries.ts'
@@ -47,7 +47,7 @@ export async function set(context: Context, name: string, options: Options): Pro
       `a secret names at most ${LIMITS.secretHosts} extra hosts; let the others join with "fleetctl invite --group ${group}"`,
     )
   const payload = Buffer.concat([randomBytes(SECRET_SALT_BYTES), Buffer.from(value)])
-  // The newest version counts, whatever the clock of whoever signed the one before.
+  // The newest version wins, so date this one after the previous one even if that signer's clock was ahead.
   const clock = millis(Math.max(Date.now(), draft.after + 1))
   const secret = { group, name, payload: sha256(payload), hosts, keep: [...draft.keep] }
   const statement = sign(SECRET, authority.fleet, clock, secret, [operator])

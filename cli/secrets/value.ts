@@ -37,8 +37,8 @@ export async function readValue(context: Context, name: string, { fromFile, raw 
 }
 
 /**
- * Unless `isRaw`, takes off what editors and `echo` add: a byte order mark, and the line ending of a single line. Text of
- * several lines keeps its last one, which an OpenSSH key needs.
+ * Unless `isRaw`, takes off what editors and `echo` add: a byte order mark, and the line ending of a single line. Text
+ * of several lines keeps its last one, which an OpenSSH key needs.
  */
 export function parseValue(bytes: Uint8Array, isRaw: boolean): string {
   const text = decodeText(bytes, isRaw)

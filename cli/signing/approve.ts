@@ -1,19 +1,19 @@
 import { approvalsMissing, cosign, PLAN } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { countSigned, describe, submitPlan } from './approval.ts'
-import { assertOperator, readAuthority } from './fleet.ts'
-import { keep, readKept } from './kept.ts'
+import { assertOperator, readAuthority } from './authority.ts'
 import { loadKey } from './key-store.ts'
+import { readStatement, saveStatement } from './statement-file.ts'
 
 interface Options {
   readonly dryRun?: true
   readonly detach?: true
 }
 
-/** Adds a signature to a plan that another operator has kept in a file; the last one that the policy demands submits it. */
+/** Adds a signature to a plan saved by another operator. The last required signature submits it. */
 export async function run(context: Context, file: string, options: Options): Promise<number | undefined> {
   const [authority, { members }] = await Promise.all([readAuthority(context), context.client.call('GET /v1/members')])
-  const plan = await readKept(file, PLAN, { fleet: authority.fleet, what: 'plan' })
+  const plan = await readStatement(file, PLAN, { fleet: authority.fleet, what: 'plan' })
   const names = new Map<string, string>(members.map(member => [member.id, member.name]))
   const roster = plan.body.roster.map(node => names.get(node) ?? node)
   if (options.dryRun === true) {
@@ -27,8 +27,11 @@ export async function run(context: Context, file: string, options: Options): Pro
   context.hint(describe(plan, roster))
   const approved = cosign(PLAN, plan, operator)
   if (approvalsMissing(authority, approved) === 0) return submitPlan(context, approved, options.detach === true)
-  await keep(file, approved, { fresh: false })
+  await saveStatement(file, approved, { fresh: false })
   const count = countSigned(authority, approved)
-  context.show({ file, ...count }, () => `${file} has ${count.signed} of ${count.needed} signatures; pass it on`)
+  context.show(
+    { file, ...count },
+    () => `${file} has ${count.signed} of ${count.needed} signatures; pass it to the next operator`,
+  )
   return
 }

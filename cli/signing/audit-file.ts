@@ -20,7 +20,7 @@ const headSchema = z.object({
   heads: z.array(z.string()),
 })
 
-/** Checks an exported log with no daemon at all. Throws `bad-input` for what is no export. */
+/** Verifies an exported audit log without a daemon. Throws `bad-input` if the file is not an export. */
 export async function verifyFile(file: string): Promise<AuditVerified['logs'][number]> {
   const text = await readFile(file, 'utf8').catch(error => {
     throw new FleetError('bad-input', `cannot read ${file}: ${(error as Error).message}`)
@@ -34,7 +34,7 @@ export async function verifyFile(file: string): Promise<AuditVerified['logs'][nu
       if (body.node === node && signers.length === 1 && nodeIdOf(signers[0]!) === node)
         signed.push({ seq: body.seq, hash: body.hash, at: clock })
     } catch {
-      // Somebody has put it there whom the node did not give it to.
+      // Ignore a head that is malformed or has a bad signature: the node did not issue it.
     }
   }
   const check = createAuditCheck(node, signed)
@@ -48,7 +48,7 @@ function headOf(line: string, file: string): z.output<typeof headSchema> {
   } catch {
     throw new FleetError(
       'bad-input',
-      `${file} is no exported audit log; make one with: fleetctl audit export > ${file}`,
+      `${file} is not an exported audit log; make one with: fleetctl audit export > ${file}`,
     )
   }
 }

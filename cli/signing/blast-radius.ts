@@ -1,8 +1,8 @@
 import type { Millis, NodeId, Plan, RolloutDraft } from '../../protocol/index.ts'
 import { plain, plural, span, stamp } from '../text.ts'
-import { type Estimate, TAKES } from './estimate.ts'
+import { ASSUMED_START_MS, type Estimate } from './estimate.ts'
 
-/** What a plan would touch, how much of it at once, and for how long, before anybody signs it. */
+/** The --dry-run report: which hosts a plan affects, how many at once, and for how long. */
 export function blastRadius(plan: Plan, draft: RolloutDraft, time: Estimate, warned: readonly string[]): string {
   const roster = inOrder(plan, draft)
   const already = roster.filter(entry => entry.digest === plan.image).length
@@ -11,18 +11,18 @@ export function blastRadius(plan: Plan, draft: RolloutDraft, time: Estimate, war
   const share = Math.round((plan.maxUnavailable * 100) / roster.length)
   return [
     `generation ${plan.generation} of group ${plan.group} would bring layer ${plan.layer} to ${plan.version}`,
-    `  ${plural(roster.length, 'node')} in ${plural(zones, 'zone')}, ${already} of them there already; ${plan.strategy === 'surge' ? `at most ${plan.maxUnavailable} new hosts made at once beside them, none down` : `at most ${plan.maxUnavailable} down at once (${share} %)`}${plan.zones === null ? '' : `, ${plan.zones.cap} in one zone`}`,
-    `  ${manner(plan)}; undone when ${plan.maxFailed} failed; each healthy for ${span(plan.minHealthy)} within ${span(plan.deadline)}`,
-    `  about ${span(time.likely)} when nothing fails and a host takes ${span(TAKES)} to come up, at most ${span(time.atMost)}`,
+    `  ${plural(roster.length, 'node')} in ${plural(zones, 'zone')}, ${already} already up to date; ${plan.strategy === 'surge' ? `at most ${plan.maxUnavailable} new hosts created at once, none down` : `at most ${plan.maxUnavailable} down at once (${share} %)`}${plan.zones === null ? '' : `, ${plan.zones.cap} in one zone`}`,
+    `  ${strategyText(plan)}; rolls back after ${plural(plan.maxFailed, 'failure')}; each healthy for ${span(plan.minHealthy)} within ${span(plan.deadline)}`,
+    `  about ${span(time.likely)} if nothing fails and a host takes ${span(ASSUMED_START_MS)} to come up, at most ${span(time.atMost)}`,
     ...windows(plan, time),
     ...barriers(plan, roster),
-    `  back to ${plan.reversible ? (draft.roster.find(entry => entry.digest === plan.previous)?.version ?? plan.previous ?? 'nothing: there is no image before') : 'nothing: there is no way back past it'} when undone`,
-    ...warned.map(warning => `  careful: ${warning}`),
+    `  rollback target: ${plan.reversible ? (draft.roster.find(entry => entry.digest === plan.previous)?.version ?? plan.previous ?? 'none (no previous image)') : 'none (the image is irreversible)'}`,
+    ...warned.map(warning => `  warning: ${warning}`),
     ...roster.map(
       (entry, at) =>
         `  ${String(at + 1).padStart(4)}  ${entry.name.padEnd(wide)}  ${entry.zone}  ${entry.version ?? 'empty'}${stage(plan, at)}`,
     ),
-    ...draft.excluded.map(entry => `   not  ${entry.name}: ${entry.reason}`),
+    ...draft.excluded.map(entry => `  skip  ${entry.name}: ${entry.reason}`),
     'Nothing was submitted (--dry-run).',
   ]
     .map(line => line.split('\n').map(plain).join('\n'))
@@ -34,7 +34,7 @@ export function inOrder(plan: Plan, draft: RolloutDraft): RolloutDraft['roster']
   return plan.roster.map(node => entries.get(node)!)
 }
 
-function manner(plan: Plan): string {
+function strategyText(plan: Plan): string {
   const soak = plan.soak === 0 ? '' : `, then ${span(plan.soak)} of soak`
   const after = plan.analysis === 0 ? '' : `; watched for ${span(plan.analysis)} after the last`
   const stages =
@@ -49,7 +49,7 @@ function manner(plan: Plan): string {
 const stage = (plan: Plan, at: number): string =>
   at < plan.canary ? '  (canary)' : plan.waves.length > 0 ? `  (wave ${plan.waves.findIndex(end => at < end) + 1})` : ''
 
-/** Who goes by an image that may not be skipped. */
+/** Reports the hosts that must pass through a barrier image first. */
 function barriers(plan: Plan, roster: RolloutDraft['roster']): string[] {
   const last = plan.lineage.filter(({ barrier, image }) => barrier && image !== plan.image)
   if (last.length === 0) return []
@@ -68,5 +68,5 @@ function windows(plan: Plan, { begins }: Estimate): string[] {
   if (plan.windows.length === 0) return []
   const list = plan.windows.map(({ cron, duration, zone }) => `${cron} for ${span(duration)}, ${zone}`).join('; or ')
   const date = (time: Millis): string => stamp(time)
-  return [`  only within ${list}; ${begins === null ? 'which never comes' : `from ${date(begins)} on`}`]
+  return [`  only within ${list}; ${begins === null ? 'the window never opens' : `from ${date(begins)} on`}`]
 }

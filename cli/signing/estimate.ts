@@ -1,18 +1,18 @@
 import { type Millis, type Plan, windowsAt } from '../../protocol/index.ts'
 
-/** How long it is taken to be from stopping a program to its successor's first good check. Nobody knows it before; this is what the estimate says it assumed. */
-export const TAKES = 10_000
+/** The assumed time from stopping a program to its successor's first passing check. Printed with the estimate. */
+export const ASSUMED_START_MS = 10_000
 
 export interface Estimate {
-  /** When every host takes `TAKES` to come up and then stays healthy for as long as it must. Milliseconds. */
+  /** Milliseconds if every host starts in `ASSUMED_START_MS` and then stays healthy for `minHealthy`. */
   readonly likely: number
-  /** When every host needs its whole deadline. Milliseconds. */
+  /** Milliseconds if every host uses its whole deadline. */
   readonly atMost: number
-  /** When it can begin: now, or when its next window opens; null when that is never. Windows that close in between are not reckoned. */
+  /** Now, or when the next window opens; null if none ever does. Windows that close mid-rollout are ignored. */
   readonly begins: Millis | null
 }
 
-/** How long a plan takes when nothing fails: stage by stage, as many at once as the budget and the zone cap let. */
+/** Estimates how long a plan takes if nothing fails, with as many hosts at once as the budget and zone cap allow. */
 export function estimate(plan: Plan, now: Millis): Estimate {
   const stages =
     plan.canary > 0 ? [plan.canary, plan.roster.length] : plan.waves.length > 0 ? plan.waves : [plan.roster.length]
@@ -25,13 +25,13 @@ export function estimate(plan: Plan, now: Millis): Estimate {
   const waits = (stages.length - 1) * plan.soak + plan.analysis
   const window = windowsAt(plan.windows, now)
   return {
-    likely: rounds * (TAKES + plan.minHealthy) + waits,
+    likely: rounds * (ASSUMED_START_MS + plan.minHealthy) + waits,
     atMost: rounds * Math.max(plan.deadline, plan.minHealthy) + waits,
     begins: window.open ? now : window.opens,
   }
 }
 
-/** One after another as many as may be down at once: bounded by the budget, and by the fullest zone where there is a cap. */
+/** The number of sequential batches in a stage, limited by the budget and by the zone cap in the largest zone. */
 function roundsOf({ maxUnavailable, zones }: Plan, begin: number, end: number): number {
   const byBudget = Math.ceil((end - begin) / maxUnavailable)
   if (zones === null) return byBudget

@@ -34,7 +34,7 @@ type Description = Omit<Manifest, keyof ContentFields | 'format' | 'release'>
 const MAX_NAMED_DIGESTS = 5
 
 export async function run(context: Context, path: string, options: Options): Promise<undefined> {
-  // Before the work: an image that nobody may sign would be of no use.
+  // Check the key first, to avoid building an image that cannot be signed.
   const endorse = await endorserOf(context)
   const built = await build(context, resolve(path), options.kind, await descriptionOf(context, options))
   await endorse(built.digest)
@@ -96,7 +96,7 @@ async function ambiguityOf({ client }: Context, { digest, name, version }: Built
   ]
 }
 
-/** The images that are named, as what they are called at this daemon: the new image names them by their digests. */
+/** Resolves image references to digests, which is how a manifest names the images that it requires. */
 async function digestsOf(
   { client }: Context,
   named: Readonly<Record<string, string>>,

@@ -1,6 +1,6 @@
 import { type Digest, ENDORSEMENT, FleetError, type Millis, sign, toDocument } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
-import { readAuthority } from './fleet.ts'
+import { readAuthority } from './authority.ts'
 import { loadKey } from './key-store.ts'
 
 /** Signs an image that was pushed to a member's registry, or built through the API. */
@@ -22,7 +22,7 @@ export async function endorserOf(context: Context): Promise<(image: Digest) => P
   if (!policy.publishers.includes(publisher.publicKey))
     throw new FleetError(
       'refused',
-      `the key ${context.keyFile} is no publisher of this fleet; name the right one with --key`,
+      `the key ${context.keyFile} is not a publisher of this fleet; choose another with --key`,
     )
   return async image => {
     const { bytes } = sign(ENDORSEMENT, fleet, Date.now() as Millis, { image }, [publisher])

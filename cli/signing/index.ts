@@ -1,5 +1,5 @@
-// The commands that use a key. They bring the schemas and codecs of what is signed with them, which take longer to load
-// than most commands take to run: this folder is one file of the build, loaded only when one of them is asked for.
+// The commands that use a key. Their schemas and codecs take longer to load than most commands take to run, so this
+// folder is a separate chunk of the build, loaded on demand.
 export { run as approve } from './approve.ts'
 export { verifyFile } from './audit-file.ts'
 export { run as imageBuild } from './image-build.ts'
@@ -11,14 +11,14 @@ export { run as keyNew } from './key-new.ts'
 export { proverOf } from './key-proof.ts'
 export { run as keyShow } from './key-show.ts'
 export { run as ledgerRecover } from './ledger-recover.ts'
-export { hotfix, taint } from './mark.ts'
 export { consent, drain, replace, undrain } from './node.ts'
 export { run as policyApply } from './policy-apply.ts'
 export { run as policyApprove } from './policy-approve.ts'
 export { run as policyEdit } from './policy-edit.ts'
-export { printed as policyPrinted } from './policy-printed.ts'
+export { policyShowYaml } from './policy-show.ts'
 export { run as revoke } from './revoke.ts'
 export { orders } from './rollout-order.ts'
 export { run as rolloutStart } from './rollout-start.ts'
+export { hotfix, taint } from './taint.ts'
 export { run as undo } from './undo.ts'
 export { run as writeOff } from './write-off.ts'

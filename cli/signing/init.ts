@@ -16,8 +16,8 @@ import type { Context } from '../context.ts'
 import { short } from '../text.ts'
 import { createKey, keyExists, loadKey } from './key-store.ts'
 
-/** The first node's own invite is used at once. */
-const OWN_INVITE = 10 * 60_000
+/** Short, because the first node uses its own invite immediately. */
+const OWN_INVITE_TTL_MS = 10 * 60_000
 
 export async function run(context: Context): Promise<undefined> {
   const { client, keyFile } = context
@@ -44,14 +44,16 @@ export async function run(context: Context): Promise<undefined> {
   const policy = sign(POLICY, '', now, body, [operator])
   const fleet = policy.id as string as FleetId
   const key = generateKeyPair()
-  const invite = sign(INVITE, fleet, now, { key: key.publicKey, expires: (now + OWN_INVITE) as Millis }, [operator])
+  const invite = sign(INVITE, fleet, now, { key: key.publicKey, expires: (now + OWN_INVITE_TTL_MS) as Millis }, [
+    operator,
+  ])
   const token = formatToken({ chain: [policy.bytes], invite, key, bootstrap: [] })
 
   const info = await client.call('POST /v1/claim', { body: { chain: [toDocument(policy.bytes)], token } })
   context.show({ fleet, node: info.id, operator: operator.publicKey, key: keyFile, keyCreated: made }, () =>
     [
       `fleet ${fleet} has its first member: ${info.name} (${info.id})`,
-      made ? `operator key written to ${keyFile}; keep a copy, it cannot be made again` : `operator key: ${keyFile}`,
+      made ? `operator key written to ${keyFile}; keep a copy, it cannot be recovered` : `operator key: ${keyFile}`,
     ].join('\n'),
   )
   context.hint('Next, a token for the second host: fleetctl invite')

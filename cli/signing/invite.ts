@@ -10,8 +10,8 @@ import {
 } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { stamp } from '../text.ts'
+import { assertOperator, readAuthority } from './authority.ts'
 import { checked } from './checked.ts'
-import { assertOperator, readAuthority } from './fleet.ts'
 import { loadKey } from './key-store.ts'
 
 interface Options {
@@ -22,12 +22,12 @@ interface Options {
   readonly tag?: Readonly<Record<string, string>>
 }
 
-const TTL = 24 * 60 * 60_000
-/** Members that a token names besides the one that was asked for it. */
-const OTHERS = 4
+const DEFAULT_TTL_MS = 24 * 60 * 60_000
+/** How many other members a token lists as bootstrap addresses, besides this daemon. */
+const MAX_BOOTSTRAP_PEERS = 4
 
 export async function run(context: Context, options: Options): Promise<undefined> {
-  // First the fleet: who has not made one yet needs no key, but "fleetctl init".
+  // Read the fleet before the key, so that a user without a fleet is pointed to "fleetctl init".
   const [authority, info, { members }] = await Promise.all([
     readAuthority(context),
     context.client.call('GET /v1/info'),
@@ -40,7 +40,7 @@ export async function run(context: Context, options: Options): Promise<undefined
   const key = generateKeyPair()
   const body: Invite = checked(inviteSchema, {
     key: key.publicKey,
-    expires: (now + (options.ttl ?? TTL)) as Millis,
+    expires: (now + (options.ttl ?? DEFAULT_TTL_MS)) as Millis,
     ...(options.class === undefined ? {} : { class: options.class }),
     ...(options.group === undefined ? {} : { group: options.group }),
     ...(options.zone === undefined ? {} : { zone: options.zone }),
@@ -52,12 +52,15 @@ export async function run(context: Context, options: Options): Promise<undefined
   const others = members.filter(
     member => member.status === 'alive' && member.id !== info.id && member.class !== 'intermittent',
   )
-  const bootstrap = new Set([...info.addresses, ...others.slice(0, OTHERS).flatMap(({ addrs }) => addrs.slice(0, 1))])
+  const bootstrap = new Set([
+    ...info.addresses,
+    ...others.slice(0, MAX_BOOTSTRAP_PEERS).flatMap(({ addrs }) => addrs.slice(0, 1)),
+  ])
   const token = formatToken({ chain, invite, key, bootstrap: [...bootstrap].slice(0, LIMITS.addresses) })
 
   context.show({ token, expires: body.expires, fleet: authority.fleet }, () => token)
   context.hint(
-    `On the new host, before ${stamp(body.expires)}: fleetd --join TOKEN\nWhoever holds the token can join; treat it like a password.`,
+    `On the new host, before ${stamp(body.expires)}: fleetd --join TOKEN\nAnyone with the token can join; treat it like a password.`,
   )
   return
 }

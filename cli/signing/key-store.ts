@@ -17,7 +17,10 @@ import { ask } from './passphrase.ts'
 /** A command may need its key for the API and for a signature, and asks for the passphrase once. */
 const loaded = new WeakMap<Context, Promise<KeyPair>>()
 
-/** The key that signs. Throws `not-found` when there is none, `refused` when others could read it, `unauthorized` on a wrong passphrase. */
+/**
+ * Loads the signing key. Throws `not-found` if it is missing, `refused` if other users can read it, and `unauthorized`
+ * for a wrong passphrase.
+ */
 export function loadKey(context: Context): Promise<KeyPair> {
   const key = loaded.get(context) ?? unlockKey(context)
   loaded.set(context, key)
@@ -26,7 +29,7 @@ export function loadKey(context: Context): Promise<KeyPair> {
 
 async function unlockKey(context: Context): Promise<KeyPair> {
   const content = await readKey(context)
-  return named(context.keyFile, async () => {
+  return withFileName(context.keyFile, async () => {
     if (!describeKeyFile(content).encrypted) return parseKeyFile(content)
     const passphrase =
       context.terminal.env.FLEETCTL_PASSPHRASE ?? (await ask(`Passphrase of ${context.keyFile}: `, context))
@@ -37,13 +40,13 @@ async function unlockKey(context: Context): Promise<KeyPair> {
   })
 }
 
-/** What is known of the key without its passphrase. */
+/** Reads the parts of the key file that need no passphrase. */
 export async function describeKey(context: Context): Promise<{ publicKey: PublicKey; encrypted: boolean }> {
   const content = await readKey(context)
-  return named(context.keyFile, async () => describeKeyFile(content))
+  return withFileName(context.keyFile, async () => describeKeyFile(content))
 }
 
-/** Makes a key and its file; never writes over one. Throws `conflict` when there is a file already. */
+/** Generates a key and writes its file. Throws `conflict` if the file exists. */
 export async function createKey(context: Context): Promise<{ key: KeyPair; encrypted: boolean }> {
   if (context.keyFile === KEY_IN_VARIABLE)
     throw new FleetError('conflict', 'FLEETCTL_KEY holds a key already; name a file for the new one with --key')
@@ -70,7 +73,7 @@ export async function keyExists(path: string): Promise<boolean> {
     () => true,
     (error: NodeJS.ErrnoException) => {
       if (error.code === 'ENOENT') return false
-      throw new FleetError('internal', `cannot look at the key file ${path}: ${error.message}`, { cause: error })
+      throw new FleetError('internal', `cannot access the key file ${path}: ${error.message}`, { cause: error })
     },
   )
 }
@@ -93,7 +96,7 @@ async function readKeyFile(path: string): Promise<string> {
         'not-found',
         `there is no key at ${path}; name yours with --key, or make one with "fleetctl key new"`,
       )
-    throw new FleetError('internal', `cannot look at the key file ${path}: ${error.message}`, { cause: error })
+    throw new FleetError('internal', `cannot access the key file ${path}: ${error.message}`, { cause: error })
   })
   if (process.platform !== 'win32' && (info.mode & 0o077) !== 0) {
     const mode = (info.mode & 0o777).toString(8).padStart(4, '0')
@@ -104,8 +107,8 @@ async function readKeyFile(path: string): Promise<string> {
   })
 }
 
-/** An error about the content of the file, with its name in front. */
-async function named<T>(path: string, work: () => Promise<T>): Promise<T> {
+/** Prefixes errors from `work` with the key file's name. */
+async function withFileName<T>(path: string, work: () => Promise<T>): Promise<T> {
   try {
     return await work()
   } catch (error) {
@@ -119,7 +122,7 @@ async function choosePassphrase(context: Context): Promise<string | undefined> {
   if (given !== undefined && given !== '') return given
   const typed = await ask(`Passphrase for the new key ${context.keyFile} (empty for none): `, context)
   if (typed === undefined || typed === '') return undefined
-  if ((await ask('The same again: ', context)) !== typed)
+  if ((await ask('Repeat the passphrase: ', context)) !== typed)
     throw new FleetError('bad-input', 'the two passphrases differ')
   return typed
 }

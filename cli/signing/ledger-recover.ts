@@ -11,8 +11,8 @@ import {
 } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { groupOr } from '../nodes.ts'
+import { assertOperator, readAuthority } from './authority.ts'
 import { checked } from './checked.ts'
-import { assertOperator, readAuthority } from './fleet.ts'
 import { loadKey } from './key-store.ts'
 
 interface Options {
@@ -20,12 +20,12 @@ interface Options {
   readonly reason: string
 }
 
-/** How long the new voters may take to hear of it before that is said. Milliseconds. */
-const PATIENCE = 30_000
+/** How long to wait for the new voters to receive the recovery before reporting an error. */
+const RECOVERY_TIMEOUT_MS = 30_000
 
 /**
- * Signs that a ledger goes on without the voters that do not answer. The operator has to name each of them: that they do not answer can be seen from
- * here, that they never will again cannot.
+ * Signs a recovery that drops a ledger's unreachable voters. The operator must name each one, because fleetctl can see
+ * that a voter is unreachable but not that it is gone permanently.
  */
 export async function run(
   context: Context,
@@ -46,14 +46,14 @@ export async function run(
   const body = checked(recoverySchema, { ...recovery, reason })
   const signed = sign(RECOVERY, authority.fleet, Date.now() as Millis, body, [operator])
   await client.call('POST /v1/recoveries', { body: { statement: toDocument(signed.bytes) } })
-  const ledger = await settled(context, params)
+  const ledger = await waitForLedger(context, params)
   const voters = ledger.voters.map(({ name }) => name).join(', ')
   context.show(
     ledger,
     () =>
-      `the ledger of group ${params.group} goes on with ${voters} (epoch ${ledger.epoch}); ${ledger.permits.length} of ${recovery.members.length} permits are out until their hosts say that they are in service`,
+      `recovered the ledger of group ${params.group} with voters ${voters} (epoch ${ledger.epoch}); ${ledger.permits.length} of ${recovery.members.length} permits are held until their hosts confirm that they are in service`,
   )
-  context.hint(`Which ones: fleetctl ledger show ${params.group}; write off hosts that are gone`)
+  context.hint(`Write off hosts that are gone. List the permits with: fleetctl ledger show ${params.group}`)
   return
 }
 
@@ -68,19 +68,19 @@ function assertNamed(
   if (stranger !== undefined)
     throw new FleetError(
       'refused',
-      `${stranger} is no voter of group ${group} that does not answer; those are ${silent.map(({ node }) => nameOf(node)).join(', ')}`,
+      `${stranger} is not an unreachable voter of group ${group}; the unreachable voters are ${silent.map(({ node }) => nameOf(node)).join(', ')}`,
     )
   if (silent.every(({ node }) => isNamed(node))) return
   const flags = silent.map(({ node }) => `--lost ${nameOf(node)}`).join(' ')
   throw new FleetError(
     'refused',
-    `${silent.map(({ node, reason }) => `${nameOf(node)} (${reason})`).join(', ')} do not answer; see with your own eyes that each of them is off and will never come back, then say so: fleetctl ledger recover ${group} ${flags} --reason ...`,
+    `${silent.map(({ node, reason }) => `${nameOf(node)} (${reason})`).join(', ')} do not answer; confirm that each is powered off and will never come back, then run: fleetctl ledger recover ${group} ${flags} --reason ...`,
   )
 }
 
-/** The ledger once its new voters have heard of it. */
-async function settled({ client, signal }: Context, params: { group: string }) {
-  const end = Date.now() + PATIENCE
+/** Reads the ledger, retrying until the new voters have received the recovery. */
+async function waitForLedger({ client, signal }: Context, params: { group: string }) {
+  const end = Date.now() + RECOVERY_TIMEOUT_MS
   for (;;) {
     try {
       return await client.call('GET /v1/ledger/:group', { params })

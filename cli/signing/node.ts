@@ -3,48 +3,48 @@ import { FleetError, type KeptView, type MarkOrder, type MemberView } from '../.
 import type { Context } from '../context.ts'
 import { findNode } from '../nodes.ts'
 import { plain, stamp } from '../text.ts'
-import { give } from './mark.ts'
+import { sendNodeOrder } from './taint.ts'
 
-/** How often it is looked how a node stands, and how long it may not answer: it may be restarted on its way. Milliseconds. */
-const EVERY = 500
-const AWAY = 60_000
+/** How often to poll the node, and how long to tolerate no answer, since it may restart along the way. */
+const POLL_MS = 500
+const MAX_UNREACHABLE_MS = 60_000
 
-/** Until then a consent is good, unless it is used before. */
-const CONSENT = 24 * 60 * 60_000
+/** A consent expires after this long unless a rollout uses it first. */
+const DEFAULT_CONSENT_TTL_MS = 24 * 60 * 60_000
 
 interface Options {
   readonly reason?: string
   readonly detach?: true
 }
 
-/** What is ordered, how its end is seen, and what is said then. */
+/** A node order, how to detect its completion, and what to print. */
 interface Verb {
   readonly act: MarkOrder['act']
-  /** Throws where it has come to another end. */
+  /** Throws if the order has failed. */
   isOver(context: Context, kept: KeptView, member: MemberView): boolean | Promise<boolean>
-  /** Follow the name of the node. */
+  /** Messages printed after the node's name, with --detach and on completion. */
   readonly begun: string
   readonly over: string
 }
 
-/** Orders it, and follows it to its end. */
+/** Builds an action that sends the order and follows it until it completes. */
 const command =
   (verb: Verb) =>
   async (context: Context, node: string, { reason = '', detach }: Options): Promise<undefined> => {
     const member = await findNode(context, node)
-    let kept = await give(context, member, { act: verb.act, layer: null, reason })
+    let kept = await sendNodeOrder(context, member, { act: verb.act, layer: null, reason })
     if (detach === true) return context.show(kept, () => `${member.name} ${verb.begun}`) as undefined
-    const say = teller(context, member)
+    const say = progressReporter(context, member)
     let seen = performance.now()
     try {
       while (!(await verb.isOver(context, kept, member))) {
         await say(kept)
-        await wait(EVERY, undefined, { signal: context.signal })
+        await wait(POLL_MS, undefined, { signal: context.signal })
         const now = await context.client
           .call('GET /v1/drift', { query: { node: member.id } })
           .catch((error: unknown) => {
             const away = error instanceof FleetError && (error.code === 'unavailable' || error.code === 'timeout')
-            if (!away || context.signal.aborted || performance.now() - seen > AWAY) throw error
+            if (!away || context.signal.aborted || performance.now() - seen > MAX_UNREACHABLE_MS) throw error
             return undefined
           })
         if (now === undefined) continue
@@ -53,15 +53,15 @@ const command =
       }
     } catch (error) {
       if (context.signal.aborted)
-        context.hint(`It goes on; see how it stands with: fleetctl rollout explain ${member.name}`)
+        context.hint(`The operation continues; check it with: fleetctl rollout explain ${member.name}`)
       throw error
     }
     context.show(kept, () => `${member.name} ${verb.over}`)
     return
   }
 
-/** Says what a node waits for, whenever that is something else than before. */
-function teller(context: Context, { id, name, group }: MemberView): (kept: KeptView) => Promise<void> {
+/** Returns a function that prints what the node is waiting for, whenever that changes. */
+function progressReporter(context: Context, { id, name, group }: MemberView): (kept: KeptView) => Promise<void> {
   let last = ''
   return async kept => {
     const { reason } = await context.client
@@ -79,12 +79,12 @@ export const drain = command({
   isOver(_context, { name, drain, drainFailure }) {
     if (drain !== null && drain.failure === '' && drain.act !== 'return' && drain.act !== 'release')
       return drain.act === 'stay'
-    // It may be back before it was looked.
-    const why = drainFailure === '' ? 'somebody has put it back into service' : drainFailure
+    // The node may have returned to service between two polls.
+    const why = drainFailure === '' ? 'it was undrained in the meantime' : drainFailure
     throw new FleetError('conflict', `${name} stays in service: ${why}`)
   },
   begun: 'holds a permit and is being drained',
-  over: 'is drained, and stays so until: fleetctl node undrain',
+  over: 'is drained; put it back into service with: fleetctl node undrain',
 })
 
 export const undrain = command({
@@ -94,7 +94,7 @@ export const undrain = command({
       throw new FleetError('timeout', `${name} is in service again, but ${drainFailure}`)
     return drain === null
   },
-  begun: 'is on its way back into service; its permit goes back once it is well',
+  begun: 'is returning to service, and releases its permit once it is healthy',
   over: 'is in service again',
 })
 
@@ -105,20 +105,21 @@ export const replace = command({
     const { permits } = await client.call('GET /v1/rollouts/:group', { params: { group } })
     return permits.every(({ node }) => node !== id)
   },
-  begun: "is put in place afresh when its group's budget allows it",
-  over: 'runs its images afresh, and is well',
+  begun: "will be reinstalled when its group's budget allows",
+  over: 'was reinstalled and is healthy',
 })
 
 export async function consent(
   context: Context,
   node: string,
-  { reason = '', ttl = CONSENT }: { readonly reason?: string; readonly ttl?: number },
+  { reason = '', ttl = DEFAULT_CONSENT_TTL_MS }: { readonly reason?: string; readonly ttl?: number },
 ): Promise<undefined> {
   const member = await findNode(context, node)
-  const kept = await give(context, member, { act: 'consent', layer: null, reason, ttl })
+  const kept = await sendNodeOrder(context, member, { act: 'consent', layer: null, reason, ttl })
   context.show(
     kept,
-    () => `a rollout may replace ${member.name} until ${stamp(kept.consent?.until ?? 0)}; it is good for one rollout`,
+    () =>
+      `a rollout may replace ${member.name} until ${stamp(kept.consent?.until ?? 0)}; the consent is valid for one rollout`,
   )
   return
 }

@@ -1,7 +1,7 @@
 import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 
-/** Asks at the terminal without showing what is typed. Undefined where nobody is there to answer. */
+/** Prompts without echoing the input. Resolves to undefined if there is no terminal. */
 export function ask(question: string, { terminal }: Context): Promise<string | undefined> {
   const { stdin, stderr } = terminal
   if (stdin.isTTY !== true || stderr.isTTY !== true) return Promise.resolve(undefined)
@@ -23,7 +23,7 @@ export function ask(question: string, { terminal }: Context): Promise<string | u
         else typed += character
       }
     }
-    // Echo is off before the question shows: who answers quickly is not seen either.
+    // Turn echo off before the prompt appears, so that fast typing is hidden too.
     stdin.setRawMode(true)
     stdin.setEncoding('utf8')
     stderr.write(question)

@@ -41,7 +41,7 @@ export const planFileSchema = z.strictObject({
 })
 export type PlanFile = z.infer<typeof planFileSchema>
 
-/** The settings of a plan as a file has them, named as the flags are. Throws `bad-input` with file, line and what was expected. */
+/** Reads plan settings, named like the flags. Throws `bad-input` with the file, line and expected value. */
 export const readPlanFile = (file: string): Promise<PlanFile> => readYaml(file, planFileSchema, '--file ')
 
 function parsed<T>(parse: () => T, ctx: z.RefinementCtx): T {

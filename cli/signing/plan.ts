@@ -17,21 +17,21 @@ import {
 } from '../../protocol/index.ts'
 import { checked } from './checked.ts'
 
-/** What an operator asks for; what is absent gets its default. Times in milliseconds. */
+/** The operator's settings for a plan. Missing ones get defaults. Times are in milliseconds. */
 export interface PlanRequest {
   readonly strategy?: Strategy
   readonly coordination?: Coordination
-  /** How long after it was signed a step of it may be taken. */
+  /** How long the plan is valid after it is signed. */
   readonly expires?: number
   readonly maxUnavailable?: number | string
   readonly canary?: number
-  /** How many of the roster have gone by the end of each wave: counts or shares. */
+  /** Total hosts upgraded by the end of each wave, as counts or percentages. */
   readonly waves?: readonly (number | string)[]
   readonly soak?: number
   readonly analysis?: number
   readonly maxPerZone?: number
   readonly window?: readonly MaintenanceWindow[]
-  /** The tag by whose value the nodes go, lowest first. */
+  /** Order the hosts by this tag's value, lowest first. */
   readonly orderBy?: string
   readonly progressDeadline?: number
   readonly minHealthy?: number
@@ -43,18 +43,18 @@ export interface PlanRequest {
 
 const DEFAULTS = {
   minHealthy: 30_000,
-  /** At the least: twice the time for which a host has to be healthy, where that is longer. */
+  /** Raised to twice `minHealthy` if that is longer. */
   deadline: 5 * 60_000,
   maxFailed: { canary: 1, rolling: 3, waves: 1, surge: 1, 'at-once': 1 },
   soak: { canary: 0, rolling: 0, waves: 5 * 60_000, surge: 0, 'at-once': 0 },
   waves: ['1%', '10%', '50%', '100%'],
 } as const
-/** A plan that nobody finished in a week was forgotten; it must not go on by surprise. */
-const VALID = 7 * 24 * 60 * 60_000
+/** A plan that is unfinished after a week was probably forgotten, and must not resume by surprise. */
+const DEFAULT_EXPIRY_MS = 7 * 24 * 60 * 60_000
 
 export interface PlanContext {
   readonly policy: Policy
-  /** Members of the group, which the policy's budget is a share of. */
+  /** The group's member count, to which a percentage budget in the policy applies. */
   readonly groupSize: number
   readonly now: Millis
   /** A member's value of a tag. */
@@ -63,15 +63,16 @@ export interface PlanContext {
 }
 
 /**
- * The plan that a request comes to. Throws `conflict` while another generation is active, `refused` for what no daemon would take, and `bad-input`.
+ * Builds the plan for a request. Throws `conflict` while another generation is active, `refused` for a plan that
+ * daemons would reject, and `bad-input`.
  */
 export function composePlan(draft: RolloutDraft, request: PlanRequest, context: PlanContext): Plan {
   assertPossible(draft, request)
-  if (request.coordination === 'local') assertAlone(draft, request, context)
+  if (request.coordination === 'local') assertLocalAllowed(draft, request, context)
   const size = draft.roster.length
   const strategy = strategyOf(request)
   if (strategy === 'surge') assertSurges(draft)
-  const roster = inTurn(draft, request.orderBy === undefined ? undefined : context.tagOf(request.orderBy))
+  const roster = orderRoster(draft, request.orderBy === undefined ? undefined : context.tagOf(request.orderBy))
   return checked(planSchema, {
     group: draft.group,
     generation: draft.generation,
@@ -91,31 +92,31 @@ export function composePlan(draft: RolloutDraft, request: PlanRequest, context: 
     maxUnavailable: budgetFor(draft, request, strategy, context),
     zones: request.maxPerZone === undefined ? null : zonesOf(roster, request.maxPerZone),
     windows: request.window ?? NO_GATES.windows,
-    ...patience(request),
-    // Who waits for people may wait for days.
+    ...healthTimes(request),
+    // A protected group waits for operators' consent, which can take days.
     progressDeadline:
       request.progressDeadline ??
-      (isProtected(context.policy, draft.group) ? (request.expires ?? VALID) : NO_GATES.progressDeadline),
-    // Of two hosts one that fails is half of them.
+      (isProtected(context.policy, draft.group) ? (request.expires ?? DEFAULT_EXPIRY_MS) : NO_GATES.progressDeadline),
+    // Capped at half of the hosts, so that a small group still rolls back.
     maxFailed: request.maxFailed ?? Math.min(DEFAULTS.maxFailed[strategy], Math.ceil(size / 2)),
-    notAfter: context.now + (request.expires ?? VALID),
+    notAfter: context.now + (request.expires ?? DEFAULT_EXPIRY_MS),
     force: request.force ?? false,
     reason: request.reason ?? '',
   })
 }
 
-/** How long a host has to be healthy, and how long that may take it. Throws `bad-input` where no host could do it, and each would be taken back. */
-function patience(request: PlanRequest): Pick<Plan, 'minHealthy' | 'deadline'> {
+/** Resolves `minHealthy` and `deadline`. Throws `bad-input` if no host could meet them. */
+function healthTimes(request: PlanRequest): Pick<Plan, 'minHealthy' | 'deadline'> {
   const minHealthy = request.minHealthy ?? DEFAULTS.minHealthy
   const deadline = request.deadline ?? Math.max(DEFAULTS.deadline, 2 * minHealthy)
   if (minHealthy < deadline) return { minHealthy, deadline }
   throw new FleetError(
     'bad-input',
-    `--min-healthy ${minHealthy / 1000}s leaves a host no time to start before its --deadline ${deadline / 1000}s is over, and each would be taken back; give it a longer --deadline`,
+    `--min-healthy ${minHealthy / 1000}s leaves a host no time to start within --deadline ${deadline / 1000}s, so every host would fail; raise --deadline`,
   )
 }
 
-/** What was named, or what the other settings are for. Throws `bad-input` where they do not go together. */
+/** The requested strategy, or the one that the other settings imply. Throws `bad-input` if they conflict. */
 function strategyOf(request: PlanRequest): Strategy {
   const { canary, waves } = request
   if (request.coordination === 'local') return 'at-once'
@@ -126,15 +127,21 @@ function strategyOf(request: PlanRequest): Strategy {
   if (strategy !== 'waves' && strategy !== 'canary' && request.soak !== undefined)
     throw new FleetError(
       'bad-input',
-      '--soak needs --strategy waves or canary; for after the last host there is --analysis',
+      '--soak needs --strategy waves or canary; to wait after the last host, use --analysis',
     )
   if (strategy === 'at-once' && request.maxUnavailable !== undefined)
-    throw new FleetError('bad-input', '--strategy at-once takes all down at once, and has no --max-unavailable')
+    throw new FleetError(
+      'bad-input',
+      '--strategy at-once takes all hosts down together and cannot be used with --max-unavailable',
+    )
   return strategy
 }
 
-/** Nothing bounds how many hosts are down at once that go each by itself: that is for hosts which nobody counts on, or that are alone. Throws `bad-input` and `refused`. */
-function assertAlone(
+/**
+ * Local coordination enforces no budget, so it is only for intermittent hosts and single-host groups. Throws
+ * `bad-input` or `refused`.
+ */
+function assertLocalAllowed(
   { group, roster }: RolloutDraft,
   { strategy, canary, waves, soak, maxUnavailable, maxPerZone, orderBy }: PlanRequest,
   { groupSize, classOf }: PlanContext,
@@ -145,7 +152,7 @@ function assertAlone(
     if (value === undefined || value === 'at-once') continue
     throw new FleetError(
       'bad-input',
-      `--${flags[name as keyof typeof flags] ?? name} is for hosts that wait for one another, and with --coordination local each goes by itself`,
+      `--${flags[name as keyof typeof flags] ?? name} cannot be used with --coordination local, where each host upgrades independently`,
     )
   }
   const steady = roster.filter(({ node }) => classOf(node) !== 'intermittent')
@@ -157,22 +164,22 @@ function assertAlone(
       .map(({ name }) => name)
       .join(
         ', ',
-      )}${steady.length > 3 ? ', ...' : ''} of group ${group} share a budget with others, which --coordination local does not keep: it is for hosts of class intermittent and for those that are alone in their group`,
+      )}${steady.length > 3 ? ', ...' : ''} of group ${group} share a budget with others, which --coordination local does not enforce; use it only for intermittent hosts or a host that is alone in its group`,
   )
 }
 
-/** Throws `refused` where a host would have to go down before another is there. */
+/** Throws `refused` if a host's driver cannot create a replacement before the host goes down. */
 function assertSurges({ layer, roster }: RolloutDraft): void {
   const fixed = roster.filter(({ surges }) => !surges).map(({ name }) => name)
   if (fixed.length === 0) return
   const who = `${fixed.slice(0, 3).join(', ')}${fixed.length > 3 ? ` and ${fixed.length - 3} more` : ''}`
   throw new FleetError(
     'refused',
-    `--strategy surge makes a new host before the old one goes, which takes a layer with the driver instance, and layer ${layer} of ${who} has another; use rolling, which keeps all but --max-unavailable of them in service`,
+    `--strategy surge needs the instance driver to create new hosts, but layer ${layer} of ${who} uses another driver; use --strategy rolling, which takes down at most --max-unavailable hosts`,
   )
 }
 
-/** K of the plan. Throws `refused` for a plan that would take all down at once and does not say so, or may not. */
+/** The plan's budget (K). Throws `refused` if all hosts would go down without at-once, or against the policy. */
 function budgetFor(draft: RolloutDraft, request: PlanRequest, strategy: Strategy, context: PlanContext): number {
   const size = draft.roster.length
   const allowed = budgetOf(context.policy, draft.group, context.groupSize) ?? size
@@ -187,13 +194,13 @@ function budgetFor(draft: RolloutDraft, request: PlanRequest, strategy: Strategy
   if (strategy !== 'surge' && size > 1 && size >= context.groupSize && wanted >= size && allowed >= size) {
     throw new FleetError(
       'refused',
-      `--max-unavailable ${request.maxUnavailable} would take all ${size} hosts of the group down at once; if that is meant: --strategy at-once`,
+      `--max-unavailable ${request.maxUnavailable} would take all ${size} hosts of the group down at once; if you intend that, use --strategy at-once`,
     )
   }
   return Math.min(wanted, allowed, size)
 }
 
-/** Growing ends of waves, the last being everybody: shares are rounded up, and a wave that would add nobody is left out. */
+/** The cumulative host count of each wave, ending with all hosts. Percentages round up; empty waves are dropped. */
 function wavesOf(wanted: readonly (number | string)[], size: number): number[] {
   const ends = wanted.map(wave =>
     typeof wave === 'number' ? wave : Math.ceil((Number.parseInt(wave, 10) * size) / 100),
@@ -220,7 +227,7 @@ function assertPossible(draft: RolloutDraft, request: PlanRequest): void {
     const why = draft.excluded.slice(0, 3).map(({ name, reason }) => `${name}: ${reason}`)
     throw new FleetError(
       'refused',
-      `the plan would reach nobody in group ${group}${why.length === 0 ? '' : ` (${why.join('; ')})`}; see: fleetctl members --group ${group}`,
+      `the plan matches no host in group ${group}${why.length === 0 ? '' : ` (${why.join('; ')})`}; see: fleetctl members --group ${group}`,
     )
   }
   const oneWay = draft.lineage.find(({ image, reversible }) => image === draft.previous && reversible === false)
@@ -229,29 +236,30 @@ function assertPossible(draft: RolloutDraft, request: PlanRequest): void {
   if (oneWay !== undefined && earlier && request.force !== true) {
     throw new FleetError(
       'refused',
-      `${oneWay.version}, which group ${group} runs, has no way back, and ${draft.image.version} was before it; to go there all the same: --force`,
+      `${oneWay.version}, which group ${group} runs, is irreversible, and ${draft.image.version} is older; use --force to go back anyway`,
     )
   }
   if (draft.lacking.length > 0 && draft.roster.every(({ node }) => draft.lacking.some(lack => lack.node === node))) {
     const { layer, requires } = draft.lacking[0]!
     throw new FleetError(
       'refused',
-      `${draft.image.version} requires that layer ${layer} runs ${requires.slice(0, 12)}, which no host of group ${group} does; bring them there first`,
+      `${draft.image.version} requires that layer ${layer} runs ${requires.slice(0, 12)}, which no host of group ${group} does; roll that out first`,
     )
   }
   if (draft.denied.includes(draft.image.digest) && request.force !== true) {
     throw new FleetError(
       'refused',
-      `${draft.image.version} failed in group ${group} before; to try it again all the same: --force`,
+      `${draft.image.version} failed in group ${group} before; use --force to try it again`,
     )
   }
 }
 
 /**
- * The order in which nodes may go: the drained ones last, as a canary that is not there shows nothing; then by their tag where one is named (numbers as numbers, those without it last), then the tainted ones, then by
- * sha256(image|generation|node), so that each plan sends other nodes first, and zones take turns, so that canaries and waves stand in different ones.
+ * Orders the roster. Drained hosts go last, since a drained canary proves nothing. The rest are sorted by the
+ * --order-by tag (numerically, untagged last), then tainted first. Zones alternate, so that canaries and waves span
+ * zones. Ties go by sha256(image|generation|node), so that each plan starts with different hosts.
  */
-function inTurn(
+function orderRoster(
   { image, generation, roster }: RolloutDraft,
   tagOf: ((node: NodeId) => string | undefined) | undefined,
 ): RolloutDraft['roster'] {

@@ -16,29 +16,29 @@ import {
 } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { plural } from '../text.ts'
-import { readAuthority } from './fleet.ts'
-import { keep } from './kept.ts'
+import { readAuthority } from './authority.ts'
 import { loadKey } from './key-store.ts'
 import { changes, nextPolicy, policyWarnings } from './policy-change.ts'
 import { type PolicyFile, readPolicyFile } from './policy-file.ts'
+import { saveStatement } from './statement-file.ts'
 
-export interface Options {
+export interface PolicyApplyOptions {
   readonly dryRun?: true
-  /** A file to keep the signed policy in, instead of submitting it. */
+  /** Save the signed policy to this file instead of submitting it. */
   readonly sign?: string
-  /** The policy that the file was made of. */
+  /** The digest of the policy that the edited file was based on. */
   readonly after?: Digest
 }
 
-/** Makes the next policy of what a file says, signs it and submits it, or keeps it for others to sign. */
-export async function run(context: Context, file: string, options: Options): Promise<undefined> {
+/** Builds the next policy from a file, signs it, and submits it or saves it for others to sign. */
+export async function run(context: Context, file: string, options: PolicyApplyOptions): Promise<undefined> {
   const { after } = options
   const authority = await readAuthority(context)
-  // It would take back what the other has changed, such as the removal of a stolen key.
+  // Applying a stale edit would revert the other change, such as the removal of a stolen key.
   if (after !== undefined && authority.chain.at(-1)!.id !== after)
     throw new FleetError(
       'conflict',
-      `somebody else has changed the policy meanwhile: it is ${authority.policy.version} now`,
+      `the policy was changed while you were editing it: it is now version ${authority.policy.version}`,
     )
   const wanted = await readPolicyFile(file)
   // The editor was shown the deployers, so there a missing section was deleted on purpose.
@@ -49,15 +49,15 @@ export async function applyPolicy(
   context: Context,
   authority: Authority,
   wanted: PolicyFile,
-  { dryRun, sign: keptIn }: Options,
+  { dryRun, sign: saveTo }: PolicyApplyOptions,
 ): Promise<undefined> {
   const next = nextPolicy(authority, wanted)
   const changed = changes(authority.policy, next)
   if (changed.length === 0) {
     const { version } = authority.policy
-    // It may have been cut off right after this policy was taken.
+    // An earlier run may have been interrupted after applying the policy but before renewing revocations.
     if (dryRun !== true) await renewRevocations(context, authority, () => loadKey(context))
-    context.show({ version, changes: [] }, () => `policy ${version} says so already`)
+    context.show({ version, changes: [] }, () => `no changes: policy ${version} already has these settings`)
     return
   }
   await assertMembersUnderstand(context, authority, next)
@@ -68,16 +68,16 @@ export async function applyPolicy(
   const operator = await signer(context, authority, next)
   context.hint(describe(authority, next, operator))
   const signed = sign(POLICY, authority.fleet, Date.now() as Millis, next, [operator])
-  if (keptIn !== undefined) {
-    await keep(keptIn, signed, { fresh: true })
-    showKept(context, authority, signed, keptIn)
+  if (saveTo !== undefined) {
+    await saveStatement(saveTo, signed, { fresh: true })
+    showSaved(context, authority, signed, saveTo)
     return
   }
   const lacking = stillMissing(authority, signed)
   if (lacking !== undefined)
     throw new FleetError(
       'refused',
-      `it needs ${lacking}; keep your signature with --sign FILE, and have others run: fleetctl policy approve FILE`,
+      `the policy needs ${lacking}; save your signature with --sign FILE, and have others run: fleetctl policy approve FILE`,
     )
   await submitPolicy(context, signed, operator)
   return
@@ -89,18 +89,18 @@ export async function assertMembersUnderstand({ client }: Context, { policy }: A
     assertDeployersUnderstood(policy, next, (await client.call('GET /v1/members')).members)
 }
 
-/** The key to sign with. Throws `refused` where it is named neither by the current policy nor by the next. */
+/** Loads the signing key. Throws `refused` unless it is an operator in the current or the next policy. */
 export async function signer(context: Context, { policy }: Authority, next: Policy): Promise<KeyPair> {
   const key = await loadKey(context)
   if (![...policy.operators, ...next.operators].includes(key.publicKey))
     throw new FleetError(
       'refused',
-      `the key ${context.keyFile} is an operator neither of policy ${policy.version} nor of the next; name the right one with --key`,
+      `the key ${context.keyFile} is an operator neither of policy ${policy.version} nor of the next; choose another with --key`,
     )
   return key
 }
 
-/** Whose signatures a policy needs before it counts, in words; undefined when it has all. */
+/** Describes the signatures that a policy still needs. Undefined if it has them all. */
 export function stillMissing(authority: Authority, next: Statement<Policy>): string | undefined {
   const { current, own } = policyApprovalsMissing(authority, next)
   const of = (count: number, version: number): string[] =>
@@ -109,12 +109,12 @@ export function stillMissing(authority: Authority, next: Statement<Policy>): str
   return parts.length === 0 ? undefined : parts.join(' and ')
 }
 
-/** What an operator is about to put his name to. */
+/** Summarizes a policy change for the operator who is about to sign it. */
 export function describe(authority: Authority, next: Policy, operator?: KeyPair): string {
   return [
     `policy ${next.version}:`,
     ...changes(authority.policy, next).map(change => `  ${change}`),
-    ...policyWarnings(authority.policy, next, operator?.publicKey).map(warning => `Careful: ${warning}.`),
+    ...policyWarnings(authority.policy, next, operator?.publicKey).map(warning => `Warning: ${warning}.`),
   ].join('\n')
 }
 
@@ -126,7 +126,7 @@ export function showChange(context: Context, authority: Authority, next: Policy)
   )
 }
 
-export function showKept(context: Context, authority: Authority, signed: Statement<Policy>, file: string): void {
+export function showSaved(context: Context, authority: Authority, signed: Statement<Policy>, file: string): void {
   const lacking = stillMissing(authority, signed)
   context.show(
     { file, version: signed.body.version, missing: policyApprovalsMissing(authority, signed) },
@@ -138,10 +138,10 @@ export function showKept(context: Context, authority: Authority, signed: Stateme
 export async function submitPolicy(context: Context, signed: Statement<Policy>, operator: KeyPair): Promise<void> {
   const view = await context.client.call('POST /v1/policy', { body: { statement: toDocument(signed.bytes) } })
   await renewRevocations(context, view, async () => operator)
-  context.show(view, () => `policy ${view.policy.version} is in force here, and on its way to the others`)
+  context.show(view, () => `policy ${view.policy.version} is in force here, and is spreading to the other members`)
 }
 
-/** Hosts that join from now on believe no word of an operator who was removed: whom such a one has revoked is revoked again, by one who stays. */
+/** Re-signs revocations whose signers were all removed, because hosts that join later would not accept them. */
 async function renewRevocations(
   context: Context,
   { fleet, policy }: Pick<PolicyView, 'fleet' | 'policy'>,
@@ -154,7 +154,7 @@ async function renewRevocations(
   const operator = await key()
   if (!policy.operators.includes(operator.publicKey)) {
     context.hint(
-      `Careful: hosts that join from now on do not believe the ${which} of removed operators. Somebody who stays has to say so again: ${orphaned.map(({ node, reason }) => `fleetctl revoke ${node} --reason ${JSON.stringify(reason)}`).join('; ')}`,
+      `Warning: new hosts will ignore the ${which} signed by removed operators. A remaining operator must run: ${orphaned.map(({ node, reason }) => `fleetctl revoke ${node} --reason ${JSON.stringify(reason)}`).join('; ')}`,
     )
     return
   }
@@ -162,7 +162,5 @@ async function renewRevocations(
     const again = sign(REVOCATION, fleet, Date.now() as Millis, { node, reason }, [operator])
     await context.client.call('POST /v1/revocations', { body: { statement: toDocument(again.bytes) } })
   }
-  context.hint(
-    `signed again what removed operators had signed: ${which}, so that hosts that join from now on believe them`,
-  )
+  context.hint(`re-signed ${which} of removed operators, so that new hosts accept them`)
 }

@@ -1,26 +1,26 @@
 import { cosign, FleetError, POLICY } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
-import { readAuthority } from './fleet.ts'
-import { keep, readKept } from './kept.ts'
+import { readAuthority } from './authority.ts'
 import {
   assertMembersUnderstand,
   describe,
   showChange,
-  showKept,
+  showSaved,
   signer,
   stillMissing,
   submitPolicy,
 } from './policy-apply.ts'
+import { readStatement, saveStatement } from './statement-file.ts'
 
-/** Adds a signature to a policy that another operator has kept in a file; the last one that it needs submits it. */
+/** Adds a signature to a policy saved by another operator. The last required signature submits it. */
 export async function run(context: Context, file: string, { dryRun }: { readonly dryRun?: true }): Promise<undefined> {
   const authority = await readAuthority(context)
-  const next = await readKept(file, POLICY, { fleet: authority.fleet, what: 'policy' })
+  const next = await readStatement(file, POLICY, { fleet: authority.fleet, what: 'policy' })
   const { policy, chain } = authority
   if (next.body.version !== policy.version + 1 || next.body.previous !== chain.at(-1)!.id)
     throw new FleetError(
       'conflict',
-      `${file} holds policy ${next.body.version}, which does not follow policy ${policy.version} that is in force; make it anew: fleetctl policy apply`,
+      `${file} holds policy ${next.body.version}, which does not follow the current policy ${policy.version}; create it again with: fleetctl policy apply`,
     )
   await assertMembersUnderstand(context, authority, next.body)
   if (dryRun === true) {
@@ -32,8 +32,8 @@ export async function run(context: Context, file: string, { dryRun }: { readonly
   const approved = cosign(POLICY, next, operator)
   if (stillMissing(authority, approved) === undefined) await submitPolicy(context, approved, operator)
   else {
-    await keep(file, approved, { fresh: false })
-    showKept(context, authority, approved, file)
+    await saveStatement(file, approved, { fresh: false })
+    showSaved(context, authority, approved, file)
   }
   return
 }

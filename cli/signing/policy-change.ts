@@ -12,60 +12,60 @@ import { plural } from '../text.ts'
 import { checked } from './checked.ts'
 import type { PolicyFile } from './policy-file.ts'
 
-/** The policy that follows the current one and says what the file says. Throws `bad-input` or `refused` for what no daemon would take. */
-export function nextPolicy(authority: Authority, { groups, pushes, deployers: listed, ...said }: PolicyFile): Policy {
+/** Builds the next policy from a file. Throws `bad-input` or `refused` for one that daemons would reject. */
+export function nextPolicy(authority: Authority, { groups, pushes, deployers: listed, ...wanted }: PolicyFile): Policy {
   const { chain, policy } = authority
   // A file from before deployers existed does not remove them. An empty `deployers:` does.
   const deployers = (listed === undefined ? policy.deployers : listed) ?? []
-  if (said.threshold > said.operators.length)
+  if (wanted.threshold > wanted.operators.length)
     throw new FleetError(
       'bad-input',
-      `threshold: ${said.threshold} signatures cannot come from ${plural(said.operators.length, 'operator')}`,
+      `threshold: ${wanted.threshold} signatures cannot come from ${plural(wanted.operators.length, 'operator')}`,
     )
   for (const field of ['operators', 'publishers'] as const)
-    if (new Set(said[field]).size < said[field].length)
+    if (new Set(wanted[field]).size < wanted[field].length)
       throw new FleetError('bad-input', `${field}: a key is named twice`)
   return checked(policySchema, {
-    ...said,
+    ...wanted,
     version: policy.version + 1,
     previous: chain.at(-1)!.id,
     nonce: policy.nonce,
     ...(deployers.length === 0 ? {} : { deployers }),
-    // Absence means the same, and a policy that says what it said before is none.
+    // Omit the default, so that an unchanged file does not count as a policy change.
     ...(pushes === 'publishers' || policy.pushes !== undefined ? { pushes: pushes ?? 'members' } : {}),
     groups: Object.fromEntries(
       Object.entries(groups).map(([name, group]) => [name, { ...group, genesisVoters: firstVoters(name, group) }]),
     ),
   })
 
-  function firstVoters(name: string, { genesisVoters: said }: PolicyFile['groups'][string]): readonly string[] {
-    const begun = genesisVotersOf(authority, name)
-    if (begun === undefined && said === undefined)
+  function firstVoters(name: string, { genesisVoters: wanted }: PolicyFile['groups'][string]): readonly string[] {
+    const existing = genesisVotersOf(authority, name)
+    if (existing === undefined && wanted === undefined)
       throw new FleetError('bad-input', `groups.${name}: no policy has named its first voters yet; add genesisVoters`)
-    if (begun !== undefined && said !== undefined && !isDeepStrictEqual(begun, said))
+    if (existing !== undefined && wanted !== undefined && !isDeepStrictEqual(existing, wanted))
       throw new FleetError(
         'refused',
-        `groups.${name}: its first voters were named by an earlier policy, and what has begun there is not begun again elsewhere; leave genesisVoters out`,
+        `groups.${name}: its first voters were set by an earlier policy and cannot be changed; remove genesisVoters`,
       )
-    return said ?? begun!
+    return wanted ?? existing!
   }
 }
 
-/** What another policy changes, in sentences; empty where it says the same. */
+/** Describes each difference between two policies. */
 export function changes(before: Policy, after: Policy): string[] {
   return [
     ...keys('operator', before.operators, after.operators),
     ...(before.threshold === after.threshold
       ? []
-      : [`${after.threshold} instead of ${before.threshold} of them have to sign a plan, and the next policy`]),
+      : [`threshold: ${after.threshold} instead of ${before.threshold} operators must sign a plan or the next policy`]),
     ...keys('publisher', before.publishers, after.publishers),
     ...keys('deployer', grantsIn(before), grantsIn(after)),
     ...((before.pushes ?? 'members') === (after.pushes ?? 'members')
       ? []
-      : [`registries take pushes at ${after.pushes === 'publishers' ? 'publishers alone' : 'all members'}`]),
+      : [`registries accept pushes on ${after.pushes === 'publishers' ? 'publishers only' : 'all members'}`]),
     ...[...new Set([...Object.keys(before.groups), ...Object.keys(after.groups)])].flatMap(name => {
       const [was, is] = [before.groups[name], after.groups[name]]
-      if (is === undefined) return [`group ${name} has no budget of its own any more`]
+      if (is === undefined) return [`group ${name} no longer has its own budget`]
       const kept = (was?.protected ?? false) === (is.protected ?? false)
       return [
         ...(was !== undefined && was.maxUnavailable === is.maxUnavailable
@@ -74,7 +74,7 @@ export function changes(before: Policy, after: Policy): string[] {
         ...(kept
           ? []
           : [
-              `group ${name}: hosts are replaced ${is.protected === true ? 'only with the consent of an operator' : 'without asking anybody'}`,
+              `group ${name}: hosts are replaced ${is.protected === true ? 'only with the consent of an operator' : 'without consent'}`,
             ]),
       ]
     }),
@@ -82,7 +82,7 @@ export function changes(before: Policy, after: Policy): string[] {
 }
 
 const budget = ({ maxUnavailable }: Policy['groups'][string]): string =>
-  maxUnavailable === undefined ? 'as many down at once as the plan says' : `at most ${maxUnavailable} down at once`
+  maxUnavailable === undefined ? 'budget set by each plan' : `at most ${maxUnavailable} down at once`
 
 const grantsIn = ({ deployers = [] }: Policy): string[] => deployers.map(grantText)
 
@@ -91,21 +91,21 @@ const keys = (what: string, before: readonly string[], after: readonly string[])
   ...before.filter(key => !after.includes(key)).map(key => `- ${what} ${key}`),
 ]
 
-/** What is allowed and yet unwise about a change, in sentences for whoever is about to sign it. */
+/** Warnings about a policy change that is valid but risky, shown before it is signed. */
 export function policyWarnings(before: Policy, after: Policy, own: PublicKey | undefined): string[] {
   const found: string[] = []
   if (own !== undefined && before.operators.includes(own) && !after.operators.includes(own))
-    found.push('your own key is no operator any more when this is in force')
+    found.push('your own key will no longer be an operator')
   if (after.operators.length > 1 && after.threshold === after.operators.length)
     found.push(
-      `all ${after.operators.length} operators have to sign everything: when one key is lost nothing can be ordered or changed again`,
+      `all ${after.operators.length} operators have to sign everything: losing one key blocks all further rollouts and policy changes`,
     )
   if (before.operators.some(key => !after.operators.includes(key)))
     found.push(
-      'invites of an operator who is removed let nobody in any more, and plans under way need the signatures of those who stay',
+      "a removed operator's invites stop working, and rollouts in progress need the signatures of the remaining operators",
     )
   if (before.publishers.some(key => !after.publishers.includes(key)))
-    found.push('images that only a removed publisher has endorsed count as not endorsed')
+    found.push('images signed only by a removed publisher are no longer trusted')
   const deployers = (after.deployers ?? []).map(({ key }) => key)
   if (before.deployers?.some(({ key }) => !deployers.includes(key)) === true)
     found.push(

@@ -4,13 +4,13 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { FleetError, toFleetError } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
-import { readAuthority } from './fleet.ts'
-import { run as apply, applyPolicy, type Options } from './policy-apply.ts'
+import { readAuthority } from './authority.ts'
+import { run as apply, applyPolicy, type PolicyApplyOptions } from './policy-apply.ts'
 import { type DeployerFlags, editedDeployers, hasDeployerFlags } from './policy-deployers.ts'
 import { formatPolicyFile } from './policy-file.ts'
 
-/** Opens the policy in the operator's editor, and applies what was made of it. What was written is kept where it cannot be applied. */
-export async function run(context: Context, options: Options & DeployerFlags): Promise<undefined> {
+/** Opens the policy in the user's editor and applies the result. If that fails, the edited file is kept. */
+export async function run(context: Context, options: PolicyApplyOptions & DeployerFlags): Promise<undefined> {
   const authority = await readAuthority(context)
   if (hasDeployerFlags(options)) {
     const { policy } = authority
@@ -26,27 +26,28 @@ export async function run(context: Context, options: Options & DeployerFlags): P
   if ((await readFile(file, 'utf8')) === before) context.show({ changes: [] }, () => 'nothing was changed')
   else
     await apply(context, file, { ...options, after: authority.chain.at(-1)!.id }).catch((error: Error) => {
-      const next = toFleetError(error).code === 'conflict' ? 'policy edit, and write it anew' : `policy apply ${file}`
-      context.terminal.stderr.write(`what you wrote is kept in ${file}; go on with: fleetctl ${next}\n`)
+      const next =
+        toFleetError(error).code === 'conflict' ? 'policy edit, and redo your changes' : `policy apply ${file}`
+      context.terminal.stderr.write(`your edits are saved in ${file}; continue with: fleetctl ${next}\n`)
       throw error
     })
   await rm(dirname(file), { recursive: true, force: true })
   return
 }
 
-/** Throws `bad-input` where there is no editor, or it did not end with 0. */
+/** Throws `bad-input` if there is no editor or it exits with an error. */
 async function edit(file: string, { terminal: { env, stdin, stdout } }: Context): Promise<void> {
   const editor = env.VISUAL || env.EDITOR || (stdin.isTTY && stdout.isTTY ? 'vi' : undefined)
   if (editor === undefined)
     throw new FleetError(
       'bad-input',
-      'there is no terminal to edit at; print the policy with "fleetctl policy show --yaml" and apply what you make of it',
+      'cannot open an editor without a terminal; save "fleetctl policy show --yaml" to a file, edit it and run "fleetctl policy apply"',
     )
   // The build leaves node:child_process out of fleetctl, which starts nothing else.
   const { spawn } = process.getBuiltinModule('node:child_process')
-  // By a shell, since people have flags in it.
+  // Run through a shell, since $EDITOR may include flags.
   const child = spawn('sh', ['-c', `${editor} "$1"`, 'sh', file], { stdio: 'inherit' })
   const [code] = await once(child, 'exit')
   if (code !== 0)
-    throw new FleetError('bad-input', `the editor (${editor}) ended with ${code}; nothing was applied: ${file}`)
+    throw new FleetError('bad-input', `the editor (${editor}) exited with ${code}; nothing was applied: ${file}`)
 }

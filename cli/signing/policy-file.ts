@@ -14,13 +14,13 @@ const policyFileSchema = policySchema
     ),
   })
   .strict()
-/** What operators may change of a policy, as a file has it. */
+/** The editable part of a policy. */
 export type PolicyFile = z.output<typeof policyFileSchema>
 
 /** Throws `bad-input` with file, line and what was expected. */
 export const readPolicyFile = (file: string): Promise<PolicyFile> => readYaml(file, policyFileSchema)
 
-/** The policy as a file to change, which `readPolicyFile` reads. First voters are left out: what has begun somewhere is not begun again elsewhere. */
+/** Formats a policy for editing and `readPolicyFile`. First voters are omitted, because they cannot be changed. */
 export function formatPolicyFile(policy: Policy): string {
   const { version, operators, threshold, publishers, deployers = [], pushes, groups } = policy
   const budgets = Object.fromEntries(
@@ -33,22 +33,22 @@ export function formatPolicyFile(policy: Policy): string {
     ]),
   )
   return [
-    `# Policy ${version}. Change what is to be another, then: fleetctl policy apply FILE`,
+    `# Policy ${version}. Edit this file, then run: fleetctl policy apply FILE`,
     '',
-    '# Who may give orders: public keys, as "fleetctl key show" prints them.',
+    '# The operators: public keys, as "fleetctl key show" prints them.',
     stringify({ operators }),
-    '# How many of them have to sign a plan, and the next policy.',
+    '# How many operators must sign a plan or the next policy.',
     stringify({ threshold }),
-    '# Whose keys endorse images.',
+    '# The keys that may sign images.',
     stringify({ publishers }),
     '# Keys that may deploy some apps to some groups, and nothing else. They can read the secrets that are listed.',
     deployers.length === 0
       ? '# deployers: [{ key: PUBLIC-KEY, apps: [shop], groups: [web], secrets: [DATABASE_URL] }]\n'
       : `# To remove them all, write "deployers: []".\n${stringify({ deployers })}`,
-    '# Whose registry (--oci) takes pushes: that of all members, or of publishers alone.',
+    '# Which registries (--oci) accept pushes: those of all members, or of publishers only.',
     stringify({ pushes: pushes ?? 'members' }),
-    '# The most of a group that may be down at once, whatever a plan asks: a count or a share, as 25%. "*" is every group that is not named.',
-    '# protected: true: no host of it is replaced before "fleetctl node consent" was said for that host.',
+    '# How many hosts of a group may be down at once, whatever a plan asks: a count or a share such as 25%. "*" covers all other groups.',
+    '# With protected: true, a host is replaced only after "fleetctl node consent" for that host.',
     stringify({ groups: budgets }),
   ].join('\n')
 }

@@ -13,25 +13,25 @@ import {
 import type { Context } from '../context.ts'
 import { oneLine } from '../follow.ts'
 import { groupOr } from '../nodes.ts'
+import { assertOperator, readAuthority } from './authority.ts'
 import { checked } from './checked.ts'
-import { assertOperator, readAuthority } from './fleet.ts'
-import { keep } from './kept.ts'
 import { loadKey } from './key-store.ts'
+import { saveStatement } from './statement-file.ts'
 
 interface Options {
   readonly group?: string
   readonly reason?: string
-  /** Where the order is kept instead of given. */
+  /** Save the signed order to this file instead of submitting it. */
   readonly sign?: string
 }
 
-/** The command that gives one order about the newest generation of a group. */
+/** Returns the action that sends `verb` for a group's newest generation. */
 export const orders =
   (verb: Exclude<Order['verb'], 'write-off'>) =>
   async (context: Context, options: Options): Promise<undefined> => {
     const group = await groupOr(context, options.group)
     const order = { group, verb, reason: options.reason ?? '' }
-    if (options.sign !== undefined) return keepOrder(context, order, options.sign)
+    if (options.sign !== undefined) return saveOrder(context, order, options.sign)
     const status = await giveOrder(context, order)
     context.show(status, () => oneLine(status))
     if (verb === 'undo' || verb === 'resume' || verb === 'promote')
@@ -39,27 +39,27 @@ export const orders =
     return
   }
 
-type Given = Omit<Order, 'generation'>
+type OrderRequest = Omit<Order, 'generation'>
 
 /** Signs an order about the group's newest generation and submits it. */
-export async function giveOrder(context: Context, order: Given): Promise<RolloutStatusView> {
+export async function giveOrder(context: Context, order: OrderRequest): Promise<RolloutStatusView> {
   const signed = await signOrder(context, order)
   return context.client.call('POST /v1/orders', { body: { statement: toDocument(signed.bytes) } })
 }
 
-/** Signs it and keeps it in a file, for whoever hands it in. */
-export async function keepOrder(context: Context, order: Given, file: string): Promise<undefined> {
+/** Signs an order and saves it to a file, to be submitted later. */
+export async function saveOrder(context: Context, order: OrderRequest, file: string): Promise<undefined> {
   const signed = await signOrder(context, order)
-  await keep(file, signed, { fresh: true })
+  await saveStatement(file, signed, { fresh: true })
   const { verb, group, generation } = signed.body
   context.show(
     { file, verb, group, generation },
-    () => `${file} holds the order to ${verb} generation ${generation} of group ${group}; hand it in on the web page`,
+    () => `${file} holds the order to ${verb} generation ${generation} of group ${group}; submit it on the web page`,
   )
   return
 }
 
-async function signOrder(context: Context, order: Given): Promise<Statement<Order>> {
+async function signOrder(context: Context, order: OrderRequest): Promise<Statement<Order>> {
   const { client } = context
   const operator = await loadKey(context)
   const [authority, { generation }] = await Promise.all([
@@ -69,7 +69,7 @@ async function signOrder(context: Context, order: Given): Promise<Statement<Orde
   // The daemon checks that a deployer's order is about its own app.
   if (grantsOf(authority.policy, [operator.publicKey]).length === 0 || order.verb === 'write-off')
     assertOperator(authority, operator.publicKey, context.keyFile)
-  // Hosts restart and are drained under permits before the first rollout too, and may not come back.
+  // A write-off needs no rollout: restarts and drains also take permits, and those hosts may never come back.
   if (generation === 0 && order.verb !== 'write-off')
     throw new FleetError('conflict', `group ${order.group} has had no rollout yet`)
   const body = checked(orderSchema, { ...order, generation })

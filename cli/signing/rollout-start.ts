@@ -14,16 +14,16 @@ import {
 import type { Context } from '../context.ts'
 import { groupOr } from '../nodes.ts'
 import { countSigned, submitPlan } from './approval.ts'
+import { assertOperator, readAuthority } from './authority.ts'
 import { blastRadius, inOrder } from './blast-radius.ts'
 import { estimate } from './estimate.ts'
-import { assertOperator, readAuthority } from './fleet.ts'
-import { keep } from './kept.ts'
 import { loadKey } from './key-store.ts'
 import { warnings } from './lint.ts'
 import { composePlan, type PlanRequest } from './plan.ts'
 import { readPlanFile } from './plan-file.ts'
+import { saveStatement } from './statement-file.ts'
 
-export interface Options extends Omit<PlanRequest, 'window'> {
+export interface RolloutStartOptions extends Omit<PlanRequest, 'window'> {
   readonly window?: readonly string[]
   readonly layer?: string
   readonly image?: string
@@ -32,11 +32,11 @@ export interface Options extends Omit<PlanRequest, 'window'> {
   readonly file?: string
   readonly dryRun?: true
   readonly detach?: true
-  /** A file to keep the signed plan in, instead of submitting it. */
+  /** Save the signed plan to this file instead of submitting it. */
   readonly sign?: string
 }
 
-export async function run(context: Context, flags: Options): Promise<number> {
+export async function run(context: Context, flags: RolloutStartOptions): Promise<number> {
   const options = flags.file === undefined ? flags : await withFile(flags, flags.file)
   const { layer, image } = options
   if (layer === undefined || image === undefined)
@@ -64,16 +64,16 @@ export async function run(context: Context, flags: Options): Promise<number> {
     )
     return 0
   }
-  for (const warning of warned) context.hint(`Careful: ${warning}.`)
+  for (const warning of warned) context.hint(`Warning: ${warning}.`)
 
   return signAndSubmit(context, { authority, key: operator }, plan, options)
 }
 
-/** The plan that the options come to, for the group as it is now. `hosts` narrows its roster. */
+/** Builds the plan for these options and the group's current state. `hosts` narrows its roster. */
 export async function draftPlan(
   { client }: Context,
   authority: Authority,
-  options: Options & { readonly layer: string; readonly image: string; readonly group: string },
+  options: RolloutStartOptions & { readonly layer: string; readonly image: string; readonly group: string },
   { hosts, forceIfDenied }: { readonly hosts?: readonly NodeId[] | undefined; readonly forceIfDenied?: boolean } = {},
 ): Promise<{ plan: Plan; draft: RolloutDraft }> {
   const { layer, image, group } = options
@@ -105,33 +105,33 @@ export async function draftPlan(
   return { plan, draft }
 }
 
-/** Signs a plan, and submits it or keeps it in the file `options.sign`. Returns the exit code. */
+/** Signs a plan, and submits it or saves it to `options.sign`. Returns the exit code. */
 export async function signAndSubmit(
   context: Context,
   { authority, key }: { readonly authority: Authority; readonly key: KeyPair },
   plan: Plan,
-  options: Pick<Options, 'sign' | 'detach'>,
+  options: Pick<RolloutStartOptions, 'sign' | 'detach'>,
 ): Promise<number> {
   const signed = sign(PLAN, authority.fleet, Date.now() as Millis, plan, [key])
   const { signed: have, needed } = countSigned(authority, signed)
   if (options.sign !== undefined) {
-    await keep(options.sign, signed, { fresh: true })
+    await saveStatement(options.sign, signed, { fresh: true })
     context.show({ file: options.sign, signed: have, needed }, () =>
       have < needed
         ? `${options.sign} has ${have} of ${needed} signatures; next: fleetctl rollout approve ${options.sign}`
-        : `${options.sign} has all signatures; hand it in on the web page, or with: fleetctl rollout approve ${options.sign}`,
+        : `${options.sign} has all signatures; submit it on the web page, or with: fleetctl rollout approve ${options.sign}`,
     )
     return 0
   }
   if (have < needed)
     throw new FleetError(
       'refused',
-      `policy ${authority.policy.version} demands ${needed} operators' signatures on a plan; keep yours with --sign FILE, and have others run: fleetctl rollout approve FILE`,
+      `policy ${authority.policy.version} requires ${needed} operators' signatures on a plan; save yours with --sign FILE, and have others run: fleetctl rollout approve FILE`,
     )
   return submitPlan(context, signed, options.detach === true)
 }
 
-async function withFile(flags: Options, file: string): Promise<Options> {
+async function withFile(flags: RolloutStartOptions, file: string): Promise<RolloutStartOptions> {
   const { select, ...settings } = await readPlanFile(file)
   const given = Object.fromEntries(Object.entries(settings).filter(([, value]) => value !== undefined))
   return { ...given, ...flags, select: { ...select, ...flags.select } }

@@ -2,7 +2,7 @@ import { FleetError } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { oneLine } from '../follow.ts'
 import { groupOr } from '../nodes.ts'
-import { giveOrder, keepOrder } from './rollout-order.ts'
+import { giveOrder, saveOrder } from './rollout-order.ts'
 import { run as start } from './rollout-start.ts'
 
 interface Options {
@@ -15,14 +15,14 @@ interface Options {
 }
 
 /**
- * Takes the newest generation back, by an order; or, with `--to`, brings the group to what an earlier generation brought it to, by a plan of its
- * own that has no canary. Both keep the budget.
+ * Rolls back the newest generation with an undo order. With `--to`, starts a new plan without canaries for an earlier
+ * generation's image. Both respect the budget.
  */
 export async function run(context: Context, options: Options): Promise<number | undefined> {
   const group = await groupOr(context, options.group)
   if (options.to !== undefined) return backTo(context, group, options.to, options)
   const order = { group, verb: 'undo', reason: options.reason ?? '' } as const
-  if (options.sign !== undefined) return keepOrder(context, order, options.sign)
+  if (options.sign !== undefined) return saveOrder(context, order, options.sign)
   const status = await giveOrder(context, order)
   context.show(status, () => oneLine(status))
   context.hint(`Follow it with: fleetctl rollout status --group ${group} --watch`)
@@ -36,10 +36,13 @@ async function backTo(context: Context, group: string, to: number, options: Opti
   if (target === undefined)
     throw new FleetError(
       'not-found',
-      `group ${group} remembers no generation ${to}; see: fleetctl rollout history --group ${group}`,
+      `group ${group} has no generation ${to} in its history; see: fleetctl rollout history --group ${group}`,
     )
   if (target.phase !== 'done')
-    throw new FleetError('refused', `generation ${to} is ${target.phase}: it never was what group ${group} ran`)
+    throw new FleetError(
+      'refused',
+      `cannot go back to generation ${to} of group ${group}: it is ${target.phase}, not done`,
+    )
   return start(context, {
     layer: target.layer,
     image: target.image.digest,

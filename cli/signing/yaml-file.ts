@@ -6,7 +6,7 @@ import { nearest } from '../../protocol/nearest.ts'
 
 const MAX_PROBLEMS = 20
 
-/** A YAML file that was parsed and not checked yet. */
+/** A YAML file that has been parsed but not validated. */
 export interface YamlFile {
   readonly document: Document
   /** `FILE:LINE` of a key. */
@@ -15,7 +15,7 @@ export interface YamlFile {
   check<S extends z.ZodType>(schema: S, value?: unknown): z.output<S>
 }
 
-/** `named` is put before the name of a file that cannot be read. Throws `bad-input`. */
+/** `named` prefixes the file's name in a read error. Throws `bad-input`. */
 export async function openYaml(file: string, named = ''): Promise<YamlFile> {
   const bytes = await readFile(file).catch((error: NodeJS.ErrnoException) => {
     throw new FleetError(
@@ -105,7 +105,7 @@ function problemsOf(issue: z.core.$ZodIssue): { path: PropertyKey[]; text: strin
   })
 }
 
-/** Where the key at `path` stands or, if it is missing, the nearest one above it. */
+/** The offset of the key at `path` or, if it is missing, of its nearest ancestor. */
 function offsetOf(document: Document, path: readonly PropertyKey[]): number {
   if (path.length === 0) return 0
   const parent = path.length === 1 ? document.contents : document.getIn(path.slice(0, -1), true)

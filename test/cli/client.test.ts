@@ -15,7 +15,7 @@ test('an answer whose rest does not come is late, and not one of a daemon that c
   await new Promise<void>(resolve => server.listen(path, resolve))
   try {
     const client = createClient({
-      door: { address: `unix:${path}` },
+      endpoint: { address: `unix:${path}` },
       timeout: 200,
       signal: new AbortController().signal,
     })

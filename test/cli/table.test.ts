@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { block, cut, fitted, unbroken, widthOf } from '../../cli/fit.ts'
 import { createPaint } from '../../cli/paint.ts'
-import { type Column, fields, table } from '../../cli/table.ts'
+import { fields, type TableColumn, table } from '../../cli/table.ts'
 
 interface Host {
   readonly name: string
@@ -12,7 +12,7 @@ interface Host {
 }
 
 const paint = createPaint(false)
-const COLUMNS: readonly Column<Host>[] = [
+const COLUMNS: readonly TableColumn<Host>[] = [
   { head: 'NAME', cell: host => host.name },
   { head: 'ZONE', cell: host => host.zone, spare: true },
   { head: 'STATE', cell: host => ({ text: host.state, tint: 'green' }) },

@@ -11,14 +11,14 @@ import {
 import type { Context } from '../context.ts'
 import { findNode } from '../nodes.ts'
 import { stamp } from '../text.ts'
+import { assertOperator, readAuthority } from './authority.ts'
 import { checked } from './checked.ts'
-import { assertOperator, readAuthority } from './fleet.ts'
 import { loadKey } from './key-store.ts'
 
 type Request = Pick<MarkOrder, 'act' | 'layer' | 'reason'> & { readonly ttl?: number }
 
-/** Signs an order to one node and has it carried there. */
-export async function give(
+/** Signs an order for one node and sends it there through the daemon. */
+export async function sendNodeOrder(
   context: Context,
   member: Pick<MemberView, 'id'>,
   { act, layer, reason, ttl = 0 }: Request,
@@ -39,11 +39,15 @@ interface TaintOptions {
 }
 
 export async function taint(context: Context, node: string, { reason, layer }: TaintOptions): Promise<undefined> {
-  const kept = await give(context, await findNode(context, node), { act: 'taint', layer: layer ?? null, reason })
+  const kept = await sendNodeOrder(context, await findNode(context, node), {
+    act: 'taint',
+    layer: layer ?? null,
+    reason,
+  })
   context.show(
     kept,
     () =>
-      `${kept.name} is tainted; it is put in place afresh when its group's budget allows it, and goes first in the next rollout`,
+      `${kept.name} is tainted; it will be reinstalled when its group's budget allows, and goes first in the next rollout`,
   )
   return
 }
@@ -54,17 +58,17 @@ interface HotfixOptions {
   readonly reason?: string
 }
 
-/** The verbs of `hotfix` that sign something. */
+/** Returns the action of `hotfix start`, `hotfix extend` or `hotfix clear`. */
 export const hotfix = (act: 'hotfix' | 'extend' | 'clear') =>
   async function run(context: Context, node: string, options: HotfixOptions): Promise<undefined> {
     const { layer, ttl, reason = '' } = options
     const member = await findNode(context, node)
-    const kept = await give(context, member, { act, layer, reason, ...(ttl === undefined ? {} : { ttl }) })
+    const kept = await sendNodeOrder(context, member, { act, layer, reason, ...(ttl === undefined ? {} : { ttl }) })
     const mark = kept.layers.find(each => each.layer === layer)?.marks.find(({ why }) => why === 'hotfix')
     context.show(kept, () =>
       act === 'clear'
-        ? `the hotfix of ${kept.name} is over; its clean image takes its place when the group's budget allows it`
-        : `layer ${layer} of ${kept.name} is open for changes until ${stamp(mark?.due ?? 0)}; then its clean image takes its place`,
+        ? `the hotfix of ${kept.name} is over; the clean image will be reinstalled when the group's budget allows`
+        : `layer ${layer} of ${kept.name} is open for changes until ${stamp(mark?.due ?? 0)}; then the clean image is reinstalled`,
     )
     return
   }

@@ -1,10 +1,14 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { FleetError, type FleetId, open, type Statement, type StatementKind, toDocument } from '../../protocol/index.ts'
 
-// A statement on its way from one operator to the next: a file with what was signed in base64url, which says nothing secret.
+// Files that pass a signed statement from one operator to the next. They hold it in base64url, and nothing secret.
 
-/** Keeps it for others to sign. `fresh`: never writes over a file. */
-export async function keep(file: string, { bytes }: Statement<unknown>, { fresh }: { fresh: boolean }): Promise<void> {
+/** Saves a statement for others to sign. With `fresh`, refuses to overwrite a file. */
+export async function saveStatement(
+  file: string,
+  { bytes }: Statement<unknown>,
+  { fresh }: { fresh: boolean },
+): Promise<void> {
   await writeFile(file, `${toDocument(bytes)}\n`, { flag: fresh ? 'wx' : 'w' }).catch(
     (error: NodeJS.ErrnoException) => {
       if (error.code === 'EEXIST') throw new FleetError('conflict', `${file} exists already; name another file`)
@@ -13,8 +17,10 @@ export async function keep(file: string, { bytes }: Statement<unknown>, { fresh 
   )
 }
 
-/** Throws `bad-input` on a file that holds no such statement, `unauthorized` on one of another fleet or with a signature that does not verify. */
-export async function readKept<T>(
+/**
+ * Throws `bad-input` if the file holds no such statement, and `unauthorized` for another fleet's or a bad signature.
+ */
+export async function readStatement<T>(
   file: string,
   kind: StatementKind<T>,
   { fleet, what }: { readonly fleet: FleetId; readonly what: string },
@@ -27,7 +33,7 @@ export async function readKept<T>(
     return open(kind, fleet, Uint8Array.from(Buffer.from(text.trim(), 'base64url')))
   } catch (error) {
     if (error instanceof FleetError && error.code !== 'unauthorized')
-      throw new FleetError('bad-input', `${file} holds no ${what} that was kept with --sign: ${error.message}`)
+      throw new FleetError('bad-input', `${file} does not contain a ${what} saved with --sign: ${error.message}`)
     throw error
   }
 }

@@ -19,7 +19,7 @@ import {
 } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 
-/** The fleet as its policy chain proves it: what is signed for it names exactly this fleet, whatever the daemon says. */
+/** Fetches and verifies the policy chain, so that statements are signed for the fleet that the chain proves. */
 export async function readAuthority({ client }: Context): Promise<Authority> {
   const { fleet, chain } = await client.call('GET /v1/policy')
   return authorityFrom(
@@ -28,10 +28,10 @@ export async function readAuthority({ client }: Context): Promise<Authority> {
   )
 }
 
-/** Throws `refused` early and by name: the daemon would refuse the signature anyway. */
+/** Throws `refused` early with the key's file name. The daemon would reject the signature anyway. */
 export function assertOperator({ policy }: Authority, key: PublicKey, keyFile: string): void {
   if (!policy.operators.includes(key))
-    throw new FleetError('refused', `the key ${keyFile} is no operator of this fleet; name the right one with --key`)
+    throw new FleetError('refused', `the key ${keyFile} is not an operator of this fleet; choose another with --key`)
 }
 
 /** Throws `refused` unless the key is an operator's, or a deployer's whose grant covers this deployment. */

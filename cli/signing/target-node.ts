@@ -2,24 +2,24 @@ import { FleetError, type NodeId, parseNodeId } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { findNode, groupOr } from '../nodes.ts'
 
-/** Whom an operator speaks of. */
-export interface Subject {
+/** The node that a revocation or write-off applies to. */
+export interface TargetNode {
   readonly id: NodeId
   readonly name: string
   readonly group: string
 }
 
 /**
- * The member that a person means, or by its whole id a node that has been gone for longer than members are listed: it may hold a permit all
- * the same, and is to be kept out all the same. Its group is then the one that has a permit of it, or else this daemon's own. The
- * beginning of a name is not enough: what is said of the subject is for good. Throws as `findNode` does.
+ * Finds the target of a permanent action, so a name prefix is not accepted. A full id also finds a node that is no
+ * longer listed, since it may still hold a permit or need revoking; its group is then the one where it holds a permit,
+ * or else this daemon's. Throws as `findNode` does.
  */
-export async function findSubject(context: Context, text: string): Promise<Subject> {
+export async function findTargetNode(context: Context, text: string): Promise<TargetNode> {
   try {
     const member = await findNode(context, text)
     if (member.name === text || member.id.startsWith(text)) return member
-    // Who was put out is listed no more: the same order again must not hit the one whose name begins like his.
-    throw new FleetError('not-found', `no member is called ${text}; there is ${member.name}: give the whole name`)
+    // A revoked node is no longer listed, so repeating the command must not hit a node with a longer name.
+    throw new FleetError('not-found', `no member is called ${text}; did you mean ${member.name}? Give the full name`)
   } catch (error) {
     const id = error instanceof FleetError && error.code === 'not-found' ? wholeId(text) : undefined
     if (id === undefined) throw error
