@@ -43,7 +43,7 @@ test('one signature is not enough, and it is said what to do', async () => {
   const { code, stderr } = await ctl.run(start('--detach'))
   expect({ code, stderr }).toMatchObject({
     code: 5,
-    stderr: expect.stringMatching(/policy 2 demands 2 operators' signatures.*--sign FILE.*rollout approve FILE/),
+    stderr: expect.stringMatching(/policy 2 requires 2 operators' signatures.*--sign FILE.*rollout approve FILE/),
   })
   expect(fake.plans).toEqual([])
 })
@@ -62,7 +62,7 @@ test('the plan goes from one operator to another, and the last signature submits
   expect(fake.plans).toMatchObject([{ generation: 1, reason: 'friday' }])
 })
 
-test('a key that is no operator of the fleet, a changed file and a file that is no plan are refused', async () => {
+test('a key that is not an operator of the fleet, a changed file and a file that is no plan are refused', async () => {
   fake.push({ phase: 'done' })
   const file = join(ctl.dir, 'other.signed')
   await ctl.json(...start('--sign', file))

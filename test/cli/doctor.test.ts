@@ -72,21 +72,21 @@ test('a fleet with which all is well has no findings, and every check says what 
   expect(checked.flatMap(({ findings }) => findings)).toEqual([])
   expect(checked.map(({ check, good }) => `${check}: ${good}`)).toEqual([
     `fleet: one of 4 members of abababababab, with 2 open links`,
-    'identity: nobody else speaks with the key of this node',
-    'members: 4 alive, nobody failed',
-    'ports: 3 other members can be connected to',
+    "identity: no other daemon uses this node's key",
+    'members: 4 alive, none failed',
+    'ports: 3 other members reachable from this node',
     'reachable: 3 other members can connect to this node',
     'answers: 3 other members answered',
     'clock: within a second of 3 other members',
-    'disk: 16.0 GiB free, of which images leave 1.0 GiB; they take 1.0 GiB of 8.0 GiB',
+    'disk: 16.0 GiB free, 1.0 GiB reserved; images use 1.0 GiB of 8.0 GiB',
     'images: no damaged chunk',
     'load: the daemon answers its neighbours in time',
     'health: checks pass on 4 members',
     'quorum: the ledgers of 1 group can be read from a majority',
     'rollouts: none yet',
     'versions: 0.1.0 everywhere',
-    'taints: every slot is its image, as far as it was compared',
-    'promises: none are made',
+    'taints: no member is tainted',
+    'promises: none configured',
     'releases: none is deployed',
     'settings: no host reports run settings that wait for a restart',
     'isolation: fleetd is root, so releases run as another user',
@@ -128,7 +128,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     'a copied data directory',
     facts({ checkup: { twin: { at: fake.checkup.at, addresses: ['/ip4/192.0.2.77/tcp/7946' as Address] } } }),
     [
-      /^identity problem: another daemon at 192\.0\.2\.77:7946 speaks with this node's key: its data directory .* was copied.*\| Stop the copy/,
+      /^identity problem: another daemon at 192\.0\.2\.77:7946 uses this node's key: the data directory .* was copied.*\| Stop the copy/,
     ],
   ],
   [
@@ -140,7 +140,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     'a clock that all others contradict',
     facts({ checkup: { peers: apart(90_000, 91_000, 89_000) } }),
     [
-      /^clock problem: the clock of this host is 1m 30s behind, by what 3 of 3 members say \|.*\| on alpha: timedatectl/,
+      /^clock problem: the clock of this host is 1m 30s behind, according to 3 of 3 members \|.*\| on alpha: timedatectl/,
     ],
   ],
   [
@@ -161,26 +161,24 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
   [
     'a daemon that is ahead of its own host',
     facts({ checkup: { at: (fake.checkup.wall + 30_000) as Info['startedAt'] } }),
-    [/^clock warning: this daemon still lives 30s ahead of its host.*\| on alpha: systemctl restart fleetd$/],
+    [/^clock warning: the daemon's clock is 30s ahead of the host's.*\| on alpha: systemctl restart fleetd$/],
   ],
   [
     'a disk below its floor',
     facts({ checkup: { disk: { ...fake.checkup.disk, free: 2 ** 29 } } }),
     [
-      /^disk problem: the disk of \/var\/lib\/fleetd has 512 MiB left, which is less than the 1.0 GiB .*\| on alpha: fleetctl image gc --all$/,
+      /^disk problem: the disk of \/var\/lib\/fleetd has 512 MiB left, below the minimum of 1.0 GiB .*\| on alpha: fleetctl image gc --all$/,
     ],
   ],
   [
     'a disk near its floor',
     facts({ checkup: { disk: { ...fake.checkup.disk, free: 1.5 * 2 ** 30 } } }),
-    [/^disk warning: .* has 1.5 GiB left; at 1.0 GiB no image is fetched any more/],
+    [/^disk warning: .* has 1.5 GiB left; fetching images stops at 1.0 GiB/],
   ],
   [
     'a store at its quota',
     facts({ checkup: { disk: { ...fake.checkup.disk, used: 2 ** 33 } } }),
-    [
-      /^disk problem: images take 8.0 GiB, which is all that they may \(--quota\).*\| on alpha: fleetctl image gc --all$/,
-    ],
+    [/^disk problem: images use 8.0 GiB, which fills the quota \(--quota\).*\| on alpha: fleetctl image gc --all$/],
   ],
   [
     'damaged chunks that nobody can mend',
@@ -209,18 +207,18 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
       checkup: { peers: [peer(BETA, { port: 'none', silence: 'no route', back: null, clock: null }), peer(GAMMA)] },
     }),
     [
-      /^ports problem: nothing answers where beta says to be \(192.0.2.10:7946\), though it is alive \| Open that port.*\| on beta: ss -ltn$/,
+      /^ports problem: nothing answers at the advertised address of beta \(192.0.2.10:7946\), though it is alive \| Open that TCP port.*\| on beta: ss -ltn$/,
     ],
   ],
   [
     'members that listen elsewhere than they say',
     facts({ checkup: { peers: [BETA, GAMMA].map(each => peer(each, { port: 'refused' })) } }),
-    [/^ports problem: nothing listens where beta, gamma say to be .*--advertise/],
+    [/^ports problem: nothing listens at the advertised address of beta, gamma .*--advertise/],
   ],
   [
     'a port of this host that nobody can reach',
     facts({ checkup: { peers: [BETA, GAMMA].map(each => peer(each, { back: 'none' })) } }),
-    [/^reachable problem: nobody who was asked can connect to this node at 192.0.2.10:7946 \|.*\| on alpha: ss -ltn$/],
+    [/^reachable problem: no tested member can connect to this node at 192.0.2.10:7946 \|.*\| on alpha: ss -ltn$/],
   ],
   [
     'a port of this host that one cannot reach',
@@ -258,9 +256,9 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
       },
     }),
     [
-      /^members problem: beta is failed: the host answers, and fleetd does not run there \|.*force-leave beta \| on beta: systemctl start fleetd$/,
-      /^members problem: gamma is failed: the host does not answer \|.*\| on gamma: systemctl start fleetd$/,
-      /^members problem: delta is failed \|/,
+      /^members problem: beta has failed: the host is up, but fleetd is not running \|.*force-leave beta \| on beta: systemctl start fleetd$/,
+      /^members problem: gamma has failed: the host does not answer \|.*\| on gamma: systemctl start fleetd$/,
+      /^members problem: delta has failed \|/,
     ],
   ],
   [
@@ -284,7 +282,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
       checkup: { peers: [] },
     }),
     [
-      /^members problem: beta, gamma are failed/,
+      /^members problem: beta, gamma have failed/,
       /^quorum problem: the ledger of group web cannot be read from a majority .*: too few voters answer \| .*\(beta, gamma\).*\| on beta: systemctl start fleetd$/,
     ],
   ],
@@ -292,8 +290,8 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     'a quorum that hangs on one more',
     facts({ members: [ALPHA, BETA, dead(GAMMA), DELTA], checkup: { peers: [] } }),
     [
-      /^members problem: gamma is failed/,
-      /^quorum warning: gamma, of the 3 voters of group web, is down; when one more fails/,
+      /^members problem: gamma has failed/,
+      /^quorum warning: gamma, of the 3 voters of group web, is down; one more failure loses the quorum/,
     ],
   ],
   [
@@ -315,7 +313,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
       checkup: { peers: [] },
     }),
     [
-      /^members problem: delta is failed/,
+      /^members problem: delta has failed/,
       /^rollouts problem: delta failed while it held permit 3 of group web.*\| on alpha: fleetctl node write-off delta/,
     ],
   ],
@@ -329,7 +327,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
   [
     'a fleetctl of another version',
     facts({ fleetctl: '0.2.0' }),
-    [/^versions warning: this fleetctl is 0.2.0, and the daemon that it asks is 0.1.0/],
+    [/^versions warning: this fleetctl is 0.2.0, but the daemon is 0.1.0/],
   ],
   [
     'a promise that is broken, and none that is being repaired',
@@ -340,7 +338,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
       ],
     }),
     [
-      /^promises problem: beta does not keep its promise orders: check http: it answered 503 \|.*\| on alpha: fleetctl why beta$/,
+      /^promises problem: promise orders is broken on beta: check http: it answered 503 \|.*\| on alpha: fleetctl why beta$/,
     ],
   ],
   [
@@ -396,9 +394,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
   [
     'slots that are tainted',
     facts({ members: [ALPHA, { ...BETA, taint: ['hotfix', 'age'] }, GAMMA, DELTA] }),
-    [
-      /^taints warning: beta \(hotfix, age\) runs something that is not to be trusted \|.*\| on alpha: fleetctl drift beta$/,
-    ],
+    [/^taints warning: beta \(hotfix, age\) is tainted \|.*\| on alpha: fleetctl drift beta$/],
   ],
 ]
 
@@ -426,7 +422,7 @@ test('every command of fleetctl that is told to be run is one that it has', asyn
 test('names that are too many for a sentence are counted', () => {
   const many = Array.from({ length: 12 }, (_, at) => member(`web-${at}`, { status: 'failed' }))
   const [finding] = found(facts({ members: [ALPHA, ...many], ledgers: [], checkup: { peers: [] } }))
-  expect(finding).toContain('web-0, web-1, web-2, web-3, web-4 and 7 more are failed')
+  expect(finding).toContain('web-0, web-1, web-2, web-3, web-4 and 7 more have failed')
 })
 
 test('a name of another node is an id to nobody: findings go by id', () => {
@@ -439,5 +435,5 @@ test('a name of another node is an id to nobody: findings go by id', () => {
       }),
     ],
   })
-  expect(found(given)).toEqual([expect.stringMatching(/^members problem: beta is failed/)])
+  expect(found(given)).toEqual([expect.stringMatching(/^members problem: beta has failed/)])
 })

@@ -60,7 +60,7 @@ test('two invites never share a key', async () => {
   expect(new Set(keys).size).toBe(2)
 })
 
-test('a key that is no operator of the fleet is refused before anything is signed', async () => {
+test('a key that is not an operator of the fleet is refused before anything is signed', async () => {
   const other = `${ctl.dir}/other.key`
   await ctl.run(['key', 'new', '--key', other])
   for (const args of [['invite'], ['revoke', 'beta', '--reason', 'x'], ['rollout', 'pause']]) {
@@ -70,7 +70,7 @@ test('a key that is no operator of the fleet is refused before anything is signe
   }
   const invite = await ctl.run(['invite', '--key', other])
   expect(invite.code).toBe(5)
-  expect(invite.stderr).toContain('is no operator of this fleet')
+  expect(invite.stderr).toContain('is not an operator of this fleet')
   await rm(other)
 })
 
@@ -232,7 +232,7 @@ test('revoke finds its node by its whole name, or its id or the beginning of tha
   const [, beta, gamma] = fake.members
   // It may be meant for one that was put out a moment ago, and is listed no more.
   const partly = await ctl.run(['revoke', 'bet', '--reason', 'stolen'])
-  expect(partly).toMatchObject({ code: 1, stderr: expect.stringContaining('there is beta: give the whole name') })
+  expect(partly).toMatchObject({ code: 1, stderr: expect.stringContaining('did you mean beta? Give the full name') })
   expect((await ctl.run(['revoke', 'beta', '--reason', 'stolen'])).code).toBe(0)
   expect((await ctl.run(['revoke', gamma!.id, '--reason', 'stolen'])).code).toBe(0)
   expect(fake.revoked).toEqual([beta!.id, gamma!.id])
@@ -240,7 +240,7 @@ test('revoke finds its node by its whole name, or its id or the beginning of tha
   fake.members = [member('web-1', { id: nodeId() }), member('web-2')]
   const ambiguous = await ctl.run(['revoke', 'web', '--reason', 'x'])
   expect(ambiguous.code).toBe(6)
-  expect(ambiguous.stderr).toMatch(/may mean any of web-1 .* web-2/)
+  expect(ambiguous.stderr).toMatch(/is ambiguous: it matches web-1 .* web-2/)
   expect(await ctl.run(['revoke', 'web-1'])).toMatchObject({ code: 2 })
 })
 

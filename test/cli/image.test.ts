@@ -63,7 +63,7 @@ test('nothing is built that could not be signed, or from what is not there', asy
   await ctl.run(['key', 'new', '--key', other])
   const stranger = await ctl.run([...build(), '--key', other])
   expect(stranger.code).toBe(5)
-  expect(stranger.stderr).toContain('is no publisher of this fleet')
+  expect(stranger.stderr).toContain('is not a publisher of this fleet')
   const nothing = await ctl.run(['image', 'build', join(ctl.dir, 'nothing'), '--name', 'a', '--version', '1'])
   expect(nothing.code).toBe(2)
   await writeFile(join(ctl.dir, 'bad.json'), '{"colour":"red"}')
@@ -124,7 +124,7 @@ test('diff tells which files differ, and what has to be fetched on the way', asy
   const { code, stdout } = await ctl.run(['image', 'diff', 'shop:v1', 'shop:v2'])
   expect(code).toBe(0)
   expect(stdout).toMatch(
-    /^shop:v1 \(\w+\) to shop:v2 \(\w+\): 1 path changed\n {2}content {2}lib\/prices.js\nA host .* fetches 2.0 KiB in 1 chunk.\n$/,
+    /^shop:v1 \(\w+\) to shop:v2 \(\w+\): 1 path changed\n {2}content {2}lib\/prices.js\nA host .* downloads 2.0 KiB in 1 chunk.\n$/,
   )
   expect(await ctl.json('image', 'diff', 'shop:v1', 'shop:v2')).toMatchObject({ from: { version: 'v1' }, total: 1 })
 })
@@ -190,9 +190,9 @@ test('import says what came of it, and of the plans that came along', async () =
   expect(await ctl.json('image', 'import', file)).toMatchObject({ name: 'shop', newChunks: 2, policies: 1 })
   expect((await ctl.run(['image', 'import', file])).stdout).toBe(
     `shop:v1 is here and verified: 4.0 KiB in 3 chunks, 2 of them new
-the fleet's policy is newer by 1 version than it was here
-generation 3 of group web has begun
-generation 1 of group db was not begun: it is for another group
+imported 1 newer policy version
+generation 3 of group web was started
+generation 1 of group db was not started: it is for another group
 `,
   )
   fake.failNext = new FleetError('corrupt', 'the bundle is cut short')
@@ -208,9 +208,7 @@ test('verify exits with 1 when a chunk is damaged', async () => {
   fake.damaged = [digest]
   const bad = await ctl.run(['image', 'verify', 'shop:v1'])
   expect(bad.code).toBe(1)
-  expect((await ctl.run(['image', 'verify', '--repair', 'shop:v1'])).stdout).toContain(
-    '1 that were damaged or missing came anew',
-  )
+  expect((await ctl.run(['image', 'verify', '--repair', 'shop:v1'])).stdout).toContain('repaired 1 from peers')
   expect(bad.stderr).toMatch(/of 3 chunks 1 are damaged \([0-9a-f]{12}\) and 0 are missing/)
 })
 
@@ -235,7 +233,7 @@ test('replicate signs how many members keep an image, later than the word before
   // Somebody whose clock is a year ahead has signed it.
   fake.copiesOrder = { ...first, clock: (first.clock + 31_536_000_000) as typeof first.clock }
   const none = await ctl.run(['image', 'replicate', 'shop:v1', '--copies', '0'])
-  expect(none.stdout).toBe('shop:v1 goes from any host when its space is needed there\n')
+  expect(none.stdout).toBe('shop:v1 is no longer replicated; any host may remove it when space is needed\n')
   expect(fake.copiesOrder!.clock).toBe(first.clock + 31_536_000_001)
   expect(await ctl.run(['image', 'replicate', 'shop:v1', '--copies', '65'])).toMatchObject({ code: 2 })
 })
@@ -246,7 +244,9 @@ test('a pinned image cannot be removed until it is unpinned, and is shown as kep
   expect((await ctl.run(['image', 'list'])).stdout).toMatch(/ pinned /)
   const refused = await ctl.run(['image', 'rm', 'shop:v1'])
   expect(refused).toMatchObject({ code: 5, stderr: expect.stringContaining('it is pinned') })
-  expect((await ctl.run(['image', 'unpin', 'shop:v1'])).stdout).toBe('shop:v1 goes when its space is needed\n')
+  expect((await ctl.run(['image', 'unpin', 'shop:v1'])).stdout).toBe(
+    'shop:v1 is unpinned, and may be removed when space is needed\n',
+  )
   expect(await ctl.json('image', 'rm', 'shop:v1')).toMatchObject({ name: 'shop', bytes: 4096 })
   expect((await ctl.run(['image', 'rm', 'shop:v1'])).code).toBe(1)
 })
@@ -257,8 +257,8 @@ test('gc tells what goes and what the store takes, and with --dry-run only tells
   const dry = await ctl.run(['image', 'gc', '--all', '--dry-run'])
   expect(dry.stdout.split('\n')).toEqual([
     'would remove shop:v1',
-    '3 chunks, 4.0 KiB would come free',
-    'the store takes 8.0 KiB of 1.0 GiB; the disk has 2.0 GiB left and keeps 256 MiB',
+    '3 chunks, 4.0 KiB would be freed',
+    'the store uses 8.0 KiB of 1.0 GiB; the disk has 2.0 GiB free, of which 256 MiB is reserved',
     '',
   ])
   expect(fake.images.size).toBe(1)

@@ -53,7 +53,7 @@ test('verify names node and entry and exits with 1, with a daemon and without on
       stdout: expect.stringMatching(/^alpha: entry 2: it is not what/),
     })
   writeFileSync(file, 'something else')
-  expect(await ctl.run(away)).toMatchObject({ code: 2, stderr: expect.stringContaining('no exported audit log') })
+  expect(await ctl.run(away)).toMatchObject({ code: 2, stderr: expect.stringContaining('not an exported audit log') })
 })
 
 test('why goes from effect to cause', async () => {
@@ -109,6 +109,6 @@ test('divergence names who runs what it should not, and exits with 1', async () 
   const { code, stdout } = await ctl.run(['divergence'])
   expect(code).toBe(1)
   expect(stdout).toMatch(
-    /^group web, layer app: wanted shop:v1; running: 2 nodes shop:v1, 1 node shop:v0\n {2}alpha runs shop:v0 for \d+d .* since it should not: it is failed\ngroup db: its ledger could not be read/,
+    /^group web, layer app: wanted shop:v1; running: 2 nodes shop:v1, 1 node shop:v0\n {2}alpha runs shop:v0, out of date for \d+d .*: it is failed\ngroup db: its ledger could not be read/,
   )
 })

@@ -30,8 +30,8 @@ test.each([
 
 const remote = ['--api', 'https://127.0.0.1:1', 'members']
 test.each<[string, string[], NodeJS.ProcessEnv, string]>([
-  ['a key that is not an operator', ['invite'], { FLEETCTL_KEY: content }, '$FLEETCTL_KEY is no operator'],
-  ['a PEM key that is not an operator', ['--format', 'json', 'invite'], { FLEETCTL_KEY: pem }, 'is no operator'],
+  ['a key that is not an operator', ['invite'], { FLEETCTL_KEY: content }, '$FLEETCTL_KEY is not an operator'],
+  ['a PEM key that is not an operator', ['--format', 'json', 'invite'], { FLEETCTL_KEY: pem }, 'is not an operator'],
   ['a key that was cut off', ['invite'], { FLEETCTL_KEY: content.slice(0, -5) }, 'not a key file'],
   ['a bare seed', ['invite'], { FLEETCTL_KEY: seed }, 'neither the path'],
   ['key new', ['key', 'new'], { FLEETCTL_KEY: content }, 'holds a key already'],

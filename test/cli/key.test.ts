@@ -30,8 +30,8 @@ test('a key that is made with a passphrase is encrypted, and signs only with tha
     code: 5,
     stderr: expect.stringContaining('the passphrase is wrong'),
   })
-  // The right passphrase opens it; that this key is no operator is the next hurdle.
-  expect((await sign(PASS)).stderr).toContain('is no operator')
+  // The right passphrase opens it; that this key is not an operator is the next hurdle.
+  expect((await sign(PASS)).stderr).toContain('is not an operator')
   expect((await ctl.run(['key', 'show', '--key', file])).stdout.trim()).toBe(JSON.parse(made.stdout).publicKey)
 })
 

@@ -68,7 +68,9 @@ test('a plan names what may not be skipped, and says when nobody knows', () => {
     'shop:d false',
     'shop:b false',
   ])
-  expect(warnings(plan, drafted)).toEqual([expect.stringMatching(/^nobody .* knows whether shop:d may be skipped/)])
+  expect(warnings(plan, drafted)).toEqual([
+    expect.stringMatching(/^no reachable member knows whether shop:d may be skipped/),
+  ])
 })
 
 test('whoever selects some of a group is told what the others and the newcomers run then', () => {
@@ -81,7 +83,7 @@ test('past an image with no way back goes only who says so', () => {
   const drafted = draft(3, { lineage: [past('a'), past('b', { reversible: false })] })
   const asked = (request: PlanRequest) =>
     composePlan(drafted, request, { policy: policy(), groupSize: 3, now: 0 as Millis, tagOf, classOf })
-  expect(() => asked({})).toThrow(/shop:b, which group web runs, has no way back, and shop:v2 was before it.*--force/)
+  expect(() => asked({})).toThrow(/shop:b, which group web runs, is irreversible, and shop:v2 is older.*--force/)
   expect(asked({ force: true }).image).toBe(image('a'))
 })
 
@@ -89,7 +91,7 @@ test('an image with no way back is not undone, and whoever signs is told', () =>
   const drafted = draft(3, { image: { digest: image('a'), version: 'shop:v2', reversible: false } })
   const plan = composePlan(drafted, {}, { policy: policy(), groupSize: 3, now: 0 as Millis, tagOf, classOf })
   expect(plan.reversible).toBe(false)
-  expect(warnings(plan, drafted)).toEqual([expect.stringMatching(/no way back past this image/)])
+  expect(warnings(plan, drafted)).toEqual([expect.stringMatching(/this image is irreversible/)])
 })
 
 test('hosts whose other layers are not what the image requires wait; where that is all of them, the plan is refused', () => {
@@ -123,7 +125,7 @@ test('surge is for hosts that others are made beside: then as many at once as on
   expect(plan).toMatchObject({ strategy: 'surge', maxUnavailable: 3, canary: 0, waves: [] })
   expect(warnings(plan, able).join()).not.toMatch(/down at once/)
   expect(() => composePlan(of([true, false, true]), request, context)).toThrow(
-    /driver instance, and layer app of n1 has another; use rolling/,
+    /instance driver .* layer app of n1 uses another driver; use --strategy rolling/,
   )
 })
 
@@ -194,12 +196,12 @@ test('naming canaries asks for strategy canary, which rolling cannot have', () =
 
 test('all down at once has to be asked for by its name, and be allowed', () => {
   expect(() => compose(3, { maxUnavailable: 3 })).toThrow(
-    /all 3 hosts of the group down at once; if that is meant: --strategy at-once/,
+    /all 3 hosts of the group down at once; if you intend that, use --strategy at-once/,
   )
   expect(() => compose(3, { maxUnavailable: '100%' })).toThrow(/--strategy at-once/)
   expect(compose(3, { strategy: 'at-once' })).toMatchObject({ maxUnavailable: 3, maxFailed: 1 })
   expect(() => compose(3, { strategy: 'at-once' }, '50%')).toThrow(/the policy allows 1 of group web/)
-  expect(() => compose(3, { strategy: 'at-once', maxUnavailable: 1 })).toThrow(/has no --max-unavailable/)
+  expect(() => compose(3, { strategy: 'at-once', maxUnavailable: 1 })).toThrow(/cannot be used with --max-unavailable/)
 })
 
 test.each<[number, (number | string)[], number[]]>([
@@ -263,14 +265,14 @@ test('what is unwise about a plan is said before it is signed', () => {
   expect(said({ maxUnavailable: 3, maxPerZone: 1 })).toBe('')
   expect(said({ strategy: 'at-once' })).toMatch(/all 9 hosts go down at the same time/)
   expect(said({ minHealthy: 0 })).toMatch(/--min-healthy 0s/)
-  expect(said({ maxFailed: 10 })).toMatch(/it never is/)
+  expect(said({ maxFailed: 10 })).toMatch(/can never roll back automatically/)
   expect(said({ force: true })).toMatch(/--force/)
   const down = [{ node: NODES[0]!, name: 'old' }]
   expect(warnings(compose(9, { maxUnavailable: 2 }), draft(9, { down }))).toEqual([
-    expect.stringMatching(/^1 of the group is down \(old\) .* budget of 2: only 1 may go/),
+    expect.stringMatching(/^1 of the group is down \(old\) .* budget of 2: only 1 can upgrade/),
   ])
   expect(warnings(compose(9, {}), draft(9, { down }))).toEqual([
-    expect.stringMatching(/budget of 1: nobody goes until/),
+    expect.stringMatching(/budget of 1: no host can upgrade until/),
   ])
   const first = composePlan(
     draft(9, { previous: null }),

@@ -46,7 +46,7 @@ test('what show --yaml prints says what is in force, and applying it changes not
     groups: { '*': {} },
   })
   const { code, stdout } = await apply(file)
-  expect({ code, stdout }).toEqual({ code: 0, stdout: 'policy 1 says so already\n' })
+  expect({ code, stdout }).toEqual({ code: 0, stdout: 'no changes: policy 1 already has these settings\n' })
   expect(policy().version).toBe(1)
 })
 
@@ -64,7 +64,7 @@ test('a second operator with a threshold of two signs too before it counts', asy
   const [second, third] = keys as [(typeof keys)[0], (typeof keys)[0]]
   const file = await changed({ operators: [...policy().operators, second.key], threshold: 2 })
   expect((await apply(file, '--dry-run')).stdout).toMatch(
-    /\+ operator .*\n {2}2 instead of 1 .*\nCareful: all 2 operators/,
+    /\+ operator .*\n {2}threshold: 2 instead of 1 .*\nWarning: all 2 operators/,
   )
   const alone = await apply(file)
   expect(alone).toMatchObject({
@@ -87,7 +87,7 @@ test('a second operator with a threshold of two signs too before it counts', asy
   expect(done).toMatchObject({ code: 0, stdout: expect.stringMatching(/^policy 2 is in force/) })
   expect(policy()).toMatchObject({ version: 2, threshold: 2, operators: { length: 2 } })
   const late = await ctl.run(['policy', 'approve', kept, '--key', second.file])
-  expect(late).toMatchObject({ code: 6, stderr: expect.stringMatching(/does not follow policy 2 that is in force/) })
+  expect(late).toMatchObject({ code: 6, stderr: expect.stringMatching(/does not follow the current policy 2/) })
 })
 
 test('an operator who hands over signs with the one who comes after, who cannot take it alone', async () => {
@@ -126,7 +126,7 @@ test.each<[string, Record<string, unknown>, number, RegExp]>([
     'other first voters of a group that may have begun',
     { groups: { '*': { genesisVoters: ['12D3KooWGgAJF2KhNzna2fkpNMe4zhg1vAoMQjJpjLdM2SGcHNo9'] } } },
     5,
-    /named by an earlier policy/,
+    /set by an earlier policy/,
   ],
 ])('%s is refused, and nothing is signed', async (_, change, code, stderr) => {
   expect(await apply(await changed(change))).toMatchObject({ code, stderr: expect.stringMatching(stderr) })
@@ -139,8 +139,8 @@ test('edit applies what the editor made of it, and keeps that where it cannot', 
   expect((await edit("sed -i 's/^pushes: .*/pushes: publishers/'")).stdout).toMatch(/^policy 2 is in force/)
   expect(policy().pushes).toBe('publishers')
   const broken = await edit("sed -i 's/^threshold: .*/threshold: 5/'")
-  expect(broken).toMatchObject({ code: 2, stderr: expect.stringMatching(/what you wrote is kept in (\S+);/) })
-  const [, kept] = /kept in (\S+);/.exec(broken.stderr)!
+  expect(broken).toMatchObject({ code: 2, stderr: expect.stringMatching(/your edits are saved in (\S+);/) })
+  const [, kept] = /saved in (\S+);/.exec(broken.stderr)!
   expect(readFileSync(kept!, 'utf8')).toMatch(/threshold: 5/)
   expect(await edit('false')).toMatchObject({ code: 2, stderr: expect.stringContaining('nothing was applied') })
   expect(await ctl.run(['policy', 'edit'], { env: { EDITOR: '', VISUAL: '' } })).toMatchObject({
@@ -158,7 +158,7 @@ test('edit does not take back what somebody else has changed meanwhile', async (
   const other = await changed({ groups: { '*': {}, web: { maxUnavailable: 2 } } })
   expect(await apply(other)).toMatchObject({ code: 0 })
   writeFileSync(go, '')
-  expect(await editing).toMatchObject({ code: 6, stderr: expect.stringContaining('somebody else has changed') })
+  expect(await editing).toMatchObject({ code: 6, stderr: expect.stringContaining('changed while you were editing') })
   expect(policy().version).toBe(version + 1)
 })
 

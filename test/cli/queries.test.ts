@@ -75,13 +75,13 @@ test('reachability is fine when all who live answer, and otherwise names the oth
   fake.answers = answers
   const fine = await ctl.run(['reachability', '--verbose'])
   expect(fine).toMatchObject({ code: 0, stderr: '' })
-  expect(fine.stdout).toMatch(/^Asking 4 live members for a sign\n {2}alpha after \d+ ms\n[\s\S]*All 4 answered within/)
+  expect(fine.stdout).toMatch(/^Pinging 4 live members\n {2}alpha after \d+ ms\n[\s\S]*All 4 answered within/)
   expect(fake.asked[0]).toMatchObject({ name: '_ping', ack: true, nodes: [] })
 
   fake.answers = answers.slice(0, 2)
   const poor = await ctl.run(['reachability'])
   expect(poor.code).toBe(1)
-  expect(poor.stderr).toMatch(/2 of 4 live members answered; not: gamma, doubted\n {2}What to check:\n/)
+  expect(poor.stderr).toMatch(/2 of 4 live members answered; missing: gamma, doubted\n {2}What to check:\n/)
   const json = await ctl.run(['--format', 'json', 'reachability'])
   expect(json.code).toBe(1)
   expect(linesOf(json.stdout)).toMatchObject([

@@ -91,8 +91,8 @@ test('--dry-run shows whom it would reach and submits nothing, with no key at ha
   fake.members = [...fake.members, member('down', { status: 'failed' })]
   const { code, stdout } = await ctl.run([...start('--strategy', 'canary', '--dry-run'), '--key', '/nonexistent'])
   expect(code).toBe(0)
-  expect(stdout).toMatch(/3 nodes in 2 zones, 0 of them there already; at most 1 down at once/)
-  expect(stdout).toMatch(/not +down: it is failed/)
+  expect(stdout).toMatch(/3 nodes in 2 zones, 0 already up to date; at most 1 down at once/)
+  expect(stdout).toMatch(/skip +down: it is failed/)
   expect(stdout.match(/\(canary\)/g)).toHaveLength(1)
   expect(fake.plans).toEqual([])
 })
@@ -118,7 +118,7 @@ const REFUSALS: readonly [string, (of: Fake) => void, number, RegExp][] = [
       of.members = []
     },
     5,
-    /would reach nobody/,
+    /matches no host/,
   ],
   [
     'too few voters answer',
@@ -161,7 +161,7 @@ test.each([
     'generation 1 of group web is rolled-back: the canary failed',
   ],
   [{ phase: 'paused', reason: 'lunch' }, 4, 'generation 1 of group web is paused: lunch'],
-  [{ generation: 2 }, 6, 'generation 2 of group web has begun since'],
+  [{ generation: 2 }, 6, 'superseded by generation 2 of group web'],
 ] as const)('start follows the rollout; %j ends it with exit code %i', async (end, exit, message) => {
   const { code, stdout, stderr } = await followed(end)
   expect(code).toBe(exit)
@@ -199,7 +199,7 @@ test('a follower outlives a daemon that goes away for a moment', async () => {
 test('--timeout ends a follower with exit code 9, and leaves the rollout alone', async () => {
   const { code, stderr } = await ctl.run(['--timeout', '1s', ...start()])
   expect(code).toBe(9)
-  expect(stderr).toContain('not done within 1 s')
+  expect(stderr).toContain('timed out after 1 s')
   expect(fake.orders).toEqual([])
 })
 
@@ -286,6 +286,6 @@ test('a ledger is recovered only when each voter that does not answer is named, 
   expect(wrong).toMatchObject({ code: 5, stderr: expect.stringMatching(/beta is no voter .* does not answer/) })
   expect(fake.recovery).toBeUndefined()
   const done = await recover('--lost', lost!)
-  expect(done).toMatchObject({ code: 0, stdout: expect.stringMatching(/goes on with alpha \(epoch 2\)/) })
+  expect(done).toMatchObject({ code: 0, stdout: expect.stringMatching(/with voters alpha \(epoch 2\)/) })
   expect(fake.recovery).toEqual({ ...RECOVERED, reason: 'burnt' })
 })
