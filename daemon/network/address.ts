@@ -16,8 +16,8 @@ const HOST_PORT = /^(?:\[([^\]]+)\]|([^:[\]]+)):(\d{1,5})$/
 const HOST_NAME = /^(?=.{1,253}$)[a-z0-9_]([a-z0-9_-]{0,62})(\.[a-z0-9_]([a-z0-9_-]{0,62}))*\.?$/i
 
 /**
- * `192.0.2.1:7946`, `[::1]:7946`, `seed.example:7946` or a multiaddr `/ip4/192.0.2.1/tcp/7946` (a trailing `/p2p/ID` is
- * dropped). Throws `bad-input` saying what was expected.
+ * Parses `192.0.2.1:7946`, `[::1]:7946`, `seed.example:7946` or a multiaddr such as `/ip4/192.0.2.1/tcp/7946` (a
+ * trailing `/p2p/ID` is dropped). Throws `bad-input`.
  */
 export function parseAddress(text: string): Address {
   const endpoint = text.startsWith('/') ? fromMultiaddr(text) : fromHostPort(text)
@@ -39,8 +39,8 @@ export function endpointOf(address: Address): Endpoint {
 }
 
 /**
- * Where a member is by its own word, an IP address before a name; undefined where none of its addresses says so. It may have some that lead through another member,
- * and of kinds that only later versions know.
+ * A member's primary endpoint among the addresses it advertises, preferring an IP address to a name. Relayed addresses
+ * and unknown address kinds are skipped.
  */
 export function whereabouts(addresses: readonly Address[]): Endpoint | undefined {
   const own = addresses.flatMap(address => fromMultiaddr(address) ?? [])
@@ -67,7 +67,7 @@ function fromHostPort(text: string): Endpoint | undefined {
 }
 
 function withPort(host: string, port: number): Endpoint | undefined {
-  // A zone id (fe80::1%eth0) means something on one host alone.
+  // A zone id (fe80::1%eth0) is only meaningful on the host that has that interface.
   return port > 65_535 || host.includes('%') ? undefined : { host: host.toLowerCase(), port }
 }
 
@@ -90,9 +90,9 @@ export function isLocalHost(host: string): boolean {
 export const isLoopback = (host: string): boolean => host === '::1' || (isIPv4(host) && host.startsWith('127.'))
 
 /**
- * The IP endpoints behind an endpoint: itself, or what the host's resolver says of its name. Rejects when the name is unknown, and with
- * `lanOnly` when a resolver of this host is not on the LAN: the question alone would be a packet to the outside. A private address does not
- * make it one of the LAN, because private addresses may be behind the router.
+ * Resolves an endpoint's host name to IP addresses. With `lanOnly` it rejects if any resolver is off the local link,
+ * because the DNS query itself would leave the LAN. A private resolver address is not enough: it may be behind a
+ * router.
  */
 export async function resolveEndpoint(
   endpoint: Endpoint,
@@ -107,15 +107,15 @@ export async function resolveEndpoint(
   return found.map(({ address }) => ({ host: address, port: endpoint.port }))
 }
 
-/** `192.0.2.1`, `192.0.2.1:53` or `[2001:db8::1]:53`, as Node.js names resolvers; a zone does not matter here. */
+/** Extracts the host from a resolver as Node.js lists it: `192.0.2.1`, `192.0.2.1:53` or `[2001:db8::1]:53`. */
 function resolverHost(server: string): string {
   const bare = isIPv6(server) ? server : (HOST_PORT.exec(server)?.slice(1, 3).find(Boolean) ?? server)
   return bare.replace(/%.*$/, '')
 }
 
 /**
- * What others can dial when we listen on `endpoint`: a wildcard becomes the addresses of its family that `all` interfaces have, without
- * IPv6 link-local, which is meaningless without a zone, and without loopback unless this host has nothing else of either family.
+ * Expands a wildcard listen address to the interface addresses of its family. IPv6 link-local addresses are omitted
+ * because they need a zone, and loopback is omitted unless the host has nothing else.
  */
 export function expandWildcard(
   endpoint: Endpoint,

@@ -1,7 +1,7 @@
 import type { Address, NodeId } from '../../protocol/index.ts'
 import type { Network } from './network.ts'
 
-/** The network for one who knows members by their id alone: requests and channels are made at the addresses that `addressesOf` gives. */
+/** Wraps a network so that requests and channels need only a node id; `addressesOf` supplies the addresses. */
 export function addressed(network: Network, addressesOf: (node: NodeId) => readonly Address[]): Network {
   return {
     ...network,

@@ -8,12 +8,12 @@ import type { Session, Sessions } from './sessions.ts'
 export const CHANNEL_PROTOCOL = '/fleetd/channel/1'
 
 const LIMITS_PER_PEER = { maxInboundStreams: 64, maxOutboundStreams: 64 }
-/** How long an opener may take to name the service. */
-const OPEN_TIMEOUT = 10_000
-/** How long a closed channel waits for its peer to have read the end of it. */
-const LINGER = 5_000
+/** Time allowed for the opening side to name the service. */
+const OPEN_TIMEOUT_MS = 10_000
+/** How long a closed channel waits for the peer to read its remaining frames. */
+const LINGER_MS = 5_000
 
-/** Takes the channels that admitted peers open; one for an unknown service is reset. */
+/** Accepts channels from admitted peers. A channel for an unknown service is reset. */
 export function acceptFrom(
   sessions: Sessions,
   handlers: ReadonlyMap<string, (channel: Channel) => void>,
@@ -25,13 +25,13 @@ export function acceptFrom(
   )
 }
 
-/** Hands a channel that a peer has begun to whoever takes its service. Rejects `not-found` where nobody does. */
+/** Passes an incoming channel to the handler of its service. Rejects with `not-found` if there is none. */
 export async function takeChannel(
   peer: NodeId,
   over: Frames,
   handlers: ReadonlyMap<string, (channel: Channel) => void>,
 ): Promise<void> {
-  const service = await nextFrame(over, timeLimit(OPEN_TIMEOUT))
+  const service = await nextFrame(over, timeLimit(OPEN_TIMEOUT_MS))
   const handler = service === undefined ? undefined : handlers.get(Buffer.from(service).toString())
   if (handler === undefined) throw new FleetError('not-found', 'no such service')
   handler(channelOver(peer, over))
@@ -53,7 +53,7 @@ export async function openOver(session: Session, service: string, signal: AbortS
 export const carriesChannel = ({ connection }: Session): boolean =>
   connection.streams.some(({ protocol }) => protocol === CHANNEL_PROTOCOL)
 
-/** The opener's side: names the service. */
+/** Starts a channel from the opening side by sending the service name. */
 export async function beginChannel(peer: NodeId, over: Frames, service: string): Promise<Channel> {
   await over.send(Buffer.from(service))
   return channelOver(peer, over)
@@ -64,7 +64,7 @@ function channelOver(peer: NodeId, over: Frames): Channel {
   let byPeer = false
   let wake = () => {}
 
-  /** The peer is done with the channel: nothing more can be sent, and what it sent before can still be read. */
+  /** Handles a close by the peer: sending stops, but frames already received can still be read. */
   const finish = () => {
     if (closed) return
     closed = true
@@ -75,23 +75,23 @@ function channelOver(peer: NodeId, over: Frames): Channel {
     if (closed) return
     closed = true
     wake()
-    // What was sent still leaves. The peer resets the stream when it has read the end; one that does not is helped.
-    const help = () => over.abort(new Error('the channel is closed'))
-    void over.end().then(() => setTimeout(help, LINGER).unref())
+    // Queued frames are still sent. The peer resets the stream once it has read them; otherwise we do, later.
+    const reset = () => over.abort(new Error('the channel is closed'))
+    void over.end().then(() => setTimeout(reset, LINGER_MS).unref())
   }
 
-  // One frame is read ahead, so that the peer's end is noticed by somebody who only sends.
+  // Read one frame ahead, so that a caller that only sends still notices when the peer closes.
   const read = () => {
     const next = over.incoming.next()
     next.then(({ done }) => done === true && finish(), finish)
     return next
   }
   let ahead = read()
-  /** The next frame; undefined once there is none, or this end was closed. */
+  /** Returns the next frame, or undefined once either side has closed. */
   const nextAhead = () =>
     new Promise<Uint8Array | undefined>(resolve => {
       wake = () => resolve(undefined)
-      // A reset and an end are the same to a reader: no more frames come. What it needs to know is in the frames.
+      // The reader need not tell a reset from a clean end: the frames themselves say whether all arrived.
       ahead.then(({ value }) => resolve(value ?? undefined), wake)
     })
   async function* incoming(): AsyncGenerator<Uint8Array, void, undefined> {

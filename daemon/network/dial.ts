@@ -9,22 +9,22 @@ import { parseRelayed, type RelayedAddress } from './relay/index.ts'
 import type { Session, Sessions } from './sessions.ts'
 import { knockAt } from './tcp-probe.ts'
 
-/** How long a host may take to answer a knock, in milliseconds; one that does not is dialled all the same. */
-const KNOCK_TIMEOUT = 1_500
-/** RFC 8305 (Happy Eyeballs), section 5: how long the next address waits for the one before it. */
-const ATTEMPT_DELAY = 250
+/** Timeout of a TCP probe. A host that does not answer it is still dialled. */
+const TCP_PROBE_TIMEOUT_MS = 1_500
+/** Delay before trying the next address (Happy Eyeballs, RFC 8305, section 5). */
+const ATTEMPT_DELAY_MS = 250
 
 interface Dialer {
   readonly libp2p: Libp2p
   readonly sessions: Sessions
   readonly lanOnly: boolean
-  /** Connects to a node through a relay; undefined where relays are not used. */
+  /** Connects to a node through a relay. Undefined when relaying is off. */
   readonly through: ((node: NodeId, via: RelayedAddress, signal: AbortSignal) => Promise<Connection>) | undefined
 }
 
 /**
- * Connects to whoever of `addresses` answers first, and resolves once it is admitted. With `node` given, anybody else
- * counts as a stranger. Addresses are tried one after another, each with a small head start, and relays after all others. Rejects with DialError.
+ * Connects to the first of `addresses` that answers and resolves once the peer is admitted. If `node` is given, any
+ * other peer is rejected. Attempts are staggered, with relays last. Rejects with DialError.
  */
 export async function dial(
   dialer: Dialer,
@@ -52,7 +52,7 @@ export async function dial(
     ])
   } catch (error) {
     if (signal.aborted) throw new DialError('aborted', 'the dial was cancelled', { cause: error })
-    // Who needs relays is not dialled at its own addresses by everybody, and on our LAN they may be another host's.
+    // A refusal does not prove that a relayed node is down: its private address may belong to another host here.
     if (relays.length > 0 && error instanceof DialError && error.failure === 'refused')
       throw new DialError('unreachable', error.message, { cause: error })
     throw error
@@ -62,7 +62,7 @@ export async function dial(
   }
 }
 
-/** Starts one attempt after the other, the next after a delay or when the one before failed; the first success wins. */
+/** Runs staggered attempts, starting the next after a delay or a failure. The first success wins. */
 function firstOf(attempts: readonly (() => Promise<Session>)[]): Promise<Session> {
   return new Promise((resolve, reject) => {
     const failures: DialError[] = []
@@ -72,7 +72,7 @@ function firstOf(attempts: readonly (() => Promise<Session>)[]): Promise<Session
       clearTimeout(timer)
       const run = attempts[next++]
       if (run === undefined) return
-      timer = setTimeout(start, ATTEMPT_DELAY)
+      timer = setTimeout(start, ATTEMPT_DELAY_MS)
       run().then(
         session => {
           clearTimeout(timer)
@@ -91,8 +91,8 @@ function firstOf(attempts: readonly (() => Promise<Session>)[]): Promise<Session
 }
 
 /**
- * What several failures say together. A process is only known to be gone when every address that said anything refused;
- * one that timed out may be the one where it lives.
+ * Combines the failures of several addresses. A timeout outranks a refusal, because the process may be alive at the
+ * address that timed out.
  */
 function verdict(failures: readonly DialError[]): DialError {
   const order: readonly DialFailure[] = ['stranger', 'timeout', 'aborted', 'refused', 'unreachable']
@@ -101,26 +101,26 @@ function verdict(failures: readonly DialError[]): DialError {
   return new DialError(worst, message, { cause: failures.find(error => error.failure === worst) })
 }
 
-/** One way to a peer. */
-interface Way {
+/** One route to a peer, direct or relayed. */
+interface Route {
   readonly address: Address
   connect(signal: AbortSignal): Promise<Connection>
 }
 
-function directly({ libp2p }: Pick<Dialer, 'libp2p'>, endpoint: Endpoint): Way {
+function directly({ libp2p }: Pick<Dialer, 'libp2p'>, endpoint: Endpoint): Route {
   const address = addressOf(endpoint)
-  // Without the peer's id in the address, because libp2p would join dials of one peer and try them one by one.
+  // The peer id is left out, or libp2p would merge dials to the same peer and run them in sequence.
   return { address, connect: signal => libp2p.dial(multiaddr(address), { signal, force: true }) }
 }
 
-function relayed({ through }: Dialer, node: NodeId, via: RelayedAddress): Way {
+function relayed({ through }: Dialer, node: NodeId, via: RelayedAddress): Route {
   return { address: via.at, connect: signal => through!(node, via, signal) }
 }
 
 async function attempt(
   { sessions }: Dialer,
   node: NodeId | undefined,
-  { address, connect }: Way,
+  { address, connect }: Route,
   race: AbortSignal,
 ): Promise<Session> {
   const limit = timeLimit(LIMITS.admission)
@@ -144,8 +144,8 @@ async function attempt(
 }
 
 /**
- * Whether `node` itself answers at one of these addresses, whatever connections there are to it. Never rejects. Where it speaks to us from, `observed`, is
- * its own address, and a knock there will do; elsewhere each is dialled anew to see whose key answers, and what comes of it is ended at once.
+ * Checks whether `node` can be dialled at one of `addresses`, ignoring existing connections. A TCP probe is enough for
+ * the address it connects from (`observed`); others are dialled to check the key. Never rejects.
  */
 export async function answersAt(
   dialer: Pick<Dialer, 'libp2p' | 'lanOnly'>,
@@ -156,11 +156,11 @@ export async function answersAt(
 ): Promise<boolean> {
   const endpoints = await usableEndpoints(addresses.slice(0, LIMITS.addresses), dialer.lanOnly)
   const own = endpoints.filter(({ host }) => host === observed)
-  if (own.length > 0 && (await knockAt(own, KNOCK_TIMEOUT)) === 'open') return true
+  if (own.length > 0 && (await knockAt(own, TCP_PROBE_TIMEOUT_MS)) === 'open') return true
   const found = endpoints.map(async endpoint => {
     const connection = await directly(dialer, endpoint).connect(signal)
-    connection.abort(new Error('it was only asked who answers'))
-    if (connection.remotePeer.toString() !== node) throw new Error('somebody else answers there')
+    connection.abort(new Error('reachability check finished'))
+    if (connection.remotePeer.toString() !== node) throw new Error('a different node answers at this address')
   })
   return Promise.any(found).then(
     () => true,
@@ -168,7 +168,7 @@ export async function answersAt(
   )
 }
 
-/** What `promise` gives, or DialError `aborted` as soon as `signal` is; the promise itself runs on. */
+/** Rejects with DialError `aborted` when `signal` aborts. The promise itself is not cancelled. */
 export function untilAborted<T>(promise: Promise<T>, signal: AbortSignal): Promise<T> {
   return new Promise((resolve, reject) => {
     const abort = () => reject(new DialError('aborted', 'the dial was cancelled'))
@@ -187,13 +187,13 @@ function toDialError(error: unknown, address?: Address): DialError {
   const options = { cause: error }
   if (has('ECONNREFUSED')) return new DialError('refused', `${where}refused the connection`, options)
   if (has('TimeoutError', 'ETIMEDOUT')) return new DialError('timeout', `${where}did not answer`, options)
-  if (has('AbortError', 'ABORT_ERR')) return new DialError('aborted', `${where}was not waited for`, options)
+  if (has('AbortError', 'ABORT_ERR')) return new DialError('aborted', `${where}dial was cancelled`, options)
   if (has('unauthorized', 'EncryptionFailedError', 'InvalidPeerIdError', 'UnsupportedProtocolError'))
-    return new DialError('stranger', `${where}is not of our fleet: ${message}`, options)
+    return new DialError('stranger', `${where}is not a member of this fleet: ${message}`, options)
   return new DialError('unreachable', `${where}cannot be reached: ${message}`, options)
 }
 
-/** An error with its causes and parts, in no particular order. */
+/** Yields an error, its causes and its aggregated errors. */
 function* chain(error: unknown): Iterable<{ code?: string; name?: string }> {
   if (!(error instanceof Error)) return
   yield error as { code?: string; name?: string }
@@ -201,14 +201,14 @@ function* chain(error: unknown): Iterable<{ code?: string; name?: string }> {
   if (error instanceof AggregateError) for (const part of error.errors) yield* chain(part)
 }
 
-/** Names are resolved here and not by the socket, so that a name cannot lead out of the LAN either. */
+/** Resolves addresses to endpoints. Names are resolved here so that `lanOnly` applies to their results too. */
 export async function usableEndpoints(addresses: readonly Address[], lanOnly: boolean): Promise<readonly Endpoint[]> {
   const resolved = await Promise.all(
     addresses.map(async address => {
       try {
         return await resolveEndpoint(endpointOf(address), lanOnly)
       } catch {
-        return [] // an unknown name, or one that must not be asked for, is an address that cannot be used
+        return [] // skip a name that is unknown or that lanOnly forbids looking up
       }
     }),
   )

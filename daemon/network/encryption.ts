@@ -3,7 +3,7 @@ import { noise } from '@chainsafe/libp2p-noise'
 import type { ConnectionEncrypter, MultiaddrConnection } from '@libp2p/interface'
 import type { Uint8ArrayList } from 'uint8arraylist'
 
-/** The keys that a noise handshake ended with. `room`: where the plaintext may be put. */
+/** The session keys from a Noise handshake. `decrypt` may write its plaintext into `room`. */
 interface Keys {
   encrypt(plaintext: Uint8Array | Uint8ArrayList): Uint8Array | Uint8ArrayList
   decrypt(ciphertext: Uint8Array, room: Uint8Array): Uint8Array | Uint8ArrayList
@@ -13,22 +13,22 @@ interface Duplex {
   source: AsyncIterable<Piece>
   sink(source: AsyncIterable<Piece>): Promise<void>
 }
-/** What noise does once its handshake is over; that it is still there is what every test of two nodes shows. */
-interface Insides {
+/** A private method of the Noise library. Every two-node test fails if it disappears. */
+interface NoiseInternals {
   createSecureConnection(handshake: { unwrap(): Duplex }, keys: Keys): Promise<Duplex>
 }
 
 /** A noise message (noise specification, section 3): its length in two bytes, then ciphertext and tag. */
 const MAX_MESSAGE = 65_535
 const TAG = 16
-/** Bytes of a socket that may wait for their reader before no more are read. */
-const MAX_WAITING = 256 * 1024
+/** Unread bytes at which the socket is paused. */
+const MAX_UNREAD_BYTES = 256 * 1024
 
 const wires = new WeakMap<object, Wire>()
 
 /**
- * A TCP connection as libp2p's handshakes read and write it, until noise takes its socket over: between the two, each of
- * libp2p's wrappings puts queues and promises around every piece for as long as the connection lasts.
+ * A connection protector that exposes the raw socket so that Noise can take it over. This bypasses libp2p's wrappers,
+ * each of which adds queues and promises to every read and write.
  */
 export const directly = () => ({
   async protect(connection: MultiaddrConnection): Promise<MultiaddrConnection> {
@@ -42,16 +42,16 @@ export const directly = () => ({
   },
 })
 
-/** noise, which after its handshake encrypts straight into the socket and decrypts out of it. */
+/** Noise that reads and writes the socket directly once its handshake is done. */
 export function directNoise(): (components: Parameters<ReturnType<typeof noise>>[0]) => ConnectionEncrypter {
   const create = noise()
   return components => {
-    const encrypter = create(components) as ConnectionEncrypter & Insides
+    const encrypter = create(components) as ConnectionEncrypter & NoiseInternals
     const wrapped = encrypter.createSecureConnection.bind(encrypter)
     encrypter.createSecureConnection = async (handshake, keys) => {
       const connection = handshake.unwrap()
       const wire = wires.get(connection)
-      // One that comes through a relay has no socket.
+      // A relayed connection has no socket.
       if (wire === undefined) return wrapped({ unwrap: () => connection }, keys)
       return encrypted(await wire.takeOver(connection), keys)
     }
@@ -59,14 +59,14 @@ export function directNoise(): (components: Parameters<ReturnType<typeof noise>>
   }
 }
 
-/** The bytes of a socket, pushed in and pulled out. */
+/** A pull-based wrapper around a socket. */
 interface Wire extends Duplex {
-  /** The next bytes; undefined once the peer has ended. Throws what broke the socket. */
+  /** Returns the next bytes, or undefined after the peer has closed. Throws if the socket failed. */
   read(): Promise<Uint8Array | undefined>
   /** Resolves when more may be written. */
   write(bytes: Uint8Array): Promise<void> | undefined
   end(): void
-  /** Ends the handshake's way of reading and writing: what it wrote is out, and what it has read too much is read first. */
+  /** Takes the socket over from the handshake: flushes its writes and keeps any bytes that it read ahead. */
   takeOver(connection: Duplex): Promise<Wire>
 }
 
@@ -86,7 +86,7 @@ function createWire(socket: Socket): Wire {
   socket.on('data', (bytes: Uint8Array) => {
     waiting.push(bytes)
     waitingBytes += bytes.byteLength
-    if (waitingBytes > MAX_WAITING) socket.pause()
+    if (waitingBytes > MAX_UNREAD_BYTES) socket.pause()
     wakeReader()
   })
   const finish = (error?: Error): void => {
@@ -113,7 +113,7 @@ function createWire(socket: Socket): Wire {
         return undefined
       }
       waitingBytes -= bytes.byteLength
-      if (waitingBytes <= MAX_WAITING && socket.isPaused()) socket.resume()
+      if (waitingBytes <= MAX_UNREAD_BYTES && socket.isPaused()) socket.resume()
       return bytes
     },
     write(bytes) {
@@ -153,7 +153,7 @@ function createWire(socket: Socket): Wire {
 
 async function* nothing(): AsyncGenerator<never> {}
 
-/** What is behind the keys. A piece that is written is read as one, unless it is too long for a message. */
+/** The plaintext side of a connection. Write boundaries are preserved up to the size of one Noise message. */
 function encrypted(wire: Wire, { encrypt, decrypt }: Keys): Duplex {
   return {
     source: {
@@ -167,7 +167,7 @@ function encrypted(wire: Wire, { encrypt, decrypt }: Keys): Duplex {
             if (held.byteLength - at - 2 < length) break
             const message = held.subarray(at + 2, at + 2 + length)
             at += 2 + length
-            if (length < TAG) throw new Error('a noise message without its tag')
+            if (length < TAG) throw new Error('Noise message is shorter than its authentication tag')
             yield decrypt(message, message.subarray(0, length - TAG))
           }
           held = held.subarray(at)

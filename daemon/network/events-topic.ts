@@ -2,7 +2,7 @@ import * as z from 'zod'
 import { decode, encode, LIMITS } from '../../protocol/index.ts'
 import type { Verdict } from './network.ts'
 
-/** What travels on the topic `events`: a signed statement with its kind in front. */
+/** The kinds of signed statement that are published on the `events` topic. */
 export type EventsKind = 'event' | 'query' | 'answer' | 'push' | 'audit'
 export type EventsTakers = { readonly [K in EventsKind]?: ((statement: Uint8Array) => Verdict) | undefined }
 
@@ -13,7 +13,7 @@ const schema = z.tuple([
 
 export const encodeEvents = (kind: EventsKind, statement: Uint8Array): Uint8Array => encode([kind, statement])
 
-/** Gives a gossiped message to whom it is for. What is no message of this topic costs its sender; a kind that nobody takes here yet does not. */
+/** Dispatches a gossiped message by kind. A malformed one lowers its sender's score; an unhandled kind does not. */
 export function dispatchEvents(message: Uint8Array, takers: EventsTakers): Verdict {
   let kind: EventsKind
   let statement: Uint8Array

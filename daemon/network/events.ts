@@ -2,7 +2,7 @@ import type { Logger } from 'pino'
 import type { Address, NodeId } from '../../protocol/index.ts'
 import type { NetworkEvents } from './network.ts'
 
-/** The events with what their receiver throws kept from libp2p's loops, and none delivered while `live` is false. */
+/** Wraps event handlers so that their exceptions never reach libp2p, and drops events while `live` is false. */
 export function contained(events: NetworkEvents, log: Logger, live: () => boolean): NetworkEvents {
   const guard =
     <Args extends unknown[], Result>(name: keyof NetworkEvents, call: (...args: Args) => Result, otherwise: Result) =>
@@ -11,7 +11,7 @@ export function contained(events: NetworkEvents, log: Logger, live: () => boolea
       try {
         return call(...args)
       } catch (error) {
-        log.error({ err: error, event: name }, 'a network event was not handled')
+        log.error({ err: error, event: name }, 'network event handler failed')
         return otherwise
       }
     }
@@ -26,7 +26,7 @@ export function contained(events: NetworkEvents, log: Logger, live: () => boolea
   }
 }
 
-/** Passes on at most one call for a peer every `ms`. */
+/** Limits `call` to once per peer every `ms`. */
 export function throttled(ms: number, call: (peer: NodeId) => void): (peer: NodeId) => void {
   const last = new Map<NodeId, number>()
   return peer => {

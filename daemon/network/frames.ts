@@ -8,30 +8,33 @@ import { ordinaryMemory } from './frame-memory.ts'
 import { onStreamEnd } from './muxer.ts'
 import type { FrameMemory } from './network.ts'
 
-/** Frames of one stream that are read before everybody else gets a turn: some milliseconds of work. */
+/** Frames read from one stream before yielding to the event loop: a few milliseconds of work. */
 export const FRAMES_A_TURN = 64
 
 /**
- * Pieces that one frame may come in: pieces of 64 bytes, and some. Each is kept as it came until the frame is whole, at some
- * 150 bytes on top of its own, so that a frame of 2 MiB in pieces of one byte would take 300 MiB.
+ * Limits how finely a frame may be fragmented, to about 64 bytes a piece. Each buffered piece costs about 150 bytes, so
+ * a 2 MiB frame sent byte by byte would take 300 MiB.
  */
-const mostPieces = (maxFrame: number): number => 1_024 + maxFrame / 64
+const maxPieces = (maxFrame: number): number => 1_024 + maxFrame / 64
 
 /** A libp2p stream as length-prefixed frames. */
 export interface Frames {
-  /** The peer's frames. Ends when the peer ends its side or the connection goes; throws on a reset, and `corrupt` on a malformed frame or one over the limit. */
+  /**
+   * Incoming frames. Ends when the peer closes or the connection drops. Throws on a reset, and throws `corrupt` on a
+   * malformed or oversized frame.
+   */
   readonly incoming: AsyncGenerator<Uint8Array, void, undefined>
-  /** Resolves when our side is over: ended by us, reset by the peer, or gone with the connection. Never rejects. */
+  /** Resolves when the sending side has ended, for any reason. Never rejects. */
   readonly over: Promise<void>
-  /** Bytes that have come from the peer, those of a frame that is not whole yet among them. */
+  /** Bytes received, including those of an incomplete frame. */
   readonly receivedBytes: number
-  /** For frames to be sent, and of those that came. */
+  /** The allocator for sent and received frames. */
   readonly memory: FrameMemory
   /** Bytes that were given to `send` and that the transport has not taken yet. */
   readonly queuedBytes: number
   /**
-   * Resolves once the transport took the frame, so that awaiting it is back-pressure. Rejects when the stream ends first. `headroom`: the frame is in `memory`, and as many bytes
-   * before it may be overwritten.
+   * Resolves once the transport has taken the frame, which gives back-pressure. Rejects if the stream ends first. Pass
+   * `headroom` if the frame is from `memory` and that many bytes before it may be overwritten.
    */
   send(frame: Uint8Array, headroom?: number): Promise<void>
   /** Sends what is queued, then ends our side. Resolves when that is done or the stream is gone; never rejects. */
@@ -46,11 +49,11 @@ export function frames(stream: Stream, maxFrame: number): Frames {
   pipe(outbox.source, stream.sink).then(() => lost(), lost)
   onStreamEnd(stream, lost)
   let receivedBytes = 0
-  const came = (bytes: number): void => {
+  const onBytes = (bytes: number): void => {
     receivedBytes += bytes
   }
   return {
-    incoming: framesIn(stream.source, maxFrame, came),
+    incoming: framesIn(stream.source, maxFrame, onBytes),
     over: outbox.over,
     get receivedBytes() {
       return receivedBytes
@@ -58,7 +61,7 @@ export function frames(stream: Stream, maxFrame: number): Frames {
     get queuedBytes() {
       return outbox.queuedBytes
     },
-    // Whoever multiplexes streams keeps what it sends for as long as it likes.
+    // The muxer holds sent buffers for an unknown time, so they cannot be pooled.
     memory: ordinaryMemory,
     send: frame => outbox.push(encode.single(frame)),
     end() {
@@ -72,19 +75,22 @@ export function frames(stream: Stream, maxFrame: number): Frames {
   }
 }
 
-/** The frames that these bytes are; `came` is told how many came with each piece. Throws what their source throws, and `corrupt` on a malformed frame or one over the limit. */
+/**
+ * Decodes length-prefixed frames and reports each piece's size to `onBytes`. Throws `corrupt` on a malformed or oversized
+ * frame.
+ */
 export function framesIn(
   bytes: AsyncIterable<Uint8Array | Uint8ArrayList>,
   maxFrame: number,
-  came: (bytes: number) => void = () => {},
+  onBytes: (bytes: number) => void = () => {},
 ): AsyncGenerator<Uint8Array, void, undefined> {
   let pieces = 0
   return pipe(
     bytes,
     async function* (source) {
       for await (const piece of source) {
-        if (++pieces > mostPieces(maxFrame)) throw new FleetError('corrupt', 'a frame comes in crumbs')
-        came(piece.byteLength)
+        if (++pieces > maxPieces(maxFrame)) throw new FleetError('corrupt', 'frame arrived in too many fragments')
+        onBytes(piece.byteLength)
         yield piece
       }
     },
@@ -95,7 +101,7 @@ export function framesIn(
         for await (const frame of source) {
           pieces = 0
           yield frame.subarray()
-          // What has arrived is read without a turn of the loop in between: a mebibyte of the smallest frames holds it for a second.
+          // Yield regularly: a buffered mebibyte of tiny frames would block the event loop for a second.
           if (++taken % FRAMES_A_TURN === 0) await nextTurn()
         }
       } catch (error) {
@@ -105,12 +111,12 @@ export function framesIn(
   )
 }
 
-/** The bytes were read and make no sense, as opposed to a stream that was cut in the middle of a frame. */
+/** Tells invalid framing from a stream that ended in the middle of a frame. */
 function isMalformed(error: unknown): error is Error {
   return error instanceof Error && /^Invalid(MessageLength|DataLength|DataLengthLength)Error$/.test(error.name)
 }
 
-/** The one next frame; undefined when the peer ended its side. `signal` aborts the stream. */
+/** Reads one frame, or undefined if the peer has closed. `signal` aborts the stream. */
 export async function nextFrame(from: Frames, signal: AbortSignal): Promise<Uint8Array | undefined> {
   const abort = () => from.abort(new Error('gave up waiting for the peer'))
   if (signal.aborted) abort()
@@ -124,7 +130,7 @@ export async function nextFrame(from: Frames, signal: AbortSignal): Promise<Uint
 }
 
 interface Outbox {
-  /** Resolves once nothing can be pushed any more and nothing is left to be taken. */
+  /** Resolves once the outbox is closed and drained. */
   readonly over: Promise<void>
   readonly source: AsyncIterable<Uint8ArrayList>
   readonly queuedBytes: number
@@ -134,9 +140,8 @@ interface Outbox {
 }
 
 /**
- * A queue whose `push` resolves when its reader comes back for the next item, which is when libp2p has put the previous
- * one on the wire or into its window. An explicit iterator and no async generator: `return` must end a waiting `next`,
- * because that is how libp2p ends a sink.
+ * A queue whose `push` resolves when libp2p asks for the next item, meaning that it has sent the previous one. It is an
+ * explicit iterator because libp2p ends a sink with `return`, which must interrupt a pending `next`.
  */
 function createOutbox(): Outbox {
   type Item = { bytes: Uint8ArrayList; sent: () => void; failed: (reason: Error) => void }

@@ -13,7 +13,7 @@ import { silentLogger } from './silent-logger.ts'
 
 export const TOPICS: readonly Topic[] = ['members', 'events', 'rollouts']
 
-/** Gossip of one fleet. It sees exactly the peers that `join` names, each over the connection that carries its link. */
+/** One fleet's gossip. Its peers are those passed to `join`, each over the connection that carries its link. */
 export interface Gossip {
   join(session: Session): void
   leave(session: Session): void
@@ -23,44 +23,41 @@ export interface Gossip {
 
 type Registrar = NodeComponents['registrar']
 
-/** What a topic is called on the wire: says nothing of the fleet to one who does not know its id. */
+/** A topic's name on the wire, hashed so that it does not reveal the fleet id. */
 export function topicName(fleet: string, topic: Topic): string {
   return createHash('sha256').update(`fleetd/topic/1\0${fleet}\0${topic}`).digest('base64url')
 }
 
-/** Frames of gossipsub hold several messages when a peer asks for what it missed. */
-const MAX_RPC = 4 * 1024 * 1024
-/** How long a gossip stream waits for the link that it belongs to. */
-const JOIN_TIMEOUT = 5_000
-/** How long after a gossip stream ended its connection may still be found open, in milliseconds. */
-const GOING_DOWN = 1_000
-/** Bytes that may wait for one slow neighbour before messages to it are dropped; anti-entropy makes up for them. */
-const MAX_OUTBOUND = 8 * 1024 * 1024
+/** A gossipsub frame holds several messages when a peer asks for those it missed. */
+const MAX_RPC_BYTES = 4 * 1024 * 1024
+/** How long a gossip stream waits for its peer's link to come up. */
+const JOIN_TIMEOUT_MS = 5_000
+/** Grace period for a connection to close after its gossip stream has ended. */
+const CLOSE_GRACE_MS = 1_000
+/** Bytes queued for a slow neighbour before messages to it are dropped. Anti-entropy repairs the loss. */
+const MAX_OUTBOUND_BYTES = 8 * 1024 * 1024
 
 /**
- * Neighbours in the mesh of a topic: as few as keep a random graph whole, where the default is 6 of up to 12. Each hears a message from every
- * one of them, and pays for each copy with as much as for the first: with 40 daemons on two cores an event cost each 9.1 ms of processor
- * time with the default and 8.4 with this, 4.7 and 3.7 kB, and was handed out within 195 and 164 ms (p50), 463 and 419 (p99). What a cut of
- * the mesh loses, lazy gossip brings a second later, and anti-entropy what that loses.
+ * Mesh degree, lower than the default of 6 (at most 12) but enough to keep a random graph connected. Every neighbour
+ * sends its own copy of each message, so a smaller mesh saves CPU and bandwidth. Lazy gossip and anti-entropy repair
+ * any loss.
  */
 const MESH = { D: 4, Dlo: 3, Dhi: 5, Dout: 1 }
 /**
- * Neighbours outside the mesh that are told every second what was new in the last three. The default is six: then every member sends and hears
- * more frames about a message than copies of it.
+ * Peers outside the mesh that receive IHAVE each second. With the default of six, control frames would outnumber the
+ * messages themselves.
  */
-const TOLD_LAZILY = { Dlazy: 1, gossipFactor: 0.1 }
+const LAZY_GOSSIP = { Dlazy: 1, gossipFactor: 0.1 }
 
 /**
- * Bytes from which a message is worth telling the mesh that no further copy of it is wanted (IDONTWANT of gossipsub v1.2, from 512 bytes on by
- * default). What is told is a frame to each of them, which costs both ends as much as a copy of a small message does.
+ * Smallest message that triggers IDONTWANT (gossipsub v1.2, default 512). For smaller messages, the control frame costs
+ * as much as the duplicate that it prevents.
  */
-const WORTH_A_WARNING = 16 * 1024
+const IDONTWANT_MIN_BYTES = 16 * 1024
 
-// What a rejected message costs: P4 of gossipsub v1.1 (libp2p/specs, pubsub/gossipsub/gossipsub-v1.1.md) is the square of
-// their number, which decays every second. One takes the sender out of the mesh and stops lazy gossip (-10); the second
-// silences it (-80) for some twenty seconds, each further one for longer; all is forgiven after ten minutes of none.
-// Our traffic is bursts with silence between: who delivered nothing for a minute did nothing wrong (P3 off), and being
-// first or old in the mesh (P1, P2) must not pay for rejected messages.
+// Only invalid messages are scored (P4 in gossipsub v1.1): the penalty is their count squared and decays every second.
+// One removes the sender from the mesh; two graylist it for about twenty seconds; the score clears after ten minutes.
+// P3 is off because our traffic is bursty, and P1 and P2 are off so that they cannot offset P4.
 const TOPIC_SCORE = createTopicScoreParams({
   topicWeight: 1,
   invalidMessageDeliveriesWeight: -25,
@@ -85,8 +82,8 @@ export async function createGossip(
     msgIdFn: ({ data }) => createHash('sha256').update(data).digest(),
     emitSelf: false,
     ...MESH,
-    ...TOLD_LAZILY,
-    idontwantMinDataSize: WORTH_A_WARNING,
+    ...LAZY_GOSSIP,
+    idontwantMinDataSize: IDONTWANT_MIN_BYTES,
     floodPublish: true,
     fallbackToFloodsub: false,
     tagMeshPeers: false,
@@ -97,8 +94,8 @@ export async function createGossip(
     maxInboundStreams: 4,
     maxOutboundStreams: 4,
     runOnLimitedConnection: true,
-    maxInboundDataLength: MAX_RPC,
-    maxOutboundBufferSize: MAX_OUTBOUND,
+    maxInboundDataLength: MAX_RPC_BYTES,
+    maxOutboundBufferSize: MAX_OUTBOUND_BYTES,
     decodeRpcLimits: {
       maxSubscriptions: 16,
       maxMessages: 1024,
@@ -162,9 +159,8 @@ function resultOf(verdict: Verdict): TopicValidatorResult {
 }
 
 /**
- * gossipsub asks libp2p's registrar for the peers that speak its protocol, which libp2p knows from identify. We do not run
- * identify, which tells a stranger our addresses; this registrar names the peers whose link is up, and lets in the
- * streams of admitted peers alone.
+ * A registrar that shows gossipsub only admitted peers with a link. The real one relies on libp2p's identify protocol,
+ * which we do not run because it reveals our addresses to unauthenticated peers.
  */
 function gatedRegistrar(real: Registrar, sessions: Sessions) {
   const topologies = new Map<string, { protocol: string; topology: Topology }>()
@@ -195,31 +191,31 @@ function gatedRegistrar(real: Registrar, sessions: Sessions) {
         try {
           yield* source
         } finally {
-          // gossipsub forgets a peer whose stream ends and never asks for it again, so the connection must not outlive
-          // it. A connection that is going down anyway ends its streams first, and has a moment to do so.
+          // gossipsub permanently forgets a peer whose stream ends, so the connection must be closed too. Wait briefly,
+          // in case it is already closing.
           setTimeout(() => {
-            if (over.get(session.peer) === session) session.abort(new Error('its gossip stream ended'))
-          }, GOING_DOWN).unref()
+            if (over.get(session.peer) === session) session.abort(new Error("the peer's gossip stream ended"))
+          }, CLOSE_GRACE_MS).unref()
         }
       })()
       await handler({ connection: session.connection, stream })
     }
 
-  /** The peer may know that the link is up one message before we do. */
+  /** Waits for the link, which the peer may see as up one message before we do. */
   const untilJoined = (session: Session) =>
     new Promise<void>((resolve, reject) => {
       if (over.get(session.peer) === session) return resolve()
       const timer = setTimeout(() => {
         waiting.delete(session)
         reject(new Error('gossip without a link'))
-      }, JOIN_TIMEOUT)
+      }, JOIN_TIMEOUT_MS)
       waiting.set(session, () => {
         clearTimeout(timer)
         resolve()
       })
     })
 
-  /** All protocols share one topology object in gossipsub; a peer is named to it once. */
+  /** gossipsub registers one topology for all its protocols, and must be told of each peer only once. */
   const distinct = () => new Set([...topologies.values()].map(({ topology }) => topology))
 
   return {

@@ -3,9 +3,9 @@ import { decode, encode, FleetError, LIMITS, type NodeId } from '../../protocol/
 import { type Frames, nextFrame } from './frames.ts'
 
 /*
- * Admission, protocol `/fleetd/admit/1`. Neither side shows anything of its fleet before the other has proved that it
- * knows the fleet's id; a proof is an HMAC keyed with that id over both peer ids, which noise has authenticated, so it is
- * worth nothing to anybody else and cannot be passed on.
+ * The admission protocol, `/fleetd/admit/1`. Neither side reveals anything about its fleet until the other has proved
+ * that it knows the fleet id. The proof is an HMAC over both peer ids, keyed with the fleet id. Noise has authenticated
+ * those ids, so another peer cannot replay it.
  *
  *   dialer   -> [nonce, proof]
  *   listener -> [nonce, proof over both nonces]      or an abort
@@ -18,22 +18,22 @@ export const ADMISSION_PROTOCOL = '/fleetd/admit/1'
 /** Largest frame of the exchange: a certificate and its framing. */
 export const ADMISSION_FRAME = LIMITS.certificate + 256
 
-/** What we bring to the exchange. */
+/** This node's credentials for the admission exchange. */
 export interface Introduction {
   readonly self: NodeId
   readonly fleet: string
   readonly certificate: Uint8Array
-  /** Differs at every start of a daemon: tells a peer that came back from one that never went. */
+  /** Changes at every daemon start, so that peers can detect a restart. */
   readonly boot: string
 }
 
-/** What an admitted peer showed. */
+/** The credentials that an admitted peer presented. */
 export interface Shown {
   readonly certificate: Uint8Array
   readonly boot: string
 }
 
-/** Throws when a peer is not to be admitted; what it throws goes to our own log only. */
+/** Throws if the peer must not be admitted. The reason is logged locally and never sent. */
 type Judge = (certificate: Uint8Array) => void
 
 /** The dialer's part. Resolves when both sides have admitted each other. */
@@ -75,18 +75,18 @@ export async function introduceAsListener(
 }
 
 function proof(fleet: string, parts: readonly (string | Uint8Array)[]): Uint8Array {
-  // The fields are encoded as msgpack so that their borders are unambiguous.
+  // msgpack makes the field boundaries unambiguous.
   return createHmac('sha256', fleet).update(encode(parts)).digest()
 }
 
 function assertProof(given: Uint8Array, expected: Uint8Array): void {
   if (given.byteLength !== expected.byteLength || !timingSafeEqual(given, expected))
-    throw new FleetError('unauthorized', 'it does not know the id of our fleet')
+    throw new FleetError('unauthorized', 'the peer belongs to another fleet, or to none')
 }
 
 async function read(over: Frames, signal: AbortSignal): Promise<Uint8Array> {
   const frame = await nextFrame(over, signal)
-  if (frame === undefined) throw new FleetError('unauthorized', 'it ended the admission exchange')
+  if (frame === undefined) throw new FleetError('unauthorized', 'the peer closed the connection during admission')
   return frame
 }
 
@@ -94,7 +94,7 @@ function twoBinaries(frame: Uint8Array): readonly [Uint8Array, Uint8Array] {
   const value = decode(frame, ADMISSION_FRAME)
   const [nonce, mac] = Array.isArray(value) ? (value as unknown[]) : []
   if (!(nonce instanceof Uint8Array) || !(mac instanceof Uint8Array) || nonce.byteLength !== 32)
-    throw new FleetError('corrupt', 'it sent a malformed proof')
+    throw new FleetError('corrupt', 'the peer sent a malformed admission proof')
   return [nonce, mac]
 }
 
@@ -102,7 +102,7 @@ function parseShown(frame: Uint8Array): Shown {
   const value = decode(frame, ADMISSION_FRAME)
   const [certificate, boot] = Array.isArray(value) ? (value as unknown[]) : []
   if (!(certificate instanceof Uint8Array) || typeof boot !== 'string' || boot.length > 64)
-    throw new FleetError('corrupt', 'it sent a malformed certificate')
+    throw new FleetError('corrupt', 'the peer sent a malformed certificate')
   // Copied, so that the certificate does not keep the stream's buffer alive for as long as the connection lasts.
   return { certificate: Uint8Array.from(certificate), boot }
 }

@@ -2,8 +2,8 @@ import { createSocket } from 'node:dgram'
 import { BlockList, isIPv6 } from 'node:net'
 import { type NetworkInterfaceInfo, networkInterfaces } from 'node:os'
 
-/** How often the host's interfaces are looked at, in milliseconds: Node.js is not told of changes. */
-const LOOK_EVERY = 3_000
+/** Interfaces are polled because Node.js has no change notification. */
+const POLL_MS = 3_000
 
 /** One address of an interface that is up. */
 export interface InterfaceAddress {
@@ -11,9 +11,9 @@ export interface InterfaceAddress {
   readonly address: string
   readonly family: 'IPv4' | 'IPv6'
   readonly internal: boolean
-  /** Of an IPv6 link-local address: the number of its interface. */
+  /** The interface index of an IPv6 link-local address. */
   readonly scope: number | undefined
-  /** Differs between an interface and another one that was put in its place, even with the same address. */
+  /** Changes when an interface is replaced, even if its address stays the same. */
   readonly key: string
 }
 
@@ -21,7 +21,7 @@ export function interfaceAddresses(
   all: NodeJS.Dict<NetworkInterfaceInfo[]> = networkInterfaces(),
 ): readonly InterfaceAddress[] {
   return Object.entries(all).flatMap(([iface, list = []]) => {
-    // The number of the interface shows in its link-local address alone; with the hardware address it tells a new card from the old.
+    // Only the link-local address exposes the interface index, which with the MAC identifies a replaced card.
     const index = list.find(info => info.family === 'IPv6' && info.scopeid !== 0)
     return list.map(info => ({
       iface,
@@ -34,7 +34,7 @@ export function interfaceAddresses(
   })
 }
 
-/** Calls `changed` after every change of the host's addresses, within about three seconds. Gives back what ends it. */
+/** Calls `changed` within about three seconds of an address change. Returns a function that stops watching. */
 export function watchInterfaces(changed: (now: readonly InterfaceAddress[]) => void): () => void {
   const text = (list: readonly InterfaceAddress[]) =>
     list
@@ -47,12 +47,12 @@ export function watchInterfaces(changed: (now: readonly InterfaceAddress[]) => v
     if (text(now) === known) return
     known = text(now)
     changed(now)
-  }, LOOK_EVERY)
+  }, POLL_MS)
   timer.unref()
   return () => clearInterval(timer)
 }
 
-/** Whether an IP address is of a network that an interface of this host is on, so that nothing sent to it passes a router. */
+/** Whether an IP address is on a directly attached network, so that packets to it pass no router. */
 export function isOnLink(
   address: string,
   all: NodeJS.Dict<Pick<NetworkInterfaceInfo, 'address' | 'family' | 'cidr'>[]> = networkInterfaces(),
@@ -64,8 +64,8 @@ export function isOnLink(
 }
 
 /**
- * Whether this host still has an IP address. The list of interfaces leaves out those without a carrier, whose addresses are still there and
- * whose connections may outlive a short cut; only the kernel knows.
+ * Whether this host still has an IP address, found by binding to it. The interface list omits interfaces without
+ * carrier, whose addresses and connections can survive a short outage.
  */
 export function isOurs(address: string): Promise<boolean> {
   return new Promise(resolve => {

@@ -24,34 +24,34 @@ export interface Libp2pNetworkOptions {
   readonly key: KeyPair
   /** `HOST:PORT`, `[IPV6]:PORT` or a multiaddr; port 0 picks one. */
   readonly listen: readonly string[]
-  /** What others are told to dial, in the same forms; empty for what is listened on. */
+  /** Addresses that peers should dial, in the same forms. Empty means the listen addresses. */
   readonly advertise: readonly string[]
   /** Announce ourselves to our fleet on the LAN and look for it there. */
   readonly mdns: boolean
   /** Never dial, accept or advertise anything but private, loopback and link-local addresses. */
   readonly lanOnly: boolean
-  /** Carry connections between other members, and be reached through them where nobody can dial us. Never with `lanOnly`. */
+  /** Relay for other members, and use relays when this node cannot be dialled. Ignored with `lanOnly`. */
   readonly relay: boolean
   readonly admission: Admission
   readonly log: Logger
 }
 
-/** An admitted connection that carries neither a link nor a stream is closed after one to two of these, in milliseconds. */
-const IDLE_SWEEP = 30_000
-/** Older connections to a peer that are tried for a link, and found to be dead, before its dial counts as failed: a tie leaves two. */
+/** A connection with no link or stream is closed after one to two of these intervals. */
+const IDLE_SWEEP_MS = 30_000
+/** Existing connections to try for a link before the dial fails. A simultaneous open can leave two. */
 const MAX_STALE = 2
-/** A connection over which nothing has come for so long, while a request waited in vain, may be dead. Milliseconds. */
-const SILENT = 1_000
-/** `heard` is called at most once in this time for one peer, in milliseconds: finer than any probe interval. */
-const HEARD_EVERY = 200
+/** A connection that stays silent this long while a request times out is presumed dead. */
+const SILENCE_MS = 1_000
+/** Minimum interval between `heard` events for one peer; shorter than any probe interval. */
+const HEARD_INTERVAL_MS = 200
 
 /** Everything that exists between `start` and `stop`. */
 interface Running {
   readonly node: Node
   bound: readonly Endpoint[]
-  /** Where others can dial us, as last told. */
+  /** The direct addresses that were last advertised. */
   direct: readonly Address[]
-  /** No interface of this host leads anywhere. */
+  /** The host has only loopback and link-local addresses. */
   cutOff: boolean
   readonly unwatch: () => void
   readonly sessions: Sessions
@@ -60,11 +60,11 @@ interface Running {
   readonly events: NetworkEvents
   readonly relaying: Relaying | undefined
   readonly sweep: NodeJS.Timeout
-  /** Of the fleet that we belong to now. */
+  /** Undefined until this node belongs to a fleet. */
   presence: Presence | undefined
 }
 
-/** What a fleet's member shows of itself beyond its connections. */
+/** The services that depend on the fleet id: gossip and mDNS. */
 interface Presence {
   readonly fleet: string
   readonly gossip: Gossip
@@ -79,16 +79,15 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
   const requestHandlers = new Map<string, SessionRequestHandler>()
   const channelHandlers = new Map<string, (channel: Channel) => void>()
   const linked = new Map<NodeId, Session>()
-  /** One dial per peer at a time; the others wait and look again. */
-  /** The latest dial of each node, and where it is looked for. */
+  /** The dial in progress for each node, so that concurrent callers can share it. */
   const dialing = new Map<NodeId, { readonly attempt: Promise<unknown>; readonly at: readonly Address[] }>()
   let state: 'new' | 'running' | 'stopped' = 'new'
   let running: Running | undefined
-  /** Changes of presence, one after the other. */
+  /** Serializes changes of presence. */
   let changes: Promise<void> = Promise.resolve()
 
   async function start(given: NetworkEvents): Promise<void> {
-    if (state !== 'new') throw new FleetError('internal', 'a network is started once')
+    if (state !== 'new') throw new FleetError('internal', 'the network was already started')
     state = 'running'
     const events = contained(given, log, () => running !== undefined)
     const sockets = followSockets(log)
@@ -104,7 +103,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
       sockets.close()
     }
     try {
-      const heard = throttled(HEARD_EVERY, events.heard)
+      const heard = throttled(HEARD_INTERVAL_MS, events.heard)
       const sessions = await createSessions({ libp2p: node.libp2p, self, boot, admission, log, heard })
       const links = await createLinks(sessions, self, linkEvents(events), log)
       await serveRequests(sessions, requestHandlers)
@@ -118,7 +117,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
         heard,
         log,
       })
-      const sweep = setInterval(() => closeIdle(sessions, links, bulk), IDLE_SWEEP)
+      const sweep = setInterval(() => closeIdle(sessions, links, bulk), IDLE_SWEEP_MS)
       sweep.unref()
       running = {
         node,
@@ -134,7 +133,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
         sweep,
         presence: undefined,
       }
-      // Nobody can come in before we listen, which is therefore last.
+      // Listen last, so that no peer connects before everything is ready.
       await changePresence(running)
       running.bound = await listen(node, options.listen, log)
       running.direct = reachableAt(running.bound, options.advertise, lanOnly)
@@ -174,13 +173,13 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
         ask(await sessionForCall(peer, { signal }), service, body, signal),
       serve: (service, handler) => void requestHandlers.set(service, handler),
       dialBack: (peer, at, signal) =>
-        answersAt({ libp2p: node.libp2p, lanOnly }, peer, at, speaksFrom(linked.get(peer)), signal),
+        answersAt({ libp2p: node.libp2p, lanOnly }, peer, at, remoteIpOf(linked.get(peer)), signal),
       changed: () => events.moved?.(addresses()),
       log,
     })
   }
 
-  /** Shows us to the fleet that our credentials are of, and to no other. */
+  /** Restarts gossip and mDNS if the credentials now name a different fleet. */
   function changePresence(of: Running): Promise<void> {
     changes = changes.then(async () => {
       const fleet = running === of ? admission.credentials()?.fleet : undefined
@@ -224,17 +223,17 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
     return [...direct(), ...(running?.relaying?.addresses() ?? [])].slice(0, LIMITS.addresses)
   }
 
-  /** Takes notice of new addresses of this host. One that has lost them all says nothing: nobody would hear it. */
+  /** Advertises changed addresses. A host that has lost all of them keeps the old list until it is back. */
   function move(): void {
     if (running === undefined || running.bound.length === 0) return
     const now = reachableAt(running.bound, options.advertise, lanOnly)
-    // By the interfaces: an address that was advertised or bound says nothing of them.
+    // Check the interfaces, since an advertised or bound address does not show whether they are up.
     const lost = interfaceAddresses().every(({ internal, address }) => internal || /^fe[89ab]/i.test(address))
     const back = running.cutOff && !lost
     running.cutOff = lost
     if (lost || (now.join() === running.direct.join() && !back)) return
     running.direct = now
-    log.info({ addresses: now }, 'this host can be reached at other addresses, or again')
+    log.info({ addresses: now }, "this host's addresses changed, or its network came back")
     running.relaying?.look()
     running.events.moved?.(addresses())
   }
@@ -254,19 +253,18 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
     const have = () => (node === undefined ? undefined : (linked.get(node) ?? of.sessions.of(node)[0]))
     while (node !== undefined && have() === undefined) {
       const other = dialing.get(node)
-      // One that looks elsewhere is not waited for: the node may have moved since it began.
+      // Do not wait for a dial to other addresses: the node may have moved since it started.
       if (other === undefined || at.some(address => !other.at.includes(address))) break
       await untilAborted(Promise.allSettled([other.attempt]), signal)
     }
     const existing = have()
     if (existing !== undefined) return existing
-    if (admission.credentials() === undefined)
-      throw new DialError('stranger', 'this daemon belongs to no fleet yet, so nobody would admit it')
-    if (node === self) throw new DialError('stranger', 'that is this daemon itself')
+    if (admission.credentials() === undefined) throw new DialError('stranger', 'this daemon has not joined a fleet yet')
+    if (node === self) throw new DialError('stranger', "cannot dial this daemon's own node id")
     const dialer = { libp2p: of.node.libp2p, sessions: of.sessions, lanOnly, through: through(of) }
     if (node === undefined) return dial(dialer, node, at, signal)
-    // Who asks may give up sooner than the dial does: then the next one who asks finds it further on, or done. Begun anew each time, dials that are
-    // slow because hosts are busy would keep them busy.
+    // The dial outlives the caller's signal, so that the next caller can reuse it. Restarting slow dials would add load
+    // to hosts that are already busy.
     const attempt = dial(dialer, node, at, new AbortController().signal)
     const mine = { attempt, at }
     dialing.set(node, mine)
@@ -278,13 +276,13 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
     return untilAborted(attempt, signal)
   }
 
-  /** How a node is reached through a relay: over a connection to that one, which is made when there is none. */
+  /** Returns a function that dials a node through a relay, connecting to the relay first if needed. */
   function through(of: Running) {
     const { relaying } = of
     if (relaying === undefined) return undefined
     return async (node: NodeId, via: RelayedAddress, signal: AbortSignal) => {
       if (via.relay === self)
-        throw new DialError('unreachable', `${node} is reached through this node, and is not here`)
+        throw new DialError('unreachable', `${node} uses this node as its relay, but is not connected to it`)
       await sessionWith(of, via.relay, [via.at], signal)
       return relaying.dial(node, via, signal)
     }
@@ -299,13 +297,16 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
     } catch (error) {
       if (!(error instanceof DialError)) throw error
       const code = error.failure === 'timeout' || error.failure === 'aborted' ? 'timeout' : 'unavailable'
-      throw new FleetError(code, `${node} cannot be asked: ${error.message}`, { cause: error })
+      throw new FleetError(code, `cannot reach ${node}: ${error.message}`, { cause: error })
     }
   }
 
-  /** A connection that died without a word takes requests for a quarter of an hour: the next one dials, where the peer is to be found now. Links have a detector of their own. */
-  function giveUpSilent(session: Session, since: number, { aborted }: AbortSignal): void {
-    const isSilent = session.heardAt() < since && performance.now() - since > SILENT
+  /**
+   * Retires a connection that stayed silent during a timed-out request, so that the next request dials again. TCP would
+   * take 15 minutes to notice. Connections with a link are left to the failure detector.
+   */
+  function retireIfSilent(session: Session, since: number, { aborted }: AbortSignal): void {
+    const isSilent = session.heardAt() < since && performance.now() - since > SILENCE_MS
     if (aborted && isSilent && linked.get(session.peer) !== session) session.retire()
   }
 
@@ -320,8 +321,8 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
         return session.peer
       } catch (cause) {
         if (signal.aborted) throw new DialError('aborted', 'the dial was cancelled', { cause })
-        session.abort(new Error('no link over it'))
-        // An older connection may be one that the peer is closing, or have died without a word since it was made.
+        session.abort(new Error('could not open a link on this connection'))
+        // An existing connection may be closing or silently dead, so try another.
         if (before.has(session) && stale < MAX_STALE) continue
         throw new DialError('timeout', `${session.peer} was reached but opened no link`, { cause })
       }
@@ -367,7 +368,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
       try {
         return await ask(session, service, body, given.signal)
       } catch (error) {
-        giveUpSilent(session, began, given.signal)
+        retireIfSilent(session, began, given.signal)
         throw error
       }
     },
@@ -380,7 +381,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
           (await use().bulk.open(session, service, given.signal)) ?? (await openOver(session, service, given.signal))
         )
       } catch (error) {
-        giveUpSilent(session, began, given.signal)
+        retireIfSilent(session, began, given.signal)
         throw error
       }
     },
@@ -388,8 +389,8 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
   }
 }
 
-/** The IP address that a peer's own end of a direct connection has. */
-function speaksFrom(session: Session | undefined): string | undefined {
+/** The remote IP address of a direct connection. */
+function remoteIpOf(session: Session | undefined): string | undefined {
   if (session === undefined || isRelayed(session.connection)) return undefined
   return session.connection.remoteAddr.nodeAddress().address
 }
@@ -397,8 +398,8 @@ function speaksFrom(session: Session | undefined): string | undefined {
 const idle = new WeakSet<Session>()
 
 /**
- * Closes connections that were made for a request or a channel and have not been used since the sweep before. Those that are in use say something:
- * libp2p's TCP ends what is silent for two minutes, as is a connection whose chunks travel beside it.
+ * Closes connections that have been unused for two sweeps, and sends a keepalive on the rest. libp2p's TCP transport
+ * drops a connection after two silent minutes, even while its bulk connections are busy.
  */
 function closeIdle(sessions: Sessions, links: Links, bulk: Bulk): void {
   for (const session of [...sessions.all()]) {

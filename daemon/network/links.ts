@@ -9,18 +9,18 @@ import { answerOpen } from './simultaneous-open.ts'
 
 export const LINK_PROTOCOL = '/fleetd/link/1'
 
-/** Bytes that may wait on a link before frames are dropped: a few of the largest, so that a slow peer costs little. */
-const MAX_QUEUED = 4 * LIMITS.linkFrame
-/** How long opening a link over an admitted connection may take: one round trip, and a connection that is quietly dead. */
-const OPEN_TIMEOUT = 3_000
-/** Links that an opening names as known to be dead: more than fail in a row before TCP itself gives a dead connection up. */
+/** Bytes queued on a link before frames are dropped, which bounds the cost of a slow peer. */
+const MAX_QUEUED_BYTES = 4 * LIMITS.linkFrame
+/** Opening a link takes one round trip; this timeout catches a connection that has died silently. */
+const OPEN_TIMEOUT_MS = 3_000
+/** Dead link ids listed in an open request: more than can fail before TCP gives up on a dead connection. */
 const MAX_KNOWN = 64
 /**
- * How long a goodbye may take to be answered before the connection is closed under it. Closing at once would lose it:
- * libp2p destroys the socket with what noise has still to encrypt.
+ * How long to wait for the peer to answer a goodbye. Closing at once would lose the frame, because libp2p destroys the
+ * socket while Noise still has data to encrypt.
  */
-const GOODBYE_TIMEOUT = 500
-/** The frame that says goodbye. A link that ends without one was cut: its peer's process died, or the way to it. */
+const GOODBYE_TIMEOUT_MS = 500
+/** Marks a clean close. A link that ends without it means that the peer died or the network failed. */
 const GOODBYE = new Uint8Array()
 
 export interface LinkEvents {
@@ -32,10 +32,10 @@ export interface LinkEvents {
 export interface Links {
   has(peer: NodeId): boolean
   peers(): readonly NodeId[]
-  /** Makes sure of a link to the session's peer, over this session or one that the peer opens meanwhile. Rejects `unavailable`. */
+  /** Ensures a link to the session's peer, which either side may end up opening. Rejects with `unavailable`. */
   open(session: Session): Promise<void>
   send(peer: NodeId, frame: Uint8Array): boolean
-  /** Says goodbye and closes the connection. `down` is called before this returns; resolves when the peer is gone. */
+  /** Sends a goodbye and closes the connection. Calls `down` synchronously, and resolves once closed. */
   close(peer: NodeId): Promise<void>
 }
 
@@ -48,14 +48,14 @@ interface Link {
 interface Opening {
   readonly id: string
   readonly session: Session
-  /** The peer has told us that it knows of this opening and that nothing came of it. */
+  /** The peer has listed this open request as dead. */
   cancelled: boolean
 }
 
 export async function createLinks(sessions: Sessions, self: NodeId, events: LinkEvents, log: Logger): Promise<Links> {
   const up = new Map<NodeId, Link>()
   const openings = new Map<NodeId, Opening & { readonly outcome: Promise<void> }>()
-  /** The latest links with a peer and openings of ours, newest last, any of which it may believe to be up. */
+  /** Recent link ids per peer, newest last. The peer may still believe that any of them is up. */
   const known = new Map<NodeId, readonly string[]>()
   const waiters = new Map<NodeId, Set<() => void>>()
 
@@ -64,7 +64,7 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
   async function onOpen(session: Session, stream: Stream): Promise<void> {
     const { peer } = session
     const over = frames(stream, LIMITS.linkFrame)
-    const request = parseOpen(await nextFrame(over, timeLimit(OPEN_TIMEOUT)))
+    const request = parseOpen(await nextFrame(over, timeLimit(OPEN_TIMEOUT_MS)))
     const current = up.get(peer)
     const opening = openings.get(peer)
     const answer = answerOpen(
@@ -88,7 +88,7 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
     const running = openings.get(peer)
     if (running !== undefined) {
       if (running.session === session) return running.outcome
-      // It may be waiting on a connection that has died.
+      // The other attempt may be stuck on a dead connection.
       await running.outcome.catch(() => {})
       return open(session)
     }
@@ -109,15 +109,15 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
     const { id, session } = opening
     const { peer } = session
     const stream = await session.connection.newStream(LINK_PROTOCOL, {
-      signal: timeLimit(OPEN_TIMEOUT),
+      signal: timeLimit(OPEN_TIMEOUT_MS),
       runOnLimitedConnection: true,
     })
     const over = frames(stream, LIMITS.linkFrame)
-    // We have no link now, so every one that we ever knew of is dead.
+    // There is no link now, so all earlier link ids are dead.
     await over.send(encode([id, know(peer, id)]))
-    const accepted = parseAnswer(await nextFrame(over, timeLimit(OPEN_TIMEOUT)))
+    const accepted = parseAnswer(await nextFrame(over, timeLimit(OPEN_TIMEOUT_MS)))
     const current = up.get(peer)
-    // A peer that takes our opening after we took one of its own has given that one up, unless it is a new process.
+    // If the peer accepts our link after we accepted its own, it has dropped its own (unless it restarted).
     if (accepted && !opening.cancelled && (current === undefined || current.session.boot === session.boot)) {
       establish({ id, session, over })
       return
@@ -126,14 +126,14 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
     if (!up.has(peer)) await untilUp(peer)
   }
 
-  /** Notes a link's id; gives those before it. */
+  /** Records a link id and returns the earlier ones. */
   function know(peer: NodeId, id: string): readonly string[] {
     const before = known.get(peer) ?? []
     known.set(peer, [...before, id].slice(-MAX_KNOWN))
     return before
   }
 
-  /** The peer is opening a link of its own, which goes before ours. */
+  /** Waits for the link that the peer is opening, which won the tie. */
   function untilUp(peer: NodeId): Promise<void> {
     return new Promise((resolve, reject) => {
       const waiting = waiters.get(peer) ?? new Set()
@@ -146,7 +146,7 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
       }
       const done = settle(resolve)
       const fail = settle(() => reject(new FleetError('unavailable', `peer ${peer} refused the link and opened none`)))
-      const timer = setTimeout(fail, OPEN_TIMEOUT)
+      const timer = setTimeout(fail, OPEN_TIMEOUT_MS)
       waiting.add(done)
     })
   }
@@ -177,14 +177,14 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
       broken = error
     }
     if (up.get(session.peer) !== link) {
-      if (session.endedByUs) session.close() // the answer to our goodbye, or the same thought
+      if (session.endedByUs) session.close() // the peer answered our goodbye, or closed at the same time
       return
     }
-    const ours = session.endedByUs || broken instanceof FleetError // garbage: it is we who end it
+    const ours = session.endedByUs || broken instanceof FleetError // we close on a malformed frame
     drop(link, goodbye || ours ? 'closed' : 'reset', broken)
   }
 
-  /** Takes the link out of use, and its connection with it. */
+  /** Removes a link and closes its connection. */
   function drop(link: Link, cause: 'closed' | 'reset', broken?: unknown): void {
     const { session, over } = link
     up.delete(session.peer)
@@ -199,7 +199,7 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
     session.abort(reason)
   }
 
-  /** A link that is dead at the other end makes way for its successor, which may run over the same connection. */
+  /** Replaces a link that the peer considers dead. The new one may use the same connection. */
   function supersede({ session, over }: Link, successor: Session): void {
     up.delete(session.peer)
     events.down(session, 'reset')
@@ -216,11 +216,11 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
       const link = up.get(peer)
       if (link === undefined) return false
       if (frame.byteLength === 0 || frame.byteLength > LIMITS.linkFrame) {
-        log.warn({ peer, bytes: frame.byteLength, limit: LIMITS.linkFrame }, 'link frame of impossible size dropped')
+        log.warn({ peer, bytes: frame.byteLength, limit: LIMITS.linkFrame }, 'dropped an empty or oversized link frame')
         return false
       }
-      if (link.over.queuedBytes + frame.byteLength > MAX_QUEUED) return false
-      link.over.send(frame).catch(() => {}) // a frame lost with its link is told by `down`
+      if (link.over.queuedBytes + frame.byteLength > MAX_QUEUED_BYTES) return false
+      link.over.send(frame).catch(() => {}) // `down` reports the failure
       return true
     },
     async close(peer) {
@@ -232,13 +232,13 @@ export async function createLinks(sessions: Sessions, self: NodeId, events: Link
       events.down(session, 'closed')
       over.send(GOODBYE).catch(() => {})
       void over.end()
-      await closedWithin(GOODBYE_TIMEOUT, session)
+      await closedWithin(GOODBYE_TIMEOUT_MS, session)
       session.close()
     },
   }
 }
 
-/** Throws `corrupt` or `too-large` on what is no opening. */
+/** Parses a request to open a link. Throws `corrupt` or `too-large`. */
 export function parseOpen(frame: Uint8Array | undefined): { id: string; after: readonly string[] } {
   const value = frame === undefined ? undefined : decode(frame, 4096)
   const [id, after] = Array.isArray(value) ? (value as unknown[]) : []
@@ -248,7 +248,7 @@ export function parseOpen(frame: Uint8Array | undefined): { id: string; after: r
   return { id, after }
 }
 
-/** Throws `corrupt` or `too-large` on what is no answer to an opening. */
+/** Parses the response to an open request. Throws `corrupt` or `too-large`. */
 export function parseAnswer(frame: Uint8Array | undefined): boolean {
   const value = frame === undefined ? undefined : decode(frame, 256)
   const [accepted] = Array.isArray(value) ? (value as unknown[]) : []

@@ -14,22 +14,22 @@ import { speakEverywhere } from './multicast.ts'
 import type { Node } from './node.ts'
 import { silentLogger } from './silent-logger.ts'
 
-/** How often the LAN is asked. A new daemon asks at once, so this only matters after packets were lost. */
-const QUERY_INTERVAL = 10_000
-/** Who has found somebody asks once a second together with all others on the LAN, however many there are. Milliseconds. */
-const QUERY_EACH = 1_000
-/** So many answer a question, whoever it comes from: all hear all answers, and everybody's to everybody's questions would be the square of them. */
+/** A new daemon queries at once, so this interval only matters after packet loss. */
+const QUERY_INTERVAL_MS = 10_000
+/** Once linked, each node queries once per this interval times the hosts seen: one query a second per LAN. */
+const QUERY_PER_HOST_MS = 1_000
+/** About this many nodes answer each query. If all did, traffic would grow with the square of the LAN's size. */
 const ANSWERS = 10
-/** Hosts that are counted. */
+/** Cap on the hosts counted for rate limiting. */
 const MAX_SEEN = 4_096
 
-/** What a fleet is called on the LAN: the same for all its nodes, and nothing to one who does not know its id. */
+/** The fleet's mDNS service name, hashed so that it does not reveal the fleet id. */
 export function serviceTag(fleet: string): string {
   const hash = createHash('sha256').update(`fleetd/mdns/1\0${fleet}`).digest('hex')
   return `_${hash.slice(0, 32)}._udp.local`
 }
 
-/** Not started: what it makes of packets and whom it tells. */
+/** Creates the mDNS discovery service without starting it. */
 export function createDiscovery(
   { components }: { components: Pick<Node['components'], 'peerId' | 'addressManager'> },
   fleet: string,
@@ -37,7 +37,7 @@ export function createDiscovery(
   discovered: (peer: NodeId, addresses: readonly Address[]) => void,
 ): PeerDiscovery {
   const self = components.peerId.toString()
-  const discovery = mdns({ serviceTag: serviceTag(fleet), interval: QUERY_INTERVAL })({
+  const discovery = mdns({ serviceTag: serviceTag(fleet), interval: QUERY_INTERVAL_MS })({
     logger: silentLogger,
     // libp2p's own list also holds loopback addresses of wildcard listeners, and those that we do not advertise.
     addressManager: Object.assign(Object.create(components.addressManager), {
@@ -56,13 +56,13 @@ export function createDiscovery(
           multiaddrs.slice(0, 16).map(address => parseAddress(address.toString())),
         )
     } catch {
-      // Anybody on the LAN can answer; what is no node of ours is not looked at twice.
+      // Any host on the LAN can answer, so ignore invalid ids and addresses.
     }
   })
   return discovery
 }
 
-/** How much is said on a LAN where so many others have been seen. */
+/** Rate-limits mDNS queries and answers according to the number of hosts seen. */
 export function createManners(random: () => number, linked: () => boolean) {
   const seen = new Set<NodeId>()
   let askedAt = Number.NEGATIVE_INFINITY
@@ -70,9 +70,9 @@ export function createManners(random: () => number, linked: () => boolean) {
     saw(peer: NodeId): void {
       if (seen.size < MAX_SEEN) seen.add(peer)
     },
-    /** Whether a question that is due is worth asking at `now`, milliseconds on any clock. */
+    /** Whether to send a query that is due at `now` (milliseconds on any clock). */
     mayAsk(now: number): boolean {
-      if (linked() && now - askedAt < seen.size * QUERY_EACH) return false
+      if (linked() && now - askedAt < seen.size * QUERY_PER_HOST_MS) return false
       askedAt = now
       return true
     },
@@ -82,10 +82,10 @@ export function createManners(random: () => number, linked: () => boolean) {
 
 export interface Announcement {
   readonly node: Node
-  /** Some link leads to the fleet. */
+  /** Whether this node has any link to the fleet. */
   readonly linked: () => boolean
   readonly fleet: string
-  /** Do not speak where there is a public address. */
+  /** Skip interfaces that have a public address. */
   readonly lanOnly: boolean
   readonly addresses: () => readonly Address[]
   readonly discovered: (peer: NodeId, addresses: readonly Address[]) => void
@@ -93,53 +93,53 @@ export interface Announcement {
 }
 
 /**
- * Announces us to our fleet on every LAN that this host is on, also on those that come later, and tells who else is there. Resolves with what ends it.
- * A host without multicast, or whose port 5353 is taken, finds nobody and is none the worse.
+ * Announces this node and discovers peers on every attached LAN, including those attached later. Resolves with a stop
+ * function. Missing multicast or a busy port 5353 is logged and is not an error.
  */
 export async function announce(init: Announcement): Promise<() => Promise<void>> {
   const { node, fleet, lanOnly, addresses, log } = init
-  let manners = createManners(Math.random, init.linked)
+  let limiter = createManners(Math.random, init.linked)
   const discovery = createDiscovery(node, fleet, addresses, (peer, found) => {
-    manners.saw(peer)
+    limiter.saw(peer)
     init.discovered(peer, found)
   })
-  let hush = async (): Promise<void> => {}
-  // As soon as the library has made its socket: it asks its first question in the same breath.
-  let voice: MulticastDNS | undefined
+  let closeSockets = async (): Promise<void> => {}
+  // Intercept the library's socket when it is assigned, because the first query follows immediately.
+  let socket: MulticastDNS | undefined
   Object.defineProperty(discovery, 'mdns', {
-    get: () => voice,
+    get: () => socket,
     set(made: MulticastDNS | undefined) {
-      voice = made
-      if (made !== undefined) hush = speakEverywhere(made, manners, lanOnly, log)
+      socket = made
+      if (made !== undefined) closeSockets = speakEverywhere(made, limiter, lanOnly, log)
     },
   })
-  const speak = async (): Promise<void> => {
-    // On another LAN there are others.
-    manners = createManners(Math.random, init.linked)
+  const startDiscovery = async (): Promise<void> => {
+    // Reset the host count, since this may be a different LAN.
+    limiter = createManners(Math.random, init.linked)
     try {
       await start(discovery)
     } catch (error) {
       log.info({ reason: String(error) }, 'mDNS cannot be used on this host; nodes are found by address alone')
     }
   }
-  const cease = async (): Promise<void> => {
+  const stopDiscovery = async (): Promise<void> => {
     try {
-      await hush()
-      hush = async () => {}
+      await closeSockets()
+      closeSockets = async () => {}
       await stop(discovery)
     } catch (error) {
       log.debug({ reason: String(error) }, 'mDNS did not stop cleanly')
     }
   }
-  await speak()
-  // Begun anew after each change: a socket's membership of the group ends with the interface that it was on.
+  await startDiscovery()
+  // Restart after each interface change, because multicast group membership ends with its interface.
   let changes = Promise.resolve()
   const unwatch = watchInterfaces(() => {
-    changes = changes.then(cease).then(speak)
+    changes = changes.then(stopDiscovery).then(startDiscovery)
   })
   return async () => {
     unwatch()
     await changes
-    await cease()
+    await stopDiscovery()
   }
 }

@@ -8,50 +8,54 @@ const PORT = 5353
 const GROUP = { IPv4: '224.0.0.251', IPv6: 'ff02::fb' } as const
 
 /**
- * Makes what `voice` says go out on every interface of this host, in both families, and tells it what is said in IPv6. By itself multicast-dns speaks
- * IPv4 alone, and the kernel sends that on one interface: that of the default route, and on a LAN without one on none. With `lanOnly` an
- * interface that has a public address is left out. `manners` say when it is silent instead. Gives back what ends it.
+ * Sends the packets of `main` on every interface, over IPv4 and IPv6, and forwards IPv6 packets to it. Alone,
+ * multicast-dns uses only IPv4 on the default route, which a LAN may not have. `lanOnly` skips interfaces with a public
+ * address. Returns a stop function.
  */
 export function speakEverywhere(
-  voice: MulticastDNS,
-  manners: { mayAsk(now: number): boolean; mayAnswer(): boolean },
+  main: MulticastDNS,
+  limiter: { mayAsk(now: number): boolean; mayAnswer(): boolean },
   lanOnly: boolean,
   log: Logger,
 ): () => Promise<void> {
-  const mouths = endpoints(interfaceAddresses(), lanOnly).map(endpoint => open(endpoint, voice, log))
-  // It would join the group on every interface, and the kernel tell each of them. It hears what the others have joined (ip(7), IP_MULTICAST_ALL).
-  Object.assign(voice, { update() {} })
-  voice.query = (packet: string | QueryOutgoingPacket | QueryOutgoingPacket['questions']) => {
-    if (manners.mayAsk(performance.now())) for (const mouth of mouths) mouth.query(packet)
+  const sockets = endpoints(interfaceAddresses(), lanOnly).map(endpoint => open(endpoint, main, log))
+  // Stop the main socket from joining the group on every interface. It still receives through the other sockets'
+  // memberships (IP_MULTICAST_ALL in ip(7)).
+  Object.assign(main, { update() {} })
+  main.query = (packet: string | QueryOutgoingPacket | QueryOutgoingPacket['questions']) => {
+    if (limiter.mayAsk(performance.now())) for (const socket of sockets) socket.query(packet)
   }
-  voice.respond = (answers: ResponseOutgoingPacket | ResponseOutgoingPacket['answers']) => {
-    if (manners.mayAnswer()) for (const mouth of mouths) mouth.respond(answers)
+  main.respond = (answers: ResponseOutgoingPacket | ResponseOutgoingPacket['answers']) => {
+    if (limiter.mayAnswer()) for (const socket of sockets) socket.respond(answers)
   }
   return async () => {
-    await Promise.all(mouths.map(mouth => new Promise<void>(done => mouth.destroy(done))))
+    await Promise.all(sockets.map(socket => new Promise<void>(done => socket.destroy(done))))
   }
 }
 
-function open({ iface, family, address }: InterfaceAddress, voice: MulticastDNS, log: Logger): MulticastDNS {
+function open({ iface, family, address }: InterfaceAddress, main: MulticastDNS, log: Logger): MulticastDNS {
   const given =
     family === 'IPv4'
       ? { type: 'udp4' as const, interface: address, bind: GROUP.IPv4 }
       : { type: 'udp6' as const, interface: `::%${iface}`, bind: `${GROUP.IPv6}%${iface}` }
-  // Bound to the group: what is sent to this host alone stays with whatever else speaks mDNS here.
-  const mouth = multicastDns({ ...given, port: PORT, ip: GROUP[family] })
+  // Bind to the group address, so that unicast packets still reach any other mDNS responder on this host.
+  const socket = multicastDns({ ...given, port: PORT, ip: GROUP[family] })
   const failed = (error: unknown): void =>
     log.debug({ iface, family, reason: String(error) }, 'mDNS cannot be used on an interface')
-  mouth.on('error', failed)
-  mouth.on('warning', failed)
-  // Of IPv4 `voice` hears everything itself.
+  socket.on('error', failed)
+  socket.on('warning', failed)
+  // The main socket already receives all IPv4 packets.
   if (family === 'IPv6') {
-    mouth.on('query', (packet, from) => voice.emit('query', packet, from))
-    mouth.on('response', (packet, from) => voice.emit('response', packet, from))
+    socket.on('query', (packet, from) => main.emit('query', packet, from))
+    socket.on('response', (packet, from) => main.emit('response', packet, from))
   }
-  return mouth
+  return socket
 }
 
-/** One IPv4 address and one IPv6 link-local address of each interface, because a group is joined once on each; of loopback when there is nothing else. */
+/**
+ * Picks one IPv4 and one IPv6 link-local address per interface, since a group is joined once on each. Falls back to
+ * loopback.
+ */
 export function endpoints(all: readonly InterfaceAddress[], lanOnly: boolean): readonly InterfaceAddress[] {
   const publicly = new Set(all.filter(({ address }) => !isLocalHost(address)).map(({ iface }) => iface))
   const chosen = new Map<string, InterfaceAddress>()

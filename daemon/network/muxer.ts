@@ -3,19 +3,19 @@ import type { ComponentLogger, Stream, StreamMuxer, StreamMuxerFactory } from '@
 import type { Pushable } from 'it-pushable'
 import type { Uint8ArrayList } from 'uint8arraylist'
 
-/** What one connection's muxer may do, and who is told of its bytes. */
+/** Controls one connection's muxer. */
 export interface Guard {
-  /** Lifts the limit on streams and calls `onBytes` for every piece that arrives from here on. */
+  /** Lifts the pre-admission stream limit, and from now on calls `onBytes` whenever data arrives. */
   admit(onBytes: () => void): void
-  /** Lets the peer know that we are here: its `onBytes` is called, and nothing else happens. */
+  /** Sends a heartbeat, which only triggers the peer's `onBytes`. */
   beat(): void
 }
 
 /**
- * Streams that a peer may open before it is admitted: one for admission, and a few that it opens the moment it believes
- * to be admitted. Each can make us hold one window of bytes, which bounds what a stranger costs.
+ * Streams a peer may open before admission: one for the handshake, and a few that race with its last message. Each can
+ * buffer one window, so this bounds an unauthenticated peer's memory.
  */
-const STRANGER_STREAMS = 6
+const UNADMITTED_STREAMS = 6
 
 /** Streams of an admitted peer: link, gossip, and the most of requests and channels that are allowed at once. */
 const MEMBER_STREAMS = 512
@@ -26,28 +26,27 @@ const NOISE_MESSAGE = 65_535 - 16
 const guards = new WeakMap<Stream, Guard>()
 const endings = new WeakMap<Stream, () => void>()
 
-/** The guard of the connection that this stream, on which nothing has been refused, runs over. */
+/** Returns the guard of the connection that carries this stream. */
 export function guardOf(stream: Stream): Guard | undefined {
   return guards.get(stream)
 }
 
 /**
- * Calls `listener` when the stream is over on both sides: ended, reset, or gone with its connection. Needed because
- * multistream-select puts a queue between a writer and its stream, and that queue never tells the writer of a reset. One
- * listener a stream.
+ * Calls `listener` when the stream has ended, been reset or lost its connection. multistream-select puts a queue before
+ * the stream that hides resets from the writer. A stream can have one listener.
  */
 export function onStreamEnd(stream: Stream, listener: () => void): void {
   if (stream.timeline.close !== undefined) listener()
   else endings.set(stream, listener)
 }
 
-/** yamux, with a stranger held to a handful of streams and a tap on arriving bytes. */
+/** yamux with a stream limit before admission and a callback for incoming bytes. */
 export function guardedYamux(): (components: { logger: ComponentLogger }) => StreamMuxerFactory {
   const create = yamux({
-    enableKeepAlive: false, // the link's probes are the sign of life
+    enableKeepAlive: false, // the failure detector's probes do this
     maxInboundStreams: MEMBER_STREAMS,
     maxOutboundStreams: MEMBER_STREAMS,
-    // A stream's window is also what it can put in the way of a probe on the same connection.
+    // The window also bounds how much data can delay a probe on the same connection.
     maxStreamWindowSize: 1024 * 1024,
     maxMessageSize: NOISE_MESSAGE,
   })
@@ -76,7 +75,7 @@ export function guardedYamux(): (components: { logger: ComponentLogger }) => Str
           },
           onIncomingStream(stream) {
             opened++
-            if (!admitted && opened > STRANGER_STREAMS) {
+            if (!admitted && opened > UNADMITTED_STREAMS) {
               stream.abort(new Error('too many streams before admission'))
               return
             }
@@ -123,13 +122,12 @@ function guarded(
   }
 }
 
-/** Half of yamux's first window of 256 KiB: a sender that waits for less than this has that much left. */
+/** Half of yamux's initial 256 KiB window, so a sender always has at least this much left. */
 const SMALLEST_GRANT = 128 * 1024
 
 /**
- * Holds back window updates until they are worth a frame. yamux grants again what was read after every piece, the sender
- * fills each grant at once, and so its pieces only ever get smaller: the silly window syndrome of RFC 813. Measured here
- * on 64 KiB frames, a channel fell from 54 to 6 MB/s within its first gigabyte.
+ * Batches window updates to avoid the silly window syndrome (RFC 813). yamux grants credit after every read and the
+ * sender uses it at once, so without this, frames shrink and throughput falls ninefold.
  */
 export function coalescedGrants() {
   const held = new Map<number, number>()
@@ -175,12 +173,12 @@ function windowUpdate(stream: number, bytes: number): Uint8Array {
 }
 
 /**
- * A ping whose number says that no answer is wanted. It passes all streams by, each of which puts a dozen queues and promises between a
- * frame and the wire: in a quiet fleet beats are nearly all that is said.
+ * The heartbeat: a yamux ping with a reserved id that gets no reply. It bypasses the stream machinery, which matters
+ * because heartbeats are most of an idle fleet's traffic.
  */
 const BEAT = Uint8Array.of(0, 2, 0, 1, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff)
 
-/** Encryption keeps the pieces of its sender, so that a beat comes by itself. */
+/** The encryption layer preserves write boundaries, so a heartbeat always arrives as its own piece. */
 function isBeat(piece: Uint8Array | Uint8ArrayList): boolean {
   if (piece.byteLength !== BEAT.byteLength) return false
   const bytes = piece.subarray()

@@ -3,23 +3,24 @@ import type { Address, NodeId } from '../../protocol/index.ts'
 /** Gossip topics of a fleet. Image bytes never travel by gossip. */
 export type Topic = 'members' | 'events' | 'rollouts'
 
-/** What the validator says of a gossiped message: pass it on, drop it quietly (stale, already known), or drop it and score its sender down. */
+/**
+ * A gossip validation result: forward the message, drop it (stale or duplicate), or drop it and penalize the sender.
+ */
 export type Verdict = 'accept' | 'ignore' | 'reject'
 
-/** Why a connection attempt failed. `refused`: the host answered that nothing listens there, which is strong evidence that the process is gone. */
+/**
+ * Why a dial failed. `refused` means that the port is closed, which is strong evidence that the process is gone.
+ * `stranger` means that the peer is not the expected member.
+ */
 export type DialFailure = 'refused' | 'unreachable' | 'timeout' | 'stranger' | 'aborted'
 
-/**
- * What a node shows and asks when it meets another, before anything else may be said. The network layer runs
- * the exchange; the daemon decides with this.
- */
+/** The daemon's admission policy, which the network applies to every connection before any other traffic. */
 export interface Admission {
-  /** The fleet and our certificate, once we have them. A daemon without them admits nobody and is admitted nowhere. */
+  /** This node's fleet id and certificate. Without them, no connection is admitted in either direction. */
   credentials(): { fleet: string; certificate: Uint8Array } | undefined
   /**
-   * Whether `certificate`, which the peer `node` showed on a connection of its own, gives it a place in our fleet now. `dialled`: this side made the
-   * connection.
-   * Never throws; the reason is for our own log and is not told to a stranger.
+   * Decides whether `certificate` currently admits `node` to the fleet. `dialled` is true for an outbound connection.
+   * Never throws. The reason is logged locally and never sent.
    */
   judge(
     node: NodeId,
@@ -28,11 +29,14 @@ export interface Admission {
   ): { admitted: true } | { admitted: false; reason: string }
 }
 
-/** Memory for frames. */
+/** An allocator for frame buffers. */
 export interface FrameMemory {
-  /** As many bytes as asked for, with anything in them. */
+  /** Returns an uninitialized buffer. */
   take(bytes: number): Buffer
-  /** Nobody uses this memory any more, or any part of it. To be called once; memory that never comes back is collected as any other. */
+  /**
+   * Returns a buffer to the pool, at most once, when no view of it is in use. Optional: unreturned buffers are
+   * garbage-collected.
+   */
   giveBack(bytes: Uint8Array): void
 }
 
@@ -40,14 +44,15 @@ export interface FrameMemory {
 export interface Channel {
   readonly peer: NodeId
   /**
-   * Resolves when the frame was handed on, so that awaiting it is back-pressure. Rejects `unavailable` once the channel is gone. `headroom`: the frame is in memory of
-   * this channel, which has it back once the frame has left; as many bytes before it may be overwritten, so that its length can be put there and nothing need be copied.
+   * Resolves when the transport has taken the frame, which gives back-pressure. Rejects with `unavailable` once closed.
+   * Pass `headroom` for a frame from `memory`: the length prefix is written into that many bytes before it, and the
+   * buffer is released after sending.
    */
   send(frame: Uint8Array, headroom?: number): Promise<void>
-  /** For frames to be sent, and of those that came: who is done with one gives it back. */
+  /** The allocator for sent and received frames. Give a received frame back when done with it. */
   readonly memory: FrameMemory
   readonly frames: AsyncIterable<Uint8Array>
-  /** Bytes that have come so far, those of a frame that is not whole yet among them: on a slow link the only sign that it comes. */
+  /** Bytes received, including an incomplete frame. On a slow link this is the only sign of progress. */
   readonly receivedBytes: number
   close(): void
 }
@@ -55,75 +60,53 @@ export interface Channel {
 export interface NetworkEvents {
   /** An admitted peer can now be sent frames. */
   linkUp(peer: NodeId): void
-  /** `reset`: the other side's host closed the connection rudely, as when its process dies. */
+  /** `reset` means that the connection ended without a goodbye, as when the peer's process dies. */
   linkDown(peer: NodeId, cause: 'closed' | 'reset'): void
   /** A frame came over a link. */
   frame(peer: NodeId, frame: Uint8Array): void
-  /** A gossiped message; the verdict decides whether it travels on. `from` is the neighbour that passed it, not its author. */
+  /** Validates a gossiped message. `from` is the neighbour that forwarded it, not its author. */
   gossip(topic: Topic, message: Uint8Array, from: NodeId): Verdict
-  /** Any byte came from this peer, on whatever stream: a sign of life. */
+  /** Data arrived from this peer on any stream, which shows that it is alive. */
   heard(peer: NodeId): void
   /** mDNS saw a node that announces our fleet on this LAN. */
   discovered(peer: NodeId, addresses: readonly Address[]): void
-  /**
-   * This host's addresses changed, and with them what `addresses` gives, or it is back on a network. Not called when it has lost them all:
-   * it keeps the last, and nobody would hear it.
-   */
+  /** This host's addresses changed, or its network came back. Not called when it loses all addresses. */
   moved?(addresses: readonly Address[]): void
 }
 
-/** Answers one request of a service. What it throws reaches the asker as a FleetError with the same code and message. */
+/** Handles one request. A thrown error reaches the caller as a FleetError with the same code and message. */
 export type RequestHandler = (from: NodeId, body: Uint8Array, signal: AbortSignal) => Promise<Uint8Array> | Uint8Array
 
-/**
- * All that the rest of the daemon knows of networking. Two implementations: libp2p.ts, and memory.ts for tests;
- * both pass test/daemon/network/conformance. Only admitted peers ever appear here: a stranger's frames,
- * requests and gossip are not delivered, and nothing is sent to it.
- */
-export interface Network {
-  readonly self: NodeId
-  /** Where others can reach us: what is advertised, or else what is listened on (with wildcard addresses expanded). Without `/p2p/`. */
-  addresses(): readonly Address[]
-
-  /** `events` is called from the moment this resolves. Rejects `unavailable` naming the address when a port is taken. */
-  start(events: NetworkEvents): Promise<void>
-  /** Says goodbye on every link and closes every channel and listener. No event is delivered once it was called. Idempotent. */
-  stop(): Promise<void>
-
-  /** Credentials changed (claimed, joined, a revocation came in): connected peers are judged again, mDNS announces the fleet. */
-  reconsider(): void
-
+/** Opens, closes and uses the long-lived links that the membership protocol runs over. */
+export interface LinkTransport {
   /**
-   * Makes sure of an admitted connection with an open link; a no-op when there is one. With `node` undefined the
-   * address alone is known. Resolves with who answered. Rejects with DialError.
+   * Ensures an admitted connection with an open link, and resolves with the peer's id. Pass undefined for `node` if
+   * only the address is known. Rejects with DialError.
    */
   connect(node: NodeId | undefined, addresses: readonly Address[], signal: AbortSignal): Promise<NodeId>
   /**
-   * Whether the host at these addresses answers a connection that is begun and ended at once: what its kernel says, whatever its
-   * daemon does. `refused` only when every address that can be used refused; `none` when nothing was heard for `timeout` milliseconds. Never rejects.
+   * Sends a TCP probe, which the peer's kernel answers even if its daemon is busy. Returns `refused` only if every
+   * usable address refused, and `none` after `timeout` milliseconds. Never rejects.
    */
   knock(addresses: readonly Address[], timeout: number): Promise<'open' | 'refused' | 'none'>
-  /** Closes the connection to a peer, and ends all that goes over it. */
+  /** Closes all connections to a peer, with their streams. */
   disconnect(node: NodeId): void
-  /** As `disconnect`, but of no effect while a channel to or from that peer would end with it. */
+  /** Like `disconnect`, but does nothing while a channel to that peer is open. */
   release(node: NodeId): void
   /** Peers with an open link. */
   links(): readonly NodeId[]
 
-  /** Sends a frame of 1 to LIMITS.linkFrame bytes over the link. False when there is no link or too much is queued on it: the frame is dropped then. */
+  /** Sends a frame of 1 to LIMITS.linkFrame bytes. Drops it and returns false if the link is missing or backed up. */
   send(node: NodeId, frame: Uint8Array): boolean
-  /** Tells a peer with a link that we are here: it is told `heard`, for half of what a frame costs. Nothing happens where there is no link. */
+  /** Sends a heartbeat, which raises `heard` on the peer at half the cost of a frame. Does nothing without a link. */
   beat(node: NodeId): void
-  /**
-   * Gossips a message to the fleet; one within the last two minutes that is the same to the byte goes nowhere. Not echoed
-   * to ourselves. Throws `too-large` unless it has 1 to LIMITS.gossip bytes; that nobody is there is no failure.
-   */
-  publish(topic: Topic, message: Uint8Array): void
+}
 
+/** Requests and bulk channels between any two members, which need no link. */
+export interface RpcTransport {
   /**
-   * One request, one response (each at most LIMITS.rpcMessage bytes). Dials when not connected, at `addresses` where given,
-   * and makes no link; such a connection is closed when it has not been used for a while.
-   * Rejects with the FleetError that the handler threw, or `unavailable` / `timeout`.
+   * Sends a request, dialling `addresses` if needed. Each message has at most LIMITS.rpcMessage bytes. Rejects with the
+   * handler's FleetError, `unavailable` or `timeout`.
    */
   request(
     node: NodeId,
@@ -140,11 +123,32 @@ export interface Network {
     service: string,
     options: { signal: AbortSignal; addresses?: readonly Address[] },
   ): Promise<Channel>
-  /** Registers who takes incoming channels of a service. Call before `start`. */
+  /** Registers the handler for a service's incoming channels. Call before `start`. */
   acceptChannels(service: string, handler: (channel: Channel) => void): void
 }
 
-/** A connection could not be made; `failure` says how, which failure detection needs to know. */
+/**
+ * The daemon's view of the network. Only admitted peers appear here; nothing is exchanged with any other.
+ * libp2p.ts implements it, and the tests have an in-memory version. Both pass the same conformance suite.
+ */
+export interface Network extends LinkTransport, RpcTransport {
+  readonly self: NodeId
+  /** The advertised addresses, or else the listen addresses with wildcards expanded. They have no `/p2p/` part. */
+  addresses(): readonly Address[]
+  /** Starts listening and delivering events. Rejects with `unavailable` if a port is in use. */
+  start(events: NetworkEvents): Promise<void>
+  /** Closes every link, channel and listener, and delivers no more events. Idempotent. */
+  stop(): Promise<void>
+  /** Call when credentials or revocations change: rechecks connected peers and updates the mDNS announcement. */
+  reconsider(): void
+  /**
+   * Gossips a message to the other members. A duplicate within two minutes is dropped, and having no peers is not an
+   * error. Throws `too-large` unless it has 1 to LIMITS.gossip bytes.
+   */
+  publish(topic: Topic, message: Uint8Array): void
+}
+
+/** A failed dial. The failure detector uses `failure` to tell a dead process from an unreachable host. */
 export class DialError extends Error {
   override readonly name = 'DialError'
   readonly failure: DialFailure

@@ -19,7 +19,7 @@ export interface NodeOptions {
   readonly lanOnly: boolean
 }
 
-/** What libp2p gives the parts that it is built from. */
+/** The components that libp2p passes to its transports and services. */
 export type NodeComponents = Parameters<NonNullable<Libp2pInit['transports']>[number]>[0]
 
 export interface Node {
@@ -28,8 +28,8 @@ export interface Node {
 }
 
 /**
- * A libp2p node that does nothing of its own accord: no identify, no pings, no dialling, no peer book. Started, and not listening. Connections
- * to its port that begin with a TLS handshake go to `onTls`.
+ * Starts a passive libp2p node (no identify, pings, automatic dials or peer store) that is not yet listening.
+ * Connections that start with a TLS handshake go to `onTls`.
  */
 export async function createNode({ key, lanOnly }: NodeOptions, onTls: (socket: Socket) => void): Promise<Node> {
   const denied = (address: Multiaddr) => lanOnly && !isLocalHost(address.nodeAddress().address)
@@ -41,7 +41,7 @@ export async function createNode({ key, lanOnly }: NodeOptions, onTls: (socket: 
     transports: [
       given => {
         components = given
-        return sharedPort(impatient(tcp()(given)), onTls)
+        return sharedPort(withConnectTimeout(tcp()(given)), onTls)
       },
     ],
     connectionProtector: directly,
@@ -63,24 +63,25 @@ export async function createNode({ key, lanOnly }: NodeOptions, onTls: (socket: 
       reconnectRetries: 0,
     },
   })
-  if (components === undefined) throw new FleetError('internal', 'libp2p did not hand out its components')
+  if (components === undefined) throw new FleetError('internal', 'libp2p did not initialize its transport')
   return { libp2p, components }
 }
 
-/** How long a host may take to answer a SYN, in milliseconds: what comes after that is a matter of how busy it is, and may take LIMITS.admission. */
-const CONNECT_TIMEOUT = 5_000
+/** Timeout for the TCP connect alone. Later steps depend on the peer's load and get LIMITS.admission. */
+const CONNECT_TIMEOUT_MS = 5_000
 
-/** The transport with a limit of its own to the time until a connection is there, and none to what is said over it. */
-function impatient(transport: Transport): Transport {
+/** Adds a connect timeout to a transport without limiting the handshakes that follow. */
+function withConnectTimeout(transport: Transport): Transport {
   const dial = transport.dial.bind(transport)
   transport.dial = async (address, options) => {
-    // Not AbortSignal.any: Node keeps such a signal for as long as somebody listens, which a socket does for good, and the signal keeps the socket.
+    // AbortSignal.any would leak: Node.js retains the signal while the socket listens to it, and the signal retains the
+    // socket.
     const either = new AbortController()
     const given = (): void => either.abort(options.signal.reason)
     options.signal.addEventListener('abort', given, { once: true })
     if (options.signal.aborted) given()
     const late = Object.assign(new Error('no answer'), { code: 'ETIMEDOUT' })
-    const timer = setTimeout(() => either.abort(late), CONNECT_TIMEOUT)
+    const timer = setTimeout(() => either.abort(late), CONNECT_TIMEOUT_MS)
     const upgradeOutbound: typeof options.upgrader.upgradeOutbound = (connection, rest) => {
       clearTimeout(timer)
       return options.upgrader.upgradeOutbound(connection, rest)
@@ -99,8 +100,8 @@ function impatient(transport: Transport): Transport {
 }
 
 /**
- * Listens on every address of `listen`. Rejects `unavailable` naming the one that cannot be had. A host without IPv6 is no
- * failure as long as something else can be listened on. Resolves with what is listened on, ports filled in.
+ * Listens on each address and returns the bound endpoints. Rejects with `unavailable` if one fails, except for a
+ * missing IPv6 address when another address works.
  */
 export async function listen(node: Node, addresses: readonly string[], log: Logger): Promise<readonly Endpoint[]> {
   let failure: FleetError | undefined
@@ -133,13 +134,13 @@ function cannotListen(endpoint: Endpoint, code: string, cause: unknown): FleetEr
   const what = `cannot listen on ${text(endpoint)}`
   const why: Record<string, string> = {
     EADDRINUSE: 'the port is taken; stop what uses it, or choose another with --listen HOST:PORT (port 0 picks one)',
-    EACCES: 'not allowed to this user; choose a port above 1023 with --listen HOST:PORT',
+    EACCES: 'permission denied; choose a port above 1023 with --listen HOST:PORT',
     EADDRNOTAVAIL: 'this host has no such address; give one of its own with --listen HOST:PORT',
   }
   return new FleetError('unavailable', `${what}: ${why[code] ?? code}`, { cause, detail: { code } })
 }
 
-/** libp2p's own error tells the code of a failed listen in its text alone. */
+/** Extracts the errno, which libp2p puts only in the message of a listen error. */
 function errnoOf(error: unknown): string {
   const { code, message } = error as NodeJS.ErrnoException
   return code ?? /\b(E[A-Z]{3,}[A-Z0-9]*)\b/.exec(message)?.[1] ?? message
@@ -149,7 +150,7 @@ function text({ host, port }: Endpoint): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
 }
 
-/** Where others can reach a node: `advertise` where given, else what it listens on. */
+/** The addresses to advertise: `advertise` if given, otherwise the bound addresses. */
 export function reachableAt(
   bound: readonly Endpoint[],
   advertise: readonly string[],

@@ -1,5 +1,4 @@
-// Dependencies of libp2p 2.10 (among them it-queue and race-signal's users) call Promise.withResolvers, which is ES2024 and
-// first in Node 22; this project runs on Node 20.19. Imported before anything of libp2p, because they call it while loading.
+// Polyfills Promise.withResolvers for Node.js 20. libp2p's dependencies call it while loading, so import this first.
 interface Deferred<T> {
   promise: Promise<T>
   resolve: (value: T | PromiseLike<T>) => void

@@ -15,15 +15,15 @@ import type { Session, Sessions } from './sessions.ts'
 
 export const RPC_PROTOCOL = '/fleetd/rpc/1'
 
-/** Requests that one peer may have running here at once; we hold ourselves to half, because a closing stream still counts. */
+/** Concurrent requests per peer. The outbound limit is half, because a closing stream still counts. */
 const MAX_INBOUND = 128
 const MAX_OUTBOUND = 64
-/** How long a peer may take to say what it wants. */
-const REQUEST_TIMEOUT = 10_000
-/** How long a peer may take to read what it asked for; a response that nobody reads is a mebibyte that is kept. */
-const RESPONSE_TIMEOUT = 30_000
+/** Time allowed for a peer to send its request. */
+const REQUEST_TIMEOUT_MS = 10_000
+/** Time allowed for a peer to read its response, which can hold a mebibyte of memory. */
+const RESPONSE_TIMEOUT_MS = 30_000
 
-/** A handler within this folder also learns over which connection it is asked. */
+/** A request handler that also receives the session, for use within this folder. */
 export type SessionRequestHandler = (
   ...asked: [...Parameters<RequestHandler>, session: Session]
 ) => ReturnType<RequestHandler>
@@ -32,7 +32,7 @@ export type SessionRequestHandler = (
 export function serveRequests(
   sessions: Pick<Sessions, 'handle'>,
   handlers: ReadonlyMap<string, SessionRequestHandler>,
-  responseTimeout = RESPONSE_TIMEOUT,
+  responseTimeout = RESPONSE_TIMEOUT_MS,
 ): Promise<void> {
   return sessions.handle(
     RPC_PROTOCOL,
@@ -56,13 +56,13 @@ async function answer(
   over: Frames,
   handlers: ReadonlyMap<string, SessionRequestHandler>,
 ): Promise<Uint8Array> {
-  const request = await nextFrame(over, timeLimit(REQUEST_TIMEOUT))
+  const request = await nextFrame(over, timeLimit(REQUEST_TIMEOUT_MS))
   if (request === undefined) throw new FleetError('corrupt', 'a request stream ended without a request')
   const { service, body } = decodeRequest(request)
   const gone = new AbortController()
-  // Our side is still to be written: when it is over by now, nobody waits for the answer any more.
+  // If our side ends before we have responded, the caller has gone, so cancel the handler.
   void over.over.then(() => gone.abort())
-  over.incoming.next().catch(() => {}) // reads the end of the asker's side, which frees the stream
+  over.incoming.next().catch(() => {}) // read the end of the caller's side to free the stream
   try {
     const handler = handlers.get(service)
     if (handler === undefined) throw new FleetError('not-found', `this daemon has no service ${service.slice(0, 64)}`)
@@ -75,7 +75,7 @@ async function answer(
   }
 }
 
-/** One request over an admitted connection. Rejects with the error that the other side's handler threw, `timeout` or `unavailable`. */
+/** Sends one request over an admitted connection. Rejects with the handler's error, `timeout` or `unavailable`. */
 export async function ask(
   session: Session,
   service: string,
@@ -120,7 +120,10 @@ interface Turns {
 
 const turns = new WeakMap<Session, Turns>()
 
-/** Waits for one of the MAX_OUTBOUND turns of a session; resolves with what gives it back. Rejects `timeout` on abort. */
+/**
+ * Waits for one of a session's outbound request slots and returns its release function. Rejects with `timeout` on
+ * abort.
+ */
 async function acquire(session: Session, signal: AbortSignal): Promise<() => void> {
   const state = turns.get(session) ?? { running: 0, waiting: [] }
   turns.set(session, state)

@@ -15,7 +15,7 @@ import {
 import { type Guard, guardOf } from './muxer.ts'
 import type { Admission } from './network.ts'
 
-/** An admitted connection: the only thing that the rest of this folder ever speaks over. */
+/** A connection whose peer has been admitted. All other protocols run over one. */
 export interface Session extends Shown {
   readonly peer: NodeId
   readonly connection: Connection
@@ -25,28 +25,28 @@ export interface Session extends Shown {
   readonly endedByUs: boolean
   /** When the last byte came over it, as `performance.now()`. */
   heardAt(): number
-  /** Gives the peer a sign of life, below all streams. */
+  /** Sends a heartbeat at the muxer level. */
   beat(): void
   /** Takes the connection out of use for anything new; it is about to be closed. */
   retire(): void
-  /** Ends the connection politely, within half a second. */
+  /** Closes the connection gracefully, within half a second. */
   close(): void
-  /** Cuts the connection: for a peer that broke the protocol. */
+  /** Resets the connection, for example after a protocol violation. */
   abort(reason: Error): void
 }
 
-/** Takes a stream of an admitted peer; what it throws resets the stream. */
+/** Handles a stream from an admitted peer. Throwing resets the stream. */
 export type SessionHandler = (session: Session, stream: Stream) => void | Promise<void>
 
 export interface Sessions {
   /** Admitted connections to a peer, oldest first. */
   of(peer: NodeId): readonly Session[]
   all(): Iterable<Session>
-  /** The session of a connection once its peer is admitted. Rejects `unauthorized` when it is not, within LIMITS.admission. */
+  /** Resolves with the connection's session. Rejects with `unauthorized` unless admitted within LIMITS.admission. */
   admitted(connection: Connection): Promise<Session>
-  /** Registers a protocol for admitted peers alone: a stream of anybody else is aborted before a byte of it is read. */
+  /** Registers a protocol for admitted peers only. Other peers' streams are aborted unread. */
   handle(protocol: string, handler: SessionHandler, limits: StreamLimits): Promise<void>
-  /** Judges everybody again, and introduces us on connections that wait for our credentials. */
+  /** Rechecks every admitted peer, and starts admission on connections that were waiting for our credentials. */
   reconsider(): void
 }
 
@@ -61,7 +61,7 @@ interface Entry {
   readonly settled: Promise<Session>
   readonly ended: AbortController
   session: Session | undefined
-  /** An admission exchange has begun on this connection; there is one attempt. */
+  /** Admission has started. Each connection gets one attempt. */
   begun: boolean
   resolve(session: Session): void
   reject(reason: Error): void
@@ -76,8 +76,8 @@ interface Options {
   readonly heard: (peer: NodeId) => void
 }
 
-/** Connections of one peer; a daemon that was restarted may have left some that nobody knows to be dead yet. */
-const MOST_OF_ONE = 8
+/** A restarted peer may have left several connections that are not yet known to be dead. */
+const MAX_CONNECTIONS_PER_PEER = 8
 
 export async function createSessions({ libp2p, self, boot, admission, log, heard }: Options): Promise<Sessions> {
   const entries = new Map<string, Entry>()
@@ -86,7 +86,7 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
 
   libp2p.addEventListener('connection:open', ({ detail: connection }) => onOpen(connection))
   libp2p.addEventListener('connection:close', ({ detail: connection }) => onClose(connection))
-  // Peers are kept by whoever uses this folder; libp2p's own book would remember every stranger that ever came by.
+  // Keep libp2p's peer store empty, or it would remember every peer that ever connected.
   libp2p.addEventListener('peer:disconnect', ({ detail: peer }) => void libp2p.peerStore.delete(peer).catch(() => {}))
   await libp2p.handle(ADMISSION_PROTOCOL, ({ connection, stream }) => onAdmissionStream(connection, stream), {
     maxInboundStreams: 1,
@@ -97,7 +97,7 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
   function onOpen(connection: Connection): void {
     const entry = newEntry(connection)
     entries.set(connection.id, entry)
-    const timer = setTimeout(() => refuse(entry, new Error('showed no certificate in time')), LIMITS.admission)
+    const timer = setTimeout(() => refuse(entry, new Error('the peer sent no certificate in time')), LIMITS.admission)
     entry.settled
       .catch(() => {})
       .finally(() => {
@@ -105,7 +105,7 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
         clearTimeout(timer)
       })
     if (entry.peer === undefined) {
-      refuse(entry, new Error('its key is not Ed25519'))
+      refuse(entry, new Error("the peer's key is not Ed25519"))
       return
     }
     if (connection.direction === 'outbound') {
@@ -113,8 +113,10 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
       return
     }
     waiting.add(entry)
-    // The oldest makes way, so that a stranger who holds them all open keeps nobody out: admission takes two round trips, and nobody makes so many connections in that time.
-    if (waiting.size > LIMITS.arriving) refuse(waiting.values().next().value!, new Error('too many wait for admission'))
+    // Evict the oldest, so that an attacker holding connections open cannot lock members out. A member needs only two
+    // round trips.
+    if (waiting.size > LIMITS.arriving)
+      refuse(waiting.values().next().value!, new Error('too many connections are waiting for admission'))
   }
 
   function onClose(connection: Connection): void {
@@ -159,7 +161,7 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
     const entry = entries.get(connection.id)
     const us = introduction()
     if (entry === undefined || us === undefined || entry.begun) {
-      stream.abort(new Error('not now'))
+      stream.abort(new Error('admission is not possible on this connection'))
       return
     }
     entry.begun = true
@@ -182,7 +184,7 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
     if (entry.ended.signal.aborted) return
     void over.end()
     void over.incoming.next().catch(() => {}) // reads the end of the peer's side, which frees the stream
-    // Judged again: the fleet's mind may have changed while the last frames travelled.
+    // Check again, in case the peer was revoked during the exchange.
     assertAdmitted(entry, shown.certificate)
     const guard = guardOf(stream)
     let heardAt = performance.now()
@@ -221,8 +223,8 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
     }
     entry.session = session
     byPeer.set(peer, [...(byPeer.get(peer) ?? []), session])
-    // A peer needs one or two. All that a host can hold would keep everybody else out.
-    if (byPeer.get(peer)!.length > MOST_OF_ONE) byPeer.get(peer)![0]!.close()
+    // Cap connections per peer, so that one member cannot use up the host's limit.
+    if (byPeer.get(peer)!.length > MAX_CONNECTIONS_PER_PEER) byPeer.get(peer)![0]!.close()
     log.debug({ peer, direction: connection.direction }, 'peer admitted')
     entry.resolve(session)
   }
@@ -236,7 +238,7 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
     if (entry.session !== undefined) return
     waiting.delete(entry)
     const reason = cause instanceof Error ? cause.message : String(cause)
-    log.debug({ peer: entry.peer, reason, address: entry.connection.remoteAddr.toString() }, 'stranger refused')
+    log.debug({ peer: entry.peer, reason, address: entry.connection.remoteAddr.toString() }, 'peer not admitted')
     entry.reject(new FleetError('unauthorized', `not admitted: ${reason}`, { cause }))
     entry.connection.abort(new Error('not admitted'))
   }
@@ -258,13 +260,13 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
           try {
             const entry = entries.get(connection.id)
             if (entry === undefined) throw new Error('the connection is closed')
-            // The peer may know that it is admitted one message before we do; the muxer's guard bounds who waits here.
+            // The peer may finish admission one message before we do. The muxer limits how many streams wait here.
             await handler(entry.session ?? (await entry.settled), stream)
           } catch (error) {
             stream.abort(error instanceof Error ? error : new Error(String(error)))
           }
         },
-        // libp2p calls a connection limited that came through a relay. It is one like any other here.
+        // libp2p marks relayed connections as limited, but we use them like any other.
         { ...limits, runOnLimitedConnection: true },
       ),
     reconsider() {

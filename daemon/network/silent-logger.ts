@@ -4,7 +4,7 @@ const drop = () => {}
 const silent: Logger = Object.assign(drop, { error: drop, trace: drop, enabled: false, newScope: () => silent })
 
 /**
- * libp2p formats a line for every frame it moves, before asking whether anybody listens. Its failures reach us as rejected
- * promises and closed connections, which we log ourselves.
+ * Disables libp2p's logging, which formats a line for every frame even when it is off. Failures still reach us as
+ * rejected promises and closed connections.
  */
 export const silentLogger: ComponentLogger = { forComponent: () => silent }

@@ -1,21 +1,21 @@
 import type { NodeId } from '../../protocol/index.ts'
 
-/** A peer's wish to open a link. */
+/** A peer's request to open a link. */
 export interface Open {
   readonly self: NodeId
   readonly peer: NodeId
-  /** Of the peer's process, from its admission. */
+  /** The peer's boot id, from admission. */
   readonly boot: string
-  /** The links with us that the peer knew of when it asked. It has none, so they are dead. */
+  /** Ids of earlier links that the peer considers dead. */
   readonly after: readonly string[]
 }
 
 /**
- * Whether to take a link that a peer opens, so that both sides end with the same one and no third message is needed.
+ * Decides whether to accept a peer's link, so that both sides agree on one without a third message.
  *
- * - We have an open of our own on its way: both sides see the same tie, and the smaller id's opening stands.
- * - We have a link already. If the peer's process is another one, or it names that very link, the link is dead on
- *   the peer's side: take the new one. Otherwise the peer asked before it knew of the link it has with us by now.
+ * - If both sides are opening a link, the one from the smaller node id wins.
+ * - If a link exists, the new one replaces it only if the peer restarted or lists it as dead. Otherwise the request
+ *   predates the existing link.
  */
 export function answerOpen(
   open: Open,

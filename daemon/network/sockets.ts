@@ -3,22 +3,22 @@ import { isIP, type Socket } from 'node:net'
 import type { Logger } from 'pino'
 import { isOurs } from './interfaces.ts'
 
-/** So many closed sockets may stay in the list: to listen for the end of each costs more. */
+/** Closed sockets are swept in batches, which is cheaper than a close listener on each. */
 const SWEEP_AT = 64
 
-/** The TCP sockets of this process that have an end at an address of this host. */
+/** Tracks this process's TCP sockets. */
 export interface Sockets {
   /**
-   * Destroys the connections whose own address this host does not have any more. Not a byte can come over them again, and TCP would
-   * keep them for a quarter of an hour; destroyed, they are made again from where the host is now.
+   * Destroys connections whose local address the host has lost, so that they are dialled again. TCP would take 15
+   * minutes to notice.
    */
   endStranded(): Promise<void>
   close(): void
 }
 
-/** Follows the sockets that are opened from now on. libp2p keeps its own out of sight, so it is Node.js that tells of them. */
+/** Tracks sockets opened from now on, through Node.js's diagnostics channels because libp2p hides its own. */
 export function followSockets(log: Logger): Sockets {
-  // Weakly: a closed socket holds its whole libp2p connection.
+  // Hold sockets weakly: a closed one would retain its whole libp2p connection.
   const followed = new Set<WeakRef<Socket>>()
   let sweepAt = SWEEP_AT
   const onSocket = (message: unknown): void => {
@@ -53,10 +53,10 @@ export function followSockets(log: Logger): Sockets {
   }
 }
 
-/** A socket's own address without what the kernel puts around it; undefined for a Unix socket, one that is not connected, and loopback. */
+/** Strips the IPv4-mapped prefix from a local address. Returns undefined for Unix, unconnected and loopback sockets. */
 function plain(address: string | undefined): string | undefined {
   const bare = address?.replace(/^::ffff:(?=\d+\.)/i, '')
   if (bare === undefined || isIP(bare) === 0 || bare.startsWith('127.') || bare === '::1') return undefined
-  // An address of the link is an address of some interface: it cannot be asked for without saying of which.
+  // A link-local address cannot be checked without its interface.
   return /^fe[89ab]/i.test(bare) ? undefined : bare
 }

@@ -2,14 +2,14 @@ import { connect } from 'node:net'
 import type { Endpoint } from './address.ts'
 
 /**
- * So many connections are begun to each address, evenly over the timeout. A kernel repeats a lost SYN after a second at the
- * earliest (RFC 6298, section 2.1), which is longer than anybody waits here; with a fifth of all packets lost, four in a row get no answer one time in sixty.
+ * Connection attempts per address, spread over the timeout, because the kernel waits a second before resending a SYN
+ * (RFC 6298, section 2.1). At 20% packet loss, all four fail about one time in sixty.
  */
 const TRIES = 4
 
 /**
- * Begins connections to the endpoints and ends each as soon as it is answered, with no byte sent. Resolves `open` with the first that is
- * taken, `refused` when every endpoint has refused one, and `none` after `timeout` milliseconds.
+ * Probes endpoints with TCP connections that send no data. Resolves `open` if any accepts, `refused` if all refuse, and
+ * `none` after `timeout` milliseconds.
  */
 export function knockAt(endpoints: readonly Endpoint[], timeout: number): Promise<'open' | 'refused' | 'none'> {
   return new Promise(resolve => {
@@ -21,8 +21,7 @@ export function knockAt(endpoints: readonly Endpoint[], timeout: number): Promis
       for (const close of pending) close()
       resolve(answer)
     }
-    // One after the other, so that a loop that was held sees what came of one before it begins the next: on a busy machine
-    // four at once for every peer are what keeps it busy.
+    // Start attempts one at a time. On a busy host, four at once for every peer would add to the load.
     const begin = (tries: number): void => {
       for (const endpoint of endpoints) {
         const socket = connect({ host: endpoint.host, port: endpoint.port })
@@ -39,7 +38,7 @@ export function knockAt(endpoints: readonly Endpoint[], timeout: number): Promis
         })
       }
       timer = setTimeout(
-        // An answer that came while the loop was held is read after the timers and before this.
+        // setImmediate lets an answer that arrived during an event loop stall be read first.
         () => (tries < TRIES ? begin(tries + 1) : setImmediate(() => conclude('none'))),
         timeout / TRIES,
       )

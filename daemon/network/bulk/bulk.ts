@@ -16,27 +16,27 @@ import type { Session } from '../sessions.ts'
 import { BULK_SERVICE, decodeOffer, encodeOffer, OFFER_LIFETIME, type Offer, SIZES } from './offer.ts'
 import { bulkConnect, bulkServer, type End, HANDSHAKE_TIMEOUT, socketFrames } from './tls.ts'
 
-/** Offers that one peer may hold open, which is also how many of its connections may be on their way. */
+/** Unused offers per peer, which also limits its pending connections. */
 const MAX_OFFERS = 32
 /** Bulk connections that one peer may have open here. */
 const MAX_OPEN = 64
-/** How long all addresses together may take, in milliseconds; the channel is opened over libp2p then. */
-const CONNECT_TIMEOUT = 2_000
-/** Or so many times as long as the offer took to come, up to what the other end waits: TCP and TLS take two round trips, and the queue of a slow link may grow meanwhile. */
-const OFFER_TIMES = 4
-/** Addresses that are tried. */
+/** Time allowed for all addresses together, after which the channel falls back to libp2p. */
+const CONNECT_TIMEOUT_MS = 2_000
+/** On a slow link, allow this multiple of the offer's round trip instead: TCP and TLS need two, plus queueing. */
+const ROUND_TRIPS_ALLOWED = 4
+/** The most addresses to try. */
 const MAX_TRIED = 3
-/** How long a peer that could not be reached in this way is not tried again, in milliseconds. */
-const UNREACHED = 60_000
+/** How long to use libp2p for a peer after a bulk connection to it has failed. */
+const RETRY_AFTER_MS = 60_000
 
 /**
- * Channels over TLS connections of their own, for bytes in bulk: Node.js encrypts them outside of JavaScript, at some twenty times the
- * speed of libp2p's noise and yamux (docs/decisions/0029). Two nodes agree on each over an admitted connection, and it ends with that.
+ * Bulk channels over separate TLS connections, which Node.js encrypts natively at about twenty times the speed of
+ * libp2p's Noise and yamux. Each is negotiated over an admitted session and ends with it.
  */
 export interface Bulk {
-  /** A connection that a TLS handshake has come in on. */
+  /** Accepts a socket that has started a TLS handshake. */
   take(socket: Socket): void
-  /** Undefined where the peer cannot be reached in this way, or `signal` is aborted first. Never rejects. */
+  /** Opens a bulk channel. Resolves undefined if that fails or `signal` aborts. Never rejects. */
   open(session: Session, service: string, signal: AbortSignal): Promise<Channel | undefined>
   /** Whether a session has bulk connections, and must not be closed as idle. */
   uses(session: Session): boolean
@@ -48,13 +48,13 @@ export interface BulkInit {
   readonly addresses: () => readonly Address[]
   readonly ask: (session: Session, service: string, signal: AbortSignal) => Promise<Uint8Array>
   readonly serve: (service: string, handler: SessionRequestHandler) => void
-  /** The admitted connection to a peer that is to carry what is agreed on. */
+  /** Channel handlers by service name. */
   readonly handlers: ReadonlyMap<string, (channel: Channel) => void>
   readonly heard: (peer: NodeId) => void
   readonly log: Logger
 }
 
-interface Given {
+interface IssuedOffer {
   readonly session: Session
   readonly secret: Uint8Array
   readonly timer: NodeJS.Timeout
@@ -62,35 +62,35 @@ interface Given {
 
 export function createBulk(init: BulkInit): Bulk {
   const { lanOnly, handlers, heard, log } = init
-  const given = new Map<string, Given>()
+  const offers = new Map<string, IssuedOffer>()
   const open = new Map<Session, Set<TLSSocket>>()
   const unreached = new Map<NodeId, number>()
   /** The offer that a connection has taken. */
-  const taken = new WeakMap<TLSSocket, Given>()
+  const taken = new WeakMap<TLSSocket, IssuedOffer>()
   const memory = createFrameMemory()
-  /** Those that have not proved anything yet, by where they come from. */
+  /** Connections that have not finished their handshake, by remote address and port. */
   const arriving = new Map<string, Socket>()
   const originOf = ({ remoteAddress, remotePort }: Socket): string => `${remoteAddress} ${remotePort}`
   let server: Server | undefined
 
   const forget = (name: string): void => {
-    clearTimeout(given.get(name)?.timer)
-    given.delete(name)
+    clearTimeout(offers.get(name)?.timer)
+    offers.delete(name)
   }
-  const offersOf = (session: Session): number => [...given.values()].filter(each => each.session === session).length
+  const offersOf = (session: Session): number => [...offers.values()].filter(each => each.session === session).length
 
-  // It lives with the connection that it was asked for over: whoever asks may have given up another one, which looks alive from here.
+  // Tie the offer to the session that requested it. Another session to the same peer may be dead at its end.
   init.serve(BULK_SERVICE, (_peer, _body, _signal, session) => {
     if (offersOf(session) >= MAX_OFFERS || (open.get(session)?.size ?? 0) >= MAX_OPEN)
       throw new FleetError('unavailable', 'too many bulk connections')
     const name = randomBytes(SIZES.name).toString('hex')
     const secret = randomBytes(SIZES.secret)
-    const timer = setTimeout(() => given.delete(name), OFFER_LIFETIME).unref()
-    given.set(name, { session, secret, timer })
+    const timer = setTimeout(() => offers.delete(name), OFFER_LIFETIME).unref()
+    offers.set(name, { session, secret, timer })
     return encodeOffer({ name, secret, addresses: init.addresses() })
   })
 
-  /** The connection lives as long as the session that it was agreed on over. */
+  /** Tracks a bulk connection and closes it when its session ends. */
   const keep = (session: Session, socket: TLSSocket): void => {
     const sockets = open.get(session) ?? new Set()
     open.set(session, sockets.add(socket))
@@ -111,20 +111,20 @@ export function createBulk(init: BulkInit): Bulk {
     if (session === undefined || session.closed.aborted) return void socket.destroy()
     keep(session, socket)
     takeChannel(session.peer, framesOf(session, end), handlers).catch(error => {
-      log.debug({ peer: session.peer, reason: String(error) }, 'a bulk connection was not taken')
+      log.debug({ peer: session.peer, reason: String(error) }, 'bulk connection rejected')
       socket.destroy()
     })
   }
   const secretOf = (socket: TLSSocket, name: string): Uint8Array | undefined => {
-    // Asked again by the same connection where the two had to agree on a group first (RFC 8446, section 4.1.4).
-    const offer = taken.get(socket) ?? given.get(name)
+    // A HelloRetryRequest makes the same connection ask twice (RFC 8446, section 4.1.4).
+    const offer = taken.get(socket) ?? offers.get(name)
     if (offer === undefined) return undefined
-    forget(name) // for any other it counts no more
+    forget(name) // an offer is valid for one connection
     taken.set(socket, offer)
     return offer.secret
   }
 
-  /** The same host that the session leads to first. */
+  /** The endpoints to try, starting with the host that the session is connected to. */
   const candidates = async (session: Session, offer: Offer): Promise<readonly Endpoint[]> => {
     const { host, port } = endpointFrom(session)
     const dialled = session.connection.direction === 'outbound' ? [addressOf({ host, port })] : []
@@ -135,7 +135,10 @@ export function createBulk(init: BulkInit): Bulk {
   const connectTo = async (session: Session, signal: AbortSignal): Promise<End> => {
     const askedAt = performance.now()
     const offer = decodeOffer(await init.ask(session, BULK_SERVICE, signal))
-    const patience = Math.min(HANDSHAKE_TIMEOUT, Math.max(CONNECT_TIMEOUT, OFFER_TIMES * (performance.now() - askedAt)))
+    const patience = Math.min(
+      HANDSHAKE_TIMEOUT,
+      Math.max(CONNECT_TIMEOUT_MS, ROUND_TRIPS_ALLOWED * (performance.now() - askedAt)),
+    )
     const failures: unknown[] = []
     const endpoints = await candidates(session, offer)
     for (const endpoint of endpoints) {
@@ -151,13 +154,13 @@ export function createBulk(init: BulkInit): Bulk {
 
   return {
     take(socket) {
-      // Nobody is expected: a stranger's handshake is not even begun.
-      if (given.size === 0 || (lanOnly && !isLocalHost(socket.remoteAddress ?? ''))) return void socket.destroy()
+      // With no offer outstanding, drop the socket before spending anything on a handshake.
+      if (offers.size === 0 || (lanOnly && !isLocalHost(socket.remoteAddress ?? ''))) return void socket.destroy()
       server ??= bulkServer(secretOf, accept)
       const origin = originOf(socket)
       arriving.set(origin, socket)
       socket.once('close', () => arriving.get(origin) === socket && arriving.delete(origin))
-      // The oldest makes way, as with connections that say nothing at all.
+      // Evict the oldest pending handshake.
       if (arriving.size > LIMITS.arriving) arriving.values().next().value!.destroy()
       server.emit('connection', socket)
     },
@@ -167,29 +170,29 @@ export function createBulk(init: BulkInit): Bulk {
       try {
         const end = await connectTo(session, signal)
         socket = end.socket
-        if (session.closed.aborted) throw new Error('the connection that it was agreed on over is gone')
+        if (session.closed.aborted) throw new Error('the session closed while its bulk connection was opening')
         keep(session, socket)
         return await beginChannel(session.peer, framesOf(session, end), service)
       } catch (error) {
         socket?.destroy()
         if (!signal.aborted && !session.closed.aborted) {
           if (unreached.size > 1_000) unreached.clear()
-          unreached.set(session.peer, performance.now() + UNREACHED)
-          log.debug({ peer: session.peer, reason: String(error) }, 'no bulk connection; it goes over libp2p')
+          unreached.set(session.peer, performance.now() + RETRY_AFTER_MS)
+          log.debug({ peer: session.peer, reason: String(error) }, 'bulk connection failed; falling back to libp2p')
         }
         return undefined
       }
     },
     uses: session => open.has(session),
     stop() {
-      for (const name of [...given.keys()]) forget(name)
+      for (const name of [...offers.keys()]) forget(name)
       for (const sockets of open.values()) for (const socket of sockets) socket.destroy()
       server?.close()
     },
   }
 }
 
-/** Where the other end of a session's connection is. */
+/** The remote endpoint of a session. */
 function endpointFrom({ connection }: Session): Endpoint {
   const { address, port } = connection.remoteAddr.nodeAddress()
   return { host: address, port: Number(port) }

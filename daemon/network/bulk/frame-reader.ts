@@ -5,9 +5,9 @@ import type { FrameMemory } from '../network.ts'
 const LENGTH_BITS = 35
 
 /**
- * Puts length-prefixed frames together from pieces, and gives each to `whole`. Every byte is copied once, to where it stays: a frame's memory is taken when its length is
- * known, and what is taken anew the system gives as bytes come, so that one that says 2 MiB and comes in crumbs holds no more than came. `take` throws `corrupt` on a length
- * over the limit; nothing may be given to it after that.
+ * Assembles length-prefixed frames and passes each to `whole`, copying every byte once. A new buffer's pages are
+ * committed only as they are written, so a large claimed length costs little. `take` throws `corrupt` on an oversized
+ * frame and must not be called again.
  */
 export function createFrameReader(
   maxFrame: number,

@@ -1,3 +1,3 @@
-// Channels for bytes in bulk, over TLS connections beside libp2p's.
+// Bulk data channels over TLS connections that share libp2p's port.
 export { type Bulk, createBulk } from './bulk.ts'
 export { sharedPort } from './port-multiplexer.ts'

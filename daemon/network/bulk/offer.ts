@@ -1,15 +1,15 @@
 import { type Address, decode, encode, FleetError, LIMITS } from '../../../protocol/index.ts'
 
-/** Service of the network by which a node asks another for a bulk connection. */
+/** The RPC service that issues offers for bulk connections. */
 export const BULK_SERVICE = 'bulk'
-/** How long an offer can be taken, in milliseconds. */
+/** How long an offer is valid, in milliseconds. */
 export const OFFER_LIFETIME = 10_000
 
-/** Bytes of what names an offer and of its secret: a key of AES-128's strength and some (RFC 8446, section 9.2 asks for no more). */
+/** Sizes in bytes of the pre-shared key's identity and secret. */
 const NAME = 16
 const SECRET = 32
 
-/** What a node may connect with, once: made for it alone and told to it over an admitted connection. */
+/** A single-use pre-shared key for one peer, sent over an admitted connection. */
 export interface Offer {
   /** The identity of the pre-shared key: hex. */
   readonly name: string
@@ -21,12 +21,12 @@ export interface Offer {
 export const encodeOffer = ({ name, secret, addresses }: Offer): Uint8Array =>
   encode([Buffer.from(name, 'hex'), secret, [...addresses]])
 
-/** Throws `corrupt` or `too-large` on what is no offer. */
+/** Decodes an offer. Throws `corrupt` or `too-large`. */
 export function decodeOffer(body: Uint8Array): Offer {
   const raw = decode(body, 16 * 1024)
   const [name, secret, addresses] = Array.isArray(raw) ? (raw as unknown[]) : []
   if (!isBytes(name, NAME) || !isBytes(secret, SECRET) || !isAddresses(addresses))
-    throw new FleetError('corrupt', 'not an offer of a bulk connection')
+    throw new FleetError('corrupt', 'malformed bulk connection offer')
   return { name: Buffer.from(name).toString('hex'), secret, addresses }
 }
 

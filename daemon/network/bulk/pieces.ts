@@ -1,19 +1,19 @@
 import type { OnReadOpts, Socket } from 'node:net'
 
-/** The bytes that come in over a socket, as they come. */
+/** A socket's incoming bytes, delivered by callback. */
 export interface Pieces {
   /**
-   * Gives each piece to `take`, which may not keep it; where that says false, none more comes until `resume`. `heard` is called in each turn of
-   * the loop in which any comes, once or more. To be called once.
+   * Starts delivery; call it once. `take` must not retain its argument, and returns false to pause until `resume`.
+   * `heard` is called at least once in each event loop turn that receives data.
    */
   to(take: (piece: Uint8Array) => boolean, heard: () => void): void
   resume(): void
 }
 
-/** What Node.js gives at a time: a TLS record at most. */
+/** Node.js delivers at most one TLS record at a time. */
 const PIECE = 16 * 1024
 
-/** Of a socket that somebody else has made, as a stream. */
+/** Reads an existing socket through its stream interface. */
 export function piecesOf(socket: Socket): Pieces {
   return {
     to(take, heard) {
@@ -26,59 +26,62 @@ export function piecesOf(socket: Socket): Pieces {
   }
 }
 
-/** A connection that brings less than this is read only every so often: each look costs as much as 10 KB, and a slow link would have one for each of its packets. Bytes a millisecond, milliseconds. */
-const PLENTY = 1_300
-const LOOK_EVERY = 50
-/** What came is judged over this time at least: in one turn of the loop even the fastest connection brings little. Milliseconds. */
-const JUDGED = 20
-/** Not before so much has come: what is asked and answered first is short, and waited for. Bytes. */
-const SETTLED = 512 * 1024
+/**
+ * A connection slower than this is read at intervals. Each read costs as much CPU as 10 KB of data, and a slow link
+ * would need one per packet.
+ */
+const SLOW_BYTES_PER_MS = 1_300
+const READ_INTERVAL_MS = 50
+/** The shortest window for measuring the rate: even a fast connection delivers little in one event loop turn. */
+const RATE_WINDOW_MS = 20
+/** Batching starts only after this much data, so that short initial exchanges are not delayed. */
+const WARM_UP_BYTES = 512 * 1024
 
 /**
- * Of a socket that is yet to be made with `onread`: past Node.js's streams, whose work for each piece is several times that of decrypting it. Nothing may come before
- * `to` is called; `of` takes the socket that was made.
+ * Reads a new socket through `onread`, bypassing Node.js streams, which cost several times as much as decryption.
+ * Create the socket with `onread`, pass it to `of`, and call `to` before any data arrives.
  */
 export function piecesFor(): { readonly onread: OnReadOpts; readonly of: (socket: Socket) => Pieces } {
   let take: (piece: Uint8Array) => boolean = () => true
   let heard = (): void => {}
   let socket: Socket | undefined
   let total = 0
-  let lately = 0
+  let windowBytes = 0
   let since = performance.now()
-  let looking = false
-  /** Whoever takes the pieces has no room. */
+  let checkScheduled = false
+  /** The consumer has asked to pause. */
   let full = false
-  let resting = false
+  let paused = false
   const buffer = Buffer.allocUnsafeSlow(PIECE)
 
-  /** After all that had arrived was read. */
-  const rest = (): void => {
-    looking = false
+  /** Runs after a burst of reads, and pauses the socket briefly if it is slow. */
+  const pauseIfSlow = (): void => {
+    checkScheduled = false
     const now = performance.now()
-    if (now - since < JUDGED) return
-    const slow = lately < PLENTY * (now - since)
-    lately = 0
+    if (now - since < RATE_WINDOW_MS) return
+    const slow = windowBytes < SLOW_BYTES_PER_MS * (now - since)
+    windowBytes = 0
     since = now
     if (!slow || full || socket === undefined || socket.destroyed) return
-    resting = true
+    paused = true
     socket.pause()
-    // All connections of the process at the same moment: one turn of the loop for all of them.
-    setTimeout(wake, LOOK_EVERY - (Math.floor(performance.now()) % LOOK_EVERY))
+    // Align the timers, so that all connections wake in the same event loop turn.
+    setTimeout(wake, READ_INTERVAL_MS - (Math.floor(performance.now()) % READ_INTERVAL_MS))
   }
   const wake = (): void => {
-    resting = false
+    paused = false
     if (!full) socket?.resume()
   }
   return {
     onread: {
       buffer,
       callback(length) {
-        lately += length
-        if (!looking) {
+        windowBytes += length
+        if (!checkScheduled) {
           heard()
           total += length
-          looking = total > SETTLED
-          if (looking) setImmediate(rest)
+          checkScheduled = total > WARM_UP_BYTES
+          if (checkScheduled) setImmediate(pauseIfSlow)
         }
         full = !take(length === PIECE ? buffer : buffer.subarray(0, length))
         return !full
@@ -93,7 +96,7 @@ export function piecesFor(): { readonly onread: OnReadOpts; readonly of: (socket
         },
         resume() {
           full = false
-          if (!resting) made.resume()
+          if (!paused) made.resume()
         },
       }
     },

@@ -4,22 +4,22 @@ import { LIMITS } from '../../../protocol/index.ts'
 
 /** The first byte of a TLS connection: a handshake record (RFC 8446, section 5.1). libp2p's first is 0x13, the length of `/multistream/1.0.0`. */
 const TLS_HANDSHAKE = 0x16
-/** How long a connection may take to say its first byte, in milliseconds. */
-const FIRST_BYTE = 5_000
+/** Time allowed for a new connection to send its first byte. */
+const FIRST_BYTE_TIMEOUT_MS = 5_000
 
-/** libp2p's listener keeps its server to itself; that it is still there is what every test of two nodes shows. */
-interface Insides {
+/** A private field of libp2p's TCP listener. Every two-node test fails if it disappears. */
+interface ListenerInternals {
   readonly server: Server
 }
 
 /**
- * The transport with its port shared: a connection that begins with a TLS handshake goes to `onTls`, everything else to libp2p. One
- * port, because it is the one that is open in the firewall.
+ * Shares the transport's port, so that firewalls need only one rule: TLS handshakes go to `onTls` and everything else
+ * to libp2p.
  */
 export function sharedPort(transport: Transport, onTls: (socket: Socket) => void): Transport {
   const createListener = transport.createListener.bind(transport)
   transport.createListener = options => {
-    const listener = createListener(options) as Listener & Insides
+    const listener = createListener(options) as Listener & ListenerInternals
     const { server } = listener
     const toLibp2p = server.listeners('connection') as ((socket: Socket) => void)[]
     server.removeAllListeners('connection')
@@ -29,7 +29,7 @@ export function sharedPort(transport: Transport, onTls: (socket: Socket) => void
       if (silent.size > LIMITS.arriving) silent.values().next().value!.destroy()
       byFirstByte(socket, byte => {
         silent.delete(socket)
-        // libp2p's listener throws at what is handed to it once it closes, and nothing would catch that here.
+        // A closing libp2p listener throws on a new socket, and nothing here would catch it.
         if (byte === undefined || !server.listening) socket.destroy()
         else if (byte === TLS_HANDSHAKE) onTls(socket)
         else for (const take of toLibp2p) take(socket)
@@ -46,9 +46,9 @@ export function sharedPort(transport: Transport, onTls: (socket: Socket) => void
   return transport
 }
 
-/** Looks at the first byte and leaves it where it was. Undefined when none comes. Calls back once. */
+/** Peeks at a socket's first byte and calls `then` once, with undefined if none arrives. */
 function byFirstByte(socket: Socket, then: (byte: number | undefined) => void): void {
-  const timer = setTimeout(() => conclude(undefined), FIRST_BYTE)
+  const timer = setTimeout(() => conclude(undefined), FIRST_BYTE_TIMEOUT_MS)
   const conclude = (byte: number | undefined): void => {
     clearTimeout(timer)
     socket.off('readable', look)
@@ -60,7 +60,7 @@ function byFirstByte(socket: Socket, then: (byte: number | undefined) => void): 
   const look = (): void => {
     const first: Buffer | null = socket.read(1)
     if (first === null) {
-      // Woken by the end of a connection that has said nothing.
+      // `readable` also fires when a connection ends without data.
       if (socket.readableEnded) gone()
       return
     }

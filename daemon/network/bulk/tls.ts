@@ -18,28 +18,28 @@ import type { Offer } from './offer.ts'
 import { type Pieces, piecesFor, piecesOf } from './pieces.ts'
 
 /**
- * TLS 1.3 with a pre-shared key and ephemeral Diffie-Hellman (RFC 8446, section 2.2): both ends prove that they know the secret, and who
- * learns it later reads nothing. No certificate: the secret is one that the two told each other over an admitted connection, so it binds
- * both peer ids. Keys that are given by callback go with SHA-256 alone.
+ * TLS 1.3 with a pre-shared key and ephemeral Diffie-Hellman (RFC 8446, section 2.2), which gives forward secrecy. No
+ * certificate is needed: the key was sent over an admitted connection, so it binds both peer ids. Keys from a callback
+ * work only with SHA-256 suites.
  */
 const SUITES = {
   minVersion: 'TLSv1.3',
   maxVersion: 'TLSv1.3',
   ciphers: 'TLS_AES_128_GCM_SHA256:TLS_CHACHA20_POLY1305_SHA256',
-  // As in noise. Left to itself Node.js 20 may take P-384, for which OpenSSL has no fast code: a tenth of all that a swarm does as it begins.
+  // Prefer X25519. Node.js 20 may otherwise pick P-384, which is slow in OpenSSL.
   ecdhCurve: 'X25519:P-256:P-384',
-  // No authority is trusted. Left out, Node.js would parse those that it comes with.
+  // An empty list stops Node.js from parsing its bundled certificate authorities.
   ca: [] as string[],
 } as const
 
 /** Milliseconds. */
 export const HANDSHAKE_TIMEOUT = 5_000
-/** Bytes that are read before somebody takes them: more than a run of chunks, or each would stop the socket and start it again. */
-const READ_AHEAD = 768 * 1024
-/** What a frame takes in memory beside its bytes. */
-const A_FRAME = 128
-/** Bytes that may wait for the socket before `send` waits as well. */
-const QUEUE = 256 * 1024
+/** Bytes to read ahead of the consumer. It exceeds a run of chunks, so that each run does not pause the socket. */
+const READ_AHEAD_BYTES = 768 * 1024
+/** Memory overhead of a queued frame. */
+const FRAME_OVERHEAD_BYTES = 128
+/** Queued bytes at which `send` applies back-pressure. */
+const MAX_QUEUED_BYTES = 256 * 1024
 
 /** One end of a TLS connection. */
 export interface End {
@@ -47,7 +47,10 @@ export interface End {
   readonly pieces: Pieces
 }
 
-/** Takes connections that are given to it by `emit('connection', socket)`; it listens nowhere. `secretOf` is asked with what the other side names; without a secret the handshake fails. */
+/**
+ * A TLS server that does not listen; pass it sockets with `emit('connection', socket)`. `secretOf` looks up the
+ * client's key identity, and the handshake fails if it is unknown.
+ */
 export function bulkServer(
   secretOf: (socket: TLSSocket, name: string) => Uint8Array | undefined,
   on: (end: End) => void,
@@ -59,15 +62,15 @@ export function bulkServer(
     pskCallback: (socket, name) => (secretOf(socket, name) ?? null) as unknown as Uint8Array,
   })
   server.on('secureConnection', socket => on({ socket, pieces: piecesOf(socket) }))
-  // Why is the other side's affair. Node.js closes the socket of a handshake that fails, and not of one that takes too long.
+  // Node.js closes the socket after a failed handshake, but not after a handshake timeout.
   server.on('tlsClientError', (_error, socket) => void socket.destroy())
   return server
 }
 
-/** Nothing of any one connection is in it, and making it costs as much as a handshake. */
+/** Shared by all connections, because creating it costs as much as a handshake. */
 let secureContext: SecureContext | undefined
 
-/** Connects and proves to know the secret. Rejects when nobody answers, or one who does not know it. */
+/** Connects with the offer's pre-shared key. Rejects if the server is unreachable or does not know the key. */
 export async function bulkConnect({ host, port }: Endpoint, offer: Offer, signal: AbortSignal): Promise<End> {
   secureContext ??= createSecureContext(SUITES)
   const { onread, of } = piecesFor()
@@ -78,12 +81,12 @@ export async function bulkConnect({ host, port }: Endpoint, offer: Offer, signal
     port,
     onread,
     pskCallback: () => ({ psk: offer.secret, identity: offer.name }),
-    // Called for every kind of handshake. Whoever shows a certificate, be it of an authority that this host trusts, has not used the secret.
+    // A server that presents a certificate, even a trusted one, has not proved that it knows the key.
     checkServerIdentity: (_host, certificate) =>
       certificate?.raw === undefined ? undefined : new Error('a certificate in place of the agreed secret'),
   }
   const socket = connect(options)
-  const abort = (): void => void socket.destroy(new Error('was not waited for'))
+  const abort = (): void => void socket.destroy(new Error('the bulk connection attempt was cancelled'))
   signal.addEventListener('abort', abort, { once: true })
   try {
     if (signal.aborted) abort()
@@ -98,7 +101,7 @@ export async function bulkConnect({ host, port }: Endpoint, offer: Offer, signal
   }
 }
 
-/** A TLS connection as length-prefixed frames, in this memory. `heard` is called in each turn of the loop in which bytes arrive. */
+/** Wraps a TLS connection as length-prefixed frames. Calls `heard` in each event loop turn that receives data. */
 export function socketFrames(
   { socket, pieces }: End,
   maxFrame: number,
@@ -106,7 +109,7 @@ export function socketFrames(
   heard: () => void,
 ): Frames {
   socket.setNoDelay(true)
-  socket.on('error', () => undefined) // shows as the end of what comes in, and of `send`
+  socket.on('error', () => undefined) // reported through `incoming` and `send`
   const over = new Promise<void>(resolve => {
     socket.once('finish', resolve)
     socket.once('close', () => resolve())
@@ -116,7 +119,7 @@ export function socketFrames(
   let queued = 0
   let writing = false
   let ending = false
-  /** One after the other, each in one piece: what Node.js is given while it writes it copies together into memory that is new each time. */
+  /** Writes one buffer at a time, because Node.js copies concurrent writes into a newly allocated buffer. */
   const writeNext = (): void => {
     const next = queue.shift()
     writing = next !== undefined
@@ -126,9 +129,9 @@ export function socketFrames(
   const written = ({ bytes, borrowed }: (typeof queue)[number], error: Error | null | undefined): void => {
     queued -= bytes.byteLength
     if (borrowed) memory.giveBack(bytes)
-    if (error) return // it shows as the end of the connection
+    if (error) return // reported when the connection closes
     writeNext()
-    if (queued <= QUEUE) for (const { sent } of waiting.splice(0)) sent()
+    if (queued <= MAX_QUEUED_BYTES) for (const { sent } of waiting.splice(0)) sent()
   }
   socket.once('close', () => {
     queue.length = 0
@@ -152,7 +155,7 @@ export function socketFrames(
       queue.push({ bytes, borrowed: headroom > 0 })
       queued += bytes.byteLength
       if (!writing) writeNext()
-      if (queued <= QUEUE) return Promise.resolve()
+      if (queued <= MAX_QUEUED_BYTES) return Promise.resolve()
       return new Promise((sent, failed) => waiting.push({ sent, failed }))
     },
     end() {
@@ -164,10 +167,10 @@ export function socketFrames(
   }
 }
 
-/** The longest length of a frame: four times seven bits. */
+/** The longest length prefix: four bytes of seven bits. */
 const LONGEST_LENGTH = 4
 
-/** A frame behind its length, in its own memory where there is room. */
+/** Prefixes a frame with its length, in place if there is enough headroom. */
 export function withLength(frame: Uint8Array, headroom: number): Uint8Array {
   const size =
     frame.byteLength < 0x80 ? 1 : frame.byteLength < 0x4000 ? 2 : frame.byteLength < 0x20_0000 ? 3 : LONGEST_LENGTH
@@ -181,7 +184,7 @@ export function withLength(frame: Uint8Array, headroom: number): Uint8Array {
   return bytes
 }
 
-/** The frames that come in. Those that nobody has taken yet are read no further than READ_AHEAD. */
+/** Yields incoming frames, buffering at most READ_AHEAD_BYTES. */
 function incomingOf(
   { socket, pieces }: End,
   maxFrame: number,
@@ -195,7 +198,7 @@ function incomingOf(
   let wake = (): void => {}
   const reader = createFrameReader(maxFrame, memory, frame => {
     queue.push(frame)
-    queued += frame.byteLength + A_FRAME
+    queued += frame.byteLength + FRAME_OVERHEAD_BYTES
     wake()
   })
   const end = (reason?: unknown): void => {
@@ -213,7 +216,7 @@ function incomingOf(
       end(error)
       return false
     }
-    return queued < READ_AHEAD
+    return queued < READ_AHEAD_BYTES
   }, received.heard)
   socket.once('end', () =>
     end(reader.inTheMiddle ? new Error('the connection ended in the middle of a frame') : undefined),
@@ -230,11 +233,11 @@ function incomingOf(
         })
       }
       const frame = queue.shift()!
-      const full = queued >= READ_AHEAD
-      queued -= frame.byteLength + A_FRAME
-      if (full && queued < READ_AHEAD && !over) pieces.resume()
+      const full = queued >= READ_AHEAD_BYTES
+      queued -= frame.byteLength + FRAME_OVERHEAD_BYTES
+      if (full && queued < READ_AHEAD_BYTES && !over) pieces.resume()
       yield frame
-      // What has arrived is read without a turn of the loop in between: a mebibyte of the smallest frames would hold it.
+      // Yield regularly, so that many small buffered frames cannot block the event loop.
       if (taken % FRAMES_A_TURN === 0) await nextTurn()
     }
   })()

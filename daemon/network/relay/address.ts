@@ -2,7 +2,7 @@ import type { Connection } from '@libp2p/interface'
 import { type Address, type NodeId, parseNodeId } from '../../../protocol/index.ts'
 import { parseAddress } from '../address.ts'
 
-/** How a member is reached that cannot be dialled: through a relay that it holds a connection to. */
+/** The address of a member that cannot be dialled directly: a relay that it stays connected to. */
 export interface RelayedAddress {
   readonly relay: NodeId
   /** Where the relay itself is dialled. */
@@ -11,10 +11,10 @@ export interface RelayedAddress {
 
 const RELAYED = /^(\/.+)\/p2p\/([^/]+)\/p2p-circuit$/
 
-/** `/ip4/192.0.2.1/tcp/7946/p2p/RELAY/p2p-circuit`, in the words of libp2p. */
+/** Formats a relayed address as `/ip4/192.0.2.1/tcp/7946/p2p/RELAY/p2p-circuit`. */
 export const relayedAddress = ({ relay, at }: RelayedAddress): Address => `${at}/p2p/${relay}/p2p-circuit` as Address
 
-/** Undefined for what is dialled directly, and for what is no address at all. */
+/** Parses a relayed address. Returns undefined for a direct or invalid one. */
 export function parseRelayed(address: Address): RelayedAddress | undefined {
   const [, at, relay] = RELAYED.exec(address) ?? []
   if (at === undefined || relay === undefined) return undefined

@@ -5,21 +5,21 @@ import type { Session } from '../sessions.ts'
 import { parseRelayed, type RelayedAddress, relayedAddress } from './address.ts'
 import { componentsFor, type Ground } from './components.ts'
 
-/** Connections that one relay may bring us at once. */
-const BROUGHT_BY_ONE = 64
-/** Addresses under which we are told to be found through one relay: one of each family, for most. */
-const ADDRESSES_A_RELAY = 2
+/** Concurrent incoming connections through one relay. */
+const MAX_CONNECTIONS_PER_RELAY = 64
+/** Addresses advertised per relay, usually one IPv4 and one IPv6. */
+const ADDRESSES_PER_RELAY = 2
 
 /** This node's own use of relays. */
 export interface Circuits {
-  /** Connects to a member through the relay of an admitted, direct session. Not admitted yet: who answers has shown its key, and nothing else. */
+  /** Dials a member through a relay that is directly connected. The result is authenticated but not yet admitted. */
   dial(node: NodeId, via: RelayedAddress, signal: AbortSignal): Promise<Connection>
-  /** Asks a peer to bring connections to us. Resolves with where we are found through it; rejects when it will not. It holds for as long as the connection does. */
+  /** Reserves a slot at a relay and returns the addresses to advertise. The reservation ends with the session. */
   reserve(session: Session): Promise<readonly Address[]>
   stop(): Promise<void>
 }
 
-/** What the library's transport shows of itself, beyond a transport. */
+/** Private members of the library's relay transport. */
 interface Reserving extends Transport {
   readonly reservationStore: Pick<EventTarget, 'addEventListener'> & {
     addRelay(peer: PeerId, type: 'configured'): Promise<{ details: { reservation: { addrs: Uint8Array[] } } }>
@@ -27,7 +27,7 @@ interface Reserving extends Transport {
   }
 }
 
-/** The library is loaded with the first use. `ended`: a reservation at this peer is over, or about to be renewed. */
+/** Loads the relay library on first use. `ended` is called when a reservation expires or is being renewed. */
 export function createCircuits(ground: Ground, ended: (relay: NodeId) => void): Circuits {
   const { node, sessions } = ground
   let loading: Promise<Reserving> | undefined
@@ -42,10 +42,10 @@ export function createCircuits(ground: Ground, ended: (relay: NodeId) => void): 
             protocol,
             async ({ connection }, stream) => {
               if (!transport.reservationStore.hasReservation(connection.remotePeer))
-                throw new FleetError('refused', 'nothing was reserved at this relay')
+                throw new FleetError('refused', 'this node has no reservation at that relay')
               await handler({ connection, stream })
             },
-            { maxInboundStreams: BROUGHT_BY_ONE, maxOutboundStreams: BROUGHT_BY_ONE },
+            { maxInboundStreams: MAX_CONNECTIONS_PER_RELAY, maxOutboundStreams: MAX_CONNECTIONS_PER_RELAY },
           ),
         () => false,
       ),
@@ -73,7 +73,7 @@ export function createCircuits(ground: Ground, ended: (relay: NodeId) => void): 
         const via = parseRelayed(`${multiaddr(bytes)}/p2p-circuit` as Address)
         return via?.relay === peer ? [relayedAddress(via)] : []
       })
-      return [...new Set(found)].slice(0, ADDRESSES_A_RELAY)
+      return [...new Set(found)].slice(0, ADDRESSES_PER_RELAY)
     },
     async stop() {
       const loaded = await loading

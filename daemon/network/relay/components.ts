@@ -7,17 +7,17 @@ import type { Sessions } from '../sessions.ts'
 import { silentLogger } from '../silent-logger.ts'
 import { isRelayed } from './address.ts'
 
-/** What relaying stands on. */
+/** The dependencies of the relay code. */
 export interface Ground {
   readonly node: Node
   readonly sessions: Sessions
-  /** Where this node is dialled directly. */
+  /** This node's direct addresses. */
   readonly direct: () => readonly Address[]
 }
 
 /**
- * What circuit relay is shown in place of libp2p: admitted peers and the direct connections to them, nothing else. It registers its protocols with
- * `handle`; it cannot dial, remembers nobody, and asks nobody to identify itself.
+ * Builds restricted libp2p components for the relay library. It sees only direct connections to admitted peers, and
+ * cannot dial, store peers or run identify.
  */
 export function componentsFor(
   { node: { components }, sessions, direct }: Ground,
@@ -29,7 +29,7 @@ export function componentsFor(
       .of(peer.toString() as NodeId)
       .map(({ connection }) => connection)
       .filter(connection => !isRelayed(connection))
-  const shown = {
+  const restricted = {
     peerId: components.peerId,
     privateKey: components.privateKey,
     upgrader: components.upgrader,
@@ -59,9 +59,9 @@ export function componentsFor(
     peerStore: { merge: async () => {}, all: async () => [] },
     transportManager: {
       async listen() {
-        throw new FleetError('refused', 'a relay that nothing was reserved at')
+        throw new FleetError('refused', 'cannot listen on a relay without a reservation')
       },
     },
   }
-  return shown as unknown as CircuitRelayServerComponents & CircuitRelayTransportComponents
+  return restricted as unknown as CircuitRelayServerComponents & CircuitRelayTransportComponents
 }

@@ -3,37 +3,38 @@ import { FleetError } from '../../../protocol/index.ts'
 import { onStreamEnd } from '../muxer.ts'
 import { componentsFor, type Ground } from './components.ts'
 
-/** As `@libp2p/circuit-relay-v2` calls it (libp2p/specs, relay/circuit-v2.md). Written here so that the library need not be loaded. */
+/** The hop protocol of circuit relay v2, repeated here so that registering it does not load the library. */
 const HOP_PROTOCOL = '/libp2p/circuit/relay/0.2.0/hop'
 
-/** Members that may hold a reservation here at once. Each costs a few hundred bytes, on a connection that it has anyway. */
+/** Concurrent reservations. Each costs a few hundred bytes on an existing connection. */
 const RESERVATIONS = 64
-/** Milliseconds. Not shorter: members renew by their own clocks, and some are behind. */
-const RESERVED_FOR = 60 * 60_000
-/** Connections that are carried at once, and by one peer: each may hold a stream's window of up to 1 MiB either way. */
-const CARRIED = 128
-const CARRIED_FOR_ONE = 32
-/** What one carried connection may move either way, in bytes, and how long it may last, in milliseconds; then its ends make another. An image fits many times. */
-const CARRIED_BYTES = 64n * 1024n ** 3n
-const CARRIED_TIME = 12 * 60 * 60_000
-/** How long after its peer has said everything a stream may stay. Milliseconds. */
-const ANSWERED = 5_000
+/** Long enough for members whose clocks are behind to renew in time. */
+const RESERVATION_TTL_MS = 60 * 60_000
+/** Concurrent relayed connections, in total and per peer. Each can buffer 1 MiB in each direction. */
+const MAX_RELAYED = 128
+const MAX_RELAYED_PER_PEER = 32
+/** Limits on one relayed connection, after which its ends reconnect. */
+const MAX_RELAYED_BYTES = 64n * 1024n ** 3n
+const MAX_RELAYED_MS = 12 * 60 * 60_000
+/** How long a stream may stay open after the peer has closed its side. */
+const LINGER_MS = 5_000
 
 /**
- * Carries connections between admitted peers, of which one has a reservation here. `mayReserve` is asked before each reservation. Gives back what ends it.
+ * Relays connections between admitted peers, one of which must hold a reservation. `mayReserve` is checked before each
+ * reservation. Returns a stop function.
  */
 export async function carryForOthers(ground: Ground, mayReserve: () => boolean): Promise<() => Promise<void>> {
   let server: Promise<{ handler: StreamHandler; end: () => Promise<void> }> | undefined
   const carried = new Set<Stream>()
-  let looking: NodeJS.Timeout | undefined
-  /** The library answers whoever reserves, or asks in vain, and never ends its side. */
+  let sweepTimer: NodeJS.Timeout | undefined
+  /** Closes finished streams, because the library never closes its side after answering. */
   const endAnswered = (): void => {
     for (const stream of carried)
-      if (Date.now() - (stream.timeline.closeRead ?? Number.POSITIVE_INFINITY) >= ANSWERED) {
+      if (Date.now() - (stream.timeline.closeRead ?? Number.POSITIVE_INFINITY) >= LINGER_MS) {
         carried.delete(stream)
-        stream.close({ signal: AbortSignal.timeout(ANSWERED) }).catch(error => stream.abort(error as Error))
+        stream.close({ signal: AbortSignal.timeout(LINGER_MS) }).catch(error => stream.abort(error as Error))
       }
-    looking = carried.size === 0 ? undefined : setTimeout(endAnswered, ANSWERED).unref()
+    sweepTimer = carried.size === 0 ? undefined : setTimeout(endAnswered, LINGER_MS).unref()
   }
 
   const load = async (): Promise<{ handler: StreamHandler; end: () => Promise<void> }> => {
@@ -47,36 +48,36 @@ export async function carryForOthers(ground: Ground, mayReserve: () => boolean):
       mayReserve,
     )
     const service = circuitRelayServer({
-      maxOutboundStopStreams: CARRIED_FOR_ONE,
+      maxOutboundStopStreams: MAX_RELAYED_PER_PEER,
       reservations: {
         maxReservations: RESERVATIONS,
-        // The place of one that has gone is free only when its time is over. Members renew theirs before that.
-        reservationTtl: RESERVED_FOR,
-        defaultDataLimit: CARRIED_BYTES,
-        defaultDurationLimit: CARRIED_TIME,
+        // A departed member's slot is freed only when its reservation expires.
+        reservationTtl: RESERVATION_TTL_MS,
+        defaultDataLimit: MAX_RELAYED_BYTES,
+        defaultDurationLimit: MAX_RELAYED_MS,
       },
     })(components)
     await start(service)
-    if (handler === undefined) throw new FleetError('internal', 'circuit relay did not say who takes its streams')
+    if (handler === undefined) throw new FleetError('internal', 'the relay library registered no stream handler')
     return { handler, end: () => stop(service) }
   }
 
   await ground.sessions.handle(
     HOP_PROTOCOL,
     async ({ connection }, stream) => {
-      if (carried.size >= CARRIED)
-        throw new FleetError('unavailable', `this node carries ${CARRIED} connections already`)
+      if (carried.size >= MAX_RELAYED)
+        throw new FleetError('unavailable', `this node is already relaying ${MAX_RELAYED} connections`)
       carried.add(stream)
-      looking ??= setTimeout(endAnswered, ANSWERED).unref()
+      sweepTimer ??= setTimeout(endAnswered, LINGER_MS).unref()
       onStreamEnd(stream, () => void carried.delete(stream))
       server ??= load()
       const { handler } = await server
       await handler({ connection, stream })
     },
-    { maxInboundStreams: CARRIED_FOR_ONE, maxOutboundStreams: CARRIED_FOR_ONE },
+    { maxInboundStreams: MAX_RELAYED_PER_PEER, maxOutboundStreams: MAX_RELAYED_PER_PEER },
   )
   return async () => {
-    clearTimeout(looking)
+    clearTimeout(sweepTimer)
     await (await server)?.end()
   }
 }

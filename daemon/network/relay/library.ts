@@ -1,2 +1,2 @@
-// Bundled apart from the daemon (build.mjs) and imported by those alone who use it: in the same file it costs every daemon 1.4 MB, used or not.
+// Bundled separately and imported on demand, because it costs a daemon 1.4 MB of memory.
 export { circuitRelayServer, circuitRelayTransport } from '@libp2p/circuit-relay-v2'

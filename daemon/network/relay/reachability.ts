@@ -3,40 +3,40 @@ import { type Address, decode, encode, FleetError, LIMITS, type NodeId } from '.
 import { timeLimit } from '../../base/time-limit.ts'
 import type { RequestHandler } from '../network.ts'
 
-/** The service that answers whether its node can dial the one that asks. */
+/** The RPC service that asks a peer to dial the caller back. */
 export const REACH = 'reach'
 
-/** How long after there is somebody to ask the first question waits, how long a doubt, and how long what is known holds. Milliseconds. */
-const FIRST = 2_000
-const CONFIRM = 3_000
-const AGAIN = 5 * 60_000
-/** Peers that are asked at once. */
-const ASKED = 3
-const ASK_TIMEOUT = 8_000
-/** How long the peer may take to dial us, in milliseconds: less than we wait. */
-const DIAL_TIMEOUT = 5_000
-/** Questions that are answered at once, and how often one peer's are. */
-const ANSWERING = 8
-const OFTEN = 1_000
+/** Delays before the first check, before confirming a failure, and between routine checks. */
+const FIRST_CHECK_MS = 2_000
+const CONFIRM_MS = 3_000
+const RECHECK_MS = 5 * 60_000
+/** Peers asked in each round. */
+const PEERS_PER_ROUND = 3
+const REQUEST_TIMEOUT_MS = 8_000
+/** Timeout of the dial back; shorter than the request's timeout. */
+const DIAL_TIMEOUT_MS = 5_000
+/** Limits on serving dial-back requests: how many at once, and the minimum interval per peer. */
+const MAX_CONCURRENT = 8
+const MIN_INTERVAL_MS = 1_000
 
 export interface Reachability {
-  /** Somebody new can be asked, or this node moved: asks soon. */
+  /** Schedules a check, after a new link or an address change. */
   look(): void
   stop(): void
 }
 
 export interface ReachabilityInit {
-  /** Peers that we dialled. One that dialled us has shown already that it can. */
+  /** Peers that we dialled. A peer that dialled us has already shown that it can. */
   readonly peers: () => readonly NodeId[]
-  /** Asks one of them. Rejects when it does not say. */
+  /** Asks a peer to dial us back. Rejects if it does not answer. */
   readonly ask: (peer: NodeId, signal: AbortSignal) => Promise<boolean>
-  /** Somebody cannot dial this node, or everybody who was asked can. Told at each change. */
+  /** Called when reachability changes. */
   readonly changed: (dialled: boolean) => void
 }
 
 /**
- * Whether other members can dial this node. It cannot be dialled as soon as one of three has failed to twice in a row: those beside it behind the same
- * router can dial it, and are no proof that others can.
+ * Tracks whether other members can dial this node. It counts as unreachable once any one peer fails twice in a row,
+ * since peers behind the same NAT can dial it when others cannot.
  */
 export function createReachability({ peers, ask, changed }: ReachabilityInit): Reachability {
   const stopping = new AbortController()
@@ -57,10 +57,13 @@ export function createReachability({ peers, ask, changed }: ReachabilityInit): R
   const round = async (): Promise<void> => {
     dueAt = Number.POSITIVE_INFINITY
     const there = new Set(peers())
-    const asked = [...new Set([...doubts.filter(peer => there.has(peer)), ...shuffled([...there])])].slice(0, ASKED)
+    const asked = [...new Set([...doubts.filter(peer => there.has(peer)), ...shuffled([...there])])].slice(
+      0,
+      PEERS_PER_ROUND,
+    )
     if (asked.length === 0) return
     asking = true
-    const signal = timeLimit(ASK_TIMEOUT, stopping.signal)
+    const signal = timeLimit(REQUEST_TIMEOUT_MS, stopping.signal)
     const answers = await Promise.all(asked.map(peer => ask(peer, signal).catch(() => undefined)))
     asking = false
     if (stopping.signal.aborted) return
@@ -71,11 +74,11 @@ export function createReachability({ peers, ask, changed }: ReachabilityInit): R
     const next = confirmed ? false : failed.length === 0 && answers.includes(true) ? true : dialled
     if (next !== dialled) changed(next)
     dialled = next
-    within(doubted ? CONFIRM : AGAIN + randomInt(AGAIN / 5))
+    within(doubted ? CONFIRM_MS : RECHECK_MS + randomInt(RECHECK_MS / 5))
   }
 
   return {
-    look: () => within(FIRST),
+    look: () => within(FIRST_CHECK_MS),
     stop() {
       stopping.abort()
       clearTimeout(timer)
@@ -83,7 +86,7 @@ export function createReachability({ peers, ask, changed }: ReachabilityInit): R
   }
 }
 
-/** Answers the question. `dial` says whether the peer itself answers at one of the addresses; what it costs is bounded here. */
+/** Serves dial-back requests, with rate limits. `dial` reports whether the peer answers at one of the addresses. */
 export function serveReach(
   dial: (peer: NodeId, addresses: readonly Address[], signal: AbortSignal) => Promise<boolean>,
 ): RequestHandler {
@@ -92,13 +95,13 @@ export function serveReach(
   return async (from, body, gone) => {
     const addresses = decodeAddresses(body)
     const now = performance.now()
-    if (answering >= ANSWERING || now - (lately.get(from) ?? Number.NEGATIVE_INFINITY) < OFTEN)
-      throw new FleetError('unavailable', 'this node has dialled enough for others in the last second')
+    if (answering >= MAX_CONCURRENT || now - (lately.get(from) ?? Number.NEGATIVE_INFINITY) < MIN_INTERVAL_MS)
+      throw new FleetError('unavailable', 'too many reachability checks; try again in a second')
     if (lately.size > 1_000) lately.clear()
     lately.set(from, now)
     answering += 1
     try {
-      return encode([await dial(from, addresses, timeLimit(DIAL_TIMEOUT, gone))])
+      return encode([await dial(from, addresses, timeLimit(DIAL_TIMEOUT_MS, gone))])
     } finally {
       answering -= 1
     }
@@ -107,7 +110,7 @@ export function serveReach(
 
 export const encodeAddresses = (addresses: readonly Address[]): Uint8Array => encode(addresses)
 
-/** Throws `corrupt` or `too-large`. What an address says is not checked: one that cannot be dialled leads nowhere. */
+/** Decodes an address list without validating the addresses. Throws `corrupt` or `too-large`. */
 export function decodeAddresses(body: Uint8Array): readonly Address[] {
   const raw = decode(body, LIMITS.addresses * 300)
   if (!Array.isArray(raw) || raw.length > LIMITS.addresses || !raw.every(one => typeof one === 'string'))
@@ -115,11 +118,11 @@ export function decodeAddresses(body: Uint8Array): readonly Address[] {
   return raw as Address[]
 }
 
-/** Throws `corrupt` or `too-large` on what is no answer. */
+/** Decodes the result of a dial back. Throws `corrupt` or `too-large`. */
 export function decodeReached(body: Uint8Array): boolean {
   const raw = decode(body, 64)
   const [reached] = Array.isArray(raw) ? (raw as unknown[]) : []
-  if (typeof reached !== 'boolean') throw new FleetError('corrupt', 'not an answer about reachability')
+  if (typeof reached !== 'boolean') throw new FleetError('corrupt', 'malformed reachability response')
   return reached
 }
 

@@ -18,22 +18,22 @@ export interface RelayingInit extends Ground {
   readonly serve: (service: string, handler: RequestHandler) => void
   /** Whether the peer itself answers at one of the addresses, on a new connection. */
   readonly dialBack: (peer: NodeId, addresses: readonly Address[], signal: AbortSignal) => Promise<boolean>
-  /** `addresses` gives something else now. */
+  /** Called when the relayed addresses change. */
   readonly changed: () => void
   readonly log: Logger
 }
 
 export interface Relaying {
-  /** Where this node is found through others: none unless it cannot be dialled. */
+  /** This node's relayed addresses. Empty while it can be dialled directly. */
   addresses(): readonly Address[]
   /** A connection through a relay that is connected already. */
   dial(node: NodeId, via: RelayedAddress, signal: AbortSignal): Promise<Connection>
-  /** Links came up or went, or this host moved. */
+  /** Call after a link or an address has changed. */
   look(): void
   stop(): Promise<void>
 }
 
-/** All that this node does with relays: carries for others while it can be dialled itself, and is reached through others while it cannot. */
+/** Acts as a relay while this node can be dialled, and uses other relays while it cannot. */
 export async function startRelaying(init: RelayingInit): Promise<Relaying> {
   const { self, direct, linked, request, changed, log } = init
   let dialled = true

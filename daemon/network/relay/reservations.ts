@@ -4,17 +4,17 @@ import type { Address, NodeId } from '../../../protocol/index.ts'
 import type { Session } from '../sessions.ts'
 import type { Circuits } from './circuits.ts'
 
-/** Relays that a node asks to bring it connections: one may fail, and another be cut off, without it being lost to anybody. */
+/** Reservations to hold, so that the node stays reachable if two relays fail. */
 const RELAYS = 3
-/** How long a peer that would not is left alone, in milliseconds. */
-const LEFT_ALONE = 10 * 60_000
+/** How long to wait before asking a peer that refused a reservation. */
+const RETRY_AFTER_MS = 10 * 60_000
 
 export interface Reservations {
-  /** Where this node is found through others; empty while it does not need that. */
+  /** This node's relayed addresses. Empty while relays are not needed. */
   addresses(): readonly Address[]
-  /** Whether others are needed to be reached. */
+  /** Sets whether this node needs relays. */
   need(needed: boolean): void
-  /** Links came or went: there may be a better or a missing relay. */
+  /** Replaces missing reservations. Call when links change. */
   tend(): void
   /** The reservation at this relay is over, or about to be renewed. */
   ended(relay: NodeId): void
@@ -29,7 +29,7 @@ export interface ReservationsInit {
   readonly log: Logger
 }
 
-/** Keeps reservations at a few of the peers for as long as they are needed; a reservation ends with the connection that it was made on. */
+/** Keeps reservations at a few peers while they are needed. Each ends with the connection that made it. */
 export function createReservations({ self, circuits, candidates, changed, log }: ReservationsInit): Reservations {
   const held = new Map<Session, readonly Address[]>()
   const refused = new Map<NodeId, number>()
@@ -44,8 +44,8 @@ export function createReservations({ self, circuits, candidates, changed, log }:
       session.closed.addEventListener('abort', () => lost(session), { once: true })
       log.info({ relay: session.peer, addresses }, `this node can be reached through ${session.peer}`)
     } catch (error) {
-      refused.set(session.peer, performance.now() + LEFT_ALONE)
-      setTimeout(tend, LEFT_ALONE + 1_000).unref()
+      refused.set(session.peer, performance.now() + RETRY_AFTER_MS)
+      setTimeout(tend, RETRY_AFTER_MS + 1_000).unref()
       log.debug({ relay: session.peer, reason: String(error) }, 'a peer does not relay for this node')
     }
   }
@@ -79,13 +79,13 @@ export function createReservations({ self, circuits, candidates, changed, log }:
     tend,
     ended(relay) {
       const session = [...held.keys()].find(({ peer }) => peer === relay)
-      // Where it is being renewed this waits for that, and nobody has to hear that this node was found nowhere for a moment.
+      // During a renewal this waits for it, which avoids briefly withdrawing the address.
       if (session !== undefined) circuits.reserve(session).catch(() => lost(session))
     },
   }
 }
 
-/** Rendezvous hashing: each node prefers others, and keeps its preference as peers come and go. */
+/** Ranks relays by rendezvous hashing, which spreads the load and stays stable as peers change. */
 function ranked(self: NodeId, sessions: readonly Session[]): readonly Session[] {
   const weight = ({ peer }: Session): string => createHash('sha256').update(`${self} ${peer}`).digest('hex')
   return sessions

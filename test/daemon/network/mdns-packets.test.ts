@@ -7,7 +7,7 @@ const decode = (bytes: Uint8Array) => packet.decode(Buffer.from(bytes))
 
 test('a packet that claims more than it can hold, or is larger than any of mDNS, is not decoded', () => {
   const found = readFileSync(new URL('../../fuzz/corpus/mdns/found-96222a13258dfa19', import.meta.url))
-  expect(() => decode(found)).toThrow('107 bytes cannot hold what the header says')
+  expect(() => decode(found)).toThrow('107 bytes is truncated')
   expect(() => decode(new Uint8Array(9_001))).toThrow('9001 bytes')
   expect(() => decode(new Uint8Array(3))).toThrow()
 })

@@ -2,21 +2,21 @@ import { decode } from '@msgpack/msgpack'
 import type { Order, Plan, Policy } from '../../../../protocol/index.ts'
 import { plural, short, stampOf } from './format.ts'
 
-/** A signed document that somebody has kept with `--sign`, as far as it can be read without judging it: that is the daemon's to do. */
+/** A summary of a document that was saved with `--sign`. The daemon verifies it, not the page. */
 export interface SignedDocument {
-  /** Where it is handed in. */
+  /** The API route that accepts it. */
   readonly path: string
   readonly statement: string
-  /** What it says, in a sentence. */
+  /** A one-sentence description. */
   readonly says: string
   readonly reason: string
   readonly signed: string
 }
 
-/** Larger than any that a daemon takes, in characters. */
+/** More characters than any document that a daemon accepts. */
 const MAX_LENGTH = 4 * 1024 * 1024
 
-/** Undefined for what is no signed document, or of a kind that is not handed in here. */
+/** Returns undefined if the text is not a signed document of a kind that the page can submit. */
 export function readDocument(text: string): SignedDocument | undefined {
   const statement = text.trim()
   if (statement.length > MAX_LENGTH || !/^[\w-]+$/.test(statement)) return undefined

@@ -1,15 +1,15 @@
 import type { LayerState, MembersChange, MemberView } from '../../../../protocol/index.ts'
 
-/** The members as the stream has told them. A new object with every whole change, so that views can compare. */
+/** The member list from the event stream. Each complete update is a new object, so views can compare by identity. */
 export interface Fleet {
   readonly members: ReadonlyMap<string, MemberView>
-  /** False until the first change is whole: nobody is missing before. */
+  /** False until the first complete update has arrived. */
   readonly whole: boolean
 }
 
 export const NOBODY: Fleet = { members: new Map(), whole: false }
 
-/** Puts the changes of one connection together. Its first change lists everybody, so what was known before it is forgotten. */
+/** Accumulates one connection's updates. The first lists every member and replaces any earlier state. */
 export function createFleetReader(): (change: MembersChange) => Fleet | undefined {
   const members = new Map<string, MemberView>()
   return ({ members: changed, gone, more }) => {
@@ -20,11 +20,11 @@ export function createFleetReader(): (change: MembersChange) => Fleet | undefine
   }
 }
 
-/** How a member is, in one word: its status, its health and what its layers are doing. The worst first. */
+/** One-word summaries of a member's status, health and layer states, worst first. */
 export const CONDITIONS = ['failed', 'failing', 'suspect', 'changing', 'unknown', 'well', 'away', 'left'] as const
 export type Condition = (typeof CONDITIONS)[number]
 
-/** All that need somebody's attention, as a filter. */
+/** The filter for all conditions that need attention. */
 export const TROUBLE = 'trouble'
 export const isTrouble = (condition: Condition): boolean =>
   condition === 'failed' || condition === 'failing' || condition === 'suspect'
@@ -40,13 +40,13 @@ export const CONDITION_WORDS: Readonly<Record<Condition, string>> = {
   left: 'left',
 }
 
-/** In these a layer is voluntarily down, or about to be. */
+/** Layer states in which a program is deliberately down, or about to be. */
 export const CHANGING: readonly LayerState[] = ['draining', 'starting', 'verifying', 'reverting']
 
 export function conditionOf({ status, health, drained, layers }: MemberView): Condition {
   if (status === 'failed' || status === 'overdue') return 'failed'
   if (status === 'suspect' || status === 'away' || status === 'left') return status
-  // Out of service on purpose: what its checks say is nobody's trouble.
+  // A member in maintenance is expected to fail its checks.
   if (drained !== null || layers.some(({ state }) => CHANGING.includes(state))) return 'changing'
   if (health === 'failing' || layers.some(({ state }) => state === 'failed')) return 'failing'
   return health === 'passing' ? 'well' : 'unknown'
@@ -55,7 +55,7 @@ export function conditionOf({ status, health, drained, layers }: MemberView): Co
 export interface Filter {
   /** Part of a name, a version, a tag or a taint, or the beginning of an id. */
   readonly text: string
-  /** A condition, `TROUBLE`, or nothing for all. */
+  /** A condition, `TROUBLE`, or empty for all members. */
   readonly condition: string
   readonly zone: string
   readonly group: string
@@ -65,7 +65,7 @@ export const EVERYBODY: Filter = { text: '', condition: '', zone: '', group: '' 
 
 export type Order = 'name' | 'condition' | 'zone' | 'group' | 'since'
 
-/** The members that pass the filter, in this order; by name where they are equal otherwise. */
+/** The members that match the filter, in the given order and then by name. */
 export function select(fleet: Fleet, filter: Filter, order: Order): MemberView[] {
   const text = filter.text.trim().toLowerCase()
   const found = [...fleet.members.values()].filter(

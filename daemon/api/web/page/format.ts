@@ -5,7 +5,7 @@ const UNITS = [
   ['s', 1_000],
 ] as const
 
-/** A length of time in its largest unit: `3 min`. Milliseconds; what is in the future counts as now. */
+/** Formats milliseconds in the largest unit that fits, such as `3 min`. Negative values count as zero. */
 export function ageOf(milliseconds: number): string {
   for (const [unit, length] of UNITS) if (milliseconds >= length) return `${Math.floor(milliseconds / length)} ${unit}`
   return 'now'
@@ -26,13 +26,13 @@ export function bytesOf(bytes: number): string {
 /** Enough of a digest or an id to tell it from the others. */
 export const short = (text: string): string => text.slice(0, 12)
 
-/** The last part of a node's id: the beginning is the same for all. */
+/** The last characters of a node id, since all ids share a prefix. */
 export const shortId = (id: string): string => `…${id.slice(-8)}`
 
 export const percent = (part: number, whole: number): string =>
   whole === 0 ? '0 %' : `${Math.floor((100 * part) / whole)} %`
 
-/** Thousands apart by a narrow space: `5 000`. */
+/** Separates thousands with a narrow space: `5 000`. */
 export const numberOf = (count: number): string => String(count).replaceAll(/\B(?=(\d{3})+$)/g, '\u202f')
 
 export const plural = (count: number, one: string, many = `${one}s`): string =>
@@ -45,7 +45,7 @@ export function addressOf(multiaddr: string): string {
   return kind === 'ip6' ? `[${host}]:${port}` : `${host}:${port}`
 }
 
-/** What an event carries: its text where it is text, otherwise how much it is. */
+/** An event's payload as text, or its size if it is binary. */
 export function payloadOf(base64url: string): string {
   if (base64url === '') return ''
   const bytes = Uint8Array.from(atob(base64url.replaceAll('-', '+').replaceAll('_', '/')), char => char.charCodeAt(0))
@@ -53,18 +53,18 @@ export function payloadOf(base64url: string): string {
     const text = new TextDecoder('utf-8', { fatal: true }).decode(bytes)
     if (!/[\p{Cc}\p{Cf}]/u.test(text.replaceAll(/[\n\t]/g, ''))) return text
   } catch {
-    // No UTF-8.
+    // The payload is not valid UTF-8.
   }
   return `${bytes.length} bytes`
 }
 
-/** A time to the second, where the reader is: `2026-03-02 10:11:12`. */
+/** Formats a timestamp in local time: `2026-03-02 10:11:12`. */
 export function stampOf(at: number): string {
   const local = new Date(at - new Date(at).getTimezoneOffset() * 60_000)
   return local.toISOString().slice(0, 19).replace('T', ' ')
 }
 
-/** Keys that signed something, told apart by their first digits. */
+/** Abbreviates signing keys to their first digits. */
 export const keysOf = (by: string): string => by.replaceAll(/\b([0-9a-f]{12})[0-9a-f]{52}\b/g, '$1')
 
 // biome-ignore lint/suspicious/noControlCharactersInRegex: these are what it removes

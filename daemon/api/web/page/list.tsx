@@ -1,14 +1,14 @@
 import type { ComponentChildren } from 'preact'
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
 
-/** Rows beyond what is seen, on either side, so that a fast scroll does not show gaps. */
+/** Extra rows rendered above and below the viewport, so that fast scrolling shows no gaps. */
 const BEYOND = 12
-/** The window moves in steps of so many rows: most scroll events then change nothing. */
+/** The rendered window moves in steps of this many rows, so most scroll events cause no render. */
 const STEP = 6
 
 export interface Column<T> {
   readonly name: string
-  /** Left out where there is little room. */
+  /** Hide this column on narrow screens. */
   readonly wide?: true
   readonly cell: (item: T) => ComponentChildren
 }
@@ -21,7 +21,7 @@ interface ListProps<T> {
   readonly open: (item: T) => void
 }
 
-/** A table of which only the rows in sight exist. The arrow keys, Page Up and Down, Home and End move through it, Enter opens a row. */
+/** A virtualized table. Arrow keys, Page Up, Page Down, Home and End move through it, and Enter opens a row. */
 export function List<T>({ label, items, columns, keyOf, open }: ListProps<T>) {
   const box = useRef<HTMLDivElement>(null)
   const [height, setHeight] = useState({ row: 36, box: 600 })
@@ -43,7 +43,7 @@ export function List<T>({ label, items, columns, keyOf, open }: ListProps<T>) {
   const start = Math.max(0, Math.min(first, items.length - seen) - BEYOND)
   const end = Math.min(items.length, start + seen + STEP + 2 * BEYOND)
 
-  /** Of the box that was scrolled: it may be told of once the list is gone from the page. */
+  /** Takes the scrolled element as an argument, because the event may arrive after the list is unmounted. */
   const onScroll = ({ currentTarget }: { readonly currentTarget: HTMLElement }): void => {
     const at = Math.floor(currentTarget.scrollTop / height.row)
     setFirst(at - (at % STEP))

@@ -2,20 +2,20 @@ import { useEffect, useState } from 'preact/hooks'
 import type { MembersChange } from '../../../../protocol/index.ts'
 import { createFleetReader, type Fleet, NOBODY } from './fleet.ts'
 
-/** How long after a refusal it is tried again. Milliseconds. */
+/** Milliseconds before reopening a stream that the daemon refused. */
 const RETRY = 3_000
-/** How long the daemon is to look for an answer that is asked for again and again, and for one to what is handed in. Seconds. */
+/** Seconds that the daemon may spend on a polled request, and on a submitted document. */
 const PATIENCE = { poll: 5, first: 120, send: 10 }
-/** How long after a refusal something is asked again that is asked for once. Milliseconds. */
+/** Milliseconds before retrying a failed one-off request. */
 const ONCE_MORE = 30_000
-/** After so long more a question that is asked again and again counts as lost: a tunnel whose other end is gone says nothing. Milliseconds. */
+/** Extra milliseconds before a poll is abandoned, because a dead SSH tunnel gives no error. */
 const SILENCE = 10_000
 
 export type Connection = 'connecting' | 'live' | 'lost'
 
 /**
- * Follows a stream until `stop`; `open` is called with every connection. While nobody looks at the page it is closed: a browser has
- * six connections to a server, and a forgotten tab needs none of them.
+ * Follows an event stream until `stop`, calling `open` on each connection. The stream closes while the tab is hidden,
+ * because a browser allows only six connections per server.
  */
 export function follow<U>(
   path: string,
@@ -41,7 +41,7 @@ export function follow<U>(
     })
     mine.addEventListener('error', () => {
       on.lost()
-      // The browser itself tries a connection again that broke, and gives one up that was refused.
+      // EventSource reconnects after a network error, but not after an HTTP error.
       if (mine.readyState === EventSource.CLOSED && mine === source) retry = setTimeout(connect, RETRY)
     })
   }
@@ -84,8 +84,8 @@ export type Answer<T> =
   | { readonly state: 'refused'; readonly reason: string }
 
 /**
- * What `path` answers, asked again every so many milliseconds while somebody looks, or once. A refusal keeps its sentence. Where all of it is
- * long and only grows, `grown` says what to ask for after an answer, and how that is put to it.
+ * Fetches `path` once, or polls it while the tab is visible. For a long append-only result, `grown` says how to request
+ * and merge only the new part.
  */
 export function useAnswer<T>(
   path: string,
@@ -102,7 +102,7 @@ export function useAnswer<T>(
       let isRefused = document.hidden
       if (!document.hidden) {
         const asked = known === undefined || grown === undefined ? path : path + grown.rest(known)
-        // The first answer of what only grows may be long.
+        // The first response of an append-only result may be large.
         const isFirst = grown !== undefined && known === undefined
         const patience = everyMs === undefined ? undefined : isFirst ? PATIENCE.first : PATIENCE.poll
         const next = await askOnce<T>(asked, gone.signal, patience)
@@ -126,7 +126,7 @@ export function useAnswer<T>(
   return answer
 }
 
-/** `patience`: how many seconds the daemon is to look for an answer; undefined: as long as it takes. */
+/** `patience` is the daemon's time limit in seconds, or undefined for none. */
 async function askOnce<T>(path: string, gone: AbortSignal, patience: number | undefined): Promise<Answer<T>> {
   try {
     const limited = patience === undefined ? [] : [AbortSignal.timeout(patience * 1_000 + SILENCE)]
@@ -136,11 +136,11 @@ async function askOnce<T>(path: string, gone: AbortSignal, patience: number | un
     if (response.ok) return { state: 'answered', value: body }
     return { state: 'refused', reason: body.detail ?? `status ${response.status}` }
   } catch {
-    return { state: 'refused', reason: 'the daemon does not answer' }
+    return { state: 'refused', reason: 'the daemon is not responding' }
   }
 }
 
-/** Posts `body`. The reason of a refusal, or undefined when it was taken. */
+/** Posts `body`. Returns the error message, or undefined on success. */
 export async function send(path: string, body: unknown): Promise<string | undefined> {
   try {
     const headers = { 'content-type': 'application/json', prefer: `wait=${PATIENCE.send}` }
@@ -148,11 +148,11 @@ export async function send(path: string, body: unknown): Promise<string | undefi
     if (response.ok) return undefined
     return ((await response.json()) as { detail?: string }).detail ?? `status ${response.status}`
   } catch {
-    return 'the daemon does not answer'
+    return 'the daemon is not responding'
   }
 }
 
-/** The present time, moving on every second, for ages. */
+/** The current time, updated every second. */
 export function useNow(): number {
   const [now, setNow] = useState(Date.now)
   useEffect(() => {

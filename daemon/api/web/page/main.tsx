@@ -37,13 +37,13 @@ function Page() {
   const { fleet, connection } = useFleet()
   const answer = useAnswer<Info>('v1/info', 10_000)
   const info = answer.state === 'answered' ? answer.value : undefined
-  // A stream whose other end is gone without a word looks like one on which nothing happens.
+  // Poll as well, because a silently dead stream looks the same as an idle one.
   const now = answer.state === 'refused' ? 'lost' : connection
   const main = useRef<HTMLElement>(null)
   const nav = useRef<HTMLElement>(null)
   const place = 'name' in route ? `${route.view} ${route.name}` : route.view
 
-  // Whoever follows a link is at the top of what it leads to, with the eyes and with the keyboard.
+  // After navigation, move both the scroll position and the keyboard focus to the top.
   const before = useRef(place)
   useLayoutEffect(() => {
     if (before.current === place) return
@@ -51,7 +51,7 @@ function Page() {
     scrollTo(0, 0)
     main.current?.focus()
   }, [place])
-  // On a phone the parts do not all fit side by side.
+  // On a phone the navigation bar scrolls, so keep the current tab in view.
   useEffect(() => {
     nav.current?.querySelector('[aria-current]')?.scrollIntoView({ block: 'nearest', inline: 'center' })
   }, [route.view])
@@ -63,13 +63,13 @@ function Page() {
     <>
       <header class="top">
         <button type="button" class="skip" onClick={() => main.current?.focus()}>
-          To the content
+          Skip to content
         </button>
         <div class="who">
           <b>{info?.name ?? 'fleetd'}</b>
           {info?.fleet != null && <span class="quiet"> fleet {short(info.fleet)}</span>}
         </div>
-        <nav ref={nav} aria-label="Parts of the page">
+        <nav ref={nav} aria-label="Main navigation">
           {PLACES.map(({ view, also, link, word }) => (
             <a key={view} href={link} aria-current={route.view === view || route.view === also ? 'page' : undefined}>
               {word}
@@ -94,7 +94,7 @@ function Page() {
         ) : fleet.whole ? (
           <View route={route} fleet={fleet} info={info} />
         ) : (
-          <p class="quiet">{answer.state === 'refused' ? answer.reason : 'Asking the daemon who is here …'}</p>
+          <p class="quiet">{answer.state === 'refused' ? answer.reason : 'Loading members …'}</p>
         )}
       </main>
     </>

@@ -6,7 +6,7 @@ import { Mark, shapeAt } from './parts.tsx'
 import { memberLink, membersLink } from './route.ts'
 import { type Cell, mapOf } from './summary.ts'
 
-/** So many zones are shown at first, those with trouble before the others. */
+/** Zones shown before the list is expanded, those with problems first. */
 const FIRST_ZONES = 40
 const USUAL: readonly Condition[] = ['well', 'unknown']
 
@@ -59,10 +59,10 @@ export function FleetMapView({ fleet }: { fleet: Fleet }) {
   )
 }
 
-/** A fleet of so many is shown with names. */
+/** Fleets up to this size are shown with member names. */
 const NAMED = 30
 
-/** A cell of a small fleet: who is in it. */
+/** A cell of a small fleet, listing its members. */
 function NamedCell({ members }: { members: readonly MemberView[] }) {
   return (
     <ul class="named">
@@ -77,7 +77,7 @@ function NamedCell({ members }: { members: readonly MemberView[] }) {
   )
 }
 
-/** A cell of a large fleet: a mark for each, as one picture. */
+/** A cell of a large fleet: one SVG with a mark per member. */
 function CellView({ cell, pitch }: { cell: Cell; pitch: number }) {
   const { members, counts, zone, group } = cell
   const columns = Math.max(Math.min(members.length, 5), Math.ceil(Math.sqrt(members.length * 2.4)))
@@ -87,7 +87,7 @@ function CellView({ cell, pitch }: { cell: Cell; pitch: number }) {
     .join(', ')
   const trouble = CONDITIONS.some(condition => isTrouble(condition) && counts[condition] > 0)
 
-  // One path for each condition, not one element for each member: 5 000 marks cost no more than a few.
+  // One path per condition instead of one element per member keeps 5,000 marks cheap to render.
   const paths = new Map<Condition, string>()
   let at = 0
   for (const condition of CONDITIONS)
@@ -96,13 +96,13 @@ function CellView({ cell, pitch }: { cell: Cell; pitch: number }) {
       paths.set(condition, (paths.get(condition) ?? '') + shape)
     }
 
-  /** A mark leads to its member; what is beside the marks, to all of the cell. */
+  /** A click on a mark opens its member; a click elsewhere lists the whole cell. */
   const onClick = (event: MouseEvent): void => {
     const marks = (event.currentTarget as Element).querySelector('svg')!.getBoundingClientRect()
     const column = Math.floor(((event.clientX - marks.left) / marks.width) * columns)
     const row = Math.floor(((event.clientY - marks.top) / marks.height) * rows)
     const member = column >= 0 && column < columns && row >= 0 ? members[row * columns + column] : undefined
-    // From the keyboard there is no place.
+    // A keyboard activation has no coordinates.
     if (event.detail === 0 || member === undefined) return
     event.preventDefault()
     location.hash = memberLink(member.id)

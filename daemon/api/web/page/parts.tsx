@@ -7,7 +7,7 @@ import type { Answer } from './live.ts'
 import { membersLink } from './route.ts'
 import type { Counts } from './summary.ts'
 
-// The small parts that views are made of. What a colour says, a word or a shape says too.
+// Small shared components. Colour is never the only signal: a word or a shape always repeats it.
 
 /** A condition's mark: its shape differs as well as its colour. */
 export function Mark({ condition }: { condition: Condition }) {
@@ -47,7 +47,7 @@ export function shapeAt(condition: Condition, x: number, y: number, size: number
   }
 }
 
-/** How many members are in each condition, as links to them; those with nobody are left out. */
+/** Member counts by condition, as links. Empty conditions are omitted. */
 export function Tally({ counts, filter = {} }: { counts: Counts; filter?: { zone?: string; group?: string } }) {
   return (
     <ul class="tally">
@@ -121,7 +121,7 @@ export function HealthBar({ parts, label }: { parts: readonly Part[]; label: str
   )
 }
 
-/** Parts of a whole side by side; the words say the same. */
+/** A stacked bar with an equivalent text label. */
 export function Bar({ parts, label }: { parts: readonly Part[]; label: string }) {
   const shown = parts.filter(({ count }) => count > 0)
   const words = shown.map(({ count, word }) => `${count} ${word}`).join(', ')
@@ -134,7 +134,7 @@ export function Bar({ parts, label }: { parts: readonly Part[]; label: string })
   )
 }
 
-/** How far something is, from 0 to 1. */
+/** A progress bar for a value from 0 to 1. */
 export function Progress({ part, label }: { part: number; label: string }) {
   const value = Math.floor(part * 100)
   return (
@@ -172,7 +172,7 @@ export function Section({
   )
 }
 
-/** What an answer holds, or what keeps it. */
+/** Renders a response, or its loading or error state. */
 export function Answered<T>({ answer, children }: { answer: Answer<T>; children: (value: T) => ComponentChildren }) {
   if (answer.state === 'asking') return <p class="quiet">Asking …</p>
   if (answer.state === 'refused') return <p class="problem">{answer.reason}</p>

@@ -1,6 +1,6 @@
 import { EVERYBODY, type Filter } from './fleet.ts'
 
-/** Which part of the page is shown; kept behind the `#` of its address, so that it can be linked to and gone back from. */
+/** The current view. It is kept in the URL fragment, so that links and the back button work. */
 export type Route =
   | { readonly view: 'fleet' | 'apps' | 'rollouts' | 'images' | 'divergence' | 'events' }
   | { readonly view: 'members'; readonly filter: Filter }

@@ -14,9 +14,9 @@ export interface Cell {
 export interface FleetMap {
   readonly zones: readonly string[]
   readonly groups: readonly string[]
-  /** Undefined where nobody is. */
+  /** Undefined for an empty cell. */
   cell(zone: string, group: string): Cell | undefined
-  /** Of the largest cell. */
+  /** The number of members in the largest cell. */
   readonly most: number
 }
 
@@ -66,11 +66,11 @@ export interface Divergence {
   readonly layer: string
   /** How many members have the layer. */
   readonly members: number
-  /** What they run, the most frequent first. `digest` is null for those that run nothing yet. */
+  /** The images in use, most common first. `digest` is null for members that run nothing yet. */
   readonly images: readonly { readonly digest: string | null; readonly version: string; readonly count: number }[]
 }
 
-/** Which images each layer runs across the members that are here. One image everywhere is no divergence. */
+/** The images that each layer runs across the live members. */
 export function divergenceOf(fleet: Fleet): Divergence[] {
   const layers = new Map<string, Map<string, { digest: string | null; version: string; count: number }>>()
   for (const member of fleet.members.values()) {
@@ -91,7 +91,7 @@ export function divergenceOf(fleet: Fleet): Divergence[] {
     .sort((a, b) => compare(a.layer, b.layer))
 }
 
-/** How far the members of a group are with fetching. Undefined when none is at it. */
+/** A group's image download progress. Undefined when no member is fetching. */
 export function fetchingOf(members: readonly MemberView[]): { count: number; mean: number } | undefined {
   const progress = members.flatMap(({ layers }) =>
     layers.filter(({ state }) => state === 'fetching').map(layer => layer.progress),

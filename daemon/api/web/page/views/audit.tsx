@@ -6,10 +6,10 @@ import { useAnswer } from '../live.ts'
 import { Answered } from '../parts.tsx'
 import { memberLink } from '../route.ts'
 
-/** So many are asked for, the newest. */
+/** How many of the newest entries are requested. */
 const ENTRIES = 200
 
-/** What a node did, refused and was ordered. */
+/** A node's audit log. */
 export function Audit({ fleet, node, self }: { fleet: Fleet; node: string; self: boolean }) {
   const [text, setText] = useState('')
   const [checked, setChecked] = useState(false)
@@ -34,7 +34,7 @@ export function Audit({ fleet, node, self }: { fleet: Fleet; node: string; self:
           />
         </label>
         <button type="button" disabled={checked} onClick={() => setChecked(true)}>
-          Check that nobody changed it
+          Verify the log
         </button>
       </form>
       {checked && <Verified query={of} />}
@@ -50,7 +50,7 @@ export function Audit({ fleet, node, self }: { fleet: Fleet; node: string; self:
 
 type Entry = AuditList['entries'][number]
 
-/** A log may have many megabytes, and its node may be behind a thin line: after the first time only what is new is asked for. */
+/** Requests only new entries after the first load, since a log can be megabytes and the link slow. */
 const GROWN = {
   rest: ({ entries }: AuditList): string => `&since=${entries.at(-1)?.seq ?? 0}`,
   join: (known: AuditList, more: AuditList): AuditList => ({
@@ -88,10 +88,10 @@ function Entries({ entries }: { entries: readonly Entry[] }) {
   )
 }
 
-/** What the log's own hashes and the heads that others keep say of it; asked once. */
+/** Verifies the log once, against its hash chain and the heads that other members hold. */
 function Verified({ query }: { query: string }) {
   const answer = useAnswer<AuditVerified>(`v1/audit/verify?${query}`)
-  if (answer.state === 'asking') return <p class="quiet">Comparing it with what other members keep of it …</p>
+  if (answer.state === 'asking') return <p class="quiet">Comparing the log with the hashes that other members hold …</p>
   return (
     <Answered answer={answer}>
       {({ logs }) =>
@@ -103,7 +103,7 @@ function Verified({ query }: { query: string }) {
             </p>
           ) : (
             <ul class="problem" key={node}>
-              {error !== null && <li>It could not be read to its end: {error}</li>}
+              {error !== null && <li>Could not read the whole log: {error}</li>}
               {problems.map(({ entry, problem }) => (
                 <li key={`${entry} ${problem}`}>
                   Entry {entry}: {problem}

@@ -8,7 +8,7 @@ import { imageLink, memberLink, membersLink } from '../route.ts'
 
 type Layer = Divergence['layers'][number]
 
-/** What members run beside what their groups' last rollouts brought, how old that is, and what was changed by hand. */
+/** Compares what members run with their groups' target images, and shows image age and manual changes. */
 export function DivergenceView({ fleet }: { fleet: Fleet }) {
   const answer = useAnswer<Divergence>('v1/divergence', 5_000)
   const hotfixes = useAnswer<Hotfixes>('v1/hotfixes', 10_000)
@@ -21,7 +21,7 @@ export function DivergenceView({ fleet }: { fleet: Fleet }) {
             {(unknown.length === 0 || astrayIn(layers) > 0) && <p>{inOneSentence(layers)}</p>}
             {unknown.map(group => (
               <p class="problem" key={group}>
-                The ledger of group {group} could not be read: what it should run is not known.
+                The ledger of group {group} could not be read, so its target image is unknown.
               </p>
             ))}
             {layers.map(layer => (
@@ -44,8 +44,8 @@ const astrayIn = (layers: readonly Layer[]): number =>
 function inOneSentence(layers: readonly Layer[]): string {
   const astray = astrayIn(layers)
   if (layers.length === 0) return 'No member has a layer to replace.'
-  if (astray === 0) return 'Every member runs what the last rollout of its group brought.'
-  return `${plural(astray, 'member')} ${astray === 1 ? 'runs' : 'run'} something else than the last rollout brought.`
+  if (astray === 0) return 'Every member runs its target image.'
+  return `${plural(astray, 'member')} ${astray === 1 ? 'runs' : 'run'} an image other than the target.`
 }
 
 function LayerDivergence({ fleet, group, layer, wanted, running, stragglers }: Layer & { fleet: Fleet }) {
@@ -64,7 +64,7 @@ function LayerDivergence({ fleet, group, layer, wanted, running, stragglers }: L
     <Section title={`${group}, layer ${layer}`}>
       <p class="quiet">
         {wanted === null ? (
-          'No rollout has brought anything yet.'
+          'No rollout has set a target yet.'
         ) : (
           <>
             Wanted is <a href={imageLink(wanted.digest)}>{wanted.version ?? short(wanted.digest)}</a>
@@ -104,14 +104,14 @@ function LayerDivergence({ fleet, group, layer, wanted, running, stragglers }: L
   )
 }
 
-/** So many are listed; who has more has another problem than these. */
+/** The most diverged members to list. */
 const LISTED = 100
 
 function Stragglers(props: { stragglers: Layer['stragglers']; aged: (since: number | null) => string }) {
   const { stragglers, aged } = props
   return (
     <>
-      <h3>Astray</h3>
+      <h3>Diverged</h3>
       <table class="plain">
         <thead>
           <tr>
@@ -178,16 +178,15 @@ function HotfixTable({ hotfixes, silent }: Hotfixes) {
   )
 }
 
-/** How many members are marked as changed by hand or too old. */
+/** The number of members that are tainted by a manual change or by age. */
 export function Tainted({ fleet }: { fleet: Fleet }) {
   let count = 0
   for (const { taint } of fleet.members.values()) if (taint.length > 0) count += 1
   if (count === 0) return null
   return (
     <p>
-      <a href={membersLink({ text: 'tainted' })}>{plural(count, 'member')}</a>{' '}
-      {count === 1 ? 'is tainted: what it runs' : 'are tainted: what they run'} is not to be trusted, and is put in
-      place afresh.
+      <a href={membersLink({ text: 'tainted' })}>{plural(count, 'member')}</a> {count === 1 ? 'is' : 'are'} tainted and
+      will be replaced.
     </p>
   )
 }

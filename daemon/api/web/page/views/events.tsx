@@ -4,7 +4,7 @@ import { ageOf, payloadOf } from '../format.ts'
 import { follow, useNow } from '../live.ts'
 import { memberLink } from '../route.ts'
 
-/** So many are kept, the newest. */
+/** How many of the newest events are kept. */
 const KEPT = 200
 
 /** User events as this node delivered them, the newest first. */
@@ -21,7 +21,7 @@ export function Events() {
     const stop = follow<EventView>('v1/events?follow=true', {
       open: () => undefined,
       update(event) {
-        // A stream that begins anew tells what was told before.
+        // A reconnected stream replays earlier events.
         if ((kept[0]?.cursor ?? -1) >= event.cursor) return
         kept = [event, ...kept].slice(0, KEPT)
         frame ||= requestAnimationFrame(show)

@@ -8,7 +8,7 @@ type State =
   | { readonly at: 'read'; readonly document: SignedDocument }
   | { readonly at: 'refused'; readonly document: SignedDocument; readonly reason: string }
 
-/** The one way to change something from here: a document that an operator has signed elsewhere. */
+/** Submits a document that an operator signed elsewhere. This is the page's only write operation. */
 export function HandIn() {
   const [state, setState] = useState<State>({ at: 'nothing' })
   const choose = async (file: File | undefined): Promise<void> => {
@@ -22,26 +22,26 @@ export function HandIn() {
     setState(reason === undefined ? { at: 'taken' } : { at: 'refused', document, reason })
   }
   return (
-    <Section title="Hand in a signed document">
+    <Section title="Submit a signed document">
       <p class="quiet">
-        This page has no key. What an operator has signed elsewhere, with <code>--sign FILE</code> of{' '}
-        <code>fleetctl rollout start</code>, <code>undo</code>, <code>pause</code> and the like, can be handed in here.
+        This page has no key. Submit a file that an operator saved with <code>--sign FILE</code> of{' '}
+        <code>fleetctl rollout start</code>, <code>undo</code>, <code>pause</code> or a similar command.
       </p>
       <label class="file">
         Signed document
         <input
           type="file"
           onClick={event => {
-            // Otherwise nothing happens when the same file is chosen again, which may have another signature by now.
+            // Clear the input, so that choosing the same file again (perhaps with another signature) fires an event.
             event.currentTarget.value = ''
           }}
           onChange={event => void choose(event.currentTarget.files?.[0])}
         />
       </label>
       <div role="status">
-        {state.at === 'unread' && <p class="problem">That is no plan, order or policy that was kept with --sign.</p>}
-        {state.at === 'sending' && <p class="quiet">The daemon checks it …</p>}
-        {state.at === 'taken' && <p class="why">The daemon has taken it.</p>}
+        {state.at === 'unread' && <p class="problem">This file is not a plan, order or policy saved with --sign.</p>}
+        {state.at === 'sending' && <p class="quiet">Submitting …</p>}
+        {state.at === 'taken' && <p class="why">The daemon accepted the document.</p>}
         {state.at === 'refused' && <p class="problem">{state.reason}</p>}
         {(state.at === 'read' || state.at === 'refused') && (
           <>
@@ -52,7 +52,7 @@ export function HandIn() {
               <span class="quiet">{state.document.signed}</span>
             </p>
             <button type="button" onClick={() => void submit(state.document)}>
-              {state.at === 'read' ? 'Hand it in' : 'Hand it in again'}
+              {state.at === 'read' ? 'Submit' : 'Submit again'}
             </button>
           </>
         )}

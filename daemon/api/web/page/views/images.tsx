@@ -15,7 +15,7 @@ export function ImagesView({ fleet }: { fleet: Fleet }) {
         {({ images }) =>
           images.length === 0 ? (
             <p class="quiet">
-              This daemon has none. <code>fleetctl image build</code> makes one.
+              This daemon has no images. <code>fleetctl image build</code> makes one.
             </p>
           ) : (
             <ul class="cards">
@@ -64,7 +64,7 @@ const runBy = (fleet: Fleet, digest: string): number => {
   return count
 }
 
-/** One image: what it is, and whom it came from and went to. */
+/** One image's details and its transfers to and from peers. */
 export function Image({ fleet, digest }: { fleet: Fleet; digest: string }) {
   const images = useAnswer<Images>('v1/images', 2_000)
   const peers = useAnswer<ImagePeers>(`v1/images/${encodeURIComponent(digest)}/peers`, 2_000)
@@ -77,7 +77,7 @@ export function Image({ fleet, digest }: { fleet: Fleet; digest: string }) {
       <Answered answer={images}>
         {() =>
           image === undefined ? (
-            <p class="quiet">This daemon has nothing of it.</p>
+            <p class="quiet">This daemon does not have this image.</p>
           ) : (
             <>
               <Held image={image} />
@@ -97,11 +97,11 @@ export function Image({ fleet, digest }: { fleet: Fleet; digest: string }) {
           )
         }
       </Answered>
-      <Section title="Passed on">
+      <Section title="Transfers">
         <Answered answer={peers}>
           {({ peers }) =>
             peers.length === 0 ? (
-              <p class="quiet">Nobody else offers it, and it has not been passed on here since this daemon started.</p>
+              <p class="quiet">No peer offers this image, and this daemon has not transferred it since it started.</p>
             ) : (
               <table class="plain">
                 <thead>

@@ -5,8 +5,8 @@ import { Answered, Section } from '../parts.tsx'
 import { auditLink } from '../route.ts'
 
 /**
- * What a member says of what it runs: how old it is, whether it still is its image, what marks it, and what led to it. To be made anew when it
- * runs something else: what led to it takes the whole of its audit log, and is asked for once.
+ * A member's image age, drift, taints and their causes. Remount it when the member's image changes: the causes need the
+ * whole audit log, so they are fetched once.
  */
 export function Kept({ node }: { node: string }) {
   const of = encodeURIComponent(node)
@@ -15,7 +15,7 @@ export function Kept({ node }: { node: string }) {
   const evidence = useAnswer<EvidenceList>(`v1/evidence?node=${of}`, 30_000)
   return (
     <>
-      <Section title="Compared with its image">
+      <Section title="Drift">
         <Answered answer={kept}>
           {({ layers }) =>
             layers.length === 0 ? (
@@ -26,7 +26,7 @@ export function Kept({ node }: { node: string }) {
           }
         </Answered>
       </Section>
-      <Section title="How it came to that">
+      <Section title="Causes">
         <Answered answer={why}>{({ causes }) => <Causes causes={causes} />}</Answered>
         <p>
           <a href={auditLink(node)}>Its audit log</a>
@@ -50,7 +50,7 @@ function Layer({ layer, image, since, until, marks, compared }: KeptLayer) {
       <p>
         <b>{layer}</b>
         {since !== null && ` is ${ageOf(now - since)} old`}
-        {until !== null && ` and is put in place afresh ${until > now ? `in ${ageOf(until - now)}` : 'now'}`}
+        {until !== null && ` and will be replaced ${until > now ? `in ${ageOf(until - now)}` : 'now'}`}
         {(since !== null || until !== null) && '; '}
         {comparison(compared, now)}
       </p>
@@ -77,12 +77,12 @@ function comparison(compared: KeptLayer['compared'], now: number): string {
   if (compared === null) return 'it was not compared yet'
   const { error, total, files, bytes, at } = compared
   if (error !== null) return `it could not be compared: ${error}`
-  const found = total === 0 ? 'it is its image' : `it differs from its image in ${plural(total, 'place')}`
+  const found = total === 0 ? 'it matches its image' : `it differs from its image in ${plural(total, 'place')}`
   return `${found} (${plural(files, 'file')}, ${bytesOf(bytes)}, looked at ${at > now - 1_000 ? 'now' : `${ageOf(now - at)} ago`})`
 }
 
 function Causes({ causes }: { causes: Why['causes'] }) {
-  if (causes.length === 0) return <p class="quiet">Its audit log tells of no replacement and of no mark.</p>
+  if (causes.length === 0) return <p class="quiet">The audit log has no replacements or taints.</p>
   return (
     <>
       {causes.map(({ layer, steps }) => (

@@ -8,7 +8,7 @@ import { appLink, imageLink, membersLink, rolloutLink } from '../route.ts'
 import { Kept } from './kept.tsx'
 import { Promises } from './promises.tsx'
 
-/** One member: what it says of itself, and why it does or does not go on. */
+/** One member's details and its part in the current rollout. */
 export function Member({ fleet, info, id }: { fleet: Fleet; info: Info | undefined; id: string }) {
   const member = fleet.members.get(id) ?? [...fleet.members.values()].find(({ name }) => name === id)
   if (member === undefined)
@@ -16,7 +16,7 @@ export function Member({ fleet, info, id }: { fleet: Fleet; info: Info | undefin
       <>
         <h1>Unknown member</h1>
         <p>
-          Nobody of the name or id <code>{id}</code> is listed. <a href={membersLink()}>All members</a>
+          No member has the name or id <code>{id}</code>. <a href={membersLink()}>All members</a>
         </p>
       </>
     )
@@ -76,7 +76,7 @@ function Known({ member, self }: { member: MemberView; self: boolean }) {
       </Section>
       <Promises node={member.id} />
       {member.layers.length > 0 && <Kept key={member.layers.map(({ digest }) => digest).join()} node={member.id} />}
-      <Section title="About it">
+      <Section title="Details">
         <dl>
           <dt>Id</dt>
           <dd>
@@ -127,7 +127,7 @@ function Known({ member, self }: { member: MemberView; self: boolean }) {
   )
 }
 
-/** Why a member does or does not go on with its group's rollout, in its own words. */
+/** The member's own explanation of what it is waiting for in its group's rollout. */
 export function Why({ group, node }: { group: string; node: string }) {
   const answer = useAnswer<Explanation>(
     `v1/rollouts/${encodeURIComponent(group)}/explain/${encodeURIComponent(node)}`,

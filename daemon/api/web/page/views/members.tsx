@@ -29,7 +29,7 @@ export function MembersView({ fleet, filter }: { fleet: Fleet; filter: Filter })
   const [order, setOrder] = useState<Order>('name')
   const found = useMemo(() => select(fleet, filter, order), [fleet, filter, order])
   const change = (part: Partial<Filter>): void => {
-    // Typing is not something to go back through step by step.
+    // Replace the history entry, so that the back button does not step through keystrokes.
     history.replaceState(null, '', membersLink({ ...filter, ...part }))
     dispatchEvent(new HashChangeEvent('hashchange'))
   }
@@ -113,7 +113,7 @@ function Choice(props: {
   )
 }
 
-/** A list of members that leads to each. */
+/** A table of members, each linked to its page. */
 export function MemberList({ label, members }: { label: string; members: readonly MemberView[] }) {
   const now = useNow()
   const columns: Column<MemberView>[] = [
@@ -148,7 +148,7 @@ export function MemberList({ label, members }: { label: string; members: readonl
   )
 }
 
-/** The state in words: what a layer is doing goes before how the member is. */
+/** A member's state as text. A layer's activity takes precedence over the member's status. */
 function stateOf(member: MemberView): string {
   const condition = conditionOf(member)
   if (condition === 'failed') return member.status

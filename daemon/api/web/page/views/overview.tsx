@@ -27,12 +27,12 @@ export function Overview({ fleet }: { fleet: Fleet }) {
       <Tainted fleet={fleet} />
       {fleet.members.size === 1 && (
         <p class="why">
-          Alone so far. <code>fleetctl invite</code> prints a token; on the next host, <code>fleetd --join TOKEN</code>{' '}
-          brings it in.
+          This is the only member. <code>fleetctl invite</code> prints a token; on the next host,{' '}
+          <code>fleetd --join TOKEN</code> brings it in.
         </p>
       )}
       {underWay.length > 0 && (
-        <Section title="Under way">
+        <Section title="In progress">
           <ul class="cards">
             {underWay.map(status => (
               <RolloutLine key={status.group} fleet={fleet} status={status} />
@@ -78,7 +78,7 @@ function Attention({ fleet }: { fleet: Fleet }) {
   )
 }
 
-/** What runs where: one image for a layer, or several at once. */
+/** The images that each layer runs across the fleet. */
 function Layers({ fleet }: { fleet: Fleet }) {
   const layers = useMemo(() => divergenceOf(fleet), [fleet])
   if (layers.length === 0) return null

@@ -4,7 +4,7 @@ import { useAnswer } from '../live.ts'
 import { Section } from '../parts.tsx'
 import { memberLink } from '../route.ts'
 
-/** What hosts are there for and whether they do it: all promises of one member, or those of the fleet that are broken. Nothing where there are none. */
+/** Lists one member's promises, or the fleet's broken ones. Renders nothing if there are none. */
 export function Promises({ node }: { node?: string }) {
   const query = node === undefined ? '' : `?node=${encodeURIComponent(node)}`
   const answer = useAnswer<PromisesView>(`v1/promises${query}`, node === undefined ? 30_000 : 5_000)

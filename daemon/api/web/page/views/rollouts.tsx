@@ -18,7 +18,7 @@ import { Why } from './member.tsx'
 import { MemberList } from './members.tsx'
 import { RolloutHosts } from './rollout-hosts.tsx'
 
-/** Of so many members it is asked why they wait. */
+/** The most members to ask why they are waiting. */
 const ASKED = 3
 
 export function Rollouts({ fleet }: { fleet: Fleet }) {
@@ -152,7 +152,7 @@ function Status({ fleet, status }: { fleet: Fleet; status: RolloutStatusView }) 
       <RolloutHosts hosts={hosts} healths={healths} isOver={!isUnderWay(phase)} isUndone={isUndone(status)} />
       <Section title="Permits">
         {permits.length === 0 ? (
-          <p class="quiet">Nobody holds one: nobody is down for this rollout.</p>
+          <p class="quiet">No host holds a permit, so none is down for this rollout.</p>
         ) : (
           <table class="plain">
             <thead>
@@ -213,7 +213,7 @@ function Waves({ status, passed }: { status: RolloutStatusView; passed: readonly
   )
 }
 
-/** Those that go on next, and what each of them waits for. */
+/** The next hosts in the rollout, and what each is waiting for. */
 function Waiting({ fleet, status }: { fleet: Fleet; status: RolloutStatusView }) {
   const asked = useMemo(() => {
     const holders = status.permits.map(({ node }) => node as string)
@@ -224,7 +224,7 @@ function Waiting({ fleet, status }: { fleet: Fleet; status: RolloutStatusView })
   }, [fleet, status])
   if (asked.length === 0) return null
   return (
-    <Section title="What they wait for">
+    <Section title="Waiting">
       <dl class="whys">
         {asked.map(id => [
           <dt key={id}>
@@ -247,7 +247,7 @@ function History({ group }: { group: string }) {
   const earlier = answer.state === 'answered' ? answer.value.generations.slice(1) : []
   if (earlier.length === 0) return null
   return (
-    <Section title="Before">
+    <Section title="Earlier rollouts">
       <table class="plain">
         <thead>
           <tr>
