@@ -61,7 +61,7 @@ test('a switch that fails leaves what was current, one that is busy is to be ask
     reason: 'command switch: exit 1: no such disk',
   })
   expect(await tried('exit 75')).toMatchObject({ why: 'busy' })
-  expect(await tried('sleep 10')).toMatchObject({ why: 'failed', reason: expect.stringContaining('within 0.1 s') })
+  expect(await tried('sleep 10')).toMatchObject({ why: 'failed', reason: expect.stringContaining('timed out after 0.1 s') })
   expect(driver.current().digest).toBeUndefined()
   expect(await tried('exit 0')).toBeUndefined()
   expect(driver.current().digest).toBe(image('v1'))
