@@ -110,6 +110,7 @@ function chosen(schema: unknown, value: unknown): unknown {
 }
 
 function bare(schema: unknown): unknown {
+  if (schema instanceof z.ZodPipe) return bare(schema.in)
   return schema instanceof z.ZodDefault || schema instanceof z.ZodPrefault || schema instanceof z.ZodOptional
     ? bare(schema.unwrap())
     : schema

@@ -75,7 +75,7 @@ test('a plan may stand in a file, and flags win over it', async () => {
 })
 
 test.each([
-  ['layer: app\nimage: shop:v2\nminHealthi: 7s\n', /plan\.yaml:3: unknown key minHealthi; known are layer/],
+  ['layer: app\nimage: shop:v2\nminHealthi: 7s\n', /plan\.yaml:3: unknown key minHealthi; did you mean minHealthy\?/],
   ['layer: app\nminHealthy: soon\n', /plan\.yaml:2: minHealthy: expected a length of time/],
   ['layer: [app\n', /plan\.yaml:\d: not valid YAML/],
   ['layer: app\n', /--image is missing/],
