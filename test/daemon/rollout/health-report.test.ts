@@ -12,6 +12,7 @@ test("a layer's steps up to its permit are told with what comes next, everything
   const vitals = createVitals({
     members: () => ({
       stats: () => ({ alive: 3 }),
+      record: () => ({}),
       setVitals: (said: SelfVitals) => told.push(`${said.layers[0]!.state} ${said.health}`),
     }),
   } as never)
@@ -26,7 +27,7 @@ test("a layer's steps up to its permit are told with what comes next, everything
     ],
     images: { get: () => undefined, holdings: none },
     keeper: { kept: none, inventory: () => undefined, isWhole: () => false, isFull: () => false },
-    services: { states: () => undefined },
+    services: { states: () => undefined, offered: () => undefined },
     promises: { states: () => undefined },
     keeping: { taints: none },
     drains: { report: () => null },

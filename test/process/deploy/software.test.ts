@@ -55,10 +55,10 @@ async function goesThroughItsLife(name: string, { build, complaint, answer = bod
   return port
 }
 
-/** The users of the processes that run in an app's slots. */
+/** The users of the processes whose working directory or executable is in an app's slots. */
 function usersOf(app: string): string[] {
   const slots = join(hosts[0].dir, 'layers', app)
-  const script = 'for p in /proc/[0-9]*; do case $(readlink $p/cwd) in "$0"/*) stat -c %U $p;; esac; done; true'
+  const script = 'for p in /proc/[0-9]*; do readlink $p/cwd $p/exe | grep -qF "$0/" && stat -c %U $p; done; true'
   return [...new Set(execFileSync('/bin/sh', ['-c', script, slots], { encoding: 'utf8' }).trim().split('\n'))]
 }
 

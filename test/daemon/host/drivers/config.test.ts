@@ -26,6 +26,7 @@ describe("a layer's configuration", () => {
       driver: 'process',
       command: ['node', 'server.js'],
       env: { PORT: '8080' },
+      writable: [],
       hooks: { ready: './ready.sh', drain: './drain.sh', timeout: 60_000 },
       checks: [
         {
