@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import Table from 'cli-table3'
 import { build } from 'esbuild'
-import { EXPERIMENTS, type Measured } from './sim/experiments.ts'
+import { EXPERIMENTS } from './sim/experiments.ts'
 import { plot, type Run } from './sim/plot.ts'
 
 interface Missing {
