@@ -23,6 +23,7 @@ test("a layer's steps up to its permit are told with what comes next, everything
         status: () => ({ layer: 'app', state, progress: null }),
         health: () => ({ health }),
         wanted: () => null,
+        isGone: () => false,
       },
     ],
     images: { get: () => undefined, holdings: none },
