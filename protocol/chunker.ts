@@ -1,8 +1,8 @@
 import { sha256 } from './keys.ts'
 
 /**
- * Content-defined chunking: FastCDC (Xia et al., USENIX ATC 2016) with normalised chunking. Sizes in bytes. Part of the
- * wire format: peers only share chunks when they cut alike, so every constant here is frozen, with golden vectors in test/protocol/chunker.test.ts.
+ * Chunk sizes in bytes for FastCDC with normalised chunking (Xia et al., USENIX ATC 2016). Peers share chunks only if
+ * they cut identically, so every constant here is frozen; test/protocol/chunker.test.ts has golden vectors.
  */
 export const CHUNK = { min: 16 * 1024, target: 64 * 1024, max: 256 * 1024 } as const
 
@@ -12,8 +12,8 @@ export const GEAR = Int32Array.from(
   (_, index) => Number.parseInt(sha256(Buffer.from(`fleetd gear ${index}`)).slice(0, 8), 16) | 0,
 )
 
-// Normalisation level 2: 16 bits are expected to be zero once in 64 KiB; before the target two bits more are asked for,
-// after it two fewer. The high bits depend on the last 32 bytes, the low ones on fewer.
+// Normalisation level 2: a 16-bit mask matches once per 64 KiB, so use 18 bits before the target size and 14 after. The
+// masks take the high bits, which depend on the last 32 bytes; the low bits depend on fewer.
 const MASK_BEFORE_TARGET = 0xffff_c000 | 0
 const MASK_AFTER_TARGET = 0xfffc_0000 | 0
 
@@ -36,17 +36,17 @@ export function cut(data: Uint8Array, from = 0): number {
   return end - from
 }
 
-/** What is cut at a time. Bytes. */
-const WINDOW = 4 * CHUNK.max
+/** The size of the chunking buffer. */
+const WINDOW_BYTES = 4 * CHUNK.max
 
 /**
- * Cuts a stream into chunks. Where the pieces of the input begin and end makes no difference to the result. A chunk is there until the next
- * is asked for, and so long a piece has to be: all go through the same memory, since fresh pages cost more than cutting does.
+ * Cuts a stream into chunks, regardless of how the input is split. A chunk is valid only until the next is requested,
+ * and an input piece must stay valid that long. One buffer is reused, because allocating costs more than cutting.
  */
 export async function* chunks(input: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  const window = Buffer.allocUnsafeSlow(WINDOW)
+  const window = Buffer.allocUnsafeSlow(WINDOW_BYTES)
   let filled = 0
-  /** Cuts as long as so many bytes are left, and keeps the rest. */
+  /** Yields chunks while at least `least` bytes remain, then moves the rest to the start of the buffer. */
   function* cutDownTo(least: number): Generator<Uint8Array> {
     const held = window.subarray(0, filled)
     let at = 0
@@ -59,11 +59,11 @@ export async function* chunks(input: AsyncIterable<Uint8Array>): AsyncGenerator<
   }
   for await (const piece of input)
     for (let at = 0; at < piece.byteLength; ) {
-      const some = piece.subarray(at, at + WINDOW - filled)
+      const some = piece.subarray(at, at + WINDOW_BYTES - filled)
       window.set(some, filled)
       at += some.byteLength
       filled += some.byteLength
-      if (filled === WINDOW) yield* cutDownTo(CHUNK.max)
+      if (filled === WINDOW_BYTES) yield* cutDownTo(CHUNK.max)
     }
   yield* cutDownTo(1)
 }

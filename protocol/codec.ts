@@ -11,7 +11,7 @@ const packr = new Packr({
   encodeUndefinedAsNil: false,
 } as ConstructorParameters<typeof Packr>[0])
 
-/** Msgpack bytes of a plain value (no class instances, no undefined). Keys keep their insertion order, so the same value built the same way gives the same bytes. */
+/** Encodes a plain value (no class instances, no undefined). Keys keep their insertion order, so this is repeatable. */
 export function encode(value: unknown): Uint8Array {
   const bytes = packr.encode(value)
   // msgpackr hands out views of a pooled buffer; a copy keeps statements immutable and lets the pool go.
@@ -19,15 +19,15 @@ export function encode(value: unknown): Uint8Array {
 }
 
 /**
- * The value of msgpack bytes that came from outside. Throws `too-large` past `maxBytes` and `corrupt` on
- * anything that is not one complete plain value, of `maxValues` values at most where that is given. Byte strings in it are views of `bytes`.
+ * Decodes untrusted msgpack. Throws `too-large` past `maxBytes`, and `corrupt` unless the input is exactly one plain
+ * value with at most `maxValues` parts. Byte strings in the result are views of `bytes`.
  */
 export function decode(bytes: Uint8Array, maxBytes: number, maxValues?: number): unknown {
   if (bytes.byteLength > maxBytes)
     throw new FleetError('too-large', `message of ${bytes.byteLength} bytes is over the limit of ${maxBytes}`)
   assertPlain(bytes, maxValues)
   try {
-    // msgpackr hangs a DataView on the array that it is given: let that be one of ours.
+    // msgpackr attaches a DataView to its input, so pass a new view instead of the caller's array.
     return packr.decode(bytes.subarray())
   } catch (cause) {
     throw new FleetError('corrupt', 'not valid msgpack', { cause })

@@ -1,31 +1,31 @@
 import * as z from 'zod'
 
 /**
- * Where a node stands in the space of round trips (Dabek et al., "Vivaldi", SIGCOMM 2004): the distance between two of them
- * estimates the round trip between their nodes. All lengths in seconds, as in Serf.
+ * A Vivaldi network coordinate (Dabek et al., SIGCOMM 2004). The distance between two coordinates estimates the
+ * round-trip time between their nodes. Lengths are in seconds, as in Serf.
  */
 export interface Coordinate {
   /** Eight numbers, each within +-10. */
   readonly vector: readonly number[]
-  /** How far off its estimates are, relative to the round trip: 0 is never, 1.5 is "nothing is known yet". */
+  /** The relative error of its estimates: 0 is exact, 1.5 means no measurements yet. */
   readonly error: number
-  /** What estimates to this node are off by, whoever makes them (Ledlie et al., NSDI 2007). Within +-10. */
+  /** An offset added to every estimate that involves this node (Ledlie et al., NSDI 2007). Within +-10. */
   readonly adjustment: number
-  /** The way from the node to the network's core, which every path shares: an access link. 0 to 10. */
+  /** The latency of the node's access link, which every path shares. 0 to 10. */
   readonly height: number
 }
 
 export const COORDINATE_DIMENSIONS = 8
-/** The error of a node that has measured nothing; it never gets larger. */
+/** The initial and largest error. */
 export const COORDINATE_ERROR_MAX = 1.5
-/** No round trip is longer, and no component of a coordinate larger. Seconds. */
+/** The upper bound of a round trip and of each component of a coordinate, in seconds. */
 export const COORDINATE_SPAN = 10
 
 const FLOATS = COORDINATE_DIMENSIONS + 3
-/** 44: eleven IEEE 754 singles, big-endian; a single tells a nanosecond from the next at 10 ms. */
+/** 44 bytes: eleven big-endian IEEE 754 singles, which resolve a nanosecond at 10 ms. */
 export const COORDINATE_BYTES = 4 * FLOATS
 
-/** The bytes in which a coordinate travels: vector, height, error, adjustment. */
+/** Encodes a coordinate for the wire: vector, height, error, adjustment. */
 export function packCoordinate({ vector, height, error, adjustment }: Coordinate): Uint8Array {
   const bytes = Buffer.alloc(COORDINATE_BYTES)
   let at = 0
@@ -33,7 +33,7 @@ export function packCoordinate({ vector, height, error, adjustment }: Coordinate
   return bytes
 }
 
-/** The coordinate in bytes from outside; undefined unless there is exactly one, with every number finite and in its range. */
+/** Decodes an untrusted coordinate; undefined if the length is wrong or a number is out of range. */
 export function unpackCoordinate(bytes: Uint8Array): Coordinate | undefined {
   if (bytes.byteLength !== COORDINATE_BYTES) return undefined
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
@@ -58,7 +58,7 @@ export function isSane({ vector, error, adjustment, height }: Coordinate): boole
   )
 }
 
-/** A coordinate as a field of a statement or frame. It stays bytes there: what is signed is what was sent. */
+/** A coordinate field of a statement or frame. It stays packed, so that the signed bytes are the bytes sent. */
 export const packedCoordinate = z.custom<Uint8Array>(
   value => value instanceof Uint8Array && unpackCoordinate(value) !== undefined,
   `expected a network coordinate of ${COORDINATE_BYTES} bytes with every number in its range`,

@@ -5,7 +5,7 @@ import { sha256 } from './keys.ts'
 import { LIMITS } from './limits.ts'
 import { idOf } from './statement.ts'
 
-/** What the fleet keeps for ever and passes on to whoever lacks it: an operator's signed word, with its kind in front. */
+/** A document is an operator's statement that every member stores permanently and syncs to its peers. */
 export type DocumentKind = 'plan' | 'policy' | 'revocation' | 'recovery' | 'copies'
 
 const KINDS: readonly unknown[] = ['plan', 'policy', 'revocation', 'recovery', 'copies'] satisfies DocumentKind[]
@@ -18,13 +18,13 @@ export function decodeDocument(bytes: Uint8Array): { kind: DocumentKind; stateme
   const raw = decode(bytes, LIMITS.plan + 1024)
   if (Array.isArray(raw) && raw.length === 2 && isKind(raw[0]) && raw[1] instanceof Uint8Array)
     return { kind: raw[0], statement: raw[1] }
-  throw new FleetError('corrupt', 'not a document of the fleet')
+  throw new FleetError('corrupt', 'invalid fleet document')
 }
 
 /**
- * What a document is known by: what was signed in it. Not all its bytes, because anybody can add a signature of his own to an
- * operator's word, or write its lengths in another way, and so make any number of documents of one, all of them good, until
- * nobody has room for another. Of bytes that are no document, their digest. Never throws.
+ * A document's id is the hash of its signed part. If it covered all bytes, an attacker could fill the store with valid
+ * variants of one document, by adding signatures or re-encoding lengths. For invalid input, returns the hash of all the
+ * bytes. Never throws.
  */
 export function documentId(bytes: Uint8Array): Digest {
   try {

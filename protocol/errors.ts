@@ -1,9 +1,9 @@
 /** Why something could not be done. Each code has one exit code of fleetctl and one HTTP status of the API. */
 export type ErrorCode =
   | 'bad-input' // the request itself is malformed
-  | 'unauthenticated' // the API was shown no token, or a wrong one
-  | 'too-many' // wrong tokens, of one asker
-  | 'unauthorized' // a signature, certificate or key does not give the right
+  | 'unauthenticated' // the API token is missing or wrong
+  | 'too-many' // too many wrong tokens from one client
+  | 'unauthorized' // a signature, certificate or key does not permit it
   | 'refused' // policy, plan lint or a denied digest forbids it
   | 'conflict' // another generation is active, or a name is ambiguous
   | 'not-found'
@@ -16,7 +16,7 @@ export type ErrorCode =
   | 'unclaimed' // the daemon belongs to no fleet yet
   | 'internal'
 
-/** fleetctl's exit code for each error (INTERFACE: exit codes). */
+/** fleetctl's exit code for each error. Scripts depend on these. */
 export const EXIT_CODE: Record<ErrorCode, number> = {
   'bad-input': 2,
   unauthenticated: 5,
@@ -53,11 +53,11 @@ export const HTTP_STATUS: Record<ErrorCode, number> = {
   internal: 500,
 }
 
-/** An error that an operator will read: `message` names the thing and the cause and, where there is one, the way out. */
+/** An error for operators. `message` gives the operation, the object, the cause and, if there is one, the remedy. */
 export class FleetError extends Error {
   override readonly name = 'FleetError'
   readonly code: ErrorCode
-  /** Machine-readable particulars, e.g. `{ generation: 8 }`. */
+  /** Machine-readable details, e.g. `{ generation: 8 }`. */
   readonly detail: Readonly<Record<string, unknown>>
 
   constructor(code: ErrorCode, message: string, options: { cause?: unknown; detail?: Record<string, unknown> } = {}) {
@@ -67,7 +67,7 @@ export class FleetError extends Error {
   }
 }
 
-/** Anything thrown, as a FleetError; what was none becomes `internal`. */
+/** Converts any thrown value to a FleetError. Unrecognized errors become `internal`. */
 export function toFleetError(error: unknown): FleetError {
   if (error instanceof FleetError) return error
   if (error instanceof Error && (error.name === 'AbortError' || error.name === 'TimeoutError'))

@@ -8,7 +8,7 @@ import { counter, digest, label, nodeId, time } from './statements/fields.ts'
 
 const text = z.string().max(2048)
 
-/** What was there before it was given up: why a slot was replaced, and what can be known of it afterwards. */
+/** What is saved of a slot before it is replaced, for later diagnosis. */
 export const evidenceSchema = z.object({
   format: z.literal('fleetd/evidence/1'),
   node: nodeId,
@@ -19,14 +19,17 @@ export const evidenceSchema = z.object({
   /** Empty where the layer is the host itself. */
   slot: z.string().max(8),
   at: time,
-  /** `marked`: the slot is put in place afresh. `failed`: its image was not well, and the one before takes its place. `replaced`: the host goes with its disks. */
+  /**
+   * `marked`: the slot is reinstalled. `failed`: its image was unhealthy and is rolled back. `replaced`: the host and
+   * its disks are terminated.
+   */
   cause: z.enum(['marked', 'failed', 'replaced']),
   reason: text,
   program: z.object({ state: z.string().max(32), reason: text }),
   health: z.object({ health: z.string().max(32), reason: text }),
-  /** The end of what the program wrote. */
+  /** The tail of the program's output. */
   log: z.string().max(64 * 1024),
-  /** How the slot differs from its image; null where it was not compared. `content`: what a changed or added file holds, in base64, where it is small. */
+  /** How the slot differs from its image; null if not compared. `content` is a small changed file, in base64. */
   drift: z
     .object({
       total: counter,
@@ -47,13 +50,13 @@ export const evidenceSchema = z.object({
 })
 export type Evidence = z.infer<typeof evidenceSchema>
 
-/** A bundle as it is kept: JSON, named by its SHA-256. */
+/** Encodes evidence for storage: JSON, named by its SHA-256. */
 export function encodeEvidence(evidence: Evidence): { readonly digest: Digest; readonly bytes: Uint8Array } {
   const bytes = Buffer.from(JSON.stringify(evidence))
   return { digest: sha256(bytes), bytes }
 }
 
-/** Throws `too-large` or `corrupt` on what is no bundle. */
+/** Throws `too-large` or `corrupt` on invalid evidence. */
 export function openEvidence(bytes: Uint8Array): Evidence {
   if (bytes.byteLength > LIMITS.evidence)
     throw new FleetError('too-large', `evidence of ${bytes.byteLength} bytes is over the limit of ${LIMITS.evidence}`)
@@ -64,6 +67,6 @@ export function openEvidence(bytes: Uint8Array): Evidence {
     value = undefined
   }
   const found = check(evidenceSchema, value)
-  if (!found.success) throw new FleetError('corrupt', 'not a bundle of evidence')
+  if (!found.success) throw new FleetError('corrupt', 'invalid evidence bundle')
   return found.data
 }

@@ -7,11 +7,10 @@ import { INVITE } from './statements/admission.ts'
 import { POLICY } from './statements/policy.ts'
 import type { InviteToken } from './token.ts'
 
-const FIRST_INVITE_TTL = 10 * 60_000
+const FIRST_INVITE_TTL_MS = 10 * 60_000
 
 /**
- * A new fleet: policy 1 by this operator, with `first` as the voter that every group's ledger begins with, and the invite by
- * which that node makes itself the first member.
+ * Creates a fleet: policy 1, with `first` as every group's initial voter, and the invite with which that node joins.
  */
 export function foundFleet(operator: KeyPair, first: NodeId, now: Millis): InviteToken {
   const policy = sign(
@@ -31,6 +30,8 @@ export function foundFleet(operator: KeyPair, first: NodeId, now: Millis): Invit
   )
   const fleet = policy.id as string as FleetId
   const key = generateKeyPair()
-  const invite = sign(INVITE, fleet, now, { key: key.publicKey, expires: millis(now + FIRST_INVITE_TTL) }, [operator])
+  const invite = sign(INVITE, fleet, now, { key: key.publicKey, expires: millis(now + FIRST_INVITE_TTL_MS) }, [
+    operator,
+  ])
   return { fleet, chain: [policy.bytes], invite, key, bootstrap: [] }
 }

@@ -6,13 +6,13 @@ type Brand<T, Name extends string> = T & { readonly [brand]: Name }
 
 /** A libp2p PeerId of an Ed25519 key in its base58btc text form (`12D3Koo...`). The identity of a node; a name is only a label. */
 export type NodeId = Brand<string, 'NodeId'>
-/** The digest of policy 1: names a fleet for ever. 64 lower-case hex digits. */
+/** The digest of policy 1, a fleet's permanent id. 64 lower-case hex digits. */
 export type FleetId = Brand<string, 'FleetId'>
 /** A SHA-256 in 64 lower-case hex digits. */
 export type Digest = Brand<string, 'Digest'>
 /** A raw Ed25519 public key in 64 lower-case hex digits. */
 export type PublicKey = Brand<string, 'PublicKey'>
-/** Milliseconds: since the Unix epoch where it is a time, otherwise a length of time. */
+/** Milliseconds: either a Unix timestamp or a duration. */
 export type Millis = Brand<number, 'Millis'>
 /** How a node is reached: a multiaddr in text form, `/ip4/192.0.2.1/tcp/7946`. Without a trailing `/p2p/ID`. */
 export type Address = Brand<string, 'Address'>
@@ -76,10 +76,10 @@ export function publicKeyOf(node: NodeId): PublicKey {
       `not a node id: ${JSON.stringify(String(node).slice(0, 80))}; expected the PeerId of an Ed25519 key (12D3Koo...)`,
     )
   const key = Buffer.from(bytes.subarray(6)).toString('hex') as PublicKey
-  if (publicKeys.size > 20_000) publicKeys.clear() // strangers may name any number of ids
+  if (publicKeys.size > 20_000) publicKeys.clear() // bounded, because untrusted peers can send any number of ids
   publicKeys.set(node, key)
   return key
 }
 
-// Base58 is slow and the same few thousand ids come by over and over.
+// A cache: base58 is slow, and the same few thousand ids recur.
 const publicKeys = new Map<NodeId, PublicKey>()

@@ -1,6 +1,5 @@
-// What any two nodes must agree on: ids, codec, signed statements, limits and API types.
-// Everything else is built on this folder, and it imports nothing of ours.
-// It does no I/O: the only thing it takes from Node is cryptography.
+// What any two nodes must agree on: ids, codec, signed statements, limits and API types. This folder imports no other
+// part of fleetd. Apart from tree/, which is not exported here, it does no I/O.
 export * from './api/index.ts'
 export * from './audit/index.ts'
 export * from './authority/index.ts'

@@ -64,7 +64,7 @@ function keyObject(key: PublicKey): KeyObject {
       format: 'der',
       type: 'spki',
     })
-    if (keyObjects.size > 20_000) keyObjects.clear() // strangers may name any number of keys
+    if (keyObjects.size > 20_000) keyObjects.clear() // bounded: untrusted peers can send any number of keys
     keyObjects.set(key, object)
   }
   return object

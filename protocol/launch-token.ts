@@ -9,7 +9,7 @@ import { open, type Statement, sign } from './statement.ts'
 import { bytes } from './statements/fields.ts'
 import { LAUNCH, LAUNCH_CLAIM, type Launch, type LaunchClaim } from './statements/launch.ts'
 
-/** What a new host is given by the one that it was launched in the place of: `FLEET_REPLACES`. It lets nobody into the fleet; that takes an invite. */
+/** The `FLEET_REPLACES` token that a host passes to its replacement. The new host still needs an invite to join. */
 export interface LaunchToken {
   readonly launch: Statement<Launch>
   readonly key: KeyPair
@@ -26,7 +26,7 @@ const tokenSchema = z.tuple([
 export const formatLaunchToken = ({ launch, key }: LaunchToken): string =>
   PREFIX + Buffer.from(encode([launch.fleet, launch.bytes, key.seed])).toString('base64url')
 
-/** Throws `bad-input` on what is no such token, or only part of one. */
+/** Throws `bad-input` on an invalid or truncated token. */
 export function parseLaunchToken(text: string): LaunchToken {
   try {
     const raw = Uint8Array.from(Buffer.from(text.slice(PREFIX.length), 'base64url'))
@@ -38,14 +38,14 @@ export function parseLaunchToken(text: string): LaunchToken {
       if (key.publicKey === launch.body.key) return { launch, key }
     }
   } catch {
-    // Said below.
+    // Reported below.
   }
   throw new FleetError(
     'bad-input',
-    `expected what the launch command was given as FLEET_REPLACES, whole and on one line: it begins with "${PREFIX}"`,
+    `invalid launch token: expected the complete value of FLEET_REPLACES on one line, starting with "${PREFIX}"`,
   )
 }
 
-/** The new host's word that it is the one. */
+/** Signs the new host's claim to be the host that was launched. */
 export const claimLaunch = ({ launch, key }: LaunchToken, node: NodeId, now: Millis): Statement<LaunchClaim> =>
   sign(LAUNCH_CLAIM, launch.fleet, now, { node, launch: launch.bytes }, [key])

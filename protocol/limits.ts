@@ -1,7 +1,4 @@
-/**
- * What is accepted from outside, in one place. Every one is a refusal, never a truncation. Sizes are bytes,
- * times milliseconds.
- */
+/** Limits on untrusted input. Input over a limit is refused, never truncated. Sizes are bytes, times milliseconds. */
 export const LIMITS = {
   /** One frame on a link stream. Bounds what a neighbour can make us buffer. */
   linkFrame: 512 * 1024,
@@ -9,7 +6,10 @@ export const LIMITS = {
   rpcMessage: 1024 * 1024,
   /** One frame on a bulk channel: about 1 MiB of chunks and their framing. */
   channelFrame: 2 * 1024 * 1024,
-  /** The lowest limit of what chunks may take on the network, bytes a second: with one below it, what is worth a message would be more than a tenth of it. */
+  /**
+   * The lowest rate limit for chunk transfers, in bytes per second. Below it, one useful message would use over a
+   * tenth.
+   */
   lowestRate: 10_000,
   /** One gossiped envelope. */
   gossip: 256 * 1024,
@@ -34,29 +34,29 @@ export const LIMITS = {
   auditHead: 1024,
   /** One bundle of evidence. */
   evidence: 256 * 1024,
-  /** Heads of one node's audit log that are kept: the newest, the oldest, and some between. */
+  /** Stored heads per node's audit log: the newest, the oldest and some in between. */
   auditHeads: 16,
   /** An event with the largest payload and the longest `after`. */
   event: 68 * 1024,
   eventPayload: 64 * 1024,
   /** Characters. */
   eventName: 128,
-  /** Events that an event names as before it: exact while no more of them were fired at once. */
+  /** Causal predecessors listed in an event. Ordering is exact for up to this many concurrent events. */
   eventAfter: 16,
   manifest: 64 * 1024,
   /** Blobs of an image of kind `oci`: about 72 bytes of manifest each. */
   blobs: 512,
   /** One push: two references, four digests and a certificate. */
   push: 8 * 1024,
-  /** Pushes that are kept, the newest of all and of each node. */
+  /** The newest pushes kept, in total and per node. */
   pushes: 8192,
   pushesOfNode: 4096,
   /** 40 bytes a chunk: about 170 GiB of image. */
   chunkIndex: 128 * 1024 * 1024,
   roster: 4096,
-  /** Of one recovery: each begins with a permit, and a ledger's value has to hold them. */
+  /** Members in one recovery. Each starts with a permit, and all must fit in the ledger value. */
   recoveredMembers: 400,
-  /** Of one plan. */
+  /** Per plan. */
   waves: 32,
   windows: 8,
   zones: 256,
@@ -73,7 +73,7 @@ export const LIMITS = {
   tagPatterns: 8,
   tagPattern: 256,
   name: 128,
-  /** Why somebody did or ordered something, in characters. */
+  /** Characters in the reason given for an action. */
   reason: 1024,
   tags: 64,
   tagKey: 64,
@@ -94,21 +94,24 @@ export const LIMITS = {
   storedSecretBytes: 16 * 1024 * 1024,
   /** Services that one node offers. */
   services: 16,
-  /** Promises that one node keeps. */
+  /** Host promises per node. */
   promises: 16,
   images: 64,
-  /** Of those, copies that it keeps for the fleet; and how many a keeper of more can name that it lacks. */
+  /** How many of `images` may be replicas, and how many missing replicas a node's inventory may list. */
   namedCopies: 32,
   lackingCopies: 8,
-  /** Members that keep one image because somebody asked for so many. */
+  /** The highest replica count for one image. */
   copies: 64,
   /** How far ahead of ours a signer's clock may be before its statement is refused. */
   clockSkew: 5 * 60_000,
   /**
-   * How long a connection may stay without having shown a certificate. A small host on which a whole fleet calls at once takes all handshakes together, and each as long as
-   * all: cut off sooner they would be made anew, for ever. Milliseconds.
+   * How long a connection may stay open without presenting a certificate. When a whole fleet dials one small host, its
+   * handshakes all finish late together; a shorter timeout would make them restart forever.
    */
   admission: 15_000,
-  /** Connections that have said nothing yet, that are in their handshake, and that wait for admission: so many of each. What one of them lets in the next has to take. */
+  /**
+   * Pending connections in each stage: silent, in handshake, awaiting admission. Each stage must hold what the previous
+   * one lets through.
+   */
   arriving: 384,
 } as const

@@ -12,7 +12,7 @@ import { digest, label, repository, tag } from './statements/fields.ts'
 
 const text = z.string().max(512)
 
-/** Where an image comes from: only what the builder was told, so that the same input gives the same digest on any host. */
+/** An image's origin. It holds only what was passed to the builder, so the digest is reproducible on any host. */
 export const provenanceSchema = z.strictObject({
   configRevision: text.optional(),
   appRevision: text.optional(),
@@ -22,7 +22,7 @@ export const provenanceSchema = z.strictObject({
 })
 export type Provenance = z.infer<typeof provenanceSchema>
 
-/** What an image is called: a label, or the repository that it was pushed to. */
+/** An image's name: a label, or the repository that it was pushed to. */
 export const imageName = z.union([label, repository])
 /** A label, or a tag; `sha256-HEX` for what was pushed by its digest alone. */
 export const imageVersion = z.union([label, tag])
@@ -30,7 +30,7 @@ export const imageVersion = z.union([label, tag])
 /** One object of an image of kind `oci`, as its SHA-256 and its size in bytes. */
 export const blobSchema = z.tuple([digest, z.number().int().nonnegative().max(Number.MAX_SAFE_INTEGER)])
 
-/** What an image is. Its name is the SHA-256 of these bytes. It holds no time and no signature; see Endorsement. */
+/** Describes an image, whose digest is the SHA-256 of these bytes. It has no time or signature; see Endorsement. */
 export const manifestSchema = z.object({
   /** 2 for a release, so that a daemon which would ignore its run settings refuses it. 1 for any other image. */
   format: z.literal([1, 2]),
@@ -39,8 +39,8 @@ export const manifestSchema = z.object({
   /** `tree`: a directory as a canonical tar. `file`: any blob. `oci`: what was pushed to a registry, to the byte. */
   kind: z.enum(['tree', 'file', 'oci']),
   /**
-   * Kind `oci` alone: the objects that its content consists of, one behind the other and each cut into chunks by itself, so that
-   * an object has the same chunks in every image. The first is the one that was pushed: a manifest or an index.
+   * For kind `oci` only: the blobs that make up the content, in order. Each is chunked separately, so a blob has the
+   * same chunks in every image. The first is the pushed manifest or index.
    */
   blobs: z.array(blobSchema).min(1).max(LIMITS.blobs).optional(),
   /** Bytes of the content: of the tar, of the file, or of all blobs. */
@@ -54,13 +54,13 @@ export const manifestSchema = z.object({
   requires: z.record(label, digest),
   /** A version that may not be skipped on the way to a newer one. */
   barrier: z.boolean(),
-  /** False when there is no way back past this image, e.g. after a migration of state. */
+  /** False if the image cannot be rolled back, e.g. because it migrates state. */
   reversible: z.boolean(),
   release: releaseSchema.optional(),
 })
 export type Manifest = z.infer<typeof manifestSchema>
 
-/** A publisher's word that this image may run in the fleet. */
+/** A publisher's signed statement that this image may run in the fleet. */
 export const endorsementSchema = z.object({ image: digest })
 export type Endorsement = z.infer<typeof endorsementSchema>
 export const ENDORSEMENT: StatementKind<Endorsement> = {
@@ -107,10 +107,10 @@ export function encodeManifest(manifest: Manifest): Uint8Array {
   })
 }
 
-/** Entries of a manifest's maps. All that fit in its bytes would take a tenth of a second to look at; of dependencies some applications have a thousand. */
+/** Limits on a manifest's maps, to bound validation time. Some applications have a thousand dependencies. */
 const MAX_ENTRIES = { labels: 256, requires: 256, dependencies: 2048 } as const
 
-function isCrowded(raw: unknown): boolean {
+function hasTooManyEntries(raw: unknown): boolean {
   const countOf = (map: unknown): number => (typeof map === 'object' && map !== null ? Object.keys(map).length : 0)
   const { labels, requires, provenance } = (raw ?? {}) as Record<string, unknown>
   const { dependencies } = (provenance ?? {}) as Record<string, unknown>
@@ -127,10 +127,10 @@ export function openManifest(bytes: Uint8Array, expected: Digest): Manifest {
   if (actual !== expected)
     throw new FleetError('corrupt', `manifest ${expected.slice(0, 12)} has digest ${actual.slice(0, 12)}`)
   const raw = decode(bytes, LIMITS.manifest)
-  if (isCrowded(raw))
+  if (hasTooManyEntries(raw))
     throw new FleetError(
       'corrupt',
-      `image ${expected.slice(0, 12)}: more labels, requirements or dependencies than a manifest may have`,
+      `image ${expected.slice(0, 12)}: the manifest has too many labels, requirements or dependencies`,
     )
   const parsed = check(manifestSchema, raw)
   if (
@@ -142,7 +142,7 @@ export function openManifest(bytes: Uint8Array, expected: Digest): Manifest {
   return parsed.data
 }
 
-/** Kind `oci` has blobs, each once, that add up to its size; no other kind has any. */
+/** An `oci` image must have distinct blobs that add up to its size. Other kinds must have none. */
 function hasItsBlobs({ kind, blobs, size }: Manifest): boolean {
   if (kind !== 'oci' || blobs === undefined) return kind !== 'oci' && blobs === undefined
   return (
@@ -170,7 +170,7 @@ export function encodeIndex(refs: readonly ChunkRef[]): Uint8Array {
   return bytes
 }
 
-/** Entries of an index, of which nothing is known to be right; what is less than an entry at the end counts for nothing. */
+/** Decodes index entries without verifying them. A partial entry at the end is ignored. */
 export function decodeEntries(bytes: Uint8Array): ChunkRef[] {
   const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   return Array.from({ length: Math.floor(view.byteLength / INDEX_ENTRY) }, (_, at) => ({
@@ -179,21 +179,21 @@ export function decodeEntries(bytes: Uint8Array): ChunkRef[] {
   }))
 }
 
-/** The bytes of the index from `from` up to, and without, `to`; fewer at its end. Builds no more than these. */
+/** Encodes only the byte range [from, to) of an index. The result is shorter at the end of the index. */
 export function indexPart(refs: readonly ChunkRef[], from: number, to: number): Uint8Array {
   const first = Math.floor(from / INDEX_ENTRY)
   const some = encodeIndex(refs.slice(first, Math.ceil(to / INDEX_ENTRY)))
   return some.subarray(from - first * INDEX_ENTRY, to - first * INDEX_ENTRY)
 }
 
-/** Throws `too-large` when the index that a manifest names is larger than any may be, and `corrupt` when it cannot be one of its content. Gives its bytes. */
+/** The size of a manifest's index. Throws `too-large` past the limit, or `corrupt` if the chunk count is impossible. */
 export function indexBytes(manifest: Manifest): number {
-  // Whoever cuts content in chunks ends none before its time but the last, of each blob where there are blobs. More would be an index that is larger than what it is of.
+  // Only the last chunk of the content, or of each blob, can be shorter than CHUNK.min.
   const most = Math.ceil(manifest.size / CHUNK.min) + (manifest.blobs?.length ?? 0) + 1
   if (manifest.chunks > most)
     throw new FleetError(
       'corrupt',
-      `image ${manifest.name}:${manifest.version} has ${manifest.chunks} chunks for ${manifest.size} bytes, and ${most} are the most that there can be`,
+      `image ${manifest.name}:${manifest.version} has ${manifest.chunks} chunks for ${manifest.size} bytes, but at most ${most} are possible`,
     )
   const bytes = manifest.chunks * INDEX_ENTRY
   if (bytes > LIMITS.chunkIndex)
@@ -212,7 +212,7 @@ export function assertIndex(bytes: Uint8Array, manifest: Manifest): void {
   if (view.byteLength !== manifest.chunks * INDEX_ENTRY)
     throw new FleetError(
       'corrupt',
-      `the chunk index of ${manifest.name}:${manifest.version} has another length than its manifest says`,
+      `the chunk index of ${manifest.name}:${manifest.version} does not have the length given in its manifest`,
     )
   let size = 0
   for (let at = 0; at < view.byteLength; at += INDEX_ENTRY) {

@@ -1,4 +1,4 @@
-/** The candidate at most two edits (Levenshtein) and less than half of its letters away, capitals and dashes aside. */
+/** Suggests the closest candidate: within two edits and under half its length, ignoring case, `-` and `_`. */
 export function nearest(name: string, candidates: readonly string[]): string | undefined {
   const plain = (text: string): string => text.toLowerCase().replace(/[-_]/g, '')
   let best: { candidate: string; edits: number } | undefined

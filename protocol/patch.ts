@@ -4,13 +4,13 @@ import { decode, encode } from './codec.ts'
 import { FleetError } from './errors.ts'
 import { LIMITS } from './limits.ts'
 
-/*
- * A chunk as what differs from another. Who asks for it cuts what it has in that place into small pieces and names them; who sends it cuts the chunk
- * in the same way, and sends numbers in place of the pieces that it finds among the names. A name is eight bytes of a salted hash: the salt is new each
- * time, so that nobody can prepare two pieces that go by one name. Whatever comes out has to match the chunk's own digest.
+/**
+ * Delta encoding of a chunk, as in rsync. The receiver cuts its old data into pieces and sends their names. The sender
+ * cuts the chunk the same way and replaces each matching piece with its index. A name is eight bytes of a hash, salted
+ * per request so that collisions cannot be prepared. The result must still match the chunk's digest.
  */
 
-/** Pieces are cut where the chunker's rolling hash says so, between these lengths, about 1 KiB on average. Both ends have to cut alike to find anything in common. Bytes. */
+/** Bounds in bytes of a content-defined piece, which averages about 1 KiB. Both ends must cut identically. */
 export const PIECE = { min: 256, max: 4096 } as const
 /** Ten bits, once in 1 KiB. */
 const MASK = 0xffc0_0000 | 0
@@ -38,20 +38,20 @@ export function piecesOf(bytes: Uint8Array): Uint8Array[] {
 const nameOf = (salt: Uint8Array, piece: Uint8Array): bigint =>
   createHash('sha256').update(salt).update(piece).digest().readBigUInt64BE()
 
-/** The names of pieces, one after the other. */
+/** The concatenated names of the pieces. */
 export function namesOf(salt: Uint8Array, pieces: readonly Uint8Array[]): Uint8Array {
   const names = Buffer.alloc(pieces.length * PIECE_NAME)
   for (const [at, piece] of pieces.entries()) names.writeBigUInt64BE(nameOf(salt, piece), at * PIECE_NAME)
   return names
 }
 
-/** The chunk as numbers of named pieces and the bytes that are in none of them. Undefined where none of them is in it. */
+/** Encodes a chunk as indexes of named pieces plus literal bytes. Undefined if no piece matches. */
 export function makePatch(chunk: Uint8Array, salt: Uint8Array, names: Uint8Array): Uint8Array | undefined {
   const view = Buffer.from(names.buffer, names.byteOffset, names.byteLength)
   const numbers = new Map<bigint, number>()
   for (let at = 0; at + PIECE_NAME <= view.byteLength; at += PIECE_NAME)
     numbers.set(view.readBigUInt64BE(at), at / PIECE_NAME)
-  /** A number of a piece, or less than zero: so many bytes of the rest. */
+  /** Each step is a piece's index or, if negative, a number of literal bytes. */
   const steps: number[] = []
   const rest: Uint8Array[] = []
   for (const piece of piecesOf(chunk)) {
@@ -66,27 +66,27 @@ export function makePatch(chunk: Uint8Array, salt: Uint8Array, names: Uint8Array
   return steps.every(step => step < 0) ? undefined : encode([steps, Buffer.concat(rest)])
 }
 
-/** The chunk of `length` bytes that a patch makes of the pieces that were named; never builds more than that. Throws `corrupt` or `too-large` on what is no patch for them. */
+/** Rebuilds a chunk, writing at most `length` bytes. Throws `corrupt` or `too-large` on an invalid patch. */
 export function applyPatch(patch: Uint8Array, pieces: readonly Uint8Array[], length: number): Uint8Array {
   const raw = decode(patch, LIMITS.channelFrame)
   const [steps, rest] = Array.isArray(raw) ? (raw as unknown[]) : []
-  if (!Array.isArray(steps) || !(rest instanceof Uint8Array)) throw new FleetError('corrupt', 'not a patch of a chunk')
+  if (!Array.isArray(steps) || !(rest instanceof Uint8Array)) throw new FleetError('corrupt', 'invalid chunk patch')
   const chunk = new Uint8Array(length)
   let at = 0
   let taken = 0
   for (const step of steps as unknown[]) {
-    if (!Number.isSafeInteger(step)) throw new FleetError('corrupt', 'not a patch of a chunk')
+    if (!Number.isSafeInteger(step)) throw new FleetError('corrupt', 'invalid chunk patch')
     const number = step as number
     const isRest = number < 0
     const piece = isRest ? rest.subarray(taken, taken - number) : pieces[number]
     const isShort = isRest && piece?.byteLength !== -number
     if (piece === undefined || isShort || at + piece.byteLength > length)
-      throw new FleetError('corrupt', 'a patch that does not make the chunk it is for')
+      throw new FleetError('corrupt', 'invalid chunk patch: a step is out of range')
     if (isRest) taken += piece.byteLength
     chunk.set(piece, at)
     at += piece.byteLength
   }
   if (at !== length || taken !== rest.byteLength)
-    throw new FleetError('corrupt', 'a patch that does not make the whole chunk')
+    throw new FleetError('corrupt', 'invalid chunk patch: its length does not match the chunk')
   return chunk
 }

@@ -1,6 +1,6 @@
 /**
- * Where a generation stands. `idle`: the group has never had a plan. `soaking`: all that may go have gone, and must stay well for a while.
- * The last three are ends, after which a new plan may start.
+ * The phases of a generation. `idle`: the group has never had a plan. `soaking`: the stage's nodes are updated and must
+ * stay healthy for a while. The last three are final, and allow a new plan to start.
  */
 export const PHASES = [
   'idle',

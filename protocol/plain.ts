@@ -1,24 +1,24 @@
 import { FleetError } from './errors.ts'
 
-/** Deepest nesting that is let through. Nothing of ours goes past 8. */
+/** The deepest nesting accepted. fleetd's own messages use at most 8 levels. */
 const MAX_DEPTH = 16
 /**
- * Most values that are let through unless less is asked for, counting every element, key and value. They cost as little as a byte each on the wire, and
- * some 60 ns and 20 bytes each to build. Nothing of ours needs more than 160 000: 2 048 keys of anti-entropy at their longest.
+ * The default limit on elements, keys and values. Each takes as little as one byte on the wire but about 60 ns and 20
+ * bytes to decode. The largest real message, 2,048 anti-entropy keys, has up to 160,000.
  */
 const MAX_VALUES = 256 * 1024
-/** Most entries of maps, in all maps together: an entry costs a microsecond or two, because its key is looked up and kept. */
+/** The limit on entries across all maps. Each costs a microsecond or two, because its key is interned. */
 const MAX_ENTRIES = 32 * 1024
 
 /**
- * Throws `corrupt` unless `bytes` are one complete msgpack value of at most `maxValues` values (msgpack spec, "Formats") of nil, booleans, numbers, text, byte
- * strings, arrays and maps, with bounded nesting and a bounded number of values. Looks at the tags alone and builds nothing, so that no decoder ever sees an extension type:
- * msgpackr's own would have it define records and compile readers for them out of a stranger's bytes.
+ * Throws `corrupt` unless `bytes` are exactly one msgpack value made of nil, booleans, numbers, strings, binaries,
+ * arrays and maps, within the depth and size limits. It scans only the tags, so that the decoder never sees an
+ * extension type: msgpackr's extensions would compile record readers from untrusted bytes.
  */
 export function assertPlain(bytes: Uint8Array, maxValues = MAX_VALUES): void {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-  /** How many values each open array or map still lacks, the outermost first. */
-  const lacking = [1]
+  /** How many values remain in each open array or map, outermost first. */
+  const remaining = [1]
   let at = 0
   let values = 0
   let entries = 0
@@ -33,13 +33,13 @@ export function assertPlain(bytes: Uint8Array, maxValues = MAX_VALUES): void {
     return size === 1 ? view.getUint8(at - 1) : size === 2 ? view.getUint16(at - 2) : view.getUint32(at - 4)
   }
   const enter = (count: number): void => {
-    // Each value is a byte at least: a short message cannot claim to be a long one.
+    // Each value takes at least one byte, so a short message cannot claim a huge count.
     if (count > bytes.byteLength - at) throw new FleetError('corrupt', 'message is cut short')
     if (count === 0) return
     values += count
     if (values > maxValues) throw new FleetError('corrupt', `message of more than ${maxValues} values`)
-    if (lacking.length > MAX_DEPTH) throw new FleetError('corrupt', `message nested deeper than ${MAX_DEPTH}`)
-    lacking.push(count)
+    if (remaining.length > MAX_DEPTH) throw new FleetError('corrupt', `message nested deeper than ${MAX_DEPTH}`)
+    remaining.push(count)
   }
   const enterMap = (count: number): void => {
     enter(2 * count)
@@ -48,9 +48,9 @@ export function assertPlain(bytes: Uint8Array, maxValues = MAX_VALUES): void {
   }
 
   for (;;) {
-    while (lacking.at(-1) === 0) lacking.pop()
-    if (lacking.length === 0) break
-    lacking[lacking.length - 1]! -= 1
+    while (remaining.at(-1) === 0) remaining.pop()
+    if (remaining.length === 0) break
+    remaining[remaining.length - 1]! -= 1
     skip(1)
     const tag = bytes[at - 1]!
     if (tag <= 0x7f || tag >= 0xe0) continue // fixint
@@ -78,5 +78,5 @@ export function assertPlain(bytes: Uint8Array, maxValues = MAX_VALUES): void {
       enterMap(length(2 << (tag - 0xde))) // map
     else throw new FleetError('corrupt', 'message holds an extension type')
   }
-  if (at !== bytes.byteLength) throw new FleetError('corrupt', 'message goes on behind its end')
+  if (at !== bytes.byteLength) throw new FleetError('corrupt', 'message has trailing bytes')
 }

@@ -1,6 +1,6 @@
 import * as z from 'zod'
 
-/** The first thing that a schema objects to. A stranger's message can give it reason for thousands. */
+/** The first validation error. Untrusted input can cause thousands, so the rest are dropped. */
 export interface Objection {
   readonly path: readonly PropertyKey[]
   readonly message: string
@@ -11,8 +11,8 @@ export type Checked<T> =
   | { readonly success: false; readonly objection: Objection }
 
 /**
- * What a schema makes of a value that came from outside. Never throws. (zod asks whatever has a `length` how long it is, also where it
- * expected a list and found a map, and `{ length: { toString: 1 } }` cannot be compared with anything.)
+ * Validates an untrusted value. Never throws, though zod can: it compares the `length` of a map given in place of a
+ * list, and `{ length: { toString: 1 } }` is not comparable.
  */
 export function check<T>(schema: z.ZodType<T>, value: unknown): Checked<T> {
   try {
@@ -21,13 +21,13 @@ export function check<T>(schema: z.ZodType<T>, value: unknown): Checked<T> {
     const [issue] = parsed.error.issues
     return {
       success: false,
-      objection: { path: issue?.path ?? [], message: issue?.message ?? 'not what was expected' },
+      objection: { path: issue?.path ?? [], message: issue?.message ?? 'invalid value' },
     }
   } catch {
-    return { success: false, objection: { path: [], message: 'not what was expected' } }
+    return { success: false, objection: { path: [], message: 'invalid value' } }
   }
 }
 
-/** An objection as a short line: what and where. */
+/** Formats a validation error as one short line with its path. */
 export const objectionText = ({ path, message }: Objection): string =>
   (path.length === 0 ? message : `${message} at ${z.core.toDotPath([...path])}`).replaceAll('\n', ' ').slice(0, 512)

@@ -1,15 +1,15 @@
 import type { ChunkRef } from './manifest.ts'
 
-/*
- * An index in short: for each chunk the first bytes of its digest. Who holds an earlier version of the image knows most of its chunks by that, and asks for
- * the rest in full. Nothing is believed of what comes out: the whole index has to match its own digest, and where two chunks go by
- * one name it does not, and comes in full.
+/**
+ * An abbreviated chunk index: only the first bytes of each digest. A node with an earlier version of the image resolves
+ * most chunks locally and fetches the other entries in full. The result must match the index's digest; after a prefix
+ * collision it does not, and the full index is fetched.
  */
 
-/** Bytes of a name. Among ten million chunks that a host knows, one in 28 million goes by the name of another. */
+/** Bytes per digest prefix. With ten million known chunks, one lookup in 28 million collides. */
 export const SHORT_NAME = 6
 
-/** The names of the chunks from `from` up to, and without, `to`. */
+/** The concatenated digest prefixes of the chunks in [from, to). */
 export function shortNames(refs: readonly ChunkRef[], from = 0, to = refs.length): Uint8Array {
   const some = refs.slice(from, to)
   const names = Buffer.alloc(some.length * SHORT_NAME)
@@ -17,7 +17,7 @@ export function shortNames(refs: readonly ChunkRef[], from = 0, to = refs.length
   return names
 }
 
-/** The chunks that go by these names, among those that are known; undefined where none does. Keeps no more than the names ask for, however many are known. */
+/** Resolves each prefix to a known chunk, or undefined. Memory use depends on `names`, not on `known`. */
 export function chunksNamed(names: Uint8Array, known: Iterable<ChunkRef>): (ChunkRef | undefined)[] {
   const view = Buffer.from(names.buffer, names.byteOffset, names.byteLength)
   const keys = Array.from({ length: Math.floor(names.byteLength / SHORT_NAME) }, (_, at) =>
@@ -31,7 +31,7 @@ export function chunksNamed(names: Uint8Array, known: Iterable<ChunkRef>): (Chun
   return keys.map(key => found.get(key))
 }
 
-/** Where nothing stands, as runs of [first, how many]. */
+/** The runs of unresolved entries, as [first, count]. */
 export function gapsIn(refs: readonly (ChunkRef | undefined)[]): [first: number, count: number][] {
   const gaps: [number, number][] = []
   for (const [at, ref] of refs.entries()) {

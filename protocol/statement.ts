@@ -7,28 +7,24 @@ import { type KeyPair, sha256, verifySignature } from './keys.ts'
 import { LIMITS } from './limits.ts'
 import { check, objectionText } from './schema.ts'
 
-/**
- * One kind of thing that may be said and signed. The domain tag keeps a signature over one kind from counting
- * as a signature over another.
- */
+/** A type of signed statement. The domain tag keeps a signature on one type from being valid for another. */
 export interface StatementKind<T> {
   readonly domain: string
   readonly schema: z.ZodType<T>
-  /** Largest envelope that is looked at, in bytes. */
+  /** The largest envelope accepted, in bytes. */
   readonly maxBytes: number
 }
 
 /**
- * A signed statement. `bytes` is the envelope exactly as signed: it is what is stored and passed on, and
- * nothing is ever encoded again in order to verify it. One can only be made by `sign` or, with all its
- * signatures checked, by `open`.
+ * A signed statement, created only by `sign` or by `open`, which verifies every signature. `bytes` is the original
+ * envelope. It is stored and forwarded as is, and never re-encoded for verification.
  */
 export interface Statement<T> {
   readonly bytes: Uint8Array
-  /** SHA-256 of the signed body; the same however many sign it. */
+  /** SHA-256 of the signed body. Adding signatures does not change it. */
   readonly id: Digest
   readonly domain: string
-  /** Empty for policy 1 alone, whose id is what names the fleet. */
+  /** Empty only for policy 1, whose id is the fleet id. */
   readonly fleet: FleetId | ''
   /** The signer's wall clock when it signed. */
   readonly clock: Millis
@@ -107,19 +103,19 @@ function seal<T>(
 }
 
 /**
- * Most values in a statement. A plan for as many nodes as there may be has some 8,500. Without it a plan of 250,000 empty ones held the loop for up to 76 ms,
- * and it is read before its signatures are looked at.
+ * The most values in a statement. The body is decoded before its signatures are verified, so this bounds how long
+ * untrusted input can block the event loop. The largest plan has about 8,500.
  */
 const MAX_VALUES = 16 * 1024
-/** Most values around it: two lists, the signed part, and a list of two for each signature. */
+/** The most values in an envelope: two lists, the signed part, and a pair for each signature. */
 const MAX_ENVELOPE = 64
 
 /**
- * Opens an envelope that came from anywhere: checks size, shape, domain, fleet and every signature. Whether
- * the signers had the right to say it is for `Authority` to decide. Throws `too-large`, `corrupt` or `unauthorized`.
+ * Parses an untrusted envelope and checks its size, shape, domain, fleet and every signature. Whether the signers are
+ * authorized is decided in authority/. Throws `too-large`, `corrupt` or `unauthorized`.
  */
 export function open<T>(kind: StatementKind<T>, fleet: FleetId | '', bytes: Uint8Array): Statement<T> {
-  // The body's byte strings are views: of a copy that is ours, whatever becomes of the caller's buffer.
+  // Copy the input: the body's byte strings are views, and the caller may reuse its buffer.
   const own = bytes.byteLength > kind.maxBytes ? bytes : new Uint8Array(bytes)
   const envelope = check(envelopeSchema, decode(own, kind.maxBytes, MAX_ENVELOPE))
   if (!envelope.success) throw new FleetError('corrupt', `${kind.domain}: not a signed envelope`)
@@ -151,19 +147,19 @@ export function open<T>(kind: StatementKind<T>, fleet: FleetId | '', bytes: Uint
   }
 }
 
-/** The id of the statement in an envelope, of which nothing is checked. Throws `corrupt` or `too-large` on what is no envelope. */
+/** The id of an envelope's statement, without verifying it. Throws `corrupt` or `too-large` on an invalid envelope. */
 export function idOf(bytes: Uint8Array): Digest {
   const envelope = check(envelopeSchema, decode(bytes, LIMITS.plan))
   if (!envelope.success) throw new FleetError('corrupt', 'not a signed envelope')
   return sha256(envelope.data[0])
 }
 
-/** The node that alone signed this statement. Throws `unauthorized` when several did. */
+/** The node that signed this statement. Throws `unauthorized` unless there is exactly one signature. */
 export function nodeSigner(statement: Statement<unknown>): NodeId {
   if (statement.signers.length !== 1)
     throw new FleetError(
       'unauthorized',
-      `${statement.domain}: a node speaks with one signature, found ${statement.signers.length}`,
+      `${statement.domain}: expected exactly one signature, found ${statement.signers.length}`,
     )
   return nodeIdOf(statement.signers[0]!)
 }

@@ -1,17 +1,17 @@
 import { FleetError } from './errors.ts'
 
-/** More is no token but another file. Bytes. */
+/** A larger file cannot be a token file. */
 export const MAX_TOKEN_FILE = 1_024
-const MAX_TOKEN = 512
+const MAX_TOKEN_BYTES = 512
 
-/** RFC 6750, 2.1: what may stand behind `Authorization: Bearer`. Nobody guesses 16 of these, where a generator chose them. */
+/** The syntax of a bearer token (RFC 6750, 2.1). Sixteen random characters are too many to guess. */
 const BEARER = /^[A-Za-z0-9._~+/-]{16,512}={0,2}$/
 
 export interface TokenFile {
   readonly path: string
   /** As stat(2) has it. */
   readonly mode: number
-  /** Its content, or nothing where that is over `MAX_TOKEN_FILE`. */
+  /** The content; '' if the file exceeds `MAX_TOKEN_FILE_BYTES`. */
   readonly text: string
 }
 
@@ -26,12 +26,12 @@ export function tokenIn({ path, mode, text }: TokenFile, use: string): string {
       `the token for ${use} in ${path} can be read by others (mode ${(mode & 0o777).toString(8)}); run: chmod 600 ${path}`,
     )
   const token = text.trim()
-  if (token === '' || new TextEncoder().encode(token).byteLength > MAX_TOKEN)
-    throw new FleetError('bad-input', `${path} should hold a token for ${use}, of 1 to ${MAX_TOKEN} bytes`)
+  if (token === '' || new TextEncoder().encode(token).byteLength > MAX_TOKEN_BYTES)
+    throw new FleetError('bad-input', `${path} should hold a token for ${use}, of 1 to ${MAX_TOKEN_BYTES} bytes`)
   return token
 }
 
-/** The same for a token that goes over HTTP and guards a door to other hosts: hard to guess, and fit for a header. */
+/** Like `tokenIn`, for an HTTP token that guards remote access: it must be hard to guess and valid in a header. */
 export function bearerIn(file: TokenFile, use: string): string {
   const token = tokenIn(file, use)
   if (BEARER.test(token)) return token

@@ -14,17 +14,17 @@ import { address, bytes } from './statements/fields.ts'
 /** What `fleetctl invite` prints: all that a new host needs to make itself a member and find the others. */
 export interface InviteToken {
   readonly fleet: FleetId
-  /** The policy chain, so that the new host knows its fleet before it has met anybody. */
+  /** The policy chain, so that the new host can verify its fleet before contacting any member. */
   readonly chain: readonly Uint8Array[]
   readonly invite: Statement<Invite>
-  /** The invite's private key: whoever holds it can join until the invite expires. */
+  /** The invite's private key. Its holder can join until the invite expires. */
   readonly key: KeyPair
   readonly bootstrap: readonly Address[]
 }
 
 const PREFIX = 'fleet1.'
 const MAX_TOKEN_BYTES = 256 * 1024
-/** A chain that is unpacked. Policies that follow each other are nearly the same: packed, each takes a few hundred bytes. */
+/** The limit on a decompressed chain. Consecutive policies are similar, so each compresses to a few hundred bytes. */
 const MAX_CHAIN_BYTES = 16 * 1024 * 1024
 
 const chainSchema = z.array(bytes(LIMITS.policy)).min(1).max(1024)
@@ -53,7 +53,7 @@ export function formatToken({
 export const packChain = (chain: readonly Uint8Array[]): Uint8Array =>
   Uint8Array.from(brotliCompressSync(encode(chain)))
 
-/** Undefined for what is no chain, or unpacks to more than one may have. */
+/** Undefined if the chain is invalid or too large when decompressed. */
 function unpackChain(packed: Uint8Array): readonly Uint8Array[] | undefined {
   try {
     const unpacked = brotliDecompressSync(packed, { maxOutputLength: MAX_CHAIN_BYTES })
@@ -63,10 +63,13 @@ function unpackChain(packed: Uint8Array): readonly Uint8Array[] | undefined {
   }
 }
 
-/** Throws `bad-input` on what is no token, `unauthorized` when its chain does not hold or it has expired at `now`. */
+/** Throws `bad-input` on a malformed token, and `unauthorized` if its chain is invalid or it has expired. */
 export function parseToken(text: string, now: Millis): InviteToken {
   if (!isToken(text))
-    throw new FleetError('bad-input', `not an invite token: it begins with "${PREFIX}"; get one with: fleetctl invite`)
+    throw new FleetError(
+      'bad-input',
+      `not an invite token: it must start with "${PREFIX}"; get one with: fleetctl invite`,
+    )
   const parsed = check(tokenSchema, decodeToken(text))
   const chain = parsed.success ? unpackChain(parsed.data[0]) : undefined
   if (!parsed.success || chain === undefined)
@@ -77,7 +80,7 @@ export function parseToken(text: string, now: Millis): InviteToken {
     throw new FleetError('unauthorized', 'the invite is not signed by an operator of its fleet')
   const key = keyPairFromSeed(seed)
   if (key.publicKey !== invite.body.key)
-    throw new FleetError('bad-input', 'the invite token is damaged: its key is not the one that was invited')
+    throw new FleetError('bad-input', 'the invite token is damaged: its key does not match the invite')
   if (now > invite.body.expires)
     throw new FleetError(
       'unauthorized',

@@ -6,8 +6,8 @@ import type { MaintenanceWindow } from './statements/rollout.ts'
 const UNITS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 }
 
 /**
- * `CRON/DURATION/ZONE` as people write it, for example `0 2 * * MON-FRI/3h/Europe/Berlin`; the zone is UTC where it is left out. A cron expression may have
- * slashes of its own, and so does many a zone: the duration is the last piece that is a number and a unit. Throws `bad-input`.
+ * Parses `CRON/DURATION/ZONE`, such as `0 2 * * MON-FRI/3h/Europe/Berlin`. The zone defaults to UTC. Cron and zone may
+ * contain slashes too, so the duration is the last part that is a number with a unit. Throws `bad-input`.
  */
 export function parseWindow(text: string): MaintenanceWindow {
   const parts = text.split('/')
@@ -24,7 +24,7 @@ export function parseWindow(text: string): MaintenanceWindow {
   return window
 }
 
-/** Throws `bad-input` where the cron expression, the zone or the duration means nothing, or the window never opens. */
+/** Throws `bad-input` if the cron expression, zone or duration is invalid, or if the window never opens. */
 export function assertWindow(window: MaintenanceWindow): void {
   const objection = (why: string): FleetError =>
     new FleetError('bad-input', `window ${window.cron}/${window.duration / 60_000}m/${window.zone}: ${why}`)
@@ -43,15 +43,15 @@ export function assertWindow(window: MaintenanceWindow): void {
 
 export type WindowState =
   | { readonly open: true; readonly closes: Millis | null }
-  /** `opens` null: never, or its cron expression or zone is none that this host knows. */
+  /** `opens` is null if no window will open, or this host cannot interpret the cron expression or zone. */
   | { readonly open: false; readonly opens: Millis | null }
 
 /**
- * Whether one of the windows is open at `now`. With none there is nothing to wait for.
+ * Whether any window is open at `now`. An empty list is always open.
  *
- * A window opens at each time its cron expression names on the wall clocks of its zone. Where clocks go forward, a time that is left out is taken
- * when the gap ends; where they go back, a time that comes twice is taken once, the first time. The duration is real time: a window of three
- * hours is open for three hours in either night.
+ * A window opens at each time that its cron expression names in its zone. A time skipped by daylight saving opens when
+ * the gap ends, and a repeated time opens only once, the first time. The duration is elapsed time, so a three-hour
+ * window lasts three hours on those nights too.
  */
 export function windowsAt(windows: readonly MaintenanceWindow[], now: Millis): WindowState {
   if (windows.length === 0) return { open: true, closes: null }
@@ -64,7 +64,7 @@ export function windowsAt(windows: readonly MaintenanceWindow[], now: Millis): W
       if (began !== undefined && began <= now) closes = Math.max(closes ?? 0, began + window.duration)
       else if (began !== undefined) opens = Math.min(opens ?? began, began)
     } catch {
-      // It was checked before it was signed. A host that knows the zone no more goes nowhere, rather than at any time.
+      // The window was valid when signed. If this host does not know its zone, fail safe and treat it as closed.
     }
   }
   if (closes !== undefined) return { open: true, closes: millis(closes) }

@@ -1,6 +1,6 @@
-// Images, plans, the ledger and a node's own replacement: everything that brings a host from one image to the next.
-// Decisions (ledger, plans, replacement, swarm) are pure machines without clock or socket; images/ alone touches the disk.
-// It imports protocol/ and nothing else of ours, and knows neither members nor networks.
+// Everything that takes a host from one image to the next: images, plans, the ledger and the replacement of a layer.
+// The ledger, replacement and swarm logic are pure state machines; only images/ touches the disk. This folder imports
+// only protocol/ and knows nothing about membership or the network.
 
 export * from './audit/index.ts'
 export * from './host/drain/index.ts'

@@ -2,16 +2,16 @@ import type { Digest, Millis, NodeId } from '../ids.ts'
 import { sha256 } from '../keys.ts'
 import { type AuditEntry, type AuditWhat, type ReadLine, readLine, sealEntry } from './entry.ts'
 
-/** The newest entry of a log; seq 0 stands for a log without any. */
+/** The newest entry of a log; seq 0 means that the log is empty. */
 export interface AuditTail {
   readonly seq: number
   readonly hash: Digest
 }
 
-/** What the first entry of a node's log hangs from, so that the log of one node does not pass for that of another. */
+/** The `previous` hash of a node's first entry. It binds the log to that node. */
 export const auditGenesis = (node: NodeId): Digest => sha256(Buffer.from(`fleetd/audit/1\n${node}`))
 
-/** The line that comes next behind `tail`, and the tail that it makes. Text that is too long is cut: an entry is never refused for it. */
+/** Builds the line that follows `tail`, and the new tail. Overlong text is truncated, so an entry is never refused. */
 export function nextEntry(tail: AuditTail, at: Millis, what: AuditWhat): { line: string; tail: AuditTail } {
   const entry: AuditEntry = {
     seq: tail.seq + 1,
@@ -37,20 +37,20 @@ export interface AuditProblem {
   readonly problem: string
 }
 
-/** What a node once signed of its log: that entry `seq` has this hash. */
+/** A node's signed claim that entry `seq` of its log has this hash. */
 export interface SignedHead extends AuditTail {
   readonly at: Millis
 }
 
 export interface AuditReport {
-  /** The oldest and the newest entry that is there; 0 when there is none. */
+  /** The numbers of the oldest and newest entries present; 0 if there are none. */
   readonly first: number
   readonly last: number
-  /** Whole entries. */
+  /** The number of intact entries. */
   readonly entries: number
   /** Signed heads that were compared with the log. */
   readonly heads: number
-  /** In the order in which they were found; the first ones when there are many. */
+  /** In the order found, up to `MAX_PROBLEMS`. */
   readonly problems: readonly AuditProblem[]
 }
 
@@ -60,14 +60,13 @@ export interface AuditCheck {
   end(): AuditReport
 }
 
-/** More problems than this say no more. */
+/** The most problems reported for one log. */
 const MAX_PROBLEMS = 64
 
 /**
- * Checks that a log is the one that its node wrote: every entry is what was hashed, follows from the one before, and is the one that
- * the node signed wherever somebody has kept a signed head. So a byte that was changed is named by its entry, and entries that were
- * taken out, put in another order, cut off the end or written anew are found: the chain alone shows what happened within it, and the heads
- * show whether it is the same chain. Entries that are missing at the beginning must have been let go by an entry of kind `log-trimmed`.
+ * Verifies a node's audit log. The hash chain reveals changed, removed and reordered entries; the signed heads that
+ * peers stored reveal a log that was truncated or rewritten as a whole. Entries may be missing at the start only if a
+ * `log-trimmed` entry accounts for them.
  */
 export function createAuditCheck(node: NodeId, heads: readonly SignedHead[]): AuditCheck {
   const problems: AuditProblem[] = []
@@ -77,23 +76,23 @@ export function createAuditCheck(node: NodeId, heads: readonly SignedHead[]): Au
   let last: AuditEntry | undefined
   let entries = 0
   let compared = 0
-  /** Lines since the last whole entry that are none, by what they hash to. */
+  /** Damaged lines since the last intact entry. */
   let broken: ReadLine[] = []
-  /** The hash of the last whole entry. */
+  /** The hash of the last intact entry. */
   let tip: Digest | undefined
   const trimmed = new Map<number, string>()
 
-  const tell = (entry: number, problem: string): void => {
+  const report = (entry: number, problem: string): void => {
     if (problems.length < MAX_PROBLEMS) problems.push({ entry, problem })
   }
-  const DAMAGED = 'it is not what was written: its content does not match its hash'
+  const DAMAGED = 'the entry was modified: its content does not match its hash'
   const span = (from: number, to: number): string => (from === to ? `entry ${from} is` : `entries ${from} to ${to} are`)
 
-  /** Whether a whole entry follows from what stands before it. */
-  const join = (entry: AuditEntry): void => {
+  /** Checks that an intact entry links to the one before it. */
+  const checkLink = (entry: AuditEntry): void => {
     if (first === undefined && broken.length === 0) {
       if (entry.seq === 1 && entry.previous !== auditGenesis(node))
-        tell(1, 'it does not begin the log of this node: it was written by another, or replaced')
+        report(1, "the first entry does not belong to this node: the log is another node's or was replaced")
       return
     }
     const expected = last === undefined ? undefined : last.seq + 1
@@ -103,18 +102,19 @@ export function createAuditCheck(node: NodeId, heads: readonly SignedHead[]): Au
         broken.reduce((sum, line) => sum + line.begun, 0),
       )
       const from = expected ?? Math.max(1, entry.seq - begun)
-      tell(from, DAMAGED)
-      if (entry.seq - from > begun) tell(from + 1, `${span(from + 1, entry.seq - 1)} missing or damaged`)
+      report(from, DAMAGED)
+      if (entry.seq - from > begun) report(from + 1, `${span(from + 1, entry.seq - 1)} missing or damaged`)
       const links = broken.at(-1)!
       if (entry.seq - from === 1 && broken.length === 1 && ![links.stated, links.actual].includes(entry.previous))
-        tell(entry.seq, `it does not follow from entry ${from}`)
+        report(entry.seq, `it does not follow from entry ${from}`)
       return
     }
     if (expected === undefined) return
-    if (entry.seq > expected) tell(expected, `${span(expected, entry.seq - 1)} missing`)
-    else if (entry.seq < expected) tell(entry.seq, `it stands behind entry ${expected - 1}: out of order, or repeated`)
+    if (entry.seq > expected) report(expected, `${span(expected, entry.seq - 1)} missing`)
+    else if (entry.seq < expected)
+      report(entry.seq, `the entry comes after entry ${expected - 1}: out of order or duplicated`)
     else if (entry.previous !== tip)
-      tell(entry.seq, `it does not follow from entry ${entry.seq - 1}: one of the two was replaced`)
+      report(entry.seq, `it does not follow from entry ${entry.seq - 1}: one of the two was replaced`)
   }
 
   return {
@@ -125,12 +125,12 @@ export function createAuditCheck(node: NodeId, heads: readonly SignedHead[]): Au
         broken.push(read)
         return read
       }
-      join(entry)
+      checkLink(entry)
       broken = []
       for (const head of signed.get(entry.seq) ?? []) {
         compared += 1
         if (head.hash !== read.actual)
-          tell(
+          report(
             entry.seq,
             `it is not the entry that this node signed at ${timeOf(head.at)} (${head.hash.slice(0, 12)}): the log was rewritten`,
           )
@@ -144,15 +144,15 @@ export function createAuditCheck(node: NodeId, heads: readonly SignedHead[]): Au
     },
     end() {
       const end = last?.seq ?? 0
-      if (broken.length > 0) tell(end + 1, DAMAGED)
+      if (broken.length > 0) report(end + 1, DAMAGED)
       if (first !== undefined && first.seq > 1 && trimmed.get(first.seq - 1) !== first.previous)
-        tell(1, `${span(1, first.seq - 1)} missing, and no entry says that they were let go`)
-      // The cut is told once, by the newest head that is beyond it.
+        report(1, `${span(1, first.seq - 1)} missing, and no log-trimmed entry accounts for that`)
+      // Report a truncation once, using the newest head past the end.
       const beyond = heads.filter(head => head.seq > end).sort((a, b) => b.seq - a.seq)[0]
       if (beyond !== undefined && beyond.seq > end + broken.length)
-        tell(
+        report(
           end + broken.length + 1,
-          `the log ends before it, and this node signed entry ${beyond.seq} at ${timeOf(beyond.at)}: its end was cut off`,
+          `the log was truncated: it ends before this entry, but this node signed entry ${beyond.seq} at ${timeOf(beyond.at)}`,
         )
       return { first: first?.seq ?? 0, last: end, entries, heads: compared, problems }
     },

@@ -4,7 +4,7 @@ import { sha256 } from '../keys.ts'
 import { check } from '../schema.ts'
 import { counter, digest, reason, recordOf, time } from '../statements/fields.ts'
 
-/** What an audit log tells of. A log may hold kinds that this version does not know, written by a newer one. */
+/** The kinds of audit entry. A log written by a newer version may contain others. */
 export const AUDIT_KINDS = [
   // plans and orders
   'plan-accepted',
@@ -31,7 +31,7 @@ export const AUDIT_KINDS = [
   'consent',
   'secret',
   'secret-refused',
-  // what keeps immutable honest
+  // drift and host promises
   'taint',
   'drift',
   'hotfix',
@@ -55,55 +55,55 @@ export type AuditKind = (typeof AUDIT_KINDS)[number]
 
 /** One entry of a node's audit log. */
 export const auditEntrySchema = z.object({
-  /** Counts the entries of this node, from 1, over all its starts. */
+  /** Starts at 1 and continues across restarts. */
   seq: counter.min(1),
   /** The node's wall clock when it wrote it. */
   at: time,
   kind: z.string().regex(/^[a-z][a-z-]{0,31}$/, 'expected the kind of an entry'),
   /** What it is about: a group, a layer, a node, an image. */
   subject: z.string().max(256),
-  /** Who did it: the operator keys that signed it, `fleetctl` on this host, or nobody when the node itself did. */
+  /** The operator keys that signed the action, `fleetctl` on this host, or '' if the node acted on its own. */
   by: z.string().max(512),
   /** One sentence. */
   text: reason,
-  /** Particulars by which entries belong together: `plan`, `generation`, `token`, `image`, `layer`. */
+  /** Fields that link related entries: `plan`, `generation`, `token`, `image`, `layer`. */
   detail: recordOf(z.string().max(32), z.string().max(512), 16),
   /** The hash of the entry before; of the first, `auditGenesis`. */
   previous: digest,
 })
 export type AuditEntry = z.infer<typeof auditEntrySchema>
 
-/** What is to be written down; the log adds where it stands. */
+/** The caller's part of an entry. The log adds `seq`, `at` and `previous`. */
 export type AuditWhat = Pick<AuditEntry, 'subject' | 'by' | 'text' | 'detail'> & { readonly kind: AuditKind }
 
-/** An entry as it is stored, passed on and exported, without the line's end: its SHA-256 in hex, a space, and the JSON that was hashed. */
+/** Formats an entry for storage and export: its SHA-256 in hex, a space, and the hashed JSON, with no newline. */
 export function sealEntry(entry: AuditEntry): { readonly line: string; readonly hash: Digest } {
   const json = JSON.stringify(entry)
   const hash = sha256(Buffer.from(json))
   return { line: `${hash} ${json}`, hash }
 }
 
-/** The longest line that is looked at, in bytes: every field at its longest, each character escaped. */
+/** The longest valid line in bytes: every field at its limit and every character escaped. */
 export const MAX_AUDIT_LINE = 128 * 1024
 
-/** What a line says, and what its content hashes to. */
+/** A parsed line of an audit log. */
 export interface ReadLine {
-  /** Undefined where the line is not what was written. */
+  /** Undefined if the line is damaged. */
   readonly entry: AuditEntry | undefined
-  /** The hash that the line states; undefined where there is none to read. */
+  /** The hash at the start of the line, if it has one. */
   readonly stated: Digest | undefined
-  /** The hash of what stands behind it. */
+  /** The hash of the rest of the line. */
   readonly actual: Digest
-  /** How many entries begin in it: two where the line's end between them was changed. */
+  /** How many entries start in this line: two if the newline between them was damaged. */
   readonly begun: number
 }
 
-/** Reads a line of a log from anywhere. Never throws. */
+/** Parses an untrusted line of an audit log. Never throws. */
 export function readLine(line: string): ReadLine {
   const stated = /^([0-9a-f]{64}) /.exec(line)?.[1] as Digest | undefined
   const json = line.slice(65)
   const actual = sha256(Buffer.from(json))
-  // Within a text the quotes would be escaped.
+  // This cannot match inside a JSON string, where quotes are escaped.
   const begun = line.split('{"seq":').length - 1
   if (stated !== actual || line.length > MAX_AUDIT_LINE) return { entry: undefined, stated, actual, begun }
   try {

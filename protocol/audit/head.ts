@@ -4,12 +4,12 @@ import type { StatementKind } from '../statement.ts'
 import { counter, digest, nodeId } from '../statements/fields.ts'
 
 /**
- * A node's word on its own audit log: its entry `seq` has this hash, and by the chain so has all before it. Others keep it, so that a log
- * that was rewritten later does not fit it any more.
+ * A node's signed claim that entry `seq` of its audit log has this hash, which covers all earlier entries too. Peers
+ * store it, so that a later rewrite of the log can be detected.
  */
 export const auditHeadSchema = z.object({
   node: nodeId,
-  /** Which start of the node this was: in later starts a log only grows. */
+  /** The node's epoch when it signed. The log must not be shorter in a later epoch. */
   epoch: counter,
   seq: counter.min(1),
   hash: digest,

@@ -1,5 +1,5 @@
-// The audit log of a node as any other, and an auditor with no daemon at all, reads it: entries, the chain that they make, and the heads that
-// nodes sign and keep of each other.
+// The audit log's format: entries, their hash chain, and the signed heads that nodes store for each other. It is enough
+// to verify a log offline, without a daemon.
 export * from './chain.ts'
 export * from './entry.ts'
 export * from './head.ts'

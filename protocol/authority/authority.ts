@@ -1,35 +1,24 @@
 import { FleetError } from '../errors.ts'
 import type { Digest, FleetId, Millis, NodeId } from '../ids.ts'
 import { open, type Statement } from '../statement.ts'
-import { CERTIFICATE, INVITE, type Invite, REVOCATION, type Revocation } from '../statements/admission.ts'
+import { CERTIFICATE, INVITE, type Invite, REVOCATION } from '../statements/admission.ts'
 import type { CopiesOrder } from '../statements/copies.ts'
 import type { NodeRecord } from '../statements/member.ts'
 import { POLICY, type Policy } from '../statements/policy.ts'
 import type { Plan } from '../statements/rollout.ts'
-import { assertOperator, isOperators, keyOf, missing, wasEverOperator } from './checks.ts'
+import { assertOperator, isSignedByOperator, keyOf, signaturesMissing, wasEverOperator } from './checks.ts'
 import { planGrants } from './grants.ts'
+import type { Authority } from './types.ts'
 
-/**
- * Who may say what. A value: every change gives a new one. Holds the whole policy chain from policy 1, because older
- * certificates hang from older operators, and the revocations.
- */
-export interface Authority {
-  readonly fleet: FleetId
-  /** From policy 1 to the current one; never empty. */
-  readonly chain: readonly Statement<Policy>[]
-  readonly policy: Policy
-  readonly revoked: ReadonlyMap<NodeId, Statement<Revocation>>
-}
-
-/** The authority of a fleet from its policy chain. Throws `unauthorized` or `corrupt` unless every link holds. */
+/** Verifies a policy chain and builds its authority. Throws `unauthorized` or `corrupt` on an invalid link. */
 export function authorityFrom(chain: readonly Uint8Array[], expected?: FleetId): Authority {
   const [first, ...rest] = chain
-  if (first === undefined) throw new FleetError('bad-input', 'a policy chain has at least policy 1')
+  if (first === undefined) throw new FleetError('bad-input', 'the policy chain is empty; it must contain policy 1')
   const root = open(POLICY, '', first)
   if (expected !== undefined && (root.id as string) !== expected) {
     throw new FleetError(
       'unauthorized',
-      `policy 1 is that of fleet ${root.id.slice(0, 12)}, not of fleet ${expected.slice(0, 12)}`,
+      `policy 1 belongs to fleet ${root.id.slice(0, 12)}, not to fleet ${expected.slice(0, 12)}`,
     )
   }
   if (root.body.version !== 1 || root.body.previous !== null)
@@ -42,7 +31,7 @@ export function authorityFrom(chain: readonly Uint8Array[], expected?: FleetId):
 /** The authority after one more policy. The current policy again is a no-op. */
 export function withPolicy(authority: Authority, bytes: Uint8Array): Authority {
   const current = authority.chain.at(-1)!
-  // Known good, and not to be verified five hundred times for a token that holds it as often.
+  // Skip the signature checks, so that a token which repeats one policy many times costs little.
   if (Buffer.compare(bytes, current.bytes) === 0) return authority
   const next = open(POLICY, authority.fleet, bytes)
   if (next.id === current.id) return authority
@@ -57,34 +46,41 @@ export function withPolicy(authority: Authority, bytes: Uint8Array): Authority {
   return { ...authority, chain: [...authority.chain, next], policy: next.body }
 }
 
-/** The authority after one more revocation. That of an operator who was removed gives way to one of an operator who stayed: who joins believes no other. */
+/**
+ * Adds a revocation. One by a current operator replaces one by a removed operator, because nodes that join later accept
+ * only the former.
+ */
 export function withRevocation(authority: Authority, bytes: Uint8Array): Authority {
   const revocation = open(REVOCATION, authority.fleet, bytes)
   const known = authority.revoked.get(revocation.body.node)
-  // Said again since by one who is: members keep both, and neither is a fault of who passes it on.
-  if (known !== undefined && isOperators(authority, known) && wasEverOperator(authority, revocation)) return authority
+  // A current operator has reissued it. Members store and forward both, so the old one is not an error.
+  if (known !== undefined && isSignedByOperator(authority, known) && wasEverOperator(authority, revocation))
+    return authority
   assertOperator(authority, revocation)
   return { ...authority, revoked: new Map(authority.revoked).set(revocation.body.node, revocation) }
 }
 
 /**
- * The authority after a revocation that this node took before and kept, in the order in which it took them. Whoever signed it was an
- * operator then; that the fleet has other operators now does not bring a node back.
+ * Reloads a revocation from this node's disk, in the original order. Its signer was an operator at the time, and
+ * removing that operator does not undo the revocation.
  */
 export function withKeptRevocation(authority: Authority, bytes: Uint8Array): Authority {
   const revocation = open(REVOCATION, authority.fleet, bytes)
   if (!wasEverOperator(authority, revocation))
-    throw new FleetError('unauthorized', `${revocation.domain}: not signed by an operator that this fleet ever had`)
+    throw new FleetError(
+      'unauthorized',
+      `${revocation.domain}: not signed by any current or former operator of this fleet`,
+    )
   return { ...authority, revoked: new Map(authority.revoked).set(revocation.body.node, revocation) }
 }
 
-/** What a certificate that holds gives its node. */
+/** The result of verifying a certificate. */
 export interface Admitted {
   readonly node: NodeId
   readonly invite: Statement<Invite>
   /**
-   * True when the invite could still be used at `now`: not expired, and by an operator whom the current policy names. A
-   * certificate that nobody has seen before is only taken then, so an operator who was removed can let nobody in any more.
+   * Whether the invite is still usable: unexpired and signed by a current operator. A new certificate is accepted only
+   * then, so a removed operator cannot admit nodes.
    */
   readonly fresh: boolean
 }
@@ -119,24 +115,27 @@ export function assertWithinInvite(
     }
   }
   for (const [key, value] of Object.entries(invite.tags ?? {})) {
-    if (record.tags[key] !== value) throw new FleetError('unauthorized', `the invite demands the tag ${key}=${value}`)
+    if (record.tags[key] !== value) throw new FleetError('unauthorized', `the invite requires the tag ${key}=${value}`)
   }
 }
 
-/** How many more operators have to sign a plan before it counts; 0 when it does, or when a deployer of its app has signed. */
+/** How many more operator signatures a plan needs; 0 if it has enough or a deployer of its app signed it. */
 export const approvalsMissing = ({ policy }: Pick<Authority, 'policy'>, plan: Statement<Plan>): number =>
-  planGrants(policy, plan).length > 0 ? 0 : missing(policy, plan)
+  planGrants(policy, plan).length > 0 ? 0 : signaturesMissing(policy, plan)
 
-/** How many more operators have to sign a policy before it follows the current one: of those whom that names, and of those whom it names itself. */
+/** How many more signatures the next policy needs, from the current policy's operators and from its own. */
 export const policyApprovalsMissing = (
   { policy }: Authority,
   next: Statement<Policy>,
 ): { readonly current: number; readonly own: number } => ({
-  current: missing(policy, next),
-  own: missing(next.body, next),
+  current: signaturesMissing(policy, next),
+  own: signaturesMissing(next.body, next),
 })
 
-/** The voters that a group begins with: by the oldest policy that names them, because what was begun once is not begun again elsewhere. Undefined where none does. */
+/**
+ * A group's initial voters, from the oldest policy that names any, so that a later policy cannot start a second ledger
+ * for the group.
+ */
 export function genesisVotersOf({ chain }: Authority, group: string): readonly NodeId[] | undefined {
   for (const { body } of chain) {
     const found = body.groups[group] ?? body.groups['*']
@@ -145,7 +144,7 @@ export function genesisVotersOf({ chain }: Authority, group: string): readonly N
   return undefined
 }
 
-/** Whether the current policy names somebody who signed it. What a key said that it names no more counts no longer, as that key's images do not. */
+/** Whether a current operator or publisher signed the order. A removed key's orders lapse, as its images do. */
 export const mayOrderCopies = ({ policy }: Authority, { signers }: Statement<CopiesOrder>): boolean =>
   signers.some(key => policy.operators.includes(key) || policy.publishers.includes(key))
 
@@ -156,11 +155,11 @@ export function assertMayPush(authority: Authority, node: NodeId): void {
   if (key === undefined || !authority.policy.publishers.includes(key))
     throw new FleetError(
       'unauthorized',
-      `the policy lets publishers alone push, and the key of node ${node} is none of theirs`,
+      `the policy allows only publishers to push, and the key of node ${node} is not a publisher key`,
     )
 }
 
-/** True when a key that this image is endorsed with may publish images. */
+/** Whether a current publisher signed the endorsement. */
 export function isPublisher(authority: Authority, endorsement: Statement<{ image: Digest }>): boolean {
   return endorsement.signers.some(key => authority.policy.publishers.includes(key))
 }
@@ -171,11 +170,11 @@ function assertThreshold(statement: Statement<Policy>, policy: Policy): void {
       'unauthorized',
       `policy ${policy.version}: threshold ${policy.threshold} is more than its ${policy.operators.length} operators`,
     )
-  const lacking = missing(policy, statement)
+  const lacking = signaturesMissing(policy, statement)
   if (lacking > 0) {
     throw new FleetError(
       'unauthorized',
-      `policy ${statement.body.version} has ${policy.threshold - lacking} of the ${policy.threshold} signatures that policy ${policy.version} demands`,
+      `policy ${statement.body.version} has ${policy.threshold - lacking} of the ${policy.threshold} signatures that policy ${policy.version}  requires`,
     )
   }
 }

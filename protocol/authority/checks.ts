@@ -3,20 +3,20 @@ import { type Millis, type NodeId, type PublicKey, publicKeyOf } from '../ids.ts
 import { LIMITS } from '../limits.ts'
 import type { Statement } from '../statement.ts'
 import type { Policy } from '../statements/policy.ts'
-import type { Authority } from './authority.ts'
+import type { Authority } from './types.ts'
 
 export function wasEverOperator(authority: Authority, statement: Statement<unknown>): boolean {
   return statement.signers.some(key => authority.chain.some(policy => policy.body.operators.includes(key)))
 }
 
-export const missing = ({ threshold, operators }: Policy, { signers }: Statement<unknown>): number =>
+export const signaturesMissing = ({ threshold, operators }: Policy, { signers }: Statement<unknown>): number =>
   Math.max(0, threshold - signers.filter(key => operators.includes(key)).length)
 
-export const isOperators = ({ policy }: Authority, { signers }: Statement<unknown>): boolean =>
+export const isSignedByOperator = ({ policy }: Authority, { signers }: Statement<unknown>): boolean =>
   signers.some(key => policy.operators.includes(key))
 
 export function assertOperator(authority: Authority, statement: Statement<unknown>): void {
-  if (!isOperators(authority, statement)) {
+  if (!isSignedByOperator(authority, statement)) {
     throw new FleetError(
       'unauthorized',
       `${statement.domain}: not signed by an operator of this fleet; use the key that the policy names (fleetctl --key FILE)`,
@@ -24,13 +24,13 @@ export function assertOperator(authority: Authority, statement: Statement<unknow
   }
 }
 
-export function assertOwnWord(statement: Statement<unknown>, subject: NodeId): void {
+export function assertSelfSigned(statement: Statement<unknown>, subject: NodeId): void {
   if (statement.signers.length !== 1 || statement.signers[0] !== keyOf(subject)) {
-    throw new FleetError('unauthorized', `${statement.domain}: a node may only speak of itself`)
+    throw new FleetError('unauthorized', `${statement.domain}: must be signed only by the node that it describes`)
   }
 }
 
-/** Undefined for what only looks like a node's id: nobody can have signed for it. */
+/** The node's public key; undefined if the id is malformed, so that no signer can match it. */
 export function keyOf(node: NodeId): PublicKey | undefined {
   try {
     return publicKeyOf(node)
@@ -39,18 +39,18 @@ export function keyOf(node: NodeId): PublicKey | undefined {
   }
 }
 
-/** Throws `refused`: who passes it on may not have heard of it, and is not to blame. */
+/** Throws `refused`, not `unauthorized`: the peer that relayed the statement may not know of the revocation yet. */
 export function assertNotRevoked(authority: Authority, node: NodeId): void {
   if (authority.revoked.has(node)) throw new FleetError('refused', `node ${node} was revoked`)
 }
 
-/** Throws `refused` for what was signed by a clock that is ahead of `now`: that one may be right. */
+/** Throws `refused` if the signer's clock is too far ahead. That is not `unauthorized`: our own clock may be wrong. */
 export function assertNotFromTheFuture(statement: Statement<unknown>, now: Millis): void {
   const ahead = statement.clock - now
   if (ahead > LIMITS.clockSkew) {
     throw new FleetError(
       'refused',
-      `${statement.domain}: signed ${Math.round(ahead / 1000)} s in the future; set the clocks of both hosts`,
+      `${statement.domain}: signed ${Math.round(ahead / 1000)} s in the future; synchronize the clocks of both hosts`,
     )
   }
 }

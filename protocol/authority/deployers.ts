@@ -4,9 +4,10 @@ import { ENDORSEMENT, type Endorsement, type Manifest } from '../manifest.ts'
 import { open, type Statement } from '../statement.ts'
 import type { Deployer } from '../statements/policy.ts'
 import type { Plan } from '../statements/rollout.ts'
-import { type Authority, isPublisher } from './authority.ts'
-import { missing } from './checks.ts'
+import { isPublisher } from './authority.ts'
+import { signaturesMissing } from './checks.ts'
 import { covers, grantsOf, type Use, useOf } from './grants.ts'
+import type { Authority } from './types.ts'
 
 /** An image that a host is about to unpack into one of its layers. */
 export interface Candidate {
@@ -22,7 +23,7 @@ export interface Candidate {
 export function assertMayRun(authority: Authority, candidate: Candidate): void {
   const { manifest, endorsement, layer, group, plan } = candidate
   const signed = endorsement === undefined ? undefined : open(ENDORSEMENT, authority.fleet, endorsement)
-  const isOperatorPlan = plan === undefined || authority.chain.some(({ body }) => missing(body, plan) === 0)
+  const isOperatorPlan = plan === undefined || authority.chain.some(({ body }) => signaturesMissing(body, plan) === 0)
   const problem =
     imageProblem(authority, candidate, signed) ??
     (isOperatorPlan ? undefined : planProblem(authority, candidate, plan.signers, signed))

@@ -16,13 +16,14 @@ import {
 } from '../statements/member.ts'
 import { PUSH, type Push } from '../statements/push.ts'
 import { ANSWER, type Answer, QUERY, type Query } from '../statements/query.ts'
-import { type Authority, assertMayPush, assertWithinInvite, checkCertificate } from './authority.ts'
-import { assertNotFromTheFuture, assertNotRevoked, assertOwnWord } from './checks.ts'
+import { assertMayPush, assertWithinInvite, checkCertificate } from './authority.ts'
+import { assertNotFromTheFuture, assertNotRevoked, assertSelfSigned } from './checks.ts'
+import type { Authority } from './types.ts'
 
-/** Opens a node's record: its own signature, a certificate that holds, and no claim beyond its invite. */
+/** Verifies a node's record: self-signed, with a valid certificate, and within the limits of its invite. */
 export function openRecord(authority: Authority, bytes: Uint8Array, now: Millis): Statement<NodeRecord> {
   const record = open(RECORD, authority.fleet, bytes)
-  assertOwnWord(record, record.body.node)
+  assertSelfSigned(record, record.body.node)
   const { node, invite } = checkCertificate(authority, record.body.certificate, now)
   if (node !== record.body.node)
     throw new FleetError('unauthorized', 'the record carries the certificate of another node')
@@ -31,7 +32,7 @@ export function openRecord(authority: Authority, bytes: Uint8Array, now: Millis)
   return record
 }
 
-/** Throws `unauthorized` unless the node that this one says to replace has asked for it. */
+/** Throws `unauthorized` unless the replaced node signed a request to launch this one. */
 function assertLaunched(
   { fleet }: Authority,
   node: NodeId,
@@ -39,7 +40,7 @@ function assertLaunched(
 ): void {
   const claim = open(LAUNCH_CLAIM, fleet, bytes)
   const launch = open(LAUNCH, fleet, claim.body.launch)
-  assertOwnWord(launch, launch.body.node)
+  assertSelfSigned(launch, launch.body.node)
   if (
     claim.body.node !== node ||
     claim.signers.length !== 1 ||
@@ -47,17 +48,17 @@ function assertLaunched(
     launch.body.node !== replaced ||
     launch.body.host !== host
   )
-    throw new FleetError('unauthorized', `node ${node} says that it replaces ${replaced}, which has not asked for it`)
+    throw new FleetError('unauthorized', `node ${node} claims to replace ${replaced}, which did not request it`)
 }
 
-/** Opens what a node says: under its own signature, and not revoked. */
+/** Verifies a statement that a node signed about itself, and that the node is not revoked. */
 function openOwn<T extends { readonly node: NodeId }>(
   kind: StatementKind<T>,
   authority: Authority,
   bytes: Uint8Array,
 ): Statement<T> {
   const statement = open(kind, authority.fleet, bytes)
-  assertOwnWord(statement, statement.body.node)
+  assertSelfSigned(statement, statement.body.node)
   assertNotRevoked(authority, statement.body.node)
   return statement
 }
@@ -73,22 +74,23 @@ function openTimely<T extends { readonly node: NodeId }>(
   return statement
 }
 
-// Records, vitals and suspicions follow each other by numbers. Were they refused for their clocks, nobody whose clock is ahead could ever refute that he has failed.
+// Records, health reports and suspicions are ordered by (epoch, seq), so their clocks are not checked. Otherwise a node
+// with a fast clock could never refute a suspicion.
 export const openVitals = (authority: Authority, bytes: Uint8Array): Statement<Vitals> =>
   openOwn(VITALS, authority, bytes)
 
-/** Opens a suspicion. Whether its signer is assigned to observe the subject depends on the overlay and is for membership to decide. */
+/** Verifies a suspicion. Membership checks whether the signer is one of the subject's observers. */
 export function openSuspicion(authority: Authority, bytes: Uint8Array): Statement<Suspicion> {
   const suspicion = open(SUSPICION, authority.fleet, bytes)
   assertNotRevoked(authority, nodeSigner(suspicion))
   return suspicion
 }
 
-/** Opens a user event: its author's own word. */
+/** Verifies a user event, which its author must have signed. */
 export const openEvent = (authority: Authority, bytes: Uint8Array, now: Millis): Statement<FleetEvent> =>
   openTimely(EVENT, authority, bytes, now)
 
-/** Opens a dismissal: an operator's signature, or that of a node which is not revoked. Whether it counts depends on the subject and is for membership to decide. */
+/** Verifies a dismissal, signed by an operator or an unrevoked node. Membership decides whether it applies. */
 export function openDismissal(authority: Authority, bytes: Uint8Array, now: Millis): Statement<Dismissal> {
   const dismissal = open(DISMISSAL, authority.fleet, bytes)
   const byOperator = dismissal.signers.some(key => authority.policy.operators.includes(key))
@@ -97,29 +99,29 @@ export function openDismissal(authority: Authority, bytes: Uint8Array, now: Mill
   return dismissal
 }
 
-/** Opens a query: the asker's own signature. Whether it is a member that we know is for the caller to see. */
+/** Verifies a query's signature. The caller checks that its author is a known member. */
 export const openQuery = (authority: Authority, bytes: Uint8Array, now: Millis): Statement<Query> =>
   openTimely(QUERY, authority, bytes, now)
 
-/** Opens the answer of one node to a query: its own signature. */
+/** Verifies an answer to a query, which the answering node must have signed. */
 export const openAnswer = (authority: Authority, bytes: Uint8Array, now: Millis): Statement<Answer> =>
   openTimely(ANSWER, authority, bytes, now)
 
-/** Opens a head of an audit log: its node's own word. That of a node which was put out since is kept like any other: what it did stays known. */
+/** Verifies an audit head. Heads of revoked nodes are accepted too, so that their history stays verifiable. */
 export function openAuditHead(authority: Authority, bytes: Uint8Array, now: Millis): Statement<AuditHead> {
   const head = open(AUDIT_HEAD, authority.fleet, bytes)
-  assertOwnWord(head, head.body.node)
+  assertSelfSigned(head, head.body.node)
   assertNotFromTheFuture(head, now)
   return head
 }
 
 /**
- * Opens a push: the word of the node that took it, which need not be there any more. Where the policy keeps pushes to publishers, its
- * key has to be one of theirs; otherwise any member may push.
+ * Verifies a push, signed by the node that received it, which may have left since. Any member may push unless the
+ * policy restricts pushes to publishers.
  */
 export function openPush(authority: Authority, bytes: Uint8Array, now: Millis): Statement<Push> {
   const push = open(PUSH, authority.fleet, bytes)
-  assertOwnWord(push, push.body.node)
+  assertSelfSigned(push, push.body.node)
   const { node } = checkCertificate(authority, push.body.certificate, now)
   if (node !== push.body.node) throw new FleetError('unauthorized', 'the push carries the certificate of another node')
   assertMayPush(authority, node)

@@ -5,52 +5,53 @@ import { COPIES_ORDER, type CopiesOrder } from '../statements/copies.ts'
 import { MARK_ORDER, type MarkOrder } from '../statements/mark.ts'
 import { RECOVERY, type Recovery } from '../statements/recovery.ts'
 import { ORDER, type Order, PLAN, type Plan } from '../statements/rollout.ts'
-import { type Authority, approvalsMissing, mayOrderCopies } from './authority.ts'
-import { assertNotFromTheFuture, assertOperator, isOperators, wasEverOperator } from './checks.ts'
+import { approvalsMissing, mayOrderCopies } from './authority.ts'
+import { assertNotFromTheFuture, assertOperator, isSignedByOperator, wasEverOperator } from './checks.ts'
 import { covers, grantsOf } from './grants.ts'
+import type { Authority } from './types.ts'
 
-/** Opens what an operator of the current policy has signed. */
-function openOperators<T>(kind: StatementKind<T>, authority: Authority, bytes: Uint8Array): Statement<T> {
+/** Verifies a statement that a current operator must have signed. */
+function openOperatorStatement<T>(kind: StatementKind<T>, authority: Authority, bytes: Uint8Array): Statement<T> {
   const statement = open(kind, authority.fleet, bytes)
   assertOperator(authority, statement)
   return statement
 }
 
 /**
- * Opens a plan: the signatures of as many operators as the current policy demands, or of a deployer of its app. Whether its time is over is checked where a step is
- * about to be taken. Throws `unauthorized`, and says which signatures are missing.
+ * Verifies that a plan has the operator signatures that the current policy requires, or a deployer's. Throws
+ * `unauthorized` with the number missing. Expiry is checked later, before each step.
  */
 export function openPlan(authority: Authority, bytes: Uint8Array): Statement<Plan> {
   const plan = open(PLAN, authority.fleet, bytes)
   const lacking = approvalsMissing(authority, plan)
   if (lacking > 0) {
-    if (!isOperators(authority, plan) && grantsOf(authority.policy, plan.signers).length > 0)
+    if (!isSignedByOperator(authority, plan) && grantsOf(authority.policy, plan.signers).length > 0)
       throw notGranted(`deploy ${plan.body.layer} to group ${plan.body.group}`)
     assertOperator(authority, plan)
     const { threshold, version } = authority.policy
     throw new FleetError(
       'unauthorized',
-      `plan ${plan.body.generation} for group ${plan.body.group} has ${threshold - lacking} of the ${threshold} operators' signatures that policy ${version} demands; have others sign it too: fleetctl rollout approve FILE`,
+      `plan ${plan.body.generation} for group ${plan.body.group} has ${threshold - lacking} of the ${threshold} operators' signatures that policy ${version} requires; collect the rest with: fleetctl rollout approve FILE`,
     )
   }
   return plan
 }
 
 /**
- * Opens a plan that has begun: it had the signatures that a policy of its time demanded. That the fleet has other operators now does not take away
- * what its ledger goes by. Nothing may be begun by it: for that there is `openPlan`.
+ * Verifies an already started plan against any policy in the chain, so that a change of operators does not break a
+ * running ledger. Use `openPlan` for a plan that is about to start.
  */
 export function openKeptPlan(authority: Authority, bytes: Uint8Array): Statement<Plan> {
   const plan = open(PLAN, authority.fleet, bytes)
   if (!authority.chain.some(({ body }) => approvalsMissing({ policy: body }, plan) === 0))
     throw new FleetError(
       'unauthorized',
-      `${plan.domain}: no policy that this fleet ever had lets its signers sign a plan`,
+      `${plan.domain}: its signers were not authorized by any current or former policy of this fleet`,
     )
   return plan
 }
 
-/** Opens a plan that somebody sends: one that may be begun, or that a ledger goes by as far as is known here. Throws as `openPlan` does. */
+/** Verifies a plan from a peer: valid now, or valid earlier and used by a known ledger. Throws like `openPlan`. */
 export function openSentPlan(
   authority: Authority,
   bytes: Uint8Array,
@@ -60,13 +61,13 @@ export function openSentPlan(
     return openPlan(authority, bytes)
   } catch (error) {
     if (toFleetError(error).code !== 'unauthorized') throw error
-    const plan = keptPlan(authority, bytes)
+    const plan = tryOpenStoredPlan(authority, bytes)
     if (plan !== undefined && isGoneBy(plan)) return plan
     throw error
   }
 }
 
-function keptPlan(authority: Authority, bytes: Uint8Array): Statement<Plan> | undefined {
+function tryOpenStoredPlan(authority: Authority, bytes: Uint8Array): Statement<Plan> | undefined {
   try {
     return openKeptPlan(authority, bytes)
   } catch {
@@ -74,22 +75,25 @@ function keptPlan(authority: Authority, bytes: Uint8Array): Statement<Plan> | un
   }
 }
 
-/** Opens an operator's word on what a node runs. Whether it comes in time, and for the first time, is for that node to see. */
+/** Verifies an operator's command to one node. That node checks for expiry and replay. */
 export function openMarkOrder(authority: Authority, bytes: Uint8Array, now: Millis): Statement<MarkOrder> {
-  const order = openOperators(MARK_ORDER, authority, bytes)
+  const order = openOperatorStatement(MARK_ORDER, authority, bytes)
   assertNotFromTheFuture(order, now)
   return order
 }
 
-/** Opens a recovery: an operator's signature. */
+/** Verifies a recovery, which a current operator must have signed. */
 export const openRecovery = (authority: Authority, bytes: Uint8Array): Statement<Recovery> =>
-  openOperators(RECOVERY, authority, bytes)
+  openOperatorStatement(RECOVERY, authority, bytes)
 
-/** Opens a recovery that this node took before and kept: whoever signed it was an operator then. */
+/** Reloads a recovery from this node's disk. Its signer may be a former operator. */
 export function openKeptRecovery(authority: Authority, bytes: Uint8Array): Statement<Recovery> {
   const recovery = open(RECOVERY, authority.fleet, bytes)
   if (!wasEverOperator(authority, recovery))
-    throw new FleetError('unauthorized', `${recovery.domain}: not signed by an operator that this fleet ever had`)
+    throw new FleetError(
+      'unauthorized',
+      `${recovery.domain}: not signed by any current or former operator of this fleet`,
+    )
   return recovery
 }
 
@@ -97,7 +101,7 @@ export function openKeptRecovery(authority: Authority, bytes: Uint8Array): State
 export function openOrder(authority: Authority, bytes: Uint8Array): Statement<Order> {
   const order = open(ORDER, authority.fleet, bytes)
   const { verb, group } = order.body
-  const grants = isOperators(authority, order) ? [] : grantsOf(authority.policy, order.signers)
+  const grants = isSignedByOperator(authority, order) ? [] : grantsOf(authority.policy, order.signers)
   if (grants.length === 0) assertOperator(authority, order)
   else if (verb === 'write-off') throw notGranted('write off a host')
   else if (!grants.some(grant => covers(grant, { group }))) throw notGranted(`${verb} a rollout of group ${group}`)
@@ -106,7 +110,7 @@ export function openOrder(authority: Authority, bytes: Uint8Array): Statement<Or
 
 /** Throws `unauthorized` for a deployer's order unless `layer`, which its generation is for, is one of its apps. */
 export function assertMayOrder(authority: Authority, order: Statement<Order>, layer: string | undefined): void {
-  if (isOperators(authority, order)) return
+  if (isSignedByOperator(authority, order)) return
   const { verb, group, generation } = order.body
   const grants = grantsOf(authority.policy, order.signers)
   if (layer === undefined || !grants.some(grant => covers(grant, { layer, group })))
@@ -116,10 +120,10 @@ export function assertMayOrder(authority: Authority, order: Statement<Order>, la
 const notGranted = (what: string): FleetError =>
   new FleetError('unauthorized', `this deployer key may not ${what}; see "fleetctl policy show", or ask an operator`)
 
-/** Opens the word on how many members keep an image: an operator's or a publisher's signature. */
+/** Verifies an order that sets an image's replica count, signed by an operator or a publisher. */
 export function openCopiesOrder(authority: Authority, bytes: Uint8Array): Statement<CopiesOrder> {
   const order = open(COPIES_ORDER, authority.fleet, bytes)
   if (!mayOrderCopies(authority, order))
-    throw new FleetError('unauthorized', `${order.domain}: signed by no operator and no publisher of this fleet`)
+    throw new FleetError('unauthorized', `${order.domain}: not signed by an operator or a publisher of this fleet`)
   return order
 }

@@ -1,8 +1,8 @@
 import ms from 'ms'
 import * as z from 'zod'
 
-const MIN = 10
-const MAX = ms('24h')
+const MIN_MS = 10
+const MAX_MS = ms('24h')
 
 /** A bare number could mean seconds or milliseconds. */
 export const timeText = z.string({
@@ -13,7 +13,7 @@ export const timeText = z.string({
 /** A length of time in text, `500ms` or `2m`, as milliseconds: 10 ms to 24 h. */
 export const duration = timeText.transform((text, context) => {
   const value = /^\d+(\.\d+)?(ms|s|m|h|d)$/.test(text) ? ms(text as ms.StringValue) : undefined
-  if (value === undefined || value < MIN || value > MAX) {
+  if (value === undefined || value < MIN_MS || value > MAX_MS) {
     context.addIssue({
       code: 'custom',
       message: `expected a length of time from 10ms to 24h, such as 500ms, 10s or 2m`,

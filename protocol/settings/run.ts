@@ -6,39 +6,39 @@ import { containerFields } from './container.ts'
 import { duration, longDuration } from './durations.ts'
 import { commandLine, relativePath, text, variableName, writablePath } from './text.ts'
 
-/** What every driver has. Times are milliseconds after parsing. */
+/** Settings common to all drivers. Times are milliseconds after parsing. */
 export const layerFields = {
-  /** Added to the daemon's own environment, for all that is run. */
+  /** Added to the daemon's environment for everything that the layer runs. */
   env: z.record(variableName, text).default({}),
   hooks: z
     .strictObject({
       /** Shell command lines, run inside the current slot. Exit 0: yes; 75: busy, ask later; otherwise no. */
       ready: commandLine.optional(),
       drain: commandLine.optional(),
-      /** Puts back in service what was drained and does not go down after all; without it what runs is started afresh, where that is fleetd's to do. */
+      /** Reverses `drain` when the flip is called off. Without it, fleetd restarts the program if it supervises it. */
       undrain: commandLine.optional(),
-      /** How long each may take. */
+      /** The time limit for each hook. */
       timeout: duration.default(60_000),
     })
     .prefault({}),
   checks: checksSchema,
-  /** Slots besides the current one that stay for going back. */
+  /** How many previous slots are kept for rollback. */
   keep: z
     .number()
     .int()
     .min(1)
     .max(LIMITS.slots - 1)
     .default(1),
-  /** How the slot is compared with its image, and how old it may become. */
+  /** How the slot is checked against its image. */
   drift: z
     .strictObject({
-      /** From the end of one comparison to the beginning of the next. Each reads the slot and the image once, at 8 MiB a second. */
+      /** The pause between comparisons. Each reads the slot and the image once, at 8 MiB/s. */
       every: longDuration(1_000).default(3_600_000),
-      /** Paths within the slot that the program may write to, with all below them. */
+      /** Paths within the slot that the program may write to, including everything below them. */
       ignore: z.array(relativePath).max(64).default([]),
     })
     .prefault({}),
-  /** After so long a slot is replaced by its image afresh. Up to a tenth less, by node and slot, so that not all are due at once. */
+  /** Reinstall a slot at this age. Jittered up to 10% earlier per node and slot, so that not all are due at once. */
   maxAge: longDuration(1_000).optional(),
 }
 
@@ -47,7 +47,7 @@ export const command = z.union([z.array(text).min(1), commandLine], {
   error: 'expected a command line, or a list of the program and its arguments',
 })
 
-/** What a layer has whose program fleetd runs and supervises, as a process or in a container. */
+/** Settings for a layer whose program fleetd supervises, as a process or in a container. */
 export const programFields = {
   ...layerFields,
   /** A name or a numeric id, optionally followed by `:group`. For a container, a user inside it. */

@@ -3,11 +3,11 @@ import { LIMITS } from '../limits.ts'
 import type { StatementKind } from '../statement.ts'
 import { bytes, label, nodeClass, nodeId, publicKey, reason, tags, time } from './fields.ts'
 
-/** What an operator allows whoever holds the invite's private key: to certify nodes within these bounds until it expires. */
+/** An operator's permission for the holder of the invite's key to certify nodes, within these limits, until expiry. */
 export const inviteSchema = z.object({
   key: publicKey,
   expires: time,
-  /** Where given, the certified node must have exactly this. */
+  /** If set, the certified node must have exactly this value. */
   class: nodeClass.optional(),
   group: label.optional(),
   zone: label.optional(),
@@ -20,7 +20,7 @@ export const INVITE: StatementKind<Invite> = {
   maxBytes: LIMITS.invite,
 }
 
-/** A node's place in the fleet: signed with the invite's key, and carrying the invite so that any member can check the chain offline. */
+/** A node's proof of membership, signed with the invite's key. It embeds the invite, so it can be verified offline. */
 export const certificateSchema = z.object({
   node: nodeId,
   /** The whole INVITE envelope. */
@@ -33,7 +33,7 @@ export const CERTIFICATE: StatementKind<Certificate> = {
   maxBytes: LIMITS.certificate,
 }
 
-/** An operator puts a node out for good. Kept for ever in a set that only grows. */
+/** An operator permanently excludes a node. Revocations are never deleted. */
 export const revocationSchema = z.object({ node: nodeId, reason })
 export type Revocation = z.infer<typeof revocationSchema>
 export const REVOCATION: StatementKind<Revocation> = {

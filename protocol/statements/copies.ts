@@ -4,16 +4,13 @@ import { imageName, imageVersion } from '../manifest.ts'
 import type { StatementKind } from '../statement.ts'
 import { digest } from './fields.ts'
 
-/**
- * An operator's or a publisher's word on how many members keep an image, whatever becomes of those that have it now. The newest of an image
- * counts.
- */
+/** An operator or publisher sets how many replicas of an image the fleet keeps. The newest order per image wins. */
 export const copiesOrderSchema = z.object({
   image: digest,
-  /** What its manifest says: whoever is to keep it may not have that yet. */
+  /** Copied from the manifest, which the assigned nodes may not have yet. */
   name: imageName,
   version: imageVersion,
-  /** 0: nobody has to keep it any more. */
+  /** 0 cancels replication. */
   copies: z.number().int().min(0).max(LIMITS.copies),
 })
 export type CopiesOrder = z.infer<typeof copiesOrderSchema>

@@ -3,7 +3,7 @@ import { LIMITS } from '../limits.ts'
 import type { StatementKind } from '../statement.ts'
 import { bytes, counter, nodeId } from './fields.ts'
 
-/** What a user event is called: any text without control characters, which could not be put into an environment variable. */
+/** A user event's name. Control characters are excluded because it is passed in an environment variable. */
 export const eventName = z
   .string()
   .min(1)
@@ -14,8 +14,8 @@ export const eventName = z
 const seq = counter.min(1)
 
 /**
- * A user event: `(node, seq)` is its identity. Delivered everywhere behind the author's event before it and behind those of `after`,
- * which together are all that its author had delivered when it fired it; `ltime` (Lamport, CACM 1978) is above all of theirs.
+ * A user event, identified by `(node, seq)`. Delivery is causal: it follows its author's previous event and those in
+ * `after`, which together cover all that the author had delivered. `ltime` is its Lamport time.
  */
 export const eventSchema = z.object({
   node: nodeId,
@@ -23,9 +23,9 @@ export const eventSchema = z.object({
   ltime: counter,
   name: eventName,
   payload: bytes(LIMITS.eventPayload),
-  /** Consumers that coalesce may skip it when another of its name comes soon. */
+  /** Consumers that coalesce may skip it if another event of the same name follows soon. */
   coalesce: z.boolean(),
-  /** The newest events that its author had delivered and that no other of them is behind: what it may be an answer to. */
+  /** The event's direct causal predecessors: the latest events that its author had delivered. */
   after: z
     .array(z.tuple([nodeId, seq]))
     .max(LIMITS.eventAfter)

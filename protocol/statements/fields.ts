@@ -2,7 +2,7 @@ import * as z from 'zod'
 import type { Address, Digest, Millis, NodeId, PublicKey } from '../ids.ts'
 import { LIMITS } from '../limits.ts'
 
-// The fields that statements are made of: each schema is the border where outside text becomes a branded type.
+// Field schemas shared by the statements. They turn untrusted text into branded types.
 
 export const digest = z
   .string()
@@ -42,7 +42,7 @@ export const repository = z
   .max(LIMITS.name)
   .regex(
     /^[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*(?:\/[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*)*$/,
-    'expected a repository: lower-case letters and digits, parted by dot, dash, underscore or slash',
+    'expected a repository: lower-case letters and digits, separated by dot, dash, underscore or slash',
   )
 /** A tag of the OCI distribution-spec. */
 export const tag = z.string().regex(/^[A-Za-z0-9_][A-Za-z0-9._-]{0,127}$/, 'expected a tag')
@@ -59,7 +59,7 @@ export const tags = z
   )
   .refine(record => Object.keys(record).length <= LIMITS.tags, `expected at most ${LIMITS.tags} tags`)
 
-/** A record of at most `max` entries. When there are more, none of them is looked at. */
+/** A record of at most `max` entries. The count is checked before any entry is validated. */
 export const recordOf = <K extends z.core.$ZodRecordKey, V extends z.ZodType>(key: K, value: V, max: number) =>
   z
     .custom<z.core.$InferZodRecordInput<K, V>>(
@@ -68,6 +68,6 @@ export const recordOf = <K extends z.core.$ZodRecordKey, V extends z.ZodType>(ke
     )
     .pipe(z.record(key, value))
 
-/** What is expected of a node's presence: an intermittent one may be away without being failed. */
+/** A node's expected availability. An intermittent node may be offline without counting as failed. */
 export const nodeClass = z.enum(['cloud', 'physical', 'intermittent'])
 export type NodeClass = z.infer<typeof nodeClass>

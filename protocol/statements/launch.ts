@@ -4,19 +4,19 @@ import type { StatementKind } from '../statement.ts'
 import { bytes, digest, label, nodeId, publicKey } from './fields.ts'
 
 /**
- * A node asks for a host in its place, and says which key that one will have: nobody takes the place of a node that did not ask for it. Signed by the
- * node; the private key goes to the new host alone, with the command that launches it.
+ * A node's signed request for a host to replace it, so that no host can take its place unasked. The private half of
+ * `key` goes only to the new host, through the launch command.
  */
 export const launchSchema = z.object({
   node: nodeId,
   key: publicKey,
-  /** The new host's name: however often it is launched under it, there is one. */
+  /** The new host's name. Launching the same name again must not create a second host. */
   host: label,
-  /** The layer that the new host is made for, the image that it is made from, and the one before. */
+  /** The layer being replaced, the new host's image, and the previous image. */
   layer: label,
   image: digest,
   previous: digest.nullable(),
-  /** Whose place in the roster of the plan the node has, and the new one after it. */
+  /** The roster entry that the node stands for, which the new host inherits. */
   seat: nodeId,
 })
 export type Launch = z.infer<typeof launchSchema>
@@ -26,7 +26,7 @@ export const LAUNCH: StatementKind<Launch> = {
   maxBytes: LIMITS.launch,
 }
 
-/** A node says that it is the host which was launched: signed with the key of the launch, and good for that node alone. */
+/** A node's claim to be the launched host. It is signed with the launch key and valid only for that node. */
 export const launchClaimSchema = z.object({ node: nodeId, launch: bytes(LIMITS.launch) })
 export type LaunchClaim = z.infer<typeof launchClaimSchema>
 export const LAUNCH_CLAIM: StatementKind<LaunchClaim> = {

@@ -4,16 +4,18 @@ import type { StatementKind } from '../statement.ts'
 import { label, nodeId, reason, time } from './fields.ts'
 
 /**
- * An operator's word to one node. `drain`: all of it goes out of service, until `undrain`. `consent`: a rollout may replace it, though its group is protected, until a time. The others are about what it runs. `taint`: it is not to be trusted any more, and is to be put in place afresh. `hotfix`: its slot is opened
- * for changes by hand until a time, and is put in place afresh then; `extend`: until a later time; `clear`: now. Good once, and for a few minutes
- * after it was signed, so that nobody can say it again later.
+ * An operator's command to one node. To prevent replay, it is valid once and only for a few minutes after signing.
+ *
+ * `drain` takes the host out of service until `undrain`. `consent` lets a rollout replace it in a protected group.
+ * `taint` has a slot reinstalled. `hotfix` opens a slot for manual changes and reinstalls it at `until`; `extend`
+ * postpones that, and `clear` does it now.
  */
 export const markOrderSchema = z.object({
   node: nodeId,
   /** Null: every layer of the node; for `taint`, `drain`, `undrain` and `consent`. */
   layer: label.nullable(),
   act: z.enum(['taint', 'hotfix', 'extend', 'clear', 'drain', 'undrain', 'consent']),
-  /** For `hotfix`, `extend` and `consent`: when its time is over. */
+  /** When a `hotfix`, `extend` or `consent` expires. */
   until: time,
   reason,
 })

@@ -9,30 +9,30 @@ export const serviceName = z
   .string()
   .regex(/^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/, 'expected at most 63 lower-case letters, digits or dashes')
 export const port = z.number().int().min(1).max(65_535)
-/** What share of a service's callers an instance gets, beside the others; 0: none, it is about to stop. As in SRV (RFC 2782). */
+/** An instance's relative share of traffic, as in SRV records (RFC 2782). 0 means that it is about to stop. */
 export const weight = z.number().int().min(0).max(65_535)
 
-/** Something that a node offers to whoever can reach its addresses. */
+/** A network service that a node offers. */
 export const serviceSchema = z.object({ name: serviceName, port, protocol: z.enum(['tcp', 'udp']) })
 export type Service = z.infer<typeof serviceSchema>
 
-/** At most `max` items, each with a name of its own. */
+/** A list of at most `max` items with distinct names. */
 const byName = <T extends z.ZodType<{ name: string }>>(item: T, max: number) =>
   z
     .array(item)
     .max(max)
-    .refine(list => new Set(list.map(({ name }) => name)).size === list.length, 'two have the same name')
+    .refine(list => new Set(list.map(({ name }) => name)).size === list.length, 'two entries have the same name')
     .readonly()
 
 /**
- * What a node says of itself and seldom changes. Versioned by (epoch, seq): the epoch is persisted and grows at every
- * start, so a restarted node is never older than what others remember of it.
+ * A node's rarely changing description of itself, versioned by (epoch, seq). The epoch is persisted and incremented at
+ * every start, so a restarted node's record is newer than any that its peers remember.
  */
 export const recordSchema = z.object({
   node: nodeId,
   epoch: counter,
   seq: counter,
-  /** `left`: it said goodbye. Only the node itself can say so. */
+  /** `left`: the node left gracefully. Only the node itself can sign that. */
   presence: z.enum(['here', 'left']),
   name: label,
   addresses: z.array(address).max(LIMITS.addresses),
@@ -44,12 +44,12 @@ export const recordSchema = z.object({
   version: z.string().max(64),
   /** What this fleetd can do (`FEATURES`). Names that the reader does not know are kept. */
   features: z.array(z.string().max(32)).max(32).optional(),
-  /** For class intermittent: how long it may be away before it is overdue. Milliseconds. */
+  /** For class intermittent: how long the node may be offline before it is overdue, in milliseconds. */
   contactDeadline: counter.optional(),
   /** The CERTIFICATE envelope, so that the record can be trusted by nodes that never met its author. */
   certificate: bytes(LIMITS.certificate),
   services: byName(serviceSchema, LIMITS.services).optional(),
-  /** The node that it was launched in the place of, and the name under which that one asked for it; `claim` is the LAUNCH_CLAIM envelope that proves it. */
+  /** The node that this one replaces, and the host name it requested. `claim` is the LAUNCH_CLAIM that proves it. */
   replaces: z.object({ node: nodeId, host: label, claim: bytes(LIMITS.claim) }).optional(),
 })
 export type NodeRecord = z.infer<typeof recordSchema>
@@ -59,7 +59,7 @@ export const RECORD: StatementKind<NodeRecord> = {
   maxBytes: LIMITS.record,
 }
 
-/** Where a layer stands on its way from one image to the next. */
+/** A layer's progress from one image to the next. */
 export const layerState = z.enum([
   'empty',
   'running',
@@ -90,7 +90,7 @@ export const layerStatusSchema = z.object({
   state: layerState,
   /** 0 to 1 while fetching, otherwise 1. */
   progress: z.number().min(0).max(1),
-  /** The layer is the host itself: another is made beside it before it goes, so that replacing it takes nothing out of service. */
+  /** The layer is the host itself, and is replaced by launching a new host first, without downtime. */
   surges: z.literal(true).optional(),
   /** The health of this layer alone. An older daemon reports only that of the whole host. */
   health: health.optional(),
@@ -103,19 +103,19 @@ export const serviceVitalsSchema = z.object({ name: serviceName, health, weight 
 export type ServiceVitals = z.infer<typeof serviceVitalsSchema>
 
 /**
- * `unknown`: its check has not said enough yet. `repairing`: broken, and its repair runs. `suspended`: what keeps it is being replaced, or not
- * installed yet; nobody holds the node to it meanwhile.
+ * The state of a host promise. `unknown`: too few check results so far. `repairing`: broken, with a repair running.
+ * `suspended`: not enforced while its layer is being replaced or is not yet installed.
  */
 export const promiseState = z.enum(['unknown', 'kept', 'broken', 'repairing', 'suspended'])
 export type PromiseState = z.infer<typeof promiseState>
 
-/** How a node does with one of its promises. */
+/** The status of one host promise. */
 export const promiseVitalsSchema = z.object({
   name: serviceName,
   state: promiseState,
-  /** Thousandths of the last 24 hours in which it was kept, of those in which that is known; missing while nothing is. */
+  /** The share of observed time in the last 24 hours that it was kept, in thousandths; absent without data. */
   kept: z.number().int().min(0).max(1000).optional(),
-  /** Why it is as it is, when it is not kept. */
+  /** Why the promise is not kept, if it is not. */
   reason: z.string().max(100),
   /** When it was last broken, and when a repair last began. */
   brokenAt: time.optional(),
@@ -123,34 +123,37 @@ export const promiseVitalsSchema = z.object({
 })
 export type PromiseVitals = z.infer<typeof promiseVitalsSchema>
 
-/** A keeper holds in whole all images that are assigned to it but those `lacking`. `of`: SHA-256 of the digests of all of them, sorted, in hex. */
+/**
+ * Summarizes a node's replicas: it holds every assigned image except those in `lacking`. `of` is the SHA-256 of the
+ * sorted hex digests of all assigned images.
+ */
 const inventorySchema = z.object({ of: digest, lacking: z.array(digest).max(LIMITS.lackingCopies) })
 export type Inventory = z.infer<typeof inventorySchema>
 
-/** The small part of what a node says of itself that changes often. Its version (epoch, seq) is counted apart from the record's. */
+/** A node's health report: small and frequently updated. Its (epoch, seq) is counted separately from the record's. */
 export const vitalsSchema = z.object({
   node: nodeId,
   epoch: counter,
   seq: counter,
   health,
-  /** Why, in a sentence, when not passing. */
+  /** Why the node is not passing. */
   reason,
   layers: z.array(layerStatusSchema).max(LIMITS.layers),
-  /** Images that it holds or is fetching, so that peers know whom to ask. */
+  /** Images that the node holds or is fetching, so that peers know where to download from. */
   images: z.array(digest).max(LIMITS.images),
-  /** How many of `images`, the first of them, it holds in whole. */
+  /** The first `whole` entries of `images` are complete. */
   whole: counter.optional(),
-  /** Where it keeps more copies than `images` names. */
+  /** Present if the node holds more replicas than `images` can list. */
   inventory: inventorySchema.optional(),
-  /** It has no room for copies of images that it was to keep: others have to. */
+  /** The node has no space for its assigned replicas, so other nodes must take them. */
   full: z.boolean().optional(),
-  /** Marks of a node that was changed by hand or has outlived its image. */
+  /** The kinds of taint on the node's slots. */
   taint: z.array(label).max(8),
-  /** Why an operator has taken all of it out of service. Absent: it is in service, as far as that goes. */
+  /** The operator's reason for draining the host; absent if it is not drained. */
   drained: reason.optional(),
-  /** Where it stands in the space of round trips, once it has measured one (`packCoordinate`). */
+  /** The node's network coordinate (`packCoordinate`), once it has measured a round trip. */
   coordinate: packedCoordinate.optional(),
-  /** How the services of its record do. One that is not named here is not known to be well. */
+  /** The health of the record's services. A service that is missing here does not count as healthy. */
   services: byName(serviceVitalsSchema, LIMITS.services).optional(),
   promises: byName(promiseVitalsSchema, LIMITS.promises).optional(),
 })
@@ -162,15 +165,15 @@ export const VITALS: StatementKind<Vitals> = {
 }
 
 /**
- * An observer has not heard from the subject as it was at (epoch, seq) of its record. With a dismissal it is all that a node may
- * say of another, and only of one that it is assigned to observe. A newer record of the subject refutes it.
+ * An observer suspects the subject at this (epoch, seq) of its record. Only the subject's assigned observers may sign
+ * one, and a newer record refutes it. Suspicions and dismissals are the only claims about another node's liveness.
  */
 export const suspicionSchema = z.object({
   subject: nodeId,
   epoch: counter,
   seq: counter,
   /**
-   * `unreachable`: nor does its host answer a connection, as it used to. `refused`: its host answers that nothing listens there, so
+   * `unreachable`: the host has also stopped answering TCP connections. `refused`: the host refuses the connection, so
    * the process is gone.
    */
   evidence: z.enum(['silence', 'unreachable', 'refused']),
@@ -184,9 +187,9 @@ export const SUSPICION: StatementKind<Suspicion> = {
 }
 
 /**
- * A member or an operator has done with a subject that is failed, or gone already: it is to count as left, and with `prune` to be listed no
- * more. It holds for exactly this version of the subject's record, and only at nodes that hold the subject for failed by their
- * own judgement; a newer record makes it void. So it says nothing about one that lives.
+ * Marks a failed or departed node as left (`force-leave`); with `prune`, also removes it from the member list. It
+ * applies only to this version of the record, and only on nodes that themselves see the subject as failed, so it cannot
+ * evict a live node.
  */
 export const dismissalSchema = z.object({
   subject: nodeId,

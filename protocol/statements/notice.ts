@@ -4,8 +4,8 @@ import type { StatementKind } from '../statement.ts'
 import { bytes, counter, label } from './fields.ts'
 
 /**
- * A node tells the others what a group's ledger said when it last read or wrote it. Evidence, for status and to wake those
- * that wait: it never grants, because what it says may be old.
+ * Gossips a ledger value that a node has read or written, for status and to wake waiting nodes. It may be stale, so it
+ * never authorizes anything.
  */
 export const noticeSchema = z.object({
   group: label,

@@ -7,7 +7,7 @@ import { secretName } from './secret.ts'
 export const policyGroupSchema = z.object({
   /** The most members that may be voluntarily down at once, whatever a plan asks: a count or `"25%"` of the group. Absent: the plan alone decides. */
   maxUnavailable: z.union([z.number().int().min(1), z.string().regex(/^(100|[1-9]?[0-9])%$/)]).optional(),
-  /** No host of the group is replaced before an operator has consented to that for this host. */
+  /** Each host of the group needs an operator's consent before it is replaced. */
   protected: z.boolean().optional(),
   /** The voters that the group's ledger starts with. Odd in number; they are replaced and added to through the ledger itself. */
   genesisVoters: z
@@ -24,7 +24,7 @@ export const deployerSchema = z.object({
   /** The names of the releases that it may sign, and of the layers that they may run in. */
   apps: z.array(label).min(1).max(64),
   groups: z.array(label).min(1).max(64),
-  /** The secrets that its releases may use. Whoever deploys a program can read them. */
+  /** The secrets that its releases may use. A deployer can read them through the program that it deploys. */
   secrets: z.array(secretName).max(256).default([]),
 })
 export type Deployer = z.infer<typeof deployerSchema>
@@ -44,7 +44,7 @@ export const policySchema = z.object({
   publishers: z.array(publicKey).max(64),
   /** A key may have several entries. Each is a grant of its own: they do not combine. */
   deployers: z.array(deployerSchema).max(64).optional(),
-  /** Whose registry (`--oci`) takes pushes: that of any member, which is what absence means, or of those alone whose node key is a publisher's. */
+  /** Which nodes' registries (`--oci`) accept pushes: all members (the default), or those with a publisher's key. */
   pushes: z.enum(['members', 'publishers']).optional(),
   /** Budgets by group; `*` holds for groups that are not named. */
   groups: recordOf(z.union([label, z.literal('*')]), policyGroupSchema, 1024),

@@ -3,7 +3,7 @@ import { LIMITS } from '../limits.ts'
 import type { StatementKind } from '../statement.ts'
 import { bytes, digest, nodeId, reference, repository, time } from './fields.ts'
 
-/** What a push gives a name to. */
+/** The target of a pushed reference. */
 const pushedSchema = z.object({
   /** The SHA-256 of the OCI manifest or index, which is what registries call its digest. */
   manifest: digest,
@@ -15,12 +15,12 @@ const pushedSchema = z.object({
 export type Pushed = z.infer<typeof pushedSchema>
 
 /**
- * A node took a push to its registry: from now on `repository:reference` is this. The newest by (`at`, digest of the statement) counts, so
- * that all who know the same pushes agree.
+ * Records a registry push: `repository:reference` now points to `pushed`. The newest by (`at`, statement id) wins, so
+ * all nodes that know the same pushes agree.
  */
 export const pushSchema = z
   .object({
-    /** Who took the push, with its certificate: pushes outlive the node that took them, and whoever remembers it. */
+    /** The node that received the push. Its certificate is included because the push may outlive its membership. */
     node: nodeId,
     certificate: bytes(LIMITS.certificate),
     repository,
@@ -34,7 +34,7 @@ export const pushSchema = z
   .refine(
     ({ reference, pushed }) =>
       pushed === null || !reference.startsWith('sha256:') || reference === `sha256:${pushed.manifest}`,
-    'a digest names itself',
+    'a digest reference must match the pushed manifest',
   )
 export type Push = z.infer<typeof pushSchema>
 export const PUSH: StatementKind<Push> = { domain: 'fleetd/push/1', schema: pushSchema, maxBytes: LIMITS.push }

@@ -3,14 +3,14 @@ import { LIMITS } from '../limits.ts'
 import type { StatementKind } from '../statement.ts'
 import { bytes, counter, digest, label, nodeId } from './fields.ts'
 
-/** What a query is called. Names that begin with `_` are the fleet's own: they are acknowledged, and no handler hears of them. */
+/** A query's name. Names that start with `_` are internal: they are acknowledged but not passed to handlers. */
 export const queryName = z
   .string()
   .min(1)
   .max(LIMITS.name)
   .regex(/^[^\p{Cc}]+$/u, 'expected a name without control characters')
 
-/** By tag: a regular expression in RE2's syntax that the whole value has to match. Whoever evaluates one bounds what it may cost. */
+/** For each tag, an RE2 expression that the whole value must match. The evaluator must bound its cost. */
 export const tagPatterns = z
   .record(z.string().min(1).max(LIMITS.tagKey), z.string().max(LIMITS.tagPattern))
   .refine(
@@ -18,7 +18,7 @@ export const tagPatterns = z
     `expected at most ${LIMITS.tagPatterns} patterns`,
   )
 
-/** Whom a query is for: those that every filter lets through. An empty one lets everybody through. */
+/** A node must match every filter. An empty filter matches all nodes. */
 const filters = {
   nodes: z.array(nodeId).max(LIMITS.queryNodes),
   tags: tagPatterns,
@@ -30,8 +30,8 @@ const filters = {
 export const queryTimeout = z.number().int().min(1).max(LIMITS.queryTimeout)
 
 /**
- * A question to many, by (node, epoch, seq): the same one is answered once, however often it comes by. Counts until `timeoutMs`
- * after it was heard, and is never answered later than LIMITS.clockSkew past that by the asker's clock.
+ * A query, identified by (node, epoch, seq) and answered once even if it arrives twice. It expires `timeoutMs` after it
+ * arrives, and at the latest LIMITS.clockSkew after its timeout by the sender's clock.
  */
 export const querySchema = z.object({
   node: nodeId,
@@ -52,7 +52,7 @@ export const QUERY: StatementKind<Query> = {
   maxBytes: LIMITS.query,
 }
 
-/** `ack`: the query has come, and its filters let it through; without payload. `response`: what came of it. One of each from a node. */
+/** A node sends at most one of each: `ack` (received and matched the filters; no payload) and `response`. */
 export const answerSchema = z.object({
   node: nodeId,
   /** The id of the QUERY statement. */

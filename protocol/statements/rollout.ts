@@ -7,15 +7,15 @@ export const strategy = z.enum(['rolling', 'canary', 'waves', 'surge', 'at-once'
 export type Strategy = z.infer<typeof strategy>
 
 /**
- * Who says when a node may go. `group`: the group's ledger, which gives a permit to so many at a time. `local`: each node by itself as soon as it has the
- * plan, with no voter in reach; nothing bounds how many are down at once.
+ * What decides when a node updates. `group`: the group's ledger grants a limited number of permits. `local`: each node
+ * updates as soon as it has the plan, without voters and with no limit on how many are down.
  */
 export const coordination = z.enum(['group', 'local'])
 export type Coordination = z.infer<typeof coordination>
 
 /**
- * A maintenance window: it opens whenever `cron` says so on the wall clocks of the IANA zone, and stays open for `duration` milliseconds
- * of real time. What the fields mean is decided by `windowsAt`; here only their shape is, so that a stranger's statement costs nothing.
+ * A maintenance window: opens on the `cron` schedule in an IANA time zone, for `duration` milliseconds. Only the shape
+ * is checked here, to keep untrusted input cheap; `windowsAt` interprets the fields.
  */
 export const windowSchema = z.object({
   cron: z.string().min(1).max(128),
@@ -29,8 +29,8 @@ export const windowSchema = z.object({
 export type MaintenanceWindow = z.infer<typeof windowSchema>
 
 /**
- * The zones that a plan's nodes stand in, as the operator signed them: the cap is counted by these and not by what a node says of
- * itself when it asks for a permit.
+ * The zones of a plan's nodes, as signed by the operator. The zone cap uses these instead of the zone that a node
+ * claims when it requests a permit.
  */
 const zonesSchema = z.object({
   /** The most nodes of one zone that may be down at once. */
@@ -40,10 +40,10 @@ const zonesSchema = z.object({
   of: z.array(counter).max(LIMITS.roster),
 })
 
-/** An image that a layer of a group ran before, and whether it may be skipped on the way to a newer one. */
+/** An earlier image of the layer. A barrier may not be skipped on the way to a newer image. */
 const pastSchema = z.object({ image: digest, version: z.string().max(2 * LIMITS.name), barrier: z.boolean() })
 
-/** What a plan says that asks for none of the gates. Also what a plan meant that was signed before there were any. */
+/** The defaults of a plan's optional gates. They also apply to plans signed before those fields existed. */
 export const NO_GATES: {
   waves: number[]
   soak: number
@@ -66,7 +66,7 @@ export const NO_GATES: {
   coordination: 'group',
 }
 
-/** An operator's order: bring this layer of these nodes to this image, in this manner. */
+/** A signed rollout: which layer of which nodes moves to which image, and how. */
 export const planSchema = z
   .object({
     group: label,
@@ -74,42 +74,42 @@ export const planSchema = z
     generation: z.number().int().min(1),
     layer: label,
     image: digest,
-    /** `name:version`, for people; the digest is what counts. */
+    /** `name:version`, for display. The digest identifies the image. */
     version: z.string().max(2 * LIMITS.name),
-    /** The image that the layer goes back to when this plan is undone: the target of the last generation that was done, or null when there was none. */
+    /** The image to roll back to: the target of the last finished generation, or null if there was none. */
     previous: digest.nullable(),
     /**
-     * What the layer ran in this group before, oldest first. A node that is behind goes by the barriers among them, one after the other, as if it had been
-     * there; one that runs none of these goes by all of them.
+     * The layer's earlier images in this group, oldest first. An outdated node passes through each barrier after its
+     * current image, or through all of them if its image is not listed.
      */
     lineage: z.array(pastSchema).max(LIMITS.lineage).default([]),
-    /** False: there is no way back past the image. Whoever fails with it stays on it, and the rollout stops instead of being undone. */
+    /** False if the image cannot be rolled back: a failed node stays on it, and the rollout pauses instead. */
     reversible: z.boolean().default(true),
-    /** Every node that the plan is for, in the order in which they may go; the first `canary` are the canaries. */
+    /** The plan's nodes in rollout order. The first `canary` of them are the canaries. */
     roster: z.array(nodeId).min(1).max(LIMITS.roster),
     strategy,
     coordination: coordination.default(NO_GATES.coordination),
     /** How many go first and must all be healthy before any other. 0 with strategy `rolling`. */
     canary: counter,
-    /** With strategy `waves`: how many of the roster may have gone by the end of each wave. Grows; the last is all of them. */
+    /** With strategy `waves`: the cumulative node count at the end of each wave. The last is the whole roster. */
     waves: z.array(z.number().int().min(1)).max(LIMITS.waves).default([]),
-    /** How long the nodes of a wave, or the canaries, must stay well before the next go. Milliseconds. */
+    /** How long a wave or the canaries must stay healthy before the next stage, in milliseconds. */
     soak: counter.default(NO_GATES.soak),
-    /** How long all must stay well after the last one before the rollout is done. Until then it is undone when `maxFailed` fail. Milliseconds. */
+    /** The final soak, in milliseconds. The rollout still rolls back if `maxFailed` nodes fail during it. */
     analysis: counter.default(NO_GATES.analysis),
-    /** K: the most nodes of the group that may be voluntarily down at once; with strategy `surge`, that others are made beside at once. */
+    /** K: how many nodes of the group may be down at once. With `surge`: how many extra hosts may exist at once. */
     maxUnavailable: z.number().int().min(1).max(LIMITS.roster),
-    /** At most so many of one zone; null: zones make no difference. */
+    /** The per-zone cap; null ignores zones. */
     zones: zonesSchema.nullable().default(null),
-    /** No node goes forward outside of these; none: at any time. Going back does not wait for them. */
+    /** Nodes update only within these windows; an empty list allows any time. Rollbacks ignore them. */
     windows: z.array(windowSchema).max(LIMITS.windows).default([]),
-    /** How long the new image must stay healthy before the permit is given back. Milliseconds. */
+    /** How long the new image must stay healthy before the permit is released, in milliseconds. */
     minHealthy: counter,
-    /** How long after the flip it may take to get there; then the node flips back. Milliseconds. */
+    /** How long after the flip the node has to pass verification before it flips back, in milliseconds. */
     deadline: z.number().int().min(1),
-    /** With no grant and no release for this long on top of `deadline`, anybody pauses the rollout. Milliseconds. */
+    /** The rollout pauses after `deadline` plus this long without a grant or release, in milliseconds. */
     progressDeadline: z.number().int().min(1).default(NO_GATES.progressDeadline),
-    /** The rollout is undone when this many nodes have failed. A failed canary counts as reaching it. */
+    /** The rollout rolls back when this many nodes have failed, or any canary has. */
     maxFailed: z.number().int().min(1),
     /** No step of the plan is taken after this time. */
     notAfter: time,
@@ -126,25 +126,25 @@ export const planSchema = z
   .refine(plan => plan.canary <= plan.roster.length, 'more canaries than nodes')
   .refine(
     plan => (plan.strategy === 'canary') === plan.canary > 0,
-    'strategy canary needs canaries, and no other has them',
+    'strategy canary requires canaries, and other strategies may not have them',
   )
   .refine(
     plan => (plan.strategy === 'waves') === plan.waves.length > 0,
-    'strategy waves needs waves, and no other has them',
+    'strategy waves requires waves, and other strategies may not have them',
   )
   .refine(
     plan =>
       plan.waves.every((end, at) => end > (plan.waves[at - 1] ?? 0)) &&
       (plan.waves.at(-1) ?? plan.roster.length) === plan.roster.length,
-    'each wave is larger than the one before, and the last is the whole roster',
+    'each wave must be larger than the previous one, and the last must cover the whole roster',
   )
   .refine(
     plan => plan.strategy !== 'at-once' || plan.maxUnavailable === plan.roster.length,
-    'strategy at-once takes all nodes down at once',
+    'strategy at-once requires maxUnavailable to equal the roster size',
   )
   .refine(
     plan => plan.coordination === 'group' || plan.strategy === 'at-once',
-    'nodes that go each by itself may all be down at once, so the strategy is at-once',
+    'local coordination requires strategy at-once, because all nodes may be down together',
   )
   .refine(
     ({ zones, roster }) =>
@@ -154,14 +154,14 @@ export const planSchema = z
 export type Plan = z.infer<typeof planSchema>
 export const PLAN: StatementKind<Plan> = { domain: 'fleetd/plan/1', schema: planSchema, maxBytes: LIMITS.plan }
 
-/** An operator's word on a rollout under way, or on a host that is gone. */
+/** An operator's command for a running rollout, or to write off a lost host. */
 export const orderSchema = z
   .object({
     group: label,
     /** 0: the group has had no rollout yet. */
     generation: z.number().int().min(0),
     verb: z.enum(['pause', 'resume', 'promote', 'abort', 'undo', 'write-off']),
-    /** For `write-off`: whose permit is freed and identity fenced. */
+    /** For `write-off`: the node whose permit is freed and whose identity is fenced. */
     node: nodeId.optional(),
     reason,
   })

@@ -1,6 +1,6 @@
 import { type AuditTail, type Digest, LIMITS, type Millis } from '../../protocol/index.ts'
 
-/** A head of somebody's audit log, as it is kept. */
+/** A stored head of another node's audit log. */
 export interface KeptHead extends AuditTail {
   readonly epoch: number
   readonly at: Millis
@@ -8,22 +8,22 @@ export interface KeptHead extends AuditTail {
   readonly bytes: Uint8Array
 }
 
-/** The heads of one node: those that fit together, oldest first, and those that contradict them. */
+/** One node's heads: the consistent ones, oldest first, and those that contradict them. */
 export interface HeadList {
   readonly heads: readonly KeptHead[]
-  /** A node that signed these and `heads` has changed its log, or was restored from an old copy: each is proof. */
+  /** Each one proves that the node rewrote its log or was restored from an old copy. */
   readonly conflicts: readonly KeptHead[]
 }
 
 export const NO_HEADS: HeadList = { heads: [], conflicts: [] }
 
-/** Conflicting heads that are kept: one is enough as proof, and a node that signs many must not fill disks. */
+/** One conflict is proof enough, and a node that signs many must not fill its peers' disks. */
 const MAX_CONFLICTS = 4
 
-/** `news`: newer than all. `known`: this very head, or one that lies between kept ones. `conflict`: it and a kept one cannot both be true of one log. */
+/** `news`: the newest head so far. `known`: a duplicate or older head. `conflict`: it contradicts a stored head. */
 export type Taken = 'news' | 'known' | 'conflict'
 
-/** Takes one more head of a node. Pure; what is given back is what is to be kept. */
+/** Adds a head to a node's list. Pure: the caller stores the returned list. */
 export function takeHead(list: HeadList, head: KeptHead): { readonly list: HeadList; readonly taken: Taken } {
   const same = (other: KeptHead): boolean => other.seq === head.seq && other.hash === head.hash
   if (list.heads.some(same) || list.conflicts.some(same)) return { list, taken: 'known' }
@@ -36,7 +36,7 @@ export function takeHead(list: HeadList, head: KeptHead): { readonly list: HeadL
   return { list: { ...list, heads: thin([...list.heads, head]) }, taken: 'news' }
 }
 
-/** One log cannot have had two entries of one number, and none is shorter in a later start than it was in an earlier one. */
+/** A log cannot have two entries with the same number, and cannot be shorter after a restart. */
 function contradict(a: Omit<KeptHead, 'bytes'>, b: Omit<KeptHead, 'bytes'>): boolean {
   if (a.seq === b.seq) return a.hash !== b.hash
   const [earlier, later] = a.epoch <= b.epoch ? [a, b] : [b, a]
@@ -44,8 +44,8 @@ function contradict(a: Omit<KeptHead, 'bytes'>, b: Omit<KeptHead, 'bytes'>): boo
 }
 
 /**
- * Drops one of too many. The oldest and the newest stay; between them the one goes whose neighbours are closest together for how far back they
- * lie, so that what is kept lies the denser the nearer it is to the end, and a rewriting of any age contradicts one.
+ * Drops one head when there are too many, never the oldest or newest. It picks the one whose neighbours are closest
+ * relative to their age, so recent heads stay dense and a rewrite of any age still contradicts a stored head.
  */
 function thin(heads: readonly KeptHead[]): readonly KeptHead[] {
   if (heads.length <= LIMITS.auditHeads) return heads
@@ -62,6 +62,6 @@ function thin(heads: readonly KeptHead[]): readonly KeptHead[] {
   return heads.filter((_, at) => at !== drop)
 }
 
-/** All that is kept of a node, to compare its log with. */
+/** Every stored head of a node, for checking its log. */
 export const allHeads = (list: HeadList): { seq: number; hash: Digest; at: Millis }[] =>
   [...list.heads, ...list.conflicts].map(({ seq, hash, at }) => ({ seq, hash, at }))

@@ -1,18 +1,18 @@
 import type { AuditEntry } from '../../protocol/index.ts'
 
-/** How something came to be: the entries of a log that led to it, the effect first and its first cause last. */
+/** The audit entries that led to a change, from the effect back to the first cause. */
 export interface Cause {
-  /** The layer that it is about; null for the node itself. */
+  /** Null if the change concerns the whole node. */
   readonly layer: string | null
   readonly steps: readonly AuditEntry[]
 }
 
-/** Kinds that are about the node's state and not about one replacement. */
+/** Entry kinds that describe the node's state instead of one replacement. */
 const MARKS: readonly string[] = ['taint', 'drift', 'hotfix', 'promise', 'repair']
 
 /**
- * Walks from what a node runs, and from what marks it, back to who ordered it, by what entries have in common: a step of a replacement names
- * its permit's token, the permit its plan, and the plan's entry who signed it and why. Pure.
+ * Traces each layer's image and each taint back to its origin. A replacement's entries name the permit and the plan,
+ * and the plan's entry names its signers and their reason.
  */
 export function causesOf(entries: readonly AuditEntry[], layers: readonly string[]): Cause[] {
   return [
@@ -50,7 +50,7 @@ function causeOfLayer(entries: readonly AuditEntry[], layer: string): Cause | un
   return { layer, steps: steps.length === 0 ? [change] : steps }
 }
 
-/** The newest run of marks of each layer, and of what was done for each promise, unless it ended since. */
+/** The latest unresolved run of entries for each layer's taints and for each host promise. */
 function causeOfMarks(entries: readonly AuditEntry[]): AuditEntry[][] {
   const open = new Map<string, AuditEntry[]>()
   for (const entry of entries) {

@@ -9,16 +9,16 @@ import {
   type Statement,
 } from '../../protocol/index.ts'
 import { apply } from './apply.ts'
-import { type Ballot, compareBallots, encodeValue, type Reply, type Request, ZERO } from './messages.ts'
+import { type Ballot, compareBallots, encodeValue, type Reply, type Request, ZERO_BALLOT } from './messages.ts'
 import { isRefusal } from './refusal.ts'
 import type { Action, LedgerValue } from './value.ts'
 
 /**
- * All that a voter knows of one group's ledger. It is on disk before a reply that depends on it leaves (Rystsov,
- * arXiv 1802.07000 §2.2: acceptors answer from durable state).
+ * A voter's state for one group's ledger. It must be on disk before any reply that depends on it is sent (Rystsov,
+ * arXiv 1802.07000 §2.2).
  */
 export interface VoterState {
-  /** What the epoch that this voter is in began with. */
+  /** The first value of this voter's current epoch. */
   readonly first: LedgerValue
   readonly promised: Ballot
   readonly accepted: Ballot
@@ -29,23 +29,22 @@ export interface VoterState {
 
 export interface VoterContext {
   readonly self: NodeId
-  /** Plans that this node knows anyway. */
+  /** Looks up a plan that this node already stores. */
   readonly plan: (id: Digest) => Statement<Plan> | undefined
-  /** The voters that a group begins with, by policy; an install of epoch 1 that says otherwise is refused. */
+  /** The group's initial voters according to the policy. An install of epoch 1 with other voters is refused. */
   readonly genesisVoters: (group: string) => readonly NodeId[]
-  /** What this node has against a plan that is about to begin, in a sentence: whoever proposes it may not have looked, or may have a wrong clock. */
+  /** Why this node rejects a new plan, if it does. The proposer may have skipped validation or have a wrong clock. */
   readonly objection: (plan: Statement<Plan>) => string | undefined
-  /** What the group's ledger goes on from by the newest word of an operator that this node has on its disk; undefined when none was ever needed. */
+  /** The first value from the newest operator-signed recovery on this node's disk, if the group has had one. */
   readonly recovered: (group: string) => LedgerValue | undefined
   readonly now: () => Millis
 }
 
 /**
- * One request to one voter: the state after it and the reply. The caller must have `state` on disk before it sends the
- * reply; when the disk refuses, the reply is not sent and this voter answers nothing more until it has been restarted.
+ * The CASPaxos acceptor: handles one request and returns the new state and the reply. The caller must persist `state`
+ * before it replies. If the write fails, the voter must not reply again until it is restarted.
  *
- * A voter answers only for the epoch that it is installed in. Every epoch is a register of its own with fixed voters: within
- * one, this is the acceptor of CASPaxos.
+ * Each epoch is a separate register with fixed voters, and a voter answers only for the epoch it is installed in.
  */
 export function vote(
   state: VoterState | null,
@@ -53,7 +52,7 @@ export function vote(
   context: VoterContext,
 ): { state: VoterState | null; reply: Reply } {
   const first = context.recovered(request.group)
-  // An operator has given up what this voter is in: it answers for that no more.
+  // A recovery has superseded this voter's epoch, so it must stop answering for that epoch.
   if (first !== undefined && (state === null || state.first.epoch < first.epoch)) {
     if (first.voters.includes(context.self)) return vote(installedIn(first, null), request, context)
     if (epochOf(request) < first.epoch) return { state, reply: { type: 'moved', first } }
@@ -83,17 +82,17 @@ const epochOf = (request: Request): number => (request.type === 'install' ? requ
 
 const installedIn = (first: LedgerValue, plan: Statement<Plan> | null): VoterState => ({
   first,
-  promised: ZERO,
-  accepted: ZERO,
+  promised: ZERO_BALLOT,
+  accepted: ZERO_BALLOT,
   value: first,
   plan,
 })
 
-/** What this voter could not read again from its own disk it must not accept: it could never vote again. */
+/** A voter must not accept a value that it could not load from disk again: it could never vote after a restart. */
 const isTooLarge = (value: LedgerValue): boolean => encodeValue(value).byteLength > LIMITS.ledgerValue
 const TOO_LARGE: Reply = {
   type: 'illegal',
-  reason: `the value has more than ${LIMITS.ledgerValue} bytes, the most that a ledger holds`,
+  reason: `the ledger value exceeds the limit of ${LIMITS.ledgerValue} bytes`,
 }
 
 function accept(
@@ -102,25 +101,25 @@ function accept(
   context: VoterContext,
 ): { state: VoterState; reply: Reply } {
   const { ballot, value, change } = request
-  // Repeated deliveries of the ballot that was accepted get the same answer.
+  // An equal ballot passes, so a redelivered accept gets the same reply.
   if (compareBallots(ballot, state.promised) < 0)
     return { state, reply: { type: 'rejected', promised: state.promised } }
   if (value.group !== request.group || value.epoch !== request.epoch)
-    return { state, reply: { type: 'illegal', reason: 'the value is of another group or epoch' } }
+    return { state, reply: { type: 'illegal', reason: 'the proposed value belongs to another group or epoch' } }
   if (isTooLarge(value)) return { state, reply: TOO_LARGE }
   const plan = planOf(state, request, context)
   if (value.plan !== null && plan === undefined) return { state, reply: { type: 'need-plan' } }
   if (change !== null) {
     const result = apply(change.from, change.action, plan?.body)
     if (isRefusal(result)) return { state, reply: { type: 'illegal', reason: result.reason } }
-    const objection = objectionTo(change.action, result, plan?.body, context)
+    const objection = localRejection(change.action, result, plan?.body, context)
     if (objection !== undefined) return { state, reply: { type: 'illegal', reason: objection } }
     if (!isDeepStrictEqual(result, value))
       return {
         state,
         reply: {
           type: 'illegal',
-          reason: 'this voter makes another value of that action; are all daemons of the same version?',
+          reason: 'this voter computed a different value for the action; check that all daemons run the same version',
         },
       }
   }
@@ -131,10 +130,10 @@ function accept(
 }
 
 /**
- * What speaks against a change that the reducer allows: what depends on this node's policy and clock, on which voters need not agree. Asked of the change
- * alone and never of a value that is only written again, which others may have accepted already.
+ * Checks that depend on this node's policy and clock, so voters may disagree and they cannot be in the reducer. They
+ * apply only to changes, never to a rewrite of an existing value, which other voters may already have accepted.
  */
-function objectionTo(
+function localRejection(
   action: Action,
   result: LedgerValue,
   plan: Plan | undefined,
@@ -142,10 +141,10 @@ function objectionTo(
 ): string | undefined {
   if (action.type === 'start') return objection(action.plan)
   if (action.type !== 'grant' || plan === undefined || result.permits.at(-1)?.kind !== 'replace') return undefined
-  return now() > plan.notAfter ? `plan ${plan.generation} has expired by the clock of this voter` : undefined
+  return now() > plan.notAfter ? `plan ${plan.generation} has expired according to this voter's clock` : undefined
 }
 
-/** The plan that the new value names, from wherever it can be had. */
+/** Finds the plan that the new value names: in the request, in the voter's state, or in the node's store. */
 function planOf(
   state: VoterState,
   request: Extract<Request, { type: 'accept' }>,
@@ -165,16 +164,19 @@ function install(
   first: LedgerValue,
   context: VoterContext,
 ): { state: VoterState | null; reply: Reply } {
-  // Installed in it already, and maybe written to since: the first value must not come back over what followed it.
+  // Already installed. Reinstalling would overwrite later writes with the first value.
   if (state !== null && state.first.epoch === first.epoch) return { state, reply: { type: 'installed' } }
   if (state !== null && state.first.epoch > first.epoch) return { state, reply: { type: 'moved', first: state.first } }
   if (!first.voters.includes(context.self) || first.successors !== null)
-    return { state, reply: { type: 'illegal', reason: 'this node is no voter of that epoch' } }
+    return { state, reply: { type: 'illegal', reason: 'this node is not a voter in that epoch' } }
   const known = context.recovered(first.group)?.epoch ?? 0
   if (eraOf(first.epoch) > eraOf(known) || (eraOf(first.epoch) === eraOf(known) && first.epoch <= known))
-    return { state, reply: { type: 'illegal', reason: 'no recovery that this voter knows of leads to that epoch' } }
+    return { state, reply: { type: 'illegal', reason: 'this voter knows of no recovery that leads to that epoch' } }
   if (first.epoch === 1 && !isDeepStrictEqual([...first.voters], [...context.genesisVoters(first.group)])) {
-    return { state, reply: { type: 'illegal', reason: 'the policy names other voters for the first epoch' } }
+    return {
+      state,
+      reply: { type: 'illegal', reason: 'the voters of the first epoch differ from those in the policy' },
+    }
   }
   if (isTooLarge(first)) return { state, reply: TOO_LARGE }
   const plan = first.plan === null ? null : (context.plan(first.plan) ?? state?.plan ?? null)

@@ -1,27 +1,28 @@
 import type { Digest, Millis, NodeId, Plan } from '../../protocol/index.ts'
 import { clearBit, countBits, emptyBits, hasBit, setBit } from './bits.ts'
-import { grant } from './grant.ts'
-import { remembered } from './history.ts'
+import { grantPermit } from './grant.ts'
+import { appendHistory } from './history.ts'
 import { isRefusal, refuse } from './refusal.ts'
 import { seatOf } from './seat.ts'
 import {
   activePhase,
   advance,
+  cannotRollBack,
   hasFailed,
   isBehind,
   isOver,
   limitReached,
   nextStage,
-  noWayBack,
   phaseOf,
+  rollbackImage,
   settled,
   stagesOf,
-  wayBack,
+  storedNoRollbackText,
 } from './stages.ts'
 import { stalled } from './stall.ts'
 import { type Action, isOfHost, type LedgerValue, type Permit, type Refusal } from './value.ts'
 
-/** Failed digests that a group remembers; the oldest is forgotten first. */
+/** How many failed images a group remembers. The oldest is dropped first. */
 const MAX_DENIED = 64
 const MAX_FENCED = 256
 
@@ -55,25 +56,32 @@ export function genesis(group: string, voters: readonly NodeId[]): LedgerValue {
 }
 
 /**
- * The one reducer: what every action makes of a ledger. Pure and total. Proposers run it to make the next value, and every
- * voter runs it again on what it is asked to accept, so that no voter has an illegal transition on its disk.
+ * The ledger's reducer: pure and total. A proposer runs it to compute the next value, and every voter runs it again
+ * before accepting, so no voter stores an illegal transition.
  *
- * `plan` is the plan that the value names (for `start`: the one that starts). What needs the plan is refused without it.
+ * A voter accepts only if its own result is deeply equal to the proposed value. Any `reason` text that the reducer puts
+ * into a value is therefore part of the protocol: rewording it makes voters of different versions reject each other's
+ * proposals. The text of a refusal is not stored and may change.
+ *
+ * `plan` is the plan that the value names, or for `start` the new plan. Actions that need it are refused without it.
  */
 export function apply(value: LedgerValue, action: Action, plan: Plan | undefined): LedgerValue | Refusal {
   if (value.successors !== null) return refuse('closed', `epoch ${value.epoch} of this ledger is closed`)
-  const result = overtaken(value, action) ?? transition(value, action, plan)
+  const result = refuseIfStale(value, action) ?? transition(value, action, plan)
   return isRefusal(result) ? result : { ...result, version: value.version + 1 }
 }
 
-/** An order that took effect before, or came too late: whoever proposed it may not know. */
-function overtaken({ generation, wave, phase }: LedgerValue, action: Action): Refusal | undefined {
+/** Refuses an operator command that has already taken effect or targets another generation, such as a retry. */
+function refuseIfStale({ generation, wave, phase }: LedgerValue, action: Action): Refusal | undefined {
   if (!('meant' in action) || action.meant === undefined) return undefined
   const { meant } = action
   if (meant.generation !== generation)
-    return refuse('stale', `it is for generation ${meant.generation}, and generation ${generation} is the newest`)
+    return refuse(
+      'stale',
+      `the command is for generation ${meant.generation}, but the latest is generation ${generation}`,
+    )
   if (action.type === 'promote' && (wave > meant.wave || phase === 'done'))
-    return refuse('unchanged', `wave ${meant.wave + 1} of generation ${generation} is over`)
+    return refuse('unchanged', `wave ${meant.wave + 1} of generation ${generation} has already finished`)
   return undefined
 }
 
@@ -82,19 +90,19 @@ function transition(value: LedgerValue, action: Action, plan: Plan | undefined):
     case 'start':
       return start(value, action)
     case 'grant':
-      return grant(value, action, plan)
+      return grantPermit(value, action, plan)
     case 'release':
       return release(value, action, plan)
     case 'already':
-      return already(value, action, plan)
+      return recordAlreadyUpdated(value, action, plan)
     case 'unwell':
-      return unwell(value, action, plan)
+      return recordUnhealthy(value, action, plan)
     case 'soaked':
-      return soaked(value, action.now, plan)
+      return endSoak(value, action.now, plan)
     case 'stall':
-      // Whoever was cut off may have seen it stand still long ago.
+      // Check again: a proposer that was partitioned may have seen the stall long ago.
       return plan === undefined || stalled(value, plan, action.now) === undefined
-        ? refuse('unchanged', 'the rollout is moving, or is not to be paused for standing still')
+        ? refuse('unchanged', 'the rollout is not stalled')
         : pause(value, action.reason, action.now)
     case 'pause':
       return pause(value, action.reason, action.now)
@@ -141,12 +149,12 @@ function start(before: LedgerValue, { plan, now }: Extract<Action, { type: 'star
   if (running !== body.previous)
     return refuse('conflict', `the plan was drafted when layer ${body.layer} ran another image; draft it again`)
   const count = body.roster.length
-  // Who was written off never goes again, and must not be waited for.
+  // Written-off nodes never get a permit again, so the rollout must not wait for them.
   const writtenOff = body.roster.reduce(
     (bits, node, index) => (value.fenced.includes(node) ? setBit(bits, index) : bits),
     emptyBits(count),
   )
-  if (countBits(writtenOff) === count) return refuse('fenced', 'everybody that the plan names was written off')
+  if (countBits(writtenOff) === count) return refuse('fenced', 'every node in the plan has been written off')
   const begun: LedgerValue = {
     ...value,
     generation: body.generation,
@@ -160,7 +168,7 @@ function start(before: LedgerValue, { plan, now }: Extract<Action, { type: 'star
     ok: emptyBits(count),
     failed: emptyBits(count),
     writtenOff,
-    history: remembered(value, plan, now),
+    history: appendHistory(value, plan, now),
     progressAt: now,
   }
   // The canaries may all have been written off.
@@ -179,7 +187,7 @@ function release(
     permits: value.permits.filter(held => held !== permit),
     progressAt: action.now,
   }
-  // A permit of an older generation (one that was aborted) says nothing about this one.
+  // A permit from an older, aborted generation does not count toward this one.
   if (plan === undefined) return freed
   if (permit.generation !== value.generation || !isOfRollout(permit)) return advance(freed, plan)
   const index = plan.roster.indexOf(seatOf(permit))
@@ -201,7 +209,7 @@ function release(
 /** Whether a permit is for a step of its generation. */
 const isOfRollout = ({ kind }: Permit): boolean => kind === 'replace' || kind === 'revert'
 
-/** Counts a failure, and takes the rollout back when that was one too many. */
+/** Records a failed node, and starts the rollback if the failure limit is reached. */
 function fail(value: LedgerValue, plan: Plan, index: number, reason: string): LedgerValue {
   const failed: LedgerValue = { ...value, failed: setBit(value.failed, index) }
   const phase = activePhase(failed)
@@ -209,14 +217,15 @@ function fail(value: LedgerValue, plan: Plan, index: number, reason: string): Le
   const canary = index < plan.canary
   if (!hasFailed(failed, plan)) return advance(failed, plan)
   const denied = deny(failed.denied, plan.image)
+  // Stored in the value and compared by voters: do not reword (see `apply`).
   const why = `${canary ? 'the canary' : `node ${index + 1} of the roster`} failed: ${reason}`.slice(0, 512)
-  if (wayBack(plan) === null) {
+  if (rollbackImage(plan) === null) {
     return {
       ...failed,
       denied,
       phase: 'paused',
       resumeTo: phase,
-      reason: `${why}; ${noWayBack(plan)}`,
+      reason: `${why}; ${storedNoRollbackText(plan)}`,
     }
   }
   return advance({ ...failed, denied, phase: 'reversing', resumeTo: null, reason: why }, plan)
@@ -225,7 +234,7 @@ function fail(value: LedgerValue, plan: Plan, index: number, reason: string): Le
 const isForward = (phase: LedgerValue['phase']): boolean =>
   phase === 'canary' || phase === 'rolling' || phase === 'soaking'
 
-function unwell(
+function recordUnhealthy(
   value: LedgerValue,
   { node, seat = node, generation, reason, now }: Extract<Action, { type: 'unwell' }>,
   plan: Plan | undefined,
@@ -234,23 +243,24 @@ function unwell(
     return refuse('phase', `generation ${value.generation} is ${value.phase}`)
   const index = plan.roster.indexOf(seat)
   if (index < 0) return refuse('not-in-roster', `plan ${plan.generation} does not name this node`)
-  // Of a node that went by itself nothing was heard in between.
+  // In a local rollout a node may report a failure without having reported `ok` first.
   if (generation !== value.generation || !(value.local || hasBit(value.ok, index)))
-    return refuse('turn', 'it has not been replaced in this generation')
-  if (hasBit(value.failed, index)) return refuse('unchanged', 'the ledger knows')
+    return refuse('turn', 'the node has not been replaced in this generation')
+  if (hasBit(value.failed, index)) return refuse('unchanged', 'the ledger has already recorded this')
   if (value.permits.some(permit => permit.node === node && isOfHost(permit)))
-    return refuse('turn', 'it is out of service as a whole, and says nothing about its image')
+    return refuse('turn', 'the node is drained or rebooting, so its health does not count against the image')
   return fail({ ...value, progressAt: now }, plan, index, reason)
 }
 
-function soaked(value: LedgerValue, now: Millis, plan: Plan | undefined): LedgerValue | Refusal {
+function endSoak(value: LedgerValue, now: Millis, plan: Plan | undefined): LedgerValue | Refusal {
   if (plan === undefined || value.phase !== 'soaking')
     return refuse('phase', `generation ${value.generation} is ${value.phase}`)
-  if (now < value.soakUntil) return refuse('turn', `it soaks until ${new Date(value.soakUntil).toISOString()}`)
+  if (now < value.soakUntil)
+    return refuse('turn', `the rollout is soaking until ${new Date(value.soakUntil).toISOString()}`)
   return nextStage({ ...value, progressAt: now }, plan)
 }
 
-function already(
+function recordAlreadyUpdated(
   value: LedgerValue,
   { node, seat = node, generation, image, now }: Extract<Action, { type: 'already' }>,
   plan: Plan | undefined,
@@ -259,18 +269,18 @@ function already(
   const index = plan.roster.indexOf(seat)
   if (index < 0) return refuse('not-in-roster', `plan ${plan.generation} does not name this node`)
   if (value.permits.some(permit => permit.node === node || seatOf(permit) === seat))
-    return refuse('unchanged', 'a permit is held for its place in the roster, and that says so when it is given back')
+    return refuse('unchanged', 'a permit is held for this roster position; the result is recorded on its release')
   const phase = activePhase(value)
   const ok = hasBit(value.ok, index)
   const behind = isBehind(value, plan, index)
   const back = phase === 'reversing' || phase === 'rolled-back'
   if (generation !== value.generation || image !== (back ? plan.previous : plan.image))
-    return refuse('stale', `that is not what generation ${value.generation} brings it to`)
+    return refuse('stale', `the reported image is not the target of generation ${value.generation}`)
   if (!ok && (isForward(phase) || behind))
     return advance({ ...value, ok: setBit(value.ok, index), progressAt: now }, plan)
   if (ok && (phase === 'reversing' || behind))
     return advance({ ...value, ok: clearBit(value.ok, index), progressAt: now }, plan)
-  return refuse('unchanged', 'the ledger knows')
+  return refuse('unchanged', 'the ledger has already recorded this')
 }
 
 function pause(value: LedgerValue, reason: string, now: Millis): LedgerValue | Refusal {
@@ -290,11 +300,11 @@ function resume(value: LedgerValue, reason: string, now: Millis, plan: Plan | un
   if (plan !== undefined && isForward(value.resumeTo) && hasFailed(value, plan))
     return refuse('denied', limitReached(plan))
   const resumed: LedgerValue = { ...value, phase: value.resumeTo, resumeTo: null, reason, progressAt: now }
-  // The last of a stage may have come back while it was paused; nothing else would notice any more.
+  // The stage may have finished during the pause, and no later action would advance it.
   return plan === undefined ? resumed : advance(resumed, plan)
 }
 
-/** Goes on to the next stage though this one is not over, or to the end of the last soak. */
+/** Skips the rest of the current stage or soak. */
 function promote(value: LedgerValue, reason: string, now: Millis, plan: Plan | undefined): LedgerValue | Refusal {
   const phase = activePhase(value)
   const waits =
@@ -320,9 +330,9 @@ function abort(value: LedgerValue, reason: string, now: Millis): LedgerValue | R
 
 function undo(value: LedgerValue, reason: string, now: Millis, plan: Plan | undefined): LedgerValue | Refusal {
   if (plan === undefined || value.phase === 'idle') return refuse('phase', 'there is no generation to undo')
-  if (value.phase === 'rolled-back') return refuse('unchanged', `generation ${value.generation} is undone already`)
-  if (value.phase === 'reversing') return refuse('unchanged', `generation ${value.generation} is being undone`)
-  if (wayBack(plan) === null) return refuse('denied', `generation ${value.generation}: ${noWayBack(plan)}`)
+  if (value.phase === 'rolled-back') return refuse('unchanged', `generation ${value.generation} is already rolled back`)
+  if (value.phase === 'reversing') return refuse('unchanged', `generation ${value.generation} is already rolling back`)
+  if (rollbackImage(plan) === null) return refuse('denied', `generation ${value.generation}: ${cannotRollBack(plan)}`)
   return advance({ ...value, phase: 'reversing', resumeTo: null, reason, progressAt: now }, plan)
 }
 
@@ -334,7 +344,7 @@ function writeOff(
   if (value.fenced.includes(node)) return refuse('unchanged', 'this node is written off already')
   const held = value.permits.find(permit => permit.node === node)
   const index = plan?.roster.indexOf(held === undefined ? node : seatOf(held)) ?? -1
-  // It went to see whether the image is good, and did not come back.
+  // The node went down to try the new image and never came back.
   const wasTrying = held?.kind === 'replace' && held.generation === value.generation
   const freed: LedgerValue = {
     ...value,
@@ -345,6 +355,7 @@ function writeOff(
     progressAt: now,
   }
   if (plan === undefined) return freed
+  // The text is stored in the value and compared by voters: do not reword (see `apply`).
   return wasTrying && index >= 0 && index < plan.canary
     ? fail(freed, plan, index, `it was written off while it was being replaced: ${reason}`)
     : advance(freed, plan)
@@ -354,16 +365,16 @@ function reconfigure(
   value: LedgerValue,
   { voters, of }: Extract<Action, { type: 'reconfigure' }>,
 ): LedgerValue | Refusal {
-  // Among them may be one that has handed on its vote since, and is gone.
+  // A set chosen in an earlier epoch may include a node that has since handed over its vote and left.
   if (of !== undefined && of !== value.epoch)
-    return refuse('stale', `they were chosen by the voters of epoch ${of}, and this is epoch ${value.epoch}`)
+    return refuse('stale', `the new voters were chosen in epoch ${of}, but the ledger is in epoch ${value.epoch}`)
   if (voters.length % 2 === 0 || voters.length > 7)
     return refuse('phase', `a ledger has 1, 3, 5 or 7 voters, not ${voters.length}`)
   if (new Set(voters).size !== voters.length) return refuse('phase', 'a voter is named twice')
-  // Asked for before it was lost, perhaps: with too many of these the epoch would be closed in favour of one that nobody can open.
+  // The request may predate the write-off. With too many lost voters, the next epoch could never be opened.
   if (voters.some(voter => value.fenced.includes(voter))) return refuse('fenced', 'one of the voters was written off')
   if (voters.length === value.voters.length && voters.every(voter => value.voters.includes(voter)))
-    return refuse('unchanged', 'these are the voters already')
+    return refuse('unchanged', 'the ledger already has these voters')
   return { ...value, successors: voters }
 }
 

@@ -1,4 +1,4 @@
-/** A bitmap over the indexes of a plan's roster: bit i is bit (i mod 8) of byte (i div 8). Values are never changed in place. */
+/** Immutable bitmaps indexed by roster position: bit i is bit (i mod 8) of byte (i div 8). */
 
 export const emptyBits = (count: number): Uint8Array => new Uint8Array(Math.ceil(count / 8))
 

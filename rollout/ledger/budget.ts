@@ -2,15 +2,15 @@ import type { NodeId, Plan } from '../../protocol/index.ts'
 import type { Down, LedgerValue, Refusal } from './value.ts'
 
 /**
- * Permits that are out at once, whatever the budget is: each takes up to 150 bytes of a value that all voters keep and that everybody hears of each time that it
- * changes (LIMITS.ledgerValue), and the rest of it needs its room.
+ * The most permits held at once, whatever the budget. Each takes up to 150 bytes of the value, which is gossiped on
+ * every change and must fit in LIMITS.ledgerValue.
  */
 export const MAX_PERMITS = 250
 
 /**
- * Whether one more node of the plan may be down, or why not. K bounds all of the group and the zone cap each zone; in both, whoever holds a permit
- * counts, of whatever generation, and so does every member of the group that the asker believes to be down anyway, whether the plan names it or
- * not: what was down when the plan was drafted is not in it. Who was written off does not.
+ * Refuses a permit that would exceed the group's budget (K) or the zone cap. Both count permit holders of any
+ * generation, plus members that the requester sees as down, including those outside the plan (a node that was down at
+ * drafting time is not in the roster). Written-off nodes do not count.
  */
 export function overBudget(
   value: LedgerValue,
@@ -19,7 +19,7 @@ export function overBudget(
   budget: number,
 ): Refusal | undefined {
   if (value.permits.length >= MAX_PERMITS)
-    return { refused: 'budget', reason: `${MAX_PERMITS} permits are out, the most that a ledger holds` }
+    return { refused: 'budget', reason: `${MAX_PERMITS} permits are held, which is the ledger's limit` }
   const down = new Set<NodeId>([node, ...value.permits.map(permit => permit.node)])
   const zoneNow = new Map<NodeId, string>(value.permits.map(permit => [permit.node, permit.zone]))
   for (const other of unavailable) {
@@ -30,37 +30,37 @@ export function overBudget(
   if (down.size > budget) {
     return {
       refused: 'budget',
-      reason: `${down.size - 1} of the group's members are down or may be, and the budget is ${budget}`,
+      reason: `disruption budget exhausted: ${down.size - 1} of the group's members unavailable, budget is ${budget}`,
     }
   }
   if (plan === undefined || plan.zones === null) return undefined
   const zone = zoneIn(plan, node) ?? at
   let beside = 0
   for (const other of down) {
-    // Of one that the plan does not name, what its permit says or the asker knows of it is taken.
+    // For a node outside the plan, use the zone from its permit or from the requester.
     const where = zoneIn(plan, other) ?? zoneNow.get(other)
     if (other !== node && where === zone) beside += 1
   }
   if (beside < plan.zones.cap) return undefined
   return {
     refused: 'zone',
-    reason: `${beside} of zone ${zone} are down or may be, and the plan allows ${plan.zones.cap} in one zone`,
+    reason: `zone limit reached: ${beside} unavailable in zone ${zone}, and the plan allows ${plan.zones.cap} per zone`,
   }
 }
 
 /**
- * K of what is no part of a rollout: that of the last plan, and one while there was no plan yet. Who asked for all at once asked for that once, and the K of a
- * surge says how many new hosts are made, none of them in place of one that is down.
+ * The budget outside a rollout: the last plan's K, or 1 without a plan. It is also 1 after `at-once`, which applies to
+ * that rollout only, and after `surge`, whose K counts extra hosts instead of unavailable ones.
  */
-export const standingBudget = (plan: Plan | undefined): number =>
+export const budgetOutsideRollout = (plan: Plan | undefined): number =>
   plan === undefined || plan.strategy === 'at-once' || plan.strategy === 'surge' ? 1 : plan.maxUnavailable
 
-/** The zone that the plan has for a node; undefined when it names none. */
+/** A node's zone according to the plan, if it records one. */
 export function zoneIn(plan: Plan, node: NodeId): string | undefined {
   return plan.zones?.names[plan.zones.of[plan.roster.indexOf(node)] ?? -1]
 }
 
-/** The zones in which more permits are out than the plan allows: none, ever, where all permits are of this plan. */
+/** The zones with more permits than the plan allows. Always empty if every permit was granted under this plan. */
 export function crowdedZones(value: LedgerValue, plan: Plan): string[] {
   const counts = new Map<string, number>()
   for (const { node, zone } of value.permits) {

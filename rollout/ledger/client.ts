@@ -8,18 +8,21 @@ import {
   type Statement,
   toFleetError,
 } from '../../protocol/index.ts'
-import type { Reply, Request } from './messages.ts'
-import { createProposer, type ProposerEffect, type ProposerInput, type ProposerOutcome } from './proposer.ts'
+import type { ProposerOutcome, Reply, Request } from './messages.ts'
+import { createProposer, type ProposerEffect, type ProposerInput } from './proposer.ts'
 import type { Action, LedgerValue } from './value.ts'
 
 export interface LedgerClient {
-  /** Drives one action to an outcome. Proposals of one client wait for one another, since they would only outbid each other; `signal` ends the wait, too. */
+  /**
+   * Proposes one action. A client runs its proposals one at a time, because concurrent ones would preempt each other.
+   * `signal` also cancels the wait.
+   */
   propose(action: Action, signal: AbortSignal): Promise<ProposerOutcome>
-  /** The committed value by quorum, at least as new as when the call began. */
+  /** A quorum read: returns a committed value at least as new as the start of the call. */
   read(signal: AbortSignal): Promise<ProposerOutcome>
-  /** Where this client believes the voters to be; told of a later epoch, it starts there. */
+  /** Points the client at the voters of `value`, if it is from a later epoch. */
   believe(value: LedgerValue): void
-  /** The value whose voters it asks first. */
+  /** The value whose voters the client contacts first. */
   believed(): LedgerValue
 }
 
@@ -33,19 +36,19 @@ export interface LedgerClientInit {
   readonly now: () => Millis
 }
 
-/** The thin layer of promises and timers around `createProposer`. */
+/** Runs `createProposer` with real timers and promises. */
 export function createLedgerClient(init: LedgerClientInit): LedgerClient {
   let first = init.genesis
   let round = 0
-  let turn: Promise<void> = Promise.resolve()
-  /** Ends what is under way with voters that an operator has given up. */
-  let givenUp = new AbortController()
+  let queueTail: Promise<void> = Promise.resolve()
+  /** Aborted on a recovery, to cancel requests to the voters that it replaced. */
+  let eraAbort = new AbortController()
 
   const run = (action: Action | null, signal: AbortSignal): Promise<ProposerOutcome> =>
     new Promise(resolve => {
       const proposer = createProposer({ self: init.self, first, round, action, plan: init.plan, random: init.random })
       const over = new AbortController()
-      const { signal: era } = givenUp
+      const { signal: era } = eraAbort
       let timer: NodeJS.Timeout | undefined
       const end = (outcome: ProposerOutcome): void => {
         clearTimeout(timer)
@@ -54,13 +57,13 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
         over.abort()
         resolve(outcome)
       }
-      const trouble = new Map<NodeId, string>()
-      const withTrouble = (reason: string): string =>
-        trouble.size === 0
+      const voterErrors = new Map<NodeId, string>()
+      const withVoterErrors = (reason: string): string =>
+        voterErrors.size === 0
           ? reason
-          : `${reason} (${[...trouble].map(([voter, why]) => `${voter.slice(-8)}: ${why}`).join('; ')})`
+          : `${reason} (${[...voterErrors].map(([voter, why]) => `${voter.slice(-8)}: ${why}`).join('; ')})`
       const cancelled = (): void =>
-        end({ type: 'no-quorum', reason: withTrouble('no majority of its voters had answered when it was given up') })
+        end({ type: 'no-quorum', reason: withVoterErrors('timed out or cancelled before a quorum of voters answered') })
       const input = (next: ProposerInput): void => {
         if (!over.signal.aborted) for (const effect of proposer.step(init.now(), next)) perform(effect)
       }
@@ -70,8 +73,8 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
             init.send(effect.voter, effect.request, over.signal).then(
               reply => input({ type: 'reply', from: effect.voter, serial: effect.serial, reply }),
               error => {
-                // A voter that cannot be reached is a voter that does not answer; the round's timer deals with it.
-                trouble.set(effect.voter, toFleetError(error).message)
+                // Only record the error. The round's timeout handles unreachable voters.
+                voterErrors.set(effect.voter, toFleetError(error).message)
               },
             )
             return
@@ -85,7 +88,7 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
               round = effect.round
             }
             const { outcome } = effect
-            return end(outcome.type === 'no-quorum' ? { ...outcome, reason: withTrouble(outcome.reason) } : outcome)
+            return end(outcome.type === 'no-quorum' ? { ...outcome, reason: withVoterErrors(outcome.reason) } : outcome)
           }
           default:
             effect satisfies never
@@ -99,19 +102,20 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
 
   return {
     propose(action, signal) {
-      const before = turn
+      const before = queueTail
       const mine = orAborted(before, signal).then(() => run(action, signal))
-      // Who gave up waiting lets nobody past the one that it waited for. Only that they are over is kept of them, not what came of it.
-      turn = Promise.allSettled([before, mine]).then(() => undefined)
+      // Wait for both, so that a cancelled proposal does not let the next overtake the running one. Drop the results so
+      // that the chain does not retain them.
+      queueTail = Promise.allSettled([before, mine]).then(() => undefined)
       return mine
     },
     read: signal => run(null, signal),
     believe(value) {
       if (value.epoch <= first.epoch || value.successors !== null) return
-      // Its voters are all that is needed of it: a voter that is not installed is told by one that is.
+      // Only the voter list is needed: the proposer installs any voter that lacks the epoch.
       if (eraOf(value.epoch) > eraOf(first.epoch)) {
-        givenUp.abort()
-        givenUp = new AbortController()
+        eraAbort.abort()
+        eraAbort = new AbortController()
       }
       first = value
       round = 0
@@ -120,7 +124,7 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
   }
 }
 
-/** Resolves when `before` does or the signal is aborted, and leaves nothing at the signal, which may live as long as the daemon. */
+/** Resolves when `before` does or on abort. Removes its listener, because the signal may be long-lived. */
 const orAborted = (before: Promise<void>, signal: AbortSignal): Promise<void> =>
   new Promise(resolve => {
     const over = (): void => {

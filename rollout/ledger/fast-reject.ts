@@ -1,15 +1,15 @@
 import type { Millis, Plan } from '../../protocol/index.ts'
 import { apply } from './apply.ts'
-import type { ProposerOutcome } from './proposer.ts'
+import type { ProposerOutcome } from './messages.ts'
 import { isRefusal } from './refusal.ts'
 import type { Action, LedgerValue } from './value.ts'
 
-/** How long a committed value is enough to refuse a permit by. Milliseconds. */
-const FRESH = 2_000
+/** How long a committed value stays fresh enough to refuse a permit without a quorum. */
+const FRESH_MS = 2_000
 
 /**
- * The answer to a host that asks for a permit in vain, by what was committed a moment ago: most ask for one that somebody else has just got. A refusal needs no quorum,
- * since nobody acts on it: whoever is refused asks again, and finds what was committed meanwhile. Undefined where only a quorum can answer.
+ * Refuses a permit request using a recently committed value; most requests lose to a node that just took the permit. A
+ * refusal needs no quorum, because the host only retries. Returns undefined if a quorum must decide.
  */
 export function refusedInVain(
   known: { readonly value: LedgerValue; readonly at: Millis } | undefined,
@@ -17,9 +17,9 @@ export function refusedInVain(
   planOf: (value: LedgerValue) => Plan | undefined,
   now: Millis,
 ): Extract<ProposerOutcome, { type: 'refused' }> | undefined {
-  if (action.type !== 'grant' || known === undefined || now - known.at > FRESH) return undefined
+  if (action.type !== 'grant' || known === undefined || now - known.at > FRESH_MS) return undefined
   const { value } = known
-  // A permit in what comes back would be taken for granted, and may have been given back since.
+  // The host would treat its permit in the returned value as granted, though it may have been released since.
   if (value.permits.some(({ node }) => node === action.node)) return undefined
   const result = apply(value, action, planOf(value))
   return isRefusal(result) ? { type: 'refused', refusal: result, value } : undefined

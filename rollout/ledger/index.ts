@@ -1,3 +1,5 @@
+// A group's ledger: a CASPaxos register that holds the rollout state and the permits. Permits are granted in
+// grant-permit.ts, as part of the reducer (apply.ts). proposer.ts and acceptor.ts are the two Paxos roles.
 export { type VoterContext, type VoterState, vote } from './acceptor.ts'
 export { apply, genesis, successor } from './apply.ts'
 export { countBits, hasBit } from './bits.ts'
@@ -21,6 +23,7 @@ export {
   encodeRequest,
   encodeValue,
   isDelegated,
+  type ProposerOutcome,
   type Reply,
   type Request,
 } from './messages.ts'
@@ -29,7 +32,6 @@ export {
   type Proposer,
   type ProposerEffect,
   type ProposerInput,
-  type ProposerOutcome,
 } from './proposer.ts'
 export { draftRecovery, recovered } from './recovery.ts'
 export { isRefusal, refuse } from './refusal.ts'

@@ -1,6 +1,6 @@
 import type { LedgerValue } from './value.ts'
 
-/** What holds of every value, as sentences about what does not. For tests and for a voter's own distrust. */
+/** Describes each invariant that the value violates. Empty for a valid value. */
 export function invariants(value: LedgerValue): string[] {
   const broken: string[] = []
   if (value.permits.some(permit => permit.token >= value.nextToken))
@@ -12,12 +12,12 @@ export function invariants(value: LedgerValue): string[] {
   if (value.permits.some(permit => value.fenced.includes(permit.node)))
     broken.push('a node that was written off holds a permit')
   if ((value.phase === 'paused') !== (value.resumeTo !== null))
-    broken.push('only a paused rollout knows where to resume to')
+    broken.push('resumeTo must be set exactly when the rollout is paused')
   if (
     value.phase === 'rolled-back' &&
-    // Who was drained meanwhile goes back late; nobody goes forward any more.
+    // A node that was drained may still revert late, but none may move forward.
     value.permits.some(permit => permit.generation === value.generation && permit.kind === 'replace')
   )
-    broken.push('a generation that is rolled back has permits out to go forward')
+    broken.push('a rolled-back generation still has replace permits')
   return broken
 }

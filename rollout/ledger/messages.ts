@@ -2,8 +2,7 @@ import * as z from 'zod'
 import type { Millis, Plan, Statement } from '../../protocol/index.ts'
 import { check, decode, encode, FleetError, fields, LIMITS, objectionText, PHASES } from '../../protocol/index.ts'
 import { MAX_HISTORY } from './history.ts'
-import type { ProposerOutcome } from './proposer.ts'
-import { type Action, type LedgerValue, REFUSALS } from './value.ts'
+import { type Action, type LedgerValue, REFUSALS, type Refusal } from './value.ts'
 
 /** Orders proposals within one epoch: by round, then by proposer. Round 0 is the value that the epoch was installed with. */
 export interface Ballot {
@@ -11,7 +10,7 @@ export interface Ballot {
   readonly node: string
 }
 
-export const ZERO: Ballot = { round: 0, node: '' }
+export const ZERO_BALLOT: Ballot = { round: 0, node: '' }
 export const compareBallots = (a: Ballot, b: Ballot): number =>
   a.round - b.round || (a.node < b.node ? -1 : a.node > b.node ? 1 : 0)
 
@@ -25,9 +24,9 @@ export type Request =
       readonly epoch: number
       readonly ballot: Ballot
       readonly value: LedgerValue
-      /** How the value came about; null when it is only written again. */
+      /** The transition that produced the value; null when an existing value is rewritten. */
       readonly change: { readonly from: LedgerValue; readonly action: Action } | null
-      /** The plan that the change needs, once the voter said that it lacks it. */
+      /** The plan that the change needs. Sent only after the voter replies `need-plan`. */
       readonly plan: Statement<Plan> | null
     }
   /** Opens an epoch at a voter, with its first value. */
@@ -38,22 +37,28 @@ export type Reply =
   | { readonly type: 'promised'; readonly accepted: Ballot; readonly value: LedgerValue }
   | { readonly type: 'accepted' }
   | { readonly type: 'installed' }
-  /** A higher ballot was promised to somebody else. */
+  /** The voter has promised a higher ballot. */
   | { readonly type: 'rejected'; readonly promised: Ballot }
   /** This voter is in a later epoch, which began with this value. */
   | { readonly type: 'moved'; readonly first: LedgerValue }
   /** This voter has not been installed in that epoch. */
   | { readonly type: 'not-installed' }
   | { readonly type: 'need-plan' }
-  /** The change is not what the reducer makes of the action, or is none that it allows. */
+  /** The reducer refuses the action or computes a different value. */
   | { readonly type: 'illegal'; readonly reason: string }
 
+/** The result of a proposal or read. Also sent to a host whose proposal a voter made for it. */
+export type ProposerOutcome =
+  | { readonly type: 'committed'; readonly value: LedgerValue }
+  | { readonly type: 'refused'; readonly refusal: Refusal; readonly value: LedgerValue }
+  | { readonly type: 'no-quorum'; readonly reason: string }
+
 const { counter: count, digest, label, nodeId: node, reason: text, time } = fields
-// Decoded bytes are a Buffer; what the reducer makes is not, and the two have to compare equal.
+// Copy into a plain Uint8Array: decoding yields a Buffer, which is not deeply equal to the reducer's output.
 const bits = z
   .custom<Uint8Array>(value => value instanceof Uint8Array && value.byteLength <= LIMITS.roster / 8)
   .transform(value => Uint8Array.from(value))
-/** Layers that a group may ever have had a plan for. */
+/** The most layers that a group can ever have had plans for. */
 const MAX_TARGETS = 256
 const voters = z.array(node).min(1).max(7)
 const kind = z.enum(['replace', 'revert', 'renew', 'reboot', 'drain', 'recover'])
@@ -80,7 +85,7 @@ const past = z.object({
   end: z.object({ phase, reason: text, ok: count, failed: count, at: time }).nullable(),
 })
 
-/** What was written before there were waves, soaks and a history reads as if there were none. */
+/** The defaults let values from before waves, soaks and history still decode. */
 const valueSchema: z.ZodType<LedgerValue> = z.object({
   group: label,
   version: count,
@@ -146,8 +151,9 @@ const actionSchema = z.discriminatedUnion('type', [
 ])
 
 /**
- * What hosts say of themselves and of the time, with no operator behind it: one voter proposes it for all of them. Not what a whole host is drained or restarted under: of that the
- * host has the proposer's word alone, where a layer reads its permit by quorum before it goes down. Nor what is given back: the answer has to come before that to the next question.
+ * Actions that need no operator, which hosts forward to one voter to propose. Drain and reboot grants are excluded:
+ * unlike a layer, the host does not confirm them with a quorum read. Releases are excluded because their reply must
+ * arrive before the reply to the next request.
  */
 const delegatedTypes = ['grant', 'already', 'unwell', 'soaked', 'stall'] as const
 export type DelegatedAction = Extract<Action, { type: (typeof delegatedTypes)[number] }>
@@ -165,7 +171,7 @@ const outcomeSchema: z.ZodType<ProposerOutcome> = z.discriminatedUnion('type', [
     refusal: z.object({ refused: z.enum(REFUSALS), reason: text }),
     value: valueSchema,
   }),
-  // Has what each voter said in it, however much that is.
+  // Truncated instead of rejected: the reason includes every voter's error and has no bound.
   z.object({ type: z.literal('no-quorum'), reason: z.string().transform(said => said.slice(0, 1_024)) }),
 ])
 
@@ -211,7 +217,7 @@ export function encodeRequest(request: Request): Uint8Array {
   })
 }
 
-/** `open` is asked for each plan that comes along (`openPlan`), and what it throws is thrown. Throws `corrupt` or `too-large` on what is no request. */
+/** Throws `corrupt` or `too-large` on an invalid request. `open` decodes each embedded plan and may throw too. */
 export function decodeRequest(bytes: Uint8Array, open: (plan: Uint8Array) => Statement<Plan>): Request {
   const raw = parse(requestSchema, bytes, LIMITS.rpcMessage)
   if (raw.type !== 'accept') return raw
@@ -226,7 +232,7 @@ export function decodeRequest(bytes: Uint8Array, open: (plan: Uint8Array) => Sta
 }
 
 export const encodeProposal = (group: string, action: DelegatedAction): Uint8Array => encode({ group, action })
-/** Throws `corrupt` or `too-large` on what is none, or one that an operator has to make. */
+/** Throws `corrupt` or `too-large` on an invalid proposal, or on an action that may not be forwarded. */
 export const decodeProposal = (bytes: Uint8Array): { readonly group: string; readonly action: DelegatedAction } => {
   const { group, action } = parse(proposalSchema, bytes, LIMITS.rpcMessage)
   return { group, action: action as DelegatedAction }
@@ -239,6 +245,6 @@ export const decodeReply = (bytes: Uint8Array): Reply => parse(replySchema, byte
 
 function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array, maxBytes: number): T {
   const parsed = check(schema, decode(bytes, maxBytes))
-  if (!parsed.success) throw new FleetError('corrupt', `not a ledger message: ${objectionText(parsed.objection)}`)
+  if (!parsed.success) throw new FleetError('corrupt', `invalid ledger message: ${objectionText(parsed.objection)}`)
   return parsed.data
 }

@@ -8,14 +8,13 @@ import {
   type Statement,
 } from '../../protocol/index.ts'
 import { apply, successor } from './apply.ts'
-import { type Ballot, compareBallots, type Reply, type Request } from './messages.ts'
+import { type Ballot, compareBallots, type ProposerOutcome, type Reply, type Request } from './messages.ts'
 import { isRefusal } from './refusal.ts'
-import type { Action, LedgerValue, Refusal } from './value.ts'
+import type { Action, LedgerValue } from './value.ts'
 
-/** What a proposer knows of an epoch: its first value names its voters. */
 export interface ProposerInit {
   readonly self: NodeId
-  /** The first value of the newest epoch that is known here; the policy's genesis when nothing newer is. */
+  /** The first value of the newest known epoch, which names its voters. Initially the genesis value. */
   readonly first: LedgerValue
   /** The highest round seen so far in that epoch; 0 when none. A good guess saves a round trip. */
   readonly round: number
@@ -30,26 +29,21 @@ export type ProposerInput =
   | { readonly type: 'wake' }
   | { readonly type: 'reply'; readonly from: NodeId; readonly serial: number; readonly reply: Reply }
 
-export type ProposerOutcome =
-  | { readonly type: 'committed'; readonly value: LedgerValue }
-  | { readonly type: 'refused'; readonly refusal: Refusal; readonly value: LedgerValue }
-  | { readonly type: 'no-quorum'; readonly reason: string }
-
 export type ProposerEffect =
-  /** Replies are given back with the same serial; those to an earlier one are ignored. */
+  /** Pass the reply back with the same serial. Replies with an older serial are ignored. */
   | { readonly type: 'ask'; readonly voter: NodeId; readonly serial: number; readonly request: Request }
   | { readonly type: 'wakeAt'; readonly at: Millis }
   | { readonly type: 'done'; readonly outcome: ProposerOutcome; readonly first: LedgerValue; readonly round: number }
 
-/** How long a round waits for a majority. Several times a slow round trip with a slow disk at its end. */
-const ROUND_TIMEOUT = 2_000
+/** How long a round waits for a majority: several slow round trips, each with a slow disk write. */
+const ROUND_TIMEOUT_MS = 2_000
 /**
- * Backoff between rounds, doubling with jitter: duelling proposers get out of each other's way. The first is as long as the voters took to answer, since
- * whoever outbid this one needs as long for what is left of its round, and would be outbid itself by a shorter one.
+ * Exponential backoff with jitter, to separate duelling proposers. It starts at the voters' measured response time,
+ * because the competing proposer needs that long to finish its round.
  */
-const BACKOFF = { first: 10, last: 1_000 }
+const BACKOFF_MS = { first: 10, last: 1_000 }
 const MAX_ROUNDS = 24
-/** How often a read looks again, while others write, before it writes the value itself in order to have it settled. */
+/** How often a read retries during concurrent writes before it settles the value with a write of its own. */
 const READ_TRIES = 6
 
 type Round =
@@ -66,7 +60,7 @@ type Round =
       readonly request: Extract<Request, { type: 'accept' }>
       readonly then: ProposerOutcome
       readonly accepted: Set<NodeId>
-      /** Voters that will not have this change, whoever asks and how often. */
+      /** Voters that replied `illegal`. Retrying will not change their answer. */
       readonly against: Set<NodeId>
     }
   | { readonly at: 'install'; readonly first: LedgerValue; readonly installed: Set<NodeId> }
@@ -77,15 +71,15 @@ export interface Proposer {
 }
 
 /**
- * One proposal or one read, driven to an outcome: the proposer of CASPaxos (arXiv 1802.07000 §2.2), which prepares, applies
- * the change to the value with the highest ballot, and has the result accepted.
+ * The CASPaxos proposer (arXiv 1802.07000 §2.2) for one proposal or read: prepare, apply the action to the value with
+ * the highest ballot, then accept.
  *
- * It first asks without a ballot. When a majority reports the same accepted ballot, that value was committed, and nothing
- * newer had been when the question left, since any newer majority would share a voter with this one. That answers a read, and
- * a proposal that the value refuses. A read that finds writes under way again and again writes the newest value itself.
+ * It first reads without a ballot. If a majority reports the same accepted ballot, that value is committed and no newer
+ * one was when the read began, since any two majorities share a voter. That is enough for a read or a refusal. A read
+ * that keeps meeting concurrent writes falls back to rewriting the newest value.
  *
- * A closed value (one that names successors) is written again, installed at a majority of the successors, and the
- * proposal goes on in their epoch. `committed` is only ever said of a value that a majority of its epoch has accepted.
+ * A closed value (one that names successors) is rewritten and installed at a majority of the successors, and the
+ * proposal continues in their epoch. `committed` always means accepted by a majority of the value's epoch.
  */
 export function createProposer(init: ProposerInit): Proposer {
   const { self, action, random } = init
@@ -96,9 +90,9 @@ export function createProposer(init: ProposerInit): Proposer {
   let reads = 0
   let serial = 0
   let deadline: Millis | null = null
-  let asked = 0
-  let pace = BACKOFF.first
-  let trouble = 'no voter has answered'
+  let roundStartedAt = 0
+  let backoffBaseMs = BACKOFF_MS.first
+  let lastError = 'no voter has answered'
   let effects: ProposerEffect[] = []
 
   const { group } = init.first
@@ -109,11 +103,11 @@ export function createProposer(init: ProposerInit): Proposer {
   }
 
   const begin = (now: Millis): void => {
-    if (rounds >= MAX_ROUNDS) return finish({ type: 'no-quorum', reason: trouble })
+    if (rounds >= MAX_ROUNDS) return finish({ type: 'no-quorum', reason: lastError })
     rounds += 1
     serial += 1
-    deadline = millis(now + ROUND_TIMEOUT)
-    asked = now
+    deadline = millis(now + ROUND_TIMEOUT_MS)
+    roundStartedAt = now
     if (reads < (action === null ? READ_TRIES : 1)) {
       reads += 1
       round = { at: 'read', states: new Map() }
@@ -125,11 +119,11 @@ export function createProposer(init: ProposerInit): Proposer {
     askAll(first.voters, { type: 'prepare', group, epoch: first.epoch, ballot })
   }
 
-  const again = (now: Millis, soon = false): void => {
+  const retry = (now: Millis, soon = false): void => {
     round = { at: 'waiting' }
     serial += 1
-    const wait = soon ? 0 : Math.min(BACKOFF.last, pace * 2 ** Math.min(rounds, 8))
-    deadline = millis(now + (wait === 0 ? 0 : pace + random.int(wait)))
+    const wait = soon ? 0 : Math.min(BACKOFF_MS.last, backoffBaseMs * 2 ** Math.min(rounds, 8))
+    deadline = millis(now + (wait === 0 ? 0 : backoffBaseMs + random.int(wait)))
     if (soon) begin(now)
   }
 
@@ -139,8 +133,8 @@ export function createProposer(init: ProposerInit): Proposer {
     effects.push({ type: 'done', outcome, first, round: highest })
   }
 
-  /** A majority has promised: the newest of what they accepted is what the change applies to. */
-  const decide = (
+  /** A majority has promised: apply the action to the value with the highest accepted ballot. */
+  const onPromised = (
     now: Millis,
     ballot: Ballot,
     promises: ReadonlyMap<NodeId, { accepted: Ballot; value: LedgerValue }>,
@@ -149,20 +143,21 @@ export function createProposer(init: ProposerInit): Proposer {
     for (const promise of promises.values())
       if (newest === undefined || compareBallots(promise.accepted, newest.accepted) > 0) newest = promise
     const { value } = newest!
-    // Closed or only read, or refused: the value is written again, so that what is said of it is true of a committed one.
+    // For a closed epoch, a read or a refusal, rewrite the value unchanged, so that the outcome rests on a committed
+    // one.
     if (value.successors !== null || action === null)
-      return write(now, ballot, value, null, { type: 'committed', value })
+      return sendAccept(now, ballot, value, null, { type: 'committed', value })
     const plan = action.type === 'start' ? action.plan : value.plan === null ? undefined : init.plan(value.plan)
     if (value.plan !== null && plan === undefined && action.type !== 'start') {
-      trouble = `plan ${value.generation} has not reached this node yet`
-      return again(now)
+      lastError = `plan ${value.generation} has not reached this node yet`
+      return retry(now)
     }
     const result = apply(value, action, plan?.body)
-    if (isRefusal(result)) return write(now, ballot, value, null, { type: 'refused', refusal: result, value })
-    write(now, ballot, result, { from: value, action }, { type: 'committed', value: result })
+    if (isRefusal(result)) return sendAccept(now, ballot, value, null, { type: 'refused', refusal: result, value })
+    sendAccept(now, ballot, result, { from: value, action }, { type: 'committed', value: result })
   }
 
-  const write = (
+  const sendAccept = (
     now: Millis,
     ballot: Ballot,
     value: LedgerValue,
@@ -170,7 +165,7 @@ export function createProposer(init: ProposerInit): Proposer {
     then: ProposerOutcome,
   ): void => {
     serial += 1
-    deadline = millis(now + ROUND_TIMEOUT)
+    deadline = millis(now + ROUND_TIMEOUT_MS)
     const request: Extract<Request, { type: 'accept' }> = {
       type: 'accept',
       group,
@@ -187,10 +182,10 @@ export function createProposer(init: ProposerInit): Proposer {
   const committed = (now: Millis, then: ProposerOutcome): void => {
     const value = then.type === 'no-quorum' ? undefined : then.value
     if (value === undefined || value.successors === null) return finish(then)
-    // The epoch is closed for good: the next one is opened before anything is said.
+    // The epoch is closed. Open the next one before reporting an outcome.
     const next = successor(value)
     serial += 1
-    deadline = millis(now + ROUND_TIMEOUT)
+    deadline = millis(now + ROUND_TIMEOUT_MS)
     round = { at: 'install', first: next, installed: new Set() }
     askAll(next.voters, { type: 'install', group, first: next })
   }
@@ -199,30 +194,30 @@ export function createProposer(init: ProposerInit): Proposer {
     if (next.group !== group || next.epoch <= first.epoch) return
     first = next
     highest = 0
-    again(now, true)
+    retry(now, true)
   }
 
-  /** A majority has answered. */
-  const timed = (now: Millis): void => {
-    pace = Math.min(BACKOFF.last / 2, Math.max(BACKOFF.first, now - asked))
+  /** Records how long a majority took to answer, as the base of the backoff. */
+  const recordLatency = (now: Millis): void => {
+    backoffBaseMs = Math.min(BACKOFF_MS.last / 2, Math.max(BACKOFF_MS.first, now - roundStartedAt))
   }
 
-  const hear = (now: Millis, from: NodeId, reply: Reply): void => {
+  const onReply = (now: Millis, from: NodeId, reply: Reply): void => {
     if (reply.type === 'moved') {
-      trouble = `the voters have moved on to epoch ${reply.first.epoch}`
+      lastError = `the ledger has moved to epoch ${reply.first.epoch}`
       return moveTo(now, reply.first)
     }
     if (reply.type === 'not-installed') {
-      // Whoever opened the epoch did not get round to this voter. We know what it began with.
+      // The proposer that opened the epoch did not reach this voter, so install it now.
       if (round.at !== 'install') ask(from, { type: 'install', group, first })
-      trouble = 'a voter has yet to be installed'
+      lastError = 'a voter has not joined the current epoch yet'
       return
     }
     if (reply.type === 'illegal') {
-      trouble = reply.reason
+      lastError = reply.reason
       if (round.at !== 'accept') return
       round.against.add(from)
-      if (first.voters.length - round.against.size < majority(first)) finish({ type: 'no-quorum', reason: trouble })
+      if (first.voters.length - round.against.size < majority(first)) finish({ type: 'no-quorum', reason: lastError })
       return
     }
     switch (round.at) {
@@ -230,20 +225,20 @@ export function createProposer(init: ProposerInit): Proposer {
         if (reply.type === 'installed') return ask(from, { type: 'read', group, epoch: first.epoch })
         if (reply.type !== 'state') return
         round.states.set(from, reply)
-        return look(now, [...round.states.values()])
+        return checkReadQuorum(now, [...round.states.values()])
       }
       case 'prepare':
-        if (reply.type === 'rejected') return outbid(now, reply.promised)
+        if (reply.type === 'rejected') return onPreempted(now, reply.promised)
         if (reply.type === 'installed')
           return ask(from, { type: 'prepare', group, epoch: first.epoch, ballot: round.ballot })
         if (reply.type !== 'promised') return
         round.promises.set(from, reply)
         if (round.promises.size < majority(first)) return
-        timed(now)
-        decide(now, round.ballot, round.promises)
+        recordLatency(now)
+        onPromised(now, round.ballot, round.promises)
         return
       case 'accept': {
-        if (reply.type === 'rejected') return outbid(now, reply.promised)
+        if (reply.type === 'rejected') return onPreempted(now, reply.promised)
         if (reply.type === 'need-plan') {
           const id = round.request.value.plan
           const plan = id === null ? undefined : init.plan(id)
@@ -268,7 +263,7 @@ export function createProposer(init: ProposerInit): Proposer {
         first = opened
         highest = 0
         if (closing) return finish({ type: 'committed', value: opened })
-        return again(now, true)
+        return retry(now, true)
       }
       case 'waiting':
       case 'over':
@@ -278,30 +273,30 @@ export function createProposer(init: ProposerInit): Proposer {
     }
   }
 
-  /** Enough voters have told what they hold: do a majority of all hold the same? */
-  const look = (now: Millis, states: readonly { ballot: Ballot; value: LedgerValue }[]): void => {
+  /** Checks whether a majority of all voters reports the same accepted ballot. */
+  const checkReadQuorum = (now: Millis, states: readonly { ballot: Ballot; value: LedgerValue }[]): void => {
     if (states.length < majority(first)) return
-    timed(now)
+    recordLatency(now)
     for (const { ballot, value } of states) {
       highest = Math.max(highest, ballot.round)
       if (states.filter(state => compareBallots(state.ballot, ballot) === 0).length < majority(first)) continue
       if (action === null || value.successors !== null) return committed(now, { type: 'committed', value })
-      // What the committed value refuses needs no write to be refused: asking in vain disturbs nobody.
+      // Refuse without a write, so that hopeless requests do not preempt other proposers.
       const plan = action.type === 'start' ? action.plan : value.plan === null ? undefined : init.plan(value.plan)
       if (value.plan === null || plan !== undefined) {
         const result = apply(value, action, plan?.body)
         if (isRefusal(result)) return finish({ type: 'refused', refusal: result, value })
       }
-      return again(now, true)
+      return retry(now, true)
     }
-    // A write is under way. Once all have answered there is nothing to wait for.
-    if (states.length === first.voters.length) again(now, action !== null)
+    // A write is in progress. Once every voter has answered, retry without waiting for the timeout.
+    if (states.length === first.voters.length) retry(now, action !== null)
   }
 
-  const outbid = (now: Millis, promised: Ballot): void => {
+  const onPreempted = (now: Millis, promised: Ballot): void => {
     if (promised.round > highest) highest = promised.round
-    trouble = 'other proposals kept getting in first'
-    again(now)
+    lastError = 'repeatedly preempted by competing proposals'
+    retry(now)
   }
 
   return {
@@ -315,15 +310,15 @@ export function createProposer(init: ProposerInit): Proposer {
           if (round.at === 'over' || deadline === null || now < deadline) break
           if (round.at === 'waiting') begin(now)
           else {
-            trouble =
+            lastError =
               round.at === 'install'
-                ? 'too few of the new voters answer'
-                : `too few of the ${first.voters.length} voters answer`
-            again(now)
+                ? 'no quorum: too few of the new voters answered'
+                : `no quorum: too few of the ${first.voters.length} voters answered`
+            retry(now)
           }
           break
         case 'reply':
-          if (input.serial === serial) hear(now, input.from, input.reply)
+          if (input.serial === serial) onReply(now, input.from, input.reply)
           break
         default:
           input satisfies never

@@ -2,14 +2,15 @@ import { ERA, eraOf, type Millis, type NodeId, type Recovery } from '../../proto
 import { genesis } from './apply.ts'
 import type { LedgerValue, Permit } from './value.ts'
 
-/** Tokens that the lost voters may have granted, and generations that they may have begun, of which nobody who is left has heard. */
-const SPARED = { tokens: 1_000_000, generations: 100 }
+/** How far to skip ahead, past any tokens and generations that only the lost voters knew about. */
+const SAFETY_GAP = { tokens: 1_000_000, generations: 100 }
 
 /**
- * The first value of a recovered ledger: a function of what the operator signed and of nothing else, so that all who open its epoch write the same.
+ * The first value of a recovered ledger. It depends only on the signed statement, so every voter of every version
+ * computes the same value. Do not add to or reword its `reason`.
  *
- * What the lost voters granted last may be known to nobody. So everybody who may be out of service begins with a permit: until they have given
- * theirs back there are more than K, and nothing is granted.
+ * The lost voters' last grants may be unknown, so every member that might be out of service starts with a permit.
+ * Nothing new is granted until enough of those are released to get under the budget.
  */
 export function recovered(recovery: Recovery): LedgerValue {
   const { group, epoch, voters, members, version, generation, nextToken, targets, denied, fenced, at, reason } =
@@ -30,7 +31,10 @@ export function recovered(recovery: Recovery): LedgerValue {
   }
 }
 
-/** What an operator is to sign: `base` is the newest value that anybody who is left knows, `planned` the newest generation that a plan is known of. */
+/**
+ * Drafts a recovery for an operator to sign. `base` is the newest value that a surviving node knows, and `planned` the
+ * highest generation of any known plan.
+ */
 export function draftRecovery(
   base: LedgerValue,
   found: Pick<Recovery, 'voters' | 'lost' | 'members'> & { planned: number; now: Millis; chance: number },
@@ -43,8 +47,8 @@ export function draftRecovery(
     lost: [...found.lost],
     members: found.members.filter(({ node }) => !fenced.includes(node)),
     version: base.version + 1,
-    generation: Math.max(base.generation, found.planned) + SPARED.generations,
-    nextToken: base.nextToken + SPARED.tokens,
+    generation: Math.max(base.generation, found.planned) + SAFETY_GAP.generations,
+    nextToken: base.nextToken + SAFETY_GAP.tokens,
     targets: { ...base.targets },
     denied: [...base.denied],
     fenced,

@@ -3,34 +3,34 @@ import { countBits, hasBit } from './bits.ts'
 import type { LedgerValue } from './value.ts'
 
 /**
- * Where each stage of a plan ends in roster order: the canaries and then everybody, wave by wave, or everybody at once. The last stage is the whole
- * roster, so that whoever was left behind by `promote` has its turn in it.
+ * The roster index at which each stage ends: canaries then the rest, one per wave, or a single stage. The last stage
+ * covers the whole roster, so nodes skipped by `promote` are updated in it.
  */
 export function stagesOf(plan: Plan): readonly number[] {
   if (plan.canary > 0) return [plan.canary, plan.roster.length]
   return plan.waves.length > 0 ? plan.waves : [plan.roster.length]
 }
 
-/** How many of the roster, from its beginning, may go in the stage that is under way. */
-export const reach = (value: LedgerValue, plan: Plan): number => stagesOf(plan)[value.wave] ?? plan.roster.length
+/** The current stage covers the roster indexes below this number. */
+export const stageEnd = (value: LedgerValue, plan: Plan): number => stagesOf(plan)[value.wave] ?? plan.roster.length
 
 /** The phase that a rollout is in, or was in when it was paused. */
 export const activePhase = ({ phase, resumeTo }: LedgerValue): LedgerValue['phase'] =>
   phase === 'paused' && resumeTo !== null ? resumeTo : phase
 
-/** The first node that a stage adds. */
+/** The roster index of the first node that a stage adds. */
 export const beginOf = (plan: Plan, wave: number): number => (wave === 0 ? 0 : (stagesOf(plan)[wave - 1] ?? 0))
 
 const isLast = (value: LedgerValue, plan: Plan): boolean => value.wave >= stagesOf(plan).length - 1
 
-/** How long the nodes of the stage that is under way must stay well, once they have all gone. Milliseconds. */
+/** How long the current stage must stay healthy after all its nodes are updated, in milliseconds. */
 export const soakOf = (value: LedgerValue, plan: Plan): number => (isLast(value, plan) ? plan.analysis : plan.soak)
 
 /** Phase of a stage while its nodes are being replaced. */
 export const phaseOf = (plan: Plan, wave: number): 'canary' | 'rolling' =>
   wave === 0 && plan.canary > 0 ? 'canary' : 'rolling'
 
-/** Nodes that are well on the plan's image, and nodes that failed: one that failed after its replacement counts among the latter alone. */
+/** Counts updated and failed nodes. A node that failed after its update counts only as failed. */
 export function countSettled({ ok, failed }: Pick<LedgerValue, 'ok' | 'failed'>): { ok: number; failed: number } {
   const count = { ok: 0, failed: 0 }
   for (let index = 0; index < failed.length * 8; index++) {
@@ -41,24 +41,28 @@ export function countSettled({ ok, failed }: Pick<LedgerValue, 'ok' | 'failed'>)
 }
 
 /**
- * Whether a generation has reached its failure limit: a canary has failed, or as many nodes as the plan allows. From then on the only way is
- * back (I7), and where there is nothing to go back to, nobody goes any more.
+ * Whether a canary or `maxFailed` nodes have failed. From then on the generation can only roll back; if it cannot, no
+ * further node is updated.
  */
 export function hasFailed({ failed }: LedgerValue, plan: Plan): boolean {
   for (let index = 0; index < plan.canary; index++) if (hasBit(failed, index)) return true
   return countBits(failed) >= plan.maxFailed
 }
 
-/** The image that a plan is undone to; null where there is no way back. */
-export const wayBack = ({ previous, reversible }: Plan): Plan['previous'] => (reversible ? previous : null)
+/** The image to roll back to; null if the plan cannot be rolled back. */
+export const rollbackImage = ({ previous, reversible }: Plan): Plan['previous'] => (reversible ? previous : null)
 
-/** Why there is no way back, in words that follow what failed. */
-export const noWayBack = ({ reversible, version }: Plan): string =>
+/** Stored in the value and compared by voters: do not reword (see `apply`). Refusals use `cannotRollBack`. */
+export const storedNoRollbackText = ({ reversible, version }: Plan): string =>
   reversible
     ? 'there is no image before it to go back to'
     : `there is no way back past ${version}, which says so of itself`
 
-/** Moves the phase on when what it waited for has come about. `progressAt` is the time of the action that is being applied. */
+/** Why a plan cannot be rolled back, for refusals. */
+export const cannotRollBack = ({ reversible, version }: Plan): string =>
+  reversible ? 'there is no previous image to roll back to' : `${version} is marked irreversible`
+
+/** Advances the phase if its condition is met. `progressAt` must be the time of the action being applied. */
 export function advance(value: LedgerValue, plan: Plan): LedgerValue {
   switch (value.phase) {
     case 'canary':
@@ -71,7 +75,7 @@ export function advance(value: LedgerValue, plan: Plan): LedgerValue {
   }
 }
 
-/** The next stage, or the end: what comes after a soak, and after a stage that has none. */
+/** Moves to the next stage, or to `done` after the last one. */
 export function nextStage(value: LedgerValue, plan: Plan): LedgerValue {
   const going = { ...value, soakUntil: 0 as Millis, resumeTo: null, reason: plan.reason }
   if (isLast(value, plan)) {
@@ -80,17 +84,17 @@ export function nextStage(value: LedgerValue, plan: Plan): LedgerValue {
   return advance({ ...going, wave: value.wave + 1, phase: phaseOf(plan, value.wave + 1) }, plan)
 }
 
-/** Roster members that an operator has drained. A rollout does not wait for them, which may be for weeks: they go when they are back (`isBehind`). */
+/** Roster indexes of drained nodes. A drain can last weeks, so they are updated later instead (`isBehind`). */
 function drained({ permits }: LedgerValue, { roster }: Plan): ReadonlySet<number> {
   return new Set(permits.flatMap(({ kind, node }) => (kind === 'drain' ? roster.indexOf(node) : [])))
 }
 
-/** Somebody is on the way, or restarts. */
+/** Whether any permit other than a drain is held. */
 const isUnderWay = ({ permits }: LedgerValue): boolean => permits.some(({ kind }) => kind !== 'drain')
 
 /**
- * Whether a node still has to go, though its rollout is over: it was drained when its turn came. Forward only as far as the failure limit lets
- * anybody go.
+ * Whether a node was skipped while drained and must still catch up with a finished rollout. It does not move forward
+ * once the failure limit is reached.
  */
 export function isBehind(value: LedgerValue, plan: Plan, index: number): boolean {
   if (index < 0 || hasBit(value.writtenOff, index)) return false
@@ -99,14 +103,15 @@ export function isBehind(value: LedgerValue, plan: Plan, index: number): boolean
 }
 
 function forward(value: LedgerValue, plan: Plan): LedgerValue {
-  const end = reach(value, plan)
-  // Canaries are there to be looked at, and a rollout that nobody has gone in has shown nothing: these wait.
+  const end = stageEnd(value, plan)
+  // Drained nodes are not skipped in the canary stage or before any node is updated: the image is still untested.
   const passed = value.phase !== 'canary' && countBits(value.ok) > 0 ? drained(value, plan) : new Set<number>()
-  for (let index = 0; index < end; index++) if (!hasGone(value, index) && !passed.has(index)) return value
+  for (let index = 0; index < end; index++) if (!hasFinished(value, index) && !passed.has(index)) return value
   const last = isLast(value, plan)
   if (last && isUnderWay(value)) return value
   const wait = last || leftAfter(value, plan, end) ? soakOf(value, plan) : 0
   if (wait === 0) return nextStage(value, plan)
+  // `who` and the reason below are stored in the value and compared by voters: do not reword (see `apply`).
   const who = last ? 'all nodes' : plan.canary > 0 ? 'the canaries' : `wave ${value.wave + 1} of ${plan.waves.length}`
   return {
     ...value,
@@ -116,15 +121,15 @@ function forward(value: LedgerValue, plan: Plan): LedgerValue {
   }
 }
 
-/** A canary that failed has not gone: its failure takes the rollout back, or an operator promotes it. */
-function hasGone(value: LedgerValue, index: number): boolean {
+/** A failed canary does not count as finished: it triggers a rollback, unless an operator promotes it. */
+function hasFinished(value: LedgerValue, index: number): boolean {
   if (hasBit(value.ok, index) || hasBit(value.writtenOff, index)) return true
   return value.phase !== 'canary' && hasBit(value.failed, index)
 }
 
-/** Whether anybody is left to go after this stage. Nobody waits for the sake of nobody. */
+/** Whether any node remains after this stage. If none does, the soak between stages is skipped. */
 function leftAfter(value: LedgerValue, plan: Plan, end: number): boolean {
-  for (let index = end; index < plan.roster.length; index++) if (!hasGone(value, index)) return true
+  for (let index = end; index < plan.roster.length; index++) if (!hasFinished(value, index)) return true
   return false
 }
 
@@ -138,13 +143,13 @@ function backward(value: LedgerValue, plan: Plan): LedgerValue {
   return { ...value, phase: 'rolled-back', targets }
 }
 
-/** A phase that ends a generation: nothing is granted, and a new plan may start. */
+/** Whether the phase ends a generation, so that a new plan may start. */
 export const isOver = (phase: RolloutPhase): boolean =>
   phase === 'idle' || phase === 'done' || phase === 'rolled-back' || phase === 'aborted'
 
 /**
- * What a ledger says when another plan is about to begin. One that its nodes carry out alone waits for nobody who is away: its image is what the
- * group runs from now on, and whoever comes back goes on from there.
+ * The value as the next plan sees it. A running local rollout counts as done, because it does not wait for offline
+ * nodes: its image becomes the group's target, and they catch up when they return.
  */
 export function settled(value: LedgerValue): LedgerValue {
   const newest = value.history.at(-1)
@@ -154,4 +159,4 @@ export function settled(value: LedgerValue): LedgerValue {
 }
 
 export const limitReached = (plan: Plan): string =>
-  `generation ${plan.generation} has reached its failure limit with ${plan.version}, and ${noWayBack(plan)}: abort it and start another`
+  `generation ${plan.generation} has reached its failure limit with ${plan.version}, and ${cannotRollBack(plan)}: abort it and start another`

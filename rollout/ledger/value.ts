@@ -1,52 +1,52 @@
 import type { Digest, Millis, NodeId, Plan, RolloutPhase, Statement } from '../../protocol/index.ts'
 
 /**
- * What a permit is for. A `revert` takes a node back to the image before, a `renew` puts the image that it runs in place afresh, because the node is
- * marked; a `reboot` and a `drain` are of the host as a whole. They need a permit like everything voluntary. `recover` is for nothing: whoever may have been out of service when
- * a ledger was recovered holds one until it is in service.
+ * What a permit is for. `revert` returns a node to the previous image, and `renew` reinstalls a tainted slot. `reboot`
+ * and `drain` cover the whole host. `recover` allows nothing: after a ledger recovery, each node that might be out of
+ * service holds one until it is in service.
  */
 export type PermitKind = 'replace' | 'revert' | 'renew' | 'reboot' | 'drain' | 'recover'
 
-/** Whether a permit is for the host as a whole: no layer of it may go by that, or give it back. */
+/** Whether a permit covers the whole host. A layer may neither use nor release such a permit. */
 export const isOfHost = ({ kind }: Pick<Permit, 'kind'>): boolean => kind === 'reboot' || kind === 'drain'
 
-/** The right to be voluntarily down now. It never expires: a holder that vanished is unavailable, so it keeps counting. */
+/** A host's right to be down. It never expires: a holder that vanished is unavailable, so it must keep counting. */
 export interface Permit {
-  /** Granted once in the life of the ledger; only grows. */
+  /** A fencing token: increasing, and never reused within a ledger. */
   readonly token: number
   readonly node: NodeId
   readonly zone: string
   readonly kind: PermitKind
   readonly generation: number
-  /** The proposer's wall clock at the grant. For people: no decision hangs on it. */
+  /** The proposer's wall clock at the grant. For display only. */
   readonly since: Millis
-  /** Which client on the host holds it, of a `reboot`: nobody else gives it back. */
+  /** For a `reboot`: the client on the host that holds the permit. Only that client may release it. */
   readonly holder?: string | undefined
-  /** Whose place in the roster the node has, where that is not its own: see `Seated`. */
+  /** The roster entry that the node stands in for, if not its own. See `Seated`. */
   readonly seat?: NodeId | undefined
 }
 
-/** A host that was launched in the place of another has that one's place in the roster once the other has left, until a plan names it by itself. */
+/** A replacement host takes over the roster entry of the host it replaced, until a plan names the new host. */
 interface Seated {
   readonly seat?: NodeId | undefined
 }
 
-/** A member of the group that is believed to be down without a permit, and where it stands. */
+/** A group member that appears to be down without a permit. */
 export interface Down {
   readonly node: NodeId
   readonly zone: string
 }
 
-/** What is remembered of a generation. */
+/** One generation in the ledger's history. */
 export interface Past {
   readonly generation: number
   readonly plan: Digest
   readonly layer: string
   readonly image: Digest
-  /** `name:version`, for people. */
+  /** `name:version`, for display. */
   readonly version: string
   readonly since: Millis
-  /** Null while it is the newest: the value itself says how that stands. */
+  /** Null for the latest generation, whose state is in the value itself. */
   readonly end: {
     readonly phase: RolloutPhase
     readonly reason: string
@@ -56,12 +56,14 @@ export interface Past {
   } | null
 }
 
-/** The whole state of a group's ledger: the value of its CASPaxos register. Small: a plan's roster is referred to by digest. */
+/** The value of a group's CASPaxos register. It refers to the plan and its roster by digest, to stay small. */
 export interface LedgerValue {
   readonly group: string
-  /** Grows by one with every transition: orders what is heard of the ledger by hearsay. */
+  /** Incremented by every transition. Orders values that arrive by gossip. */
   readonly version: number
-  /** The configuration that `voters` are of. Every epoch is a register of its own, whose first value is the closing value of the one before. */
+  /**
+   * Numbers the set of voters. Each epoch is a separate register that starts from the last value of the previous one.
+   */
   readonly epoch: number
   readonly voters: readonly NodeId[]
   /** Set when this epoch is closed: the voters of epoch + 1. A closed value is final in its epoch. */
@@ -70,15 +72,18 @@ export interface LedgerValue {
   readonly generation: number
   readonly plan: Digest | null
   readonly phase: RolloutPhase
-  /** The newest plan is carried out by each of its nodes alone (`coordination: local`): they get no permits here, and the next plan does not wait for those that are away. */
+  /**
+   * The latest plan has `coordination: local`: its nodes get no permits here, and the next plan does not wait for those
+   * that are offline.
+   */
   readonly local: boolean
   /** Where `resume` goes back to; null unless paused. */
   readonly resumeTo: 'canary' | 'rolling' | 'soaking' | 'reversing' | null
-  /** Which of the plan's stages is under way (see `stagesOf`), from 0. */
+  /** The index of the current stage (see `stagesOf`). */
   readonly wave: number
-  /** While soaking: until when. By the clock of whoever wrote it: a stage may begin early or late by the skew of two clocks, and no more hangs on it. */
+  /** When the soak ends, by the proposer's clock. Clock skew only makes the next stage start early or late. */
   readonly soakUntil: Millis
-  /** Why it is in this phase, in a sentence. */
+  /** Why the rollout is in this phase. Voters compare this text, so the reducer's wording is fixed (see `apply`). */
   readonly reason: string
   readonly nextToken: number
   readonly permits: readonly Permit[]
@@ -86,49 +91,52 @@ export interface LedgerValue {
   readonly ok: Uint8Array
   readonly failed: Uint8Array
   readonly writtenOff: Uint8Array
-  /** What each layer of the group runs: the image of the last generation that was done and not undone. */
+  /** Each layer's target image, from the last generation that finished and was not rolled back. */
   readonly targets: Readonly<Record<string, Digest>>
   /** Images that failed here; not activated again without `force`. */
   readonly denied: readonly Digest[]
-  /** Identities that were written off: they get no permit ever again. */
+  /** Written-off nodes, which never get a permit again. */
   readonly fenced: readonly NodeId[]
-  /** The last generations, oldest first; the one that is under way stands last, without an end. */
+  /** Recent generations, oldest first. The last entry is the current one and has no `end`. */
   readonly history: readonly Past[]
   /** Wall clock of the last grant, release or phase change, for the progress deadline. */
   readonly progressAt: Millis
 }
 
-interface Ordered {
+interface OperatorCommand {
   readonly reason: string
   readonly now: Millis
   /**
-   * What was under way when the operator said so. A proposal that nobody answered is made again, and may have been written before: it must not end
-   * the next generation, nor promote twice.
+   * The generation and wave that the operator meant. A timed-out proposal is retried though it may have been committed,
+   * and the retry must not abort the next generation or promote twice.
    */
   readonly meant?: { readonly generation: number; readonly wave: number } | undefined
 }
 
-/** Everything that may happen to a ledger. `apply` alone says what each one does. */
+/** Every transition of a ledger. `apply` defines what each one does. */
 export type Action =
   /** A new plan begins. Refused while another generation is active. */
   | { readonly type: 'start'; readonly plan: Statement<Plan>; readonly now: Millis }
-  /** A node asks to be down. `unavailable` are the members of its group that the asker believes to be down already; they count against K. Asking again with the permit in hand gives the same permit. */
+  /**
+   * A node requests a permit. `unavailable` lists the group members that it sees as down, which count against K.
+   * Repeating the request yields the same permit.
+   */
   | (Seated & {
       readonly type: 'grant'
       readonly node: NodeId
       readonly zone: string
       readonly unavailable: readonly Down[]
-      /** It is marked (drift, a hotfix whose time is over, its age) and wants its own image afresh. While no generation is under way. */
+      /** Reinstall the current image of a tainted slot (drift, expired hotfix, age). Only between generations. */
       readonly renew?: true | undefined
-      /** This client on the host wants to restart all of it. Whether the plan names it or not, and while no generation is under way. */
+      /** The client that wants to reboot the host. Only between generations; the host need not be in the plan. */
       readonly reboot?: string | undefined
-      /** An operator takes all of the host out of service, for as long as it takes. Whether the plan names it or not, and in any phase. */
+      /** An operator drains the whole host indefinitely. Allowed in any phase; the host need not be in the plan. */
       readonly drain?: true | undefined
       readonly now: Millis
     })
   /**
-   * The node is up again. `ok`: on the plan's image (for `replace`) or back on the previous one (for `revert`).
-   * `rolledback`: the new image was not healthy in time, and the node flipped back. `skipped`: it never went down (busy, drain refused).
+   * The node is back in service. `ok`: it runs the permit's target image. `rolledback`: the new image was not healthy
+   * in time, and the node flipped back. `skipped`: it never went down (busy, or the drain failed).
    */
   | {
       readonly type: 'release'
@@ -138,7 +146,10 @@ export type Action =
       readonly reason: string
       readonly now: Millis
     }
-  /** A node finds that it runs the plan's image (or the previous one, when reversing) already: no disruption, so no permit. It says which and in which generation: on the way the rollout may have turned, and another may have begun. */
+  /**
+   * A node already runs the target image, so it needs no permit. It names the image and generation because the rollout
+   * may reverse or be replaced while the proposal is in flight.
+   */
   | (Seated & {
       readonly type: 'already'
       readonly node: NodeId
@@ -146,7 +157,7 @@ export type Action =
       readonly image: Digest
       readonly now: Millis
     })
-  /** A node that has been replaced in this generation is not well any more: it counts as failed, stays where it is, and is reverted with the others if they are. */
+  /** A node became unhealthy after its update. It counts as failed, and reverts only if the rollout rolls back. */
   | (Seated & {
       readonly type: 'unwell'
       readonly node: NodeId
@@ -154,18 +165,18 @@ export type Action =
       readonly reason: string
       readonly now: Millis
     })
-  /** The soak is over: anybody may say so once `soakUntil` has passed. */
+  /** Ends the soak. Any node may propose it once `soakUntil` has passed. */
   | { readonly type: 'soaked'; readonly now: Millis }
-  /** No grant or release for longer than the plan's progress deadline: anybody may pause the rollout. */
+  /** Pauses a rollout that missed its progress deadline. Any node may propose it. */
   | { readonly type: 'stall'; readonly reason: string; readonly now: Millis }
-  /** An operator's word, its signature already checked. */
-  | ({ readonly type: 'pause' } & Ordered)
-  | ({ readonly type: 'resume' } & Ordered)
-  | ({ readonly type: 'promote' } & Ordered)
-  | ({ readonly type: 'abort' } & Ordered)
-  | ({ readonly type: 'undo' } & Ordered)
+  /** Operator commands. The caller has already verified the signature. */
+  | ({ readonly type: 'pause' } & OperatorCommand)
+  | ({ readonly type: 'resume' } & OperatorCommand)
+  | ({ readonly type: 'promote' } & OperatorCommand)
+  | ({ readonly type: 'abort' } & OperatorCommand)
+  | ({ readonly type: 'undo' } & OperatorCommand)
   | { readonly type: 'write-off'; readonly node: NodeId; readonly reason: string; readonly now: Millis }
-  /** Closes this epoch in favour of other voters. `of`: the epoch whose voters these were chosen by; in a later one they are not asked for any more. */
+  /** Closes this epoch and names the next voters. `of` is the epoch they were chosen in; any other refuses it. */
   | { readonly type: 'reconfigure'; readonly voters: readonly NodeId[]; readonly of?: number | undefined }
 
 /** Why an action does not apply. */
@@ -173,18 +184,18 @@ export const REFUSALS = [
   'conflict', // another generation is active, or the plan was drafted against an older state
   'stale', // of an older generation, or the token is not held
   'budget', // K are down already
-  'zone', // as many of its zone are down as may be
+  'zone', // the zone cap is reached
   'turn', // not this node's turn: canaries first, then wave by wave
-  'expired', // the plan's time is over
-  'phase', // the phase allows no such thing
+  'expired', // the plan has expired
+  'phase', // not allowed in this phase
   'denied', // the image failed here before
   'fenced', // the node was written off
   'not-in-roster',
   'closed', // the epoch is closed
-  'unchanged', // it is so already: nothing to write
+  'unchanged', // already in that state: nothing to write
 ] as const
 
-/** The reason is what people read in `explain`. */
+/** `reason` is shown by `fleetctl rollout explain`. */
 export interface Refusal {
   readonly refused: (typeof REFUSALS)[number]
   readonly reason: string

@@ -2,21 +2,21 @@ import { decode, encode, FleetError, type NodeId } from '../../protocol/index.ts
 import { type VoterContext, type VoterState, vote } from './acceptor.ts'
 import { decodeValue, encodeValue, type Reply, type Request } from './messages.ts'
 
-/** Keeps a voter's state. Resolves once the disk has it. */
+/** Durable storage for a voter's state. `save` resolves once the state is on disk. */
 export interface VoterStore {
   load(group: string): Promise<Uint8Array | undefined>
-  /** Those of which there is something to load. */
+  /** The groups that have stored state. */
   groups(): Promise<readonly string[]>
   save(group: string, state: Uint8Array): Promise<void>
 }
 
 /**
- * The voter that a daemon is, for every group's ledger. A reply leaves only when the state that it speaks of is on disk.
- * When the disk refuses, this group's voter falls silent until the daemon is restarted: it would otherwise speak of what it might forget.
+ * A daemon's voter for all groups: the acceptor plus persistence. It replies only once its state is on disk. After a
+ * failed write it stops answering for that group until restarted, since it could forget what it promised.
  */
 export interface Voter {
   answer(request: Request): Promise<Reply>
-  /** What this voter has on disk; null where it never was one. Throws `corrupt`. */
+  /** The voter's stored state; null if it never voted for this group. Throws `corrupt`. */
   recall(group: string): Promise<VoterState | null>
 }
 
@@ -26,10 +26,10 @@ export function createVoter(
   openPlanBytes: (bytes: Uint8Array) => VoterState['plan'],
 ): Voter {
   const states = new Map<string, VoterState | null>()
-  const silent = new Map<string, unknown>()
-  const turns = new Map<string, Promise<unknown>>()
+  const writeErrors = new Map<string, unknown>()
+  const queues = new Map<string, Promise<unknown>>()
 
-  const held = async (group: string): Promise<VoterState | null> => {
+  const load = async (group: string): Promise<VoterState | null> => {
     let state = states.get(group)
     if (state === undefined) {
       const bytes = await store.load(group)
@@ -41,19 +41,19 @@ export function createVoter(
 
   const handle = async (request: Request): Promise<Reply> => {
     const { group } = request
-    if (silent.has(group))
+    if (writeErrors.has(group))
       throw new FleetError(
         'unavailable',
-        'this voter could not write to its disk and is silent until its daemon is restarted',
-        { cause: silent.get(group) },
+        'this voter stopped voting after a failed disk write; fix the disk and restart its daemon',
+        { cause: writeErrors.get(group) },
       )
-    const state = await held(group)
+    const state = await load(group)
     const result = vote(state, request, context)
     if (result.state !== state && result.state !== null) {
       try {
         await store.save(group, encodeState(result.state))
       } catch (error) {
-        silent.set(group, error)
+        writeErrors.set(group, error)
         throw error
       }
       states.set(group, result.state)
@@ -61,10 +61,10 @@ export function createVoter(
     return result.reply
   }
 
-  /** One after another, for a group: each sees what the one before has put on disk. */
-  const inTurn = <T>(group: string, task: () => Promise<T>): Promise<T> => {
-    const mine = (turns.get(group) ?? Promise.resolve()).then(task)
-    turns.set(
+  /** Serializes the requests of one group, so that each sees the state that the previous one persisted. */
+  const serialize = <T>(group: string, task: () => Promise<T>): Promise<T> => {
+    const mine = (queues.get(group) ?? Promise.resolve()).then(task)
+    queues.set(
       group,
       mine.catch(() => undefined),
     )
@@ -72,12 +72,12 @@ export function createVoter(
   }
 
   return {
-    answer: request => inTurn(request.group, () => handle(request)),
-    recall: group => inTurn(group, () => held(group)),
+    answer: request => serialize(request.group, () => handle(request)),
+    recall: group => serialize(group, () => load(group)),
   }
 }
 
-const STATE_LIMIT = 1024 * 1024
+const MAX_STATE_BYTES = 1024 * 1024
 
 export function encodeState(state: VoterState): Uint8Array {
   return encode([
@@ -89,10 +89,10 @@ export function encodeState(state: VoterState): Uint8Array {
   ])
 }
 
-/** Throws `corrupt` on anything but what `encodeState` made: a voter must not guess. */
+/** Throws `corrupt` unless the bytes came from `encodeState`: a voter must not guess its state. */
 export function decodeState(bytes: Uint8Array, openPlanBytes: (bytes: Uint8Array) => VoterState['plan']): VoterState {
   try {
-    const [first, promised, accepted, value, plan] = decode(bytes, STATE_LIMIT) as [
+    const [first, promised, accepted, value, plan] = decode(bytes, MAX_STATE_BYTES) as [
       Uint8Array,
       [number, NodeId],
       [number, NodeId],
@@ -109,7 +109,7 @@ export function decodeState(bytes: Uint8Array, openPlanBytes: (bytes: Uint8Array
   } catch (cause) {
     throw new FleetError(
       'corrupt',
-      "a ledger's state on disk does not decode; this voter cannot vote with it: remove this node from the fleet and let it join again with an empty data directory",
+      'cannot decode the ledger state on disk, so this node cannot vote; remove it from the fleet and rejoin it with an empty data directory',
       { cause },
     )
   }

@@ -6,20 +6,22 @@ export interface Candidate {
   readonly group: string
   /** Reachable now. */
   readonly here: boolean
-  /** And not of class intermittent: it may become a voter. Who is one already stays, whatever its class. */
+  /**
+   * Reachable and not of class intermittent, so eligible to become a voter. Existing voters stay, whatever their class.
+   */
   readonly steady: boolean
 }
 
-const WANTED = 5
+const TARGET_VOTERS = 5
 
 const majority = (count: number): number => (count >> 1) + 1
 
 /**
- * The voters that a group should have instead, or undefined while it has the best that there are. They grow 1 -> 3 -> 5 as steady members appear, and
- * others take the places of those that are gone for good: members of the group first, then the zones with the fewest voters. Who is there stays.
+ * A better set of voters for a group, or undefined if there is none. The set grows 1 -> 3 -> 5 as eligible members
+ * appear, and permanently lost voters are replaced, preferring group members and then the zones with fewest voters.
  *
- * A change is for more losses that the ledger can bear, and for nothing else. While a voter is away of which nobody knows whether it comes back, nothing
- * is changed: a change needs a majority of the voters as they are.
+ * The set changes only if it then tolerates more failures. It never changes while a voter is unreachable but may
+ * return, because a change needs a majority of the current voters.
  */
 export function nextVoters(
   group: string,
@@ -31,11 +33,13 @@ export function nextVoters(
   const staying = voters.filter(voter => !isGone(voter))
   if (staying.length < majority(voters.length) || staying.some(voter => !present.has(voter))) return undefined
   const chosen = fillVoters(group, staying, candidates, isGone)
-  const bears = (here: number, all: number): number => here - majority(all)
-  return bears(chosen.length, chosen.length) > bears(staying.length, voters.length) ? chosen : undefined
+  const failuresTolerated = (here: number, all: number): number => here - majority(all)
+  return failuresTolerated(chosen.length, chosen.length) > failuresTolerated(staying.length, voters.length)
+    ? chosen
+    : undefined
 }
 
-/** Those who stay, and others that are steady up to five: an odd number. */
+/** Adds eligible candidates to `staying`, up to five voters, and keeps the count odd. */
 export function fillVoters(
   group: string,
   staying: readonly NodeId[],
@@ -48,7 +52,7 @@ export function fillVoters(
   const zones = new Map<string, number>()
   for (const voter of chosen) zones.set(zoneOf.get(voter) ?? '', (zones.get(zoneOf.get(voter) ?? '') ?? 0) + 1)
   const rest = steady.filter(candidate => !staying.includes(candidate.node))
-  while (chosen.length < WANTED && rest.length > 0) {
+  while (chosen.length < TARGET_VOTERS && rest.length > 0) {
     rest.sort(
       (a, b) =>
         Number(b.group === group) - Number(a.group === group) ||

@@ -1,39 +1,64 @@
 import { type Digest, type Millis, millis, type NodeId, type Random } from '../../protocol/index.ts'
 import type { Permit } from '../ledger/value.ts'
-import { askReady, bind, consider, install, orient, refused } from './acquire-permit.ts'
-import { drain, putBack, reread, takeReread } from './disruption.ts'
-import { takeHealth, tellUnwell } from './health.ts'
+import {
+  askReady,
+  install,
+  onPermitGranted,
+  onPermitRefused,
+  reconcile,
+  schedulePermitRequest,
+} from './acquire-permit.ts'
+import { drain, onReread, reread, returnToService } from './disruption.ts'
+import { onHealth, reportIfUnhealthy } from './health.ts'
 import { proposeRelease, release, released } from './release.ts'
-import { hasBegun, takeUp } from './resume.ts'
-import { ASK_AGAIN, backoff, holdsNothing, noteUndrainable, rest, type Self, type Stage, say } from './state.ts'
+import { hasBegun, onResumeRead } from './resume.ts'
+import {
+  backoff,
+  becomeIdle,
+  holdsNothing,
+  noteUndrainable,
+  POLL_MS,
+  type ReplacementState,
+  type Stage,
+  setStatus,
+} from './state.ts'
 import { drained, handOver, readBeforeDrain } from './surge.ts'
-import { due, wake } from './timing.ts'
-import type { Conditions, Effect, Input, Intent, Mark } from './types.ts'
-import { beginRecovery, goBack, judge, leap, recover, revert, succeed, verify } from './verify-health.ts'
+import { nextWake, runDue } from './timing.ts'
+import type { Conditions, Intent, Mark, ReplacementEffect, ReplacementInput } from './types.ts'
+import {
+  beginRecovery,
+  checkVerification,
+  goBack,
+  onClockJump,
+  recover,
+  revert,
+  succeed,
+  verify,
+} from './verify-health.ts'
 
-/** What an image asks for that asks for nothing. */
-const NONE: Conditions = { requires: {}, reversible: true }
+/** The default conditions: no requirements, reversible. */
+const NO_CONDITIONS: Conditions = { requires: {}, reversible: true }
 
-/** After this many flips that failed it goes back. */
+/** The layer reverts after this many failed flips. */
 const FLIP_ATTEMPTS = 5
 
 export interface ReplacementInit {
   readonly node: NodeId
   readonly layer: string
-  /** The layer is the host itself, which is replaced by another that is made beside it. */
+  /** The layer is the host itself, and is replaced by launching a new host first. */
   readonly surges?: boolean
   /** What the current slot holds at start. */
   readonly current: Digest | null
-  /** What was on disk at start. */
+  /** The persisted intent at start. */
   readonly intent: Intent | null
-  /** Of the slot that runs, at start. */
+  /** The current slot's taint at start. */
   readonly mark?: Mark | null
   readonly random: Random
 }
 
 export interface Replacement {
-  /** Takes one input at time `now` and returns what is to be done, in order. */
-  step(now: Millis, input: Input): Effect[]
+  /** Handles one input and returns the effects to run, in order. */
+  step(now: Millis, input: ReplacementInput): ReplacementEffect[]
   /** For `explain` and tests. */
   view(): {
     readonly stage: Stage['at']
@@ -45,24 +70,24 @@ export interface Replacement {
 }
 
 /**
- * One layer of one node on its way from one image to the next (DESIGN §7):
+ * Replaces the image of one layer on one node:
  *
- *   fetch, verify and unpack -> `ready` hook -> permit -> intent on disk -> drain -> re-read the permit by quorum ->
- *   flip -> healthy for `minHealthy` and confirmed by peers -> release `ok`
+ * fetch, verify and unpack -> `ready` hook -> permit -> persist intent -> drain -> confirm the permit by quorum -> flip
+ * -> healthy for `minHealthy` and confirmed by peers -> release `ok`
  *
- * Not healthy by the deadline: flip back under the same permit, release `rolledback`. Nothing that takes the node
- * down happens outside a permit that the register holds, and the intent is on disk for exactly as long as that may be so.
- * Whoever has once asked for a permit to be taken back does nothing under it any more (`ReleaseIntent`).
+ * If the image is not healthy by the deadline, the layer flips back under the same permit and releases `rolledback`.
+ * The node goes down only under a permit that the ledger holds, and the intent stays on disk for exactly as long as it
+ * may be down. Once a release is proposed, the permit is never used again (`ReleaseIntent`).
  *
- * A layer that surges makes before it breaks, so it drains last:
+ * A surging layer launches the new host first and drains last (see surge.ts):
  *
- *   ... permit -> intent on disk -> re-read -> launch the new host -> that is healthy for `minHealthy` and confirmed by peers -> re-read ->
- *   drain -> release `ok` -> leave, and end this host
+ * ... permit -> persist intent -> confirm the permit -> launch the new host -> healthy for `minHealthy` and confirmed
+ * by peers -> confirm the permit -> drain -> release `ok` -> leave and terminate this host
  *
- * Until the new host is healthy this one serves; if it never is, the new one is ended and this one stays. See ./surge.ts.
+ * This host serves until the new one is healthy. If that never happens, the new host is terminated instead.
  */
 export function createReplacement(init: ReplacementInit): Replacement {
-  const m: Self = {
+  const m: ReplacementState = {
     node: init.node,
     layer: init.layer,
     surges: init.surges === true,
@@ -74,7 +99,7 @@ export function createReplacement(init: ReplacementInit): Replacement {
     plan: undefined,
     mark: init.mark ?? null,
     consent: null,
-    conditions: NONE,
+    conditions: NO_CONDITIONS,
     beside: {},
     health: { state: 'unknown', reason: 'no check has run yet' },
     saving: null,
@@ -86,13 +111,13 @@ export function createReplacement(init: ReplacementInit): Replacement {
     announced: null,
     effects: [],
   }
-  // One that has gone down is judged, and taken back, also where it hears of no ledger any more.
+  // A layer that has already flipped must be verified, and reverted if need be, even if no ledger update arrives.
   if (m.stage.at === 'resuming' && hasBegun(m, m.stage.intent)) m.stage = { ...m.stage, again: millis(0) }
   return {
     step(now, input) {
       m.effects = []
-      take(m, now, input)
-      const at = wake(m, now)
+      handle(m, now, input)
+      const at = nextWake(m, now)
       if (at !== null) m.effects.push({ type: 'wakeAt', at })
       return m.effects
     },
@@ -116,26 +141,26 @@ export function createReplacement(init: ReplacementInit): Replacement {
   }
 }
 
-/** A permit that a recovery gave to this node in case it was out of service. */
-function giveBack(m: Self, permit: Permit): void {
-  if (holdsNothing(m.stage.at)) release(m, permit, 'skipped', 'it is in service after the recovery of its ledger')
+/** Releases the permit that a ledger recovery gave this node in case it was out of service. */
+function releaseRecoveryPermit(m: ReplacementState, permit: Permit): void {
+  if (holdsNothing(m.stage.at)) release(m, permit, 'skipped', 'the node is in service after the ledger recovery')
 }
 
-function take(m: Self, now: Millis, input: Input): void {
+function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void {
   switch (input.type) {
     case 'wake':
-      return due(m, now)
+      return runDue(m, now)
     case 'leapt':
-      return leap(m, input.by)
+      return onClockJump(m, input.by)
     case 'ledger':
-      // Whoever lets a paused rollout go on has seen to what stood in its way.
+      // Clear the drain backoff on pause, so that resume retries at once.
       if (input.value.phase === 'paused') m.undrainable = null
       m.ledger = input.value
       m.plan = input.plan
       m.seat = input.seat ?? m.node
       if (m.stage.at === 'resuming' && m.stage.again === null) {
         m.stage = { ...m.stage, again: now }
-        return due(m, now)
+        return runDue(m, now)
       }
       if (
         m.stage.at === 'idle' ||
@@ -144,26 +169,26 @@ function take(m: Self, now: Millis, input: Input): void {
         m.stage.at === 'asking' ||
         m.stage.at === 'installing'
       ) {
-        orient(m, now)
-        return tellUnwell(m)
+        reconcile(m, now)
+        return reportIfUnhealthy(m)
       }
-      return judge(m, now)
+      return checkVerification(m, now)
     case 'marked':
     case 'consent':
       if (input.type === 'marked' && input.mark?.ordered === true) m.undrainable = null
       if (input.type === 'marked') m.mark = input.mark
       else m.consent = input.consent
       if (m.stage.at === 'idle' || m.stage.at === 'staging' || m.stage.at === 'readying' || m.stage.at === 'asking')
-        orient(m, now)
+        reconcile(m, now)
       return
     case 'staged':
-      m.conditions = input.conditions ?? NONE
+      m.conditions = input.conditions ?? NO_CONDITIONS
       if (m.stage.at === 'staging' && m.stage.wanted.image === input.image) return askReady(m, m.stage.wanted)
       if (m.stage.at === 'installing' && m.stage.image === input.image) return install(m, now, input.image)
       return
     case 'beside':
       m.beside = input.layers
-      if (m.stage.at === 'asking') consider(m, now, m.stage.wanted)
+      if (m.stage.at === 'asking') schedulePermitRequest(m, now, m.stage.wanted)
       if (m.stage.at === 'installing' && m.stage.again !== null) m.stage = { ...m.stage, again: now }
       return
     case 'stage-failed':
@@ -172,7 +197,7 @@ function take(m: Self, now: Millis, input: Input): void {
         (m.stage.at === 'staging' && m.stage.wanted.image === input.image)
       ) {
         m.stage = { ...m.stage, again: backoff(m, now) }
-        say(m, 'fetching', input.reason)
+        setStatus(m, 'fetching', input.reason)
       }
       return
     case 'ready':
@@ -180,29 +205,35 @@ function take(m: Self, now: Millis, input: Input): void {
       if (input.answer === 'ok') {
         const { wanted } = m.stage
         m.stage = { at: 'asking', wanted, asked: null, again: null }
-        return consider(m, now, wanted)
+        return schedulePermitRequest(m, now, wanted)
       }
-      m.stage = { ...m.stage, again: input.answer === 'busy' ? millis(now + ASK_AGAIN.busy) : backoff(m, now) }
-      say(
+      m.stage = { ...m.stage, again: input.answer === 'busy' ? millis(now + POLL_MS.busy) : backoff(m, now) }
+      setStatus(
         m,
         'staged',
         input.answer === 'busy' ? `the ready hook is busy: ${input.reason}` : `the ready hook failed: ${input.reason}`,
       )
       return
     case 'granted':
-      // One that a recovery gave to everybody is for nothing but to be given back.
-      if (input.permit.kind === 'recover') return giveBack(m, input.permit)
+      // A `recover` permit allows nothing and is only released.
+      if (input.permit.kind === 'recover') return releaseRecoveryPermit(m, input.permit)
       if (m.stage.at !== 'asking') return
-      // It was asked twice, and the slower answer tells of what has been held and given back since.
+      // A late reply to a duplicate request can name a permit that has since been released.
       if (input.permit.token === m.givenBack)
-        return refused(m, now, 'no-quorum', 'the answer is older than the release of its permit')
-      // Granted to an earlier try for something else: what is renewed is not undone when it fails, and goes in any phase.
+        return onPermitRefused(m, now, 'no-quorum', 'ignored a stale grant of a permit that was already released')
+      // Granted to an earlier request of another kind. The kinds are not interchangeable: a renewal is not reverted on
+      // failure and proceeds in any phase.
       if ((input.permit.kind === 'renew') !== (m.stage.wanted.kind === 'renew'))
-        return release(m, input.permit, 'skipped', `it was granted for another purpose (${input.permit.kind})`)
-      bind(m, input.permit, m.stage.wanted)
+        return release(
+          m,
+          input.permit,
+          'skipped',
+          `the permit was granted for another operation (${input.permit.kind})`,
+        )
+      onPermitGranted(m, input.permit, m.stage.wanted)
       return
     case 'not-granted':
-      return refused(m, now, input.refusal, input.reason)
+      return onPermitRefused(m, now, input.refusal, input.reason)
     case 'intent-persisted':
       m.saving = null
       m.failures = 0
@@ -213,11 +244,11 @@ function take(m: Self, now: Millis, input: Input): void {
     case 'intent-not-persisted':
       if (m.saving === null) return
       m.saving = { ...m.saving, again: backoff(m, now) }
-      m.waitingFor = `cannot go on with permit ${m.saving.intent.token}: ${input.reason}`
+      m.waitingFor = `cannot save the state of permit ${m.saving.intent.token}: ${input.reason}`
       return
     case 'forgotten':
-      if (input.permit.kind === 'recover') return giveBack(m, input.permit)
-      if (m.stage.at === 'idle') release(m, input.permit, 'skipped', 'the daemon was restarted before it acted on it')
+      if (input.permit.kind === 'recover') return releaseRecoveryPermit(m, input.permit)
+      if (m.stage.at === 'idle') release(m, input.permit, 'skipped', 'the daemon restarted before it used the permit')
       return
     case 'drained':
       if (m.stage.at === 'handing-over') return drained(m, now, input.answer, input.reason)
@@ -225,12 +256,12 @@ function take(m: Self, now: Millis, input: Input): void {
       if (input.answer === 'ok') m.undrainable = null
       if (input.answer === 'ok') return reread(m, now, m.stage.intent)
       if (input.answer === 'busy') {
-        m.stage = { ...m.stage, again: millis(now + ASK_AGAIN.busy) }
-        say(m, 'draining', `the drain hook is busy: ${input.reason}`)
+        m.stage = { ...m.stage, again: millis(now + POLL_MS.busy) }
+        setStatus(m, 'draining', `the drain hook is busy: ${input.reason}`)
         return
       }
       noteUndrainable(m, now, m.stage.intent.plan, input.reason)
-      return putBack(m, m.stage.intent, `the drain hook failed: ${input.reason}`)
+      return returnToService(m, m.stage.intent, `the drain hook failed: ${input.reason}`)
     case 'undrained':
       if (m.stage.at === 'reverting') return beginRecovery(m, now, m.stage.intent)
       if (m.stage.at !== 'undraining') return
@@ -239,47 +270,47 @@ function take(m: Self, now: Millis, input: Input): void {
     case 'undrain-failed':
       if (m.stage.at !== 'undraining' && m.stage.at !== 'reverting') return
       m.stage = { ...m.stage, again: backoff(m, now) }
-      say(
+      setStatus(
         m,
         m.stage.at === 'reverting' || m.surges ? 'reverting' : 'draining',
-        m.surges ? `the new host is not gone yet: ${input.reason}` : `cannot go back into service: ${input.reason}`,
+        m.surges ? `cannot terminate the new host yet: ${input.reason}` : `cannot return to service: ${input.reason}`,
       )
       return
     case 'reread':
-      if (m.stage.at === 'resuming') return takeUp(m, now, m.stage.intent, input.value)
+      if (m.stage.at === 'resuming') return onResumeRead(m, now, m.stage.intent, input.value)
       if (m.stage.at === 'handing-over') return readBeforeDrain(m, now, input.asked, input.value)
-      return takeReread(m, now, input.asked, input.value)
+      return onReread(m, now, input.asked, input.value)
     case 'flipped':
       if (!m.surges) m.current = input.image
       if (m.stage.at === 'flipping') return verify(m, now, m.stage.intent)
       if (m.stage.at === 'reverting') return beginRecovery(m, now, m.stage.intent)
       if (m.stage.at === 'installing') {
-        rest(m)
-        orient(m, now)
+        becomeIdle(m)
+        reconcile(m, now)
       }
       return
     case 'flip-failed':
       if (m.stage.at === 'flipping') {
-        // Not begun: the old image runs on as it was.
+        // The flip never started, so the old image is still running with its previous health.
         if (input.why !== 'failed') m.health = m.stage.before
         if (input.why === 'late') return reread(m, now, m.stage.intent)
         if (input.why === 'failed') m.flipFailures += 1
         if (input.why === 'refused' || m.flipFailures >= FLIP_ATTEMPTS) return revert(m, m.stage.intent, input.reason)
-        m.stage = { ...m.stage, again: input.why === 'busy' ? millis(now + ASK_AGAIN.busy) : backoff(m, now) }
-        say(m, 'starting', input.reason)
+        m.stage = { ...m.stage, again: input.why === 'busy' ? millis(now + POLL_MS.busy) : backoff(m, now) }
+        setStatus(m, 'starting', input.reason)
       } else if (m.stage.at === 'reverting' || m.stage.at === 'installing') {
         m.stage = { ...m.stage, again: backoff(m, now) }
-        say(m, m.stage.at === 'reverting' ? 'reverting' : 'starting', input.reason)
+        setStatus(m, m.stage.at === 'reverting' ? 'reverting' : 'starting', input.reason)
       }
       return
     case 'health':
-      return takeHealth(m, now, input.health, input.reason)
+      return onHealth(m, now, input.health, input.reason)
     case 'confirmed':
       if (m.stage.at !== 'verifying' || m.stage.confirm !== 'asked') return
       if (input.enough) return m.surges ? handOver(m, now, m.stage.intent) : succeed(m, m.stage.intent)
-      m.stage = { ...m.stage, confirm: millis(now + ASK_AGAIN.confirm) }
-      say(m, 'verifying', input.reason)
-      return judge(m, now)
+      m.stage = { ...m.stage, confirm: millis(now + POLL_MS.confirm) }
+      setStatus(m, 'verifying', input.reason)
+      return checkVerification(m, now)
     case 'released':
       if (m.stage.at === 'releasing') return released(m, now, m.stage.intent)
       return
@@ -287,12 +318,12 @@ function take(m: Self, now: Millis, input: Input): void {
       if (m.stage.at !== 'releasing') return
       if (input.gone) return released(m, now, m.stage.intent)
       m.stage = { ...m.stage, again: backoff(m, now) }
-      m.waitingFor = `cannot give back permit ${m.stage.intent.token}: ${input.reason}`
+      m.waitingFor = `cannot release permit ${m.stage.intent.token}: ${input.reason}`
       return
     case 'retire-failed':
       if (m.stage.at !== 'retiring') return
       m.stage = { ...m.stage, again: backoff(m, now) }
-      say(m, 'draining', `another host has taken over, and this one is still here: ${input.reason}`)
+      setStatus(m, 'draining', `the new host has taken over, but terminating this one failed: ${input.reason}`)
       return
     default:
       return input satisfies never

@@ -11,24 +11,24 @@ import {
 } from '../../protocol/index.ts'
 import type { LedgerValue, Permit } from '../ledger/value.ts'
 import type { Wanted } from './target.ts'
-import type { Conditions, Consent, Effect, Intent, Mark, ReleaseIntent, ReplaceIntent } from './types.ts'
+import type { Conditions, Consent, Intent, Mark, ReleaseIntent, ReplaceIntent, ReplacementEffect } from './types.ts'
 
-/** How long to wait before the `ready` or `drain` hook or the flip that was busy, or peers that did not confirm, are asked again. */
-export const ASK_AGAIN = { busy: 10_000, confirm: 1_000 }
-/** Backoff of a step that failed: doubling from the first to the last. */
-const RETRY = { first: 500, last: 15_000 }
+/** Retry delays for a busy hook or flip, and for peers that have not confirmed the node's health. */
+export const POLL_MS = { busy: 10_000, confirm: 1_000 }
+/** Exponential backoff for a failed step. */
+const RETRY_MS = { first: 500, last: 15_000 }
 /**
- * A host that could not be drained was put back into service, which may have cost a restart: it is left in peace for this long, and four times as long after
- * each further failure. So it soon stands still for longer than a rollout may, which is paused then and says so. Milliseconds.
+ * Backoff after a failed drain. It is long because each undrain may restart the service. It soon exceeds the progress
+ * deadline, so the rollout pauses and reports the problem.
  */
-const AFTER_DRAIN = { first: 30_000, factor: 4, last: 6 * 3_600_000 }
+const DRAIN_BACKOFF_MS = { first: 30_000, factor: 4, last: 6 * 3_600_000 }
 
-/** Where a layer stands on its way. */
+/** The current step of a layer's replacement. */
 export type Stage =
   | { readonly at: 'idle' }
   | { readonly at: 'staging'; readonly wanted: Wanted; readonly again: Millis | null }
   | { readonly at: 'readying'; readonly wanted: Wanted; readonly again: Millis | null }
-  /** `asked`: which version of the ledger it knew when it put the question that is under way. */
+  /** `asked`: the ledger version known when the pending request was sent. */
   | {
       readonly at: 'asking'
       readonly wanted: Wanted
@@ -38,11 +38,11 @@ export type Stage =
   | { readonly at: 'binding'; readonly intent: ReplaceIntent }
   | { readonly at: 'draining'; readonly intent: ReplaceIntent; readonly again: Millis | null }
   | { readonly at: 'rereading'; readonly intent: ReplaceIntent; readonly since: Millis; readonly again: Millis | null }
-  /** `before`: how it was with the old image, which is how it is when the flip is not begun. */
+  /** `before`: the old image's health, restored if the flip never starts. */
   | {
       readonly at: 'flipping'
       readonly intent: ReplaceIntent
-      readonly before: Self['health']
+      readonly before: ReplacementState['health']
       readonly again: Millis | null
     }
   | {
@@ -53,7 +53,7 @@ export type Stage =
       readonly confirm: 'not-yet' | 'asked' | Millis
     }
   | { readonly at: 'reverting'; readonly intent: ReplaceIntent; readonly again: Millis | null }
-  /** Back on the image before, or never gone from it: the permit goes back when the node is well. */
+  /** On the previous image, whether reverted or never flipped. The permit is released once the node is healthy. */
   | {
       readonly at: 'recovering'
       readonly intent: ReplaceIntent
@@ -61,14 +61,14 @@ export type Stage =
       readonly outcome: 'rolledback' | 'skipped'
       readonly reason: string
     }
-  /** It was drained and does not go down after all. */
+  /** Drained, but the flip was called off. */
   | {
       readonly at: 'undraining'
       readonly intent: ReplaceIntent
       readonly reason: string
       readonly again: Millis | null
     }
-  /** The new host is healthy and confirmed: this one is drained, after its permit was read again (`since`). Both are there until it is. */
+  /** The new host is healthy and confirmed. This one confirms its permit (read sent at `since`), then drains. */
   | {
       readonly at: 'handing-over'
       readonly intent: ReplaceIntent
@@ -77,48 +77,48 @@ export type Stage =
       readonly again: Millis | null
     }
   | { readonly at: 'releasing'; readonly intent: ReleaseIntent; readonly again: Millis | null }
-  /** Another host has its place: all that is left to do is to go. */
+  /** The new host has taken over, and this one only has to leave. */
   | { readonly at: 'retiring'; readonly intent: ReleaseIntent; readonly again: Millis | null }
-  /** After a restart with an intent on disk: the register says whether the permit is still ours. */
+  /** Restarted with an intent on disk; reading the ledger to see whether the permit is still held. */
   | { readonly at: 'resuming'; readonly intent: Intent; readonly again: Millis | null }
-  /** A node with an empty slot is in nobody's service: it takes the group's image with no permit. */
+  /** An empty slot serves nothing, so it installs the group's image without a permit. */
   | { readonly at: 'installing'; readonly image: Digest; readonly again: Millis | null }
 
-/** All that one replacement machine knows. Its parts change it in place; nothing of it leaves the machine but by effects. */
-export interface Self {
+/** The state of one replacement machine. The modules in this folder mutate it; only effects leave the machine. */
+export interface ReplacementState {
   readonly node: NodeId
   readonly layer: string
-  /** What is replaced is the host: another is made beside it, and it goes once that one has taken over. */
+  /** The layer is the host itself: a new host is launched, and this one leaves once that has taken over. */
   readonly surges: boolean
   readonly random: Random
   stage: Stage
-  /** Whose place in the roster it has. */
+  /** The roster entry that this node stands for. */
   seat: NodeId
   current: Digest | null
   ledger: LedgerValue | null
   plan: Statement<Plan> | undefined
   mark: Mark | null
   consent: Consent | null
-  /** Of the image that was staged last. */
+  /** The conditions of the most recently staged image. */
   conditions: Conditions
   /** What the other layers of the host run. */
   beside: Readonly<Record<string, Digest | null>>
   health: { state: Health; reason: string }
-  /** The intent that is not on disk yet: until it is, nothing else moves. `again`: when to try once more after the disk refused. */
+  /** An intent that is being persisted, which blocks all other steps. `again`: when to retry a failed write. */
   saving: { intent: Intent; again: Millis | null } | null
-  /** The permit that was given back last, of which an earlier question may yet have an answer. */
+  /** The token released last. A late reply to an earlier request may still name it. */
   givenBack: number | null
   failures: number
   flipFailures: number
-  /** It could not be drained for this plan: how often, why, and when it may be tried again. */
+  /** The drain failures under this plan, and when to try again. */
   undrainable: { readonly plan: Digest; readonly times: number; readonly until: Millis; readonly reason: string } | null
   waitingFor: string
   announced: string | null
-  effects: Effect[]
+  effects: ReplacementEffect[]
 }
 
-export function say(m: Self, said: LayerState, reason: string): void {
-  // Whatever the new host does, this one serves until it is drained.
+export function setStatus(m: ReplacementState, said: LayerState, reason: string): void {
+  // A surging host keeps serving until it is drained, whatever state the new host is in.
   const state = m.surges && (said === 'starting' || said === 'reverting') ? 'verifying' : said
   m.waitingFor = reason
   const key = `${state} ${reason}`
@@ -127,33 +127,33 @@ export function say(m: Self, said: LayerState, reason: string): void {
   m.effects.push({ type: 'state', state, reason })
 }
 
-export function rest(m: Self): void {
+export function becomeIdle(m: ReplacementState): void {
   m.stage = { at: 'idle' }
   m.failures = 0
 }
 
-export function backoff(m: Self, now: Millis): Millis {
-  const wait = Math.min(RETRY.last, RETRY.first * 2 ** Math.min(m.failures, 10))
+export function backoff(m: ReplacementState, now: Millis): Millis {
+  const wait = Math.min(RETRY_MS.last, RETRY_MS.first * 2 ** Math.min(m.failures, 10))
   m.failures += 1
   return millis(now + wait / 2 + m.random.int(Math.ceil(wait / 2) + 1))
 }
 
-/** Its drain has failed, and it goes back into service. */
-export function noteUndrainable(m: Self, now: Millis, plan: Digest, reason: string): void {
+/** Records a failed drain and sets the backoff. */
+export function noteUndrainable(m: ReplacementState, now: Millis, plan: Digest, reason: string): void {
   const times = m.undrainable?.plan === plan ? m.undrainable.times + 1 : 1
-  const wait = Math.min(AFTER_DRAIN.last, AFTER_DRAIN.first * AFTER_DRAIN.factor ** (times - 1))
+  const wait = Math.min(DRAIN_BACKOFF_MS.last, DRAIN_BACKOFF_MS.first * DRAIN_BACKOFF_MS.factor ** (times - 1))
   m.undrainable = { plan, times, until: millis(now + wait), reason }
 }
 
-export function save(m: Self, intent: Intent): void {
+export function save(m: ReplacementState, intent: Intent): void {
   m.saving = { intent, again: null }
   m.effects.push({ type: 'persist-intent', intent })
 }
 
-/** Whether a node in this stage is in service, or was not before, and is bound to nothing. */
+/** Whether the stage comes before any permit or intent is held. */
 export const holdsNothing = (at: Stage['at']): boolean =>
   at === 'idle' || at === 'staging' || at === 'readying' || at === 'asking' || at === 'installing'
 
-/** The permit that this intent is under, if the register has it. */
-export const held = (m: Self, value: LedgerValue, intent: Intent): Permit | undefined =>
+/** The intent's permit, if the ledger still holds it. */
+export const heldPermit = (m: ReplacementState, value: LedgerValue, intent: Intent): Permit | undefined =>
   value.permits.find(permit => permit.node === m.node && permit.token === intent.token)

@@ -2,33 +2,36 @@ import { type Digest, type Millis, type NodeId, type Plan, type Statement, windo
 import { hasBit } from '../ledger/bits.ts'
 import { MAX_PERMITS, zoneIn } from '../ledger/budget.ts'
 import { seatOf } from '../ledger/seat.ts'
-import { activePhase, isBehind, reach, stagesOf } from '../ledger/stages.ts'
+import { activePhase, isBehind, stageEnd, stagesOf } from '../ledger/stages.ts'
 import type { LedgerValue, PermitKind } from '../ledger/value.ts'
 import { nextOnRoute } from './route.ts'
 import type { Consent, Mark } from './types.ts'
 
-/** Whoever is so many places behind is not near. */
+/** A node this many places beyond the free permits counts as far back in the queue. */
 export const FAR = 8
 
-/** What the ledger wants of this node's layer, and whether it may ask for a permit now. */
+/** The image that the ledger wants on this layer, and whether the node may request a permit now. */
 export interface Wanted {
   readonly plan: Digest
   readonly image: Digest
   readonly version: string
-  /** It is a barrier on the way to the plan's image, and not that itself. */
+  /** The image is a barrier on the path to the plan's image. */
   readonly passing: boolean
   readonly kind: PermitKind
-  /** Of the plan; milliseconds. */
+  /** From the plan, in milliseconds. */
   readonly minHealthy: number
   readonly deadline: number
-  /** A permit may be granted as far as the last known ledger tells. */
+  /** The last known ledger value would allow a permit. */
   readonly open: boolean
-  /** Those before it in roster order ask first, so that the register is not fought over: how many they are, and how many places too few are free for it if they take theirs. */
+  /**
+   * Nodes request permits in roster order, to avoid contention. `before` counts the nodes ahead of this one, and
+   * `behind` how many more permits must be freed before it gets one.
+   */
   readonly before: number
   readonly behind: number
-  /** When it is closed and time alone opens it: until then there is nothing to ask. */
+  /** When a closed maintenance window opens, if that is all the node is waiting for. */
   readonly opens: Millis | null
-  /** Why it is not yet its turn, in a sentence. */
+  /** Why the node is waiting, for display. */
   readonly waitingFor: string
 }
 
@@ -43,10 +46,10 @@ interface Gate {
   readonly opens: Millis | null
 }
 
-export interface Situation {
+export interface TargetInput {
   readonly now: Millis
   readonly node: NodeId
-  /** Whose place in the roster it has: its own, but for a host that was launched in the place of another. */
+  /** The node's roster entry: itself, or the host that it was launched to replace. */
   readonly seat: NodeId
   readonly layer: string
   readonly current: Digest | null
@@ -56,16 +59,18 @@ export interface Situation {
   readonly consent: Consent | null
 }
 
-/** Whether operators let this plan replace the node now, where they have to be asked. */
-export const isLet = (consent: Consent | null, plan: Digest, now: Millis): boolean =>
+/** Whether operators have consented to this plan, or the group needs no consent. */
+export const hasConsent = (consent: Consent | null, plan: Digest, now: Millis): boolean =>
   consent === null || (now < consent.until && (consent.plan === null || consent.plan === plan))
 
 const nothing = (reason: string): Move => ({ type: 'nothing', reason })
 
-/** What this node should do about the ledger as it last heard of it. Pure; the whole of `explain` hangs on its sentences. */
-export function next(situation: Situation): Move {
+/**
+ * Decides what this node should do, given the last known ledger value. `fleetctl rollout explain` prints its reasons.
+ */
+export function next(situation: TargetInput): Move {
   const { now, node, seat, layer, current, value, plan, mark, consent } = situation
-  if (value.phase === 'idle' || value.plan === null) return nothing('its group has had no plan yet')
+  if (value.phase === 'idle' || value.plan === null) return nothing('this group has had no rollout yet')
   if (plan === undefined || plan.id !== value.plan)
     return nothing(`plan ${value.generation} has not reached this node yet`)
   const index = plan.body.roster.indexOf(seat)
@@ -74,13 +79,13 @@ export function next(situation: Situation): Move {
   if (between && !goes && mark?.due === true && current !== null && !value.fenced.includes(node))
     return renewal(plan, current, mark)
   if (plan.body.layer !== layer) {
-    // A host that came after its layer's last plan, or that was made from an image of another layer, takes what the others run.
+    // A host that joined after this layer's last rollout, or was built from another layer's image, installs the target.
     const target = value.targets[layer]
     if (current === null && target !== undefined && !value.fenced.includes(node))
       return { type: 'install', image: target }
     return nothing(`plan ${value.generation} is for layer ${plan.body.layer}`)
   }
-  if (value.fenced.includes(node)) return nothing('it was written off; it has to join again as a new node')
+  if (value.fenced.includes(node)) return nothing('the node was written off; it must rejoin as a new node')
   const phase = activePhase(value)
   switch (phase) {
     case 'canary':
@@ -90,7 +95,7 @@ export function next(situation: Situation): Move {
     case 'reversing':
       return backward(plan, index)
     case 'done':
-      // Nothing goes down for it, and nothing new is begun: it is what the others run, however long ago that was brought.
+      // Filling an empty slot disrupts nothing, so it is allowed however long ago the rollout finished.
       if (current === null) return { type: 'install', image: plan.body.image }
       return isBehind(value, plan.body, index)
         ? forward(plan, index)
@@ -100,7 +105,7 @@ export function next(situation: Situation): Move {
       if (isBehind(value, plan.body, index)) return backward(plan, index)
       if (index < 0 && current === plan.body.image)
         return nothing(
-          `it came with the image of generation ${value.generation}, which was undone after that: the next rollout of its layer brings it along`,
+          `the node was launched with the image of generation ${value.generation}, which was later rolled back; the layer's next rollout will update it`,
         )
       return nothing(value.reason || `generation ${value.generation} is rolled-back`)
     default:
@@ -117,53 +122,53 @@ export function next(situation: Situation): Move {
     if (hasBit(value.failed, index)) {
       return nothing(
         hasBit(value.ok, index)
-          ? `it was replaced in generation ${body.generation} and is not well since`
-          : `it failed in generation ${body.generation} and is back on the image before`,
+          ? `updated in generation ${body.generation}, but became unhealthy afterwards`
+          : `failed in generation ${body.generation} and rolled back to the previous image`,
       )
     }
-    if (hasBit(value.ok, index)) return nothing(`it has done its part of generation ${body.generation}`)
+    if (hasBit(value.ok, index)) return nothing(`already updated in generation ${body.generation}`)
     if (current === body.image && mark === null) return { type: 'already' }
     const to = nextOnRoute(body, current)
     return {
       type: 'replace',
-      wanted: wanted(plan, to.image, to.version, 'replace', gate(plan.body, index) ?? withheld(plan)),
+      wanted: wanted(plan, to.image, to.version, 'replace', gate(plan.body, index) ?? consentGate(plan)),
     }
   }
 
   function backward(plan: Statement<Plan>, index: number): Move {
     const { previous, generation } = plan.body
     if (index < 0 || !hasBit(value.ok, index))
-      return nothing(`generation ${generation} is being undone; this node has nothing to undo`)
-    if (previous === null) return nothing(`generation ${generation} has no image before it to go back to`)
+      return nothing(`generation ${generation} is rolling back; this node has nothing to roll back`)
+    if (previous === null) return nothing(`generation ${generation} has no previous image to roll back to`)
     if (current === previous) return { type: 'already' }
     return { type: 'replace', wanted: wanted(plan, previous, previous.slice(0, 12), 'revert', undefined) }
   }
 
-  /** The image that it runs, afresh: what a marked node needs when no generation is under way. */
+  /** Reinstalls the current image of a tainted slot between generations. */
   function renewal(plan: Statement<Plan>, image: Digest, { reason, ordered }: Mark): Move {
     if (!plan.body.roster.includes(seat))
       return nothing(
-        `it is marked (${reason}), and plan ${plan.body.generation}, whose budget counts, does not name it`,
+        `the slot is tainted (${reason}), but cannot be reinstalled: the latest plan (${plan.body.generation}) does not name this node`,
       )
-    const shut = closed(plan.body) ?? (ordered ? undefined : withheld(plan))
-    return { type: 'replace', wanted: wanted(plan, image, `${image.slice(0, 12)}, which it runs,`, 'renew', shut) }
+    const blocked = windowGate(plan.body) ?? (ordered ? undefined : consentGate(plan))
+    return { type: 'replace', wanted: wanted(plan, image, `${image.slice(0, 12)} (reinstall)`, 'renew', blocked) }
   }
 
-  /** What keeps this node from going forward whatever the budget is: an earlier stage, a soak, or a window that is closed. */
+  /** What blocks this node regardless of the budget: an earlier stage, a soak or a closed maintenance window. */
   function gate(body: Plan, index: number): Gate | undefined {
     if (phase === 'soaking' && value.phase !== 'paused')
       return { reason: `${value.reason}, until ${new Date(value.soakUntil).toISOString()}`, opens: null }
-    if (index >= reach(value, body)) return { reason: laterStage(body, index), opens: null }
-    return closed(body)
+    if (index >= stageEnd(value, body)) return { reason: laterStage(body, index), opens: null }
+    return windowGate(body)
   }
 
-  function withheld({ id }: Statement<Plan>): Gate | undefined {
-    // Where nothing runs yet there is nothing to be protected.
-    if (consent === null || current === null || isLet(consent, id, now)) return undefined
+  function consentGate({ id }: Statement<Plan>): Gate | undefined {
+    // An empty slot has nothing to protect.
+    if (consent === null || current === null || hasConsent(consent, id, now)) return undefined
     return { reason: `its group is protected: waiting for an operator's consent (${consent.ask})`, opens: null }
   }
 
-  function closed(body: Plan): Gate | undefined {
+  function windowGate(body: Plan): Gate | undefined {
     const window = windowsAt(body.windows, now)
     if (window.open) return undefined
     if (window.opens === null) return { reason: 'its maintenance window never opens', opens: null }
@@ -177,7 +182,7 @@ export function next(situation: Situation): Move {
     if (body.canary > 0)
       return `waiting for ${body.canary === 1 ? 'the canary' : `${body.canary} canaries`} to be healthy`
     const own = stagesOf(body).findIndex(end => index < end)
-    return `it is of wave ${own + 1} of ${body.waves.length}, and wave ${value.wave + 1} is under way`
+    return `this node is in wave ${own + 1} of ${body.waves.length}; wave ${value.wave + 1} is in progress`
   }
 
   function wanted(
@@ -187,7 +192,7 @@ export function next(situation: Situation): Move {
     kind: PermitKind,
     gate: Gate | undefined,
   ): Wanted {
-    const full = isFull(plan.body)
+    const full = noPermitFree(plan.body)
     const paused = value.phase === 'paused'
     const passing = kind === 'replace' && image !== plan.body.image
     return {
@@ -200,36 +205,36 @@ export function next(situation: Situation): Move {
       deadline: plan.body.deadline,
       open: gate === undefined && full === undefined && !paused,
       opens: paused ? null : (gate?.opens ?? null),
-      ...standing(plan, kind),
-      waitingFor: `${paused ? `the rollout is paused: ${value.reason}` : (gate?.reason ?? full ?? 'asking for a permit')}${passing ? `; on its way to ${plan.body.version} it may not skip ${version}` : ''}`,
+      ...queuePosition(plan, kind),
+      waitingFor: `${paused ? `the rollout is paused: ${value.reason}` : (gate?.reason ?? full ?? 'asking for a permit')}${passing ? `; ${version} is a required step before ${plan.body.version}` : ''}`,
     }
   }
 
-  /** Why no permit is left for this node as far as is known, in a sentence. */
-  function isFull(plan: Plan): string | undefined {
+  /** Why no permit is available for this node according to the last known value, if so. */
+  function noPermitFree(plan: Plan): string | undefined {
     const { permits } = value
     const { maxUnavailable, zones } = plan
-    // A permit that it was granted right before its daemon was killed is still its own: asking again gives the same one.
+    // A permit granted just before the daemon was killed is still this node's. Asking again returns the same one.
     const own = permits.find(permit => permit.node === node)
-    if (own?.kind === 'reboot') return `the host restarts under permit ${own.token}; waiting for that to be over`
+    if (own?.kind === 'reboot') return `waiting for the host to reboot under permit ${own.token}`
     if (own?.kind === 'drain')
-      return `the host is drained under permit ${own.token}; it goes on when an operator has put it back into service (fleetctl node undrain)`
+      return `the host is drained under permit ${own.token}; run "fleetctl node undrain" to continue`
     if (own !== undefined) return undefined
     const most = Math.min(maxUnavailable, MAX_PERMITS)
-    if (permits.length >= most) return `${permits.length} of ${most} permits are held; waiting for one to come back`
+    if (permits.length >= most) return `${permits.length} of ${most} permits are held; waiting for one to be released`
     if (zones === null) return undefined
     const zone = zoneIn(plan, seat)
     const beside = permits.filter(permit => (zoneIn(plan, permit.node) ?? permit.zone) === zone).length
     return beside < zones.cap
       ? undefined
-      : `${beside} of the ${zones.cap} that may be down in zone ${zone} are; waiting for one to come back`
+      : `${beside} of ${zones.cap} permits for zone ${zone} are held; waiting for one to be released`
   }
 
   /**
-   * Where this node stands among those that still have to go the same way, and may as far as their zones are concerned. Not counted further than
-   * FAR places behind the last that is free.
+   * This node's position among the pending nodes whose zones have room. Counting stops `FAR` places beyond the free
+   * permits.
    */
-  function standing(plan: Statement<Plan>, kind: PermitKind): { before: number; behind: number } {
+  function queuePosition(plan: Statement<Plan>, kind: PermitKind): { before: number; behind: number } {
     const { zones } = plan.body
     const held = new Set(value.permits.map(seatOf))
     const room = zones?.names.map(

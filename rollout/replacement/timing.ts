@@ -1,22 +1,22 @@
 import { type Millis, millis } from '../../protocol/index.ts'
-import { ask, askReady, stage } from './acquire-permit.ts'
+import { askReady, requestPermit, stage } from './acquire-permit.ts'
 import { drain, reread } from './disruption.ts'
 import { proposeRelease, retire } from './release.ts'
-import { type Self, save } from './state.ts'
+import { type ReplacementState, save } from './state.ts'
 import { drainLast, handOver } from './surge.ts'
-import { goBack, judge, recover } from './verify-health.ts'
+import { checkVerification, goBack, recover } from './verify-health.ts'
 
-// When the machine wants to be woken, and what it does then.
+// The replacement machine's timers: when it next wakes, and what it does then.
 
-/** Does what is due by now. */
-export function due(m: Self, now: Millis): void {
+/** Runs the step or retry that is due. */
+export function runDue(m: ReplacementState, now: Millis): void {
   if (m.saving !== null) {
     if (m.saving.again !== null && now >= m.saving.again) save(m, m.saving.intent)
     return
   }
   const at = m.stage
   if (at.at === 'idle' || at.at === 'binding') return
-  if (at.at === 'verifying') return judge(m, now)
+  if (at.at === 'verifying') return checkVerification(m, now)
   if (at.at === 'recovering') return recover(m, now)
   if (at.again === null || now < at.again) return
   switch (at.at) {
@@ -25,7 +25,7 @@ export function due(m: Self, now: Millis): void {
     case 'readying':
       return askReady(m, at.wanted)
     case 'asking':
-      return ask(m, now)
+      return requestPermit(m, now)
     case 'draining':
       return drain(m, now, at.intent)
     case 'rereading':
@@ -60,8 +60,8 @@ export function due(m: Self, now: Millis): void {
   }
 }
 
-/** When there is something to do next; null: when something comes in. */
-export function wake(m: Self, now: Millis): Millis | null {
+/** The next wake time; null if the machine is only waiting for input. */
+export function nextWake(m: ReplacementState, now: Millis): Millis | null {
   if (m.saving !== null) return m.saving.again
   switch (m.stage.at) {
     case 'idle':

@@ -93,7 +93,7 @@ describe('an invite token', () => {
   it('is not one when it begins with something else', () => {
     for (const text of ['', 'fleet1', 'fleet2.AAAA', '192.0.2.1:7946', ` ${invite(fleet())}`]) {
       expect(isToken(text)).toBe(false)
-      expect(thrown(() => parseToken(text, NOW))).toEqual(refusal('bad-input', /begins with "fleet1\."/))
+      expect(thrown(() => parseToken(text, NOW))).toEqual(refusal('bad-input', /must start with "fleet1\."/))
     }
   })
 
@@ -107,7 +107,7 @@ describe('an invite token', () => {
       refusal('unauthorized', /another fleet/),
     )
     expect(thrown(() => parseToken(invite(home, { key: generateKeyPair() }), NOW))).toEqual(
-      refusal('bad-input', /its key is not the one that was invited/),
+      refusal('bad-input', /its key does not match the invite/),
     )
   })
 

@@ -1,79 +1,79 @@
 import { type Millis, millis, type NodeId, type Random } from '../../../protocol/index.ts'
 import type { LedgerValue, Permit } from '../../ledger/value.ts'
 
-/** How long to wait before a drain hook that was busy is asked again, and before it is looked again whether the host is well. Milliseconds. */
-const ASK_AGAIN = { busy: 10_000, well: 500 }
-/** Backoff of a step that failed: doubling from the first to the last. */
-const RETRY = { first: 500, last: 15_000 }
+/** Poll intervals for a busy drain hook and for the host's health. */
+const POLL_MS = { busy: 10_000, well: 500 }
+/** Exponential backoff for a failed step. */
+const RETRY_MS = { first: 500, last: 15_000 }
 /**
- * How long a host that is in service again keeps its permit while it is not well. Longer would keep from it what may mend it: the image that it is to run
- * next, which it gets under a permit of its own. Who is not well counts as unavailable with or without one. Milliseconds.
+ * How long an undrained host keeps its permit while unhealthy. Keeping it longer would block the next image, which may
+ * be the fix and needs its own permit. An unhealthy host counts against the budget either way.
  */
 export const UNWELL_FOR = 120_000
 
 /**
- * What a drained host has bound itself to, on disk before it acts on it. `leave`: on its way out of service; `stay`: out; `return`: on its way back;
- * `release`: its permit goes back, and nothing is done under it any more, in no later life of the daemon either.
+ * The drain's write-ahead record. `leave`: draining. `stay`: drained. `return`: returning to service. `release`: the
+ * permit is being released and must never be used again, even after a restart.
  */
 export interface DrainIntent {
   readonly act: 'leave' | 'stay' | 'return' | 'release'
   readonly token: number
   readonly since: Millis
   readonly reason: string
-  /** The operators who said so. */
+  /** The operators who ordered the drain. */
   readonly by: string
-  /** What went wrong: why it goes back into service though nobody has said so, or that it is back and not well. '' where nothing did. */
+  /** Why the drain was abandoned, or why the host is unhealthy after it; '' if nothing went wrong. */
   readonly failure: string
 }
 
 export type DrainInput =
   | { readonly type: 'wake' }
-  /** An operator's order, found to be one and to be for this node. */
+  /** A verified operator command addressed to this node. */
   | { readonly type: 'drain'; readonly reason: string; readonly by: string }
   | { readonly type: 'undrain' }
   | { readonly type: 'granted'; readonly permit: Permit }
   | { readonly type: 'not-granted' }
   | { readonly type: 'persisted' }
   | { readonly type: 'not-persisted'; readonly reason: string }
-  /** The hooks of the layers have answered. */
+  /** The layers' drain hooks have finished. */
   | { readonly type: 'left'; readonly answer: 'ok' | 'busy' | 'failed'; readonly reason: string }
   | { readonly type: 'returned' }
   | { readonly type: 'return-failed'; readonly reason: string }
   | { readonly type: 'looked'; readonly well: boolean; readonly reason: string }
-  /** `gone`: the register has no such permit (any more). */
+  /** `gone`: the ledger no longer holds the permit. */
   | { readonly type: 'released'; readonly gone: boolean; readonly reason: string }
-  /** The ledger as last heard of: a hint, which may be old. */
+  /** The last known ledger value. Only a hint: it may be stale. */
   | { readonly type: 'ledger'; readonly value: LedgerValue }
 
 export type DrainEffect =
   | { readonly type: 'wakeAt'; readonly at: Millis }
   | { readonly type: 'ask-permit' }
-  /** fsync, then answer; null forgets it, and is not answered. */
+  /** Reply after fsync. Null deletes the intent and gets no reply. */
   | { readonly type: 'persist'; readonly intent: DrainIntent | null }
-  /** Nobody is sent here any more, and the drain hooks run. May be repeated. */
+  /** Stop routing traffic to this host and run the drain hooks. May be repeated. */
   | { readonly type: 'leave' }
-  /** Back into service: the undrain hooks, or the programs afresh. */
+  /** Return to service: run the undrain hooks or restart the programs. */
   | { readonly type: 'return' }
-  /** Whether the host is well now. */
+  /** Check the host's health. */
   | { readonly type: 'look' }
   | { readonly type: 'release'; readonly token: number }
 
 export interface Drain {
   step(now: Millis, input: DrainInput): DrainEffect[]
   view(): {
-    /** Null while the host is in service as far as drains are concerned. */
+    /** Null while the host is not drained. */
     readonly intent: DrainIntent | null
     readonly asking: boolean
-    /** Nobody is to be sent to this host. */
+    /** No traffic should be routed to this host. */
     readonly quiet: boolean
-    /** In a sentence; '' where it waits for nothing but an operator. */
+    /** For display; '' if the machine is only waiting for an operator. */
     readonly waitingFor: string
   }
 }
 
 /**
- * A host out of service as a whole, for as long as an operator wants: permit -> intent on disk -> drain hooks -> (until `undrain`) -> back in
- * service and well -> the permit goes back. Whatever happens in between, a host that is out of service holds a permit, so that it counts.
+ * Drains a whole host until an operator undrains it: permit -> persist intent -> drain hooks -> wait for `undrain` ->
+ * back in service and healthy -> release. The host holds a permit whenever it is out of service.
  */
 export function createDrain(init: {
   readonly node: NodeId
@@ -86,15 +86,15 @@ export function createDrain(init: {
   let ordered: { reason: string; by: string } | null = null
   /** Writes that are not on disk yet. */
   let saving = 0
-  /** The disk refused the last one. */
+  /** The last write failed. */
   let unsaved = false
-  /** The step that is being carried out: no other begins before it has ended. */
+  /** A step is in progress. Only one runs at a time. */
   let running = false
-  /** What the intent says has been done, in this life of the daemon: the host is out, or back and perhaps not well yet. */
+  /** The intent's step has completed since the daemon started. After `return`, the host may still be unhealthy. */
   let done = false
-  let again: Millis | null = null
-  /** Since when it is in service again without being well. */
-  let unwellSince: Millis | null = null
+  let retryAt: Millis | null = null
+  /** When the host was first seen unhealthy after returning to service. */
+  let unhealthySince: Millis | null = null
   let failures = 0
   let waitingFor = ''
   let effects: DrainEffect[] = []
@@ -104,26 +104,26 @@ export function createDrain(init: {
     saving += 1
     effects.push({ type: 'persist', intent })
   }
-  const bind = (next: DrainIntent): void => {
+  const setIntent = (next: DrainIntent): void => {
     done = false
-    again = null
-    unwellSince = null
+    retryAt = null
+    unhealthySince = null
     failures = 0
     waitingFor = ''
     intent = next
     save()
   }
-  const retry = (now: Millis, reason: string, wait = Math.min(RETRY.last, RETRY.first * 2 ** failures)): void => {
+  const retry = (now: Millis, reason: string, wait = Math.min(RETRY_MS.last, RETRY_MS.first * 2 ** failures)): void => {
     failures = Math.min(failures + 1, 10)
     waitingFor = reason
-    again = millis(now + wait / 2 + random.int(Math.ceil(wait / 2) + 1))
+    retryAt = millis(now + wait / 2 + random.int(Math.ceil(wait / 2) + 1))
   }
 
-  /** Takes the next step, unless one is under way, or something has to be written or waited for first. */
+  /** Starts the next step, unless a step, a write or a backoff is pending. */
   const proceed = (now: Millis): void => {
-    if (again !== null && now < again) return
-    // Also where something is under way, whose end takes the next step: to be woken for it at once, and again, would keep the daemon busy until then.
-    again = null
+    if (retryAt !== null && now < retryAt) return
+    // Clear it even if a step is running: a wake time in the past would make the daemon spin until the step ends.
+    retryAt = null
     if (intent === null || saving > 0 || running) return
     if (unsaved) return save()
     const effect = stepOf(intent)
@@ -136,7 +136,7 @@ export function createDrain(init: {
       case 'leave':
         return { type: 'leave' }
       case 'stay':
-        // After a restart its programs may run afresh, and know nothing of it.
+        // Drain again after a daemon restart, which may have restarted the programs undrained.
         return done ? undefined : { type: 'leave' }
       case 'return':
         return { type: done ? 'look' : 'return' }
@@ -147,27 +147,27 @@ export function createDrain(init: {
     }
   }
 
-  const hear = (value: LedgerValue): void => {
+  const onLedger = (value: LedgerValue): void => {
     const own = value.permits.find(permit => permit.node === node)
     if (own === undefined) return
-    // Granted to an earlier life of the daemon, or to a question that was given up.
+    // An orphaned permit, granted before a restart or to a request that timed out.
     if (intent === null && ordered === null && own.kind === 'drain')
-      return bind({
+      return setIntent({
         act: 'release',
         token: own.token,
         since: own.since,
-        reason: 'nobody waits for it any more',
+        reason: 'the drain request was abandoned',
         by: '',
         failure: '',
       })
-    // Its ledger was recovered, which gave a permit to everybody who may be out of service. Tokens grow: it is no older one.
+    // A ledger recovery replaced the permit. Tokens only increase, so a higher token cannot come from a stale value.
     if (intent !== null && intent.act !== 'release' && own.kind === 'recover' && own.token > intent.token) {
       intent = { ...intent, token: own.token }
       save()
     }
   }
 
-  const take = (now: Millis, input: DrainInput): void => {
+  const handle = (now: Millis, input: DrainInput): void => {
     switch (input.type) {
       case 'wake':
         return
@@ -176,14 +176,14 @@ export function createDrain(init: {
           if (ordered === null) effects.push({ type: 'ask-permit' })
           ordered = { reason: input.reason, by: input.by }
         } else if (intent.act === 'return')
-          bind({ ...intent, act: 'leave', reason: input.reason, by: input.by, failure: '' })
+          setIntent({ ...intent, act: 'leave', reason: input.reason, by: input.by, failure: '' })
         return
       case 'undrain':
-        if (intent?.act === 'leave' || intent?.act === 'stay') bind({ ...intent, act: 'return' })
+        if (intent?.act === 'leave' || intent?.act === 'stay') setIntent({ ...intent, act: 'return' })
         return
       case 'granted':
         if (ordered === null) return
-        bind({ act: 'leave', token: input.permit.token, since: now, ...ordered, failure: '' })
+        setIntent({ act: 'leave', token: input.permit.token, since: now, ...ordered, failure: '' })
         ordered = null
         return
       case 'not-granted':
@@ -196,18 +196,18 @@ export function createDrain(init: {
         saving -= 1
         if (saving > 0) return
         unsaved = true
-        return retry(now, `cannot go on: ${input.reason}`)
+        return retry(now, `cannot save the drain state: ${input.reason}`)
       case 'left':
         running = false
         if (intent?.act !== 'leave' && intent?.act !== 'stay') return
-        if (input.answer === 'busy') return retry(now, input.reason, ASK_AGAIN.busy)
+        if (input.answer === 'busy') return retry(now, input.reason, POLL_MS.busy)
         if (input.answer === 'ok') {
-          if (intent.act === 'leave') bind({ ...intent, act: 'stay' })
+          if (intent.act === 'leave') setIntent({ ...intent, act: 'stay' })
           done = true
           waitingFor = ''
         } else if (intent.act === 'stay') retry(now, input.reason)
         else {
-          bind({ ...intent, act: 'return', failure: input.reason })
+          setIntent({ ...intent, act: 'return', failure: input.reason })
         }
         return
       case 'returned':
@@ -216,25 +216,29 @@ export function createDrain(init: {
         return
       case 'return-failed':
         running = false
-        if (intent?.act === 'return') retry(now, `cannot go back into service: ${input.reason}`)
+        if (intent?.act === 'return') retry(now, `cannot return to service: ${input.reason}`)
         return
       case 'looked':
         running = false
         if (intent?.act !== 'return' || !done) return
-        if (input.well) return bind({ ...intent, act: 'release' })
-        unwellSince ??= now
-        if (now - unwellSince >= UNWELL_FOR)
-          return bind({ ...intent, act: 'release', failure: `not well, though back in service: ${input.reason}` })
-        return retry(now, `back in service, and not well yet: ${input.reason}`, ASK_AGAIN.well)
+        if (input.well) return setIntent({ ...intent, act: 'release' })
+        unhealthySince ??= now
+        if (now - unhealthySince >= UNWELL_FOR)
+          return setIntent({
+            ...intent,
+            act: 'release',
+            failure: `back in service but still unhealthy: ${input.reason}`,
+          })
+        return retry(now, `back in service, waiting to become healthy: ${input.reason}`, POLL_MS.well)
       case 'released':
         running = false
-        if (!input.gone) return retry(now, `cannot give back its permit: ${input.reason}`)
+        if (!input.gone) return retry(now, `cannot release the permit: ${input.reason}`)
         intent = null
         waitingFor = ''
         effects.push({ type: 'persist', intent: null })
         return
       case 'ledger':
-        return hear(input.value)
+        return onLedger(input.value)
       default:
         return input satisfies never
     }
@@ -243,9 +247,9 @@ export function createDrain(init: {
   return {
     step(now, input) {
       effects = []
-      take(now, input)
+      handle(now, input)
       proceed(now)
-      if (again !== null) effects.push({ type: 'wakeAt', at: again })
+      if (retryAt !== null) effects.push({ type: 'wakeAt', at: retryAt })
       return effects
     },
     view: () => ({

@@ -1,7 +1,7 @@
 import type { Digest, LayerStatus, Millis, NodeId } from '../../../protocol/index.ts'
 import type { LedgerValue } from '../../ledger/value.ts'
 
-/** A member, as far as it matters what it runs. */
+/** A member and the images that it reports running. */
 export interface Runner {
   readonly id: NodeId
   readonly name: string
@@ -15,31 +15,31 @@ export interface Straggler {
   readonly name: string
   readonly digest: Digest | null
   readonly version: string | null
-  /** Since when it should run something else; null where the ledger does not remember. */
+  /** When the member's image became outdated; null if that is no longer in the ledger's history. */
   readonly since: Millis | null
   readonly reason: string
 }
 
-/** What the members of a group run in one layer, beside what they should. */
+/** The actual and the target images of one layer across a group. */
 export interface LayerDivergence {
   readonly group: string
   readonly layer: string
-  /** By the last generation that was done; null where none was. */
+  /** The target from the last finished generation, if any. */
   readonly wanted: { readonly digest: Digest; readonly version: string | null } | null
-  /** What is run, by how many, the most first. */
+  /** The images in use, most common first. */
   readonly running: readonly {
     readonly digest: Digest | null
     readonly version: string | null
     readonly nodes: number
-    /** When a rollout brought it to the group last; null where the ledger does not remember. */
+    /** When the image was last rolled out; null if that is no longer in the ledger's history. */
     readonly since: Millis | null
   }[]
   readonly stragglers: readonly Straggler[]
 }
 
 /**
- * Compares what members say that they run with what the ledger of their group wants. A rollout that is under way is no divergence: a node may run
- * its image or the one before. Members that left count no more; those that are down are judged by what they said last. Pure.
+ * Compares the images that members report with the ledger's targets. During a rollout both the old and the new image
+ * are accepted. Members that left are ignored; failed members are compared by their last report.
  */
 export function divergenceOf(value: LedgerValue, members: readonly Runner[]): LayerDivergence[] {
   const present = members.filter(({ status }) => status !== 'left')
@@ -64,7 +64,7 @@ export function divergenceOf(value: LedgerValue, members: readonly Runner[]): La
       const count = counts.get(digest)
       counts.set(digest, { version: version ?? count?.version ?? null, nodes: (count?.nodes ?? 0) + 1 })
       if (wanted === null || digest === wanted || (digest !== null && digest === coming)) {
-        const reason = `its configuration has other run settings than it runs with; apply them with "fleetctl restart ${layer}"`
+        const reason = `its configured run settings have changed; apply them with "fleetctl restart ${layer}"`
         if (status.settingsChanged === true)
           stragglers.push({ node: member.id, name: member.name, digest, version, since: null, reason })
         continue
@@ -86,7 +86,7 @@ export function divergenceOf(value: LedgerValue, members: readonly Runner[]): La
   })
 }
 
-/** The image that a generation which is not over brings to this layer. */
+/** The image that an unfinished generation is rolling out to this layer. */
 function imageUnderWay(value: LedgerValue, layer: string): Digest | null {
   const newest = value.history.at(-1)
   const over = value.phase === 'done' || value.phase === 'rolled-back' || value.phase === 'idle'
@@ -95,10 +95,10 @@ function imageUnderWay(value: LedgerValue, layer: string): Digest | null {
 
 function reasonOf(value: LedgerValue, { id, status }: Runner, digest: Digest | null): string {
   const permit = value.permits.find(({ node }) => node === id)
-  if (value.fenced.includes(id)) return 'it was written off, and has to join again as a new node'
+  if (value.fenced.includes(id)) return 'the node was written off; it must rejoin as a new node'
   if (status !== 'alive' && status !== 'suspect') return `it is ${status}`
-  if (permit !== undefined) return `it holds permit ${permit.token} and is on its way`
+  if (permit !== undefined) return `it is being updated under permit ${permit.token}`
   if (digest === null) return 'its slot is empty'
   if (value.denied.includes(digest)) return 'it runs an image that failed in its group'
-  return 'it was left behind: ask "fleetctl rollout explain" for it'
+  return 'it missed the rollout; run "fleetctl rollout explain" to see why'
 }

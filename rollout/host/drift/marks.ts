@@ -1,37 +1,39 @@
 import * as z from 'zod'
 import { fields, type Millis, millis, type NodeId, sha256 } from '../../../protocol/index.ts'
 
-/** Why what is in a slot is not what its image says, or not for much longer. */
+/** A taint: the reason why a slot must be reinstalled, now or later. */
 export const slotMarkSchema = z.object({
-  /** `manual`: an operator says so. `drift`: it does not match its image. `hotfix`: it was opened for changes by hand. `age`: it has run for too long. `promise`: one that it is to keep is broken, and no repair helped. */
+  /**
+   * `manual`: set by an operator. `drift`: the slot differs from its image. `hotfix`: it was opened for manual changes.
+   * `age`: it has run too long. `promise`: a host promise is broken and repairs failed.
+   */
   why: z.enum(['manual', 'drift', 'hotfix', 'age', 'promise']),
-  /** In a sentence. */
   reason: z.string().max(1024),
-  /** Who said so: operator keys, or nobody where the node found it itself. */
+  /** The keys of the operators who set it; '' if the node did. */
   by: z.string().max(512),
   at: fields.time,
-  /** When the slot is to be replaced for it: at once, or when a hotfix's time is over. */
+  /** When the slot must be reinstalled: immediately, or when the hotfix expires. */
   due: fields.time,
 })
 export type SlotMark = z.infer<typeof slotMarkSchema>
 
-/** One mark of each kind: a later one says more than the earlier, and has its time from it. */
+/** Adds a taint. It replaces any of the same kind but keeps that one's start time. */
 export function withMark(marks: readonly SlotMark[], mark: SlotMark): SlotMark[] {
   const before = marks.find(({ why }) => why === mark.why)
   const others = marks.filter(({ why }) => why !== mark.why)
   return [...others, { ...mark, at: before?.at ?? mark.at }]
 }
 
-/** What members are told: each kind once, in one order. */
+/** The kinds of taint to publish to other members, deduplicated and sorted. */
 export const taintsOf = (marks: readonly SlotMark[]): string[] => [...new Set(marks.map(({ why }) => why))].sort()
 
-/** All marks of a slot in one: what its replacement machine is told. Null where there is none. */
+/** Merges a slot's taints into one input for the replacement machine; null if there are none. */
 export function markOf(
   marks: readonly SlotMark[],
   now: Millis,
 ): { reason: string; due: boolean; ordered: boolean } | null {
   if (marks.length === 0) return null
-  // What was mended by hand has its time, whatever else the node finds to be wrong with the slot.
+  // An unexpired hotfix defers the taints that the node set itself, but not those set by operators.
   const isOpen = marks.some(({ why, due }) => why === 'hotfix' && due > now)
   const due = marks.filter(mark => mark.due <= now && (!isOpen || mark.by !== ''))
   return {
@@ -41,15 +43,15 @@ export function markOf(
   }
 }
 
-/** When the next mark that is not due yet becomes so. */
+/** When the next pending taint becomes due. */
 export function nextDue(marks: readonly SlotMark[], now: Millis): Millis | undefined {
   const ahead = marks.map(({ due }) => due).filter(due => due > now)
   return ahead.length === 0 ? undefined : millis(Math.min(...ahead))
 }
 
 /**
- * When a slot that became current at `since` has outlived its image. Up to a tenth earlier than `maxAge` after it, by a hash of the node, the layer
- * and the time, so that nodes which were rolled together are not all due together, and the same node is not always the first.
+ * When a slot activated at `since` exceeds `maxAge`. A hash of node, layer and time brings this forward by up to 10%,
+ * so nodes updated together do not expire together, and the same node is not always first.
  */
 export function tooOldAt(since: Millis, maxAge: number, node: NodeId, layer: string): Millis {
   const fraction = Number.parseInt(sha256(Buffer.from(`${node}\n${layer}\n${since}`)).slice(0, 8), 16) / 2 ** 32

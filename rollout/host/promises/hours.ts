@@ -1,24 +1,24 @@
 import * as z from 'zod'
 import { fields } from '../../../protocol/index.ts'
 
-const HOUR = 3_600_000
-/** Whole hours that count besides the one that has begun. */
-const WINDOW = 24
+const HOUR_MS = 3_600_000
+/** Full hours counted in addition to the current one. */
+const WINDOW_HOURS = 24
 
-/** For how long something held and did not, in milliseconds, by hour since 1970. Hours of which nothing is known are not there. */
+/** Milliseconds for which a host promise was kept and broken, per hour since 1970. Hours without data are omitted. */
 export const hoursSchema = z
   .array(z.object({ hour: fields.counter, kept: fields.counter, broken: fields.counter }))
-  .max(WINDOW + 1)
+  .max(WINDOW_HOURS + 1)
   .readonly()
 export type Hours = z.infer<typeof hoursSchema>
 
-/** Adds the time from `from` to `to`; what has left the window goes. Hours that are ahead of `to` were written by a clock that was wrong. */
+/** Records the interval `from`..`to`. Drops hours outside the window, including future ones from a wrong clock. */
 export function counted(hours: Hours, from: number, to: number, kept: boolean): Hours {
-  const last = Math.floor(to / HOUR)
-  let next = hours.filter(({ hour }) => hour <= last && hour >= last - WINDOW)
-  for (let at = Math.max(from, (last - WINDOW) * HOUR); at < to; ) {
-    const hour = Math.floor(at / HOUR)
-    const end = Math.min(to, (hour + 1) * HOUR)
+  const last = Math.floor(to / HOUR_MS)
+  let next = hours.filter(({ hour }) => hour <= last && hour >= last - WINDOW_HOURS)
+  for (let at = Math.max(from, (last - WINDOW_HOURS) * HOUR_MS); at < to; ) {
+    const hour = Math.floor(at / HOUR_MS)
+    const end = Math.min(to, (hour + 1) * HOUR_MS)
     const before = next.find(each => each.hour === hour) ?? { hour, kept: 0, broken: 0 }
     const after = kept ? { ...before, kept: before.kept + end - at } : { ...before, broken: before.broken + end - at }
     next = [...next.filter(each => each.hour !== hour), after]
@@ -28,8 +28,8 @@ export function counted(hours: Hours, from: number, to: number, kept: boolean): 
 }
 
 /**
- * Thousandths of the known time of the last 24 hours in which it held, to the hour; undefined where nothing is known. Rounded down: 1000 is said
- * of what always held, and of nothing else.
+ * The share of observed time in the last 24 hours that the promise was kept, in thousandths; undefined without data.
+ * Rounded down, so 1000 means that it was never broken.
  */
 export function keptShare(hours: Hours): number | undefined {
   const kept = hours.reduce((sum, hour) => sum + hour.kept, 0)

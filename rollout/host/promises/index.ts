@@ -1,5 +1,5 @@
-// What a host does about a promise of its own (a service's end purpose, not a Promise of JavaScript): how long it was kept, when it is
-// repaired, and when its slot is to be put in place afresh. Pure: daemon/host/promises looks, repairs and tells.
+// The pure state machine of a host promise, a condition that a host checks and repairs. It tracks uptime and decides
+// when to repair and when to reinstall the slot. daemon/host/promises runs the checks and repairs.
 export {
   createPromise,
   PROMISE_TIMES,

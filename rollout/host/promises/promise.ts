@@ -9,41 +9,40 @@ import {
 } from '../../../protocol/index.ts'
 import { counted, hoursSchema, keptShare } from './hours.ts'
 
-/** Milliseconds. */
 export const PROMISE_TIMES = {
-  /** Time is counted at least so often. What lies further apart was not watched: the host slept. */
+  /** The interval of uptime accounting. A much longer gap means that the host slept, and is not counted. */
   count: 60_000,
-  /** After so long there is a share of time to be told. */
+  /** The delay before the first uptime figure is published. */
   first: 1_000,
-  /** The share of time in which it was kept is told anew at most so often: it changes all the time. */
+  /** The minimum interval between uptime updates, as the figure changes constantly. */
   share: 5 * 60_000,
-  /** What was counted is written down so often. */
+  /** How often the uptime is persisted. */
   save: 10 * 60_000,
-  /** Kept for so long, an outage is over. Broken again before, it is the same one, and what was tried for it counts. */
+  /** How long the promise must hold to end an outage. An earlier failure continues the outage and its attempt count. */
   settled: 5 * 60_000,
-  /** Repairs of one outage are never further apart. */
+  /** The cap on the backoff between repairs. */
   longestWait: 60 * 60_000,
-  /** A daemon that was away took no reports: whoever reports has this long after its start. */
+  /** Extra time for a TTL report after the daemon starts, since it received none while it was down. */
   grace: 60_000,
-  /** When the slot could not be marked, such as on a full disk, it is tried again after so long. */
+  /** The retry delay when the slot could not be tainted, for example on a full disk. */
   mark: 60_000,
 } as const
 
-/** What is to be done for a promise. Milliseconds. */
+/** How a host promise is monitored and repaired. Times are in milliseconds. */
 export interface PromiseRules {
-  /** Somebody has to report in within this time. Undefined where a check looks. */
+  /** An external report must arrive within this time. Undefined if the promise uses a check. */
   readonly ttl: number | undefined
-  /** `attempts`: of one outage. `backoff`: from the end of the first to the second; doubles. */
+  /** `attempts` is per outage. `backoff` is the wait after the first attempt, and then doubles. */
   readonly repair: { readonly attempts: number; readonly backoff: number } | undefined
-  /** Whether the slot is put in place afresh when no repair has helped. */
+  /** Whether to reinstall the slot when all repairs have failed. */
   readonly replace: boolean
 }
 
 const outageSchema = z.object({
   since: fields.time,
-  /** Repairs that were begun. */
+  /** Repairs started so far. */
   attempts: fields.counter,
-  /** There is nothing more to be tried. */
+  /** Nothing is left to try. */
   exhausted: z.boolean(),
 })
 /** What survives a restart. */
@@ -52,66 +51,67 @@ export const promiseMemorySchema = z.object({
   outage: outageSchema.nullable(),
   brokenAt: fields.time.nullable(),
   repairedAt: fields.time.nullable(),
-  /** The last time that somebody reported in, and what was wrong; null: nothing. */
+  /** The last external report. `problem` is null if it was healthy. */
   report: z.object({ at: fields.time, problem: z.string().nullable() }).nullable(),
 })
 export type PromiseMemory = z.infer<typeof promiseMemorySchema>
 
 export type PromiseInput =
   | { readonly type: 'wake' }
-  /** What its check says by now. */
+  /** The latest result of the check. */
   | { readonly type: 'seen'; readonly health: Health; readonly reason: string }
-  /** Somebody reports in; `problem` null: all is well. */
+  /** An external report. `problem` is null if it is healthy. */
   | { readonly type: 'reported'; readonly problem: string | null }
-  /** Why nobody holds the node to it now; null: it has to be kept. */
+  /** Suspends the promise for this reason; null resumes it. */
   | { readonly type: 'suspended'; readonly reason: string | null }
-  /** The repair has ended, however it did. */
+  /** The repair has finished, successfully or not. */
   | { readonly type: 'repaired' }
-  /** The slot was to be put in place afresh, and could not be marked for it. */
+  /** The slot could not be tainted for reinstallation. */
   | { readonly type: 'not-replaced' }
 
 export type PromiseEffect =
-  /** The latest replaces earlier ones. */
+  /** Replaces any earlier wake time. */
   | { readonly type: 'wakeAt'; readonly at: Millis }
-  /** `memory()` is to be on disk before what follows is done. */
+  /** Persist `memory()` before running the following effects. */
   | { readonly type: 'save' }
-  /** `vitals()` says something else. */
+  /** `vitals()` has changed. */
   | { readonly type: 'changed' }
   | { readonly type: 'repair'; readonly attempt: number; readonly reason: string }
-  /** The repair that runs is to end at once. */
+  /** Cancel the running repair. */
   | { readonly type: 'cancel'; readonly reason: string }
-  /** An outage began, or is over. */
+  /** An outage began (`broken`) or ended (`mended`). */
   | { readonly type: 'broken'; readonly reason: string }
   | { readonly type: 'mended'; readonly brokenSince: Millis; readonly keptSince: Millis }
-  /** All that may be tried was tried `attempts` times. With `replace` the slot is to be put in place afresh, otherwise a person is needed. */
+  /** All repairs have failed. With `replace`, reinstall the slot; otherwise an operator must step in. */
   | { readonly type: 'exhausted'; readonly attempts: number; readonly replace: boolean; readonly reason: string }
 
 export interface PromiseMachine {
-  /** Takes one input at time `now` and returns what is to be done, in order. */
+  /** Handles one input and returns the effects to run, in order. */
   step(now: Millis, input: PromiseInput): PromiseEffect[]
   vitals(): Omit<PromiseVitals, 'name'>
   memory(): PromiseMemory
 }
 
 /**
- * One promise of one host. Broken, it is repaired, a bounded number of times and ever further apart; then its slot is replaced, where that is
- * wanted, once; then it stays broken until it is kept again. While it is suspended nothing is tried and no time counts.
+ * One host promise. When it breaks, it is repaired a limited number of times with backoff. Then the slot is reinstalled
+ * once, if configured, and the promise stays broken until it holds again. While it is suspended, no repair runs and no
+ * time is counted.
  */
 export function createPromise(rules: PromiseRules, now: Millis, memory?: PromiseMemory): PromiseMachine {
   let { hours, outage, brokenAt, repairedAt, report } = memory ?? FRESH
-  // A clock that was ahead when they were written must not put off what comes next.
+  // Clamp timestamps from a clock that ran ahead, so that they do not delay the next step.
   if (repairedAt !== null && repairedAt > now) repairedAt = now
   if (report !== null && report.at > now) report = { ...report, at: now }
   let seen = report === null ? UNSEEN : reported(report.problem)
   let suspended: string | null = null
   let repairing = false
-  /** Since when it is kept without a break. */
+  /** The start of the current unbroken healthy period. */
   let keptSince: Millis | null = null
-  /** No repair begins before, and nothing else is tried: the last one may still show. */
-  let patience: number = outage === null ? now : (repairedAt ?? now) + waitAfter(rules, outage.attempts)
+  /** No repair or reinstall starts before this time, because the last repair may still take effect. */
+  let retryAt: number = outage === null ? now : (repairedAt ?? now) + waitAfter(rules, outage.attempts)
   let countedAt: number = now
   let savedAt: number = now
-  let toldAt: number = now
+  let publishedAt: number = now
   const grace = now + Math.min(rules.ttl ?? 0, PROMISE_TIMES.grace)
 
   const state = (): PromiseState => {
@@ -130,21 +130,21 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
     }
   }
   const why = (): string => suspended ?? (seen.health === 'passing' ? '' : seen.reason)
-  let told = describe(why())
+  let published = describe(why())
 
-  /** When whoever reports is late; undefined where a check looks. */
+  /** When the next external report is due; undefined if the promise uses a check. */
   const reportDue = (): number | undefined =>
     rules.ttl === undefined ? undefined : Math.max((report?.at ?? now) + rules.ttl, grace)
 
   const count = (at: Millis): void => {
     const was = state()
-    // Twice: a timer may be late, and that is no sleep.
+    // Allow twice the interval, so that a late timer is not mistaken for sleep.
     const watched = at - countedAt <= 2 * PROMISE_TIMES.count
     if (at > countedAt && watched && counts(was)) hours = counted(hours, countedAt, at, was === 'kept')
     countedAt = Math.max(countedAt, at)
   }
 
-  const take = (at: Millis, input: PromiseInput, effects: PromiseEffect[]): void => {
+  const handle = (at: Millis, input: PromiseInput, effects: PromiseEffect[]): void => {
     switch (input.type) {
       case 'wake':
         break
@@ -158,18 +158,18 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
         break
       case 'suspended':
         if (input.reason !== null && repairing) effects.push({ type: 'cancel', reason: input.reason })
-        // What a check saw meanwhile was of a host that did not have to keep it, and perhaps of a program that is gone.
+        // Discard check results from the suspension: they may describe a program that has since been replaced.
         if (input.reason === null && suspended !== null && rules.ttl === undefined) seen = UNSEEN
         suspended = input.reason
         break
       case 'repaired':
         repairing = false
-        patience = at + waitAfter(rules, outage?.attempts ?? 1)
+        retryAt = at + waitAfter(rules, outage?.attempts ?? 1)
         break
       case 'not-replaced':
         if (outage === null) break
         outage = { ...outage, exhausted: false }
-        patience = at + PROMISE_TIMES.mark
+        retryAt = at + PROMISE_TIMES.mark
         effects.push({ type: 'save' })
         break
       default:
@@ -179,11 +179,11 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
     if (due !== undefined && at >= due && seen.health !== 'failing')
       seen = {
         health: 'failing',
-        reason: report === null ? 'nobody has reported in yet' : `nobody has reported in since ${timeOf(report.at)}`,
+        reason: report === null ? 'no report received yet' : `no report received since ${timeOf(report.at)}`,
       }
   }
 
-  const consider = (at: Millis, effects: PromiseEffect[]): void => {
+  const evaluate = (at: Millis, effects: PromiseEffect[]): void => {
     const keptUntilNow = keptSince !== null
     if (suspended !== null || seen.health !== 'passing') keptSince = null
     if (suspended !== null || seen.health === 'unknown') return
@@ -198,16 +198,16 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
     if (outage === null || keptUntilNow) brokenAt = at
     if (outage === null) {
       outage = { since: at, attempts: 0, exhausted: false }
-      patience = at
+      retryAt = at
       effects.push({ type: 'save' }, { type: 'broken', reason })
     }
-    if (repairing || outage.exhausted || at < patience) return
+    if (repairing || outage.exhausted || at < retryAt) return
     const { attempts } = outage
     if (rules.repair !== undefined && attempts < rules.repair.attempts) {
       outage = { ...outage, attempts: attempts + 1 }
       repairing = true
       repairedAt = at
-      // Written first: a repair may restart the host, and must not do so for ever.
+      // Persist the attempt first: a repair may reboot the host, and must not do so forever.
       effects.push({ type: 'save' }, { type: 'repair', attempt: attempts + 1, reason })
       return
     }
@@ -217,13 +217,18 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
       effects.push({ type: 'exhausted', attempts, replace: rules.replace, reason })
   }
 
-  /** Its reason is that of when it came into its state: a check may find new words each time. */
-  const tell = (at: Millis, effects: PromiseEffect[]): void => {
-    const next = describe(state() === told.state ? told.reason : why())
-    const moved = next.state !== told.state || next.brokenAt !== told.brokenAt || next.repairedAt !== told.repairedAt
-    if (!moved && (next.kept === told.kept || (told.kept !== undefined && at - toldAt < PROMISE_TIMES.share))) return
-    told = next
-    toldAt = at
+  /** Publishes changes. The reason is fixed on entering a state, because a check's output may differ on every run. */
+  const publish = (at: Millis, effects: PromiseEffect[]): void => {
+    const next = describe(state() === published.state ? published.reason : why())
+    const moved =
+      next.state !== published.state || next.brokenAt !== published.brokenAt || next.repairedAt !== published.repairedAt
+    if (
+      !moved &&
+      (next.kept === published.kept || (published.kept !== undefined && at - publishedAt < PROMISE_TIMES.share))
+    )
+      return
+    published = next
+    publishedAt = at
     effects.push({ type: 'changed' })
   }
 
@@ -233,8 +238,8 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
       reportDue() ?? 0,
       keptSince === null ? 0 : keptSince + PROMISE_TIMES.settled,
     ]
-    if (seen.health === 'failing') times.push(patience)
-    if (told.kept === undefined && counts(state())) times.push(at + PROMISE_TIMES.first)
+    if (seen.health === 'failing') times.push(retryAt)
+    if (published.kept === undefined && counts(state())) times.push(at + PROMISE_TIMES.first)
     return millis(Math.min(...times.filter(time => time > at)))
   }
 
@@ -242,15 +247,15 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
     step(at, input) {
       const effects: PromiseEffect[] = []
       count(at)
-      take(at, input, effects)
-      consider(at, effects)
-      tell(at, effects)
+      handle(at, input, effects)
+      evaluate(at, effects)
+      publish(at, effects)
       if (at - savedAt >= PROMISE_TIMES.save) effects.push({ type: 'save' })
       if (effects.some(({ type }) => type === 'save')) savedAt = at
       effects.push({ type: 'wakeAt', at: next(at) })
       return effects
     },
-    vitals: () => told,
+    vitals: () => published,
     memory: () => ({ hours, outage, brokenAt, repairedAt, report }),
   }
 }
@@ -261,11 +266,11 @@ interface Seen {
   readonly health: Health
   readonly reason: string
 }
-const UNSEEN: Seen = { health: 'unknown', reason: 'it was not looked at yet' }
+const UNSEEN: Seen = { health: 'unknown', reason: 'not checked yet' }
 const reported = (problem: string | null): Seen =>
   problem === null ? { health: 'passing', reason: '' } : { health: 'failing', reason: problem }
 
-/** How long after this many repairs of one outage the next thing is tried. */
+/** The backoff after this many repairs in one outage. */
 function waitAfter({ repair }: PromiseRules, attempts: number): number {
   if (repair === undefined || attempts === 0) return 0
   const longest = Math.max(PROMISE_TIMES.longestWait, repair.backoff)

@@ -1,3 +1,4 @@
+// A node's local ledger, for plans with `coordination: local`, and its reconciliation with the group's ledger.
 export {
   applyLocally,
   decodeLocal,

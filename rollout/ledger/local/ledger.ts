@@ -7,8 +7,8 @@ import type { Action, LedgerValue, Refusal } from '../value.ts'
 import { partOf } from './part.ts'
 
 /**
- * A node's own ledger: the register of which it is the only voter and the only proposer, so that its own disk is the majority. The same reducer decides
- * what may happen to it, with one permit at a time.
+ * A node's local ledger. The node is its only voter and proposer, so its own disk is the quorum. It uses the same
+ * reducer as a group's ledger, with one permit at a time.
  */
 export interface LocalLedger {
   readonly value: LedgerValue
@@ -16,26 +16,26 @@ export interface LocalLedger {
   readonly plan: Statement<Plan> | null
 }
 
-/** Where the tokens of a node's own ledger begin. No group's ever gets so far, so that a token tells which ledger has granted it. */
-const TOKENS = 2 ** 40
-export const isLocalToken = (token: number): boolean => token >= TOKENS
+/** The first token of a local ledger. Group ledgers never get this high, so a token shows which ledger granted it. */
+const FIRST_LOCAL_TOKEN = 2 ** 40
+export const isLocalToken = (token: number): boolean => token >= FIRST_LOCAL_TOKEN
 
 export const localGenesis = (group: string, node: NodeId): LocalLedger => ({
-  value: { ...genesis(group, [node]), nextToken: TOKENS },
+  value: { ...genesis(group, [node]), nextToken: FIRST_LOCAL_TOKEN },
   plan: null,
 })
 
-/** What an action makes of a node's own ledger. Pure; whoever calls it has the result on disk before anybody goes by it. */
+/** Applies an action to the local ledger. Pure: the caller must persist the result before acting on it. */
 export function applyLocally(ledger: LocalLedger, action: Action, node: NodeId): LocalLedger | Refusal {
   const { value, plan } = ledger
   if (action.type === 'start') return begin(ledger, action, node)
-  // Who else of the group is down is no matter of this ledger.
+  // The local ledger ignores which other members are down.
   const alone = action.type === 'grant' ? { ...action, unavailable: [] } : action
   const result = apply(value, alone, plan === null ? undefined : partOf(plan, node).body)
   return isRefusal(result) ? result : { value: result, plan }
 }
 
-/** A newer plan takes the place of one that is still under way: the node may have missed any number of them. */
+/** A newer plan replaces one that is still running, because the node may have missed any number of plans. */
 function begin(
   { value, plan: before }: LocalLedger,
   { plan, now }: Extract<Action, { type: 'start' }>,
@@ -48,7 +48,7 @@ function begin(
       ? value
       : apply(value, { type: 'abort', reason, now }, before === null ? undefined : partOf(before, node).body)
   if (isRefusal(over)) return over
-  // What the group ran before is for the operators to say, who signed it: that too may have been missed here.
+  // Trust the signed plan about the previous image: this node may have missed that rollout too.
   const { [layer]: _, ...others } = over.targets
   const targets = previous === null ? others : { ...others, [layer]: previous }
   const part = partOf(plan, node)
@@ -57,8 +57,8 @@ function begin(
 }
 
 /**
- * Whether a node goes by its own ledger, or by that of its group as it was last heard of: the group's is in force once it has a later generation, unless that one too is left to
- * each node alone. `newest`: the plan that the group's ledger names, where it is known.
+ * Which ledger the node follows. The group's takes over once it has a later generation, unless that one is also local.
+ * `newest` is the plan that the group's ledger names, if known.
  */
 export function inForce(own: LedgerValue, group: LedgerValue | undefined, newest: Plan | undefined): 'own' | 'group' {
   if (own.generation === 0) return 'group'
@@ -69,12 +69,12 @@ export function inForce(own: LedgerValue, group: LedgerValue | undefined, newest
 export const encodeLocal = ({ value, plan }: LocalLedger): Uint8Array =>
   encode([encodeValue(value), plan?.bytes ?? null])
 
-/** Throws `corrupt` on anything but what `encodeLocal` made. `open` is given the plan's bytes. */
+/** Throws `corrupt` unless the bytes came from `encodeLocal`. `open` decodes the plan. */
 export function decodeLocal(bytes: Uint8Array, open: (plan: Uint8Array) => Statement<Plan>): LocalLedger {
   try {
     const [value, plan] = decode(bytes, LIMITS.ledgerValue + LIMITS.plan + 1024) as [Uint8Array, Uint8Array | null]
     return { value: decodeValue(value), plan: plan === null ? null : open(plan) }
   } catch (cause) {
-    throw new FleetError('corrupt', "this node's own ledger does not decode", { cause })
+    throw new FleetError('corrupt', "cannot decode this node's local ledger", { cause })
   }
 }

@@ -1,17 +1,17 @@
 import type { NodeId, Plan, Statement } from '../../../protocol/index.ts'
 
-/** Nobody is there who could resume what was paused for standing still. A hundred years, in milliseconds. */
-const NEVER = 100 * 365 * 86_400_000
+/** A hundred years. A local rollout must never pause as stalled, because no operator may be there to resume it. */
+const NEVER_MS = 100 * 365 * 86_400_000
 
 /**
- * What a plan that its nodes carry out alone (`coordination: local`) is for one of them: a plan for a group of one. It is known by the digest of the whole
- * plan, whose signatures are its own; windows, health, barriers, expiry and the way back are as they were signed.
+ * Narrows a plan with `coordination: local` to a group of one node. It keeps the full plan's digest and signatures, and
+ * its windows, health settings, barriers, expiry and rollback image.
  */
 export function partOf(plan: Statement<Plan>, node: NodeId): Statement<Plan> {
   const body: Plan = {
     ...plan.body,
     ...{ coordination: 'group', strategy: 'rolling', roster: [node], maxUnavailable: 1, maxFailed: 1 },
-    progressDeadline: NEVER,
+    progressDeadline: NEVER_MS,
   }
   return { ...plan, body }
 }

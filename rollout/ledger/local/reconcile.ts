@@ -6,68 +6,71 @@ import { stalled } from '../stall.ts'
 import type { Action, LedgerValue, Refusal } from '../value.ts'
 import type { LocalLedger } from './ledger.ts'
 
-// How a node's own ledger and that of its group keep step: plans begin here, operators' orders arrive, and what became of it is told.
+// Keeps the local ledger in sync with the group's: starts plans, applies operator commands and reports results.
 
 export interface Situation {
   readonly node: NodeId
   readonly own: LocalLedger
-  /** The group's ledger as it was last heard of. */
+  /** The last known value of the group's ledger. */
   readonly group: LedgerValue | undefined
-  /** That is what a quorum said a moment ago; false: no quorum can be reached. */
+  /** True if `group` comes from a recent quorum read; false if no quorum is reachable. */
   readonly certain: boolean
-  /** The plans of the group that are known here, the newest first. */
+  /** The group's plans known to this node, newest first. */
   readonly plans: readonly Statement<Plan>[]
   readonly now: Millis
 }
 
-/** What is to be done next, and to which ledger. */
+/** The next step that brings the two ledgers in sync. */
 export type Course =
   | { readonly type: 'begin'; readonly plan: Statement<Plan> }
-  /** The group's ledger has never heard of what this node carries out. */
+  /** Start the plan in the group's ledger, which has not seen it yet. */
   | { readonly type: 'announce'; readonly plan: Statement<Plan> }
-  /** An operator's order that the group's ledger has, for the own one. */
+  /** Copy an operator command from the group's ledger to the local one. */
   | { readonly type: 'obey'; readonly action: 'pause' | 'resume' | 'abort' | 'undo'; readonly reason: string }
-  /** What became of this node, for the group's. */
+  /** Report this node's result to the group's ledger. */
   | { readonly type: 'report'; readonly action: Unstamped<Extract<Action, { type: 'already' | 'unwell' }>> }
 type Unstamped<T> = T extends unknown ? Omit<T, 'now'> : never
 
-/** So long after its deadline nothing more is expected of a plan that nobody else waits for. Milliseconds. */
-const STANDS_STILL = 10 * 60_000
+/** How long after its deadline a local plan counts as stalled. */
+const STALLED_AFTER_MS = 10 * 60_000
 
-/** Undefined while both are in step, as far as can be known. */
+/** Returns undefined while the two ledgers are in sync, as far as this node knows. */
 export function nextCourse(situation: Situation): Course | undefined {
   const { node, own, group, certain, plans, now } = situation
-  // The oldest first: of each layer the newest is left, and none is passed over for one that is about another layer.
+  // Oldest first, so that a plan is not skipped in favour of a newer one for another layer.
   const following = plans.findLast(plan => refusalOf(plan, situation) === undefined)
-  // The plan is on its way before the ledger names it, and there it may be refused: where voters can be asked, theirs is the word.
+  // A plan spreads before the group's ledger accepts it, and may be refused there. With a quorum, wait for that.
   if (following !== undefined && (!certain || phaseIn(group, following) !== undefined))
     return { type: 'begin', plan: following }
   if (!certain || group === undefined || own.plan === null) return undefined
   const phase = phaseIn(group, own.plan)
   if (phase === undefined) return now <= own.plan.body.notAfter ? { type: 'announce', plan: own.plan } : undefined
-  return obey(own, phase, group) ?? report(node, own, group, own.plan.body)
+  return commandToApply(own, phase, group) ?? report(node, own, group, own.plan.body)
 }
 
-/** Why a node does not begin to carry out a plan by itself, or undefined. That its signatures are enough has been seen to before. */
+/** Why this node will not start a local plan, if there is a reason. The signatures have already been verified. */
 export function refusalOf(plan: Statement<Plan>, { node, own, group, plans, now }: Situation): Refusal | undefined {
   const { generation, layer, coordination, roster, notAfter } = plan.body
-  if (coordination !== 'local') return refuse('phase', `plan ${generation} is carried out under permits of its group`)
+  if (coordination !== 'local') return refuse('phase', `plan ${generation} needs permits from the group's ledger`)
   if (!roster.includes(node)) return refuse('not-in-roster', `plan ${generation} does not name this node`)
   if (own.value.plan === plan.id) return refuse('unchanged', `generation ${generation} is ${own.value.phase} here`)
-  if (group?.fenced.includes(node)) return refuse('fenced', 'it was written off; it has to join again as a new node')
+  if (group?.fenced.includes(node)) return refuse('fenced', 'the node was written off; it must rejoin as a new node')
   const later = plans.find(
     ({ body }) =>
       body.generation > generation &&
       (body.layer === layer || body.coordination !== 'local') &&
       body.roster.includes(node),
   )
-  // A later generation whose plan has not come here yet may name this node.
+  // A later plan that has not arrived yet may name this node.
   const unseen = group !== undefined && group.generation > generation && !plans.some(({ id }) => id === group.plan)
   const known = Math.max(own.value.generation, later?.body.generation ?? 0, unseen ? group.generation : 0)
   if (generation <= known)
     return refuse('stale', `generation ${generation} is not newer than generation ${known}, which this node knows of`)
-  if (own.plan !== null && own.plan.body.layer !== layer && isGoing(own, plans, node, now))
-    return refuse('turn', `it follows generation ${own.value.generation}, which this node is carrying out`)
+  if (own.plan !== null && own.plan.body.layer !== layer && mustFinishFirst(own, plans, node, now))
+    return refuse(
+      'turn',
+      `the plan is queued behind generation ${own.value.generation}, which this node is still applying`,
+    )
   if (now > notAfter)
     return refuse('expired', `plan ${generation} expired on ${new Date(notAfter).toISOString()}; draft it again`)
   const phase = phaseIn(group, plan)
@@ -77,26 +80,29 @@ export function refusalOf(plan: Statement<Plan>, { node, own, group, plans, now 
 }
 
 /**
- * Whether what this node carries out is to be brought to its end before a plan for another layer takes its place: not where it stands still, since it may wait for that very
- * plan, nor where its group has gone on without it.
+ * Whether the current local plan must finish before a plan for another layer starts. It need not if it is stalled (it
+ * may be waiting for that very plan) or if the group has moved on.
  */
-function isGoing({ value, plan }: LocalLedger, plans: Situation['plans'], node: NodeId, now: Millis): boolean {
+function mustFinishFirst({ value, plan }: LocalLedger, plans: Situation['plans'], node: NodeId, now: Millis): boolean {
   if (plan === null || isOver(value.phase) || value.phase === 'paused') return false
   if (value.phase !== 'reversing' && now > plan.body.notAfter) return false
   const isFollowed = plans.some(
     ({ body }) => body.generation > value.generation && body.coordination !== 'local' && body.roster.includes(node),
   )
-  return !isFollowed && stalled(value, { ...plan.body, progressDeadline: STANDS_STILL }, now) === undefined
+  return !isFollowed && stalled(value, { ...plan.body, progressDeadline: STALLED_AFTER_MS }, now) === undefined
 }
 
-/** How a plan stands by the group's ledger; undefined where that has not got to it. One that it has forgotten, or never took, is over. */
+/**
+ * A plan's phase in the group's ledger; undefined if the ledger has not reached its generation. A plan that the ledger
+ * skipped or has forgotten counts as aborted.
+ */
 function phaseIn(group: LedgerValue | undefined, { id, body }: Statement<Plan>): RolloutPhase | undefined {
   if (group === undefined || group.generation < body.generation) return undefined
   if (group.plan === id) return group.phase
   return group.history.find(({ plan }) => plan === id)?.end?.phase ?? 'aborted'
 }
 
-function obey({ value }: LocalLedger, phase: RolloutPhase, { reason }: LedgerValue): Course | undefined {
+function commandToApply({ value }: LocalLedger, phase: RolloutPhase, { reason }: LedgerValue): Course | undefined {
   const order = (action: Extract<Course, { type: 'obey' }>['action']): Course => ({ type: 'obey', action, reason })
   switch (phase) {
     case 'paused':
@@ -104,7 +110,7 @@ function obey({ value }: LocalLedger, phase: RolloutPhase, { reason }: LedgerVal
     case 'rolling':
     case 'soaking':
     case 'done':
-      // What stopped because it failed here does not go on because others do.
+      // A rollout that paused because it failed on this node stays paused, even if the group continues.
       return value.phase === 'paused' && !hasBit(value.failed, 0) ? order('resume') : undefined
     case 'aborted':
       return isOver(value.phase) ? undefined : order('abort')
@@ -116,7 +122,7 @@ function obey({ value }: LocalLedger, phase: RolloutPhase, { reason }: LedgerVal
   }
 }
 
-/** What the group's ledger does not know yet of this node. */
+/** This node's result, if the group's ledger does not have it yet. */
 function report(node: NodeId, { value }: LocalLedger, group: LedgerValue, plan: Plan): Course | undefined {
   const index = plan.roster.indexOf(node)
   if (group.plan !== value.plan || index < 0) return undefined

@@ -11,34 +11,34 @@ import {
 import type { LedgerValue } from '../value.ts'
 import { overDeployerLimits, unlikeDraft } from './deployer-plan.ts'
 
-/** Why a plan that operators did sign is not to be begun here and now. */
+/** Why a correctly signed plan may not start. */
 export interface Objection {
   readonly refused:
-    | 'expired' // its time is over
-    | 'replayed' // it was begun once, and a plan is good for once
-    | 'stale' // a later generation has been begun
+    | 'expired' // past its expiry time
+    | 'replayed' // already started; a plan can be used only once
+    | 'stale' // a later generation has started
     | 'wrong-group' // it names members of another group
-    | 'over-budget' // it would have more down at once than the policy lets
-    | 'unsigned' // the policy has changed since, and demands other signatures
+    | 'over-budget' // takes more nodes down at once than the policy allows
+    | 'unsigned' // the policy has changed and requires other signatures
     | 'not-granted' // a deployer signed it, and it needs operators
-  /** In a sentence that names the plan's number, the cause, and what to do. */
+  /** Names the plan's generation, the cause and the remedy. */
   readonly reason: string
 }
 
 export interface Surroundings {
   readonly now: Millis
   readonly policy: Policy
-  /** The members that are known, of any group. */
+  /** All known members, of any group. */
   readonly members: readonly { readonly id: NodeId; readonly name: string; readonly group: string }[]
-  /** The group's ledger as it is known; undefined where nothing was heard of it. */
+  /** The last known value of the group's ledger, if any. */
   readonly value: LedgerValue | undefined
   /** `value` was just read from a quorum, so it is not behind. */
   readonly isCurrent?: boolean
 }
 
 /**
- * What speaks against a plan, or undefined. That its signatures hold and are enough has been seen to before (`openPlan`); what only the ledger can
- * decide, as whether another generation is under way, is decided there. A plan that the ledger is at work on now is never objected to.
+ * Returns why a plan may not start, or undefined. `openPlan` has already verified the signatures, and the reducer
+ * checks for conflicts such as another active generation. The ledger's active plan always passes.
  */
 export function objectionTo(plan: Statement<Plan>, around: Surroundings): Objection | undefined {
   const { generation, group, notAfter } = plan.body
@@ -49,7 +49,7 @@ export function objectionTo(plan: Statement<Plan>, around: Surroundings): Object
   if (begun !== undefined)
     return {
       refused: 'replayed',
-      reason: `plan ${generation} for group ${group} was begun before and is ${begun}; a plan is good for once: draft another`,
+      reason: `plan ${generation} for group ${group} was already started and is ${begun}; a plan can be used only once, so draft a new one`,
     }
   if (value !== undefined && generation <= value.generation)
     return {
@@ -64,7 +64,7 @@ export function objectionTo(plan: Statement<Plan>, around: Surroundings): Object
   if (approvalsMissing(around, plan) > 0)
     return {
       refused: 'unsigned',
-      reason: `plan ${generation} for group ${group} has not the signatures that policy ${around.policy.version} demands; draft it again`,
+      reason: `plan ${generation} for group ${group} lacks the signatures that policy ${around.policy.version} requires; draft it again`,
     }
   return overPolicy(plan.body, around) ?? overGrant(plan, around)
 }
@@ -83,7 +83,7 @@ function overGrant(plan: Statement<Plan>, { policy, members, value, isCurrent }:
   }
 }
 
-/** What policy and membership have against a plan, whatever the ledger says. */
+/** Checks a plan against the policy and the membership, without the ledger. */
 export function overPolicy(
   plan: Plan,
   { policy, members }: Pick<Surroundings, 'policy' | 'members'>,
@@ -94,14 +94,14 @@ export function overPolicy(
   if (stranger !== undefined)
     return {
       refused: 'wrong-group',
-      reason: `plan ${generation} for group ${group} names ${stranger.name}, which is of group ${stranger.group}; a plan is for the members of one group`,
+      reason: `plan ${generation} for group ${group} names ${stranger.name}, which is in group ${stranger.group}; a plan can cover only one group`,
     }
-  // A plan for some of the group is measured by all of it, and members that are not known here yet are no reason to be stricter.
+  // The budget is based on the whole group's size. The roster is a lower bound, as some members may be unknown here.
   const size = Math.max(roster.size, members.filter(member => member.group === group).length)
   const allowed = budgetOf(policy, group, size)
   if (allowed === undefined || plan.maxUnavailable <= allowed) return undefined
   return {
     refused: 'over-budget',
-    reason: `plan ${generation} would have ${plan.maxUnavailable} of group ${group} down at once, and policy ${policy.version} lets ${allowed} of its ${size} members`,
+    reason: `plan ${generation} would take ${plan.maxUnavailable} of group ${group} down at once, but policy ${policy.version} allows ${allowed} of its ${size} members`,
   }
 }

@@ -38,7 +38,7 @@ describe('a policy chain', () => {
   })
 
   it('of another fleet is not taken for the one that was expected', () => {
-    expect(thrown(() => authorityFrom([fleet().first.bytes], fleet().id))).toEqual(unauthorized(/is that of fleet/))
+    expect(thrown(() => authorityFrom([fleet().first.bytes], fleet().id))).toEqual(unauthorized(/belongs to fleet/))
   })
 
   it('does not begin with nothing, with a later policy or with one that names a fleet', () => {
@@ -292,7 +292,7 @@ describe('a revocation', () => {
     expect(thrown(() => withRevocation(rotated, bytes))).toEqual(unauthorized(/not signed by an operator/))
     expect(withKeptRevocation(rotated, bytes).revoked.has(member.id)).toBe(true)
     expect(thrown(() => withKeptRevocation(rotated, revoke(home, member.id, generateKeyPair())))).toEqual(
-      unauthorized(/that this fleet ever had/),
+      unauthorized(/any current or former operator/),
     )
   })
 })

@@ -38,11 +38,11 @@ describe('a record', () => {
       sign(RECORD, home.id, NOW, record(body), signers).bytes
     for (const signers of [[other.key], [home.operator], [member.inviteKey], [member.key, other.key]])
       expect(thrown(() => openRecord(home.authority, spoken(member, signers), NOW))).toEqual(
-        unauthorized(/only speak of itself/),
+        unauthorized(/signed only by the node that it describes/),
       )
     const nobody = { id: `12D3Koo${'1'.repeat(45)}` as typeof member.id, certificate: member.certificate }
     expect(thrown(() => openRecord(home.authority, spoken(nobody, [member.key]), NOW))).toEqual(
-      unauthorized(/only speak of itself/),
+      unauthorized(/signed only by the node that it describes/),
     )
     const borrowed = { id: member.id, certificate: other.certificate }
     expect(thrown(() => openRecord(home.authority, spoken(borrowed, [member.key]), NOW))).toEqual(
@@ -81,7 +81,7 @@ describe('a record', () => {
     const member = node(home, bounds)
     expect(openRecord(home.authority, signedRecord(home, member, bounds), NOW)).toBeDefined()
     expect(thrown(() => openRecord(home.authority, signedRecord(home, member, claim), NOW))).toEqual(
-      unauthorized(/the invite (is for|demands)/),
+      unauthorized(/the invite (is for|requires)/),
     )
   })
 
@@ -109,7 +109,7 @@ describe('vitals and suspicions', () => {
       taint: [],
     }
     expect(thrown(() => openVitals(home.authority, sign(VITALS, home.id, NOW, body, [other.key]).bytes))).toEqual(
-      unauthorized(/only speak of itself/),
+      unauthorized(/signed only by the node that it describes/),
     )
     const doubt = { subject: other.id, epoch: 1, seq: 1, evidence: 'silence' as const, since: NOW }
     const choir = sign(SUSPICION, home.id, NOW, doubt, [member.key, other.key]).bytes
@@ -133,11 +133,11 @@ describe('a user event', () => {
     const { bytes } = sign(EVENT, home.id, NOW, body, [author.key])
     expect(openEvent(home.authority, bytes, NOW).body.name).toBe('deploy')
     expect(thrown(() => openEvent(home.authority, sign(EVENT, home.id, NOW, body, [other.key]).bytes, NOW))).toEqual(
-      unauthorized(/only speak of itself/),
+      unauthorized(/signed only by the node that it describes/),
     )
     const late = sign(EVENT, home.id, at(HOUR), body, [author.key])
     expect(thrown(() => openEvent(home.authority, late.bytes, NOW))).toEqual(
-      refusal('refused', /in the future; set the clocks/),
+      refusal('refused', /in the future; synchronize the clocks/),
     )
     const revocation = sign(REVOCATION, home.id, NOW, { node: author.id, reason: 'gone' }, [home.operator])
     expect(thrown(() => openEvent(withRevocation(home.authority, revocation.bytes), bytes, NOW))).toEqual(

@@ -75,7 +75,7 @@ describe('plans and orders', () => {
     const signedBy = (...by: KeyPair[]) => sign(PLAN, home.id, NOW, plan([member.id]), by)
     for (const by of [[one], [one, stranger], [two]])
       expect(thrown(() => openPlan(authority, signedBy(...by).bytes))).toEqual(
-        unauthorized(/plan 1 for group web has 1 of the 2 operators' signatures that policy 2 demands/),
+        unauthorized(/plan 1 for group web has 1 of the 2 operators' signatures that policy 2 requires/),
       )
     expect(thrown(() => openPlan(authority, signedBy(stranger).bytes))).toEqual(
       unauthorized(/not signed by an operator/),
@@ -94,7 +94,7 @@ describe('plans and orders', () => {
     const signedBy = (key: KeyPair) => sign(PLAN, home.id, NOW, plan([node(home).id]), [key]).bytes
     expect(openKeptPlan(rotated, signedBy(operator)).body.group).toBe('web')
     expect(thrown(() => openKeptPlan(rotated, signedBy(stranger)))).toEqual(
-      unauthorized(/no policy that this fleet ever had/),
+      unauthorized(/any current or former policy/),
     )
     for (const isGoneBy of [true, false]) {
       const sent = () => openSentPlan(rotated, signedBy(operator), () => isGoneBy)

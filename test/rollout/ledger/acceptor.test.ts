@@ -150,7 +150,7 @@ describe('a voter has no illegal transition on its disk', () => {
     const forward = accept(ballot(2), made(first, start), grant, { plan: p })
     expect(vote(one.state(), forward, late).reply).toMatchObject({
       type: 'illegal',
-      reason: expect.stringContaining('clock of this voter'),
+      reason: expect.stringContaining("this voter's clock"),
     })
     // Others may have accepted it under the policy before: what is only written again is not judged again.
     const again = { ...begin, change: null, plan: p } as Request
@@ -203,7 +203,7 @@ describe('epochs', () => {
     const one = voter()
     expect(one.ask({ type: 'install', group: 'web', first: { ...huge, plan: null } })).toMatchObject({
       type: 'illegal',
-      reason: expect.stringContaining('more than 65536 bytes'),
+      reason: expect.stringContaining('limit of 65536 bytes'),
     })
     expect(one.state()).toBeNull()
   })

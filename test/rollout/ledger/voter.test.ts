@@ -86,8 +86,8 @@ test('when the disk refuses, nothing is said, then or later, until the daemon is
   await soon()
   store.writes[1]!.fail(new Error('no space left on device'))
   await expect(second).rejects.toThrow('no space left')
-  await expect(voter.answer(prepare(2))).rejects.toThrow('silent until its daemon is restarted')
-  await expect(voter.answer({ type: 'read', group: 'web', epoch: 1 })).rejects.toThrow('silent')
+  await expect(voter.answer(prepare(2))).rejects.toThrow('stopped voting after a failed disk write')
+  await expect(voter.answer({ type: 'read', group: 'web', epoch: 1 })).rejects.toThrow('stopped voting')
 
   const again = createVoter(context, store, () => null)
   const reply = again.answer(prepare(1))
@@ -99,5 +99,5 @@ test('when the disk refuses, nothing is said, then or later, until the daemon is
 test('a state on disk that does not decode is not guessed at', async () => {
   const store = disk()
   store.kept.set('web', new Uint8Array([1, 2, 3]))
-  await expect(createVoter(context, store, () => null).answer(prepare(1))).rejects.toThrow(/cannot vote with it/)
+  await expect(createVoter(context, store, () => null).answer(prepare(1))).rejects.toThrow(/this node cannot vote/)
 })

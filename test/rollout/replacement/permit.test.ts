@@ -90,11 +90,11 @@ const failed = act(act(granted, grant(1)), {
   ...{ type: 'release', node: NODES[1]!, token: 2, outcome: 'rolledback', reason: 'http 500', now: NOW },
 } as Action)
 test.each<[string, LedgerValue, RegExp]>([
-  ['undone', act(granted, order('undo')), /being undone/],
-  ['undone, though that is paused', act(act(granted, order('undo')), order('pause')), /being undone/],
+  ['undone', act(granted, order('undo')), /rolling back/],
+  ['undone, though that is paused', act(act(granted, order('undo')), order('pause')), /rolling back/],
   ['aborted', act(granted, order('abort')), /aborted/],
   ['followed by another', act(act(granted, order('abort')), { type: 'start', plan: next, now: NOW }), /generation 2/],
-  ['at its failure limit', failed, /being undone/],
+  ['at its failure limit', failed, /rolling back/],
   ['at its failure limit with nothing to go back to', { ...failed, phase: 'paused', resumeTo: 'rolling' }, /limit/],
 ])('under a rollout that is %s it stays up and binds itself to give the permit back', (_, value, reason) => {
   expect(rereads(value).map(({ type }) => type)).toContain('undrain')
@@ -177,9 +177,9 @@ test('while a healthy image has to stay so, the node says until when, and not wh
   waits({ type: 'ledger', value: granted, plan: p })
   expect(waits({ type: 'reread', asked: NOW, value: granted })).toMatch(/waiting for the new image to be healthy/)
   const until = new Date(NOW + INTENT.minHealthy).toISOString()
-  expect(waits(WELL)).toBe(`healthy; it has to stay so until ${until}`)
+  expect(waits(WELL)).toBe(`healthy; must stay healthy until ${until}`)
   expect(waits({ type: 'health', health: 'failing', reason: 'http 500' })).toBe('http 500')
-  expect(waits(WELL)).toBe(`healthy; it has to stay so until ${until}`)
+  expect(waits(WELL)).toBe(`healthy; must stay healthy until ${until}`)
 })
 
 test('a host that is ill after an undo gives its permit back when operators want something else: it may be what mends it', () => {

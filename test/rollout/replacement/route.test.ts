@@ -48,7 +48,7 @@ describe('nodes that are behind', () => {
     world.act({ type: 'pause', reason: 'lunch', now: world.now })
     const waiting = (): string => world.hosts[3]!.machine.view().waitingFor
     expect(world.run(() => waiting().includes('lunch'), 60)).toBe(true)
-    expect(waiting()).toMatch(/^the rollout is paused: lunch; on its way to shop:x it may not skip shop:/)
+    expect(waiting()).toMatch(/^the rollout is paused: lunch; shop:\S+ is a required step before shop:x/)
   })
 
   it('get there however often their daemons are killed, and never more than K are down', () => {

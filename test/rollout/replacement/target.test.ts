@@ -18,7 +18,7 @@ test('a host that joined after a rollout that was undone since is told why it st
   const situation = { now: NOW, node, seat: node, layer: late.body.layer, value, plan: late, mark: null, consent: null }
   const reasonOf = (current: typeof late.body.image) =>
     (next({ ...situation, current } as never) as { reason: string }).reason
-  expect(reasonOf(late.body.image)).toMatch(/was undone after that: the next rollout of its layer brings it along/)
+  expect(reasonOf(late.body.image)).toMatch(/was later rolled back; the layer's next rollout will update it/)
   expect(reasonOf(image('v1'))).toBe('the canary failed')
 })
 

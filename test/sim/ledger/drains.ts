@@ -1,7 +1,8 @@
 import { HOST } from '../../../daemon/rollout/host-lock.ts'
 import { type Action, createDrain, type DrainEffect, type DrainInput, type Permit } from '../../../rollout/index.ts'
 import { propose } from './proposals.ts'
-import { type Host, pauseFor, type World } from './world.ts'
+import type { Host, World } from './types.ts'
+import { pauseFor } from './world.ts'
 
 // A host out of service as a whole: the real drain machine, and its effects carried out as daemon/rollout/drains.ts does.
 

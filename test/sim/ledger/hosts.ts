@@ -14,7 +14,8 @@ import {
 import { bootDrain, drainInput } from './drains.ts'
 import { asHeard, ownPermit } from './planted.ts'
 import { propose } from './proposals.ts'
-import { clockOf, type Host, isOfEra, pauseFor, type World } from './world.ts'
+import type { Host, World } from './types.ts'
+import { clockOf, isOfEra, pauseFor } from './world.ts'
 
 // A host: the real replacement machine, and a layer that carries its effects out as daemon/rollout/layer.ts does.
 

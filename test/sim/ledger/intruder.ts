@@ -2,7 +2,7 @@ import { millis, type Plan, type Statement } from '../../../protocol/index.ts'
 import { POLICY_BUDGET, planOf, type Shape, V2 } from './fleet.ts'
 import { spread } from './operator.ts'
 import { propose } from './proposals.ts'
-import type { World } from './world.ts'
+import type { World } from './types.ts'
 
 type Kind = 'forged' | 'under-threshold' | 'expired' | 'replayed' | 'lower-generation' | 'wrong-group' | 'over-budget'
 const KINDS: readonly Kind[] = [

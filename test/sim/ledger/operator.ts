@@ -4,7 +4,7 @@ import { drainInput } from './drains.ts'
 import { NODES, planOf, type Shape, V1, V2 } from './fleet.ts'
 import { mend } from './hosts.ts'
 import { propose } from './proposals.ts'
-import type { World } from './world.ts'
+import type { World } from './types.ts'
 
 // What operators do: they submit plans, of any host and again until one has begun, order this and that, write off hosts that stay away, and when all
 // is quiet they see to it that the rollout comes to an end.

@@ -10,8 +10,9 @@ import {
   refusedInVain,
 } from '../../../rollout/index.ts'
 import { asJudged } from './planted.ts'
+import type { Host, World } from './types.ts'
 import { answer, judged } from './voters.ts'
-import { type Host, isOfEra, type World } from './world.ts'
+import { isOfEra } from './world.ts'
 
 /** How long a host waits for the voter that proposes for it, and how long it passes it over afterwards. Shorter than a daemon does: faults last for 12 s. */
 const PATIENCE = 2_500

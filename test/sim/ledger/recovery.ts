@@ -1,7 +1,7 @@
 import { millis } from '../../../protocol/index.ts'
 import { draftRecovery, type LedgerValue, recovered } from '../../../rollout/index.ts'
 import { hear } from './hosts.ts'
-import type { Host, World } from './world.ts'
+import type { Host, World } from './types.ts'
 
 // A majority of the voters is lost for good, and an operator recovers the ledger from what those who are left know.
 

@@ -2,7 +2,7 @@ import { openPlan, type Plan, type Statement } from '../../../protocol/index.ts'
 import { objectionTo, type Reply, type Request, vote } from '../../../rollout/index.ts'
 import { AUTHORITY } from './fleet.ts'
 import { asJudged, withoutExpired } from './planted.ts'
-import type { Host, World } from './world.ts'
+import type { Host, World } from './types.ts'
 
 /** Statements whose signatures have been found good: they are the same objects in every schedule. */
 const believed = new WeakSet<Statement<Plan>>()

@@ -1,42 +1,9 @@
 import { type Digest, eraOf, millis, type NodeId, type Plan, type Statement } from '../../../protocol/index.ts'
-import {
-  ACT_WITHIN,
-  countBits,
-  hasFailed,
-  type Intent,
-  invariants,
-  isOver,
-  type LedgerValue,
-} from '../../../rollout/index.ts'
-import type { Host, World } from './world.ts'
+import { ACT_WITHIN, countBits, hasFailed, invariants, isOver, type LedgerValue } from '../../../rollout/index.ts'
+import type { Watch } from './types.ts'
 
 /** Faults over, a generation must come to its end within ⌈N/K⌉ · (two deadlines: the new image's, and its way back) and this. */
 const SLACK = 30_000
-
-/** What is checked at every event, with every committed value, and at every flip. Each violation begins with the name of what it violates. */
-export interface Watch {
-  readonly violations: string[]
-  readonly grants: number
-  /** The newest committed value that anybody has learned of. */
-  newest(): LedgerValue
-  /** A plan that the operators mean: the only ones that may ever begin. */
-  meant(plan: Statement<Plan>): void
-  /** What an operator orders, and of which generation. */
-  ordered(verb: string, generation: number): void
-  wasOrdered(verb: string, generation: number): boolean
-  /** What an operator lets the ledger go on from, after its voters were lost. */
-  recovered(first: LedgerValue): void
-  /** Somebody learned that this value is committed. */
-  committed(value: LedgerValue, plan: (id: Digest | null) => Statement<Plan> | undefined, now: number): void
-  /** A host begins to change what it runs, under its permit. */
-  flips(host: Host, intent: Intent | null, plan: Statement<Plan> | undefined, now: number): void
-  /** A host begins to go out of service for this. */
-  drains(host: Host, intent: Intent | null, plan: Statement<Plan> | undefined): void
-  /** After every event. */
-  look(world: World): void
-  /** When all is over. */
-  atEnd(world: World): void
-}
 
 export function createWatch(begin: LedgerValue, k: number): Watch {
   const violations: string[] = []

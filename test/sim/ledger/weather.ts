@@ -1,5 +1,6 @@
 import { boot, kill } from './hosts.ts'
-import { pauseFor, type World } from './world.ts'
+import type { World } from './types.ts'
+import { pauseFor } from './world.ts'
 
 const MAX_SKEW = 10_000
 

@@ -64,7 +64,10 @@ test('it goes out under a permit that is on its disk, and gives that back once i
   expect(view().quiet).toBe(true)
   expect(give({ type: 'returned' })).toEqual(['look'])
   expect(give({ type: 'looked', well: false, reason: 'it starts' })).toEqual([])
-  expect(view()).toMatchObject({ quiet: false, waitingFor: expect.stringMatching(/not well yet: it starts/) })
+  expect(view()).toMatchObject({
+    quiet: false,
+    waitingFor: expect.stringMatching(/waiting to become healthy: it starts/),
+  })
   expect(later(1_000)).toEqual(['look'])
   expect(give({ type: 'looked', well: true, reason: '' })).toEqual(['release'])
   expect(disk()!.act).toBe('release')
@@ -81,7 +84,7 @@ test('who is in service again and stays ill gives its permit back all the same: 
   expect(give({ type: 'looked', well: false, reason: 'layer app: refused' })).toEqual([])
   expect(later(1_000)).toEqual(['look'])
   expect(give({ type: 'looked', well: false, reason: 'layer app: refused' })).toEqual(['release'])
-  expect(disk()).toMatchObject({ act: 'release', failure: 'not well, though back in service: layer app: refused' })
+  expect(disk()).toMatchObject({ act: 'release', failure: 'back in service but still unhealthy: layer app: refused' })
 })
 
 test('a hook that is busy is asked again; one that fails puts the host back, unless it was out already', () => {

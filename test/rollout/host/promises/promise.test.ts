@@ -193,14 +193,14 @@ test('a promise with a ttl is broken when nobody reports in for so long, or some
   const it = host({ rules })
   expect(it.vitals().state).toBe('unknown')
   it.pass(HOUR)
-  expect(it.vitals()).toMatchObject({ state: 'broken', reason: 'nobody has reported in yet', brokenAt: BEGIN + HOUR })
+  expect(it.vitals()).toMatchObject({ state: 'broken', reason: 'no report received yet', brokenAt: BEGIN + HOUR })
   it.step({ type: 'reported', problem: null })
   it.pass(HOUR - 1)
   expect(it.vitals().state).toBe('kept')
   it.pass(1)
   expect(it.vitals()).toMatchObject({
     state: 'broken',
-    reason: expect.stringMatching(/^nobody has reported in since 20/),
+    reason: expect.stringMatching(/^no report received since 20/),
   })
   it.step({ type: 'reported', problem: null })
   it.step({ type: 'reported', problem: 'the disk is full' })

@@ -1,0 +1,16 @@
+import type { FleetId, NodeId } from '../ids.ts'
+import type { Statement } from '../statement.ts'
+import type { Revocation } from '../statements/admission.ts'
+import type { Policy } from '../statements/policy.ts'
+
+/**
+ * An immutable snapshot of who may sign what. It holds the revocations and the whole policy chain, because older
+ * certificates were issued under older operators.
+ */
+export interface Authority {
+  readonly fleet: FleetId
+  /** From policy 1 to the current one; never empty. */
+  readonly chain: readonly Statement<Policy>[]
+  readonly policy: Policy
+  readonly revoked: ReadonlyMap<NodeId, Statement<Revocation>>
+}
