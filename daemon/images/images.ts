@@ -14,9 +14,12 @@ import {
   type BuildRequest,
   type Built,
   buildImage,
+  type ChunkReader,
+  type ChunkWriter,
   contentOf,
   createHandouts,
-  type ImageStore,
+  type ImageCatalog,
+  imageNotFound,
   type StoredImage,
   unpackFile,
   unpackLayout,
@@ -24,142 +27,171 @@ import {
 } from '../../rollout/index.ts'
 import { giveHeapRoom } from '../base/heap-headroom.ts'
 import type { Network } from '../network/index.ts'
+import type { Retention } from './retention.ts'
 import { download } from './transfer/download.ts'
-import { createLearning, type Learn } from './transfer/manifest-fetch.ts'
-import { answerOf } from './transfer/manifest-serve.ts'
+import { createManifestFetcher, type FetchManifest } from './transfer/manifest-fetch.ts'
+import { indexResponse } from './transfer/manifest-serve.ts'
 import { untilNeighbourHas } from './transfer/neighbours.ts'
 import { createPacer } from './transfer/pacer.ts'
-import { createHeardLikes } from './transfer/received-delta-hints.ts'
-import { createSharing } from './transfer/single-flight.ts'
+import { createReceivedHints } from './transfer/received-delta-hints.ts'
+import { createSingleFlight } from './transfer/single-flight.ts'
 import type { Throttle } from './transfer/throttle.ts'
 import { createTraffic, type PeerTraffic } from './transfer/traffic.ts'
-import { serve, type Upload } from './transfer/upload.ts'
+import { type PeerUpload, serve } from './transfer/upload.ts'
 import { decodeQuestion, encodeDescription, SERVICE } from './transfer/wire.ts'
-import { createRoom } from './transfer/write-window.ts'
+import { createWriteWindow } from './transfer/write-window.ts'
 
-/** How long a part of an image is waited for while nothing of it comes. Milliseconds. */
-const PART_STALL = 30_000
+/** A partial fetch fails after this long without progress. */
+const PART_STALL_MS = 30_000
 
 export interface FetchProgress {
   /** Bytes that are verified and on disk. */
   readonly done: number
   readonly total: number
-  /** Bytes that this host had before. */
+  /** Bytes that were already on this host. */
   readonly reused: number
-  /** Bytes a second, over the last seconds. */
+  /** Bytes per second, averaged over the last few seconds. */
   readonly rate: number
   readonly etaSeconds: number | null
   readonly peers: number
 }
 
-export interface Images {
+/** Adds images from local sources: builds, uploads and bundles. */
+export interface ImageIntake {
   build(request: BuildRequest, options: { signal: AbortSignal; onProgress?: (bytes: number) => void }): Promise<Built>
   /** Adds an unsigned image whose chunks are all in the store. */
   add(manifest: Uint8Array, index: Uint8Array): Promise<StoredImage>
   endorse(image: Digest, endorsement: Uint8Array): Promise<void>
-  /** Throws `unauthorized` unless an image may be here: a publisher has signed it, or it was pushed to a registry of this fleet. */
+  /** Throws `unauthorized` unless a publisher has signed the image or it was pushed to a registry of this fleet. */
   assertTrusted(image: Digest, endorsement: Uint8Array, title: string): void
-  /** Makes an image known whose chunks are yet to come. Throws `unauthorized` as `assertTrusted`, and `corrupt`. */
+  /** Adds an image's metadata ahead of its chunks. Throws `unauthorized` as `assertTrusted` does, and `corrupt`. */
   admit(
     image: Digest,
     parts: { readonly manifest: Uint8Array; readonly index: Uint8Array; readonly endorsement: Uint8Array },
   ): Promise<StoredImage>
-  /** A chunk of an image that is known here has come from elsewhere than the network, and is on disk: others may have it. */
+  /** Announces a chunk that was stored from a local source to the peers that are downloading its image. */
   offer(image: StoredImage, index: number): void
-  /** All of an image is here that somebody has brought. */
+  /** Reports that a bundle import has completed an image. */
   imported(image: StoredImage): void
+}
+
+/** Looks up images without using the network. */
+export interface ImageLookup {
   list(): readonly StoredImage[]
   get(image: Digest): StoredImage | undefined
-  /** The image that `name:version` or an unambiguous prefix of a digest stands for. Throws `not-found` or `conflict`. */
+  /** Finds a local image by `name:version` or by a unique digest prefix. Throws `not-found` or `conflict`. */
   resolve(reference: string): StoredImage
   /** The image that was last pushed to any member's registry as `REPOSITORY:TAG`. It need not be on this host. */
   tagged(reference: string): Digest | undefined
-  /** Brings an image in, verified. Callers for the same image share one transfer. `withAll`: the whole group does so at the same moment. */
+  /** How many of an image's chunks are stored here. */
+  heldChunks(image: StoredImage): number
+  /** The images that this node can serve chunks of. */
+  holdings(): readonly Digest[]
+}
+
+/** Downloads images from peers. Concurrent calls for the same content share one transfer. */
+export interface ImageFetcher {
+  /** Downloads and verifies an image. `withAll`: the whole group is fetching it now, so stagger the start. */
   fetch(
     image: Digest,
     options: { signal: AbortSignal; withAll?: boolean; onProgress?: (progress: FetchProgress) => void },
   ): Promise<StoredImage>
-  /** Learns what an image is from those who have it: its manifest and its index, and none of its chunks. */
-  learn: Learn
-  /**
-   * Brings in the chunks `from` up to, but without, `to` of an image that is known here. Callers for the same chunks share one transfer.
-   * Throws `unavailable` when none has come for half a minute.
-   */
+  /** Fetches an image's manifest and index, but none of its chunks. */
+  learn: FetchManifest
+  /** Fetches chunks `from` (inclusive) to `to` (exclusive). Throws `unavailable` after 30 s without progress. */
   fetchPart(image: StoredImage, part: { from: number; to: number }, signal: AbortSignal): Promise<void>
-  /**
-   * Brings in these chunks of an image that is known here. Throws `unavailable` when no member that can be reached has it, or none of them has come for
-   * half a minute.
-   */
+  /** Fetches lost chunks again. Throws `unavailable` if there is no provider, or after 30 s without progress. */
   mend(image: StoredImage, indexes: readonly number[], signal: AbortSignal): Promise<void>
-  /** Whether another member that can be reached has the image, or is fetching it. */
+  /** Whether another reachable member has the image or is fetching it. */
   isOffered(image: Digest): boolean
-  /** How many of an image's chunks are here. */
-  heldChunks(image: StoredImage): number
-  /** Reads and hashes every chunk. Damaged ones are removed; with `repair` they, and those that are missing, come anew from peers where these have them. */
+}
+
+/** Reads the content of stored images. */
+export interface ImageContent {
+  /** Hashes every chunk and removes the damaged ones. With `repair`, fetches damaged and missing chunks from peers. */
   verify(
     image: Digest,
     options: { signal: AbortSignal; repair: boolean; onProgress?: (bytes: number) => void },
   ): Promise<{ chunks: number; bad: Digest[]; missing: Digest[]; repaired: number }>
-  peers(image: Digest): ReadonlyMap<NodeId, PeerTraffic>
-  /** Bytes of chunks from and to all peers since the daemon started. */
-  traffic(): { readonly received: number; readonly sent: number }
   unpack(image: Digest, directory: string, signal: AbortSignal): Promise<void>
-  /** Images that this node can serve chunks of. */
-  holdings(): readonly Digest[]
+}
+
+/** Chunk traffic since the daemon started. */
+export interface TransferStats {
+  peers(image: Digest): ReadonlyMap<NodeId, PeerTraffic>
+  /** Bytes over all images and peers. */
+  traffic(): { readonly received: number; readonly sent: number }
+}
+
+/** The whole image service. Consumers should depend on one of its roles. */
+export interface Images extends ImageIntake, ImageLookup, ImageFetcher, ImageContent, TransferStats {
   stop(): Promise<void>
 }
 
-export interface ImagesInit {
-  readonly store: ImageStore
-  readonly network: Network
+/** What the image service needs to know about other members. */
+export interface ImageProviders {
+  /** Members that have an image or are fetching it. */
+  readonly providers: (image: Digest) => readonly NodeId[]
+  /** Whether a member claims to have the complete image. */
+  readonly isSeed: (peer: NodeId, image: Digest) => boolean
   /** Whether a peer is in this node's zone. */
   readonly isNear: (peer: NodeId) => boolean
-  /** Limits of what chunks may take on the network. */
+  /** The number of hosts in this node's group, which will all want the same image. */
+  readonly groupSize: () => number
+}
+
+/** Which images the fleet trusts, and what its registry tags point to. */
+export interface ImageTrust {
+  /** Whether a publisher of this fleet has signed the image. */
+  readonly endorsed: (image: Digest, endorsement: Uint8Array) => boolean
+  /** Whether the image was pushed to a registry of this fleet, and so needs no endorsement. */
+  readonly vouched: (image: Digest) => boolean
+  /** The image that `REPOSITORY:TAG` currently points to, if any. */
+  readonly tagged: (reference: string) => Digest | undefined
+}
+
+/** Notifications from the image service. */
+export interface ImageListeners {
+  /** Called when the result of `holdings` may have changed. */
+  readonly onHoldings: () => void
+  /** Called when an image becomes complete on this host. */
+  readonly onComplete?: (image: Pick<StoredImage, 'digest' | 'manifest'>, how: 'built' | 'fetched' | 'imported') => void
+}
+
+export interface ImagesInit
+  extends ImageProviders,
+    ImageTrust,
+    ImageListeners,
+    Pick<Retention, 'during' | 'makeRoomBeside'> {
+  readonly store: ChunkReader & ChunkWriter & ImageCatalog
+  readonly network: Network
+  /** The rate limits for chunk traffic. */
   readonly throttle: { readonly up: Throttle; readonly down: Throttle }
   readonly now: () => Millis
   readonly random: Random
   readonly log: Logger
-  /** Hosts that are to run what this one runs, and will want it when it does. */
-  readonly groupSize: () => number
-  /** Members that hold an image or are fetching it. */
-  readonly providers: (image: Digest) => readonly NodeId[]
-  /** Whether a member says that it has all of an image. */
-  readonly isSeed: (peer: NodeId, image: Digest) => boolean
-  /** True when a publisher of this fleet has signed the image. */
-  readonly endorsed: (image: Digest, endorsement: Uint8Array) => boolean
-  /** True when this image may be here without an endorsement: it was pushed to a registry of this fleet. */
-  readonly vouched: (image: Digest) => boolean
-  /** What `REPOSITORY:TAG` means in the fleet's registries now; undefined for what was never pushed. */
-  readonly tagged: (reference: string) => Digest | undefined
-  readonly onHoldings: () => void
-  /** All of an image is here that was not before. */
-  readonly onComplete?: (image: Pick<StoredImage, 'digest' | 'manifest'>, how: 'built' | 'fetched' | 'imported') => void
-  /** Keeps an image from being collected while the work goes on. */
-  readonly during: <T>(image: Digest, work: () => Promise<T>) => Promise<T>
-  /** Has what may go make room for so many bytes beside the store. Throws `no-space`. */
-  readonly makeRoomBeside: (bytes: number) => Promise<void>
 }
 
 export function createImages(init: ImagesInit): Images {
   const { store, network, log } = init
   const traffic = createTraffic()
   const pacer = createPacer(init.now)
-  const storing = createRoom()
-  const likes = createHeardLikes(init.now)
-  const uploads = new Set<Upload>()
+  const writeWindow = createWriteWindow()
+  const hints = createReceivedHints(init.now)
+  const uploads = new Set<PeerUpload>()
   const stopping = new AbortController()
-  const { share, settled } = createSharing<StoredImage, FetchProgress>(stopping.signal)
+  const { share, settled } = createSingleFlight<StoredImage, FetchProgress>(stopping.signal)
 
   network.serve(SERVICE.describe, async (_from, body) => {
-    const question = decodeQuestion(body)
-    const image = store.image(question.image)
-    const told = image !== undefined && (image.endorsement !== undefined || init.vouched(image.digest))
-    const manifest = told ? await store.manifestBytes(image.digest) : undefined
+    const request = decodeQuestion(body)
+    const image = store.image(request.image)
+    const isTrusted = image !== undefined && (image.endorsement !== undefined || init.vouched(image.digest))
+    const manifest = isTrusted ? await store.manifestBytes(image.digest) : undefined
     if (manifest === undefined) throw new FleetError('not-found', 'this node does not have that image')
     return encodeDescription({
       manifest,
       endorsement: image!.endorsement ?? new Uint8Array(),
-      ...answerOf(image!.index, question),
+      ...indexResponse(image!.index, request),
     })
   })
   network.acceptChannels(SERVICE.chunks, channel => {
@@ -167,10 +199,10 @@ export function createImages(init: ImagesInit): Images {
       store,
       traffic,
       throttle: init.throttle.up,
-      likes,
+      hints,
       log,
-      handoutsOf: ({ digest, index }) =>
-        [...uploads].find(({ image }) => image === digest)?.handouts ?? createHandouts(index.length),
+      superSeederOf: ({ digest, index }) =>
+        [...uploads].find(({ image }) => image === digest)?.superSeeder ?? createHandouts(index.length),
       opened(upload) {
         uploads.add(upload)
         return () => uploads.delete(upload)
@@ -194,7 +226,7 @@ export function createImages(init: ImagesInit): Images {
     for (const upload of uploads) if (upload.image === image.digest) upload.tell(index, holds?.(upload.peer) === true)
   }
 
-  const learn = createLearning({ ...init, assertTrusted, admit })
+  const learn = createManifestFetcher({ ...init, assertTrusted, admit })
 
   const swarmOf = (image: StoredImage) => ({
     image,
@@ -203,29 +235,29 @@ export function createImages(init: ImagesInit): Images {
     traffic,
     throttle: init.throttle.down,
     pacer,
-    storing,
+    writeWindow,
     providers: init.providers,
     isNear: init.isNear,
     now: init.now,
     random: init.random,
     log,
     isSeed: (peer: NodeId) => init.isSeed(peer, image.digest),
-    takers: () => [...uploads].filter(upload => upload.image === image.digest).map(({ peer }) => peer),
+    downloaders: () => [...uploads].filter(upload => upload.image === image.digest).map(({ peer }) => peer),
     stored: (index: number, holds: (peer: NodeId) => boolean) => offer(image, index, holds),
   })
 
   const transfer = async (
     digest: Digest,
-    say: (progress: FetchProgress) => void,
+    onProgress: (progress: FetchProgress) => void,
     signal: AbortSignal,
   ): Promise<StoredImage> => {
     giveHeapRoom()
     const image = await learn(digest, signal)
-    const reused = held(store, image.index)
+    const reused = storedBytes(store, image.index)
     const rate = rateMeter(init.now)
     const tell = (done: number, peers: number): void => {
       const speed = rate(done)
-      say({
+      onProgress({
         done,
         total: image.manifest.size,
         reused,
@@ -241,7 +273,7 @@ export function createImages(init: ImagesInit): Images {
     return image
   }
 
-  /** Some chunks of an image that is known here. Gives up when none has come for a while. */
+  /** Fetches some chunks of a known image, and fails after PART_STALL_MS without progress. */
   const fetchSome = async (
     image: StoredImage,
     what: string,
@@ -250,7 +282,7 @@ export function createImages(init: ImagesInit): Images {
   ): Promise<void> => {
     await share(`${image.digest}/${what}`, signal, undefined, async (_, ended) => {
       const stalled = new AbortController()
-      const timer = setTimeout(() => stalled.abort(), PART_STALL)
+      const timer = setTimeout(() => stalled.abort(), PART_STALL_MS)
       const either = AbortSignal.any([ended, stalled.signal])
       try {
         await init.during(image.digest, () =>
@@ -264,7 +296,7 @@ export function createImages(init: ImagesInit): Images {
         const { name, version } = image.manifest
         throw new FleetError(
           'unavailable',
-          `no member that can be reached has what is missing here of image ${name}:${version}`,
+          `cannot fetch the missing chunks of image ${name}:${version}: no reachable member has sent any for ${PART_STALL_MS / 1000} s`,
           { cause: error },
         )
       } finally {
@@ -277,7 +309,7 @@ export function createImages(init: ImagesInit): Images {
   const mend: Images['mend'] = async (image, indexes, signal) => {
     const { name, version } = image.manifest
     if (!isOffered(image.digest))
-      throw new FleetError('unavailable', `no other member that can be reached has image ${name}:${version}`)
+      throw new FleetError('unavailable', `no other reachable member has image ${name}:${version}`)
     const some = new Set(indexes)
     await fetchSome(image, `of ${[...some].join(' ')}`, index => some.has(index), signal)
   }
@@ -316,7 +348,7 @@ export function createImages(init: ImagesInit): Images {
     list: () => store.images(),
     get: digest => store.image(digest),
     resolve(reference) {
-      // A tag may have moved since the image was named after it.
+      // Try the registry tag first: it may have moved since an image was named after it.
       const tagged = init.tagged(reference)
       const moved = tagged === undefined ? undefined : store.image(tagged)
       if (moved !== undefined) return moved
@@ -335,13 +367,15 @@ export function createImages(init: ImagesInit): Images {
       if (found.length > 1)
         throw new FleetError(
           'conflict',
-          `${JSON.stringify(reference)} may be any of ${found.map(({ digest }) => digest.slice(0, 12)).join(', ')}; give a digest`,
+          `image reference ${JSON.stringify(reference)} is ambiguous: it matches ${found.map(({ digest }) => digest.slice(0, 12)).join(', ')}; give a digest`,
         )
       return found[0]!
     },
     async fetch(digest, { signal, withAll = false, onProgress }) {
       if (withAll && store.image(digest) === undefined) await untilNeighbourHas(init, digest, signal)
-      return share(digest, signal, onProgress, (say, ended) => init.during(digest, () => transfer(digest, say, ended)))
+      return share(digest, signal, onProgress, (report, ended) =>
+        init.during(digest, () => transfer(digest, report, ended)),
+      )
     },
     learn: (digest, signal, onPart) => learn(digest, AbortSignal.any([signal, stopping.signal]), onPart),
     fetchPart: (image, { from, to }, signal) =>
@@ -351,7 +385,7 @@ export function createImages(init: ImagesInit): Images {
     heldChunks: image => image.index.reduce((sum, ref) => sum + Number(store.has(ref.digest)), 0),
     async verify(digest, { signal, repair, onProgress }) {
       const image = store.image(digest)
-      if (image === undefined) throw new FleetError('not-found', `no image ${digest.slice(0, 12)} here`)
+      if (image === undefined) throw imageNotFound(digest)
       const bad: Digest[] = []
       const missing: Digest[] = []
       const lacking: number[] = []
@@ -381,9 +415,9 @@ export function createImages(init: ImagesInit): Images {
     unpack: (digest, directory, signal) =>
       init.during(digest, async () => {
         const image = store.image(digest)
-        if (image === undefined) throw new FleetError('not-found', `no image ${digest.slice(0, 12)} here`)
+        if (image === undefined) throw imageNotFound(digest)
         const { kind, size } = image.manifest
-        // Before the first byte: a disk that runs full takes the ledger and the database along.
+        // Check space first: a full disk would also stop the ledger and the database.
         await init.makeRoomBeside(size)
         if (kind === 'oci') return unpackLayout(store, image, directory, signal)
         const unpack = kind === 'tree' ? unpackTree : unpackFile
@@ -392,7 +426,7 @@ export function createImages(init: ImagesInit): Images {
     holdings: () => {
       const all = store.images()
       const pushed = all.filter(image => image.endorsement === undefined && init.vouched(image.digest))
-      // Those that a publisher signed come last, where the newest are looked for.
+      // Endorsed images go last, because the health report lists the end of this list.
       return [...pushed, ...all.filter(image => image.endorsement !== undefined)].map(image => image.digest)
     },
     async stop() {
@@ -404,18 +438,18 @@ export function createImages(init: ImagesInit): Images {
   return images
 }
 
-function held(store: ImageStore, index: readonly ChunkRef[]): number {
+function storedBytes(store: ChunkReader, index: readonly ChunkRef[]): number {
   return index.reduce((sum, ref) => sum + (store.has(ref.digest) ? ref.length : 0), 0)
 }
 
-/** Bytes a second over the last few seconds. */
+/** Returns a function that measures bytes per second over the last few seconds. */
 function rateMeter(now: () => Millis): (done: number) => number {
-  const WINDOW = 3_000
+  const WINDOW_MS = 3_000
   const samples: { at: number; done: number }[] = []
   return done => {
     const at = now()
     if (samples.length === 0 || at - samples.at(-1)!.at > 50) samples.push({ at, done })
-    while (samples.length > 2 && at - samples[0]!.at > WINDOW) samples.shift()
+    while (samples.length > 2 && at - samples[0]!.at > WINDOW_MS) samples.shift()
     const first = samples[0]!
     return at > first.at ? Math.round(((done - first.done) / (at - first.at)) * 1000) : 0
   }

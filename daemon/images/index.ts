@@ -1,8 +1,17 @@
-// The image swarm on the network: what this host has is offered chunk by chunk, and what it lacks comes from many at once.
-// Which chunk to ask of whom is decided by rollout/swarm; nothing is stored that was not verified first.
-// It knows peers only as providers that somebody else names, and which images are wanted only by being asked.
+// Image distribution: serves the chunks that this node has and downloads the rest from many peers at once.
+// rollout/swarm decides which chunk to request from which peer, and rollout/images/verify-chunk.ts checks each one
+// before it is stored. This folder knows nothing of membership or rollouts: callers name the providers and the images.
 
-export { createImages, type FetchProgress, type Images } from './images.ts'
+export {
+  createImages,
+  type FetchProgress,
+  type ImageContent,
+  type ImageFetcher,
+  type ImageIntake,
+  type ImageLookup,
+  type Images,
+  type TransferStats,
+} from './images.ts'
 export { openPins, type Pins } from './pins.ts'
 export { createRetention, type KeptFor, type Retention } from './retention.ts'
 export { createScrub, type Scrub } from './scrub.ts'

@@ -1,36 +1,34 @@
 import * as z from 'zod'
 import { type Digest, decode, encode, parseDigest } from '../../protocol/index.ts'
+import { createSerialQueue } from '../base/serial-queue.ts'
 import type { DataDir } from '../base/state/index.ts'
 
 const FILE = 'pins'
 const pinsSchema = z.array(z.string().transform(parseDigest))
 
-/** Images that stay until they are unpinned, whatever becomes of them otherwise. An operator's word: nobody else could give it again. */
+/** Images that an operator has pinned against collection. Written durably, since no peer can restore this list. */
 export interface Pins {
   has(image: Digest): boolean
   all(): readonly Digest[]
-  /** On disk when it resolves. */
+  /** Resolves once the change is on disk. */
   set(image: Digest, pinned: boolean): Promise<void>
 }
 
-/** Throws `corrupt` naming the file. */
+/** Loads the pins from the data directory. Throws if the file is corrupt. */
 export async function openPins(store: Pick<DataDir, 'readFile' | 'writeDurably'>): Promise<Pins> {
   const bytes = await store.readFile(FILE)
   const pinned = new Set<Digest>(bytes === undefined ? [] : pinsSchema.parse(decode(bytes, Number.MAX_SAFE_INTEGER)))
-  let turn: Promise<void> = Promise.resolve()
+  const serially = createSerialQueue()
   return {
     has: image => pinned.has(image),
     all: () => [...pinned],
-    set(image, wanted) {
-      const mine = turn.then(async () => {
+    set: (image, wanted) =>
+      serially(async () => {
         if (pinned.has(image) === wanted) return
         const next = wanted ? [...pinned, image] : [...pinned].filter(other => other !== image)
         await store.writeDurably(FILE, encode(next))
         if (wanted) pinned.add(image)
         else pinned.delete(image)
-      })
-      turn = mine.catch(() => undefined)
-      return mine
-    },
+      }),
   }
 }

@@ -3,56 +3,60 @@ import { type Digest, FleetError, type Millis, toFleetError } from '../../protoc
 import {
   type Collection,
   createSpace,
-  type ImageStore,
+  type ImageCatalog,
   mib,
   type SpaceLimits,
   type SpaceUse,
+  type StoreMaintenance,
 } from '../../rollout/index.ts'
 import type { Pins } from './pins.ts'
 
-/** How often chunks that no image names are removed, and the limits looked at, without anybody asking. Milliseconds. */
-const COLLECT_EVERY = 600_000
+/** Interval of the background collection, which removes unreferenced chunks and enforces the space limits. */
+const COLLECT_INTERVAL_MS = 600_000
 
-/** The share of the quota that copies for the fleet leave to the host: they stay until operators want fewer, and a rollout has to find room beside them. */
-const LEFT_BY_COPIES = 1 / 4
+/** Share of the quota that replicas may not use. Replicas cannot be evicted, and a rollout still needs space. */
+const ROLLOUT_RESERVE = 1 / 4
 
-/** Why an image stays. `busy`: it is being fetched, unpacked, verified or exported; `copy`: this node is one of those that keep it for the fleet, or these do not have it yet. */
+/**
+ * Why an image may not be collected. `busy`: it is being fetched, unpacked, verified or exported. `copy`: this node is
+ * a replica holder, or the assigned holders do not have the image yet.
+ */
 export type KeptFor = 'running' | 'previous' | 'staged' | 'wanted' | 'pinned' | 'busy' | 'copy'
 
-export interface Collected extends Collection {
+export interface CollectionReport extends Collection {
   readonly space: SpaceUse
 }
 
-/** What stays in the store and what goes. */
+/** Decides which images stay in the store, and garbage-collects the rest. */
 export interface Retention {
-  /** Empty: it goes when its space is needed. */
+  /** The reasons to keep an image. Empty if it may be collected when space is needed. */
   why(image: Digest): readonly KeptFor[]
   isPinned(image: Digest): boolean
   pin(image: Digest, pinned: boolean): Promise<void>
-  /** Throws `refused` when the image is needed, saying for what. Gives the bytes that came free. */
+  /** Removes an image and returns the bytes freed. Throws `refused`, with the reasons, if it is in use. */
   remove(image: Digest): Promise<number>
-  collect(options: { all: boolean; dryRun: boolean }): Promise<Collected>
-  /** Bytes that all chunks take. */
+  collect(options: { all: boolean; dryRun: boolean }): Promise<CollectionReport>
+  /** Total size of all stored chunks. */
   bytes(): number
   space(): Promise<SpaceUse>
-  /** Whether a copy of so many bytes fits that this host keeps for the fleet, once what may go is gone, with a share left for what it is to run itself. */
+  /** Whether a replica of this size would fit after a collection, leaving the share reserved for rollouts. */
   hasRoomForCopy(bytes: number): Promise<boolean>
-  /** Has what may go make room for so many bytes that are written beside the store. False where there is too little of it. */
+  /** Collects images until `bytes` more fit in the store. Returns false if not enough can be freed. */
   makeRoom(bytes: number): Promise<boolean>
-  /** The same for a slot, which does not count for the quota. Throws `no-space` where there is too little. */
+  /** Like `makeRoom`, for a slot, which does not count against the quota. Throws `no-space` on failure. */
   makeRoomBeside(bytes: number): Promise<void>
-  /** The image stays while the work goes on. */
+  /** Protects an image from collection while `work` runs. */
   during<T>(image: Digest, work: () => Promise<T>): Promise<T>
   stop(): Promise<void>
 }
 
 export interface RetentionInit {
-  readonly store: ImageStore
+  readonly store: ImageCatalog & StoreMaintenance
   /** Any path on the store's file system. */
   readonly directory: string
   readonly pins: Pins
   readonly limits: () => SpaceLimits
-  /** What the parts of the daemon need; undefined while they do not know it yet, at the start. */
+  /** The images in use. Undefined during startup, until that is known. */
   readonly needed: () => Iterable<readonly [Digest, KeptFor]> | undefined
   readonly now: () => Millis
   readonly log: Logger
@@ -86,18 +90,18 @@ export function createRetention(init: RetentionInit): Retention {
     onCollected({ images, chunks, bytes }) {
       log.info(
         { event: 'images-collected', images, chunks: chunks.length, bytes },
-        `${images.length} images and ${chunks.length} chunks were collected, ${bytes} bytes`,
+        `garbage-collected ${images.length} images and ${chunks.length} chunks, freeing ${bytes} bytes`,
       )
       if (images.length > 0) init.onRemoved(images)
     },
   })
   const why = (image: Digest): readonly KeptFor[] => [...(reasons()?.get(image) ?? [])]
-  const tidy = (): void => {
+  const collectInBackground = (): void => {
     space
       .collect({})
-      .catch(error => log.error({ err: error, reason: toFleetError(error).message }, 'images could not be collected'))
+      .catch(error => log.error({ err: error, reason: toFleetError(error).message }, 'image garbage collection failed'))
   }
-  const timer = setInterval(tidy, COLLECT_EVERY)
+  const timer = setInterval(collectInBackground, COLLECT_INTERVAL_MS)
 
   const lackingFor = async (bytes: number): Promise<number> => {
     const { used, quota, free, minFree } = await space.use()
@@ -118,7 +122,7 @@ export function createRetention(init: RetentionInit): Retention {
       if (kept.length > 0)
         throw new FleetError(
           'refused',
-          `${name}:${version} is needed on this host: ${kept.map(each => REASON[each]).join(', ')}${kept.includes('pinned') ? `; unpin it first: fleetctl image unpin ${name}:${version}` : ''}`,
+          `cannot remove ${name}:${version}, which is needed on this host: ${kept.map(each => REASON[each]).join(', ')}${kept.includes('pinned') ? `; unpin it first: fleetctl image unpin ${name}:${version}` : ''}`,
           { detail: { kept } },
         )
       await store.remove({ images: [image], chunks: [] })
@@ -147,12 +151,12 @@ export function createRetention(init: RetentionInit): Retention {
       if (most < bytes)
         throw new FleetError(
           'no-space',
-          `it takes ${mib(bytes)} unpacked, and the disk has ${mib(Math.max(0, most))} more than --min-free keeps; free some space, or see what is kept and why with "fleetctl image list"`,
+          `not enough disk space to unpack the image: it needs ${mib(bytes)}, and only ${mib(Math.max(0, most))} is free above --min-free; free some space, or see which images are kept and why with "fleetctl image list"`,
         )
     },
     async hasRoomForCopy(bytes) {
       const { used, quota, free, minFree } = await space.use()
-      const left = quota * LEFT_BY_COPIES
+      const left = quota * ROLLOUT_RESERVE
       const lacking = Math.max(used + bytes + left - quota, bytes + minFree - free)
       return lacking <= 0 || (await space.collect({ room: bytes + left, dryRun: true })).bytes >= lacking
     },
@@ -176,10 +180,10 @@ export function createRetention(init: RetentionInit): Retention {
 
 const REASON: Readonly<Record<KeptFor, string>> = {
   running: 'a layer runs it',
-  previous: 'a layer ran it before and can go back to it',
+  previous: 'a layer keeps it for rollback',
   staged: 'it is unpacked in a slot',
-  wanted: 'a rollout brings it to hosts',
+  wanted: 'a rollout is distributing it',
   pinned: 'it is pinned',
   busy: 'it is being fetched, unpacked, verified or exported',
-  copy: 'the fleet is to have copies of it, and this is one',
+  copy: 'this node holds a replica of it for the fleet',
 }

@@ -1,52 +1,52 @@
 import type { Logger } from 'pino'
 import { type Digest, toFleetError } from '../../protocol/index.ts'
-import type { ImageStore, StoredImage } from '../../rollout/index.ts'
+import type { ChunkReader, ImageCatalog, StoredImage, StoreMaintenance } from '../../rollout/index.ts'
 import type { Database } from '../base/state/index.ts'
 
-/** How often a few chunks are read. Milliseconds. */
-const EVERY = 60_000
-/** What is read at a time: 23 GiB a day, and some 30 ms of hashing in a minute. Bytes. */
-const AT_A_TIME = 16 * 1024 * 1024
-/** Damaged chunks that are remembered until they are mended; more than these are found again by whoever verifies the image. */
+/** Time between two scrub passes. */
+const PASS_INTERVAL_MS = 60_000
+/** Bytes read per pass: 23 GiB a day, at about 30 ms of hashing a minute. */
+const PASS_BYTES = 16 * 1024 * 1024
+/** Damaged chunks tracked for repair. Any beyond this limit are found again by `fleetctl image verify`. */
 const MAX_DAMAGED = 4_096
 const PREFIX = 'damaged/'
 
-/** Finds what has rotted on the disk, and gets exactly that anew. */
+/** Scrubs the store in the background: finds corrupt chunks and fetches them again from peers. */
 export interface Scrub {
-  /** A chunk was found damaged, by whomever, and has been removed: it is mended if a peer has it. */
+  /** Reports a chunk that any reader found corrupt and removed. It is repaired if a peer has it. */
   found(chunk: Digest): void
   stats(): {
-    /** Chunks that were read and compared since the start. */
+    /** Chunks verified since the daemon started. */
     readonly read: number
     readonly damaged: number
     readonly mended: number
-    /** Damaged chunks of images that are here which no peer has given back yet. */
+    /** Damaged chunks of stored images that have not been repaired yet. */
     readonly lacking: number
   }
-  /** Reads the next few chunks, and tries to mend what is damaged. The timer calls it. */
+  /** Runs one pass: verifies the next batch of chunks, then tries to repair the damaged ones. */
   next(): Promise<void>
   stop(): Promise<void>
 }
 
 export interface ScrubInit {
-  readonly store: Pick<ImageStore, 'get' | 'has' | 'images' | 'state'>
-  /** Brings in these chunks of an image. Rejects when no peer gives them. */
+  readonly store: ChunkReader & Pick<ImageCatalog, 'images'> & Pick<StoreMaintenance, 'state'>
+  /** Fetches these chunks of an image. Rejects if no peer supplies them. */
   readonly mend: (image: StoredImage, indexes: readonly number[], signal: AbortSignal) => Promise<void>
-  /** Damaged chunks that nobody has given back yet outlive the daemon here. */
+  /** Persists the list of unrepaired chunks across restarts. */
   readonly db: Pick<Database, 'put' | 'del' | 'list'>
   readonly log: Logger
-  /** Where the first pass begins, 0 to 255: a daemon that restarts often would otherwise read the same chunks over and over. */
+  /** First digest byte to scrub (0 to 255), so that frequent restarts do not reread the same chunks. */
   readonly start: number
   readonly every?: number
   readonly atATime?: number
 }
 
 /**
- * Reads all chunks one folder of digests after the other, slowly and for ever. The store compares what it reads with its digest and drops what is not right,
- * so a damaged chunk is not offered from then on; here it is remembered, said in the log, and asked of the peers that have an image with it until one gives it.
+ * Cycles through all chunks, one digest prefix at a time. The store verifies each read and drops a corrupt chunk, so it
+ * is no longer served. The scrubber logs the chunk and requests it from peers until one supplies it.
  */
 export async function createScrub(init: ScrubInit): Promise<Scrub> {
-  const { store, db, log, every = EVERY, atATime = AT_A_TIME } = init
+  const { store, db, log, every = PASS_INTERVAL_MS, atATime = PASS_BYTES } = init
   const stopping = new AbortController()
   const lacking = new Set((await db.list(PREFIX)).map(([chunk]) => chunk as Digest))
   let folder = init.start & 255
@@ -56,7 +56,7 @@ export async function createScrub(init: ScrubInit): Promise<Scrub> {
   let mended = 0
   let running: Promise<void> | undefined
 
-  /** The chunks whose digests begin with the next byte; none when it has been round. */
+  /** Queues the chunks whose digests start with the next byte value. */
   const fill = (): void => {
     const prefix = folder.toString(16).padStart(2, '0')
     folder = (folder + 1) & 255
@@ -68,14 +68,14 @@ export async function createScrub(init: ScrubInit): Promise<Scrub> {
     const of = imagesWith(chunk).map(({ manifest }) => `${manifest.name}:${manifest.version}`)
     log.error(
       { event: 'chunk-damaged', chunk },
-      `chunk ${chunk.slice(0, 12)} was damaged on this disk and is not offered any more; it is ${of.length === 0 ? 'of no image' : `of ${of.join(', ')} and is asked of others`}`,
+      `chunk ${chunk.slice(0, 12)} is corrupt on disk and is no longer served; ${of.length === 0 ? 'no image uses it' : `it belongs to ${of.join(', ')} and will be fetched again from peers`}`,
     )
     if (of.length === 0 || lacking.size >= MAX_DAMAGED) return
     lacking.add(chunk)
-    db.put(PREFIX + chunk, new Uint8Array()).catch(notWritten)
+    db.put(PREFIX + chunk, new Uint8Array()).catch(logWriteFailure)
   }
-  const notWritten = (error: unknown): void =>
-    log.warn({ err: error }, 'which chunks are damaged could not be written down; it is forgotten at the next restart')
+  const logWriteFailure = (error: unknown): void =>
+    log.warn({ err: error }, 'failed to save the list of corrupt chunks; the change will be lost on restart')
   const imagesWith = (chunk: Digest): StoredImage[] =>
     store.images().filter(({ index }) => index.some(ref => ref.digest === chunk))
 
@@ -100,10 +100,10 @@ export async function createScrub(init: ScrubInit): Promise<Scrub> {
       }
     }
   }
-  const mendAll = async (): Promise<void> => {
-    /** All that an image lacks is asked for at once; where nobody has it that takes a while, and is not done for each of its chunks. */
+  const repairAll = async (): Promise<void> => {
+    /** Each image is requested once, with all its missing chunks, because a failing request is slow. */
     const asked = new Set<Digest>()
-    // Once through all indexes, however much is lacking: a failing disk may lack thousands.
+    // One pass over all indexes: a failing disk may have lost thousands of chunks.
     const naming = new Map<Digest, Set<StoredImage>>([...lacking].map(chunk => [chunk, new Set()]))
     for (const image of store.images()) for (const { digest } of image.index) naming.get(digest)?.add(image)
     for (const [chunk, named] of naming) {
@@ -115,23 +115,23 @@ export async function createScrub(init: ScrubInit): Promise<Scrub> {
         asked.add(image.digest)
         const indexes = image.index.flatMap(({ digest }, at) => (lacking.has(digest) ? [at] : []))
         await init.mend(image, indexes, stopping.signal).catch(error => {
-          log.debug({ chunk, reason: toFleetError(error).message }, 'a damaged chunk could not be mended yet')
+          log.debug({ chunk, reason: toFleetError(error).message }, 'failed to repair corrupt chunk; will retry')
         })
       }
       if (store.has(chunk)) {
         mended += 1
-        log.info({ event: 'chunk-mended', chunk }, `chunk ${chunk.slice(0, 12)} is whole again: a peer had it`)
+        log.info({ event: 'chunk-mended', chunk }, `repaired chunk ${chunk.slice(0, 12)} from a peer`)
       }
-      // What no image names any more is missed by nobody.
+      // Stop tracking a chunk once it is repaired or no image uses it.
       if (!store.has(chunk) && images.length > 0) continue
       lacking.delete(chunk)
-      await db.del(PREFIX + chunk).catch(notWritten)
+      await db.del(PREFIX + chunk).catch(logWriteFailure)
     }
   }
   const next = (): Promise<void> => {
     running ??= readSome()
-      .then(mendAll)
-      .catch(error => log.error({ err: error }, 'the chunks on this disk could not be read through'))
+      .then(repairAll)
+      .catch(error => log.error({ err: error }, 'image store scrub failed'))
       .finally(() => {
         running = undefined
       })

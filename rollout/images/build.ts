@@ -11,8 +11,8 @@ import {
   toFleetError,
 } from '../../protocol/index.ts'
 import { readDirectory, readPlainFile } from '../../protocol/tree/index.ts'
-import type { Hold, ImageStore } from './store.ts'
-import { chunkOf, type VerifiedChunk } from './verified.ts'
+import type { ChunkReader, ChunkWriter, Hold, ImageCatalog } from './store.ts'
+import { chunkOf, type VerifiedChunk } from './verify-chunk.ts'
 
 export interface BuildRequest {
   /** A directory for kind `tree`, a file for kind `file`. */
@@ -32,18 +32,18 @@ export interface Built {
   readonly manifest: Manifest
   /** Chunks that the store did not have before. */
   readonly newChunks: number
-  /** What the image cannot keep. */
+  /** Properties of the source that the image cannot preserve. */
   readonly warnings: readonly string[]
 }
 
-/** New chunks are stored together up to this size: a sync for every few of them took longer than all the rest. Bytes. */
-const RUN = 1024 * 1024
-/** Runs that are being gathered, written and synced at one time. */
-const RUNS = 3
+/** New chunks are written in batches of up to this size, because syncs dominate the cost. */
+const BATCH_BYTES = 1024 * 1024
+/** Batches in flight: being collected, written or synced. */
+const MAX_BATCHES = 3
 
-/** Chunks, hashes and stores a directory or file, and makes the image known. The same input gives the same digest anywhere. */
+/** Chunks, hashes and stores a directory or file as an image. The same input gives the same digest on any host. */
 export async function buildImage(
-  store: ImageStore,
+  store: ChunkReader & ChunkWriter & ImageCatalog,
   request: BuildRequest,
   options: { signal: AbortSignal; onProgress?: (bytes: number) => void },
 ): Promise<Built> {
@@ -55,9 +55,9 @@ export async function buildImage(
     )
   })
   if (kind === 'tree' && !info.isDirectory())
-    throw new FleetError('bad-input', `${path} is no directory; use --kind file for a file`)
+    throw new FleetError('bad-input', `${path} is not a directory; use --kind file for a file`)
   if (kind === 'file' && !info.isFile())
-    throw new FleetError('bad-input', `${path} is no file; use --kind tree for a directory`)
+    throw new FleetError('bad-input', `${path} is not a file; use --kind tree for a directory`)
   const source = await (kind === 'tree'
     ? readDirectory(path, options.signal)
     : readPlainFile(path, info, options.signal))
@@ -88,29 +88,29 @@ export async function buildImage(
   }
 }
 
-/** Content that is in the store. */
-export interface Stored {
+/** The result of `storeContent`. */
+export interface StoredContent {
   readonly refs: readonly ChunkRef[]
   readonly size: number
   /** Chunks that the store did not have before. */
   readonly newChunks: number
 }
 
-/** Cuts what comes into chunks and stores them. On disk when it resolves, and kept there for as long as `hold` is. */
+/** Chunks a stream and stores it durably. `hold` protects the chunks from collection. */
 export async function storeContent(
-  store: ImageStore,
+  store: ChunkReader & ChunkWriter,
   input: AsyncIterable<Uint8Array>,
   hold: Hold,
   options: { signal: AbortSignal; onProgress?: (bytes: number) => void },
-): Promise<Stored> {
+): Promise<StoredContent> {
   const refs: ChunkRef[] = []
-  /** The oldest first; each gives its memory back once it is on disk. */
+  /** Pending writes, oldest first. Each resolves to its buffer, for reuse. */
   const writing: Promise<Buffer>[] = []
-  let run = { chunks: [] as VerifiedChunk[], memory: Buffer.allocUnsafeSlow(RUN) as Buffer, filled: 0 }
+  let run = { chunks: [] as VerifiedChunk[], memory: Buffer.allocUnsafeSlow(BATCH_BYTES) as Buffer, filled: 0 }
   const storeRun = (): void => {
     const { chunks, memory } = run
     const write = store.put(...chunks).then(() => memory)
-    write.catch(() => undefined) // each is waited for below: a hole in an image must not pass for the whole
+    write.catch(() => undefined) // awaited below, so a failed write fails the build
     writing.push(write)
   }
   const fresh = new Set<Digest>()
@@ -118,12 +118,12 @@ export async function storeContent(
   try {
     for await (const bytes of chunks(input)) {
       options.signal.throwIfAborted()
-      if (run.filled + bytes.byteLength > RUN) {
+      if (run.filled + bytes.byteLength > BATCH_BYTES) {
         storeRun()
-        const memory = writing.length < RUNS ? Buffer.allocUnsafeSlow(RUN) : await writing.shift()!
+        const memory = writing.length < MAX_BATCHES ? Buffer.allocUnsafeSlow(BATCH_BYTES) : await writing.shift()!
         run = { chunks: [], memory, filled: 0 }
       }
-      // The chunker uses its memory again.
+      // Copy, because the chunker reuses its buffer.
       run.memory.set(bytes, run.filled)
       const chunk = chunkOf(run.memory.subarray(run.filled, run.filled + bytes.byteLength))
       const { digest } = chunk
@@ -143,19 +143,4 @@ export async function storeContent(
     throw toFleetError(error)
   }
   return { refs, size, newChunks: fresh.size }
-}
-
-/** The content of an image from its chunks, in order. Throws `not-found` at a chunk that is not here. */
-export async function* contentOf(store: ImageStore, digest: Digest): AsyncGenerator<Uint8Array> {
-  const image = store.image(digest)
-  if (image === undefined) throw new FleetError('not-found', `no image ${digest.slice(0, 12)} here`)
-  for (const { digest: chunk } of image.index) {
-    const found = await store.get(chunk)
-    if (found === undefined)
-      throw new FleetError(
-        'not-found',
-        `chunk ${chunk.slice(0, 12)} of ${image.manifest.name}:${image.manifest.version} is not here; fetch the image first`,
-      )
-    yield found.bytes
-  }
 }

@@ -14,13 +14,13 @@ import {
   openIndex,
   openManifest,
 } from '../../protocol/index.ts'
-import { type VerifiedChunk, verifyChunk } from './verified.ts'
+import { type VerifiedChunk, verifyChunk } from './verify-chunk.ts'
 
 /**
- * A bundle: an image in one file, to be carried where no network leads. These 16 bytes, then frames of one letter, four bytes of length
- * (big-endian) and content, in the order of `FRAMES`, then the chunks that frame `c` marks, one behind the other with nothing in between: how long
- * each is and what it must be is known from the index. So nothing in the file can say a length that was not checked before it is read,
- * and where each chunk lies is known without reading those before it. docs/decisions/0028 says why.
+ * A bundle is an image in one file, for offline hosts. It has these 16 bytes, then frames in the order of `FRAMES` (a
+ * letter, a 4-byte big-endian length, the content), then the chunks marked in frame `c`, back to back. Chunk lengths
+ * and digests come from the verified index, so every length is checked before it is read and chunks can be skipped. See
+ * docs/internals/formats.md.
  */
 export const BUNDLE_MAGIC = Buffer.from('fleetd bundle 1\n')
 
@@ -28,40 +28,40 @@ export const BUNDLE_MAGIC = Buffer.from('fleetd bundle 1\n')
 const FRAMES = ['h', 'p', 'o', 'l', 'm', 'e', 'i', 'c'] as const
 type Letter = (typeof FRAMES)[number]
 const STATEMENTS = { p: 'policy', o: 'push', l: 'plan' } as const
-/** What a statement in a bundle may be: a policy of the chain, what a registry's clients pushed, an operator's plan. */
+/** The kinds of statement in a bundle: policies, registry pushes and rollout plans. */
 export type BundledKind = (typeof STATEMENTS)[keyof typeof STATEMENTS]
 
-/** Most statements of each kind, and the most bytes of one. */
-const MOST: Readonly<Record<BundledKind, number>> = { policy: 512, push: 64, plan: 16 }
-const LARGEST: Readonly<Record<BundledKind, number>> = {
+/** Limits on the number and the size of statements, by kind. */
+const MAX_STATEMENTS: Readonly<Record<BundledKind, number>> = { policy: 512, push: 64, plan: 16 }
+const MAX_STATEMENT_BYTES: Readonly<Record<BundledKind, number>> = {
   policy: LIMITS.policy,
   push: LIMITS.push,
   plan: LIMITS.plan,
 }
-const MAX_HEAD = 1024
-const FRAME_HEAD = 5
+const MAX_HEADER_BYTES = 1024
+const FRAME_HEADER_BYTES = 5
 
 const headSchema = z.object({
   fleet: z.string().regex(/^[0-9a-f]{64}$/),
   image: fields.digest,
-  /** The image whose chunks were left out, because whoever imports has it; null: none. */
+  /** The base image whose chunks were left out because the importer has them, or null. */
   since: fields.digest.nullable(),
 })
 export type BundleHead = z.infer<typeof headSchema>
 
-/** What a bundle is made of. */
+/** The input to `bundleOf`. */
 export interface BundleParts {
   readonly head: BundleHead
   readonly statements: readonly { readonly kind: BundledKind; readonly bytes: Uint8Array }[]
   readonly manifest: Uint8Array
-  /** Empty where the image has none. */
+  /** Empty if the image is not endorsed. */
   readonly endorsement: Uint8Array
   readonly index: readonly ChunkRef[]
   /** Chunks that are left out. */
   readonly without: { has(chunk: Digest): boolean }
 }
 
-/** Everything of a bundle that comes before its chunks, and which chunks come after it, in this order. */
+/** Encodes the part of a bundle before its chunks, and lists the chunks that must follow, in order. */
 export function bundleOf(parts: BundleParts): { readonly before: Uint8Array; readonly chunks: readonly ChunkRef[] } {
   const { index: refs, without } = parts
   const marks = Buffer.alloc(Math.ceil(refs.length / 8))
@@ -84,7 +84,7 @@ export function bundleOf(parts: BundleParts): { readonly before: Uint8Array; rea
   ]
   frames.sort(([a], [b]) => FRAMES.indexOf(a) - FRAMES.indexOf(b))
   const pieces = frames.flatMap(([letter, content]) => {
-    const head = Buffer.alloc(FRAME_HEAD)
+    const head = Buffer.alloc(FRAME_HEADER_BYTES)
     head.write(letter, 'latin1')
     head.writeUInt32BE(content.byteLength, 1)
     return [head, content]
@@ -92,22 +92,22 @@ export function bundleOf(parts: BundleParts): { readonly before: Uint8Array; rea
   return { before: Buffer.concat([BUNDLE_MAGIC, ...pieces]), chunks }
 }
 
-/** Where a bundle is read from. Bytes that it gives are its reader's own. */
+/** A stream that a bundle is read from. The caller owns the returned bytes. */
 export interface BundleSource {
-  /** All its bytes, where that is known beforehand. */
+  /** The total size, if known. */
   readonly size: number | undefined
-  /** The next bytes; fewer only at the end. */
+  /** Reads the next bytes. Returns fewer only at the end. */
   read(length: number): Promise<Uint8Array>
-  /** Passes over the next bytes. */
+  /** Skips the next bytes. */
   skip(length: number): Promise<void>
 }
 
-/** What a bundle holds, piece by piece. Whoever reads on past a piece has found it good. */
+/** One item of a bundle. The consumer must check each item before it asks for the next. */
 export type BundlePart =
   | ({ readonly type: 'head' } & BundleHead)
-  /** Nothing of it is checked but its size. */
+  /** Only the statement's size has been checked. */
   | { readonly type: 'statement'; readonly kind: BundledKind; readonly bytes: Uint8Array }
-  /** The manifest is the one that the head names. Whether the signature counts is for the reader to say, before more is read on its word. */
+  /** The manifest matches the header's digest. The consumer must check the endorsement before it reads on. */
   | {
       readonly type: 'image'
       readonly digest: Digest
@@ -115,7 +115,7 @@ export type BundlePart =
       readonly bytes: Uint8Array
       readonly endorsement: Uint8Array
     }
-  /** The index is the one that the manifest names. `chunks`: those that follow; `bytes`: how much they are. */
+  /** The index matches the manifest. `chunks` lists the positions of the chunks that follow, and `size` their total. */
   | {
       readonly type: 'index'
       readonly bytes: Uint8Array
@@ -123,31 +123,31 @@ export type BundlePart =
       readonly chunks: readonly number[]
       readonly size: number
     }
-  /** `take` reads and verifies it; it is passed over when that is not called. */
+  /** `take` reads and verifies the chunk. If it is not called, the chunk is skipped. */
   | { readonly type: 'chunk'; readonly at: number; readonly take: () => Promise<VerifiedChunk> }
 
 /**
- * Reads a bundle that may come from anywhere. Holds no more of it than one frame. Throws `corrupt` where it is no bundle, was cut, or is not
- * what it says it is, and `too-large` past a limit, in a sentence that says which.
+ * Parses an untrusted bundle, holding one frame at a time. Throws `corrupt` if it is malformed, truncated or does not
+ * match its digests, and `too-large` if it exceeds a limit.
  */
 export async function* readBundle(source: BundleSource): AsyncGenerator<BundlePart> {
   let at = 0
   const read = async (length: number, what: string): Promise<Uint8Array> => {
     const bytes = await source.read(length)
     at += bytes.byteLength
-    if (bytes.byteLength < length) throw cutShort(at, what)
+    if (bytes.byteLength < length) throw truncated(at, what)
     return bytes
   }
   /** The letter and length of the frame that comes next. */
   const next = async (): Promise<{ letter: Letter; length: number }> => {
-    const head = Buffer.from(await read(FRAME_HEAD, 'before its content'))
+    const head = Buffer.from(await read(FRAME_HEADER_BYTES, 'before its content'))
     const letter = head.toString('latin1', 0, 1) as Letter
-    if (!FRAMES.includes(letter)) throw broken('it has a part that no bundle has')
+    if (!FRAMES.includes(letter)) throw broken('it has a section of unknown type')
     return { letter, length: head.readUInt32BE(1) }
   }
   const expect = async (letter: Letter, most: number, found?: { letter: Letter; length: number }) => {
     const frame = found ?? (await next())
-    if (frame.letter !== letter) throw broken('its parts are not in the order that they should be')
+    if (frame.letter !== letter) throw broken('its sections are out of order')
     if (frame.length > most) throw tooLarge(frame.length, most)
     return read(frame.length, 'before its content')
   }
@@ -155,10 +155,10 @@ export async function* readBundle(source: BundleSource): AsyncGenerator<BundlePa
   const magic = await source.read(BUNDLE_MAGIC.byteLength)
   at += magic.byteLength
   if (Buffer.compare(magic, BUNDLE_MAGIC) !== 0)
-    throw new FleetError('corrupt', 'this file is no bundle that this version of fleetd understands')
+    throw new FleetError('corrupt', 'this file is not a bundle that this version of fleetd can read')
 
-  const head = check(headSchema, decode(await expect('h', MAX_HEAD), MAX_HEAD))
-  if (!head.success) throw broken('its head is malformed')
+  const head = check(headSchema, decode(await expect('h', MAX_HEADER_BYTES), MAX_HEADER_BYTES))
+  if (!head.success) throw broken('its header is malformed')
   yield { type: 'head', ...head.data }
 
   const counts: Record<BundledKind, number> = { policy: 0, push: 0, plan: 0 }
@@ -167,9 +167,12 @@ export async function* readBundle(source: BundleSource): AsyncGenerator<BundlePa
     const kind = STATEMENTS[letter]
     for (; frame.letter === letter; frame = await next()) {
       counts[kind] += 1
-      if (counts[kind] > MOST[kind])
-        throw new FleetError('too-large', `the bundle holds more than ${MOST[kind]} statements of kind ${kind}`)
-      yield { type: 'statement', kind, bytes: await expect(letter, LARGEST[kind], frame) }
+      if (counts[kind] > MAX_STATEMENTS[kind])
+        throw new FleetError(
+          'too-large',
+          `the bundle holds more than ${MAX_STATEMENTS[kind]} statements of kind ${kind}`,
+        )
+      yield { type: 'statement', kind, bytes: await expect(letter, MAX_STATEMENT_BYTES[kind], frame) }
     }
   }
 
@@ -188,7 +191,7 @@ export async function* readBundle(source: BundleSource): AsyncGenerator<BundlePa
     chunks.push(number)
     size += length
   }
-  if (source.size !== undefined && source.size < at + size) throw cutShort(source.size, `of ${at + size} bytes`)
+  if (source.size !== undefined && source.size < at + size) throw truncated(source.size, `of ${at + size} bytes`)
   yield { type: 'index', bytes: index, refs, chunks, size }
 
   for (const number of chunks) {
@@ -199,7 +202,7 @@ export async function* readBundle(source: BundleSource): AsyncGenerator<BundlePa
       const chunk = verifyChunk(ref.digest, await read(ref.length, `in chunk ${number}`))
       if (chunk === undefined)
         throw broken(
-          `its chunk ${number} does not match its digest; what came before it is kept, so copy the file anew`,
+          `its chunk ${number} does not match its digest; copy the file again (chunks already imported are kept)`,
         )
       return chunk
     }
@@ -208,15 +211,15 @@ export async function* readBundle(source: BundleSource): AsyncGenerator<BundlePa
     await source.skip(ref.length)
     at += ref.length
   }
-  if ((await source.read(1)).byteLength > 0) throw broken('it goes on behind its end')
+  if ((await source.read(1)).byteLength > 0) throw broken('it has trailing data')
 }
 
 const broken = (why: string): FleetError =>
   new FleetError('corrupt', `the bundle is damaged or was tampered with: ${why}`)
-const cutShort = (at: number, where: string): FleetError =>
+const truncated = (at: number, where: string): FleetError =>
   new FleetError(
     'corrupt',
-    `the bundle is cut short: it ends after ${at} bytes ${where}; copy it anew, and what is here of it already is not read again`,
+    `the bundle is truncated: it ends after ${at} bytes ${where}; copy the file again (chunks already imported are kept)`,
   )
 const tooLarge = (length: number, most: number): FleetError =>
-  new FleetError('too-large', `the bundle has a part of ${length} bytes where at most ${most} are allowed`)
+  new FleetError('too-large', `the bundle has a section of ${length} bytes, but the limit is ${most}`)

@@ -1,11 +1,11 @@
 import type { ChunkRef, Digest, Millis } from '../../protocol/index.ts'
 
-/** An image that was used within this time goes only when somebody asks for it: it may be waiting for its rollout. Milliseconds. */
-export const RECENT = 60_000
-/** Collection under pressure frees so much of the quota more than is needed, so that it is not needed again at once. */
-const SLACK = 1 / 20
+/** An image used this recently is removed only on request, because its rollout may be about to start. */
+export const RECENT_USE_MS = 60_000
+/** Extra share of the quota to free under pressure, so that the next collection is not due at once. */
+const EXTRA_SHARE = 1 / 20
 
-/** What a collection is decided from: all of it, and nothing else. Sizes in bytes. */
+/** The complete input to `decideCollection`. Sizes are in bytes. */
 export interface StoreState {
   readonly images: readonly {
     readonly digest: Digest
@@ -14,13 +14,13 @@ export interface StoreState {
   }[]
   /** The chunks that are on this disk. */
   readonly chunks: ReadonlyMap<Digest, { readonly length: number }>
-  /** Images that stay, with every chunk of them: running, previous, pinned, staged, on their way. */
+  /** Images that must be kept with all their chunks: running, previous, pinned, staged or being fetched. */
   readonly roots: { has(image: Digest): boolean }
-  /** Chunks of what is being made, which no image names yet. */
+  /** Chunks of a build or upload in progress, which no image references yet. */
   readonly held: { has(chunk: Digest): boolean }
-  /** All chunks together may take so much. */
+  /** The limit on the total size of all chunks. */
   readonly quota: number
-  /** What the file system has left, and what it has to be left with. */
+  /** Free space on the file system, and how much of it must remain. */
   readonly free: number
   readonly minFree: number
   readonly now: Millis
@@ -29,24 +29,24 @@ export interface StoreState {
 export interface CollectOptions {
   /** Bytes that are about to be written. */
   readonly room?: number
-  /** They are written beside the store, and its quota does not count them. */
+  /** Whether `room` is written outside the store, and so does not count against the quota. */
   readonly beside?: boolean
-  /** Every image that is no root goes, whether or not there is need. */
+  /** Removes every image that is not a root, even if there is enough space. */
   readonly all?: boolean
 }
 
-/** What goes. */
+/** The images and chunks to remove. */
 export interface Collection {
   readonly images: readonly Digest[]
   readonly chunks: readonly Digest[]
-  /** What the chunks take on the disk. */
+  /** The total size of `chunks`. */
   readonly bytes: number
 }
 
 /**
- * Which images and chunks go. Chunks that no image names go always. Images go when the quota or the floor is passed: those that were
- * used longest ago first, until there is room, and only those whose going frees something. A chunk goes when no image that
- * stays names it. Neither a root nor a chunk of one, nor a held chunk, ever goes.
+ * Decides what to garbage-collect. Unreferenced chunks are always removed. When the quota or the free-space floor is
+ * exceeded, images are evicted, least recently used first, until there is room. Roots, their chunks and held chunks are
+ * never removed.
  */
 export function decideCollection(state: StoreState, { room = 0, all = false }: CollectOptions = {}): Collection {
   const { images, chunks, roots, held } = state
@@ -69,9 +69,9 @@ export function decideCollection(state: StoreState, { room = 0, all = false }: C
   }
 
   const needed = Math.max(used + room - state.quota, room + state.minFree - state.free)
-  const goal = needed > 0 ? needed + (Number.isFinite(state.quota) ? state.quota * SLACK : 0) : 0
+  const goal = needed > 0 ? needed + (Number.isFinite(state.quota) ? state.quota * EXTRA_SHARE : 0) : 0
   const candidates = images
-    .filter(({ digest, usedAt }) => !roots.has(digest) && (all || usedAt + RECENT <= state.now))
+    .filter(({ digest, usedAt }) => !roots.has(digest) && (all || usedAt + RECENT_USE_MS <= state.now))
     .sort((a, b) => a.usedAt - b.usedAt || (a.digest < b.digest ? -1 : 1))
   const going: typeof candidates = []
   for (const image of candidates) {
@@ -83,7 +83,11 @@ export function decideCollection(state: StoreState, { room = 0, all = false }: C
       if (left === 0) take(digest)
     }
   }
-  // An image that keeps all its chunks anyway, because others need them, may as well stay.
-  const pays = ({ index }: (typeof going)[number]): boolean => index.some(({ digest }) => gone.has(digest))
-  return { images: going.filter(image => all || pays(image)).map(({ digest }) => digest), chunks: [...gone], bytes }
+  // Keep an image whose removal would free nothing because other images share all its chunks.
+  const freesSpace = ({ index }: (typeof going)[number]): boolean => index.some(({ digest }) => gone.has(digest))
+  return {
+    images: going.filter(image => all || freesSpace(image)).map(({ digest }) => digest),
+    chunks: [...gone],
+    bytes,
+  }
 }

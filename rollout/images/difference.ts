@@ -1,27 +1,27 @@
 import type { Digest } from '../../protocol/index.ts'
 import { entriesOf, type TreeEntry } from './entries.ts'
-import type { ImageStore } from './store.ts'
+import type { ChunkReader, ImageCatalog } from './store.ts'
 
-/** How a path of one image differs in another. `mode`: it may be executed in one of them alone. */
+/** How a path differs between two images. `mode`: it is executable or private in only one of them. */
 export interface ImageChange {
   readonly path: string
   readonly what: 'added' | 'removed' | 'content' | 'type' | 'link' | 'mode'
 }
 
 export interface ImageDifference {
-  /** The first ones, in order of their paths. */
+  /** The first MAX_CHANGES changes, sorted by path. */
   readonly changes: readonly ImageChange[]
   readonly total: number
-  /** What a host that has the first image lacks of the second. */
+  /** What a host that has the first image must download to get the second. */
   readonly lacking: { readonly chunks: number; readonly bytes: number }
 }
 
-/** Changes that are told; two images that have nothing in common have as many as files. */
+/** Limit on the changes listed. Two unrelated images differ in every file. */
 export const MAX_CHANGES = 1_000
 
-/** Compares what two images unpack to. Reads both whole. Throws `not-found` where a chunk of one is not here. */
+/** Compares the unpacked content of two images, reading both in full. Throws `not-found` if a chunk is missing. */
 export async function differenceOf(
-  store: ImageStore,
+  store: ChunkReader & ImageCatalog,
   from: Digest,
   to: Digest,
   signal: AbortSignal,

@@ -4,41 +4,41 @@ import { lstat, readdir, readlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Digest } from '../../protocol/index.ts'
 import { entriesOf, type TreeEntry } from './entries.ts'
-import type { ImageStore } from './store.ts'
+import type { ChunkReader, ImageCatalog } from './store.ts'
 
-/** How something in a slot differs from its image. */
+/** How a path in a slot differs from its image. */
 export interface Difference {
   readonly path: string
-  /** `mode`: somebody may write to it, or execute it, who may not by its image. `unreadable`: it could not be compared. */
+  /** `mode`: its permissions differ from those of a sealed slot. `unreadable`: it could not be compared. */
   readonly what: 'missing' | 'extra' | 'content' | 'type' | 'link' | 'mode' | 'unreadable'
 }
 
 export interface DriftOptions {
   readonly signal: AbortSignal
-  /** Paths that the program may write to, with all below them. */
+  /** Paths that the program may write to, including everything below them. */
   readonly ignore: readonly string[]
-  /** Called before so many bytes are read, to hold the reading back. */
+  /** Awaited with the size of each read, to limit the I/O rate. */
   readonly pace: (bytes: number) => Promise<void>
 }
 
-/** Differences that are told; a slot that was emptied has as many as its image has files. */
+/** Limit on the differences listed. An emptied slot differs in every file. */
 export const MAX_DIFFERENCES = 64
 
 export interface Drift {
   readonly files: number
   readonly bytes: number
-  /** The first ones, in order of their paths. */
+  /** The first MAX_DIFFERENCES differences, sorted by path. */
   readonly differences: readonly Difference[]
   readonly total: number
 }
 
 /**
- * Compares a directory with the image that was unpacked and sealed in it: content by SHA-256, types, links, modes, what is missing and what is
- * there besides. The image is read from the store, whose chunks are verified as they are read, so nothing that was written down beside the slot has
- * to be believed. Throws `not-found` where a chunk of the image is not here.
+ * Compares a sealed slot with its image: content (SHA-256), types, links, modes, and missing or extra paths. The
+ * reference is the store's verified chunks, so no file next to the slot has to be trusted. Throws `not-found` if a
+ * chunk is missing.
  */
 export async function driftOf(
-  store: ImageStore,
+  store: ChunkReader & ImageCatalog,
   image: Digest,
   directory: string,
   options: DriftOptions,
@@ -76,7 +76,7 @@ export async function driftOf(
 
   for await (const entry of entriesOf(store, image, options)) {
     signal.throwIfAborted()
-    // A directory that no entry names is made for what is in it.
+    // Parent directories are expected even if the image has no entry for them.
     for (let at = entry.path.indexOf('/'); at > 0; at = entry.path.indexOf('/', at + 1))
       expected.add(entry.path.slice(0, at))
     expected.add(entry.path)
@@ -93,7 +93,7 @@ export async function driftOf(
   return { files, bytes, differences: found.slice(0, MAX_DIFFERENCES), total: found.length }
 }
 
-/** Everything below a directory; not through symbolic links. What cannot be listed shows nothing: its mode is told. */
+/** Walks a directory without following symbolic links. An unlistable directory is reported by its mode instead. */
 async function* pathsIn(root: string, below: string): AsyncGenerator<string> {
   const entries = await readdir(join(root, below), { withFileTypes: true }).catch(() => [])
   for (const entry of entries) {
@@ -106,6 +106,6 @@ async function* pathsIn(root: string, below: string): AsyncGenerator<string> {
 const typeOf = (info: Stats): TreeEntry['type'] | 'other' =>
   info.isSymbolicLink() ? 'symlink' : info.isDirectory() ? 'directory' : info.isFile() ? 'file' : 'other'
 
-/** Nobody may write to it, no bit gives it the rights of somebody else, and its owner may execute it exactly when the image says so. */
+/** Sealed means: no write, setuid, setgid or sticky bit, owner-readable, and executable only if the image says so. */
 const isSealed = ({ mode }: Stats, executable: boolean): boolean =>
   (mode & 0o7222) === 0 && ((mode & 0o100) !== 0) === executable && (mode & 0o400) !== 0

@@ -2,13 +2,12 @@ import { createHash } from 'node:crypto'
 import { Readable, type Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { extract } from 'tar-stream'
-import { type Digest, FleetError } from '../../protocol/index.ts'
+import type { Digest } from '../../protocol/index.ts'
 import { isPrivate } from '../../protocol/tree/index.ts'
-import { contentOf } from './build.ts'
 import { layoutFiles, spansOf } from './oci.ts'
-import type { ImageStore } from './store.ts'
+import { type ChunkReader, contentOf, type ImageCatalog, imageNotFound } from './store.ts'
 
-/** One thing that an unpacked image holds. */
+/** A file, directory or symbolic link of an unpacked image. */
 export type TreeEntry =
   | { readonly path: string; readonly type: 'directory'; readonly private?: boolean }
   | { readonly path: string; readonly type: 'symlink'; readonly target: string }
@@ -22,14 +21,18 @@ export type TreeEntry =
 
 export interface ReadOptions {
   readonly signal: AbortSignal
-  /** Called before so many bytes are read, to hold the reading back. */
+  /** Awaited with the size of each read, to limit the I/O rate. */
   readonly pace: (bytes: number) => Promise<void>
 }
 
-/** What is unpacked from an image, as `unpackTree`, `unpackFile` and `unpackLayout` do it. */
-export async function* entriesOf(store: ImageStore, digest: Digest, options: ReadOptions): AsyncGenerator<TreeEntry> {
+/** Lists the entries that `unpackTree`, `unpackFile` or `unpackLayout` would create, without writing them. */
+export async function* entriesOf(
+  store: ChunkReader & ImageCatalog,
+  digest: Digest,
+  options: ReadOptions,
+): AsyncGenerator<TreeEntry> {
   const image = store.image(digest)
-  if (image === undefined) throw new FleetError('not-found', `no image ${digest.slice(0, 12)} here`)
+  if (image === undefined) throw imageNotFound(digest)
   const { kind } = image.manifest
   if (kind === 'oci') {
     // Blobs are named by their digests; they were checked when the layout was written.

@@ -2,19 +2,19 @@ import { isUtf8 } from 'node:buffer'
 import * as z from 'zod'
 import { check, FleetError, fields, objectionText } from '../../protocol/index.ts'
 
-/** The largest manifest or index that is taken. Bytes; the distribution-spec ("Pushing Manifests") has registries take 4 MiB at least. */
+/** Size limit for a manifest or index. The distribution-spec ("Pushing Manifests") asks for at least 4 MiB. */
 export const MAX_DOCUMENT = 4 * 1024 * 1024
 
-/** Deepest nesting and most values of one. An index of 500 manifests with platforms and annotations has some 10 000 values. */
+/** Limits on JSON nesting and value count. An index of 500 annotated manifests has about 10,000 values. */
 const MAX_DEPTH = 16
 const MAX_VALUES = 64 * 1024
 
 const annotations = fields.recordOf(z.string(), z.string(), 1024).optional()
 
-/** What one names another by (image-spec, descriptor.md). */
+/** A reference to a blob or manifest (image-spec, descriptor.md). */
 const descriptorSchema = z.object({
   mediaType: z.string().max(255),
-  /** `ALGORITHM:ENCODED`; that of sha256 is the only one that is kept here. */
+  /** `ALGORITHM:ENCODED`. Only sha256 content is stored. */
   digest: z.string().regex(/^[a-z0-9]+(?:[+._-][a-z0-9]+)*:[a-zA-Z0-9=_-]{1,256}$/, 'expected a digest'),
   size: z.number().int().nonnegative().max(Number.MAX_SAFE_INTEGER),
   urls: z.array(z.string()).max(64).optional(),
@@ -48,25 +48,25 @@ export const MEDIA_TYPE = {
 const MANIFESTS: readonly string[] = [MEDIA_TYPE.manifest, MEDIA_TYPE.dockerManifest]
 const INDEXES: readonly string[] = [MEDIA_TYPE.index, MEDIA_TYPE.dockerList]
 
-/** What a manifest or an index says, as far as a registry is concerned with it. */
+/** The fields of an OCI manifest or index that a registry needs. */
 export interface OciDocument {
   readonly mediaType: string
-  /** Config and layers, of which each has to be there. */
+  /** The config and the layers, all of which must be present. */
   readonly blobs: readonly Descriptor[]
-  /** Manifests of an index; an index may name some that are not there. */
+  /** The manifests of an index, some of which may be absent. */
   readonly manifests: readonly Descriptor[]
   readonly subject: Descriptor | undefined
-  /** As the list of referrers shows it: of a manifest without one it is the media type of its config. */
+  /** As shown in the referrers list. For a manifest, it defaults to the config's media type. */
   readonly artifactType: string | undefined
   readonly annotations: Readonly<Record<string, string>> | undefined
 }
 
-/** Throws `bad-input` with what is wrong, or `too-large`. */
+/** Parses an OCI manifest or index. Throws `bad-input` or `too-large`. */
 export function parseDocument(bytes: Uint8Array): OciDocument {
   if (bytes.byteLength > MAX_DOCUMENT)
     throw new FleetError('too-large', `a manifest of ${bytes.byteLength} bytes is over the limit of ${MAX_DOCUMENT}`)
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-  assertModest(buffer)
+  assertWithinLimits(buffer)
   let raw: unknown
   try {
     if (!isUtf8(buffer)) throw new TypeError('not UTF-8')
@@ -74,27 +74,27 @@ export function parseDocument(bytes: Uint8Array): OciDocument {
   } catch {
     throw new FleetError('bad-input', 'the manifest is not JSON')
   }
-  if (typeof raw !== 'object' || raw === null) throw new FleetError('bad-input', 'the manifest is no JSON object')
+  if (typeof raw !== 'object' || raw === null) throw new FleetError('bad-input', 'the manifest is not a JSON object')
   // A document with both lists could be taken for either (CVE-2021-41190).
   if ('manifests' in raw && ('layers' in raw || 'config' in raw))
-    throw new FleetError('bad-input', 'the manifest has manifests as an index does, and layers or a config as well')
+    throw new FleetError('bad-input', 'the manifest is ambiguous: it has "manifests" as well as "layers" or "config"')
   return 'manifests' in raw ? asIndex(raw) : asManifest(raw)
 }
 
 /**
- * Throws `bad-input` on JSON of more nesting or values than any manifest has. It costs its sender next to nothing, and would hold the daemon's loop
- * for most of a second. Counts what parts values outside of text; whether it is well-formed is for the parser to say.
+ * Throws `bad-input` for JSON with too much nesting or too many values, which is cheap to send and would block the
+ * event loop for most of a second. It only counts delimiters outside strings; `JSON.parse` checks the syntax.
  */
-function assertModest(bytes: Buffer): void {
+function assertWithinLimits(bytes: Buffer): void {
   let depth = 0
   let values = 0
-  // Read once: V8 asks a Buffer for it anew each time, which takes ten times as long as all the rest.
+  // Read the length once: V8 does not hoist a Buffer's getter, which makes the loop ten times slower.
   const { length } = bytes
   for (let at = 0; at < length; at++) {
     const byte = bytes[at]!
-    if (byte < QUOTE) continue // blanks, of which there may be four million
+    if (byte < QUOTE) continue // whitespace, which may fill the whole document
     if (byte === QUOTE) {
-      at = endOfText(bytes, at)
+      at = endOfString(bytes, at)
       if (at < 0) throw new FleetError('bad-input', 'the manifest is not JSON')
     } else if (byte === OPEN_LIST || byte === OPEN_MAP) {
       depth += 1
@@ -114,8 +114,8 @@ const CLOSE_LIST = 0x5d
 const OPEN_MAP = 0x7b
 const CLOSE_MAP = 0x7d
 
-/** Where the text ends that begins at `start`: at the next quote with an even number of backslashes before it. -1 when nowhere. */
-function endOfText(bytes: Buffer, start: number): number {
+/** Finds the closing quote of the JSON string that opens at `start`, or -1. */
+function endOfString(bytes: Buffer, start: number): number {
   for (let end = bytes.indexOf(QUOTE, start + 1); ; end = bytes.indexOf(QUOTE, end + 1)) {
     let escapes = 0
     while (end > 0 && bytes[end - 1 - escapes] === BACKSLASH) escapes += 1

@@ -11,15 +11,15 @@ import {
   sha256,
 } from '../../protocol/index.ts'
 import { parseDocument } from './oci-document.ts'
-import type { ImageStore, StoredImage } from './store.ts'
+import type { ChunkReader, ImageCatalog, StoredImage } from './store.ts'
 
-/** A blob that is to be part of an image: its digest, and the chunks that it consists of. */
+/** An OCI blob: its digest and its chunks. */
 export interface Blob {
   readonly digest: Digest
   readonly refs: readonly ChunkRef[]
 }
 
-/** Where a blob lies among the chunks of its image: those with index `from` up to, but without, `to`. */
+/** A blob's range in its image's index, from `from` (inclusive) to `to` (exclusive). */
 export interface Span {
   readonly digest: Digest
   readonly size: number
@@ -27,9 +27,9 @@ export interface Span {
   readonly to: number
 }
 
-/** Makes an image of kind `oci` known, of blobs whose chunks are in the store. The first is the OCI manifest or index that it is. */
+/** Adds an image of kind `oci` from blobs that are already stored. The first blob is its OCI manifest or index. */
 export async function addOciImage(
-  store: ImageStore,
+  store: ImageCatalog,
   name: string,
   version: string,
   blobs: readonly Blob[],
@@ -56,7 +56,7 @@ export async function addOciImage(
   return store.addImage(sha256(bytes), bytes, index)
 }
 
-/** The blobs of an image, in order. Throws `corrupt` when one does not end where a chunk does: it has been put together wrongly. */
+/** Locates the blobs of an image, in order. Throws `corrupt` if one does not end on a chunk boundary. */
 export function spansOf({ manifest, index }: Pick<StoredImage, 'manifest' | 'index'>): Span[] {
   let at = 0
   return (manifest.blobs ?? []).map(([digest, size]) => {
@@ -66,18 +66,18 @@ export function spansOf({ manifest, index }: Pick<StoredImage, 'manifest' | 'ind
     if (left !== 0)
       throw new FleetError(
         'corrupt',
-        `blob ${digest.slice(0, 12)} of ${manifest.name}:${manifest.version} does not end with a chunk`,
+        `blob ${digest.slice(0, 12)} of ${manifest.name}:${manifest.version} does not end on a chunk boundary`,
       )
     return { digest, size, from, to: at }
   })
 }
 
 /**
- * Writes an image of kind `oci` into an empty directory as an OCI image layout (image-spec, image-layout.md), which skopeo and podman
- * read as `oci:DIRECTORY`, and has it on disk when it resolves. Throws `corrupt` when a blob is not what its digest says.
+ * Writes an image of kind `oci` into an empty directory as an OCI image layout (image-spec, image-layout.md) and syncs
+ * it. skopeo and podman read it as `oci:DIRECTORY`. Throws `corrupt` if a blob does not match its digest.
  */
 export async function unpackLayout(
-  store: ImageStore,
+  store: ChunkReader,
   image: StoredImage,
   directory: string,
   signal: AbortSignal,
@@ -93,7 +93,10 @@ export async function unpackLayout(
         signal.throwIfAborted()
         const chunk = await store.get(ref.digest)
         if (chunk === undefined)
-          throw new FleetError('not-found', `chunk ${ref.digest.slice(0, 12)} is not here; fetch the image first`)
+          throw new FleetError(
+            'not-found',
+            `chunk ${ref.digest.slice(0, 12)} is not on this host; fetch the image first`,
+          )
         hash.update(chunk.bytes)
         yield chunk.bytes
       }
@@ -101,21 +104,21 @@ export async function unpackLayout(
     if (hash.digest('hex') !== span.digest)
       throw new FleetError(
         'corrupt',
-        `blob ${span.digest.slice(0, 12)} of ${image.manifest.name}:${image.manifest.version} is not what it is said to be`,
+        `blob ${span.digest.slice(0, 12)} of ${image.manifest.name}:${image.manifest.version} does not match its digest`,
       )
   }
   for (const [path, content] of await layoutFiles(store, image)) await write(join(directory, path), [content])
   for (const path of [folder, join(directory, 'blobs'), directory]) await sync(path)
 }
 
-/** The files of the layout that are no blobs. */
-export async function layoutFiles(store: ImageStore, image: StoredImage): Promise<[string, Uint8Array][]> {
+/** The layout's metadata files: `oci-layout` and `index.json`. */
+export async function layoutFiles(store: ChunkReader, image: StoredImage): Promise<[string, Uint8Array][]> {
   const { digest, size, from, to } = spansOf(image)[0]!
   const root: Uint8Array[] = []
   for (const ref of image.index.slice(from, to)) {
     const chunk = await store.get(ref.digest)
     if (chunk === undefined)
-      throw new FleetError('not-found', `chunk ${ref.digest.slice(0, 12)} is not here; fetch the image first`)
+      throw new FleetError('not-found', `chunk ${ref.digest.slice(0, 12)} is not on this host; fetch the image first`)
     root.push(chunk.bytes)
   }
   const { mediaType } = parseDocument(Buffer.concat(root))
@@ -127,7 +130,7 @@ export async function layoutFiles(store: ImageStore, image: StoredImage): Promis
   ]
 }
 
-/** Writes a new file that others may read, down to the disk. */
+/** Creates and syncs a world-readable file. */
 async function write(path: string, content: Iterable<Uint8Array> | (() => AsyncIterable<Uint8Array>)): Promise<void> {
   const file = await open(path, 'wx', 0o644)
   try {

@@ -1,19 +1,19 @@
 import { statfs } from 'node:fs/promises'
 import { type Digest, FleetError, type Millis } from '../../protocol/index.ts'
 import { type Collection, type CollectOptions, decideCollection } from './collect.ts'
-import type { ImageStore } from './store.ts'
+import type { StoreMaintenance } from './store.ts'
 
-/** A part of the file system's size, or bytes. */
+/** A size, as a share of the file system or in bytes. */
 export type Amount = { readonly share: number } | { readonly bytes: number }
 
 export interface SpaceLimits {
-  /** What all chunks together may take, with what removed ones have left behind. */
+  /** The limit for all chunks, including removed ones that are not compacted yet. */
   readonly quota: Amount
-  /** What the file system has to be left with. */
+  /** The free space that must remain on the file system. */
   readonly minFree: Amount
 }
 
-/** What the store takes and may take, in bytes. */
+/** The store's usage and limits, in bytes. */
 export interface SpaceUse {
   readonly used: number
   readonly quota: number
@@ -21,19 +21,19 @@ export interface SpaceUse {
   readonly minFree: number
 }
 
-/** Keeps a store within its limits: what is not needed goes, and what has no room is refused. */
+/** Keeps a store within its limits: collects unneeded images, and refuses writes that still do not fit. */
 export interface Space {
   use(): Promise<SpaceUse>
-  /** Frees what is not needed, and tells what went. With `dryRun` it only tells what would go. */
+  /** Runs a collection and returns what it removed. With `dryRun`, nothing is removed. */
   collect(options: CollectOptions & { readonly dryRun?: boolean }): Promise<Collection>
 }
 
 export interface SpaceInit {
-  readonly store: ImageStore
+  readonly store: StoreMaintenance
   /** Any path on the store's file system. */
   readonly directory: string
   readonly limits: () => SpaceLimits
-  /** Images that stay; undefined while that is not known yet: then nothing is collected. */
+  /** The images to keep. Undefined while they are not known yet, and then nothing is collected. */
   readonly roots: () => { has(image: Digest): boolean } | undefined
   readonly now: () => Millis
   readonly onCollected: (collection: Collection) => void
@@ -41,8 +41,8 @@ export interface SpaceInit {
   readonly measure?: (directory: string) => Promise<{ size: number; free: number }>
 }
 
-/** How long a measurement of the file system is believed, and for how many bytes written since. */
-const BELIEVED = { ms: 1_000, bytes: 16 * 1024 * 1024 }
+/** A file system measurement is cached for this long, or until this many bytes have been written. */
+const MEASUREMENT_TTL = { ms: 1_000, bytes: 16 * 1024 * 1024 }
 
 export function createSpace(init: SpaceInit): Space {
   const { store, now, measure = ofFileSystem } = init
@@ -51,7 +51,11 @@ export function createSpace(init: SpaceInit): Space {
   let collecting: Promise<unknown> = Promise.resolve()
 
   const disk = async (): Promise<{ size: number; free: number }> => {
-    if (measured === undefined || written > BELIEVED.bytes || Math.abs(now() - measured.at) > BELIEVED.ms) {
+    if (
+      measured === undefined ||
+      written > MEASUREMENT_TTL.bytes ||
+      Math.abs(now() - measured.at) > MEASUREMENT_TTL.ms
+    ) {
       written = 0
       measured = { ...(await measure(init.directory)), at: now() }
     }
@@ -69,13 +73,13 @@ export function createSpace(init: SpaceInit): Space {
     const { quota, free, minFree } = await use()
     const roots = init.roots()
     if (roots === undefined) return { images: [], chunks: [], bytes: 0 }
-    // Nothing is awaited between the decision and its taking effect: what begins to be used later finds it gone, and fetches it.
+    // No await between deciding and removing, so an image cannot come into use in between.
     const limits = { quota: options.beside === true ? Number.POSITIVE_INFINITY : quota - store.waste(), free, minFree }
     const collection = decideCollection({ ...store.state(), roots, ...limits, now: now() }, options)
     if (dryRun) return collection
     await store.remove(collection)
     measured = undefined
-    // What was removed lies among what stays, and is only free once that is written anew.
+    // Removed chunks share packs with live ones, so their space is free only after compaction.
     if (options.room !== undefined && store.waste() > 0 && !fits(await use(), options.room)) {
       await store.reclaim()
       measured = undefined
@@ -89,7 +93,7 @@ export function createSpace(init: SpaceInit): Space {
     return mine
   }
 
-  /** Bytes that are being written: they count before they are on the disk. */
+  /** Bytes of writes in progress, which count against the limits already. */
   let reserved = 0
   store.guard(async bytes => {
     reserved += bytes
@@ -126,7 +130,7 @@ async function ofFileSystem(directory: string): Promise<{ size: number; free: nu
 }
 
 function noRoom({ used, quota, free, minFree }: SpaceUse, room: number): FleetError {
-  const advice = 'see what is kept and why with "fleetctl image list", then remove or unpin an image'
+  const advice = 'see which images are kept and why with "fleetctl image list", then remove or unpin one'
   return used + room > quota
     ? new FleetError(
         'no-space',
@@ -135,10 +139,10 @@ function noRoom({ used, quota, free, minFree }: SpaceUse, room: number): FleetEr
       )
     : new FleetError(
         'no-space',
-        `the disk has ${mib(free)} left and --min-free keeps ${mib(minFree)} of them; free some space, or ${advice}`,
+        `not enough disk space for the image store: ${mib(free)} is free and --min-free reserves ${mib(minFree)}; free some space, or ${advice}`,
         { detail: { free, minFree } },
       )
 }
 
-/** For people. */
+/** Formats a size in MiB for messages. */
 export const mib = (bytes: number): string => `${(bytes / 2 ** 20).toFixed(bytes < 100 * 2 ** 20 ? 1 : 0)} MiB`

@@ -7,12 +7,12 @@ import {
   openIndex,
   openManifest,
 } from '../../protocol/index.ts'
-import { openChunks } from './chunks.ts'
+import { openChunks } from './chunk-store.ts'
 import type { Collection, StoreState } from './collect.ts'
 import type { Disk } from './packs/disk.ts'
-import type { VerifiedChunk } from './verified.ts'
+import type { VerifiedChunk } from './verify-chunk.ts'
 
-/** An image whose manifest, endorsement and index are here; its chunks may be yet to come. */
+/** An image whose manifest and index are stored. Its chunks may still be missing. */
 export interface StoredImage {
   readonly digest: Digest
   readonly manifest: Manifest
@@ -21,7 +21,7 @@ export interface StoredImage {
   readonly endorsement: Uint8Array | undefined
 }
 
-/** Small durable values by name, as the data directory offers them. Writes and removals happen in the order in which they were asked for. */
+/** A durable key-value store for small values. Writes and deletions are applied in call order. */
 export interface Metadata {
   get(name: string): Promise<Uint8Array | undefined>
   put(name: string, value: Uint8Array): Promise<void>
@@ -29,70 +29,88 @@ export interface Metadata {
   list(prefix: string): Promise<[string, Uint8Array][]>
 }
 
-/** Chunks that stay although no image names them yet. In memory: what was being made when the process ended is made anew. */
+/** Protects chunks that no image references yet from collection. Held in memory, so a restart releases it. */
 export interface Hold {
-  /** To be called before it is asked whether the chunk is here, so that the answer stays true. */
+  /** Call this before `has`, so that the chunk cannot be collected in between. */
   keep(chunk: Digest): void
   release(): void
 }
 
-/** Chunks in packs, named by their digest; everything else in the metadata. What `put` has acknowledged is on disk, whole. */
-export interface ImageStore {
+/** Reads chunks by digest. */
+export interface ChunkReader {
   has(chunk: Digest): boolean
-  /** Idempotent. The bytes have to stay as they are until it settles. Throws `no-space` when the disk is full, or the guard lets nothing more in. */
-  put(...chunks: readonly VerifiedChunk[]): Promise<void>
-  /** As `put`, of chunks that nobody is about to read: they need not push other programs' files out of the system's cache. */
-  putCold(...chunks: readonly VerifiedChunk[]): Promise<void>
-  /** Undefined when it is not here. Throws `corrupt` when the disk gives other bytes back; it is not here any more then. */
+  /** Reads a chunk and verifies its digest. Undefined if absent. A damaged chunk is removed, and `corrupt` thrown. */
   get(chunk: Digest): Promise<VerifiedChunk | undefined>
-  /** As `get`, for whoever compares it with the digest anyway: here against rot with a checksum alone, where that matches. */
+  /** Like `get`, but a matching CRC-32 is enough. For callers whose receiver verifies the digest anyway. */
   read(chunk: Digest): Promise<Uint8Array | undefined>
   /**
-   * As `read`, at less cost, into `into`: one after the other, each behind HEADROOM bytes that may be overwritten, and until then tell its checksum (`checksumBefore`). Undefined for each that
-   * cannot be had so: `read` gives it, or tells why not. Never rejects.
+   * A batched `read` into `into`. Each chunk is preceded by HEADROOM bytes, which hold its checksum (`checksumBefore`)
+   * and may be overwritten. An entry is undefined if that chunk needs a separate `read`. Never rejects.
    */
   readMany(chunks: readonly ChunkRef[], into: Buffer): Promise<(Uint8Array | undefined)[]>
-  /** Makes an image known. The manifest's bytes must have this digest, and the index must be the manifest's. */
+}
+
+/** Stores verified chunks. A write that has resolved is durable. */
+export interface ChunkWriter {
+  /** Idempotent. The bytes must not change until it settles. Throws `no-space` if the disk or the quota is full. */
+  put(...chunks: readonly VerifiedChunk[]): Promise<void>
+  /** Like `put`, for chunks that will not be read soon. They may bypass the page cache. */
+  putCold(...chunks: readonly VerifiedChunk[]): Promise<void>
+  /** Starts a hold for the chunks of an image that is being built or uploaded. */
+  hold(): Hold
+}
+
+/** The manifests, indexes and endorsements of the stored images. */
+export interface ImageCatalog {
+  /** Adds an image, after checking the manifest against the digest and the index against the manifest. */
   addImage(digest: Digest, manifest: Uint8Array, index: Uint8Array): Promise<StoredImage>
   endorse(digest: Digest, endorsement: Uint8Array): Promise<void>
   image(digest: Digest): StoredImage | undefined
   images(): readonly StoredImage[]
-  /** The manifest as it travels. */
+  /** The encoded manifest. */
   manifestBytes(digest: Digest): Promise<Uint8Array | undefined>
-  /** Keeps chunks that are on their way into an image until it is released. */
-  hold(): Hold
-  /** The image is of use just now: others go first. */
+  /** Marks an image as recently used, so that others are collected first. */
   use(digest: Digest): void
-  /** Bytes of all chunks. */
+}
+
+/** Space accounting, garbage collection and shutdown. */
+export interface StoreMaintenance {
+  /** Total size of all chunks. */
   bytes(): number
-  /** Bytes on the disk that removed chunks have left behind; `remove` leaves no more than a third of what is needed. */
+  /** Disk space still occupied by removed chunks. After `remove`, it is at most a third of the live data. */
   waste(): number
-  /** Gives nearly all of them back. */
+  /** Compacts packs to free nearly all of `waste`. */
   reclaim(): Promise<void>
-  /** What a collection is decided from, as far as the store knows it. */
+  /** The store's input to `decideCollection`. */
   state(): Pick<StoreState, 'images' | 'chunks' | 'held'>
   /**
-   * Has these images and chunks forgotten: at once for whoever asks, and on the disk when it resolves. An image goes before its chunks,
-   * and its manifest before the rest: wherever a crash ends it, what is still known is what it was, and the next collection takes the rest.
+   * Removes images and chunks: from memory at once, and from disk by the time it resolves. Manifests go first and
+   * chunks last, so a crash leaves no half-removed image, and the next collection removes the rest.
    */
   remove(going: Pick<Collection, 'images' | 'chunks'>): Promise<void>
-  /** Asked before each write of so many bytes; rejects to refuse it. What it gives is called once they are written, or not. One guard: the latest. */
-  guard(allow: Guard): void
-  /** Waits for what is being written. Nothing may be asked of it any more. */
+  /** Sets the check that runs before each write, replacing the previous one. */
+  guard(allow: WriteGuard): void
+  /** Waits for pending writes. The store must not be used afterwards. */
   close(): Promise<void>
 }
 
-export type Guard = (bytes: number) => Promise<() => void>
+/** The whole store: chunks in pack files, and everything else in the metadata. */
+export interface ImageStore extends ChunkReader, ChunkWriter, ImageCatalog, StoreMaintenance {}
+
+/**
+ * Rejects to refuse a write of `bytes`. The function that it returns is called when the write ends, even in failure.
+ */
+export type WriteGuard = (bytes: number) => Promise<() => void>
 
 export interface StoreOptions {
-  /** Fires when a chunk was found damaged; it has been removed. */
+  /** Called after a damaged chunk has been removed. */
   readonly onDamaged?: (chunk: Digest) => void
   readonly now?: () => Millis
-  /** Where packs are, in place of a folder of the directory. */
+  /** Replaces the `packs/` folder, for tests. */
   readonly disk?: Disk
 }
 
-/** What the metadata has of an image: it is known while its manifest is there, and `used` is written first and removed last. */
+/** An image's metadata keys. The image exists while `manifest` does; `used` is written first and deleted last. */
 const PARTS = ['manifest', 'index', 'endorsement', 'used'] as const
 
 export async function openStore(
@@ -103,7 +121,7 @@ export async function openStore(
   const images = new Map<Digest, StoredImage>()
   const usedAt = new Map<Digest, Millis>()
   const holds = new Set<Set<Digest>>()
-  let allow: Guard = async () => () => undefined
+  let allow: WriteGuard = async () => () => undefined
 
   for (const [name, manifest] of await metadata.list('manifest/')) {
     const digest = name as Digest
@@ -118,10 +136,10 @@ export async function openStore(
     })
   }
   for (const [name, value] of await metadata.list('used/')) {
-    // Not later than now: a clock that was ahead would have it used lately for as long.
+    // Clamp to now, or a timestamp from a fast clock would keep the image from being collected.
     if (images.has(name as Digest))
       usedAt.set(name as Digest, Math.min(Number(Buffer.from(value).toString()), now()) as Millis)
-    // What is left of an image whose removal a crash cut short.
+    // Finish a removal that a crash interrupted.
     else for (const part of PARTS) await metadata.del(`${part}/${name}`)
   }
   const refs = new Map<Digest, ChunkRef>()
@@ -135,7 +153,7 @@ export async function openStore(
   const use = (digest: Digest): void => {
     const at = now()
     usedAt.set(digest, at)
-    // Only decides who goes first: an image is no worse off when it is lost.
+    // Best effort: the timestamp only affects the order of collection.
     metadata.put(`used/${digest}`, Buffer.from(String(at))).catch(() => undefined)
   }
   const isHeld = (chunk: Digest): boolean => {
@@ -169,7 +187,7 @@ export async function openStore(
     },
     async endorse(digest, endorsement) {
       const image = images.get(digest)
-      if (image === undefined) throw new FleetError('not-found', `no image ${digest.slice(0, 12)} here`)
+      if (image === undefined) throw imageNotFound(digest)
       await metadata.put(`endorsement/${digest}`, endorsement)
       // It may have been removed meanwhile.
       if (images.has(digest)) images.set(digest, { ...image, endorsement })
@@ -203,7 +221,7 @@ export async function openStore(
         usedAt.delete(digest)
       }
       const parts = going.flatMap(digest => PARTS.map(part => `${part}/${digest}`))
-      // Whether or not that succeeds: what a full disk needs most is the room of the chunks.
+      // Remove the chunks even if deleting the metadata fails: a full disk needs their space most.
       const forgotten = Promise.allSettled(parts.map(name => metadata.del(name)))
       await chunks.remove(gone, forgotten)
       for (const each of await forgotten) if (each.status === 'rejected') throw each.reason
@@ -212,5 +230,23 @@ export async function openStore(
       allow = next
     },
     close: chunks.close,
+  }
+}
+
+export const imageNotFound = (digest: Digest): FleetError =>
+  new FleetError('not-found', `image ${digest.slice(0, 12)} is not on this host`)
+
+/** Yields an image's verified chunks in order. Throws `not-found` at a missing chunk. */
+export async function* contentOf(store: ChunkReader & ImageCatalog, digest: Digest): AsyncGenerator<Uint8Array> {
+  const image = store.image(digest)
+  if (image === undefined) throw imageNotFound(digest)
+  for (const { digest: chunk } of image.index) {
+    const found = await store.get(chunk)
+    if (found === undefined)
+      throw new FleetError(
+        'not-found',
+        `chunk ${chunk.slice(0, 12)} of ${image.manifest.name}:${image.manifest.version} is not on this host; fetch the image first`,
+      )
+    yield found.bytes
   }
 }

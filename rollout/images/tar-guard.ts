@@ -1,26 +1,26 @@
 import { FleetError } from '../../protocol/index.ts'
 
 const BLOCK = 512
-/** The longest pax header or GNU long name that is let through: some hundred times what a path may have. Bytes. */
-const MAX_EXTENSION = 64 * 1024
-/** Entries of an image, headers of extensions counted. */
+/** Size limit for a pax header or GNU long name, far above the longest valid path. */
+const MAX_EXTENSION_BYTES = 64 * 1024
+/** Limit on the tar headers in an image, including extension headers. */
 const MAX_HEADERS = 2_000_000
 
-/** Kinds of entry by POSIX.1-2017 (pax, "ustar Interchange Format") and GNU: what a file is, what is no file, and what only says more of the next. */
+/** Tar type flags (POSIX.1-2017 ustar, and GNU): regular files, extension headers, and entries without content. */
 const FILES = ['0', '\0', '7']
 const EXTENSIONS = ['x', 'L', 'K']
 const EMPTY = ['1', '2', '3', '4', '5', '6']
 
 /**
- * Passes a tar on as it is, and looks at each of its headers first. A parser holds the headers that say more of the next entry in memory, whole, and
- * believes them: so one that is large, that gives the next entry another size than its own header, or that is global is refused here, as is an entry
- * that has content and is of a kind that has none. Throws `refused`.
+ * Passes a tar stream through, checking each header before the parser sees it. The parser buffers and trusts extension
+ * headers, so this throws `refused` for one that is large, is global or overrides an entry's size. It also refuses
+ * content in an entry whose type has none.
  */
 export async function* guardTar(content: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   const header = Buffer.alloc(BLOCK)
   let headerBytes = 0
   let headers = 0
-  /** What is left of the entry, its padding included, and the extension that it is. */
+  /** Bytes left of the current entry, with padding, and the buffer for it if it is an extension header. */
   let left = 0
   let extension: { bytes: Buffer; filled: number } | undefined
   for await (const piece of content) {
@@ -34,7 +34,7 @@ export async function* guardTar(content: AsyncIterable<Uint8Array>): AsyncGenera
         }
         at += taken
         left -= taken
-        if (left === 0 && extension !== undefined) assertModest(extension.bytes)
+        if (left === 0 && extension !== undefined) assertNoSizeOverride(extension.bytes)
         if (left === 0) extension = undefined
         continue
       }
@@ -56,26 +56,26 @@ export async function* guardTar(content: AsyncIterable<Uint8Array>): AsyncGenera
   if (left > 0 || headerBytes > 0) throw refused('it ends in the middle of an entry')
 }
 
-/** The size of what follows a header, and whether that says more of the next entry. */
+/** Returns the size of an entry's content, and whether the entry is an extension header. */
 function inspect(header: Buffer): { size: number; extends: boolean } {
   const type = header.toString('latin1', 156, 157)
   const size = sizeIn(header.subarray(124, 136))
   if (EXTENSIONS.includes(type)) {
-    if (size > MAX_EXTENSION) throw refused(`it has a name or an extended header of ${size} bytes`)
+    if (size > MAX_EXTENSION_BYTES) throw refused(`it has a name or an extended header of ${size} bytes`)
     return { size, extends: true }
   }
   if (EMPTY.includes(type)) {
-    if (size > 0) throw refused('an entry that is no file has content')
+    if (size > 0) throw refused('an entry that is not a file has content')
     return { size, extends: false }
   }
-  if (!FILES.includes(type)) throw refused(`it has an entry of kind ${JSON.stringify(type)}, which is not unpacked`)
-  // What old archives mean by it is a directory, and those have no content.
+  if (!FILES.includes(type)) throw refused(`it has an entry of unsupported type ${JSON.stringify(type)}`)
+  // In old archives a trailing slash marks a directory, which must have no content.
   const name = header.toString('latin1', 0, 100).split('\0', 1)[0]!
   if (name.endsWith('/') && size > 0) throw refused('a directory has content')
   return { size, extends: false }
 }
 
-/** Octal digits, or with the first bit set a number in base 256 (GNU). */
+/** Parses a size field: octal digits, or base 256 if the high bit is set (GNU). */
 function sizeIn(field: Buffer): number {
   if (field[0] === 0x80) {
     const size = field.subarray(1).reduce((sum, byte) => sum * 256 + byte, 0)
@@ -85,11 +85,11 @@ function sizeIn(field: Buffer): number {
     const rest = field.toString('latin1').trimStart().slice(digits.length)
     if (/^[ \0]*$/.test(rest)) return digits === '' ? 0 : Number.parseInt(digits, 8)
   }
-  throw refused('an entry has no size that could be')
+  throw refused('an entry has an invalid size')
 }
 
-/** A pax record is `LENGTH KEY=VALUE`. A size there is that of the next entry, whatever its own header says. */
-function assertModest(extension: Buffer): void {
+/** A pax record is `LENGTH KEY=VALUE`. A `size` record would override the size in the next entry's header. */
+function assertNoSizeOverride(extension: Buffer): void {
   if (/(?:^|\n)\d+ (?:size|GNU\.sparse[^=]*)=/.test(extension.toString('latin1')))
     throw refused('an extended header changes the size of an entry')
 }

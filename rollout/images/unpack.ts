@@ -8,9 +8,9 @@ import { isPrivate, MAX_ENTRIES, MAX_NAME_BYTES, MAX_PATH_BYTES } from '../../pr
 import { guardTar } from './tar-guard.ts'
 
 /**
- * Unpacks a canonical tar into an empty directory, and has all of it on disk when it resolves. Throws `refused`, with nothing written outside, on whatever
- * would land there (absolute paths, `..`, a path through a symbolic link), is no file, directory or symbolic link, is there twice, is in no directory
- * that was listed before, or has a name that is no UTF-8 or too long for a disk.
+ * Unpacks a canonical tar into an empty directory and syncs it. Throws `refused`, without writing outside the
+ * directory, for an entry that escapes it (absolute path, `..`, through a symbolic link), has an unsupported type, is a
+ * duplicate, precedes its parent directory, or has a name that is too long or not UTF-8.
  */
 export async function unpackTree(
   content: AsyncIterable<Uint8Array>,
@@ -18,11 +18,11 @@ export async function unpackTree(
   signal: AbortSignal,
 ): Promise<void> {
   const tar = extract()
-  let trouble: unknown
+  let feedError: unknown
   const feeding = pipeline(Readable.from(guardTar(content), { objectMode: false }), tar as unknown as Writable, {
     signal,
   }).catch((error: unknown) => {
-    trouble ??= error
+    feedError ??= error
     tar.destroy(error as Error)
   })
   const directories = new Set<string>([directory])
@@ -32,21 +32,21 @@ export async function unpackTree(
       const { header } = entry
       entries += 1
       if (entries > MAX_ENTRIES) throw new FleetError('refused', `the image has more than ${MAX_ENTRIES} entries`)
-      // Where and what it is comes first: nothing is made for an entry that is refused.
-      const target = await placeOf(directory, header)
+      // Validate the path first, so that nothing is created for a refused entry.
+      const target = await safePath(directory, header)
       switch (header.type) {
         case 'directory':
-          await once(header, mkdir(target, { mode: 0o700 }))
+          await rejectDuplicate(header, mkdir(target, { mode: 0o700 }))
           if (!isPrivate('directory', header.mode ?? 0o755)) await chmod(target, 0o755)
           directories.add(target)
           entry.resume()
           break
         case 'symlink':
-          await once(header, symlink(linkOf(header), target))
+          await rejectDuplicate(header, symlink(linkOf(header), target))
           entry.resume()
           break
         case 'file':
-          await once(header, writeNew(target, entry as AsyncIterable<Uint8Array>, header, signal))
+          await rejectDuplicate(header, writeNew(target, entry as AsyncIterable<Uint8Array>, header, signal))
           break
         default:
           throw new FleetError(
@@ -56,16 +56,16 @@ export async function unpackTree(
       }
     }
   } catch (error) {
-    throw unpackable(trouble ?? error)
+    throw unpackable(feedError ?? error)
   } finally {
     tar.destroy()
     await feeding
   }
-  if (trouble !== undefined) throw unpackable(trouble)
+  if (feedError !== undefined) throw unpackable(feedError)
   for (const path of directories) await sync(path)
 }
 
-/** What the parser of tar objects to is an objection to the image; the disk's and the caller's are theirs. */
+/** Reports tar parser errors as a bad image. Disk errors and aborts pass through unchanged. */
 function unpackable(error: unknown): unknown {
   if (error instanceof FleetError || (error as NodeJS.ErrnoException).code !== undefined) return error
   if (error instanceof Error && error.name !== 'AbortError')
@@ -73,8 +73,8 @@ function unpackable(error: unknown): unknown {
   return error
 }
 
-/** Throws `refused` when what is to be made is there. Nothing was, before: it is in the image twice. */
-async function once(header: Header, made: Promise<unknown>): Promise<void> {
+/** Turns EEXIST into `refused`: the directory started empty, so the image lists the path twice. */
+async function rejectDuplicate(header: Header, made: Promise<unknown>): Promise<void> {
   try {
     await made
   } catch (error) {
@@ -88,12 +88,12 @@ function linkOf({ name, linkname }: Header): string {
   if (linkname == null || linkname === '' || linkname.includes('\0') || Buffer.byteLength(linkname) > MAX_PATH_BYTES)
     throw new FleetError(
       'refused',
-      `the image holds the symbolic link ${JSON.stringify(name)}, which leads to nothing that could be`,
+      `the image holds the symbolic link ${JSON.stringify(name)}, whose target is empty, too long or invalid`,
     )
   return linkname
 }
 
-/** A `file` image becomes the one file `image` in the directory. */
+/** Unpacks an image of kind `file` as a single file named `image`. */
 export async function unpackFile(
   content: AsyncIterable<Uint8Array>,
   directory: string,
@@ -103,7 +103,7 @@ export async function unpackFile(
   await sync(directory)
 }
 
-/** Writes a file down to the disk, with a mode that does not depend on the umask. An mtime of zero stands for none. */
+/** Creates and syncs a file, with a mode that ignores the umask. An mtime of zero is not applied. */
 async function writeNew(
   path: string,
   content: AsyncIterable<Uint8Array>,
@@ -121,23 +121,23 @@ async function writeNew(
   }
 }
 
-async function placeOf(directory: string, header: Header): Promise<string> {
+async function safePath(directory: string, header: Header): Promise<string> {
   const { name } = header
   const refused = (why: string): FleetError =>
     new FleetError('refused', `the image holds the path ${JSON.stringify(name.slice(0, 200))}, which ${why}`)
   const parts = name.split('/').filter(part => part !== '' && part !== '.')
   if (name.startsWith('/') || name.includes('\0') || parts.includes('..') || parts.length === 0)
     throw refused('leads out of its directory')
-  // What was no UTF-8 has become this character, and no path of ours has it.
-  if (name.includes('\ufffd')) throw refused('is no UTF-8')
+  // The tar parser replaces invalid UTF-8 with U+FFFD, which no path in a valid image contains.
+  if (name.includes('\ufffd')) throw refused('is not valid UTF-8')
   if (Buffer.byteLength(name) > MAX_PATH_BYTES || parts.some(part => Buffer.byteLength(part) > MAX_NAME_BYTES))
-    throw refused('is longer than a disk takes')
+    throw refused('is too long for a file system')
   let path = directory
   for (const part of parts.slice(0, -1)) {
     path = join(path, part)
     const info = await lstat(path).catch(() => undefined)
     if (info?.isSymbolicLink()) throw refused('leads through a symbolic link')
-    if (info?.isDirectory() !== true) throw refused('is in no directory that the image holds')
+    if (info?.isDirectory() !== true) throw refused('has no parent directory in the image')
   }
   return join(directory, ...parts)
 }

@@ -15,15 +15,17 @@ import {
   UPLOAD_LIMITS,
 } from '../../protocol/index.ts'
 import { spansOf } from './oci.ts'
-import type { Hold, ImageStore } from './store.ts'
-import { type VerifiedChunk, verifyChunk } from './verified.ts'
+import type { ChunkReader, ChunkWriter, Hold, StoreMaintenance } from './store.ts'
+import { type VerifiedChunk, verifyChunk } from './verify-chunk.ts'
 
 /** Chunks that all open uploads together may list: as many as the largest image has. */
 const MAX_CHUNKS = Math.floor(LIMITS.chunkIndex / INDEX_ENTRY)
 
+type UploadStore = ChunkReader & ChunkWriter & Pick<StoreMaintenance, 'state'>
+
 /** An image that a client is sending: first its index, then the chunks that the store lacks. */
-export class Upload {
-  readonly #store: ImageStore
+export class ImageUpload {
+  readonly #store: UploadStore
   readonly #hold: Hold
   readonly #index: ChunkRef[] = []
   readonly #missing = new Set<Digest>()
@@ -31,7 +33,7 @@ export class Upload {
   /** Size of the chunks that the store lacked when they were listed. */
   missingBytes = 0
 
-  constructor(store: ImageStore, chunks: number) {
+  constructor(store: UploadStore, chunks: number) {
     this.#store = store
     this.#hold = store.hold()
     this.chunks = chunks
@@ -105,7 +107,7 @@ export function parseIndexPart(bytes: Uint8Array): ChunkRef[] {
 
 /** The registry serves blobs by their digests, so an image must not claim a digest for other bytes. */
 async function verifyBlobs(
-  store: ImageStore,
+  store: UploadStore,
   manifest: Manifest,
   index: readonly ChunkRef[],
   signal: AbortSignal,
@@ -121,19 +123,19 @@ async function verifyBlobs(
   }
 }
 
-interface Slot {
-  readonly upload: Upload
+interface OpenUpload {
+  readonly upload: ImageUpload
   readonly idle: NodeJS.Timeout
   requests: number
 }
 
 /** The uploads that are under way. They live in memory; after a restart a client starts again. */
 export class Uploads {
-  readonly #store: ImageStore
+  readonly #store: UploadStore
   readonly #idleMs: number
-  readonly #open = new Map<string, Slot>()
+  readonly #open = new Map<string, OpenUpload>()
 
-  constructor(store: ImageStore, idleMs: number = UPLOAD_LIMITS.idleMs) {
+  constructor(store: UploadStore, idleMs: number = UPLOAD_LIMITS.idleMs) {
     this.#store = store
     this.#idleMs = idleMs
   }
@@ -149,33 +151,33 @@ export class Uploads {
         `the daemon is busy with ${this.#open.size} other uploads; try again in a few minutes`,
       )
     const id = randomBytes(16).toString('hex')
-    const expire = (): void => (slot.requests === 0 ? this.close(id) : undefined)
+    const expire = (): void => (entry.requests === 0 ? this.close(id) : undefined)
     const idle = setTimeout(expire, this.#idleMs).unref()
-    const slot: Slot = { upload: new Upload(this.#store, chunks), idle, requests: 0 }
-    this.#open.set(id, slot)
+    const entry: OpenUpload = { upload: new ImageUpload(this.#store, chunks), idle, requests: 0 }
+    this.#open.set(id, entry)
     return id
   }
 
   /** The upload does not expire while `work` runs. */
-  async with<T>(id: string, work: (upload: Upload) => Promise<T>): Promise<T> {
-    const slot = this.#open.get(id)
-    if (slot === undefined)
+  async with<T>(id: string, work: (upload: ImageUpload) => Promise<T>): Promise<T> {
+    const entry = this.#open.get(id)
+    if (entry === undefined)
       throw new FleetError('not-found', 'the upload has expired, or the daemon was restarted; run the command again')
-    slot.requests += 1
+    entry.requests += 1
     try {
-      return await work(slot.upload)
+      return await work(entry.upload)
     } finally {
-      slot.requests -= 1
-      if (this.#open.has(id)) slot.idle.refresh()
-      else if (slot.requests === 0) slot.upload.release()
+      entry.requests -= 1
+      if (this.#open.has(id)) entry.idle.refresh()
+      else if (entry.requests === 0) entry.upload.release()
     }
   }
 
   close(id: string): void {
-    const slot = this.#open.get(id)
-    if (slot === undefined) return
+    const entry = this.#open.get(id)
+    if (entry === undefined) return
     this.#open.delete(id)
-    clearTimeout(slot.idle)
-    if (slot.requests === 0) slot.upload.release()
+    clearTimeout(entry.idle)
+    if (entry.requests === 0) entry.upload.release()
   }
 }

@@ -1,5 +1,8 @@
+// The decisions of BitTorrent-style image transfer: chunk selection, request windows, pacing and rate limits.
+// Pure code without clock, socket or disk; daemon/images/transfer runs it. See docs/internals/image-transfer.md.
+
+export * from './congestion-control.ts'
+export * from './delta-bases.ts'
 export * from './machine.ts'
-export * from './pace.ts'
 export * from './rate-limiter.ts'
-export * from './resemblance.ts'
-export { createHandouts, type Handouts, type Taker } from './super-seeding.ts'
+export { createHandouts, type Downloader, type SuperSeeder } from './super-seeding.ts'

@@ -1,66 +1,73 @@
 import { type ChunkRef, LIMITS, type Millis, millis, type NodeId, type Random } from '../../protocol/index.ts'
-import { createChoice, type Mood, type Run } from './choice.ts'
+import { createAvailability } from './availability.ts'
+import { type ChunkRun, createChunkPicker, type PickMode } from './chunk-picker.ts'
 import { createMissing } from './missing.ts'
-import type { Peer } from './peer.ts'
-import { createSpread } from './spread.ts'
+import type { SwarmPeer } from './peer.ts'
 
-/** The most that one peer is asked for at a time: what is on its way to the disk counts, and more has to come meanwhile (docs/decisions/0060). Bytes. */
-const WINDOW = 16 * 1024 * 1024
-/** The least, and what is asked of a peer whose rate is not known yet. Bytes. */
-const SMALLEST_WINDOW = 96 * 1024
+/** The largest request window per peer. It includes chunks waiting for the disk, so it exceeds the write window. */
+const MAX_WINDOW_BYTES = 16 * 1024 * 1024
+/** The smallest request window, also used until a peer's rate is known. */
+const MIN_WINDOW_BYTES = 96 * 1024
 /**
- * A complete peer is asked for twice as much as others while so many windows of each peer are missing: what only it has is spread sooner, and it may go sooner. Towards the end
- * the others would wait for what waits there.
+ * A seed's window is doubled while more than this many windows per peer are missing, so that its unique chunks spread
+ * sooner. Near the end, a long queue at the seed would delay the other downloaders.
  */
-const EARLY = 8
-/** But not for so long at first: the handshakes of other downloaders would wait behind it. Milliseconds. */
-const BEGINNING = 2_000
-/** In between a peer is asked for what it gives in a round trip and this time: more would wait there while another peer could have sent it. Milliseconds. */
-const AHEAD = 150
-/** Of all peers together no more is asked for than twice what came lately, and this: on a link that carries less than its peers could send, more would only wait there, each chunk for all others. Bytes. */
-const FIRST = 32 * 1024
-/** In its place where the link has shown to be a fast one. Bytes. */
-const FIRST_WHEN_FAST = 1024 * 1024
-/** So many peers are asked for a chunk all the same: whether it is the link that is slow, or one sender, shows only beside others. */
-const SOURCES = 3
-/** What came so long ago counts half. Milliseconds. */
-const LATELY = 1_000
-/** What is waited for of a peer of which not a byte has come for so long keeps nobody from asking others. Milliseconds. */
-const SILENT = 2_000
-/** Nor does what was asked for so long ago, though bytes of it come: the largest chunk takes so long at LIMITS.lowestRate. Milliseconds. */
-const LATE = 30_000
-/** The longest run, and what a request names at least where a window is twice as large: requests cost both ends as much as chunks. Bytes. */
-const BATCH = 1024 * 1024
-/** A peer that was asked and gives nothing for this long is given up (Spegel's users ask for just that, spegel#551). Milliseconds. */
-const STALL = 10_000
-/** A chunk that another downloader is meant to bring in from the seed is left to it for this long after nothing else was left to do. Milliseconds. */
-const YIELD = 300
-/** Nor is it left to them again for this long. Milliseconds. */
-const IMPATIENCE = 1_000
-/** What another one of this zone is meant to bring in over its border is left to it for as long as something comes, and this long after. Milliseconds. */
-const BORDER_YIELD = 5_000
-/** How often it looks whether peers still send, whatever else happens. Milliseconds. */
-const LOOK_EVERY = 1_000
-/** In the endgame a chunk is asked of at most so many peers at once. */
+const SEED_BOOST_WINDOWS = 8
+/** The seed's window is not doubled at the very start, when it would delay other downloaders' handshakes. */
+const SEED_BOOST_DELAY_MS = 2_000
+/** A peer's window covers one round trip plus this time. More would only queue there while other peers are idle. */
+const PIPELINE_MS = 150
+/**
+ * Total outstanding requests are limited to twice the recently received bytes plus this allowance. On a saturated link,
+ * more would only make chunks wait for each other.
+ */
+const ALLOWANCE_BYTES = 32 * 1024
+/** Replaces ALLOWANCE_BYTES once the link has proved fast. */
+const FAST_ALLOWANCE_BYTES = 1024 * 1024
+/** This many peers get a request regardless of the total limit, to tell a slow sender from a slow link. */
+const MIN_SOURCES = 3
+/** The half-life of the count of recently received bytes. */
+const HALF_LIFE_MS = 1_000
+/** Requests to a peer that has been silent this long no longer count against the total limit. */
+const SILENT_MS = 2_000
+/**
+ * Requests this old no longer count against the total limit. The largest chunk takes this long at LIMITS.lowestRate.
+ */
+const OVERDUE_MS = 30_000
+/** The longest run, and the smallest request in a large window. A request costs about as much CPU as a chunk. */
+const BATCH_BYTES = 1024 * 1024
+/** A peer that sends nothing for this long while it has requests is dropped (compare spegel#551). */
+const STALL_TIMEOUT_MS = 10_000
+/** How long an idle node waits for another downloader to fetch a chunk from the seed before it asks itself. */
+const DEFER_MS = 300
+/** After DEFER_MS has expired, the node stops deferring to other downloaders for this long. */
+const EAGER_MS = 1_000
+/** Cross-zone chunks are left to the zone's gateway until nothing has arrived for this long. */
+const GATEWAY_TIMEOUT_MS = 5_000
+/** Interval of the check for stalled peers. */
+const STALL_CHECK_MS = 1_000
+/** In the endgame, a chunk is requested from at most this many peers at once. */
 const ENDGAME_COPIES = 2
 
 export type SwarmInput =
   | { readonly type: 'wake' }
-  /** A channel to a peer is open; `has` says what it holds. */
+  /** A channel to a peer has opened; `has` is its bitfield. */
   | { readonly type: 'peer'; readonly peer: NodeId; readonly has: Uint8Array }
   | { readonly type: 'has'; readonly peer: NodeId; readonly indexes: readonly number[] }
   /** The peer has given these to other downloaders. */
   | { readonly type: 'given'; readonly peer: NodeId; readonly indexes: readonly number[] }
   | { readonly type: 'gone'; readonly peer: NodeId }
-  /** A chunk came and was verified and stored, or was found not to match its digest. */
+  /** A chunk was verified and stored (`good`), or failed verification. */
   | { readonly type: 'chunk'; readonly peer: NodeId; readonly index: number; readonly good: boolean }
-  /** Bytes came that are not a whole chunk yet, or the peer may not send now. */
+  /** The peer is not stalled: part of a chunk arrived, or it is waiting for credit. */
   | { readonly type: 'heard'; readonly peer: NodeId }
-  /** The peer does not have it after all. */
+  /** The peer does not have a chunk that it announced. */
   | { readonly type: 'refused'; readonly peer: NodeId; readonly index: number }
 
 export type SwarmEffect =
-  /** `firstCopy`: only those that the peer has given to nobody else; of the rest it says `given`. */
+  /**
+   * `firstCopy`: request only chunks that the peer has sent to no other downloader. It answers `given` for the rest.
+   */
   | {
       readonly type: 'request'
       readonly firstCopy: boolean
@@ -68,58 +75,63 @@ export type SwarmEffect =
       readonly indexes: readonly number[]
     }
   | { readonly type: 'cancel'; readonly peer: NodeId; readonly indexes: readonly number[] }
-  /** It sent what it should not have: never asked again for this image, and named. */
+  /** The peer sent invalid data. It is reported, and not used again for this download. */
   | { readonly type: 'ban'; readonly peer: NodeId; readonly reason: string }
-  /** It does not deliver; it may come back. */
+  /** The peer has stalled. It may be reconnected later. */
   | { readonly type: 'drop'; readonly peer: NodeId; readonly reason: string }
   | { readonly type: 'wakeAt'; readonly at: Millis }
   | { readonly type: 'done' }
 
 export interface Swarm {
-  /** What has happened since the step before, in its order. What to ask for next is thought over once for all of it. */
+  /** Applies the inputs in order, then plans the next requests once for the whole batch. */
   step(now: Millis, ...inputs: readonly SwarmInput[]): SwarmEffect[]
-  /** What a peer has been asked for and has not sent. */
+  /** A peer's outstanding requests. */
   asked(peer: NodeId): { readonly bytes: number; readonly chunks: number }
-  /** Whether a peer has said that it has a chunk. */
+  /** Whether a peer has announced a chunk. */
   holds(peer: NodeId, index: number): boolean
   progress(): { readonly done: number; readonly total: number; readonly missing: number; readonly peers: number }
 }
 
-/** How much of one image to ask of whom, and when to give a peer up. Which chunks is choice.ts's to say. */
+/**
+ * The download state machine for one image: how much to request from each peer, and when to drop a peer.
+ * chunk-picker.ts decides which chunks.
+ */
 export function createSwarm(init: {
   self: NodeId
   chunks: readonly ChunkRef[]
   have: (index: number) => boolean
   random: Random
-  /** Whether a peer is in this node's zone; all are where it is left out. */
+  /** Whether a peer is in this node's zone. Default: true. */
   isNear?: (peer: NodeId) => boolean
-  /** Whether this node's link has shown to be a fast one. */
+  /** Whether this node's link has proved fast. */
   isFast?: () => boolean
 }): Swarm {
   const { self, chunks, random, isNear = () => true, isFast = () => false } = init
-  const peers = new Map<NodeId, Peer>()
+  const peers = new Map<NodeId, SwarmPeer>()
   const banned = new Set<NodeId>()
-  const spread = createSpread(chunks.length)
-  const { holds, complete } = spread
-  /** Of whom each chunk is asked. The chunks of a run share one list, which is never changed. */
+  const availability = createAvailability(chunks.length)
+  const { holds, complete } = availability
+  /** The peers that each chunk is requested from. The lists are immutable, and shared by the chunks of a run. */
   const asked = new Map<number, readonly NodeId[]>()
   const missing = createMissing(chunks, init.have, random)
-  const choice = createChoice({ self, chunks, peers, asked, missing, spread, random })
+  const picker = createChunkPicker({ self, chunks, peers, asked, missing, availability, random })
   let beganAt: Millis | undefined
   let finished = false
   let idleSince: Millis | null = null
-  let impatientUntil: Millis = millis(0)
-  let lookedAt: Millis | null = null
-  /** When something last came, or began to be waited for: the gateways of the zone are trusted until a while after. */
-  let cameAt: Millis | null = null
-  let lately = { bytes: 0, at: millis(0) }
+  let eagerUntil: Millis = millis(0)
+  let checkedAt: Millis | null = null
+  /**
+   * When a chunk last arrived, or the download began. The zone's gateways are trusted until GATEWAY_TIMEOUT_MS later.
+   */
+  let lastChunkAt: Millis | null = null
+  let recent = { bytes: 0, at: millis(0) }
   let effects: SwarmEffect[] = []
 
   const forget = (id: NodeId): void => {
     const peer = peers.get(id)
     if (peer === undefined) return
     peers.delete(id)
-    spread.leave(peer)
+    availability.leave(peer)
     for (const index of peer.asked.keys()) unask(index, id)
   }
   const unask = (index: number, id: NodeId): void => {
@@ -135,54 +147,58 @@ export function createSwarm(init: {
 
   const fill = (now: Millis): void => {
     if (finished || missing.indexes.length === 0) return
-    choice.regroup(now)
+    picker.regroup(now)
     beganAt ??= now
-    cameAt ??= now
-    const trusting = now - cameAt < BORDER_YIELD
-    if (idleSince !== null && now - idleSince >= YIELD) impatientUntil = millis(now + IMPATIENCE)
-    const mood = { patient: now >= impatientUntil, trusting, fast: isFast() }
+    lastChunkAt ??= now
+    const trusting = now - lastChunkAt < GATEWAY_TIMEOUT_MS
+    if (idleSince !== null && now - idleSince >= DEFER_MS) eagerUntil = millis(now + EAGER_MS)
+    const mode = { patient: now >= eagerUntil, trusting, fast: isFast() }
     let busy = false
-    let reach = 2 * latelyAt(now) + (mood.fast ? FIRST_WHEN_FAST : FIRST) - onTheWay(now)
+    let reach = 2 * recentBytesAt(now) + (mode.fast ? FAST_ALLOWANCE_BYTES : ALLOWANCE_BYTES) - bytesInFlight(now)
     let sources = 0
     for (const peer of peers.values()) if (peer.asked.size > 0) sources += 1
     for (const [id, peer] of random.shuffle([...peers])) {
       const early =
-        complete(peer) && now - beganAt > BEGINNING && missing.total - missing.done > EARLY * peers.size * peer.window
-      const window = early ? Math.min(WINDOW, 2 * peer.window) : peer.window
+        complete(peer) &&
+        now - beganAt > SEED_BOOST_DELAY_MS &&
+        missing.total - missing.done > SEED_BOOST_WINDOWS * peers.size * peer.window
+      const window = early ? Math.min(MAX_WINDOW_BYTES, 2 * peer.window) : peer.window
       const before = peer.askedBytes
-      // Asking in batches keeps requests few; a peer whose window is nearly full waits for room.
-      const hasRoom = window <= BATCH || window - before >= Math.max(Math.min(BATCH, window / 2), window / 4)
-      while (hasRoom && peer.askedBytes < window && (reach > 0 || (peer.askedBytes === 0 && sources < SOURCES))) {
-        const run = choice.next(peer, mood, Math.min(window / 2, BATCH, reach))
+      // Wait until the window has room for a whole batch, to keep requests few.
+      const hasRoom =
+        window <= BATCH_BYTES || window - before >= Math.max(Math.min(BATCH_BYTES, window / 2), window / 4)
+      while (hasRoom && peer.askedBytes < window && (reach > 0 || (peer.askedBytes === 0 && sources < MIN_SOURCES))) {
+        const run = picker.next(peer, mode, Math.min(window / 2, BATCH_BYTES, reach))
         if (run === undefined) break
         if (peer.askedBytes === 0) sources += 1
         reach -= request(now, id, peer, run)
-        if (!mood.patient && peer.askedBytes - before >= BATCH / 4) break
+        if (!mode.patient && peer.askedBytes - before >= BATCH_BYTES / 4) break
       }
       if (peer.asked.size > 0) busy = true
     }
     if (!busy && asked.size === 0) idleSince ??= now
     else idleSince = null
-    if (missing.indexes.length === asked.size && asked.size > 0) endgame(now, mood)
+    if (missing.indexes.length === asked.size && asked.size > 0) endgame(now, mode)
   }
 
-  const latelyAt = (now: Millis): number => lately.bytes * 2 ** ((lately.at - now) / LATELY)
-  /** What comes of what was asked for. */
-  const onTheWay = (now: Millis): number => {
+  const recentBytesAt = (now: Millis): number => recent.bytes * 2 ** ((recent.at - now) / HALF_LIFE_MS)
+  /** The requested bytes that are still expected to arrive. */
+  const bytesInFlight = (now: Millis): number => {
     let bytes = 0
     for (const peer of peers.values()) {
       const [oldest] = peer.asked.values()
-      if (oldest !== undefined && now - peer.heardAt < SILENT && now - oldest.at < LATE) bytes += peer.askedBytes
+      if (oldest !== undefined && now - peer.heardAt < SILENT_MS && now - oldest.at < OVERDUE_MS)
+        bytes += peer.askedBytes
     }
     return bytes
   }
 
-  /** Gives the bytes. Runs of one kind for one peer go in one request. */
-  const request = (now: Millis, id: NodeId, peer: Peer, { indexes, firstCopy }: Run): number => {
+  /** Requests a run and returns its size. Consecutive runs of the same kind for one peer are merged. */
+  const request = (now: Millis, id: NodeId, peer: SwarmPeer, { indexes, firstCopy }: ChunkRun): number => {
     if (peer.asked.size === 0) peer.heardAt = now
     const bytes = indexes.reduce((sum, index) => sum + chunks[index]!.length, 0)
     peer.askedBytes += bytes
-    // They come together: each waits for the last of them.
+    // The chunks of a run arrive together, so they share one queue position.
     const asking = { at: now, queue: peer.askedBytes, firstCopy }
     const alone = [id]
     for (const index of indexes) {
@@ -195,33 +211,33 @@ export function createSwarm(init: {
     else effects.push({ type: 'request', peer: id, indexes, firstCopy })
     return bytes
   }
-  /** It will not come from this peer. */
-  const withdraw = (id: NodeId, peer: Peer, index: number): void => {
+  /** Withdraws a request that this peer will not serve. */
+  const withdraw = (id: NodeId, peer: SwarmPeer, index: number): void => {
     if (peer.asked.delete(index)) peer.askedBytes -= chunks[index]!.length
     unask(index, id)
   }
 
-  /** All that is missing is on its way: what a slow peer was asked for is asked of an idle one as well. */
-  const endgame = (now: Millis, { trusting, fast }: Mood): void => {
-    // It may be this node's link that senders wait for, each beside others, and a second copy would take its time from the first.
-    const [silence, longest] = fast ? [YIELD, LATE] : [SILENT, SOURCES * LATE]
+  /** Endgame: once every missing chunk is requested, duplicates the requests of slow peers to idle ones. */
+  const endgame = (now: Millis, { trusting, fast }: PickMode): void => {
+    // On a slow link, wait longer: the link itself may be the bottleneck, and a duplicate would compete for it.
+    const [silence, longest] = fast ? [DEFER_MS, OVERDUE_MS] : [SILENT_MS, MIN_SOURCES * OVERDUE_MS]
     for (const [id, peer] of peers) {
       if (peer.asked.size > 0) continue
       let bytes = 0
       for (const index of missing.indexes) {
         const by = asked.get(index)
         if (by === undefined || by.length >= ENDGAME_COPIES || by.includes(id) || !holds(peer, index)) continue
-        if (trusting && !peer.near && choice.isOfZone(index)) continue
+        if (trusting && !peer.near && picker.isOfZone(index)) continue
         const slow = by.some(other => {
           const { heardAt, asked } = peers.get(other)!
           const { at, queue } = asked.get(index)!
-          // Who is slow beside this one, though bytes of it come.
-          const late = Math.min(longest, 4 * Math.max(YIELD, queue / peer.rate))
+          // A peer also counts as slow if it is sending, but far more slowly than this idle peer would.
+          const late = Math.min(longest, 4 * Math.max(DEFER_MS, queue / peer.rate))
           return now - heardAt > silence || now - at > late
         })
         if (!slow) continue
         bytes += request(now, id, peer, { indexes: [index], firstCopy: false })
-        if (bytes >= BATCH / 4) break
+        if (bytes >= BATCH_BYTES / 4) break
       }
     }
   }
@@ -234,29 +250,29 @@ export function createSwarm(init: {
       return
     }
     if (good) {
-      // It came all the time that it was waited for.
-      const share = Math.min(1, LATELY / Math.max(1, now - (peer.asked.get(index)?.at ?? now)))
-      lately = { bytes: latelyAt(now) + chunks[index]!.length * share, at: now }
+      // A chunk that took longer than the half-life counts only in part as recent.
+      const share = Math.min(1, HALF_LIFE_MS / Math.max(1, now - (peer.asked.get(index)?.at ?? now)))
+      recent = { bytes: recentBytesAt(now) + chunks[index]!.length * share, at: now }
     }
     answered(peer, index, now)
     unask(index, id)
     peer.heardAt = now
-    if (good) cameAt = now
+    if (good) lastChunkAt = now
     if (!good) return ban(id, `chunk ${index} that it sent does not match its digest`)
     if (missing.has(index)) settle(index)
   }
-  const answered = (peer: Peer, index: number, now: Millis): void => {
+  const answered = (peer: SwarmPeer, index: number, now: Millis): void => {
     const asked = peer.asked.get(index)
     if (asked === undefined) return
     peer.asked.delete(index)
     peer.askedBytes -= chunks[index]!.length
     const took = Math.max(1, now - asked.at)
     peer.quickest = Math.min(peer.quickest, took)
-    // Little's law: what was waiting, over how long it waited, is its rate.
+    // Little's law: the rate is the queued bytes divided by the time they took.
     peer.rate = asked.queue / took
-    const room = peer.rate * (peer.quickest + AHEAD)
+    const room = peer.rate * (peer.quickest + PIPELINE_MS)
     const window = peer.window + (room - peer.window) / 4
-    peer.window = Math.min(WINDOW, Math.max(SMALLEST_WINDOW, window))
+    peer.window = Math.min(MAX_WINDOW_BYTES, Math.max(MIN_WINDOW_BYTES, window))
   }
   const settle = (index: number): void => {
     missing.take(index)
@@ -268,7 +284,7 @@ export function createSwarm(init: {
       }
     }
     asked.delete(index)
-    choice.forget(index)
+    picker.forget(index)
   }
   const ban = (id: NodeId, reason: string): void => {
     if (banned.has(id)) return
@@ -277,30 +293,30 @@ export function createSwarm(init: {
     effects.push({ type: 'ban', peer: id, reason })
   }
 
-  const relist = (peer: Peer): void => {
+  const relist = (peer: SwarmPeer): void => {
     peer.offers = missing.indexes.filter(index => holds(peer, index))
   }
 
   const handle = (now: Millis, input: SwarmInput): void => {
     switch (input.type) {
       case 'wake':
-        lookedAt = now
+        checkedAt = now
         for (const [id, peer] of peers) {
-          if (peer.asked.size === 0 || now - peer.heardAt < STALL) continue
+          if (peer.asked.size === 0 || now - peer.heardAt < STALL_TIMEOUT_MS) continue
           forget(id)
-          effects.push({ type: 'drop', peer: id, reason: `it has sent nothing for ${STALL / 1000} s` })
+          effects.push({ type: 'drop', peer: id, reason: `it has sent nothing for ${STALL_TIMEOUT_MS / 1000} s` })
         }
         return
       case 'peer': {
         if (banned.has(input.peer)) return
         forget(input.peer)
-        const holdings = spread.join(input.has, isNear(input.peer))
+        const bitfield = availability.join(input.has, isNear(input.peer))
         peers.set(input.peer, {
-          ...holdings,
-          offers: complete(holdings) ? [] : missing.indexes.filter(index => holds(holdings, index)),
+          ...bitfield,
+          offers: complete(bitfield) ? [] : missing.indexes.filter(index => holds(bitfield, index)),
           asked: new Map(),
           askedBytes: 0,
-          window: SMALLEST_WINDOW,
+          window: MIN_WINDOW_BYTES,
           quickest: Number.POSITIVE_INFINITY,
           rate: LIMITS.lowestRate / 1_000,
           heardAt: now,
@@ -315,22 +331,22 @@ export function createSwarm(init: {
         peer.newsAt = now
         for (const index of input.indexes) {
           if (index >= chunks.length || holds(peer, index)) continue
-          spread.gained(peer, index)
+          availability.gained(peer, index)
           if (!missing.has(index)) continue
           peer.broughtAt = now
           peer.offers.push(index)
         }
-        // Who refuses a chunk and has it again, over and over, would be listed for it each time.
+        // A peer that repeatedly refuses and re-announces a chunk must not grow this list without bound.
         if (peer.offers.length > chunks.length) relist(peer)
         return
       }
       case 'given': {
         const peer = peers.get(input.peer)
         if (peer === undefined) return
-        for (const index of input.indexes) choice.given(now, index)
+        for (const index of input.indexes) picker.given(now, index)
         const declined = [...new Set(input.indexes)].filter(index => peer.asked.get(index)?.firstCopy === true)
         for (const index of declined) withdraw(input.peer, peer, index)
-        // Both ends may keep what was said along with the request.
+        // Cancel explicitly, so that both ends free the delta hints sent with the request.
         if (declined.length > 0) effects.push({ type: 'cancel', peer: input.peer, indexes: declined })
         return
       }
@@ -348,7 +364,7 @@ export function createSwarm(init: {
         if (peer === undefined) return
         withdraw(input.peer, peer, input.index)
         const wasComplete = complete(peer)
-        spread.lost(peer, input.index)
+        availability.lost(peer, input.index)
         if (wasComplete && !complete(peer)) relist(peer)
         return
       }
@@ -360,21 +376,24 @@ export function createSwarm(init: {
   return {
     step(now, ...inputs) {
       effects = []
-      let news = false
+      let changed = false
       for (const input of inputs) {
         handle(now, input)
-        news ||= input.type !== 'heard'
+        changed ||= input.type !== 'heard'
       }
-      if (!news) return effects
+      if (!changed) return effects
       if (!finished && missing.indexes.length === 0) {
         finished = true
         effects.push({ type: 'done' })
       }
       fill(now)
-      lookedAt ??= now
+      checkedAt ??= now
       if (!finished) {
-        const look = Math.max(now + 1, lookedAt + LOOK_EVERY)
-        effects.push({ type: 'wakeAt', at: millis(idleSince === null ? look : Math.min(look, now + YIELD)) })
+        const nextCheck = Math.max(now + 1, checkedAt + STALL_CHECK_MS)
+        effects.push({
+          type: 'wakeAt',
+          at: millis(idleSince === null ? nextCheck : Math.min(nextCheck, now + DEFER_MS)),
+        })
       }
       return effects
     },

@@ -1,20 +1,23 @@
 import { type ChunkRef, type NodeId, sha256 } from '../../protocol/index.ts'
 
-/** Who of a group of downloaders, this node among them, brings a chunk in: by rendezvous hash (Thaler and Ravishankar, 1998), so that all of them agree. */
+/**
+ * Elects the downloader that fetches each chunk for its group, by rendezvous hash (Thaler and Ravishankar, 1998), so
+ * that all of them agree.
+ */
 export interface Owners {
-  /** These are the group now, beside this node. */
+  /** Sets the other members of the group. */
   regroup(others: readonly NodeId[]): void
   isOther(index: number): boolean
-  /** Whether this node is among the first `places` of those of the group that lack the chunk. */
+  /** Whether this node ranks among the first `places` group members that lack the chunk. */
   isAmongFirst(index: number, places: number, lacks: (node: NodeId) => boolean): boolean
-  /** The chunk is here: nobody asks again. */
+  /** Drops the cached owner of a chunk that has arrived. */
   forget(index: number): void
 }
 
 export function createOwners(self: NodeId, chunks: readonly ChunkRef[]): Owners {
-  /** Found out once for each group. */
+  /** Cached until the group changes. */
   const owners = new Map<number, NodeId>()
-  // Chunk and node are hashed already: mixing a few bytes of both is all that is needed.
+  // Both keys are hashes already, so mixing a few bytes of each is enough.
   const keys = new Uint32Array(chunks.length)
   const keyOf = (id: NodeId): number => Number.parseInt(sha256(Buffer.from(id)).slice(0, 8), 16)
   const own = keyOf(self)

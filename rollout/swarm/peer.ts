@@ -1,29 +1,29 @@
 import type { Millis } from '../../protocol/index.ts'
-import type { Holdings } from './spread.ts'
+import type { Bitfield } from './availability.ts'
 
-/** What a downloader knows of a peer that it may ask. */
-export interface Peer extends Holdings {
-  /** Of a downloader: what it held while this node lacked it, in no order. What has come since is taken out as it is met. */
+/** A downloader's state for one connected peer. */
+export interface SwarmPeer extends Bitfield {
+  /** Chunks that a non-seed peer has and this node lacked, unordered. Stale entries are removed lazily. */
   offers: number[]
-  readonly asked: Map<number, Asked>
+  readonly asked: Map<number, PendingRequest>
   askedBytes: number
-  /** How much may be asked of it at a time. Bytes. */
+  /** The limit on outstanding requests, in bytes. */
   window: number
-  /** The shortest that something it was asked for has taken: a round trip, or little more. Milliseconds. */
+  /** The fastest response so far, in milliseconds: about one round trip. */
   quickest: number
-  /** At which its last chunk came; before the first, the lowest that a link may have. Bytes a millisecond. */
+  /** Bytes per millisecond, measured on the last chunk. Starts at the lowest supported link rate. */
   rate: number
   heardAt: Millis
-  /** When it was last known to have got a chunk, or was first heard of. */
+  /** When the peer last announced a chunk, or connected. */
   newsAt: Millis
-  /** When it last had something that this node lacks, or was first heard of. */
+  /** When the peer last announced a chunk that this node lacks, or connected. */
   broughtAt: Millis
 }
 
-interface Asked {
+interface PendingRequest {
   readonly at: Millis
-  /** What it had been asked for by then and had not sent, this among it. Bytes. */
+  /** The peer's outstanding bytes at the time of this request, including it. */
   readonly queue: number
-  /** Only if it has given it to nobody else. */
+  /** Whether the request is only for a chunk that the peer has sent to no other downloader. */
   readonly firstCopy: boolean
 }

@@ -1,49 +1,52 @@
 import type { Millis } from '../../protocol/index.ts'
 
-/** What may pass in one direction, in bytes a second; nothing said is no limit. */
+/** Rate limits for one direction, in bytes per second. An absent limit means unlimited. */
 export interface RateLimits {
   readonly total?: number | undefined
-  /** To, or from, members of a zone, by its name. */
+  /** Limits on the traffic with each zone, by zone name. */
   readonly zones: Readonly<Record<string, number>>
 }
 
-/** Bytes that may pass a metered link within each window of `window` milliseconds; windows begin at multiples of their length since 1970. */
+/** Bytes allowed on a metered link per `window` milliseconds. Windows are aligned to the Unix epoch. */
 export interface ByteBudget {
   readonly bytes: number
   readonly window: number
 }
 
-/** Somebody who has bytes to pass on, in the order of whose turn it is. */
-export interface Want<Id> {
+/** A transfer that is waiting for bandwidth. */
+export interface BandwidthRequest<Id> {
   readonly id: Id
   readonly zone: string
-  /** What passes is paid for: it counts against the budget. */
+  /** Whether its bytes count against the budget. */
   readonly metered: boolean
   readonly bytes: number
 }
 
-/** How much may gather while nobody wants anything, beside a quantum: with what comes in within a second that stays below 1.1 times the limit. Seconds. */
-const BURST = 0.04
-/** The least that somebody is given at a time, unless it wants less: fewer bytes would not be worth a message. It is part of the tenth too, down to LIMITS.lowestRate. Bytes. */
-const QUANTUM = 512
+/** A bucket holds this much traffic plus one quantum, which keeps any one second below 1.1 times the limit. */
+const BURST_SECONDS = 0.04
+/**
+ * The smallest grant, unless less is wanted: fewer bytes are not worth a message. It fits within the 10% tolerance down
+ * to LIMITS.lowestRate.
+ */
+const QUANTUM_BYTES = 512
 
-/** What was used of a budget, for a disk that remembers it. */
+/** The used part of a budget, in the form that is persisted. */
 export interface Spending {
-  /** The window, counted from 1970. */
+  /** The window's number, counted from the Unix epoch. */
   readonly window: number
   readonly bytes: number
 }
 
-/** A byte budget that several directions spend from. */
-export interface Purse {
-  /** What is left of the budget; all there is where there is none. */
+/** Tracks the use of a byte budget that uploads and downloads share. */
+export interface BudgetTracker {
+  /** The bytes left in the current window. Infinite without a budget. */
   left(budget: ByteBudget | undefined, now: Millis): number
   spend(bytes: number): void
   spent(): Spending
 }
 
-/** `before`: what a former process has spent. */
-export function createPurse(before: Spending = { window: -1, bytes: 0 }): Purse {
+/** `before` is the spending restored from the previous run. */
+export function createBudgetTracker(before: Spending = { window: -1, bytes: 0 }): BudgetTracker {
   let { window, bytes } = before
   return {
     left(budget, now) {
@@ -62,13 +65,13 @@ export function createPurse(before: Spending = { window: -1, bytes: 0 }): Purse 
   }
 }
 
-/** Shares out what may pass in one direction now. */
-export interface Allotment {
+/** Shares the bandwidth of one direction among waiting transfers. */
+export interface RateLimiter {
   /**
-   * How many bytes each of `wants` may pass now: never more than it wants, and of all calls within any second never more than 1.1 times
-   * each limit. Who wants little has it before who wants much has more. `left`: of the budget, for what is metered.
+   * Returns the bytes that each of `wants` may transfer now, with max-min fairness. Within any second the total stays
+   * below 1.1 times each limit. `left` is the remaining budget for metered transfers.
    */
-  allot<Id>(now: Millis, limits: RateLimits, wants: readonly Want<Id>[], left: number): Map<Id, number>
+  allot<Id>(now: Millis, limits: RateLimits, wants: readonly BandwidthRequest<Id>[], left: number): Map<Id, number>
 }
 
 interface Bucket {
@@ -76,13 +79,13 @@ interface Bucket {
   at: Millis
 }
 
-/** Token buckets, one for all and one for each zone that has a limit; a limit that changes counts from the moment at which it is first given. */
-export function createAllotment(): Allotment {
+/** Uses one token bucket for the total and one per limited zone. A changed limit applies from the next call. */
+export function createRateLimiter(): RateLimiter {
   const buckets = new Map<string, Bucket>()
   const total = Symbol('total') as unknown as string
 
   const filled = (name: string, rate: number, now: Millis): Bucket => {
-    const most = QUANTUM + rate * BURST
+    const most = QUANTUM_BYTES + rate * BURST_SECONDS
     let bucket = buckets.get(name)
     if (bucket === undefined) {
       bucket = { tokens: 0, at: now }
@@ -105,7 +108,7 @@ export function createAllotment(): Allotment {
         if (name === total ? all === undefined : !ofZone.has(name.slice('zone '.length))) buckets.delete(name)
 
       let budget = left
-      const roomFor = ({ zone, metered }: Want<unknown>): number =>
+      const roomFor = ({ zone, metered }: BandwidthRequest<unknown>): number =>
         Math.floor(
           Math.min(
             all?.tokens ?? Number.POSITIVE_INFINITY,
@@ -113,13 +116,13 @@ export function createAllotment(): Allotment {
             metered ? budget : Number.POSITIVE_INFINITY,
           ),
         )
-      const give = (want: Want<unknown>, bytes: number): void => {
+      const give = (want: BandwidthRequest<unknown>, bytes: number): void => {
         if (all !== undefined) all.tokens -= bytes
         const bucket = ofZone.get(want.zone)
         if (bucket !== undefined) bucket.tokens -= bytes
         if (want.metered) budget -= bytes
       }
-      // Equal shares, and what some leave of theirs in equal shares again, until nobody can be given a quantum.
+      // Hand out equal shares, then redistribute what is left, until no transfer can get a quantum.
       let open = wants.filter(({ bytes }) => bytes > 0)
       while (open.length > 0) {
         const still: typeof open = []
@@ -127,14 +130,14 @@ export function createAllotment(): Allotment {
           const had = given.get(want.id) ?? 0
           const lacks = want.bytes - had
           const room = roomFor(want)
-          const least = Math.min(lacks, QUANTUM)
+          const least = Math.min(lacks, QUANTUM_BYTES)
           if (room < least) continue
           const share = Math.min(lacks, Math.max(least, Math.floor(room / (open.length - at))))
           give(want, share)
           given.set(want.id, had + share)
           if (share < lacks) still.push(want)
         }
-        if (still.length === open.length && still.every(want => roomFor(want) < QUANTUM)) break
+        if (still.length === open.length && still.every(want => roomFor(want) < QUANTUM_BYTES)) break
         open = still
       }
       return given

@@ -1,35 +1,37 @@
 /**
- * To whom a node has first given each chunk of one image. Downloaders that do not all see each other cannot agree on who brings in what;
- * whom they all ask can tell them (docs/decisions/0061). Pure; twelve bytes for each chunk.
+ * Records which downloader first got each chunk of an image. Downloaders that are not all connected cannot agree on who
+ * fetches what, but the seed that they all ask can tell them. Pure; twelve bytes per chunk.
  */
-export interface Handouts {
-  /** One more downloader. */
-  join(): Taker
+export interface SuperSeeder {
+  /** Registers a downloader. */
+  join(): Downloader
 }
 
-export interface Taker {
-  /** It asks for these; what the image does not have is passed over. With `firstCopy` it is not granted what another was given. */
-  ask(indexes: readonly number[], firstCopy: boolean): Answer
+export interface Downloader {
+  /** Handles a request, ignoring indexes outside the image. `firstCopy` declines chunks given to another peer. */
+  ask(indexes: readonly number[], firstCopy: boolean): SuperSeedAnswer
 }
 
-export interface Answer {
+export interface SuperSeedAnswer {
   readonly granted: readonly number[]
-  /** What it was not granted, and with `firstCopy` up to NEWS more that others were given and it has not been told of. */
+  /**
+   * The declined chunks and, with `firstCopy`, up to MAX_REPORTED others given away that this peer has not heard of.
+   */
   readonly given: readonly number[]
 }
 
-/** Chunks that one answer tells of unasked: some 50 kB, a twelfth of what they take in the index. */
-const NEWS = 16_384
+/** Limit on the unrequested chunks reported per answer: about 50 kB, a twelfth of their size in the index. */
+const MAX_REPORTED = 16_384
 
-export function createHandouts(chunks: number): Handouts {
-  /** The number of the taker, from 1. */
+export function createHandouts(chunks: number): SuperSeeder {
+  /** Per chunk, the number of the downloader that got it first, from 1. */
   const firstTo = new Uint32Array(chunks)
   const inOrder: number[] = []
-  let takers = 0
+  let downloaders = 0
   return {
     join() {
-      const self = ++takers
-      let told = 0
+      const self = ++downloaders
+      let reported = 0
       return {
         ask(indexes, firstCopy) {
           const granted: number[] = []
@@ -43,8 +45,8 @@ export function createHandouts(chunks: number): Handouts {
             if (firstCopy && firstTo[index] !== self) given.push(index)
             else granted.push(index)
           }
-          for (; firstCopy && told < inOrder.length && given.length < NEWS; told++)
-            if (firstTo[inOrder[told]!] !== self) given.push(inOrder[told]!)
+          for (; firstCopy && reported < inOrder.length && given.length < MAX_REPORTED; reported++)
+            if (firstTo[inOrder[reported]!] !== self) given.push(inOrder[reported]!)
           return { granted, given }
         },
       }

@@ -1,13 +1,13 @@
 import { type Imported, type Plan, type Statement, toFleetError } from '../../../protocol/index.ts'
 import { openBundleFile, type StoredImage } from '../../../rollout/index.ts'
-import type { Images } from '../images.ts'
+import type { ImageIntake } from '../images.ts'
 import type { BundleContext } from './context.ts'
 import { type BundleExport, exportBundle } from './export.ts'
 import { importBundle } from './import.ts'
 
 /** The parts of the daemon that exporting and importing a bundle use. */
 export interface BundleDeps extends Pick<BundleContext, 'store' | 'trust' | 'pushes'> {
-  readonly images: BundleContext['images'] & Pick<Images, 'imported'>
+  readonly images: BundleContext['images'] & Pick<ImageIntake, 'imported'>
   readonly plans: { newest(): readonly Statement<Plan>[] }
   readonly retention: Pick<BundleContext, 'during'>
   readonly rollouts: Pick<BundleContext, 'assertPossible'> & {
@@ -49,39 +49,39 @@ const contextOf = ({
   during: retention.during,
 })
 
-/** Throws `refused` when the image is not whole here. */
+/** Prepares an image for download as a bundle. Throws `refused` if it is incomplete or unsigned. */
 export async function exportImage(
-  fleetd: BundleDeps,
+  deps: BundleDeps,
   image: StoredImage,
   options: { since: StoredImage | undefined; withPlan: boolean },
 ): Promise<BundleDownload> {
-  const { size, send } = await exportBundle(contextOf(fleetd), image, options)
+  const { size, send } = await exportBundle(contextOf(deps), image, options)
   const { name, version } = image.manifest
   return { name: `${name.replaceAll('/', '_')}-${version}.bundle`, size, send }
 }
 
-/** Brings in what is in the file, and begins the plans that are for this node's group. */
+/** Imports a bundle file, and starts those of its plans that are for this node's group. */
 export async function importImage(
-  fleetd: BundleDeps,
+  deps: BundleDeps,
   path: string,
   options: { signal: AbortSignal; onProgress: (progress: { done: number; total: number }) => void },
 ): Promise<Imported> {
-  fleetd.trust.demand()
+  deps.trust.demand()
   const file = await openBundleFile(path)
   try {
-    const { image, newChunks, policies, plans } = await importBundle(contextOf(fleetd), file, options)
+    const { image, newChunks, policies, plans } = await importBundle(contextOf(deps), file, options)
     const { name, version, size, chunks } = image.manifest
-    if (newChunks > 0) fleetd.images.imported(image)
+    if (newChunks > 0) deps.images.imported(image)
     const begun: Imported['plans'][number][] = []
-    for (const plan of plans) begun.push(await begin(fleetd, plan, options.signal))
+    for (const plan of plans) begun.push(await startPlan(deps, plan, options.signal))
     return { digest: image.digest, name, version, size, chunks, newChunks, policies, plans: begun }
   } finally {
     await file.close()
   }
 }
 
-/** A plan of this node's group is put to its ledger, as the operator would have; whether it may begin is for the ledger to say. */
-async function begin(
+/** Submits a plan for this node's group to the ledger, which decides whether it starts. Gossips any other plan. */
+async function startPlan(
   { rollouts, labels, spread }: BundleDeps,
   plan: Statement<Plan>,
   signal: AbortSignal,
@@ -92,7 +92,7 @@ async function begin(
     if (group !== labels().group) {
       rollouts.acceptPlan(plan.bytes, false)
       await spread('plan', plan.bytes)
-      return answer(false, `it is for another group than ${labels().group}, and was passed on`)
+      return answer(false, `it is not for this node's group (${labels().group}), and was passed on to other members`)
     }
     await rollouts.submit(plan.bytes, signal)
     return answer(true)

@@ -1,22 +1,22 @@
 import type { Digest, Plan, Statement } from '../../../protocol/index.ts'
-import type { ImageStore, StoredImage } from '../../../rollout/index.ts'
+import type { ChunkReader, ChunkWriter, ImageCatalog, StoredImage } from '../../../rollout/index.ts'
 import type { Trust } from '../../cluster/trust/index.ts'
-import type { Images } from '../images.ts'
+import type { ImageIntake, ImageLookup } from '../images.ts'
 import type { Pushes } from '../tags/index.ts'
 
-/** What bundles need of the daemon. */
+/** What `exportBundle` and `importBundle` need from the daemon. */
 export interface BundleContext {
-  readonly store: ImageStore
+  readonly store: ChunkReader & ChunkWriter & ImageCatalog
   readonly trust: Pick<Trust, 'demand'>
-  readonly images: Pick<Images, 'heldChunks' | 'assertTrusted' | 'admit' | 'offer'>
+  readonly images: Pick<ImageLookup, 'heldChunks'> & Pick<ImageIntake, 'assertTrusted' | 'admit' | 'offer'>
   readonly pushes: Pick<Pushes, 'naming' | 'bring'>
-  /** Plans that bring this image: the newest for each layer of each group. */
+  /** The newest plan of each group and layer that rolls out this image. */
   readonly plansFor: (image: Digest) => readonly Statement<Plan>[]
-  /** Throws `refused` for a plan that is for this node alone to carry out, and that it may not. */
+  /** Throws `refused` for a local plan that this node is not allowed to carry out. */
   readonly assertPossible: (plan: Statement<Plan>) => void
-  /** Takes the next policy of the chain and passes it on. */
+  /** Accepts the next policy in the chain and gossips it. */
   readonly acceptPolicy: (statement: Uint8Array) => Promise<void>
-  /** Keeps an image from being collected while the work goes on. */
+  /** Protects an image from collection while `work` runs. */
   readonly during: <T>(image: Digest, work: () => Promise<T>) => Promise<T>
 }
 

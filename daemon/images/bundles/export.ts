@@ -2,21 +2,22 @@ import { FleetError } from '../../../protocol/index.ts'
 import { type BundledKind, bundleOf, type StoredImage } from '../../../rollout/index.ts'
 import { type BundleContext, titleOf } from './context.ts'
 
-/** Policies and pushes that a bundle carries at most, the newest. */
-const MOST = { policies: 512, pushes: 64, plans: 16 }
+/** The most statements of each kind in a bundle. The newest are kept. */
+const MAX_STATEMENTS = { policies: 512, pushes: 64, plans: 16 }
 
 /** A bundle that is ready to be written. */
 export interface BundleExport {
   readonly image: StoredImage
-  /** All its bytes. */
+  /** Total size in bytes. */
   readonly size: number
-  /** Writes it, piece by piece. Throws `corrupt` or `not-found` at a chunk that this disk does not give back. */
+  /** Streams the bundle. Throws `corrupt` or `not-found` if a chunk cannot be read. */
   send(write: (bytes: Uint8Array) => Promise<void>, signal: AbortSignal): Promise<void>
 }
 
 /**
- * An image as a bundle: its signature, the policies under which that counts, with `withPlan` the newest plans that bring it, and its chunks but for
- * those that `since` has too. The same image gives the same bytes. Throws `refused` when it is not whole here or could not be imported anywhere.
+ * Prepares a bundle: the image's signature, the policies needed to verify it, its newest plans (`withPlan`), and all
+ * chunks that `since` does not have. The output is deterministic. Throws `refused` if the image is incomplete or
+ * unsigned.
  */
 export async function exportBundle(
   context: BundleContext,
@@ -29,26 +30,26 @@ export async function exportBundle(
   if (missing > 0)
     throw new FleetError(
       'refused',
-      `${missing} chunks of ${title} are not on this host; get them first: fleetctl image fetch ${title}`,
+      `cannot export ${title}: ${missing} chunks are not on this host; get them first: fleetctl image fetch ${title}`,
     )
-  const vouchers = pushes.naming(image.digest)
-  if (image.endorsement === undefined && vouchers.length === 0)
-    throw new FleetError('refused', `no publisher has signed ${title}: nobody could import it`)
+  const pushesOfImage = pushes.naming(image.digest)
+  if (image.endorsement === undefined && pushesOfImage.length === 0)
+    throw new FleetError('refused', `cannot export ${title}: no publisher has signed it, so no node would import it`)
   const plans = withPlan ? context.plansFor(image.digest) : []
   if (withPlan && plans.length === 0)
     throw new FleetError(
       'refused',
-      `this node knows no plan that brings ${title}; sign one with "fleetctl rollout start --image ${title} ...", or export it without --with-plan`,
+      `this node knows no plan for ${title}; sign one with "fleetctl rollout start --image ${title} ...", or export it without --with-plan`,
     )
   const { fleet, chain } = trust.demand()
   const statement = (kind: BundledKind) => (each: { readonly bytes: Uint8Array }) => ({ kind, bytes: each.bytes })
   const { before, chunks } = bundleOf({
     head: { fleet, image: image.digest, since: since?.digest ?? null },
-    // Policy 1 is known to every member: its digest is what names the fleet.
+    // Policy 1 is left out: its digest is the fleet's id, so every member has it.
     statements: [
-      ...chain.slice(1).slice(-MOST.policies).map(statement('policy')),
-      ...vouchers.slice(-MOST.pushes).map(statement('push')),
-      ...plans.slice(0, MOST.plans).map(statement('plan')),
+      ...chain.slice(1).slice(-MAX_STATEMENTS.policies).map(statement('policy')),
+      ...pushesOfImage.slice(-MAX_STATEMENTS.pushes).map(statement('push')),
+      ...plans.slice(0, MAX_STATEMENTS.plans).map(statement('plan')),
     ],
     manifest: (await store.manifestBytes(image.digest))!,
     endorsement: image.endorsement ?? new Uint8Array(),
@@ -65,7 +66,7 @@ export async function exportBundle(
           signal.throwIfAborted()
           const chunk = await store.get(digest)
           if (chunk === undefined)
-            throw new FleetError('not-found', `chunk ${digest.slice(0, 12)} of ${title} is not here any more`)
+            throw new FleetError('not-found', `chunk ${digest.slice(0, 12)} of ${title} was removed during the export`)
           await write(chunk.bytes)
         }
       }),

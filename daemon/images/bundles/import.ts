@@ -11,33 +11,33 @@ import {
 import { type BundleHead, type BundleSource, readBundle, type StoredImage } from '../../../rollout/index.ts'
 import { type BundleContext, titleOf } from './context.ts'
 
-/** Chunk writes under way at once: enough to keep the disk busy while the next is read and hashed. */
-const WRITERS = 8
+/** Concurrent chunk writes: enough to keep the disk busy while the next chunk is read and hashed. */
+const MAX_CONCURRENT_WRITES = 8
 
-export interface Incoming {
+export interface BundleImport {
   readonly image: StoredImage
-  /** Chunks that were read: those that were here before are passed over. */
+  /** Chunks read from the bundle. Those already in the store are skipped. */
   readonly newChunks: number
-  /** Policies that were news. */
+  /** How many of the bundle's policies were new. */
   readonly policies: number
-  /** Plans that came with it, each signed by an operator. None of them has begun. */
+  /** The bundle's plans, verified but not started. */
   readonly plans: readonly Statement<Plan>[]
 }
 
 /**
- * Brings in the image of a bundle, which counts for nothing before its signature does. Chunks that are verified are on disk and offered to
- * others at once; cut off anywhere, the next import passes over them. Throws `corrupt`, `too-large`, `unauthorized` or `refused` with what is
- * wrong with the bundle, and `no-space`.
+ * Imports a bundle's image after verifying its signature. Each verified chunk is stored and offered to peers at once,
+ * so an interrupted import resumes. Throws `corrupt`, `too-large`, `unauthorized` or `refused` for a bad bundle, and
+ * `no-space`.
  */
 export async function importBundle(
   context: BundleContext,
   source: BundleSource,
   options: { signal: AbortSignal; onProgress: (progress: { done: number; total: number }) => void },
-): Promise<Incoming> {
+): Promise<BundleImport> {
   const parts = readBundle(source)
   try {
     const { value: head } = await parts.next()
-    if (head?.type !== 'head') throw new FleetError('corrupt', 'the bundle has no head')
+    if (head?.type !== 'head') throw new FleetError('corrupt', 'the bundle has no header')
     const { fleet } = context.trust.demand()
     if (head.fleet !== fleet)
       throw new FleetError(
@@ -55,7 +55,7 @@ async function take(
   head: BundleHead,
   parts: ReturnType<typeof readBundle>,
   { signal, onProgress }: Parameters<typeof importBundle>[2],
-): Promise<Incoming> {
+): Promise<BundleImport> {
   const writing = new Set<Promise<void>>()
   const plans: Statement<Plan>[] = []
   let signed: { digest: Digest; bytes: Uint8Array; endorsement: Uint8Array } | undefined
@@ -77,14 +77,14 @@ async function take(
             assertPossible(plan)
             plans.push(plan)
           } else if (part.kind === 'push') {
-            // One that is not believed vouches for nothing, and another may: below the image is trusted or not.
+            // Skip an invalid push: another may cover the image, and `assertTrusted` decides below.
             await pushes.bring(part.bytes).catch(error => {
               if (!['unauthorized', 'refused'].includes(toFleetError(error).code)) throw error
             })
           } else part.kind satisfies never
           break
         case 'image':
-          // Before its index is read: that may be large, and anybody can write a manifest.
+          // Check trust before reading the index, which may be large.
           images.assertTrusted(part.digest, part.endorsement, titleOf(part))
           signed = part
           break
@@ -105,14 +105,14 @@ async function take(
           if (!store.has(ref.digest)) {
             const chunk = await part.take()
             newChunks += 1
-            // One that fails stays among them, for whoever waits next to throw.
+            // A failed write stays in the set, so that the next wait throws its error.
             const write = store.put(chunk).then(() => {
               images.offer(image!, part.at)
               writing.delete(write)
             })
-            write.catch(() => undefined) // it is waited for below
+            write.catch(() => undefined) // awaited below
             writing.add(write)
-            if (writing.size >= WRITERS) await Promise.race(writing)
+            if (writing.size >= MAX_CONCURRENT_WRITES) await Promise.race(writing)
           }
           done += ref.length
           onProgress({ done, total })
@@ -130,7 +130,7 @@ async function take(
   return { image: image!, newChunks, policies, plans }
 }
 
-/** True when it was news. Throws `unauthorized` or `conflict` when it is none of this fleet's. */
+/** Returns true if the policy was new. Throws `unauthorized` or `conflict` if it is not in this fleet's chain. */
 async function takePolicy(
   trust: BundleContext['trust'],
   accept: BundleContext['acceptPolicy'],
@@ -144,25 +144,27 @@ async function takePolicy(
     return true
   }
   if (known.id !== policy.id)
-    throw new FleetError('conflict', `the bundle holds another policy ${policy.body.version} than this fleet has`)
+    throw new FleetError(
+      'conflict',
+      `policy ${policy.body.version} in the bundle differs from this fleet's policy of that version`,
+    )
   return false
 }
 
-/** A plan that an operator signed, and that is for this image. */
+/** Verifies that a plan is signed by an operator and is for this image. */
 function openPlanFor(image: Digest, trust: BundleContext['trust'], bytes: Uint8Array): Statement<Plan> {
   const plan = openPlan(trust.demand(), bytes)
-  if (plan.body.image !== image)
-    throw new FleetError('corrupt', 'the bundle holds a plan for another image than its own')
+  if (plan.body.image !== image) throw new FleetError('corrupt', 'the bundle contains a plan for a different image')
   return plan
 }
 
 function incomplete(absent: number, chunks: number, since: Digest | null, store: BundleContext['store']): FleetError {
-  const what = `${absent} of the ${chunks} chunks of its image are neither in the bundle nor on this host`
+  const what = `cannot import the bundle: ${absent} of the ${chunks} chunks of its image are neither in the bundle nor on this host`
   if (since === null) return new FleetError('refused', `${what}: it was not made by fleetctl image export`)
   const base = store.image(since)
   const before = base === undefined ? `image ${since.slice(0, 12)}` : titleOf(base)
   return new FleetError(
     'refused',
-    `${what}: it was exported with --since ${before}, which is not whole here; import that one first, or export the image without --since`,
+    `${what}: it was exported with --since ${before}, which is not complete on this host; import that one first, or export the image without --since`,
   )
 }

@@ -1,4 +1,4 @@
-// Images in files: written for hosts that no network reaches, and read there. What a bundle says is believed no more than what a
-// peer says: policies, signatures, index and chunks are each verified before they count. Loaded by whoever is asked for one.
+// Exports images to bundle files and imports them on offline hosts. A bundle is trusted no more than a peer: its
+// policies, signatures, index and chunks are all verified. This folder is loaded on first use.
 
 export { exportImage, importImage } from './bundles.ts'

@@ -1,5 +1,5 @@
-// Images that are not to be lost: of each that was pushed to a registry, and of each that an operator or a publisher asked it for, some members keep
-// a copy. Each decides for itself whether it is one of them (rollout/swarm/replicas), and fetches through the swarm like anybody else.
+// Keeps replicas of images that were pushed to a registry, or for which an operator or publisher ordered copies.
+// Each node computes by itself whether it is a holder (rollout/swarm/replicas) and downloads through the swarm.
 
 export { createOrders, type Orders } from './orders.ts'
 export { createKeeper, type Keeper, type Standing } from './replicator.ts'

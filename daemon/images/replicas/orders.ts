@@ -10,21 +10,21 @@ import { createCopyOrders } from '../../../rollout/index.ts'
 import type { Audit } from '../../cluster/audit/index.ts'
 import type { Trust } from '../../cluster/trust/index.ts'
 
-/** How many members are to keep which image, by the word of those whom the policy of now lets say so. */
+/** Signed orders for the replica count of each image. An order counts only while the policy allows its signers. */
 export interface Orders {
-  /** Takes one whose signatures were checked when it came. `before`: it was here when the daemon started. Throws `corrupt`. */
+  /** Merges an already verified order. `before`: loaded at startup, so not audited again. Throws `corrupt`. */
   take(statement: Uint8Array, before: boolean): void
   get(image: Digest): Statement<CopiesOrder> | undefined
   all(): readonly Statement<CopiesOrder>[]
 }
 
-export interface OrdersInit {
+export interface ReplicaOrdersInit {
   readonly trust: Pick<Trust, 'authority' | 'demand'>
   readonly note: Audit['note']
   readonly onChange: () => void
 }
 
-export function createOrders({ trust, note, onChange }: OrdersInit): Orders {
+export function createOrders({ trust, note, onChange }: ReplicaOrdersInit): Orders {
   const orders = createCopyOrders()
   const counts = (order: Statement<CopiesOrder>): boolean => {
     const authority = trust.authority()
@@ -40,7 +40,7 @@ export function createOrders({ trust, note, onChange }: OrdersInit): Orders {
           kind: 'copies',
           subject: `${name}:${version}`,
           by: order.signers.join(' '),
-          text: `${copies} members are to keep image ${name}:${version}`,
+          text: `replica count of image ${name}:${version} set to ${copies}`,
           detail: { image, copies: `${copies}` },
         })
       onChange()

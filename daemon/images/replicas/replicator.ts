@@ -6,101 +6,109 @@ import { type Digest, type Inventory, LIMITS, type NodeId, toFleetError } from '
 import {
   createAssignment,
   inventoryOf,
-  type KeeperCandidate,
+  type ReplicaCandidate,
   type StoredImage,
   vouchedFor,
   type WantedCopies,
 } from '../../../rollout/index.ts'
-import type { Images } from '../images.ts'
+import type { ImageFetcher, ImageLookup } from '../images.ts'
 
-/** Members are asked for an image although the last changes of who is here may have made others its keepers. */
-const SLACK = 2
-/** How often it is looked whether something is missing here. Milliseconds. */
-const LOOK_EVERY = 5_000
-/** Who is found failed may only be starting again: nobody takes its place for so long. Milliseconds. */
-const GRACE = 10_000
-/** What was found complete is not looked at again for this long: a scrub may have taken some of it. Milliseconds. */
-const TRUST_FOR = 3_600_000
-const AT_ONCE = 2
-/** A copy that gets no further for this long is left, for the next look to try again: it must not keep others waiting. Longer than a part of an index may take to come. Milliseconds. */
-const STALL = 150_000
-/** Who had no room looks this much later whether there is some now. Milliseconds. */
-const FULL_FOR = 600_000
-/** For how long it is believed who keeps what, where nobody said that it has changed. Milliseconds. */
-const FRESH = 500
+/** Extra candidates to ask for an image, in case a recent membership change has moved its replicas. */
+const EXTRA_HOLDERS = 2
+/** Interval of the check for missing replicas. */
+const CHECK_INTERVAL_MS = 5_000
+/** A failed holder may only be restarting, so it is not replaced for this long. */
+const FAILURE_GRACE_MS = 10_000
+/** How long an image is assumed to stay complete. It is rechecked because the scrubber may drop chunks. */
+const COMPLETE_TTL_MS = 3_600_000
+const MAX_CONCURRENT_FETCHES = 2
+/**
+ * A download without progress for this long is aborted, so that it does not block others, and is retried at the next
+ * check. Longer than the slowest index part may take.
+ */
+const STALL_TIMEOUT_MS = 150_000
+/** After running out of space, the node waits this long before it tries again. */
+const FULL_RETRY_MS = 600_000
+/** How long a computed assignment is cached, unless it is invalidated. */
+const ASSIGNMENT_TTL_MS = 500
 
-/** How it stands with the copies of an image. */
+/** The replication status of one image. */
 export interface Standing {
-  /** How many members are to keep it. */
+  /** The desired number of replicas. */
   readonly wanted: number
-  /** Those who do, and whether they have all of it yet. Fewer than wanted where there are no more members that stay. */
+  /** The assigned holders, and whether each has the complete image. Fewer than `wanted` in a small fleet. */
   readonly keepers: readonly { readonly node: NodeId; readonly whole: boolean }[]
 }
 
 export interface Keeper {
-  /** Members that should have this image: its keepers, and whoever took the push. */
+  /** Members likely to have this image: its replica holders and the node that received the push. */
   holders(image: Digest): readonly NodeId[]
-  /** Images that this node is one of the keepers of, or took the push of, and those that it has while more than one of their keepers does not. */
+  /**
+   * Images that this node must keep: those assigned or pushed to it, and those that it has while more than one assigned
+   * holder does not.
+   */
   kept(): readonly Digest[]
-  /** Undefined where nobody wants copies of it. */
+  /** Undefined if no replicas of the image are wanted. */
   standing(image: Digest): Standing | undefined
-  /** For the vitals, where more is kept than they name. */
+  /** The summary for the health report, if this node keeps more images than the report can list. */
   inventory(): Inventory | undefined
-  /** Whether all of an image is here. */
+  /** Whether all chunks of an image are stored here. */
   isWhole(image: Digest): boolean
-  /** There is no room here for what this node was to keep: others have to. */
+  /** Whether this node lacks space for its replicas, so that others must take them. */
   isFull(): boolean
-  /** A chunk was lost: what was found whole is gone through anew at the next look, since others give up their copies for it. */
+  /**
+   * Rechecks all images after a chunk was lost, since other nodes drop their copies when this one claims to have it.
+   */
   recheck(): void
-  /** Other copies are wanted than before: looks soon. */
+  /** Schedules a check, because the wanted replicas have changed. */
   consider(): void
   stop(): Promise<void>
 }
 
-export interface KeeperInit {
+export interface ReplicatorInit {
   readonly self: NodeId
-  /** All images that are to have copies. One may be wanted for several reasons. */
+  /** All images that need replicas. An image may be listed more than once. */
   readonly wanted: () => readonly WantedCopies[]
-  readonly images: Pick<Images, 'get' | 'learn' | 'fetch'>
+  readonly images: Pick<ImageLookup, 'get'> & Pick<ImageFetcher, 'learn' | 'fetch'>
   /** Whether a chunk is on this disk. */
   readonly has: (chunk: Digest) => boolean
-  /** Whether the store can take so many bytes more, with what may go gone. */
+  /** Whether `bytes` more would fit in the store after a collection. */
   readonly hasRoom: (bytes: number) => Promise<boolean>
   readonly members: () => readonly MemberView[]
   readonly now: () => number
   readonly log: Logger
-  /** What `inventory`, `isWhole` or `isFull` say is another thing now. */
+  /** Called when the result of `inventory`, `isWhole` or `isFull` may have changed. */
   readonly onChange: () => void
 }
 
-const isHere = ({ status }: Pick<MemberView, 'status'>): boolean => status === 'alive' || status === 'suspect'
+const isReachable = ({ status }: Pick<MemberView, 'status'>): boolean => status === 'alive' || status === 'suspect'
 
 interface Survey {
   readonly at: number
   readonly byImage: ReadonlyMap<Digest, readonly WantedCopies[]>
   readonly keepersOf: ReturnType<typeof createAssignment>
   readonly members: ReadonlyMap<NodeId, MemberView>
-  /** By keeper: the images that are assigned to it, and those of them that its inventory vouches for. */
+  /** Per holder: the images assigned to it, and those that its inventory confirms. */
   readonly assigned: ReadonlyMap<NodeId, readonly Digest[]>
   readonly vouched: ReadonlyMap<NodeId, ReadonlySet<Digest>>
-  /** Found when somebody asks for it. */
+  /** Computed on first use. */
   kept: readonly Digest[] | undefined
 }
 
 interface Fetching {
   readonly done: Promise<void>
-  /** It is not this node's to keep any more. */
+  /** Aborts the download when the image is no longer assigned to this node. */
   readonly drop: () => void
 }
 
 /**
- * Sees to it that what is to have copies has them, whoever goes away. Who keeps them follows from who is a member, so nobody has to be asked or
- * told; when one of them is gone, or has no room, the next in line fetches the content.
+ * Keeps the wanted number of replicas as members come and go. The assignment follows from the member list, so it needs
+ * no coordination: when a holder leaves or is full, the next node in line downloads the image.
  */
-export function createKeeper(init: KeeperInit): Keeper {
+export function createKeeper(init: ReplicatorInit): Keeper {
   const { self, images, now, log } = init
   const stopping = new AbortController()
-  const limit = pLimit(AT_ONCE)
+  const limit = pLimit(MAX_CONCURRENT_FETCHES)
   const fetching = new Map<Digest, Fetching>()
   const completeAt = new Map<Digest, number>()
   let fullUntil: number | undefined
@@ -110,7 +118,7 @@ export function createKeeper(init: KeeperInit): Keeper {
   const isWhole = (image: Digest): boolean => {
     const stored = images.get(image)
     const since = completeAt.get(image)
-    if (stored !== undefined && since !== undefined && now() - since < TRUST_FOR) return true
+    if (stored !== undefined && since !== undefined && now() - since < COMPLETE_TTL_MS) return true
     if (stored?.index.every(({ digest }) => init.has(digest)) === true) {
       completeAt.set(image, now())
       return true
@@ -119,12 +127,12 @@ export function createKeeper(init: KeeperInit): Keeper {
     return false
   }
 
-  const candidateOf = (member: MemberView, isFull: boolean): KeeperCandidate =>
+  const candidateOf = (member: MemberView, isFull: boolean): ReplicaCandidate =>
     member.id === self
       ? { id: self, zone: member.zone, full: isFull, holds: isWhole }
       : { id: member.id, zone: member.zone, full: member.full, holds: image => member.whole.includes(image) }
   const stays = ({ status, since, class: kind }: MemberView): boolean =>
-    kind !== 'intermittent' && (isHere({ status }) || (status === 'failed' && now() - since < GRACE))
+    kind !== 'intermittent' && (isReachable({ status }) || (status === 'failed' && now() - since < FAILURE_GRACE_MS))
   const assignment = (isFull = fullUntil !== undefined) =>
     createAssignment(
       init
@@ -133,7 +141,7 @@ export function createKeeper(init: KeeperInit): Keeper {
         .map(member => candidateOf(member, isFull)),
     )
 
-  /** What is wanted, by image, and who keeps what, as it is now. */
+  /** Computes the wanted replicas and their current assignment. */
   const survey = (): Survey => {
     const byImage = new Map<Digest, WantedCopies[]>()
     for (const wanted of init.wanted()) {
@@ -156,7 +164,7 @@ export function createKeeper(init: KeeperInit): Keeper {
   }
   let last: Survey | undefined
   const state = (): Survey => {
-    if (last === undefined || Math.abs(now() - last.at) > FRESH) last = survey()
+    if (last === undefined || Math.abs(now() - last.at) > ASSIGNMENT_TTL_MS) last = survey()
     return last
   }
   const changed = (): void => {
@@ -164,22 +172,22 @@ export function createKeeper(init: KeeperInit): Keeper {
     init.onChange()
   }
 
-  const standingOf = (wanted: readonly WantedCopies[], { keepersOf, members, vouched }: Survey): Standing => {
+  const statusOf = (wanted: readonly WantedCopies[], { keepersOf, members, vouched }: Survey): Standing => {
     const most = wanted.reduce((a, b) => (b.copies > a.copies ? b : a))
     const holds = (node: NodeId): boolean => {
       const member = members.get(node)
       if (node === self) return isWhole(most.image)
-      if (member === undefined || !isHere(member)) return false
+      if (member === undefined || !isReachable(member)) return false
       return member.whole.includes(most.image) || vouched.get(node)?.has(most.image) === true
     }
     return { wanted: most.copies, keepers: keepersOf(most).map(node => ({ node, whole: holds(node) })) }
   }
   const isMine = (wanted: readonly WantedCopies[], keepersOf: Survey['keepersOf']): boolean =>
     wanted.some(each => each.origin === self || keepersOf(each).includes(self))
-  /** One that cannot get it must not make everybody keep it who ever had it. */
+  /** Keeps a former replica while the new holders catch up. One stuck holder does not make every node keep it. */
   const isNeeded = (image: Digest, wanted: readonly WantedCopies[], now: Survey): boolean => {
     if (!isWhole(image)) return false
-    const { keepers } = standingOf(wanted, now)
+    const { keepers } = statusOf(wanted, now)
     return keepers.length > 0 && keepers.filter(({ whole }) => whole).length < Math.max(1, keepers.length - 1)
   }
   const kept = (): readonly Digest[] => {
@@ -193,28 +201,28 @@ export function createKeeper(init: KeeperInit): Keeper {
     const mine = state().assigned.get(self)
     return mine !== undefined && kept().length > LIMITS.namedCopies ? inventoryOf(mine, isWhole) : undefined
   }
-  /** What the vitals were given last. */
-  let told: Inventory | undefined
+  /** The inventory last given to the health report. */
+  let reported: Inventory | undefined
 
   const setFull = (image: StoredImage, lacking: number): void => {
     const { name, version } = image.manifest
     if (fullUntil === undefined)
       log.warn(
         { event: 'copy-no-room', image: image.digest, lacking },
-        `there is no room here for a copy of ${name}:${version}: other members are to keep it`,
+        `not enough space for a replica of ${name}:${version}; other members will hold it`,
       )
-    fullUntil = now() + FULL_FOR
+    fullUntil = now() + FULL_RETRY_MS
     changed()
   }
   const fetch = async (image: Digest, dropped: AbortSignal): Promise<void> => {
     const stalled = new AbortController()
-    const timer = setTimeout(() => stalled.abort(), STALL)
+    const timer = setTimeout(() => stalled.abort(), STALL_TIMEOUT_MS)
     const signal = AbortSignal.any([stopping.signal, stalled.signal, dropped])
     try {
       signal.throwIfAborted()
       const stored = await images.learn(image, signal, () => timer.refresh())
       const lacking = stored.index.reduce((sum, { digest, length }) => sum + (init.has(digest) ? 0 : length), 0)
-      // Seen beforehand: what is of use here would be given up for a copy that cannot be had whole.
+      // Check first, so that useful images are not evicted for a replica that would not fit anyway.
       if (!(await init.hasRoom(lacking))) return setFull(stored, lacking)
       if (fullUntil !== undefined) {
         fullUntil = undefined
@@ -225,16 +233,16 @@ export function createKeeper(init: KeeperInit): Keeper {
     } catch (error) {
       if (stopping.signal.aborted || dropped.aborted) return
       const { code, message } = toFleetError(error)
-      log.warn({ image, reason: message }, `an image could not be copied here: ${image}`)
+      log.warn({ image, reason: message }, `failed to replicate image ${image}`)
       const stored = images.get(image)
-      // A disk that fails has no room either.
+      // Treat a failing disk as a full one.
       if ((code === 'no-space' || code === 'internal') && stored !== undefined) setFull(stored, 0)
     } finally {
       clearTimeout(timer)
       fetching.delete(image)
     }
   }
-  const look = (): void => {
+  const reconcile = (): void => {
     soon = undefined
     if (stopping.signal.aborted) return
     if (hasLostChunks) {
@@ -244,12 +252,12 @@ export function createKeeper(init: KeeperInit): Keeper {
     }
     last = survey()
     const { byImage, keepersOf } = last
-    // It changes also when nothing is fetched: members come and go, and copies are no longer wanted.
-    if (!isDeepStrictEqual(told, inventory())) init.onChange()
+    // The inventory also changes without a download, when membership or the orders change.
+    if (!isDeepStrictEqual(reported, inventory())) init.onChange()
     for (const image of completeAt.keys()) if (images.get(image) === undefined) completeAt.delete(image)
-    // Who had no room looks again after a while, as if it had some.
+    // After FULL_RETRY_MS, a full node tries again as if it had space.
     const tried = fullUntil !== undefined && now() >= fullUntil ? assignment(false) : keepersOf
-    // Who has no room for one image has had it for those that are on their way.
+    // Running out of space for one image does not cancel the downloads already admitted.
     const withRoom = fullUntil === undefined ? keepersOf : assignment(false)
     for (const [image, { drop }] of fetching) {
       const wanted = byImage.get(image)
@@ -264,7 +272,7 @@ export function createKeeper(init: KeeperInit): Keeper {
       })
     }
   }
-  const timer = setInterval(look, LOOK_EVERY)
+  const timer = setInterval(reconcile, CHECK_INTERVAL_MS)
 
   return {
     holders(image) {
@@ -273,20 +281,20 @@ export function createKeeper(init: KeeperInit): Keeper {
         ...new Set(
           (byImage.get(image) ?? []).flatMap(wanted => [
             ...(wanted.origin === undefined ? [] : [wanted.origin]),
-            ...keepersOf(wanted, SLACK),
+            ...keepersOf(wanted, EXTRA_HOLDERS),
           ]),
         ),
       ]
     },
     kept,
     inventory() {
-      told = inventory()
-      return told
+      reported = inventory()
+      return reported
     },
     standing(image) {
       const now = state()
       const wanted = now.byImage.get(image)
-      return wanted && standingOf(wanted, now)
+      return wanted && statusOf(wanted, now)
     },
     isWhole,
     isFull: () => fullUntil !== undefined,
@@ -295,7 +303,7 @@ export function createKeeper(init: KeeperInit): Keeper {
     },
     consider() {
       last = undefined
-      soon ??= setImmediate(look)
+      soon ??= setImmediate(reconcile)
     },
     async stop() {
       stopping.abort()

@@ -16,13 +16,13 @@ import {
   sha256,
   toFleetError,
 } from '../../../protocol/index.ts'
-import { createRegister } from '../../../rollout/index.ts'
+import { createTagRegister } from '../../../rollout/index.ts'
 import type { Database } from '../../base/state/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Trust } from '../../cluster/trust/index.ts'
 import { encodeEvents } from '../../network/events-topic.ts'
 import type { Network, Verdict } from '../../network/index.ts'
-import { createPace } from './pace.ts'
+import { createPushRateLimiter } from './rate-limit.ts'
 import {
   decodeIds,
   decodeQuestion,
@@ -34,33 +34,39 @@ import {
   SERVICE,
 } from './wire.ts'
 
-/** How many members hold what was pushed to a repository, beside the node that took the push. */
+/** Replicas of each pushed image, in addition to the node that received the push. */
 export const COPIES = 3
-/** How often a neighbour is asked for pushes that gossip has not brought. Milliseconds. */
-const COMPARE_EVERY = 30_000
-const ASK_TIMEOUT = 10_000
+/** Interval of anti-entropy with a random neighbour, which catches pushes that gossip missed. */
+const SYNC_INTERVAL_MS = 30_000
+const REQUEST_TIMEOUT_MS = 10_000
 const PREFIX = 'push/'
-const WHENEVER = millis(Number.MAX_SAFE_INTEGER)
-/** How far a clock may be behind that has lost its battery. One that is ahead by more, elsewhere, would hold its tags for ever. Milliseconds. */
-const BEHIND = 366 * 86_400_000
+const END_OF_TIME = millis(Number.MAX_SAFE_INTEGER)
+/**
+ * How far ahead of the local clock an imported push may be dated: an offline host's clock can be far behind. The bound
+ * keeps a push from the far future from holding its tag forever.
+ */
+const IMPORT_CLOCK_SKEW_MS = 366 * 86_400_000
 
-/** What a reference stands for now. */
+/** A push that is not a deletion. */
 export type LivePush = Statement<Push & { pushed: NonNullable<Push['pushed']> }>
 
-/** The pushes that this node knows of, kept on disk and compared with those of others. */
+/** The registry pushes that this node knows, stored on disk and synchronised with its peers. */
 export interface Pushes {
-  /** Says that this node took a push, or a deletion where `pushed` is null. Resolves once it is on disk here and on its way. Throws `unauthorized` where the policy forbids it. */
+  /**
+   * Signs, stores and gossips a push, or a deletion if `pushed` is null. Throws `unauthorized` if the policy does not
+   * let this node accept pushes.
+   */
   publish(push: Pick<Push, 'repository' | 'reference' | 'pushed'>): Promise<void>
-  /** What a reference stands for; undefined when nothing, or when it was deleted. */
+  /** The current push for a tag or digest. Undefined if it is unknown or deleted. */
   resolve(repository: string, reference: string): LivePush | undefined
-  /** What all references of a repository stand for, without those that were deleted. */
+  /** The current pushes of a repository, without deletions. */
   of(repository: string): readonly LivePush[]
   /** Live pushes of all repositories. */
   live(): readonly LivePush[]
-  /** Live pushes of this image of the fleet. */
+  /** Live pushes that point to this image. */
   naming(image: Digest): readonly LivePush[]
   gossip(statement: Uint8Array): Verdict
-  /** Takes one that somebody has brought to this host, which may have no clock that is right. Throws `unauthorized`, `refused` and `corrupt`. */
+  /** Imports a push from a bundle, tolerating a slow local clock. Throws `unauthorized`, `refused` or `corrupt`. */
   bring(statement: Uint8Array): Promise<void>
   linkUp(peer: NodeId): void
   stop(): Promise<void>
@@ -71,24 +77,24 @@ export interface PushesInit {
   readonly trust: Pick<Trust, 'authority' | 'demand' | 'sign' | 'credentials'>
   readonly db: Pick<Database, 'put' | 'del' | 'list'>
   readonly now: () => Millis
-  /** What others have said is measured by the latest time that is known to have come. */
+  /** The trusted clock, against which the timestamps of other nodes' pushes are checked. */
   readonly latest: () => Millis
   readonly random: Random
   readonly log: Logger
-  /** The newest push of some reference is another one now. */
+  /** Called when the newest push of any reference changes. */
   readonly onChange: () => void
 }
 
 export async function createPushes(init: PushesInit): Promise<Pushes> {
   const { network, trust, db, now, latest, log } = init
-  const register = createRegister({ pushes: LIMITS.pushes, ofNode: LIMITS.pushesOfNode })
-  const inPace = createPace()
+  const register = createTagRegister({ pushes: LIMITS.pushes, ofNode: LIMITS.pushesOfNode })
+  const withinRateLimit = createPushRateLimiter()
   const stopping = new AbortController()
   const writing = new Set<Promise<void>>()
   let summary: { readonly of: Authority | undefined; readonly digest: Digest } | undefined
   let comparing: Promise<void> | undefined
 
-  /** A node that was put out since, or may not push any more, has said nothing. */
+  /** A push is ignored once its node is revoked or no longer allowed to push. */
   const isAllowed = ({ body }: Statement<Push>): boolean => {
     const authority = trust.authority()
     if (authority === undefined || authority.revoked.has(body.node)) return false
@@ -106,7 +112,7 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
     writing.add(mine)
     return mine
   }
-  /** Undefined when it is no news; else a promise that resolves when it is on disk. */
+  /** Merges a push. Returns undefined if it is not new, or else a promise that resolves when it is on disk. */
   const take = (push: Statement<Push>): Promise<void> | undefined => {
     const { news, dropped } = register.take(push)
     if (!news) return undefined
@@ -122,26 +128,26 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
   const lateFailure = (error: unknown): void => {
     log.error(
       { err: error },
-      'a push that others took is not kept on this disk; it comes again from them after a restart',
+      'failed to store a registry push from another node; it will be synced again after a restart',
     )
   }
 
-  const believed = (bytes: Uint8Array, at = latest()): Statement<Push> | undefined => {
+  const verified = (bytes: Uint8Array, at = latest()): Statement<Push> | undefined => {
     try {
       return openPush(trust.demand(), bytes, at)
     } catch (error) {
-      log.debug({ reason: toFleetError(error).message }, 'a push was not believed')
+      log.debug({ reason: toFleetError(error).message }, 'rejected an invalid registry push')
       return undefined
     }
   }
 
   for (const [, bytes] of await db.list(PREFIX)) {
-    // It was believed when it was written, and the clock may have been set back since.
-    const push = believed(bytes, WHENEVER)
+    // Skip the time check: the push passed it when it was stored, and the clock may have been set back since.
+    const push = verified(bytes, END_OF_TIME)
     if (push !== undefined) register.take(push)
   }
 
-  /** Those that others take: whoever was started after a revocation does not know the rest, and must not ask for it again and again. */
+  /** Lists allowed pushes only. A peer that lacks the others would reject them and request them again forever. */
   const ids = (): Digest[] =>
     register
       .all()
@@ -155,23 +161,23 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
   }
 
   network.serve(SERVICE, (_from, body) => {
-    const question = decodeQuestion(body)
-    if (question.type === 'differ') return encodeIds(question.summary === summarise() ? [] : ids())
-    return encodeStatements(question.ids.flatMap(id => register.get(id)?.bytes ?? []))
+    const request = decodeQuestion(body)
+    if (request.type === 'differ') return encodeIds(request.summary === summarise() ? [] : ids())
+    return encodeStatements(request.ids.flatMap(id => register.get(id)?.bytes ?? []))
   })
 
-  /** Fetches what this neighbour knows and we do not. */
+  /** Fetches the pushes that a neighbour has and this node lacks. */
   const compare = async (peer: NodeId): Promise<void> => {
     const ask = (body: Uint8Array): Promise<Uint8Array> =>
       network.request(peer, SERVICE, body, {
-        signal: timeLimit(ASK_TIMEOUT, stopping.signal),
+        signal: timeLimit(REQUEST_TIMEOUT_MS, stopping.signal),
       })
     const theirs = decodeIds(await ask(encodeQuestion({ type: 'differ', summary: summarise() })))
     const lacking = theirs.filter(id => register.get(id) === undefined)
     for (let at = 0; at < lacking.length; at += MAX_STATEMENTS) {
       const wanted = lacking.slice(at, at + MAX_STATEMENTS)
       for (const bytes of decodeStatements(await ask(encodeQuestion({ type: 'get', ids: wanted })))) {
-        const push = believed(bytes)
+        const push = verified(bytes)
         if (push !== undefined) await take(push)
       }
     }
@@ -179,12 +185,14 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
   const compareSoon = (peer: NodeId | undefined): void => {
     if (peer === undefined || comparing !== undefined || trust.authority() === undefined) return
     comparing = compare(peer)
-      .catch(error => log.debug({ peer, reason: toFleetError(error).message }, 'pushes could not be compared'))
+      .catch(error =>
+        log.debug({ peer, reason: toFleetError(error).message }, 'failed to sync registry pushes with peer'),
+      )
       .finally(() => {
         comparing = undefined
       })
   }
-  const timer = setInterval(() => compareSoon(init.random.shuffle([...network.links()])[0]), COMPARE_EVERY)
+  const timer = setInterval(() => compareSoon(init.random.shuffle([...network.links()])[0]), SYNC_INTERVAL_MS)
 
   return {
     async publish({ repository, reference, pushed }) {
@@ -198,13 +206,13 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
         pushed,
         at: millis(Math.max(now(), before === undefined ? 0 : before.body.at + 1)),
       })
-      // First on disk: a client that asks again after a failure must not hear that all is well.
+      // Write before merging, so that a client that retries after a failed write is not told that the push exists.
       await write(db.put(PREFIX + push.id, push.bytes))
       const written = take(push)
       if (written === undefined)
         throw new FleetError(
           'unavailable',
-          `the fleet keeps ${LIMITS.pushes} pushes, ${LIMITS.pushesOfNode} of one node, and newer ones than this have taken all room`,
+          `cannot record the push: the fleet keeps at most ${LIMITS.pushes} pushes (${LIMITS.pushesOfNode} per node), and all of them are newer than this one; check this host's clock`,
         )
       await written
       network.publish('events', encodeEvents('push', push.bytes))
@@ -219,7 +227,7 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
     gossip(statement) {
       try {
         const push = openPush(trust.demand(), statement, latest())
-        if (!register.isNews(push) || !inPace(push.body.node, now())) return 'ignore'
+        if (!register.isNews(push) || !withinRateLimit(push.body.node, now())) return 'ignore'
         const written = take(push)
         written?.catch(lateFailure)
         return written === undefined ? 'ignore' : 'accept'
@@ -229,7 +237,7 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
       }
     },
     async bring(statement) {
-      await take(openPush(trust.demand(), statement, millis(latest() + BEHIND)))
+      await take(openPush(trust.demand(), statement, millis(latest() + IMPORT_CLOCK_SKEW_MS)))
     },
     linkUp: compareSoon,
     async stop() {

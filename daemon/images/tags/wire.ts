@@ -1,15 +1,13 @@
 import * as z from 'zod'
 import { check, type Digest, decode, encode, FleetError, LIMITS } from '../../../protocol/index.ts'
 
-/** Network service: what pushes do you know? */
+/** RPC service for anti-entropy of pushes. */
 export const SERVICE = 'pushes'
 
-/** Statements in one answer: they fit a response at their longest. */
+/** Statements per response. This many fit even at their maximum size. */
 export const MAX_STATEMENTS = 100
 
-/**
- * `differ`: the ids that the other knows, unless their digest is the one given. `get`: the statements with these ids.
- */
+/** `differ` asks for all the peer's push ids, unless their digest equals `summary`. `get` asks for statements by id. */
 export type Question =
   | { readonly type: 'differ'; readonly summary: Digest }
   | { readonly type: 'get'; readonly ids: readonly Digest[] }
@@ -31,18 +29,18 @@ export const encodeQuestion = (question: Question): Uint8Array =>
   encode(question.type === 'differ' ? [question.type, question.summary] : [question.type, question.ids])
 
 export function decodeQuestion(body: Uint8Array): Question {
-  const [type, what] = opened(questionSchema, body)
+  const [type, what] = decodeAs(questionSchema, body)
   return type === 'differ' ? { type, summary: what } : { type, ids: what }
 }
 
 export const encodeIds = (ids: readonly Digest[]): Uint8Array => encode(ids)
-export const decodeIds = (body: Uint8Array): readonly Digest[] => opened(idsSchema, body)
+export const decodeIds = (body: Uint8Array): readonly Digest[] => decodeAs(idsSchema, body)
 export const encodeStatements = (statements: readonly Uint8Array[]): Uint8Array => encode(statements)
-export const decodeStatements = (body: Uint8Array): readonly Uint8Array[] => opened(statementsSchema, body)
+export const decodeStatements = (body: Uint8Array): readonly Uint8Array[] => decodeAs(statementsSchema, body)
 
 /** Throws `corrupt` or `too-large`. */
-function opened<T>(schema: z.ZodType<T>, body: Uint8Array): T {
+function decodeAs<T>(schema: z.ZodType<T>, body: Uint8Array): T {
   const found = check(schema, decode(body, LIMITS.rpcMessage))
-  if (!found.success) throw new FleetError('corrupt', 'not a message about pushes')
+  if (!found.success) throw new FleetError('corrupt', 'malformed push sync message')
   return found.data
 }

@@ -1,23 +1,31 @@
 import type { Logger } from 'pino'
 import type { ChunkRef } from '../../../protocol/index.ts'
-import { checksumBefore, HEADROOM, type ImageStore } from '../../../rollout/index.ts'
+import { type ChunkReader, checksumBefore, HEADROOM } from '../../../rollout/index.ts'
 import type { Channel } from '../../network/index.ts'
-import { looksPackable, pack } from './compression.ts'
-import { createPays } from './compression-policy.ts'
+import { compress, looksCompressible } from './compression.ts'
+import { createCompressionPolicy } from './compression-policy.ts'
 import type { PartSender } from './parts.ts'
-import type { ChannelLikes } from './received-delta-hints.ts'
-import { type Accepted, encodeMessage, encodeRunAround, LONGEST_RUN, type Message, RUN_HEAD, runTail } from './wire.ts'
+import type { ChannelHints } from './received-delta-hints.ts'
+import {
+  type Accepted,
+  encodeMessage,
+  encodeRunInPlace,
+  LONGEST_RUN,
+  type Message,
+  RUN_HEAD_BYTES,
+  runTail,
+} from './wire.ts'
 
-/** What a patch has to be smaller than, as a share of its chunk. */
-const WORTH = 0.9
+/** A patch is sent only if it is at most this share of its chunk's size. */
+const MAX_PATCH_RATIO = 0.9
 
-/** Sends the chunks of one image over one channel, in the order in which they were asked for, each in the cheapest form that the peer takes. */
+/** Sends one image's chunks over one channel, in request order, each in the cheapest form that the peer accepts. */
 export interface ChunkSender {
-  /** What the image does not have is passed over. Closes the channel where sending fails. */
+  /** Queues chunks, ignoring indexes outside the image. Closes the channel if sending fails. */
   request(indexes: readonly number[]): void
-  /** Of no effect on what has begun to leave, and maybe of none on what is being read. */
+  /** Dequeues chunks. A chunk that is already being read or sent may still arrive. */
   cancel(indexes: readonly number[]): void
-  /** Chunks that were asked for and have not begun to leave. */
+  /** The number of queued chunks. */
   readonly waiting: number
 }
 
@@ -25,31 +33,31 @@ export interface ChunkSenderInit {
   readonly channel: Channel
   readonly index: readonly ChunkRef[]
   readonly accepts: readonly Accepted[]
-  readonly store: ImageStore
+  readonly store: ChunkReader
   readonly parts: PartSender
-  readonly likes: ChannelLikes
+  readonly hints: ChannelHints
   readonly log: Logger
-  /** So many bytes of chunks were handed on, as they travel. */
+  /** Reports chunk bytes sent, counted after compression or patching. */
   sent(bytes: number): void
 }
 
-/** Chunks that follow each other in the image, as they were read. */
+/** Consecutive chunks of the image, read from the store together. */
 interface Run {
   readonly first: number
-  /** Views of `memory`; undefined what has to be read by itself. */
+  /** Views into `memory`. Undefined for a chunk that must be read separately. */
   readonly chunks: readonly (Uint8Array | undefined)[]
   readonly memory: Buffer
 }
 
 export function createChunkSender(init: ChunkSenderInit): ChunkSender {
-  const { channel, index, accepts, store, parts, likes } = init
+  const { channel, index, accepts, store, parts, hints } = init
   const waiting = new Set<number>()
-  const pays = createPays(performance.now())
+  const policy = createCompressionPolicy(performance.now())
   let sending = false
-  /** All of the run before was cancelled while it was read. */
-  let wasInVain = false
+  /** Whether all of the previous run was cancelled while it was being read. */
+  let lastRunCancelled = false
 
-  /** The run that is next after `current`; undefined where nothing else waits. Never rejects. */
+  /** Reads the run that follows `current`. Undefined if nothing else is queued. Never rejects. */
   const readNext = (current?: Run): Promise<Run> | undefined => {
     const refs: ChunkRef[] = []
     let first = 0
@@ -63,21 +71,22 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
       bytes += HEADROOM + ref.length
     }
     if (refs.length === 0) return undefined
-    // The room before each further chunk is more than its checksum takes.
+    // The headroom of each later chunk is larger than its checksum, so one tail is enough.
     const memory = channel.memory.take(bytes + runTail(1))
     return store.readMany(refs, memory).then(chunks => ({ first, chunks, memory }))
   }
 
-  const isToPack = (bytes: Uint8Array): boolean => accepts.includes('br') && pays.packs && looksPackable(bytes)
-  const goesWhole = ({ first, chunks, memory }: Run): boolean =>
+  const shouldCompress = (bytes: Uint8Array): boolean =>
+    accepts.includes('br') && policy.shouldCompress && looksCompressible(bytes)
+  const fitsOneFrame = ({ first, chunks, memory }: Run): boolean =>
     (chunks.length === 1 || accepts.includes('runs')) &&
     parts.isFree() &&
-    chunks.every((bytes, at) => bytes !== undefined && waiting.has(first + at) && !likes.has(first + at)) &&
-    !isToPack(memory)
+    chunks.every((bytes, at) => bytes !== undefined && waiting.has(first + at) && !hints.has(first + at)) &&
+    !shouldCompress(memory)
 
-  /** In one frame, from where it was read. */
-  const sendWhole = async ({ first, chunks, memory }: Run): Promise<void> => {
-    wasInVain = false
+  /** Sends a run as one frame, from the buffer that it was read into. */
+  const sendAsOneFrame = async ({ first, chunks, memory }: Run): Promise<void> => {
+    lastRunCancelled = false
     const checksums = chunks.map(bytes => checksumBefore(bytes!))
     let end = HEADROOM
     for (const [at, bytes] of chunks.entries()) {
@@ -85,8 +94,8 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
       if (at > 0) memory.set(bytes!, end)
       end += bytes!.byteLength
     }
-    await channel.send(encodeRunAround(first, memory.subarray(HEADROOM, end), checksums), HEADROOM - RUN_HEAD)
-    pays.sent(performance.now(), { bytes: end - HEADROOM, packing: 0 })
+    await channel.send(encodeRunInPlace(first, memory.subarray(HEADROOM, end), checksums), HEADROOM - RUN_HEAD_BYTES)
+    policy.sent(performance.now(), { bytes: end - HEADROOM, packing: 0 })
     init.sent(end - HEADROOM)
   }
 
@@ -95,9 +104,9 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
     init.sent(message.bytes.byteLength)
   }
   const sendChunk = async (at: number, bytes: Uint8Array): Promise<void> => {
-    const patch = likes.patch(at, bytes)
-    if (patch !== undefined && patch.byteLength <= WORTH * bytes.byteLength) {
-      const packed = accepts.includes('br') && looksPackable(patch) ? await pack(patch) : undefined
+    const patch = hints.patch(at, bytes)
+    if (patch !== undefined && patch.byteLength <= MAX_PATCH_RATIO * bytes.byteLength) {
+      const packed = accepts.includes('br') && looksCompressible(patch) ? await compress(patch) : undefined
       return send({
         type: 'patch',
         index: at,
@@ -106,46 +115,47 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
       })
     }
     const start = performance.now()
-    const tries = isToPack(bytes)
-    const packed = tries ? await pack(bytes) : undefined
+    const tries = shouldCompress(bytes)
+    const packed = tries ? await compress(bytes) : undefined
     const packing = tries ? performance.now() - start : 0
     await send(
       packed === undefined
         ? { type: 'chunk', index: at, bytes }
         : { type: 'packed', index: at, packing: 'br', bytes: packed },
     )
-    pays.sent(performance.now(), { bytes: bytes.byteLength, packing })
+    policy.sent(performance.now(), { bytes: bytes.byteLength, packing })
   }
-  /** Undefined where it is not here, or no longer. Rejects where it is and cannot be read: whoever asks again may have it then. */
+  /** Undefined if the chunk is gone. Rejects if it exists but cannot be read now, so that the peer can retry. */
   const readAlone = ({ digest }: ChunkRef): Promise<Uint8Array | undefined> =>
     store.read(digest).catch(error => {
-      init.log.error({ err: error, chunk: digest }, 'a chunk that is asked for cannot be read')
+      init.log.error({ err: error, chunk: digest }, 'failed to read a chunk that a peer requested')
       if (store.has(digest)) throw error
       return undefined
     })
   const sendEach = async ({ first, chunks, memory }: Run): Promise<void> => {
-    // Not twice in a row: who asks and cancels would have the disk read without end, and nothing would wait for him to take it.
-    if (wasInVain) waiting.add(first)
-    wasInVain = !chunks.some((_, at) => waiting.has(first + at))
+    // After one fully cancelled run, send a chunk anyway. Otherwise a peer that keeps requesting and cancelling
+    // could cause unlimited disk reads with no back-pressure.
+    if (lastRunCancelled) waiting.add(first)
+    lastRunCancelled = !chunks.some((_, at) => waiting.has(first + at))
     for (let at = first; at < first + chunks.length; at++) {
       if (!waiting.delete(at)) continue
       const bytes = chunks[at - first] ?? (await readAlone(index[at]!))
       if (bytes !== undefined) await sendChunk(at, bytes)
       else {
-        likes.forget(at)
+        hints.forget(at)
         await channel.send(encodeMessage({ type: 'refused', index: at }))
       }
     }
     channel.memory.giveBack(memory)
   }
 
-  /** One run is read while the one before it leaves, and no more: that is all that a peer holds here which asks and does not read. */
+  /** Reads one run ahead and no more, which bounds the memory held for a peer that does not read. */
   const pump = async (): Promise<void> => {
     sending = true
     for (let reading = readNext(); reading !== undefined; reading ??= readNext()) {
       const run: Run = await reading
       reading = readNext(run)
-      await (goesWhole(run) ? sendWhole(run) : sendEach(run))
+      await (fitsOneFrame(run) ? sendAsOneFrame(run) : sendEach(run))
     }
     sending = false
   }
@@ -158,7 +168,7 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
     cancel(indexes) {
       for (const at of indexes) {
         waiting.delete(at)
-        likes.forget(at)
+        hints.forget(at)
       }
     },
     get waiting() {

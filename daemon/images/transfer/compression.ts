@@ -3,64 +3,67 @@ import { promisify } from 'node:util'
 import { brotliCompress, brotliDecompress, constants } from 'node:zlib'
 import pLimit from 'p-limit'
 
-/** How a chunk may be packed on its way: Brotli (RFC 7932), which is what Node.js 20 has that packs best at the rate of a slow link. */
-export type Packing = 'br'
-export const PACKINGS: readonly Packing[] = ['br']
+/** Compression on the wire. Brotli (RFC 7932) compresses best at slow-link speeds among the codecs in Node.js 20. */
+export type Compression = 'br'
+export const COMPRESSIONS: readonly Compression[] = ['br']
 
-/** Of 0 to 11. 4 packs a ninth worse for half as much more speed, 6 no better (docs/decisions/0030). */
+/** Brotli quality, 0 to 11. Level 4 is 50% faster but its output is about 11% larger; level 6 gains nothing. */
 const QUALITY = 5
-/** A window of 256 KiB, the largest chunk: as a power of two, and as the first four bits of what is packed with it (RFC 7932, section 9.1). */
+/** A 256 KiB window (the largest chunk): its log2, and its code in a stream's first four bits (RFC 7932, 9.1). */
 const WINDOW = { bits: 18, code: 0b0011 } as const
-/** What does not become smaller than this share of its size travels as it is: unpacking it would cost more than it saves. */
-const WORTH = 0.95
-/** Bytes that are looked at to tell whether a chunk can be packed. */
-const SAMPLE = 1024
-/** Bits of collision entropy (Rényi, 1961) a byte from which on it cannot. A sample of random bytes has 8 ± 0.03; so has what was compressed before. */
-const RANDOM = 7.8
+/** A chunk that does not shrink below this share is sent uncompressed: decompressing would cost more than it saves. */
+const MAX_COMPRESSED_RATIO = 0.95
+/** Bytes sampled to estimate whether a chunk is compressible. */
+const SAMPLE_BYTES = 1024
+/**
+ * Collision entropy (Rényi, 1961), in bits per byte, above which a chunk is considered incompressible. Random or
+ * already compressed data measures 8 ± 0.03.
+ */
+const INCOMPRESSIBLE_BITS = 7.8
 
 /**
- * Brotli runs on the pool of threads that reads and writes files as well, of which there are four, and next to the thread that answers
- * probes: half of the cores for packing and as much for unpacking, so that neither waits long for the other.
+ * Brotli shares libuv's four threads with file I/O, and the CPU with the thread that answers probes. Compression and
+ * decompression therefore each get half of the cores, two at most.
  */
-const atATime = Math.max(1, Math.min(2, availableParallelism() >> 1))
-const packers = pLimit(atATime)
-const unpackers = pLimit(atATime)
+const concurrency = Math.max(1, Math.min(2, availableParallelism() >> 1))
+const compressors = pLimit(concurrency)
+const decompressors = pLimit(concurrency)
 
-const compress = promisify(brotliCompress)
-const decompress = promisify(brotliDecompress)
+const brotliEncode = promisify(brotliCompress)
+const brotliDecode = promisify(brotliDecompress)
 
-/** Whether there is a point in packing these bytes: a look at some of them, some microseconds. Wrong about what repeats itself over long distances alone. */
-export function looksPackable(bytes: Uint8Array): boolean {
-  const looked = Math.min(SAMPLE, bytes.byteLength)
-  const step = Math.floor(bytes.byteLength / looked)
+/** Estimates compressibility from a sample, in microseconds. It misses only long-range repetition. */
+export function looksCompressible(bytes: Uint8Array): boolean {
+  const sampled = Math.min(SAMPLE_BYTES, bytes.byteLength)
+  const step = Math.floor(bytes.byteLength / sampled)
   const counts = new Uint16Array(256)
   let equalPairs = 0
-  for (let at = 0, end = looked * step; at < end; at += step) equalPairs += counts[bytes[at]!]!++
-  return equalPairs > (looked * (looked - 1)) / 2 / 2 ** RANDOM
+  for (let at = 0, end = sampled * step; at < end; at += step) equalPairs += counts[bytes[at]!]!++
+  return equalPairs > (sampled * (sampled - 1)) / 2 / 2 ** INCOMPRESSIBLE_BITS
 }
 
-/** Undefined where it does not pay. The time that it takes has the waiting for its turn in it. */
-export function pack(bytes: Uint8Array): Promise<Uint8Array | undefined> {
-  return packers(async () => {
+/** Compresses a chunk, after waiting for a free thread. Undefined if that saves too little. */
+export function compress(bytes: Uint8Array): Promise<Uint8Array | undefined> {
+  return compressors(async () => {
     const params = {
       [constants.BROTLI_PARAM_QUALITY]: QUALITY,
       [constants.BROTLI_PARAM_LGWIN]: WINDOW.bits,
       [constants.BROTLI_PARAM_SIZE_HINT]: bytes.byteLength,
     }
-    const packed = await compress(bytes, { params, chunkSize: Math.max(1024, bytes.byteLength) })
-    return packed.byteLength < WORTH * bytes.byteLength ? packed : undefined
+    const packed = await brotliEncode(bytes, { params, chunkSize: Math.max(1024, bytes.byteLength) })
+    return packed.byteLength < MAX_COMPRESSED_RATIO * bytes.byteLength ? packed : undefined
   })
 }
 
 /**
- * The bytes that were packed, of which there have to be exactly `length`; undefined where there are not, or it is nothing that `pack`
- * makes. Never holds more than that, whatever is in it, and no larger window than its own: a few bytes can ask a decoder for 16 MiB.
+ * Decompresses a chunk. Undefined unless the input could have come from `compress` and yields exactly `length` bytes.
+ * Output and window size are both bounded, because a few hostile bytes can make a decoder allocate 16 MiB.
  */
-export async function unpack(packed: Uint8Array, length: number): Promise<Uint8Array | undefined> {
+export async function decompress(packed: Uint8Array, length: number): Promise<Uint8Array | undefined> {
   if (packed.byteLength >= length || (packed[0]! & 0b1111) !== WINDOW.code) return undefined
-  return unpackers(async () => {
+  return decompressors(async () => {
     try {
-      const bytes = await decompress(packed, { chunkSize: Math.max(1024, length), maxOutputLength: length })
+      const bytes = await brotliDecode(packed, { chunkSize: Math.max(1024, length), maxOutputLength: length })
       return bytes.byteLength === length ? bytes : undefined
     } catch {
       return undefined

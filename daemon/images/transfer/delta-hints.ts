@@ -1,37 +1,46 @@
 import { randomBytes } from 'node:crypto'
 import { applyPatch, namesOf, piecesOf, SALT } from '../../../protocol/index.ts'
-import { createResemblance, type ImageStore, type Resemblance, type StoredImage } from '../../../rollout/index.ts'
-import { unpack } from './compression.ts'
+import {
+  type ChunkReader,
+  createDeltaBases,
+  type DeltaBases,
+  type ImageCatalog,
+  type StoredImage,
+} from '../../../rollout/index.ts'
+import { decompress } from './compression.ts'
 import type { Message } from './wire.ts'
 
-/** Bytes of names that may be sent before any patch has to have saved as much. */
-const TRIAL = 64 * 1024
+/** Bytes of hints that may be sent beyond what patches have saved so far. */
+const TRIAL_BYTES = 64 * 1024
 
-/** What this node has in the place of chunks that it lacks, for one download. */
-export interface Likes {
-  /** There is another image here. */
+/**
+ * Delta hints for one download. A hint (`like` on the wire) lists hashes of local data that resembles a missing chunk,
+ * so that the sender can reply with a patch.
+ */
+export interface DeltaHints {
+  /** Whether the store holds another image that could serve as a base. */
   isWorthTrying(): boolean
-  /** What is said of a chunk before it is asked for; undefined where nothing is here that it may be like, or saying so has not paid. */
+  /** The hint to send before requesting a chunk. Undefined if nothing resembles it, or hints are not paying off. */
   like(index: number): Promise<Extract<Message, { type: 'like' }> | undefined>
-  /** The bytes that a patch makes; undefined where it makes none of the chunk's length. Not compared with the chunk's digest. */
+  /** Applies a patch. Undefined if the result has the wrong length. The caller must verify the digest. */
   patched(message: Extract<Message, { type: 'patch' }>): Promise<Uint8Array | undefined>
-  /** What a patch made is the chunk: so many bytes did not have to come. */
+  /** Records the bytes saved by a patch that verified. */
   paid(bytes: number): void
 }
 
-export function createLikes(image: StoredImage, store: ImageStore): Likes {
-  let resemblance: Resemblance | undefined
+export function createDeltaHints(image: StoredImage, store: ChunkReader & ImageCatalog): DeltaHints {
+  let resemblance: DeltaBases | undefined
   let spent = 0
   let saved = 0
 
-  const piecesLike = async (index: number): Promise<Uint8Array[]> => {
-    resemblance ??= createResemblance(
+  const basePieces = async (index: number): Promise<Uint8Array[]> => {
+    resemblance ??= createDeltaBases(
       image.index,
       store.images().flatMap(other => (other.digest === image.digest ? [] : [other.index])),
     )
     const pieces: Uint8Array[] = []
     for (const { digest } of resemblance(index)) {
-      // Gone, or damaged: it is like one piece less.
+      // A missing or damaged base chunk only makes the hint shorter.
       const bytes = await store.read(digest).catch(() => undefined)
       if (bytes !== undefined) pieces.push(...piecesOf(bytes))
     }
@@ -41,8 +50,8 @@ export function createLikes(image: StoredImage, store: ImageStore): Likes {
   return {
     isWorthTrying: () => store.images().some(other => other.digest !== image.digest),
     async like(index) {
-      if (spent > TRIAL + saved) return undefined
-      const pieces = await piecesLike(index)
+      if (spent > TRIAL_BYTES + saved) return undefined
+      const pieces = await basePieces(index)
       if (pieces.length === 0) return undefined
       const salt = randomBytes(SALT)
       const names = namesOf(salt, pieces)
@@ -52,10 +61,10 @@ export function createLikes(image: StoredImage, store: ImageStore): Likes {
     async patched({ index, length, bytes }) {
       const ref = image.index[index]
       if (ref === undefined || Math.max(length, bytes.byteLength) > ref.length) return undefined
-      const patch = length === 0 ? bytes : await unpack(bytes, length)
+      const patch = length === 0 ? bytes : await decompress(bytes, length)
       if (patch === undefined) return undefined
       try {
-        return applyPatch(patch, await piecesLike(index), ref.length)
+        return applyPatch(patch, await basePieces(index), ref.length)
       } catch {
         return undefined
       }

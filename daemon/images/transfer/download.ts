@@ -2,44 +2,56 @@ import { type Digest, FleetError, type Millis, millis, type NodeId, type Random 
 import { createSwarm, type SwarmEffect, type SwarmInput } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
-import { createLeftAlone } from './peer-backoff.ts'
-import { createPartners, MAX_PEERS, PICK_EVERY } from './peer-selection.ts'
-import { createSources, type Source, type SourcesInit } from './source.ts'
+import { createPeerBackoff } from './peer-backoff.ts'
+import { createPeerSelector, MAX_PEERS, PICK_INTERVAL_MS } from './peer-selection.ts'
+import { createSources, type PeerSource, type SourcesInit } from './source.ts'
 import { SERVICE } from './wire.ts'
 
-/** How often new providers are looked for, and lost ones tried again. Milliseconds. */
-const LOOK_EVERY = 500
-/** So many more at the beginning, when those who fetch at the same time become known one after the other. */
-const FIRST_LOOKS = 8
-/** Looks that find nothing new until the oldest channel is opened afresh: a minute's. */
-const AFRESH = 120
-/** After so many looks in which nothing came, and nobody is asked for anything, one of too many peers makes way for another. */
-const USELESS = 12
-/** What came here by another way is looked for in one of so many looks in which nothing came. */
-const ELSEWHERE = 8
+/** Interval of the poll that finds new providers and retries lost ones. */
+const POLL_INTERVAL_MS = 500
+/** Extra polls at the start, when nodes that download at the same time are discovered one by one. */
+const STARTUP_POLLS = 8
+/** Idle polls (one minute) after which the oldest channel is reopened. */
+const REOPEN_AFTER_POLLS = 120
+/** Idle polls after which, with all peer slots taken and no request pending, one peer is swapped for another. */
+const ROTATE_AFTER_POLLS = 12
+/** Every this many idle polls, the store is checked for chunks that arrived by another route. */
+const RESCAN_EVERY_POLLS = 8
 
 export interface DownloadInit
-  extends Pick<SourcesInit, 'image' | 'store' | 'traffic' | 'throttle' | 'pacer' | 'storing' | 'log' | 'partCame'> {
+  extends Pick<SourcesInit, 'image' | 'store' | 'traffic' | 'throttle' | 'pacer' | 'writeWindow' | 'log' | 'partCame'> {
   readonly network: Network
   readonly providers: (image: Digest) => readonly NodeId[]
-  /** Who downloads this image from this node. */
-  readonly takers?: () => readonly NodeId[]
+  /** Peers that are downloading this image from this node. */
+  readonly downloaders?: () => readonly NodeId[]
   /** Whether a peer is in this node's zone. */
   readonly isNear: (peer: NodeId) => boolean
-  /** Whether a peer says that it has all of this image. */
+  /** Whether a peer claims to have the complete image. */
   readonly isSeed?: (peer: NodeId) => boolean
   readonly now: () => Millis
   readonly random: Random
-  /** Which chunks are to be brought in; all of them where it is left out. */
+  /** Selects the chunks to download. Default: all. */
   readonly wanted?: (index: number) => boolean
-  /** A chunk is verified and on disk: others may have it. `holds`: whether a peer is known to have it already. */
+  /** Called when a chunk is verified and on disk. `holds` tells whether a peer is known to have it already. */
   stored(index: number, holds: (peer: NodeId) => boolean): void
   progressed(progress: { done: number; total: number; peers: number }): void
 }
 
-/** Brings in what is missing of an image, or what is wanted of that. Resolves when all of it is verified and on disk; goes on for as long as it takes. Rejects on `no-space` and when it is cancelled. */
+/**
+ * Downloads the missing chunks of an image, with no time limit. Resolves when all are verified and on disk. Rejects
+ * with `no-space`, or when cancelled.
+ */
 export function download(init: DownloadInit, signal: AbortSignal): Promise<void> {
-  const { image, store, network, traffic, log, wanted = () => true, takers = () => [], isSeed = () => false } = init
+  const {
+    image,
+    store,
+    network,
+    traffic,
+    log,
+    wanted = () => true,
+    downloaders = () => [],
+    isSeed = () => false,
+  } = init
   const { digest, index } = image
   const swarm = createSwarm({
     self: network.self,
@@ -49,7 +61,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     isNear: init.isNear,
     isFast: () => init.pacer.free,
   })
-  /** Chunks that are not known to be here yet, and where each of them occurs: an image may have one many times. */
+  /** The missing chunks and their positions. A chunk may occur several times in an image. */
   const lacking = new Map<Digest, number[]>()
   for (const [at, { digest: chunk }] of index.entries()) {
     if (!wanted(at) || store.has(chunk)) continue
@@ -57,30 +69,30 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     if (others === undefined) lacking.set(chunk, [at])
     else others.push(at)
   }
-  const sources = new Map<NodeId, Source>()
+  const sources = new Map<NodeId, PeerSource>()
   const connecting = new Set<NodeId>()
-  const alone = createLeftAlone()
-  const partners = createPartners({ ...init, alone, isSeed })
+  const backoff = createPeerBackoff()
+  const selectPeers = createPeerSelector({ ...init, backoff, isSeed })
   const banned = new Set<NodeId>()
   const over = new AbortController()
   const either = AbortSignal.any([signal, over.signal])
 
   return new Promise((resolve, reject) => {
     let wakeTimer: NodeJS.Timeout | undefined
-    /** When the timer comes, and when the swarm wants to be woken: then, or later. */
+    /** When the timer fires, and when the swarm wants to be woken, which may be later. */
     let wakesAt: Millis | undefined
     let wakeDue: Millis = millis(0)
-    let lookTimer: NodeJS.Timeout | undefined
-    let firstLooks: NodeJS.Timeout[] = []
-    /** What was there at the last look, and how many looks have found no more. */
+    let pollTimer: NodeJS.Timeout | undefined
+    let startupPolls: NodeJS.Timeout[] = []
+    /** Bytes done at the last poll, and the number of polls since then without progress. */
     let found = { done: 0, idle: 0 }
     let inputs: SwarmInput[] = []
     const end = (error?: FleetError): void => {
       if (over.signal.aborted) return
       over.abort()
       clearTimeout(wakeTimer)
-      clearInterval(lookTimer)
-      firstLooks.forEach(clearTimeout)
+      clearInterval(pollTimer)
+      startupPolls.forEach(clearTimeout)
       inputs = []
       signal.removeEventListener('abort', cancelled)
       for (const source of sources.values()) source.close()
@@ -92,11 +104,11 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       end(
         new FleetError(
           'timeout',
-          `fetching ${image.manifest.name}:${image.manifest.version} was cancelled; what has arrived is kept`,
+          `fetching ${image.manifest.name}:${image.manifest.version} was cancelled; downloaded chunks are kept`,
         ),
       )
 
-    /** All that happens in one turn of the loop is one step for the swarm: the more there is to do, the more is done at a time. */
+    /** Batches all inputs of one event loop turn into one swarm step, so that batches grow with the load. */
     const input = (next: SwarmInput): void => {
       if (over.signal.aborted) return
       if (inputs.length === 0) setImmediate(step)
@@ -104,42 +116,42 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     }
     const step = (): void => {
       if (over.signal.aborted) return
-      const news = inputs
+      const batch = inputs
       inputs = []
       let came = 0
       let busy = false
-      const woken = news.some(({ type }) => type === 'wake')
+      const woken = batch.some(({ type }) => type === 'wake')
       for (const [peer, source] of sources) {
         const bytes = source.came()
         came += bytes
         busy ||= swarm.asked(peer).bytes > 0
-        // A slow link takes longer for a chunk than a peer may be silent.
+        // Any bytes count as activity: on a slow link one chunk takes longer than the stall timeout.
         let heard = bytes > 0
         if (woken) {
-          source.creditor.consider()
-          // Who may not send is not slow: it is this node that has no room for it now.
-          heard ||= source.creditor.starves()
+          source.granter.consider()
+          // A peer that is waiting for credit from this node is not stalled.
+          heard ||= source.granter.starves()
         }
-        if (heard) news.unshift({ type: 'heard', peer })
+        if (heard) batch.unshift({ type: 'heard', peer })
       }
       init.pacer.heard(sources, came, busy)
-      for (const effect of swarm.step(init.now(), ...news)) perform(effect)
+      for (const effect of swarm.step(init.now(), ...batch)) perform(effect)
       let progressed = false
       const answered = new Set<NodeId>()
-      for (const each of news) {
+      for (const each of batch) {
         if (each.type === 'chunk' || each.type === 'refused') answered.add(each.peer)
         progressed ||= each.type === 'chunk' && each.good
       }
-      for (const peer of answered) sources.get(peer)?.creditor.consider()
+      for (const peer of answered) sources.get(peer)?.granter.consider()
       if (progressed) init.progressed(swarm.progress())
     }
-    const wind = (at: Millis): void => {
+    const armWakeTimer = (at: Millis): void => {
       clearTimeout(wakeTimer)
       wakesAt = at
       wakeTimer = setTimeout(
         () => {
           wakesAt = undefined
-          if (wakeDue > init.now()) wind(wakeDue)
+          if (wakeDue > init.now()) armWakeTimer(wakeDue)
           else input({ type: 'wake' })
         },
         Math.max(0, at - init.now()),
@@ -150,7 +162,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
         case 'request':
         case 'cancel':
           sources.get(effect.peer)?.say(effect)
-          sources.get(effect.peer)?.creditor.consider()
+          sources.get(effect.peer)?.granter.consider()
           return
         case 'ban':
           banned.add(effect.peer)
@@ -162,13 +174,16 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
           lose(effect.peer)
           return
         case 'drop':
-          log.warn({ peer: effect.peer, image: digest }, `peer ${effect.peer} is given up: ${effect.reason}`)
-          alone.gaveUp(effect.peer, init.now())
+          log.warn(
+            { peer: effect.peer, image: digest },
+            `stopped downloading from peer ${effect.peer}: ${effect.reason}`,
+          )
+          backoff.stalled(effect.peer, init.now())
           lose(effect.peer)
           return
         case 'wakeAt':
-          // It is put off with nearly every step: a timer that comes too early is wound up again, which is rare.
-          if (wakesAt === undefined || effect.at < wakesAt) wind(effect.at)
+          // Nearly every step postpones the wake-up, so let the timer fire early and re-arm it then.
+          if (wakesAt === undefined || effect.at < wakesAt) armWakeTimer(effect.at)
           wakeDue = effect.at
           return
         case 'done':
@@ -185,7 +200,10 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       input({ type: 'gone', peer })
     }
 
-    /** It is on this disk, wherever it came from: nobody is asked for it any more, and others may have it, at every place where it occurs. `but`: the swarm knows of that one. */
+    /**
+     * Marks a stored chunk as done, and announces it, at each position where it occurs. The swarm already knows about
+     * position `but`.
+     */
     const arrived = (chunk: Digest, but?: number): void => {
       for (const at of lacking.get(chunk) ?? []) {
         if (at !== but) input({ type: 'chunk', peer: network.self, index: at, good: true })
@@ -197,11 +215,11 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       ...init,
       signal: either,
       asked: swarm.asked,
-      // Whoever wants some chunks alone waits to read them.
-      isCold: () => init.wanted === undefined && takers().length === 0,
+      // A partial download is about to be read, so it should go through the page cache.
+      isCold: () => init.wanted === undefined && downloaders().length === 0,
       input,
       delivered(peer, first, count) {
-        alone.delivered(peer)
+        backoff.delivered(peer)
         for (let at = first; at < first + count; at++) {
           input({ type: 'chunk', peer, index: at, good: true })
           arrived(index[at]!.digest, at)
@@ -209,54 +227,54 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       },
       failed: end,
     })
-    const follow = async (peer: NodeId, source: Source): Promise<void> => {
+    const follow = async (peer: NodeId, source: PeerSource): Promise<void> => {
       sources.set(peer, source)
-      if ((await source.ended) === 'unknown') alone.wasOfNoUse(peer, init.now())
+      if ((await source.ended) === 'unknown') backoff.unavailable(peer, init.now())
       if (sources.get(peer) !== source) return
-      // It ended what it still owed: called again at once, it may do the same again and again.
-      if (swarm.asked(peer).chunks > 0 && !over.signal.aborted) alone.gaveUp(peer, init.now())
+      // The peer closed with requests pending. Back off, or it could do so in a tight loop.
+      if (swarm.asked(peer).chunks > 0 && !over.signal.aborted) backoff.stalled(peer, init.now())
       lose(peer)
     }
 
-    /** Another image, or a bundle that somebody has imported, may have brought some of it. */
+    /** Picks up chunks that another download or a bundle import has stored. */
     const findArrived = (): void => {
       for (const chunk of lacking.keys()) if (store.has(chunk)) arrived(chunk)
     }
-    /** Where all places are taken and nothing comes, those may have what is missing who are not connected: somebody who is of no use makes way. */
-    const makeWay = (now: Millis): void => {
+    /** Disconnects an idle peer to free a slot, since an unconnected provider may have the missing chunks. */
+    const rotatePeer = (now: Millis): void => {
       const idle = [...sources.keys()].find(peer => swarm.asked(peer).chunks === 0)
       if (idle === undefined) return
-      alone.madeWay(idle, now)
+      backoff.rotatedOut(idle, now)
       lose(idle)
     }
-    const look = (): void => {
+    const poll = (): void => {
       const { done, total } = swarm.progress()
-      const standing = {
+      const state = {
         providers: init.providers(digest).filter(peer => peer !== network.self && !banned.has(peer)),
-        takers: takers().filter(peer => !banned.has(peer)),
+        downloaders: downloaders().filter(peer => !banned.has(peer)),
         open: sources,
         connecting,
         missing: total - done,
         idle: found.idle,
         paced: !init.pacer.free,
       }
-      for (const peer of partners(init.now(), standing)) void connect(peer)
+      for (const peer of selectPeers(init.now(), state)) void connect(peer)
     }
     const connect = async (peer: NodeId): Promise<void> => {
-      const patience = alone.patienceWith(peer)
-      const limit = timeLimit(patience, either)
+      const timeoutMs = backoff.connectTimeout(peer)
+      const limit = timeLimit(timeoutMs, either)
       connecting.add(peer)
       try {
         const channel = await network.openChannel(peer, SERVICE.chunks, { signal: limit })
-        alone.reached(peer)
+        backoff.reached(peer)
         if (over.signal.aborted) return channel.close()
         void follow(peer, sourceOf(channel))
         connecting.delete(peer)
-        look()
+        poll()
       } catch (error) {
-        if (limit.aborted && !either.aborted) alone.late(peer, init.now())
-        else alone.wasOfNoUse(peer, init.now())
-        log.debug({ peer, reason: (error as Error).message }, 'a provider cannot be reached')
+        if (limit.aborted && !either.aborted) backoff.late(peer, init.now())
+        else backoff.unavailable(peer, init.now())
+        log.debug({ peer, reason: (error as Error).message }, 'failed to connect to image provider')
       } finally {
         connecting.delete(peer)
       }
@@ -267,18 +285,18 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     inputs.push({ type: 'wake' })
     step()
     if (over.signal.aborted) return
-    look()
-    firstLooks = Array.from({ length: FIRST_LOOKS }, (_, at) => setTimeout(look, (at + 1) * PICK_EVERY + 1))
-    lookTimer = setInterval(() => {
+    poll()
+    startupPolls = Array.from({ length: STARTUP_POLLS }, (_, at) => setTimeout(poll, (at + 1) * PICK_INTERVAL_MS + 1))
+    pollTimer = setInterval(() => {
       const { done } = swarm.progress()
       found = { done, idle: done > found.done ? 0 : found.idle + 1 }
-      if (found.idle % ELSEWHERE === 1) findArrived()
+      if (found.idle % RESCAN_EVERY_POLLS === 1) findArrived()
       const isStuck = [...sources.keys()].every(peer => swarm.asked(peer).chunks === 0)
-      if (sources.size >= MAX_PEERS && found.idle > USELESS && isStuck) makeWay(init.now())
-      // What it refused once it may have again, and nothing would say so: a new channel begins with all that it has.
-      else if (isStuck && found.idle % AFRESH === AFRESH - 1)
+      if (sources.size >= MAX_PEERS && found.idle > ROTATE_AFTER_POLLS && isStuck) rotatePeer(init.now())
+      // A peer does not announce that it has regained a chunk it refused, but a new channel starts with its bitmap.
+      else if (isStuck && found.idle % REOPEN_AFTER_POLLS === REOPEN_AFTER_POLLS - 1)
         for (const oldest of [...sources.keys()].slice(0, 1)) lose(oldest)
-      look()
-    }, LOOK_EVERY)
+      poll()
+    }, POLL_INTERVAL_MS)
   })
 }

@@ -1,34 +1,41 @@
 import type { Channel } from '../../network/index.ts'
 import { encodeMessage, MAX_INDEXES } from './wire.ts'
 
-/** New chunks are told of together, to all peers at one moment and no more often than this: with ten peers, telling each of every chunk costs more than the chunks do. Milliseconds. */
-const TELL_EVERY = 100
-/** For chunks that the peer has itself. It needs them only as a sign that this node still downloads, which it doubts after 3 s. Milliseconds. */
-const AT_LEISURE = 1_000
+/**
+ * HAVE messages are batched, and sent to all peers on this interval. With ten peers, one message per chunk would cost
+ * more than the chunks do.
+ */
+const HAVE_INTERVAL_MS = 100
+/**
+ * Interval for chunks that the peer already has. They only show that this node is still downloading, which the peer
+ * doubts after 3 s of silence.
+ */
+const KEEPALIVE_INTERVAL_MS = 1_000
 
-/** What one peer that downloads from this node is yet to hear of. */
-export interface News {
-  /** This node has got a chunk just now. `isHeld`: so has the peer. Closes the channel where it cannot be told. */
+/** Batches HAVE messages (`has` on the wire) for one peer that downloads from this node. */
+export interface HaveSender {
+  /** Announces a new chunk. `isHeld`: the peer has it too. Closes the channel if sending fails. */
   tell(index: number, isHeld: boolean): void
   close(): void
 }
 
-export function createNews(channel: Pick<Channel, 'send' | 'close'>): News {
-  const untold: number[] = []
+export function createHaveSender(channel: Pick<Channel, 'send' | 'close'>): HaveSender {
+  const pending: number[] = []
   let timer: NodeJS.Timeout | undefined
-  /** What the timer was set for; 0 while it is being told. */
+  /** The interval that the timer was set for; 0 while flushing. */
   let within = Number.POSITIVE_INFINITY
 
-  /** One message at a time: to a peer that does not read, news gather as numbers and not as frames. */
+  /** Sends one message at a time, so that a peer that does not read accumulates indexes rather than frames. */
   const flush = async (): Promise<void> => {
     within = 0
-    while (untold.length > 0) await channel.send(encodeMessage({ type: 'has', indexes: untold.splice(0, MAX_INDEXES) }))
+    while (pending.length > 0)
+      await channel.send(encodeMessage({ type: 'has', indexes: pending.splice(0, MAX_INDEXES) }))
     within = Number.POSITIVE_INFINITY
   }
   return {
     tell(index, isHeld) {
-      untold.push(index)
-      const every = isHeld ? AT_LEISURE : TELL_EVERY
+      pending.push(index)
+      const every = isHeld ? KEEPALIVE_INTERVAL_MS : HAVE_INTERVAL_MS
       if (within <= every) return
       within = every
       clearTimeout(timer)

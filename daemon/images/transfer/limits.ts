@@ -1,11 +1,11 @@
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import { decode, encode, type Millis, type NodeId } from '../../../protocol/index.ts'
-import { type ByteBudget, createPurse, type Purse, type Spending } from '../../../rollout/index.ts'
+import { type BudgetTracker, type ByteBudget, createBudgetTracker, type Spending } from '../../../rollout/index.ts'
 import type { Database } from '../../base/state/index.ts'
 import { createThrottle, type Throttle } from './throttle.ts'
 
-/** Of the configuration: what chunks may take on the network. Bytes a second. */
+/** The settings that limit chunk traffic. Rates are in bytes per second. */
 export interface TrafficLimits {
   readonly uploadLimit?: number | undefined
   readonly downloadLimit?: number | undefined
@@ -14,22 +14,22 @@ export interface TrafficLimits {
   readonly zoneBudget?: ByteBudget | undefined
 }
 
-/** The throttles of both directions, with one budget. */
+/** The upload and download throttles, which share one byte budget. */
 export interface Throttles {
   readonly up: Throttle
   readonly down: Throttle
 }
 
-/** Where it is remembered what was spent. */
+/** Database key of the budget spent so far. */
 const KEY = 'zone-budget'
-/** What is written down as spent before it is: a crash costs at most so much of a budget, and never gives any of it twice. */
-const AHEAD = 1 / 64
+/** Share of the budget recorded as spent in advance. A crash loses at most this much, and never overspends. */
+const WRITE_AHEAD_SHARE = 1 / 64
 
 const spendingSchema = z.tuple([z.number().int(), z.number().int().min(0)])
 
 export async function createThrottles(init: {
   readonly db: Pick<Database, 'get' | 'put'>
-  /** Asked each time: a change counts at once. */
+  /** Called on each use, so that a reload takes effect at once. */
   readonly limits: () => TrafficLimits
   readonly zone: () => string
   readonly zoneOf: (peer: NodeId) => string
@@ -38,8 +38,8 @@ export async function createThrottles(init: {
 }): Promise<Throttles> {
   const { zone, zoneOf, now } = init
   const bytes = await init.db.get(KEY)
-  const purse = remembered(bytes === undefined ? undefined : spendingOf(bytes), init)
-  const both = { zone, zoneOf, now, purse }
+  const tracker = persistentTracker(bytes === undefined ? undefined : spendingOf(bytes), init)
+  const both = { zone, zoneOf, now, tracker }
   return {
     up: createThrottle({
       ...both,
@@ -63,23 +63,23 @@ function spendingOf(value: Uint8Array): Spending {
   return { window, bytes }
 }
 
-/** A purse whose spending is on the disk, a little more of it than there was. */
-function remembered(
+/** A budget tracker that persists its spending, rounded up by WRITE_AHEAD_SHARE. */
+function persistentTracker(
   before: Spending | undefined,
   { db, limits, log }: { db: Pick<Database, 'put'>; limits: () => TrafficLimits; log: Logger },
-): Purse {
-  const purse = createPurse(before)
+): BudgetTracker {
+  const tracker = createBudgetTracker(before)
   let written: Spending = before ?? { window: -1, bytes: 0 }
   return {
-    ...purse,
+    ...tracker,
     spend(bytes) {
-      purse.spend(bytes)
+      tracker.spend(bytes)
       const budget = limits().zoneBudget
-      const spent = purse.spent()
+      const spent = tracker.spent()
       if (budget === undefined || (spent.window === written.window && spent.bytes <= written.bytes)) return
-      written = { window: spent.window, bytes: Math.ceil(spent.bytes + budget.bytes * AHEAD) }
+      written = { window: spent.window, bytes: Math.ceil(spent.bytes + budget.bytes * WRITE_AHEAD_SHARE) }
       db.put(KEY, encode([written.window, written.bytes])).catch(error =>
-        log.error({ err: error }, 'what was spent of --zone-budget could not be written down'),
+        log.error({ err: error }, 'failed to save --zone-budget usage'),
       )
     },
   }

@@ -17,7 +17,7 @@ import {
   sha256,
   toFleetError,
 } from '../../../protocol/index.ts'
-import type { ImageStore, StoredImage } from '../../../rollout/index.ts'
+import type { ImageCatalog, StoredImage } from '../../../rollout/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
 import { linkedFirst } from './neighbours.ts'
@@ -25,34 +25,37 @@ import {
   type Description,
   decodeDescription,
   encodeQuestion,
+  INDEX_PART_BYTES,
   MAX_RUNS,
-  PART,
   type Question,
   SERVICE,
-  SHORT_PART,
+  SHORT_NAMES_PER_PART,
 } from './wire.ts'
 
-/** How long a provider may take to say what an image is, at first: a part of an index is up to PART bytes, which takes a link of LIMITS.lowestRate 92 s. Milliseconds. */
-const DESCRIBE_TIMEOUT = 5_000
-/** And once all have been asked and none could in that time; in between it doubles each time. Milliseconds. */
-const LONGEST_DESCRIBE = 120_000
-/** How long to wait before asking again who has an image that nobody has offered yet. Milliseconds. */
-const SEEK_AGAIN = 500
+/**
+ * Initial timeout of a manifest request. An index part has up to INDEX_PART_BYTES, which takes 92 s at
+ * LIMITS.lowestRate.
+ */
+const INITIAL_TIMEOUT_MS = 5_000
+/** The timeout doubles, up to this limit, after each round in which a provider timed out and none answered. */
+const MAX_TIMEOUT_MS = 120_000
+/** Delay between two rounds over the providers. */
+const RETRY_MS = 500
 
-/** How many images it is remembered of how slow their providers were. */
-const REMEMBERED = 64
+/** The number of images whose increased timeout is remembered. */
+const MAX_REMEMBERED_TIMEOUTS = 64
 
 type Ask = (question: Partial<Question>) => Promise<Description>
 
-/** What an image is, in bytes that match its digest. */
-interface Parts {
+/** An image's metadata, verified against its digest. */
+interface ImageMetadata {
   readonly manifest: Uint8Array
   readonly index: Uint8Array
   readonly endorsement: Uint8Array
 }
 
-export interface LearningInit {
-  readonly store: ImageStore
+export interface ManifestFetcherInit {
+  readonly store: ImageCatalog
   readonly network: Network
   readonly random: Random
   readonly log: Logger
@@ -60,64 +63,69 @@ export interface LearningInit {
   readonly vouched: (image: Digest) => boolean
   /** Throws `unauthorized`. */
   assertTrusted(image: Digest, endorsement: Uint8Array, title: string): void
-  admit(image: Digest, parts: Parts): Promise<StoredImage>
+  admit(image: Digest, parts: ImageMetadata): Promise<StoredImage>
 }
 
 /**
- * Learns what an image is, its manifest and its index, from those who have it; asks them for as long as it takes, and longer of each where the link is slow.
- * `onPart` is called with every answer. Rejects where this host cannot take it in: that is no provider's fault, and does not pass by asking again.
+ * Fetches an image's manifest and index from its providers, retrying until the signal is aborted. Calls `onPart` for
+ * each response. Rejects if the local store cannot add the image, since a retry would not help.
  */
-export type Learn = (image: Digest, signal: AbortSignal, onPart?: () => void) => Promise<StoredImage>
+export type FetchManifest = (image: Digest, signal: AbortSignal, onPart?: () => void) => Promise<StoredImage>
 
-export function createLearning(init: LearningInit): Learn {
+export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest {
   const { store, network, log, assertTrusted, admit } = init
-  /** By image: an attempt that was given up goes on where it was. */
-  const patienceFor = new Map<Digest, number>()
+  /** Timeouts per image, kept so that a new attempt resumes with the last value. */
+  const timeouts = new Map<Digest, number>()
 
-  /** Asks one provider what the image is, and believes nothing of the answer that does not verify. */
+  /** Fetches the metadata from one provider and verifies all of it. */
   const describe = async (
     peer: NodeId,
     digest: Digest,
-    patience: number,
+    timeoutMs: number,
     signal: AbortSignal,
     onPart: () => void,
-  ): Promise<Parts> => {
+  ): Promise<ImageMetadata> => {
     const ask = async (question: Partial<Question>): Promise<Description> => {
       const answer = await network.request(
         peer,
         SERVICE.describe,
         encodeQuestion({ image: digest, part: 0, short: false, runs: [], ...question }),
-        { signal: timeLimit(patience, signal) },
+        { signal: timeLimit(timeoutMs, signal) },
       )
       onPart()
       return decodeDescription(answer)
     }
-    // Who knows no chunk learns nothing from short names.
+    // Short chunk names help only if this node already knows some chunks.
     const first = await ask({ short: store.images().length > 0 })
     const manifest: Manifest = openManifest(first.manifest, digest)
     assertTrusted(digest, first.endorsement, `${manifest.name}:${manifest.version}`)
     const size = indexBytes(manifest)
-    const index = (first.short ? await inShort(ask, first, manifest) : undefined) ?? (await inFull(ask, first, size))
+    const index =
+      (first.short ? await fetchShortIndex(ask, first, manifest) : undefined) ??
+      (await fetchFullIndex(ask, first, size))
     assertIndex(index, manifest)
     return { manifest: first.manifest, index, endorsement: first.endorsement }
   }
 
-  /** The index from names of its chunks, of which most are known here; undefined where that is more than half of it, or does not come out right. */
-  const inShort = async (
+  /**
+   * Rebuilds the index from short chunk names and known chunks. Undefined if more than half of the chunks are unknown,
+   * or the result does not match the manifest.
+   */
+  const fetchShortIndex = async (
     ask: Ask,
     first: Description,
     { chunks, index }: Manifest,
   ): Promise<Uint8Array | undefined> => {
     const names = [first.part]
-    for (let part = 1; part * SHORT_PART < chunks; part++) names.push((await ask({ short: true, part })).part)
+    for (let part = 1; part * SHORT_NAMES_PER_PART < chunks; part++) names.push((await ask({ short: true, part })).part)
     const refs = chunksNamed(Buffer.concat(names), knownChunks(store))
-    const gaps = gapsIn(refs).flatMap(inPieces)
+    const gaps = gapsIn(refs).flatMap(splitRange)
     if (refs.length !== chunks || gaps.reduce((sum, [, count]) => sum + count, 0) > chunks / 2) return undefined
     for (let at = 0; at < gaps.length; ) {
       const runs: [number, number][] = []
       for (let count = 0; at < gaps.length && runs.length < MAX_RUNS; at++) {
         count += gaps[at]![1]
-        if (count > MOST_ENTRIES) break
+        if (count > MAX_ENTRIES) break
         runs.push(gaps[at]!)
       }
       const entries = decodeEntries((await ask({ runs })).part).values()
@@ -128,16 +136,16 @@ export function createLearning(init: LearningInit): Learn {
     const bytes = encodeIndex(refs as ChunkRef[])
     return sha256(bytes) === index ? bytes : undefined
   }
-  const inFull = async (ask: Ask, first: Description, size: number): Promise<Uint8Array> => {
+  const fetchFullIndex = async (ask: Ask, first: Description, size: number): Promise<Uint8Array> => {
     const parts = first.short ? [] : [first.part]
-    for (let part = parts.length; part * PART < size; part++) parts.push((await ask({ part })).part)
+    for (let part = parts.length; part * INDEX_PART_BYTES < size; part++) parts.push((await ask({ part })).part)
     return Buffer.concat(parts)
   }
 
   return async (digest, signal, onPart = () => undefined) => {
-    let trouble = ''
+    let lastError = ''
     for (;;) {
-      const patience = patienceFor.get(digest) ?? DESCRIBE_TIMEOUT
+      const timeoutMs = timeouts.get(digest) ?? INITIAL_TIMEOUT_MS
       let late = false
       const known = store.image(digest)
       if (known !== undefined && (known.endorsement !== undefined || init.vouched(digest))) return known
@@ -145,43 +153,43 @@ export function createLearning(init: LearningInit): Learn {
         init,
         init.providers(digest).filter(provider => provider !== network.self),
       )) {
-        let parts: Parts | undefined
+        let parts: ImageMetadata | undefined
         try {
-          parts = await describe(peer, digest, patience, signal, onPart)
+          parts = await describe(peer, digest, timeoutMs, signal, onPart)
         } catch (error) {
           const { code, message } = toFleetError(error)
           late ||= code === 'timeout'
-          if (message !== trouble)
+          if (message !== lastError)
             log.warn(
               { peer, image: digest, reason: message },
-              `cannot learn what image ${digest.slice(0, 12)} is: ${message}`,
+              `failed to fetch the manifest of image ${digest.slice(0, 12)}: ${message}`,
             )
-          trouble = message
+          lastError = message
         }
         signal.throwIfAborted()
         if (parts === undefined) continue
-        patienceFor.delete(digest)
+        timeouts.delete(digest)
         return admit(digest, parts)
       }
-      if (late) patienceFor.set(digest, Math.min(LONGEST_DESCRIBE, patience * 2))
-      if (patienceFor.size > REMEMBERED) patienceFor.delete(patienceFor.keys().next().value!)
-      await pause(SEEK_AGAIN, signal)
+      if (late) timeouts.set(digest, Math.min(MAX_TIMEOUT_MS, timeoutMs * 2))
+      if (timeouts.size > MAX_REMEMBERED_TIMEOUTS) timeouts.delete(timeouts.keys().next().value!)
+      await pause(RETRY_MS, signal)
       if (signal.aborted) throw new FleetError('timeout', 'cancelled')
     }
   }
 }
 
-/** A part holds so many entries. */
-const MOST_ENTRIES = Math.floor(PART / INDEX_ENTRY)
+/** Index entries per response. */
+const MAX_ENTRIES = Math.floor(INDEX_PART_BYTES / INDEX_ENTRY)
 
-/** Runs that fit one answer each. */
-function inPieces([first, count]: readonly [number, number]): [number, number][] {
-  return Array.from({ length: Math.ceil(count / MOST_ENTRIES) }, (_, at) => [
-    first + at * MOST_ENTRIES,
-    Math.min(MOST_ENTRIES, count - at * MOST_ENTRIES),
+/** Splits a range of index entries into ranges that each fit one response. */
+function splitRange([first, count]: readonly [number, number]): [number, number][] {
+  return Array.from({ length: Math.ceil(count / MAX_ENTRIES) }, (_, at) => [
+    first + at * MAX_ENTRIES,
+    Math.min(MAX_ENTRIES, count - at * MAX_ENTRIES),
   ])
 }
 
-function* knownChunks(store: ImageStore): Generator<ChunkRef> {
+function* knownChunks(store: ImageCatalog): Generator<ChunkRef> {
   for (const { index } of store.images()) yield* index
 }

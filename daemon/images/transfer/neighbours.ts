@@ -2,29 +2,30 @@ import type { Digest, NodeId, Random } from '../../../protocol/index.ts'
 import { pause } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
 
-/** How many strangers may call each host that has an image, in a second, together: a handshake takes each end up to 40 ms of its processor. */
-const CALLS = 2
-const LOOK_EVERY = 500
-/** Each waits for a random part of this at most, milliseconds: a neighbour may never want the image. */
-const LONGEST = 30_000
-/** Nor is one called at once where all have it: a link may be about to come up. Of one look. */
-const LIKELIEST = 0.25
+/** Target rate of new connections to each provider. A handshake costs each end up to 40 ms of CPU. */
+const DIALS_PER_SECOND = 2
+const POLL_INTERVAL_MS = 500
+/** A node waits a random time up to this limit, because its neighbours may never fetch the image. */
+const MAX_WAIT_MS = 30_000
+/** Cap on the chance of dialling per poll. Even with many providers, a link may be about to come up. */
+const MAX_DIAL_CHANCE = 0.25
 
-interface Around {
+interface LinkContext {
   readonly network: Pick<Network, 'links'>
   readonly random: Random
 }
 
-/** Those that there is a link to before those that would have to be called, at random otherwise: a handshake costs both ends more than a small image does. */
-export function linkedFirst({ network, random }: Around, peers: readonly NodeId[]): NodeId[] {
+/** Shuffles peers and puts the already linked ones first: a handshake costs more than a small image. */
+export function linkedFirst({ network, random }: LinkContext, peers: readonly NodeId[]): NodeId[] {
   const links = new Set(network.links())
   const mixed = random.shuffle(peers)
   return [...mixed.filter(peer => links.has(peer)), ...mixed.filter(peer => !links.has(peer))]
 }
 
 /**
- * For an image that a whole group of so many hosts wants at one moment, and that few have. Whoever has no link to one of those waits for a neighbour to get it, until chance
- * has it call: then it spreads along links that are there, and no host is called by the whole group at once. The more have it the sooner the others may call. Ends with `signal` too.
+ * Staggers the start when a whole group wants an image that few have. A node with no link to a provider waits for a
+ * neighbour to get the image, or dials with a probability that grows with the number of providers. The image thus
+ * spreads along existing links, and no host is dialled by the whole group. Also resolves when `signal` is aborted.
  */
 export async function untilNeighbourHas(
   {
@@ -32,17 +33,17 @@ export async function untilNeighbourHas(
     random,
     providers,
     groupSize,
-  }: Around & { readonly providers: (image: Digest) => readonly NodeId[]; readonly groupSize: () => number },
+  }: LinkContext & { readonly providers: (image: Digest) => readonly NodeId[]; readonly groupSize: () => number },
   image: Digest,
   signal: AbortSignal,
 ): Promise<void> {
-  for (let left = random.int(LONGEST); left > 0 && !signal.aborted; left -= LOOK_EVERY) {
+  for (let left = random.int(MAX_WAIT_MS); left > 0 && !signal.aborted; left -= POLL_INTERVAL_MS) {
     const links = new Set(network.links())
     const known = providers(image)
-    const likely = (CALLS * (LOOK_EVERY / 1_000) * known.length) / groupSize()
-    const mayCall = random.float() < Math.min(LIKELIEST, likely)
-    // Where nobody has it the caller has something to say, and comes again.
-    if (known.length === 0 || mayCall || known.some(peer => links.has(peer))) return
-    await pause(LOOK_EVERY, signal)
+    const likely = (DIALS_PER_SECOND * (POLL_INTERVAL_MS / 1_000) * known.length) / groupSize()
+    const mayDial = random.float() < Math.min(MAX_DIAL_CHANCE, likely)
+    // With no provider, return so that the caller can report it and retry.
+    if (known.length === 0 || mayDial || known.some(peer => links.has(peer))) return
+    await pause(POLL_INTERVAL_MS, signal)
   }
 }

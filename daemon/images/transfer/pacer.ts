@@ -1,48 +1,53 @@
 import type { Millis } from '../../../protocol/index.ts'
-import { createPace, type PaceWant } from '../../../rollout/index.ts'
+import { type CreditRequest, createPace } from '../../../rollout/index.ts'
 
-/** How often it is looked whether somebody who waits may go on, though nothing came. Milliseconds. */
-const TICK = 250
+/** Interval at which waiting senders are reconsidered when no data arrives. */
+const TICK_MS = 250
 
-/** Lets senders send so much at a time that little waits in front of this node's link; all downloads share it. */
+/** Grants credit to senders so that the queue on this node's link stays short. Shared by all downloads. */
 export interface Pacer {
-  /** Senders need no leave. */
+  /** Whether the link is fast enough that senders need no credit. */
   readonly free: boolean
-  lane(): SerialQueue
-  /** So many bytes came to one of the downloads, of whatever; `busy`: it waits for more. */
+  lane(): PacerLane
+  /** Reports any bytes received by a download. `busy`: it is waiting for more. */
   heard(download: object, bytes: number, busy: boolean): void
 }
 
-/** One sender. */
-export interface SerialQueue {
-  /** Waits until some of so many bytes may be sent, and tells how many; 0 when leave is no longer needed, or nothing is wanted any more. Rejects with the signal's reason when it is aborted. */
+/** The pacing state of one sender. */
+export interface PacerLane {
+  /**
+   * Waits for credit and returns the bytes granted: 0 if credit is no longer needed or nothing is wanted. Rejects with
+   * the signal's reason when aborted.
+   */
   take(wanted: () => number, signal: AbortSignal): Promise<number>
-  /** So many of them came. */
+  /** Reports credited bytes that have arrived. */
   came(bytes: number): void
-  /** It may send all that it was asked for, of which so many bytes have not come. */
+  /** Reports that the sender has credit for all its requests, of which `awaited` bytes are outstanding. */
   settled(awaited: number): void
 }
 
 export function createPacer(now: () => Millis): Pacer {
-  const pace = createPace<SerialQueue>()
+  const pace = createPace<PacerLane>()
   const waiting = new Map<
-    SerialQueue,
+    PacerLane,
     { readonly since: Millis; readonly wanted: () => number; readonly give: (bytes: number) => void }
   >()
-  const busyOnes = new Set<object>()
+  const busyDownloads = new Set<object>()
   let timer: NodeJS.Timeout | undefined
 
-  const serve = (lane: SerialQueue, bytes: number): void => {
+  const serve = (lane: PacerLane, bytes: number): void => {
     const wait = waiting.get(lane)
     waiting.delete(lane)
     wait?.give(bytes)
   }
   const share = (): void => {
-    // A chunk may have come packed, or from somebody else, since it was asked for.
+    // A requested chunk may since have arrived compressed, or from another peer.
     for (const [lane, { wanted }] of [...waiting]) if (pace.free(now()) || wanted() <= 0) serve(lane, 0)
-    const wants = [...waiting].map(([id, { since, wanted }]): PaceWant<SerialQueue> => ({ id, since, bytes: wanted() }))
+    const wants = [...waiting].map(
+      ([id, { since, wanted }]): CreditRequest<PacerLane> => ({ id, since, bytes: wanted() }),
+    )
     for (const [lane, bytes] of pace.grant(now(), wants)) serve(lane, bytes)
-    if (waiting.size > 0) timer ??= setInterval(share, TICK)
+    if (waiting.size > 0) timer ??= setInterval(share, TICK_MS)
     else {
       clearInterval(timer)
       timer = undefined
@@ -54,9 +59,9 @@ export function createPacer(now: () => Millis): Pacer {
       return pace.free(now())
     },
     lane() {
-      /** Since when something is wanted of it. */
+      /** When this sender began to wait for credit. */
       let since: Millis | undefined
-      const lane: SerialQueue = {
+      const lane: PacerLane = {
         take: (wanted, signal) =>
           new Promise((resolve, reject) => {
             if (signal.aborted) return reject(signal.reason)
@@ -90,9 +95,9 @@ export function createPacer(now: () => Millis): Pacer {
       return lane
     },
     heard(download, bytes, busy) {
-      if (busy) busyOnes.add(download)
-      else busyOnes.delete(download)
-      pace.heard(now(), bytes, busyOnes.size > 0)
+      if (busy) busyDownloads.add(download)
+      else busyDownloads.delete(download)
+      pace.heard(now(), bytes, busyDownloads.size > 0)
     },
   }
 }

@@ -5,24 +5,27 @@ import type { Throttle } from './throttle.ts'
 import { decodeMessage, encodeMessage, type Message } from './wire.ts'
 
 /*
- * Chunks in parts, where a limit says how many bytes may pass in a second: a chunk is up to 256 KiB, which is more than slow links may carry in
- * one. The sender waits with each part until its own limits allow it and the receiver has given credit for it, as in HTTP/2 (RFC 9113, 5.2).
+ * Splits chunks into parts under a rate limit: a chunk has up to 256 KiB, more than a slow link carries in a second.
+ * Each part waits for the sender's own limits and for credit from the receiver, as in HTTP/2 (RFC 9113, 5.2).
  */
 
-/** The longest part. Bytes. */
-const LONGEST = 64 * 1024
-/** What a message takes beside the chunk in it, at most. Bytes. */
-const FRAMING = 64
-/** The longest message that comes in parts. Bytes. */
-const LONGEST_MESSAGE = CHUNK.max + FRAMING
+/** The largest part. */
+const MAX_PART_BYTES = 64 * 1024
+/** Upper bound on a message's size beyond its chunk. */
+const FRAMING_BYTES = 64
+/** The largest message that may arrive in parts. */
+const MAX_MESSAGE_BYTES = CHUNK.max + FRAMING_BYTES
 
-/** Sends messages as the limits allow: whole where there are none. One message at a time. */
+/** Sends one message at a time: in parts under a limit, otherwise as one frame. */
 export interface PartSender {
-  /** Resolves when all of it was handed on. `inParts`: the receiver takes parts. Rejects when the channel is gone or the signal is aborted. */
+  /**
+   * Resolves once the channel has taken the whole frame. `inParts`: the receiver accepts parts. Rejects if the channel
+   * closes or the signal is aborted.
+   */
   send(frame: Uint8Array, inParts: boolean): Promise<void>
-  /** No limit holds anything back just now, of either end. */
+  /** Whether neither end currently limits the rate. */
   isFree(): boolean
-  /** The receiver has told how much more it takes; null: as much as there is. */
+  /** Adds credit from the receiver. null means unlimited. */
   credit(bytes: number | null): void
 }
 
@@ -50,7 +53,7 @@ export function createPartSender(channel: Channel, throttle: Throttle, signal: A
       }
       for (let at = 0; at < frame.byteLength; ) {
         await credited()
-        const most = Math.min(frame.byteLength - at, credit, LONGEST)
+        const most = Math.min(frame.byteLength - at, credit, MAX_PART_BYTES)
         const end = at + (await throttle.take(channel.peer, most, signal))
         credit -= end - at
         const last = end === frame.byteLength
@@ -66,24 +69,24 @@ export function createPartSender(channel: Channel, throttle: Throttle, signal: A
   }
 }
 
-/** Puts parts together again. */
+/** Reassembles messages from parts. */
 export interface PartReader {
-  /** The message that this part ends; undefined while more has to come. Throws `too-large` or `corrupt` on what can be no message. */
+  /** Returns the message that this part completes, if any. Throws `too-large` or `corrupt` on invalid parts. */
   take(part: Extract<Message, { type: 'part' }>): Message | undefined
 }
 
 export function createPartReader(): PartReader {
-  /** All parts together: each by itself would be an object, and one may have a single byte. */
+  /** One buffer for all parts. A list would let a peer force an object per byte. */
   let held = Buffer.alloc(0)
   let bytes = 0
   return {
     take(part) {
       const from = bytes
       bytes += part.bytes.byteLength
-      if (bytes > LONGEST_MESSAGE || (part.bytes.byteLength === 0 && !part.last))
-        throw new FleetError('too-large', 'parts of a message that is longer than any')
+      if (bytes > MAX_MESSAGE_BYTES || (part.bytes.byteLength === 0 && !part.last))
+        throw new FleetError('too-large', 'peer sent an oversized multi-part message or an empty part')
       if (held.byteLength < bytes) {
-        const larger = Buffer.allocUnsafeSlow(Math.min(LONGEST_MESSAGE, Math.max(bytes, 2 * held.byteLength)))
+        const larger = Buffer.allocUnsafeSlow(Math.min(MAX_MESSAGE_BYTES, Math.max(bytes, 2 * held.byteLength)))
         held.copy(larger, 0, 0, from)
         held = larger
       }
@@ -93,42 +96,42 @@ export function createPartReader(): PartReader {
       held = Buffer.alloc(0)
       bytes = 0
       if (message.type !== 'chunk' && message.type !== 'packed' && message.type !== 'patch')
-        throw new FleetError('corrupt', 'only a chunk comes in parts')
+        throw new FleetError('corrupt', 'peer sent a multi-part message that is not a chunk')
       return message
     },
   }
 }
 
-/** Gives a sender credit for what it was asked for, as this node's own limits and its link allow. */
-export interface Creditor {
-  /** Something more was asked for, or the limits may have changed. */
+/** Grants a sender credit for the requested chunks, as this node's limits and link allow. */
+export interface CreditGranter {
+  /** Re-evaluates the credit after a new request or a change of limits. */
   consider(): void
-  /** So many bytes came in parts. */
+  /** Reports bytes received in parts. */
   came(bytes: number): void
-  /** Whether the sender has to wait for this node. */
+  /** Whether the sender is out of credit. */
   starves(): boolean
   close(): void
 }
 
-export function createCreditor(init: {
+export function createCreditGranter(init: {
   readonly channel: Channel
   readonly throttle: Throttle
   readonly pacer: Pacer
-  /** What the sender was asked for and has not sent. */
+  /** The sender's outstanding requests. */
   readonly asked: () => { readonly bytes: number; readonly chunks: number }
   readonly signal: AbortSignal
-}): Creditor {
+}): CreditGranter {
   const { channel, throttle, pacer } = init
   const lane = pacer.lane()
   const closing = new AbortController()
   const signal = AbortSignal.any([init.signal, closing.signal])
-  /** Credit that was not used yet; undefined while the sender may send what it likes. */
+  /** Unused credit. Undefined while the sender is unlimited. */
   let unused: number | undefined
   let giving = false
 
   const lacks = (): number => {
     const { bytes, chunks } = init.asked()
-    return bytes + chunks * FRAMING - (unused ?? 0)
+    return bytes + chunks * FRAMING_BYTES - (unused ?? 0)
   }
   const give = async (): Promise<void> => {
     while (!signal.aborted) {
@@ -144,7 +147,7 @@ export function createCreditor(init: {
       }
       if (lacks() <= 0) return lane.settled(init.asked().bytes)
       const paced = pacer.free ? lacks() : await lane.take(lacks, signal)
-      // Of what this node's own limits do not allow at once the rest is asked for again, and counts as on its way once only.
+      // The throttle may release the paced bytes in several steps. The pacer counts them only once.
       for (let left = paced; left > 0; ) {
         const bytes = await throttle.take(channel.peer, left, signal)
         left -= bytes
@@ -156,12 +159,12 @@ export function createCreditor(init: {
   let again = false
   const consider = (): void => {
     if (unused === undefined && pacer.free && !throttle.limits(channel.peer)) return
-    // It may wait for leave to send what nobody waits for any more.
+    // The lane may be waiting for credit that is no longer needed.
     if (giving && init.asked().bytes === 0) lane.settled(0)
     again = true
     if (!giving) void giveAll()
   }
-  /** What is asked for while it gives, and be it with its last step, is given as well. */
+  /** Repeats until no request has arrived during the last round. */
   const giveAll = async (): Promise<void> => {
     giving = true
     try {
@@ -170,7 +173,7 @@ export function createCreditor(init: {
         await give()
       }
     } catch {
-      // The channel is gone, and whoever reads it knows.
+      // The channel has closed, which its reader reports.
     } finally {
       giving = false
     }

@@ -1,56 +1,60 @@
 import { type Millis, millis, type NodeId } from '../../../protocol/index.ts'
 
-/** How long a peer may take to be reached; twice as long after each time that it was too short, for a slow link takes longer. Milliseconds. */
-const CONNECT_TIMEOUT = 5_000
-const LONGEST_CONNECT = 40_000
-/** How long one is left alone that made way for others. Milliseconds. */
-const MADE_WAY = 60_000
-/** How long one that was given up, the first time; twice as long with each further one. Milliseconds. */
-const GIVEN_UP = 1_000
-const LONGEST_GIVEN_UP = 600_000
-/** How long one that has nothing of the image, or that refuses to be called. Milliseconds. */
-const OF_NO_USE = 2_000
+/** Initial connect timeout. It doubles after each timeout, to allow for slow links. */
+const CONNECT_TIMEOUT_MS = 5_000
+const MAX_CONNECT_TIMEOUT_MS = 40_000
+/** Backoff for a peer that was disconnected to free a slot. */
+const ROTATED_BACKOFF_MS = 60_000
+/** Initial backoff for a peer that stalled. It doubles with each further stall. */
+const STALL_BACKOFF_MS = 1_000
+const MAX_STALL_BACKOFF_MS = 600_000
+/** Backoff for a peer that does not have the image or refuses the connection. */
+const UNAVAILABLE_BACKOFF_MS = 2_000
 
-/** Providers of one image that are not to be called for a while, and how long each may take to be reached. */
-export interface LeftAlone {
-  isLeft(peer: NodeId, now: Millis): boolean
-  /** It could not be reached in time the last time, or has made way. */
+/** Backoff and connect timeouts for the providers of one image. */
+export interface PeerBackoff {
+  isBackedOff(peer: NodeId, now: Millis): boolean
+  /** Whether the peer's last connect timed out, or it was disconnected to free a slot. */
   wasLate(peer: NodeId): boolean
-  /** Milliseconds. */
-  patienceWith(peer: NodeId): number
+  /** The connect timeout for a peer, in milliseconds. */
+  connectTimeout(peer: NodeId): number
   reached(peer: NodeId): void
   late(peer: NodeId, now: Millis): void
-  madeWay(peer: NodeId, now: Millis): void
-  /** It sent nothing, or broke off what it owed. Its budget may be used up: a handshake and a bitmap every few seconds would go over the very link that it saves. */
-  gaveUp(peer: NodeId, now: Millis): void
-  /** It has nothing, or does not answer: that may change at any moment. */
-  wasOfNoUse(peer: NodeId, now: Millis): void
-  /** Something good came of it. */
+  rotatedOut(peer: NodeId, now: Millis): void
+  /**
+   * The peer stalled, or closed with requests pending. Its byte budget may be spent, and frequent handshakes and
+   * bitmaps would load the very link that the budget protects.
+   */
+  stalled(peer: NodeId, now: Millis): void
+  /** The peer lacks the image or is unreachable. Either may change soon, so the backoff is short. */
+  unavailable(peer: NodeId, now: Millis): void
+  /** The peer delivered a valid chunk, which resets its backoff. */
   delivered(peer: NodeId): void
 }
 
-export function createLeftAlone(): LeftAlone {
-  const late = new Map<NodeId, { readonly patience: number; readonly until: Millis }>()
-  const givenUp = new Map<NodeId, { readonly wait: number; readonly until: Millis }>()
-  const patienceWith = (peer: NodeId): number => late.get(peer)?.patience ?? CONNECT_TIMEOUT
+export function createPeerBackoff(): PeerBackoff {
+  const late = new Map<NodeId, { readonly timeoutMs: number; readonly until: Millis }>()
+  const stalls = new Map<NodeId, { readonly wait: number; readonly until: Millis }>()
+  const connectTimeout = (peer: NodeId): number => late.get(peer)?.timeoutMs ?? CONNECT_TIMEOUT_MS
   return {
-    isLeft: (peer, now) => Math.max(late.get(peer)?.until ?? 0, givenUp.get(peer)?.until ?? 0) > now,
+    isBackedOff: (peer, now) => Math.max(late.get(peer)?.until ?? 0, stalls.get(peer)?.until ?? 0) > now,
     wasLate: peer => late.has(peer),
-    patienceWith,
+    connectTimeout,
     reached: peer => void late.delete(peer),
     late(peer, now) {
-      const patience = patienceWith(peer)
-      late.set(peer, { patience: Math.min(LONGEST_CONNECT, 2 * patience), until: millis(now + patience) })
+      const timeoutMs = connectTimeout(peer)
+      late.set(peer, { timeoutMs: Math.min(MAX_CONNECT_TIMEOUT_MS, 2 * timeoutMs), until: millis(now + timeoutMs) })
     },
-    madeWay: (peer, now) => void late.set(peer, { patience: CONNECT_TIMEOUT, until: millis(now + MADE_WAY) }),
-    gaveUp(peer, now) {
-      const wait = Math.min(LONGEST_GIVEN_UP, 2 * (givenUp.get(peer)?.wait ?? GIVEN_UP / 2))
-      givenUp.set(peer, { wait, until: millis(now + wait) })
+    rotatedOut: (peer, now) =>
+      void late.set(peer, { timeoutMs: CONNECT_TIMEOUT_MS, until: millis(now + ROTATED_BACKOFF_MS) }),
+    stalled(peer, now) {
+      const wait = Math.min(MAX_STALL_BACKOFF_MS, 2 * (stalls.get(peer)?.wait ?? STALL_BACKOFF_MS / 2))
+      stalls.set(peer, { wait, until: millis(now + wait) })
     },
-    wasOfNoUse(peer, now) {
-      const { wait, until } = givenUp.get(peer) ?? { wait: GIVEN_UP / 2, until: now }
-      givenUp.set(peer, { wait, until: millis(Math.max(until, now + OF_NO_USE)) })
+    unavailable(peer, now) {
+      const { wait, until } = stalls.get(peer) ?? { wait: STALL_BACKOFF_MS / 2, until: now }
+      stalls.set(peer, { wait, until: millis(Math.max(until, now + UNAVAILABLE_BACKOFF_MS)) })
     },
-    delivered: peer => void givenUp.delete(peer),
+    delivered: peer => void stalls.delete(peer),
   }
 }

@@ -1,99 +1,99 @@
 import type { Millis, NodeId, Random } from '../../../protocol/index.ts'
 import type { Network } from '../../network/index.ts'
 import { linkedFirst } from './neighbours.ts'
-import type { LeftAlone } from './peer-backoff.ts'
+import type { PeerBackoff } from './peer-backoff.ts'
 
-/** Peers that one download asks at a time. */
+/** The most peers that one download uses at a time. */
 export const MAX_PEERS = 20
-/** One is enough for so many bytes that are missing: a handshake costs both ends more than a small image does. */
-const A_PEER = 1024 * 1024
-/** Peers that are connected to at a time while the link may be a slow one: each handshake takes some kilobytes of it, and probes wait behind them. */
-const SHY = 2
-/** With so many a node's link is full both ways; with four or five some lack takers, and some sources. */
-const PLENTY = 8
-/** So many of them it picks itself, however many have picked it: takers need have nothing to give. */
-const OWN = 3
-/** Between two picks at first: who made them at once would know only those that began before it, and call these with everybody else. Milliseconds. */
-export const PICK_EVERY = 150
-/** After so long it picks one more: a long transfer can afford them, and those that it has may be slow. Milliseconds. */
-const ANOTHER = 20_000
+/** Missing bytes that justify one more peer. A handshake costs more than a small image. */
+const BYTES_PER_PEER = 1024 * 1024
+/** Concurrent handshakes on a possibly slow link. Each takes a few kilobytes and delays probes. */
+const SLOW_LINK_DIALS = 2
+/** Enough peers to fill a node's link both ways. With four or five, some nodes lack downloaders or sources. */
+const TARGET_PEERS = 8
+/** Peers that a node picks itself, however many have picked it: its downloaders may have nothing to offer. */
+const MIN_OWN_PICKS = 3
+/** Delay between the first picks. Picking all at once, every node would choose the same few early starters. */
+export const PICK_INTERVAL_MS = 150
+/** One more peer is picked on this interval: a long transfer can afford it, and the current peers may be slow. */
+const EXTRA_PICK_INTERVAL_MS = 20_000
 
-/** Looks without a chunk after which those that it has picked are not enough. Fewer pass whenever many busy hosts begin at once. */
-const STUCK = 6
+/** Idle polls after which more peers are picked. Shorter pauses are normal when many busy hosts start at once. */
+const STUCK_AFTER_POLLS = 6
 
-/** How a download stands. */
-export interface Standing {
-  /** Providers that may be asked, whether or not they are already. */
+/** The state of a download, as input to peer selection. */
+export interface DownloadState {
+  /** Eligible providers, whether or not they are connected. */
   readonly providers: readonly NodeId[]
-  /** Those that download the image from this node. */
-  readonly takers: readonly NodeId[]
+  /** Peers that download the image from this node. */
+  readonly downloaders: readonly NodeId[]
   readonly open: Pick<ReadonlySet<NodeId>, 'has' | 'size'>
   readonly connecting: ReadonlySet<NodeId>
-  /** Bytes. */
+  /** Bytes still missing. */
   readonly missing: number
-  /** Looks in a row at which nothing had come. */
+  /** Consecutive polls without progress. */
   readonly idle: number
-  /** The link may be a slow one. */
+  /** Whether the link may be slow. */
   readonly paced: boolean
 }
 
 /**
- * Whom a download connects to: a few that it picks, and whoever downloads from it, so that what a node has got can always leave it. Each
- * peer costs a handshake, and news of every chunk; all with all would cost more than the image (docs/decisions/0061).
+ * Selects the peers to connect to: a few of the node's own choice, plus those that download from it, so that its chunks
+ * can always spread. Each peer costs a handshake and HAVE messages, so a full mesh would cost more than the image.
  */
-export function createPartners(init: {
+export function createPeerSelector(init: {
   readonly network: Pick<Network, 'links'>
   readonly random: Random
-  readonly alone: LeftAlone
+  readonly backoff: PeerBackoff
   readonly isNear: (peer: NodeId) => boolean
-  /** Whether a peer says that it has all of the image. */
+  /** Whether a peer claims to have the complete image. */
   readonly isSeed: (peer: NodeId) => boolean
-}): (now: Millis, standing: Standing) => NodeId[] {
-  const { alone } = init
+}): (now: Millis, state: DownloadState) => NodeId[] {
+  const { backoff } = init
   const picked = new Set<NodeId>()
   let began: Millis | undefined
 
-  return (now, { providers, takers, open, connecting, missing, idle, paced }) => {
+  return (now, { providers, downloaders, open, connecting, missing, idle, paced }) => {
     began ??= now
     for (const peer of picked) if (!open.has(peer) && !connecting.has(peer)) picked.delete(peer)
-    // One more when nothing has come for one look, for three and for seven, since more connections make busy hosts busier, and from the
-    // twelfth on with every look: then those that there are have nothing of what is missing.
+    // Add a peer after 1, 3 and 7 idle polls: slowly, since connections load busy hosts. From the 12th on, add one per
+    // poll, because the connected peers evidently lack the missing chunks.
     const more = Math.max(Math.floor(Math.log2(1 + idle)), idle - 8)
-    const enough = Math.min(MAX_PEERS, Math.ceil(missing / A_PEER) + more)
-    const room = Math.min(enough - open.size, paced ? SHY : MAX_PEERS) - connecting.size
-    const candidates = [...new Set([...providers, ...takers])].filter(
-      peer => !open.has(peer) && !connecting.has(peer) && !alone.isLeft(peer, now),
+    const enough = Math.min(MAX_PEERS, Math.ceil(missing / BYTES_PER_PEER) + more)
+    const room = Math.min(enough - open.size, paced ? SLOW_LINK_DIALS : MAX_PEERS) - connecting.size
+    const candidates = [...new Set([...providers, ...downloaders])].filter(
+      peer => !open.has(peer) && !connecting.has(peer) && !backoff.isBackedOff(peer, now),
     )
     if (room <= 0 || candidates.length === 0) return []
 
     const age = now - began
-    const fresh = candidates.filter(peer => !alone.wasLate(peer))
-    const calledBack = fresh.filter(peer => takers.includes(peer))
+    const fresh = candidates.filter(peer => !backoff.wasLate(peer))
+    const calledBack = fresh.filter(peer => downloaders.includes(peer))
     const unpicked = open.size + connecting.size + calledBack.length - picked.size
-    // Gateways are agreed on by those who see each other: across zones it is bytes that are dear, not connections.
+    // Across zones, connect widely: electing gateways needs a shared view, and bytes cost more than connections.
     const picks = providers.every(init.isNear)
-      ? Math.min(Math.max(OWN, PLENTY - unpicked), 1 + Math.floor(age / PICK_EVERY)) +
-        Math.floor(age / ANOTHER) +
-        (idle > STUCK ? more : 0)
+      ? Math.min(Math.max(MIN_OWN_PICKS, TARGET_PEERS - unpicked), 1 + Math.floor(age / PICK_INTERVAL_MS)) +
+        Math.floor(age / EXTRA_PICK_INTERVAL_MS) +
+        (idle > STUCK_AFTER_POLLS ? more : 0)
       : MAX_PEERS
-    // Where places are few, a taker may be the very one that has what is missing.
+    // With few slots, a downloader may be the only peer that has the missing chunks.
     const others = linkedFirst(
       init,
-      enough < PLENTY || idle > STUCK ? fresh : fresh.filter(peer => !takers.includes(peer)),
+      enough < TARGET_PEERS || idle > STUCK_AFTER_POLLS ? fresh : fresh.filter(peer => !downloaders.includes(peer)),
     )
-    // Where the link is the reason, several handshakes at once would each take it from the others.
-    const late = [...connecting].some(alone.wasLate) ? [] : init.random.shuffle(candidates.filter(alone.wasLate))
+    // Retry timed-out peers one at a time: on a slow link, concurrent handshakes starve each other.
+    const late = [...connecting].some(backoff.wasLate) ? [] : init.random.shuffle(candidates.filter(backoff.wasLate))
     const retried = [...late.filter(init.isSeed), ...late].slice(0, 1)
-    // Neither for a small image nor by a crowd is a seed called in place of a neighbour.
-    const wantsSeed = enough >= PLENTY && providers.length <= MAX_PEERS && ![...picked].some(init.isSeed)
+    // Prefer a seed to a neighbour only for a large image with few providers.
+    const wantsSeed = enough >= TARGET_PEERS && providers.length <= MAX_PEERS && ![...picked].some(init.isSeed)
     const seed = wantsSeed ? [...others, ...retried].filter(init.isSeed).slice(0, 1) : []
     const own = [...new Set([...seed, ...others, ...retried])].slice(
       0,
       Math.min(room, Math.max(seed.length, picks - picked.size)),
     )
     for (const peer of own) picked.add(peer)
-    // Takers leave the places of its own picks free, but where nobody is left to pick.
-    const kept = Math.min(Math.max(0, OWN - picked.size), others.filter(peer => !picked.has(peer)).length)
+    // Reserve slots for this node's own picks, unless there is no peer left to pick.
+    const kept = Math.min(Math.max(0, MIN_OWN_PICKS - picked.size), others.filter(peer => !picked.has(peer)).length)
     const places = Math.min(room, enough - kept - open.size - connecting.size) - own.length
     return [...own, ...calledBack.filter(peer => !picked.has(peer)).slice(0, Math.max(0, places))]
   }

@@ -1,25 +1,31 @@
 import { type Bucket, createBucket } from '../../../membership/index.ts'
 import { type Millis, makePatch, type NodeId } from '../../../protocol/index.ts'
-import { MAX_LIKES, type Message } from './wire.ts'
+import { MAX_HINTS, type Message } from './wire.ts'
 
-/** What may be kept for one peer on all its channels together. Bytes. */
-const MOST = 256 * 1024
-/** What a like takes beside its names. Bytes. */
-const A_LIKE = 256
-/** Bytes of chunks that patches are made of for one peer: cutting and hashing 80 kB takes 1.2 ms, and little has to be sent for that. */
-const PATCHING = { perSecond: 2 * 1024 * 1024, burst: 16 * 1024 * 1024 } as const
+/** Memory limit for one peer's hints, across all its channels. */
+const MAX_BYTES_PER_PEER = 256 * 1024
+/** Memory charged for a hint in addition to its hashes. */
+const HINT_OVERHEAD_BYTES = 256
+/** Rate limit on the chunk bytes patched per peer. A tiny hint can cost 1.2 ms of CPU per 80 kB chunk. */
+const PATCH_RATE_LIMIT = { perSecond: 2 * 1024 * 1024, burst: 16 * 1024 * 1024 } as const
 
-type Like = Extract<Message, { type: 'like' }>
+type Hint = Extract<Message, { type: 'like' }>
 
-/** What peers have said that they have in the place of chunks, until these are sent. Of what is too much nothing is kept, and the chunk is sent whole. */
-export interface HeardLikes {
-  of(peer: NodeId): ChannelLikes
+/**
+ * Holds the delta hints of peers until their chunks are sent. Over the limits, a hint is dropped and the full chunk is
+ * sent.
+ */
+export interface ReceivedHints {
+  of(peer: NodeId): ChannelHints
 }
 
-/** What was said on one channel. */
-export interface ChannelLikes {
-  hear(like: Like): void
-  /** The chunk as what differs from what is there in its place; undefined where nothing was said of it, nothing is in common, or many patches were made for this peer just now. */
+/** The hints received on one channel. */
+export interface ChannelHints {
+  hear(like: Hint): void
+  /**
+   * Encodes a chunk as a patch against its hint. Undefined without a hint, without common data, or when the peer is
+   * over its rate limit.
+   */
   patch(index: number, chunk: Uint8Array): Uint8Array | undefined
   has(index: number): boolean
   forget(index: number): void
@@ -32,50 +38,50 @@ interface Peer {
   held: number
 }
 
-export function createHeardLikes(now: () => Millis): HeardLikes {
+export function createReceivedHints(now: () => Millis): ReceivedHints {
   const peers = new Map<NodeId, Peer>()
-  /** Who comes back does not find a full bucket for that. */
+  /** Forgets a peer only when its bucket has refilled, so that reconnecting does not reset the rate limit. */
   const sweep = (): void => {
     for (const [id, { channels, bucket }] of peers)
-      if (channels === 0 && bucket.readyAt(now(), PATCHING.burst) <= now()) peers.delete(id)
+      if (channels === 0 && bucket.readyAt(now(), PATCH_RATE_LIMIT.burst) <= now()) peers.delete(id)
   }
 
   return {
     of(id) {
       sweep()
       const peer = peers.get(id) ?? {
-        bucket: createBucket(PATCHING.perSecond, PATCHING.burst),
+        bucket: createBucket(PATCH_RATE_LIMIT.perSecond, PATCH_RATE_LIMIT.burst),
         ...{ channels: 0, held: 0 },
       }
       peers.set(id, peer)
       peer.channels += 1
-      const likes = new Map<number, Pick<Like, 'salt' | 'names'>>()
+      const hints = new Map<number, Pick<Hint, 'salt' | 'names'>>()
 
-      const take = (index: number): Pick<Like, 'salt' | 'names'> | undefined => {
-        const like = likes.get(index)
+      const take = (index: number): Pick<Hint, 'salt' | 'names'> | undefined => {
+        const like = hints.get(index)
         if (like === undefined) return undefined
-        likes.delete(index)
-        peer.held -= A_LIKE + like.names.byteLength
+        hints.delete(index)
+        peer.held -= HINT_OVERHEAD_BYTES + like.names.byteLength
         return like
       }
       return {
         hear({ index, salt, names }) {
           take(index)
-          const bytes = A_LIKE + names.byteLength
-          if (likes.size >= MAX_LIKES || peer.held + bytes > MOST) return
+          const bytes = HINT_OVERHEAD_BYTES + names.byteLength
+          if (hints.size >= MAX_HINTS || peer.held + bytes > MAX_BYTES_PER_PEER) return
           peer.held += bytes
-          // Copies: what was decoded holds on to its whole frame.
-          likes.set(index, { salt: Uint8Array.from(salt), names: Uint8Array.from(names) })
+          // Copy, because the decoded views would keep the whole frame alive.
+          hints.set(index, { salt: Uint8Array.from(salt), names: Uint8Array.from(names) })
         },
         patch(index, chunk) {
           const like = take(index)
           if (like === undefined || !peer.bucket.take(now(), chunk.byteLength)) return undefined
           return makePatch(chunk, like.salt, like.names)
         },
-        has: index => likes.has(index),
+        has: index => hints.has(index),
         forget: index => void take(index),
         close() {
-          for (const index of [...likes.keys()]) take(index)
+          for (const index of [...hints.keys()]) take(index)
           peer.channels -= 1
         },
       }

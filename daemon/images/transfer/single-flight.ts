@@ -1,43 +1,46 @@
 import { FleetError } from '../../../protocol/index.ts'
 
-/** Work that several callers want is done once, for as long as one of them wants it. */
-export interface Sharing<Result, Progress> {
-  /** `what` names the work. Rejects with `timeout` when the caller's signal is aborted; the last one to lose interest ends it. */
+/** Runs a task once for all concurrent callers, for as long as any of them waits for it. */
+export interface SingleFlight<Result, Progress> {
+  /**
+   * Joins or starts the task with key `what`. Rejects with `timeout` when the caller's signal is aborted. The task is
+   * aborted when its last caller leaves.
+   */
   share(
     what: string,
     signal: AbortSignal,
     onProgress: ((progress: Progress) => void) | undefined,
     begin: (tell: (progress: Progress) => void, signal: AbortSignal) => Promise<Result>,
   ): Promise<Result>
-  /** Resolves once nothing is under way. */
+  /** Resolves once the running tasks have ended. */
   settled(): Promise<void>
 }
 
-interface Shared<Result, Progress> {
+interface Flight<Result, Progress> {
   readonly promise: Promise<Result>
   readonly abort: AbortController
   readonly listeners: Set<(progress: Progress) => void>
   users: number
 }
 
-/** `stopping` ends all of it. */
-export function createSharing<Result, Progress>(stopping: AbortSignal): Sharing<Result, Progress> {
-  const underWay = new Map<string, Shared<Result, Progress>>()
+/** Aborting `stopping` aborts all tasks. */
+export function createSingleFlight<Result, Progress>(stopping: AbortSignal): SingleFlight<Result, Progress> {
+  const inFlight = new Map<string, Flight<Result, Progress>>()
   return {
     share(what, signal, onProgress, begin) {
-      let running = underWay.get(what)
+      let running = inFlight.get(what)
       if (running === undefined) {
         const abort = new AbortController()
-        const listeners: Shared<Result, Progress>['listeners'] = new Set()
+        const listeners: Flight<Result, Progress>['listeners'] = new Set()
         const tell = (progress: Progress): void => {
           for (const listener of listeners) listener(progress)
         }
         const promise = begin(tell, AbortSignal.any([abort.signal, stopping])).finally(() => {
-          if (underWay.get(what)?.promise === promise) underWay.delete(what)
+          if (inFlight.get(what)?.promise === promise) inFlight.delete(what)
         })
-        promise.catch(() => undefined) // each caller has its own copy of the outcome
+        promise.catch(() => undefined) // each caller handles the rejection
         running = { promise, abort, listeners, users: 0 }
-        underWay.set(what, running)
+        inFlight.set(what, running)
       }
       const mine = running
       mine.users += 1
@@ -47,18 +50,18 @@ export function createSharing<Result, Progress>(stopping: AbortSignal): Sharing<
         if (onProgress !== undefined) mine.listeners.delete(onProgress)
         if (mine.users > 0) return
         mine.abort.abort()
-        if (underWay.get(what) === mine) underWay.delete(what)
+        if (inFlight.get(what) === mine) inFlight.delete(what)
       })
     },
     async settled() {
-      await Promise.allSettled([...underWay.values()].map(({ promise }) => promise))
+      await Promise.allSettled([...inFlight.values()].map(({ promise }) => promise))
     },
   }
 }
 
 function untilAborted<T>(promise: Promise<T>, signal: AbortSignal): Promise<T> {
   return new Promise((resolve, reject) => {
-    const aborted = (): void => reject(new FleetError('timeout', 'cancelled; what has arrived is kept'))
+    const aborted = (): void => reject(new FleetError('timeout', 'image fetch cancelled; downloaded chunks are kept'))
     if (signal.aborted) return aborted()
     signal.addEventListener('abort', aborted, { once: true })
     promise.then(resolve, reject).finally(() => signal.removeEventListener('abort', aborted))

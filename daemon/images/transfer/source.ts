@@ -1,148 +1,157 @@
 import type { Logger } from 'pino'
 import { type FleetError, type NodeId, toFleetError } from '../../../protocol/index.ts'
-import { type ImageStore, type StoredImage, type SwarmInput, verifyRun } from '../../../rollout/index.ts'
+import {
+  type ChunkReader,
+  type ChunkWriter,
+  type ImageCatalog,
+  type StoredImage,
+  type SwarmInput,
+  verifyRun,
+} from '../../../rollout/index.ts'
 import type { Channel } from '../../network/index.ts'
-import { unpack } from './compression.ts'
-import { createLikes } from './delta-hints.ts'
+import { decompress } from './compression.ts'
+import { createDeltaHints } from './delta-hints.ts'
 import type { Pacer } from './pacer.ts'
-import { type Creditor, createCreditor, createPartReader } from './parts.ts'
+import { type CreditGranter, createCreditGranter, createPartReader } from './parts.ts'
 import type { Throttle } from './throttle.ts'
 import type { Traffic } from './traffic.ts'
-import { ACCEPTS, decodeMessage, encodeMessage, MAX_LIKES, type Message } from './wire.ts'
-import type { Room } from './write-window.ts'
+import { ACCEPTS, decodeMessage, encodeMessage, MAX_HINTS, type Message } from './wire.ts'
+import type { WriteWindow } from './write-window.ts'
 
 type ChunkMessage = Extract<Message, { type: 'chunk' | 'packed' | 'patch' }>
-type Asking = Extract<Message, { type: 'request' | 'cancel' }>
+type RequestMessage = Extract<Message, { type: 'request' | 'cancel' }>
 
-/** Wrong patches after which a peer is told no more of what is here. Some may be this node's own: what they were made for is gone. */
-const MAX_WRONG = 3
+/** Bad patches after which a peer gets no more hints. It is not banned: the local base data may have been removed. */
+const MAX_BAD_PATCHES = 3
 
-/** A peer that is asked for chunks, over one channel. Whatever form they come in, they are verified and stored before anybody hears of them. */
-export interface Source {
-  /** In the order of the calls, though a request may have to be read for. Closes the channel where it cannot be said. */
-  say(message: Asking): void
-  /** Bytes that have come since this was called last. */
+/**
+ * A peer that chunks are downloaded from, over one channel. Each chunk is verified and stored before it is reported.
+ */
+export interface PeerSource {
+  /** Sends a request or cancel, in call order even if hints must be read first. Closes the channel on failure. */
+  say(message: RequestMessage): void
+  /** Bytes received since the last call. */
   came(): number
-  readonly creditor: Pick<Creditor, 'consider' | 'starves'>
-  /** Resolves when the channel has ended, with `unknown` where the peer does not know the image. Never rejects. */
+  readonly granter: Pick<CreditGranter, 'consider' | 'starves'>
+  /** Resolves when the channel ends, with `unknown` if the peer does not know the image. Never rejects. */
   readonly ended: Promise<'closed' | 'unknown'>
   close(): void
 }
 
 export interface SourcesInit {
   readonly image: StoredImage
-  readonly store: ImageStore
+  readonly store: ChunkReader & ChunkWriter & ImageCatalog
   readonly traffic: Traffic
   readonly throttle: Throttle
   readonly pacer: Pacer
-  readonly storing: Room
+  readonly writeWindow: WriteWindow
   readonly log: Logger
-  /** The download is over. */
+  /** Aborted when the download ends. */
   readonly signal: AbortSignal
-  /** What a peer has been asked for and has not sent. */
+  /** A peer's outstanding requests. */
   asked(peer: NodeId): { readonly bytes: number; readonly chunks: number }
-  /** Nobody is about to read what comes now. */
+  /** Whether new chunks may bypass the page cache, because nothing is about to read them. */
   isCold(): boolean
-  /** What the swarm has to know, but for chunks that were stored. */
+  /** Passes an event to the swarm. Stored chunks are reported through `delivered` instead. */
   input(input: SwarmInput): void
-  /** So many chunks from `first` on are verified and on disk. */
+  /** Reports that `count` chunks from `first` on are verified and on disk. */
   delivered(peer: NodeId, first: number, count: number): void
-  /** Something of a chunk has come. */
+  /** Reports that part of a chunk has arrived. */
   partCame?(): void
-  /** The store takes no more. */
+  /** Reports that the store rejected a write. */
   failed(error: FleetError): void
 }
 
-/** Gives what makes the sources of one download, each of a channel that was just opened. */
-export function createSources(init: SourcesInit): (channel: Channel) => Source {
-  const { image, store, traffic, storing, log, input } = init
+/** Returns a function that makes a source for this download from a newly opened channel. */
+export function createSources(init: SourcesInit): (channel: Channel) => PeerSource {
+  const { image, store, traffic, writeWindow, log, input } = init
   const { digest, index } = image
-  const likes = createLikes(image, store)
-  /** Patches that did not make their chunk, by who sent them: a new channel does not make up for them. */
-  const wrong = new Map<NodeId, number>()
+  const hints = createDeltaHints(image, store)
+  /** Bad patches per peer. Reconnecting does not reset the count. */
+  const badPatches = new Map<NodeId, number>()
 
-  const plainOf = (message: ChunkMessage): Uint8Array | Promise<Uint8Array | undefined> | undefined => {
+  const decodeChunk = (message: ChunkMessage): Uint8Array | Promise<Uint8Array | undefined> | undefined => {
     const ref = index[message.index]
     if (ref === undefined) return undefined
-    if (message.type === 'patch') return likes.patched(message)
-    return message.type === 'chunk' ? message.bytes : unpack(message.bytes, ref.length)
+    if (message.type === 'patch') return hints.patched(message)
+    return message.type === 'chunk' ? message.bytes : decompress(message.bytes, ref.length)
   }
 
   return channel => {
     const { peer } = channel
-    const creditor = createCreditor({ ...init, channel, asked: () => init.asked(peer) })
-    /** Where the peer understands it: the chunks of which it was told what is here in their place. */
-    let liked: Set<number> | undefined
-    /** What is still to be said before anything else. */
-    let saying: Promise<void> | undefined
+    const granter = createCreditGranter({ ...init, channel, asked: () => init.asked(peer) })
+    /** The chunks for which a hint was sent. Undefined while hints are not used with this peer. */
+    let hinted: Set<number> | undefined
+    /** The previous send, which the next one waits for. */
+    let lastSend: Promise<void> | undefined
     let counted = 0
 
     const close = (): void => {
-      creditor.close()
+      granter.close()
       channel.close()
     }
-    const tellLikes = async (told: Set<number>, indexes: readonly number[]): Promise<void> => {
+    const sendHints = async (told: Set<number>, indexes: readonly number[]): Promise<void> => {
       for (const at of indexes) {
-        if (told.size >= MAX_LIKES || (wrong.get(peer) ?? 0) >= MAX_WRONG) return
-        const like = await likes.like(at)
+        if (told.size >= MAX_HINTS || (badPatches.get(peer) ?? 0) >= MAX_BAD_PATCHES) return
+        const like = await hints.like(at)
         if (like === undefined) continue
         told.add(at)
         await channel.send(encodeMessage(like))
       }
     }
-    const sayWithLikes = async (told: Set<number>, message: Asking): Promise<void> => {
-      await saying
-      if (message.type === 'request') await tellLikes(told, message.indexes)
+    const sendWithHints = async (told: Set<number>, message: RequestMessage): Promise<void> => {
+      await lastSend
+      if (message.type === 'request') await sendHints(told, message.indexes)
       await channel.send(encodeMessage(message))
       if (message.type === 'cancel') for (const at of message.indexes) told.delete(at)
     }
 
-    /** What is here may have gone meanwhile, which is no fault of the peer's: it is asked once more, without a like. */
-    const mispatched = (at: number): void => {
-      const times = (wrong.get(peer) ?? 0) + 1
-      wrong.set(peer, times)
-      if (times === MAX_WRONG)
+    /** Requests the chunk again without a hint. The peer may not be at fault, since the base data may be gone. */
+    const onBadPatch = (at: number): void => {
+      const times = (badPatches.get(peer) ?? 0) + 1
+      badPatches.set(peer, times)
+      if (times === MAX_BAD_PATCHES)
         log.warn(
           { peer, image: digest },
-          `peer ${peer} has sent ${times} patches that do not make their chunks: it is asked for chunks whole`,
+          `peer ${peer} sent ${times} patches that failed verification; requesting full chunks from it instead`,
         )
-      // Somebody else has brought it meanwhile.
+      // Another peer has delivered the chunk in the meantime.
       if (store.has(index[at]!.digest)) return input({ type: 'chunk', peer, index: at, good: true })
-      // Not waited for: a peer that does not read would keep the room of what is on its way to the disk.
+      // Not awaited: a peer that does not read would otherwise hold on to its share of the write window.
       channel.send(encodeMessage({ type: 'request', indexes: [at] })).catch(close)
     }
-    const take = async (message: ChunkMessage): Promise<void> => {
+    const verifyAndStore = async (message: ChunkMessage): Promise<void> => {
       const { type, index: at, bytes } = message
-      const told = liked?.delete(at) === true
-      // It was cancelled, and is what the peer had begun to send.
+      const told = hinted?.delete(at) === true
+      // The request was cancelled after the peer had begun to send the patch.
       if (type === 'patch' && !told && index[at] !== undefined && store.has(index[at].digest)) return
-      const plain = type === 'patch' && !told ? undefined : await plainOf(message)
+      const plain = type === 'patch' && !told ? undefined : await decodeChunk(message)
       const checksums = type === 'chunk' ? message.checksums : undefined
       const chunks = plain === undefined ? { bad: at } : verifyRun(index, at, plain, checksums)
       if ('bad' in chunks && type === 'patch' && told) {
         traffic.at(digest, peer).received += bytes.byteLength
-        return mispatched(at)
+        return onBadPatch(at)
       }
       if ('bad' in chunks) return input({ type: 'chunk', peer, index: chunks.bad, good: false })
       traffic.at(digest, peer).received += bytes.byteLength
-      if (type === 'patch') likes.paid(plain!.byteLength - bytes.byteLength)
+      if (type === 'patch') hints.paid(plain!.byteLength - bytes.byteLength)
       try {
         await (init.isCold() ? store.putCold(...chunks) : store.put(...chunks))
       } catch (error) {
         return init.failed(toFleetError(error))
       }
-      for (let behind = 1; behind < chunks.length; behind++) liked?.delete(at + behind)
+      for (let behind = 1; behind < chunks.length; behind++) hinted?.delete(at + behind)
       init.delivered(peer, at, chunks.length)
     }
 
-    const read = async (): Source['ended'] => {
+    const read = async (): PeerSource['ended'] => {
       const parts = createPartReader()
       await channel.send(encodeMessage({ type: 'open', image: digest, accepts: ACCEPTS }))
-      creditor.consider()
+      granter.consider()
       for await (const frame of channel.frames) {
         let message = decodeMessage(frame)
         if (message.type === 'part') {
-          creditor.came(message.bytes.byteLength)
+          granter.came(message.bytes.byteLength)
           init.partCame?.()
           const whole = parts.take(message)
           channel.memory.giveBack(frame)
@@ -152,7 +161,7 @@ export function createSources(init: SourcesInit): (channel: Channel) => Source {
         switch (message.type) {
           case 'bitmap':
             if (message.has.byteLength === 0 && index.length > 0) return 'unknown'
-            if (message.patches && likes.isWorthTrying()) liked ??= new Set()
+            if (message.patches && hints.isWorthTrying()) hinted ??= new Set()
             input({ type: 'peer', peer, has: message.has })
             break
           case 'has':
@@ -163,16 +172,16 @@ export function createSources(init: SourcesInit): (channel: Channel) => Source {
           case 'packed':
           case 'patch': {
             const { bytes } = message
-            // Not awaited: the next chunk is read while this one is unpacked, hashed and written.
-            storing.enter(
+            // Not awaited: the next chunk is read while this one is decompressed, verified and written.
+            writeWindow.enter(
               Math.max(index[message.index]?.length ?? 0, bytes.byteLength),
-              take(message).finally(() => channel.memory.giveBack(bytes)),
+              verifyAndStore(message).finally(() => channel.memory.giveBack(bytes)),
             )
-            if (storing.isFull()) await storing.hasRoom()
+            if (writeWindow.isFull()) await writeWindow.hasRoom()
             break
           }
           case 'refused':
-            liked?.delete(message.index)
+            hinted?.delete(message.index)
             input({ type: 'refused', peer, index: message.index })
             break
           default:
@@ -184,17 +193,17 @@ export function createSources(init: SourcesInit): (channel: Channel) => Source {
 
     return {
       say(message) {
-        if (liked === undefined) channel.send(encodeMessage(message)).catch(close)
-        else saying = sayWithLikes(liked, message).catch(close)
+        if (hinted === undefined) channel.send(encodeMessage(message)).catch(close)
+        else lastSend = sendWithHints(hinted, message).catch(close)
       },
       came() {
         const before = counted
         counted = channel.receivedBytes
         return counted - before
       },
-      creditor,
+      granter,
       ended: read().catch(error => {
-        log.debug({ peer, reason: toFleetError(error).message }, 'a download channel ended')
+        log.debug({ peer, reason: toFleetError(error).message }, 'chunk download channel closed with an error')
         return 'closed'
       }),
       close,

@@ -1,51 +1,54 @@
 import type { Millis, NodeId } from '../../../protocol/index.ts'
 import {
-  type Allotment,
+  type BudgetTracker,
   type ByteBudget,
-  createAllotment,
-  type Purse,
+  createRateLimiter,
+  type RateLimiter,
   type RateLimits,
 } from '../../../rollout/index.ts'
-import { onTheWire, payloadOf } from './overhead.ts'
+import { payloadOf, wireSize } from './overhead.ts'
 
-/** How often waiting bytes are shared out. Milliseconds. */
-const TICK = 25
+/** Interval at which bandwidth is shared out among waiting transfers. */
+const TICK_MS = 25
 
 /** The limits of one direction. */
 export interface ThrottleLimits extends RateLimits {
-  /** Of what passes to and from other zones, in both directions together. */
+  /** The budget for cross-zone traffic, in both directions together. */
   readonly budget: ByteBudget | undefined
 }
 
 export interface ThrottleInit {
-  /** This node's own zone: what passes to and from another one counts against the budget. */
+  /** This node's zone. Traffic with any other zone counts against the budget. */
   readonly zone: () => string
   readonly zoneOf: (peer: NodeId) => string
-  /** Asked each time: a change counts at once. */
+  /** Called on each use, so that a reload takes effect at once. */
   readonly limits: () => ThrottleLimits
-  readonly purse: Purse
-  /** Milliseconds since 1970, by a clock that does not jump. */
+  readonly tracker: BudgetTracker
+  /** Unix time in milliseconds, from a clock that does not jump. */
   readonly now: () => Millis
 }
 
-/** Lets bytes pass in one direction as the limits allow, and shares what there is between those who wait. */
+/** Rate-limits one direction of traffic, and shares the bandwidth fairly among peers. */
 export interface Throttle {
-  /** Whether any limit applies to what passes to, or from, this peer. */
+  /** Whether any limit applies to traffic with this peer. */
   limits(peer: NodeId): boolean
-  /** Waits until some of so many bytes may pass, with what they take on the network besides, and tells how many. Rejects with the signal's reason when it is aborted. */
+  /**
+   * Waits until some of `bytes` may pass, counting network overhead, and returns how many. Rejects with the signal's
+   * reason when aborted.
+   */
   take(peer: NodeId, bytes: number, signal: AbortSignal): Promise<number>
 }
 
 interface Waiting {
   readonly peer: NodeId
-  /** On the wire. */
+  /** Bytes wanted, including network overhead. */
   readonly bytes: number
   readonly give: (bytes: number) => void
 }
 
 export function createThrottle(init: ThrottleInit): Throttle {
-  const allotment: Allotment = createAllotment()
-  /** In the order in which they came: who was given something and wants more comes after all others. */
+  const limiter: RateLimiter = createRateLimiter()
+  /** In arrival order. A transfer that was served and wants more goes to the back. */
   const waiting = new Set<Waiting>()
   let timer: NodeJS.Timeout | undefined
 
@@ -53,7 +56,7 @@ export function createThrottle(init: ThrottleInit): Throttle {
   const isLimited = (peer: NodeId): boolean => {
     const { total, zones, budget } = init.limits()
     if (total !== undefined) return true
-    // Asked for each chunk: which zone a peer is in is only found out where that matters.
+    // This runs for every chunk, so look up the peer's zone only if there are zone limits.
     for (const _ in zones) if (zones[init.zoneOf(peer)] !== undefined) return true
     return budget !== undefined && isMetered(peer)
   }
@@ -65,9 +68,9 @@ export function createThrottle(init: ThrottleInit): Throttle {
       metered: isMetered(each.peer),
       bytes: each.bytes,
     }))
-    const left = init.purse.left(limits.budget, init.now())
-    for (const [each, bytes] of allotment.allot(init.now(), limits, wants, left)) {
-      if (isMetered(each.peer)) init.purse.spend(bytes)
+    const left = init.tracker.left(limits.budget, init.now())
+    for (const [each, bytes] of limiter.allot(init.now(), limits, wants, left)) {
+      if (isMetered(each.peer)) init.tracker.spend(bytes)
       waiting.delete(each)
       each.give(bytes)
     }
@@ -88,7 +91,7 @@ export function createThrottle(init: ThrottleInit): Throttle {
         }
         const mine: Waiting = {
           peer,
-          bytes: onTheWire(bytes),
+          bytes: wireSize(bytes),
           give(given) {
             signal.removeEventListener('abort', aborted)
             resolve(Math.min(bytes, Math.max(1, payloadOf(given))))
@@ -96,9 +99,9 @@ export function createThrottle(init: ThrottleInit): Throttle {
         }
         signal.addEventListener('abort', aborted, { once: true })
         waiting.add(mine)
-        // At once where nobody waits: who takes little at a time would have a tick between two of them, whatever the limit is.
+        // Serve at once if no other transfer waits. Otherwise small takes would be limited to one per tick.
         if (timer === undefined) share()
-        if (waiting.size > 0) timer ??= setInterval(share, TICK)
+        if (waiting.size > 0) timer ??= setInterval(share, TICK_MS)
       })
     },
   }

@@ -1,23 +1,23 @@
 import type { Digest, NodeId } from '../../../protocol/index.ts'
 
-/** What passed between this node and each peer for one image since the daemon started. Bytes of chunks as they travelled, packed or not, without framing. */
+/** Chunk bytes exchanged with one peer for one image since startup, after compression and without framing. */
 export interface PeerTraffic {
   received: number
   sent: number
-  /** Why it is not asked any more. */
+  /** The reason for the ban, if the peer is banned. */
   banned: string | undefined
 }
 
-/** Who gave what to whom, by image. */
+/** Traffic counters per image and peer. */
 export interface Traffic {
   of(image: Digest): ReadonlyMap<NodeId, PeerTraffic>
   at(image: Digest, peer: NodeId): PeerTraffic
-  /** Of all images with all peers; only grows. */
+  /** Totals over all images and peers. They never decrease. */
   total(): { readonly received: number; readonly sent: number }
 }
 
-/** Images of which it is known who gave what: of older ones only the sum is. */
-const MOST = 256
+/** Images with per-peer counters. Older images count only in the totals. */
+const MAX_IMAGES = 256
 
 export function createTraffic(): Traffic {
   const images = new Map<Digest, Map<NodeId, PeerTraffic>>()
@@ -31,7 +31,7 @@ export function createTraffic(): Traffic {
   }
   const begin = (image: Digest): Map<NodeId, PeerTraffic> => {
     const [oldest] = images
-    if (oldest !== undefined && images.size >= MOST) {
+    if (oldest !== undefined && images.size >= MAX_IMAGES) {
       addTo(forgotten, oldest[1])
       images.delete(oldest[0])
     }

@@ -1,49 +1,49 @@
 import type { Logger } from 'pino'
 import { type ChunkRef, type Digest, type NodeId, toFleetError } from '../../../protocol/index.ts'
-import type { Handouts, ImageStore, StoredImage, Taker } from '../../../rollout/index.ts'
+import type { ChunkReader, Downloader, ImageCatalog, StoredImage, SuperSeeder } from '../../../rollout/index.ts'
 import type { Channel } from '../../network/index.ts'
 import { type ChunkSender, createChunkSender } from './chunk-sender.ts'
-import { createNews, type News } from './have-messages.ts'
+import { createHaveSender, type HaveSender } from './have-messages.ts'
 import { createPartSender } from './parts.ts'
-import type { HeardLikes } from './received-delta-hints.ts'
+import type { ReceivedHints } from './received-delta-hints.ts'
 import type { Throttle } from './throttle.ts'
 import type { Traffic } from './traffic.ts'
 import { decodeMessage, encodeMessage } from './wire.ts'
 
-/** Chunks that one peer may have waiting; who asks for more at once is not one of ours. */
+/** Limit on one peer's queued requests. fleetd never asks for more, so exceeding it closes the channel. */
 const MAX_WAITING = 4_096
 
 /** A peer that downloads an image from this node. */
-export interface Upload {
+export interface PeerUpload {
   readonly image: Digest
   readonly peer: NodeId
-  readonly handouts: Handouts
-  readonly tell: News['tell']
+  readonly superSeeder: SuperSeeder
+  readonly tell: HaveSender['tell']
   close(): void
 }
 
-/** Serves one channel until it closes: one run of chunks after the other, so that back-pressure shares the uplink fairly between peers. */
+/** Serves one channel until it closes. Runs are sent one at a time, so back-pressure shares the uplink fairly. */
 export async function serve(
   channel: Channel,
   init: {
-    store: ImageStore
+    store: ChunkReader & ImageCatalog
     traffic: Traffic
     throttle: Throttle
-    likes: HeardLikes
+    hints: ReceivedHints
     log: Logger
-    /** The same for all who download an image at one time. */
-    handoutsOf: (image: StoredImage) => Handouts
-    opened: (upload: Upload) => () => void
+    /** Returns the super-seeding state shared by all current downloaders of an image. */
+    superSeederOf: (image: StoredImage) => SuperSeeder
+    opened: (upload: PeerUpload) => () => void
   },
 ): Promise<void> {
   const { store, traffic, log } = init
-  const likes = init.likes.of(channel.peer)
+  const hints = init.hints.of(channel.peer)
   let index: readonly ChunkRef[] = []
   let sender: ChunkSender | undefined
-  let taker: Taker | undefined
+  let downloader: Downloader | undefined
   const over = new AbortController()
   const parts = createPartSender(channel, init.throttle, over.signal)
-  const news = createNews(channel)
+  const haves = createHaveSender(channel)
   let closed: (() => void) | undefined
 
   try {
@@ -61,22 +61,22 @@ export async function serve(
           const sent = (bytes: number): void => {
             traffic.at(image, channel.peer).sent += bytes
           }
-          sender = createChunkSender({ channel, index, accepts, store, parts, likes, log, sent })
-          const handouts = init.handoutsOf(found)
-          taker = handouts.join()
+          sender = createChunkSender({ channel, index, accepts, store, parts, hints, log, sent })
+          const superSeeder = init.superSeederOf(found)
+          downloader = superSeeder.join()
           closed = init.opened({
-            handouts,
+            superSeeder,
             peer: channel.peer,
             image,
-            tell: news.tell,
+            tell: haves.tell,
             close: () => channel.close(),
           })
           await channel.send(encodeMessage({ type: 'bitmap', has: bitmapOf(store, index), patches: true }))
           break
         }
         case 'request': {
-          if (sender === undefined || taker === undefined) return
-          const { granted, given } = taker.ask(message.indexes, message.firstCopy === true)
+          if (sender === undefined || downloader === undefined) return
+          const { granted, given } = downloader.ask(message.indexes, message.firstCopy === true)
           sender.request(granted)
           if (sender.waiting > MAX_WAITING) return
           if (given.length > 0) await channel.send(encodeMessage({ type: 'given', indexes: given }))
@@ -86,9 +86,9 @@ export async function serve(
           parts.credit(message.bytes)
           break
         case 'like':
-          // Before the image is open there is no chunk that it could be about.
+          // Also rejects a hint sent before `open`, when the index is still empty.
           if (message.index < 0 || message.index >= index.length) return
-          likes.hear(message)
+          hints.hear(message)
           break
         case 'cancel':
           sender?.cancel(message.indexes)
@@ -98,17 +98,17 @@ export async function serve(
       }
     }
   } catch (error) {
-    log.debug({ peer: channel.peer, reason: toFleetError(error).message }, 'an upload ended')
+    log.debug({ peer: channel.peer, reason: toFleetError(error).message }, 'chunk upload channel closed with an error')
   } finally {
     over.abort()
-    likes.close()
-    news.close()
+    hints.close()
+    haves.close()
     closed?.()
     channel.close()
   }
 }
 
-export function bitmapOf(store: ImageStore, index: readonly ChunkRef[]): Uint8Array {
+export function bitmapOf(store: ChunkReader, index: readonly ChunkRef[]): Uint8Array {
   const bits = new Uint8Array(Math.ceil(index.length / 8))
   for (const [at, ref] of index.entries()) if (store.has(ref.digest)) bits[at >> 3] = bits[at >> 3]! | (1 << (at & 7))
   return bits

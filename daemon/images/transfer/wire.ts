@@ -10,56 +10,57 @@ import {
   SALT,
   SHORT_NAME,
 } from '../../../protocol/index.ts'
-import { PACKINGS, type Packing } from './compression.ts'
+import { COMPRESSIONS, type Compression } from './compression.ts'
 
-/** Network services of the swarm: one request for what an image is, one channel for its chunks. */
+/** The swarm's network services: an RPC for an image's metadata, and a channel for its chunks. */
 export const SERVICE = { describe: 'image', chunks: 'chunks' } as const
 
-/** What a downloader and whoever serves it say on a chunk channel. The downloader opens it and says `open` first; the other answers with `has`. */
+/** Messages on a chunk channel. The downloader starts with `open`, and the sender answers with `bitmap`. */
 export type Message =
-  /** `accepts`: how chunks may come packed, and whether they may come in parts and in runs. One that says nothing of it, or nothing that this version knows, gets them plain and whole. */
+  /** `accepts` lists optional encodings. Without a known one, chunks are sent singly, whole and uncompressed. */
   | { readonly type: 'open'; readonly image: Digest; readonly accepts: readonly Accepted[] }
-  /** All that the sender has, as a bitmap. Empty: it does not know the image. `patches`: it understands `like`. */
+  /** BitTorrent's bitfield; empty if the sender does not know the image. `patches`: it understands `like`. */
   | { readonly type: 'bitmap'; readonly has: Uint8Array; readonly patches: boolean }
   | { readonly type: 'has'; readonly indexes: readonly number[] }
-  /** `firstCopy`: only those that the sender has given to nobody else. One that does not know of it sends them all. */
+  /** `firstCopy`: send only chunks that no other peer was given. Older senders ignore the flag. */
   | { readonly type: 'request'; readonly indexes: readonly number[]; readonly firstCopy?: boolean }
-  /** Only in answer to `firstCopy`: these were given to others, and do not come where they were asked for so. */
+  /** Reply to `firstCopy`: these chunks went to other peers and will not be sent for such a request. */
   | { readonly type: 'given'; readonly indexes: readonly number[] }
   | { readonly type: 'cancel'; readonly indexes: readonly number[] }
   /**
-   * This chunk, and to who accepts runs any number of those that follow it in the image, end to end: the index tells where each ends.
-   * `checksums`: the CRC-32 of each, 4 bytes big-endian, where the sender has them at hand. They prove nothing, and spare the receiver working them out.
+   * One chunk or, if the peer accepts runs, several consecutive ones; the index gives their lengths. `checksums`
+   * optionally holds the CRC-32 of each (4 bytes, big-endian). They prove nothing, and only save the receiver computing
+   * them.
    */
   | { readonly type: 'chunk'; readonly index: number; readonly bytes: Uint8Array; readonly checksums?: Uint8Array }
-  /** A chunk that is smaller so. Only to who accepts this packing. */
-  | { readonly type: 'packed'; readonly index: number; readonly packing: Packing; readonly bytes: Uint8Array }
-  /** Before a request: what the downloader has in the place of this chunk, as names of its pieces. To who understands it. */
+  /** A compressed chunk. Sent only if the peer accepts this compression. */
+  | { readonly type: 'packed'; readonly index: number; readonly packing: Compression; readonly bytes: Uint8Array }
+  /** A delta hint, sent before a request: salted hashes of pieces of local data that resembles the chunk. */
   | { readonly type: 'like'; readonly index: number; readonly salt: Uint8Array; readonly names: Uint8Array }
-  /** A chunk as what differs from what it is like. `length`: of the patch before it was packed, 0 where it was not. */
+  /** A chunk as a delta against its hint. `length` is the patch's uncompressed size, or 0 if it is not compressed. */
   | { readonly type: 'patch'; readonly index: number; readonly length: number; readonly bytes: Uint8Array }
   | { readonly type: 'refused'; readonly index: number }
-  /** A piece of an encoded message that is longer than what may be sent at once; `last` ends it. Only to who accepts parts. */
+  /** A fragment of an encoded message; `last` marks the final one. Sent only if the peer accepts parts. */
   | { readonly type: 'part'; readonly last: boolean; readonly bytes: Uint8Array }
-  /** From the downloader: from now on no more bytes in parts than it has given credit for, and here are so many more. null: as many as there are. */
+  /** Flow control from the downloader: allows `bytes` more in parts, and no more than that. null lifts the limit. */
   | { readonly type: 'credit'; readonly bytes: number | null }
 
-/** A form that chunks may come in beside plain, whole and one by one. */
-export type Accepted = Packing | 'parts' | 'runs'
+/** An optional encoding for chunks. */
+export type Accepted = Compression | 'parts' | 'runs'
 
-/** What is sent in one `chunk` message at most. Bytes. */
+/** The largest payload of one `chunk` message. */
 export const LONGEST_RUN = 512 * 1024
 
-/** What a node of this version takes. */
-export const ACCEPTS: readonly Accepted[] = [...PACKINGS, 'parts', 'runs']
+/** The encodings that this version accepts. */
+export const ACCEPTS: readonly Accepted[] = [...COMPRESSIONS, 'parts', 'runs']
 
-/** Bytes of the names in one `like`: of pieces of twice the longest chunk. */
-export const MAX_NAMES = ((2 * CHUNK.max) / PIECE.min + 2) * PIECE_NAME
+/** Size limit for the hashes in one hint: enough for twice the largest chunk. */
+export const MAX_HINT_BYTES = ((2 * CHUNK.max) / PIECE.min + 2) * PIECE_NAME
 
-/** Chunks of which one channel may have said what is in their place, and that did not come yet. */
-export const MAX_LIKES = 256
+/** Limit on the outstanding hints per channel. */
+export const MAX_HINTS = 256
 
-/** Chunks that one message names at most. */
+/** Limit on the chunk indexes in one message. */
 export const MAX_INDEXES = 65_536
 
 const isIndexes = (value: unknown): value is number[] =>
@@ -71,15 +72,15 @@ const isOf = (value: unknown, length: number): value is Uint8Array =>
   value instanceof Uint8Array && value.byteLength === length
 
 const isNames = (value: unknown): value is Uint8Array =>
-  value instanceof Uint8Array && value.byteLength <= MAX_NAMES && value.byteLength % PIECE_NAME === 0
+  value instanceof Uint8Array && value.byteLength <= MAX_HINT_BYTES && value.byteLength % PIECE_NAME === 0
 
 /** No patch is longer than a frame. */
 const isLength = (value: unknown): value is number =>
   Number.isInteger(value) && (value as number) >= 0 && (value as number) <= LIMITS.channelFrame
 
-const isPacking = (value: unknown): value is Packing => PACKINGS.includes(value as Packing)
+const isCompression = (value: unknown): value is Compression => COMPRESSIONS.includes(value as Compression)
 
-/** What of a peer's ways to take chunks this version knows. */
+/** Filters a peer's `accepts` list to the encodings that this version knows. */
 const knownOf = (value: unknown): Accepted[] =>
   Array.isArray(value) ? ACCEPTS.filter(known => value.includes(known)) : []
 
@@ -114,18 +115,21 @@ export function encodeMessage(message: Message): Uint8Array {
   }
 }
 
-/** What stands before the bytes of a run: an array of four, "chunk", the index and their length (msgpack spec, "Formats"). */
-export const RUN_HEAD = 1 + 6 + 5 + 5
-/** What stands behind the bytes of a run of so many chunks: their checksums, and the length of these. */
+/** Size of the msgpack prefix of a run: an array of four, "chunk", the index and the payload length. */
+export const RUN_HEAD_BYTES = 1 + 6 + 5 + 5
+/** Size of the msgpack suffix of a run: the length of the checksums, then one per chunk. */
 export const runTail = (chunks: number): number => 5 + 4 * chunks
 
 const RUN_BEGINS = Buffer.from('\x94\xa5chunk\xce', 'latin1')
 const BIN_32 = 0xc6
 
-/** A chunk message around bytes that have room for RUN_HEAD before them in memory and for `runTail` behind, which is overwritten: nothing is copied. */
-export function encodeRunAround(index: number, bytes: Uint8Array, checksums: readonly number[]): Uint8Array {
-  const end = RUN_HEAD + bytes.byteLength
-  const frame = Buffer.from(bytes.buffer, bytes.byteOffset - RUN_HEAD, end + runTail(checksums.length))
+/**
+ * Encodes a `chunk` message in place, without copying. Overwrites RUN_HEAD_BYTES before `bytes` and `runTail` bytes
+ * after, which the caller must have reserved.
+ */
+export function encodeRunInPlace(index: number, bytes: Uint8Array, checksums: readonly number[]): Uint8Array {
+  const end = RUN_HEAD_BYTES + bytes.byteLength
+  const frame = Buffer.from(bytes.buffer, bytes.byteOffset - RUN_HEAD_BYTES, end + runTail(checksums.length))
   frame.set(RUN_BEGINS)
   frame.writeUInt32BE(index, 8)
   frame[12] = BIN_32
@@ -136,33 +140,33 @@ export function encodeRunAround(index: number, bytes: Uint8Array, checksums: rea
   return frame
 }
 
-/** What `encodeRunAround` makes, read as msgpack would in a quarter of the time. Undefined where it is anything else. */
-function runIn(frame: Uint8Array): Message | undefined {
-  if (frame.byteLength < RUN_HEAD + runTail(0) || frame.byteLength > LIMITS.channelFrame) return undefined
+/** Fast path that decodes the output of `encodeRunInPlace`, four times faster than msgpack. Otherwise undefined. */
+function decodeRun(frame: Uint8Array): Message | undefined {
+  if (frame.byteLength < RUN_HEAD_BYTES + runTail(0) || frame.byteLength > LIMITS.channelFrame) return undefined
   for (let at = 0; at < RUN_BEGINS.byteLength; at++) if (frame[at] !== RUN_BEGINS[at]) return undefined
   const view = new DataView(frame.buffer, frame.byteOffset, frame.byteLength)
-  const end = RUN_HEAD + view.getUint32(13)
-  const told = end + runTail(0)
-  if (frame[12] !== BIN_32 || told > frame.byteLength || frame[end] !== BIN_32) return undefined
-  if (told + view.getUint32(end + 1) !== frame.byteLength) return undefined
+  const end = RUN_HEAD_BYTES + view.getUint32(13)
+  const checksumsAt = end + runTail(0)
+  if (frame[12] !== BIN_32 || checksumsAt > frame.byteLength || frame[end] !== BIN_32) return undefined
+  if (checksumsAt + view.getUint32(end + 1) !== frame.byteLength) return undefined
   return {
     type: 'chunk',
     index: view.getUint32(8),
-    bytes: frame.subarray(RUN_HEAD, end),
-    checksums: frame.subarray(told),
+    bytes: frame.subarray(RUN_HEAD_BYTES, end),
+    checksums: frame.subarray(checksumsAt),
   }
 }
 
-/** Throws `corrupt` or `too-large` on what is no message. */
+/** Throws `corrupt` or `too-large` on an invalid frame. */
 export function decodeMessage(frame: Uint8Array): Message {
-  const run = runIn(frame)
+  const run = decodeRun(frame)
   if (run !== undefined) return run
   const raw = decode(frame, LIMITS.channelFrame)
   if (Array.isArray(raw)) {
     const [type, first, second, third] = raw as unknown[]
     if (type === 'chunk' && Number.isInteger(first) && second instanceof Uint8Array)
       return { type, index: first as number, bytes: second, ...(third instanceof Uint8Array && { checksums: third }) }
-    if (type === 'packed' && Number.isInteger(first) && isPacking(second) && third instanceof Uint8Array)
+    if (type === 'packed' && Number.isInteger(first) && isCompression(second) && third instanceof Uint8Array)
       return { type, index: first as number, packing: second, bytes: third }
     if (type === 'request' && isIndexes(first)) return { type, indexes: first, firstCopy: second === true }
     if ((type === 'has' || type === 'given' || type === 'cancel') && isIndexes(first)) return { type, indexes: first }
@@ -178,41 +182,43 @@ export function decodeMessage(frame: Uint8Array): Message {
     if (type === 'refused' && Number.isInteger(first)) return { type, index: first as number }
     if (type === 'open' && isDigest(first)) return { type, image: first, accepts: knownOf(second) }
   }
-  throw new FleetError('corrupt', 'not a message of the image swarm')
+  throw new FleetError('corrupt', 'malformed chunk transfer message')
 }
 
-/** An index travels in parts that fit a response. Bytes. */
-export const PART = LIMITS.rpcMessage - 128 * 1024
+/** An index is sent in parts of this size, which fit one RPC response. */
+export const INDEX_PART_BYTES = LIMITS.rpcMessage - 128 * 1024
 
-/** Chunks that a part of an index in short names. */
-export const SHORT_PART = Math.floor(PART / SHORT_NAME)
-/** Runs of chunks that one question asks for. */
+/** Short chunk names per index part. */
+export const SHORT_NAMES_PER_PART = Math.floor(INDEX_PART_BYTES / SHORT_NAME)
+/** Limit on the index ranges in one request. */
 export const MAX_RUNS = 512
 
-/** Asks what an image is: one part of its index, and what is signed of it. */
+/** Requests an image's manifest, its endorsement and one part of its index. */
 export interface Question {
   readonly image: Digest
-  /** From 0; part i is the bytes of the index from i times PART. With `short`, the names of the chunks from i times SHORT_PART. */
+  /** Part i starts at byte i * INDEX_PART_BYTES of the index or, with `short`, at chunk i * SHORT_NAMES_PER_PART. */
   readonly part: number
-  /** Who understands it answers with the index in short; others do as if it were not there. */
+  /** Asks for short chunk names in place of full entries. Older peers ignore the flag. */
   readonly short: boolean
-  /** Of the index no part, but these runs of chunks, [first, how many], as far as PART reaches. Only to who answers in short. */
+  /**
+   * Asks for these ranges of entries in place of a part, up to INDEX_PART_BYTES. Only for peers that support `short`.
+   */
   readonly runs: readonly (readonly [first: number, count: number])[]
 }
 
-/** What is said of an image. Nothing of it is to be believed before it verifies. */
+/** A peer's response with image metadata. Untrusted until verified. */
 export interface Description {
   readonly manifest: Uint8Array
   readonly endorsement: Uint8Array
   readonly part: Uint8Array
-  /** The part is of the index in short. */
+  /** Whether `part` holds short chunk names. */
   readonly short: boolean
 }
 
 export const encodeQuestion = ({ image, part, short, runs }: Question): Uint8Array =>
   encode(runs.length > 0 || short ? [image, part, short, runs.flat()] : [image, part])
 
-/** Throws `corrupt` or `too-large` on what is no question. */
+/** Throws `corrupt` or `too-large` on an invalid request. */
 export function decodeQuestion(body: Uint8Array): Question {
   const raw = decode(body, 256 + 2 * 9 * MAX_RUNS)
   const [image, part, short, numbers = []] = Array.isArray(raw) ? (raw as unknown[]) : []
@@ -224,7 +230,7 @@ export function decodeQuestion(body: Uint8Array): Question {
     numbers.length % 2 > 0 ||
     numbers.length > 2 * MAX_RUNS
   )
-    throw new FleetError('corrupt', 'not a question for an image')
+    throw new FleetError('corrupt', 'malformed image manifest request')
   const runs = Array.from({ length: numbers.length / 2 }, (_, at) => [numbers[2 * at]!, numbers[2 * at + 1]!] as const)
   return { image, part: part as number, short: short === true, runs }
 }
@@ -232,12 +238,12 @@ export function decodeQuestion(body: Uint8Array): Question {
 export const encodeDescription = ({ manifest, endorsement, part, short }: Description): Uint8Array =>
   encode([manifest, endorsement, part, ...(short ? [true] : [])])
 
-/** Throws `corrupt` or `too-large` on what is no description. */
+/** Throws `corrupt` or `too-large` on an invalid response. */
 export function decodeDescription(body: Uint8Array): Description {
   const raw = decode(body, LIMITS.rpcMessage)
   const [manifest, endorsement, part, short] = Array.isArray(raw) ? (raw as unknown[]) : []
   const isBytes = (value: unknown): value is Uint8Array => value instanceof Uint8Array
-  if (!isBytes(manifest) || !isBytes(endorsement) || !isBytes(part) || part.byteLength > PART)
-    throw new FleetError('corrupt', 'not a description of an image')
+  if (!isBytes(manifest) || !isBytes(endorsement) || !isBytes(part) || part.byteLength > INDEX_PART_BYTES)
+    throw new FleetError('corrupt', 'malformed image manifest response')
   return { manifest, endorsement, part, short: short === true }
 }

@@ -1,31 +1,31 @@
-/** A third of it is synced and a third written while the rest gathers (docs/decisions/0060). Bytes. */
-const MOST = 12 * 1024 * 1024
-/** What a chunk counts at least, for what it takes beside its bytes. */
-const A_CHUNK = 64 * 1024
+/** Three write batches: one being synced, one being written and one being collected. */
+const WINDOW_BYTES = 12 * 1024 * 1024
+/** The least that a chunk is charged, to cover its bookkeeping. */
+const MIN_CHARGE_BYTES = 64 * 1024
 
-/** What is on its way to the disk, of all downloads together. While it is full, peers are read no further. */
-export interface Room {
-  /** So many bytes are in it until the promise settles. */
+/** Bounds the bytes waiting for the disk, across all downloads. While it is full, peers are not read. */
+export interface WriteWindow {
+  /** Counts `bytes` against the window until the promise settles. */
   enter(bytes: number, until: Promise<void>): void
   isFull(): boolean
   hasRoom(): Promise<void>
 }
 
-export function createRoom(): Room {
+export function createWriteWindow(): WriteWindow {
   let inside = 0
   const waiting: (() => void)[] = []
   return {
     enter(size, until) {
-      const bytes = Math.max(A_CHUNK, size)
+      const bytes = Math.max(MIN_CHARGE_BYTES, size)
       inside += bytes
       void until.finally(() => {
         inside -= bytes
-        if (inside < MOST) for (const wake of waiting.splice(0)) wake()
+        if (inside < WINDOW_BYTES) for (const wake of waiting.splice(0)) wake()
       })
     },
-    isFull: () => inside >= MOST,
+    isFull: () => inside >= WINDOW_BYTES,
     async hasRoom() {
-      while (inside >= MOST) await new Promise<void>(resolve => waiting.push(resolve))
+      while (inside >= WINDOW_BYTES) await new Promise<void>(resolve => waiting.push(resolve))
     },
   }
 }

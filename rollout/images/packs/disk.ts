@@ -2,32 +2,32 @@ import fs from 'node:fs'
 import { mkdir, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { directEndOf } from './direct.ts'
-import { type Entry, encodeTable, OPEN } from './format.ts'
+import { directEndOf } from './direct-io.ts'
+import { encodeTable, OPEN, type PackEntry } from './format.ts'
 
-/** The few things that packs ask of a file system, so that tests can lose what was not synced. Everything rejects with the system's error. */
+/** The file operations that packs use, so that tests can simulate crashes. All reject with the system's error. */
 export interface Disk {
   list(): Promise<readonly string[]>
-  /** For reading and writing. */
+  /** Opens an existing file for reading and writing. */
   open(name: string): Promise<DiskFile>
-  /** A new, empty file. */
+  /** Creates an empty file. */
   create(name: string): Promise<DiskFile>
-  /** Whoever has it open can go on reading. */
+  /** Unlinks a file. Open handles can still read it. */
   remove(name: string): Promise<void>
-  /** Which files there are is on disk when it resolves. */
+  /** Syncs the directory. */
   sync(): Promise<void>
 }
 
 export interface DiskFile {
-  /** Bytes that were read: fewer than asked for only at the end of the file. */
+  /** Returns the bytes read, which are fewer than requested only at the end of the file. */
   read(into: Uint8Array, position: number): Promise<number>
-  /** All of it, or it rejects; a part may have been written then. */
+  /** Writes all parts, or rejects, possibly after a partial write. */
   write(parts: readonly Uint8Array[], position: number): Promise<void>
-  /** As `write`, at the end of the file, of what nobody is about to read: it may pass the system's cache by, and have up to a block of zeros behind it. */
+  /** Like `write`, for appends. It may bypass the page cache and pad the file with up to a block of zeros. */
   writeCold(parts: readonly Uint8Array[], position: number): Promise<void>
   size(): Promise<number>
   truncate(size: number): Promise<void>
-  /** What was written is on disk when it resolves. */
+  /** Resolves once all written data is durable. */
   sync(): Promise<void>
   close(): Promise<void>
 }
@@ -40,10 +40,10 @@ const [open, fdatasync, fstat, ftruncate, close] = [
   promisify(fs.close),
 ]
 
-/** Parts that one call writes at most (IOV_MAX of Linux, writev(2)). */
+/** Limit on the buffers per call (IOV_MAX on Linux, writev(2)). */
 const MAX_PARTS = 1024
 
-/** A folder of the real file system, which is made where it is missing. */
+/** A `Disk` backed by a real directory, which is created if it is missing. */
 export async function folder(path: string): Promise<Disk> {
   await mkdir(path, { recursive: true, mode: 0o700 })
   return {
@@ -62,7 +62,7 @@ export async function folder(path: string): Promise<Disk> {
   }
 }
 
-/** Numbers and callbacks: a FileHandle costs twice the time for a chunk. */
+/** Uses raw descriptors and callbacks, because a FileHandle doubles the time per chunk. */
 async function openFile(path: string, flags: 'r+' | 'wx+'): Promise<DiskFile> {
   const fd = await open(path, flags, 0o600)
   const direct = directEndOf(path)
@@ -99,14 +99,14 @@ async function openFile(path: string, flags: 'r+' | 'wx+'): Promise<DiskFile> {
       if (!(await direct.write(parts, position))) await write(parts, position)
     },
     size: async () => (await fstat(fd)).size,
-    // A pack that is cut is seldom added to again.
+    // A truncated pack is rarely appended to again, so release the direct descriptor.
     truncate: size => direct.close().then(() => ftruncate(fd, size)),
     sync: () => fdatasync(fd),
     close: () => direct.close().finally(() => close(fd)),
   }
 }
 
-/** What is left of the parts behind their first `count` bytes. */
+/** Drops the first `count` bytes from a list of buffers. */
 function behind(parts: readonly Uint8Array[], count: number): readonly Uint8Array[] {
   let at = 0
   let left = count
@@ -116,8 +116,8 @@ function behind(parts: readonly Uint8Array[], count: number): readonly Uint8Arra
 
 const SECTOR = 4096
 
-/** The bytes from there on, fewer at the end of the file. Where a sector cannot be read there are zeros: it is damage like any other, and costs what was in it alone. */
-export async function readSound(file: DiskFile, position: number, length: number): Promise<Buffer> {
+/** Reads up to `length` bytes, substituting zeros for unreadable sectors so that only their records are lost. */
+export async function readTolerant(file: DiskFile, position: number, length: number): Promise<Buffer> {
   const bytes = Buffer.alloc(length)
   const readInto = async (into: Buffer, at: number): Promise<number | 'unreadable'> =>
     file.read(into, at).catch((error: NodeJS.ErrnoException) => {
@@ -136,18 +136,18 @@ export async function readSound(file: DiskFile, position: number, length: number
   return bytes.subarray(0, Math.max(0, end))
 }
 
-/** Ends a pack that has no table there. What is behind is cut off only when the mark is in its place, so that no chunk's bytes are ever the last. */
+/** Ends an unsealed pack at `end`. The marker is written before truncating, so the file never ends in chunk data. */
 export async function endAt(file: DiskFile, end: number): Promise<void> {
   await file.write([OPEN], end)
   await file.truncate(end + OPEN.byteLength)
 }
 
-/** Gives a pack that ends there its table. Never rejects: without one it is as good, and takes longer to open. */
-export async function seal(file: DiskFile, entries: readonly Entry[], end: number): Promise<void> {
+/** Appends a pack's table. Never rejects: a pack without one is valid, only slower to open. */
+export async function seal(file: DiskFile, entries: readonly PackEntry[], end: number): Promise<void> {
   const table = encodeTable(entries)
   await file
     .write([table], end)
-    .then(() => file.truncate(end + table.byteLength)) // it is looked for at the very end
+    .then(() => file.truncate(end + table.byteLength)) // the table must be at the very end
     .then(() => file.sync())
     .catch(() => undefined)
 }

@@ -2,14 +2,15 @@ import { crc32 } from 'node:zlib'
 import { CHUNK, type Digest } from '../../../protocol/index.ts'
 
 /**
- * What is in a pack file: records one behind the other, and once nothing more is added a table of them, so that it can be opened without
- * being read. Numbers are unsigned, of 4 bytes and big-endian; checksums are CRC-32 (RFC 1952, section 8). That of a chunk may be
- * a peer's word: where it does not match, the digest decides (docs/decisions/0064).
+ * The pack file format: a sequence of records and, once the pack is full, a table that lets it be opened without a
+ * scan. Numbers are 4-byte unsigned big-endian. Checksums are CRC-32 (RFC 1952, section 8). A chunk's checksum may
+ * have come from a peer, so on a mismatch the digest decides.
  *
- *   record   head and the bytes of one chunk
- *   head     "FLC1", SHA-256 of the chunk, its length, `synced`, checksum of the chunk, checksum of the head up to here
- *   table    for each record that is good: SHA-256, offset, length; then their number, checksum of all before, "FLCTABLE"
- *   open     "FLC-OPEN" behind the last record of a pack that has no table: else the bytes of a chunk could pass for one. Zeros may follow, to the end of a block
+ *   record   head, then the bytes of one chunk
+ *   head     "FLC1", the chunk's SHA-256, its length, `synced`, the chunk's checksum, the checksum of the head so far
+ *   table    per valid record: SHA-256, offset, length; then their count, the checksum of the table so far, "FLCTABLE"
+ *   open     "FLC-OPEN" ends a pack that has no table, so that chunk data cannot pass for one. Zeros may follow, up to
+ *            the end of a block.
  */
 export const HEAD = 52
 const RECORD = Buffer.from('FLC1')
@@ -17,19 +18,19 @@ const MARK = RECORD.readUInt32BE()
 const ENTRY = 40
 const TABLE = Buffer.from('FLCTABLE')
 export const OPEN = Buffer.from('FLC-OPEN')
-/** Bytes behind the entries of a table. */
+/** Size of the fields that follow a table's entries. */
 export const TRAILER = 8 + TABLE.byteLength
 
-export interface Head {
+export interface RecordHead {
   readonly digest: Digest
   readonly length: number
-  /** All of this file before here was on the disk when this record was written: it need not be looked at after a crash. */
+  /** The file was synced up to this offset when the record was written. Recovery need not verify that part. */
   readonly synced: number
   readonly checksum: number
 }
 
-/** Where a record begins, and the length of its chunk. */
-export interface Entry {
+/** A table entry: the record's offset and the length of its chunk. */
+export interface PackEntry {
   readonly digest: Digest
   readonly offset: number
   readonly length: number
@@ -37,12 +38,12 @@ export interface Entry {
 
 export const checksumOf = (bytes: Uint8Array): number => crc32(bytes)
 
-/** What the head says of a chunk that lies behind its head in memory, as `readMany` leaves it. */
+/** Reads a chunk's checksum from the record head that precedes it in memory, as `readMany` leaves it. */
 export const checksumBefore = ({ buffer, byteOffset }: Uint8Array): number =>
   new DataView(buffer).getUint32(byteOffset - HEAD + 44)
 
-/** Through a DataView: what Buffer does to check its arguments takes longer than all the rest. */
-export function writeHead(into: Buffer, at: number, { digest, length, synced, checksum }: Head): void {
+/** Uses a DataView, because Buffer's argument checks would dominate the cost. */
+export function writeHead(into: Buffer, at: number, { digest, length, synced, checksum }: RecordHead): void {
   const view = new DataView(into.buffer, into.byteOffset + at, HEAD)
   view.setUint32(0, MARK)
   into.write(digest, at + 4, 'hex')
@@ -52,8 +53,8 @@ export function writeHead(into: Buffer, at: number, { digest, length, synced, ch
   view.setUint32(48, checksumOfHead(view))
 }
 
-/** Undefined where there is no head. */
-export function readHead(from: Buffer, at: number): Head | undefined {
+/** Undefined if there is no valid head at `at`. */
+export function readHead(from: Buffer, at: number): RecordHead | undefined {
   if (from.byteLength - at < HEAD) return undefined
   const view = new DataView(from.buffer, from.byteOffset + at, HEAD)
   const length = view.getUint32(36)
@@ -68,10 +69,10 @@ export function readHead(from: Buffer, at: number): Head | undefined {
 
 const checksumOfHead = ({ buffer, byteOffset }: DataView): number => crc32(new Uint8Array(buffer, byteOffset, 48))
 
-/** The next place, from `at` on, where a record can begin; -1 when there is none. */
+/** The offset of the next record marker from `at` on, or -1. */
 export const nextRecord = (from: Buffer, at: number): number => from.indexOf(RECORD, at)
 
-export function encodeTable(entries: readonly Entry[]): Buffer {
+export function encodeTable(entries: readonly PackEntry[]): Buffer {
   const bytes = Buffer.alloc(entries.length * ENTRY + TRAILER)
   let at = 0
   for (const { digest, offset, length } of entries) {
@@ -86,18 +87,18 @@ export function encodeTable(entries: readonly Entry[]): Buffer {
   return bytes
 }
 
-/** Bytes of the table that a file of this size ends in, from its last bytes; undefined when it does not end in one. */
+/** The size of a pack's table, given the file's last bytes. Undefined if the file does not end in a table. */
 export function tableSize(trailer: Buffer, fileSize: number): number | undefined {
   if (trailer.byteLength !== TRAILER || trailer.compare(TABLE, 0, TABLE.byteLength, 8) !== 0) return undefined
   const size = trailer.readUInt32BE(0) * ENTRY + TRAILER
   return size <= fileSize ? size : undefined
 }
 
-/** Undefined unless it is whole, and all that it names lies before it. */
-export function decodeTable(table: Buffer, fileSize: number): Entry[] | undefined {
+/** Undefined if the checksum is wrong, or an entry does not lie before the table. */
+export function decodeTable(table: Buffer, fileSize: number): PackEntry[] | undefined {
   const end = table.byteLength - TRAILER
   if (table.readUInt32BE(end + 4) !== crc32(table.subarray(0, end + 4))) return undefined
-  const entries: Entry[] = []
+  const entries: PackEntry[] = []
   for (let at = 0; at < end; at += ENTRY) {
     const [offset, length] = [table.readUInt32BE(at + 32), table.readUInt32BE(at + 36)]
     if (length > CHUNK.max || offset + HEAD + length > fileSize - table.byteLength) return undefined

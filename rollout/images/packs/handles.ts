@@ -1,16 +1,16 @@
 import type { Disk, DiskFile } from './disk.ts'
 
-/** Files that stay open although nobody reads them. */
+/** Limit on cached open files. Files in use may exceed it. */
 const MAX_OPEN = 64
 
-/** Open files by name: few at a time, and none closed under whoever uses it. */
+/** An LRU cache of open files. A file is never closed while it is in use. */
 export interface Handles {
   use<T>(name: string, work: (file: DiskFile) => Promise<T>): Promise<T>
-  /** A file that is open already is among them from now on. */
+  /** Adds an already open file to the cache. */
   add(name: string, file: DiskFile): void
-  /** The file is removed, or not to be used again: it is closed once nobody uses it. */
+  /** Drops a file from the cache, and closes it once its last user is done. */
   forget(name: string): void
-  /** Closes all. */
+  /** Closes all files. */
   close(): Promise<void>
 }
 
@@ -20,7 +20,7 @@ interface Handle {
 }
 
 export function createHandles(disk: Pick<Disk, 'open'>): Handles {
-  /** The one that was used longest ago is first. */
+  /** Least recently used first. */
   const handles = new Map<string, Handle>()
   const shut = (handle: Handle): Promise<void> => handle.file.then(file => file.close()).catch(() => undefined)
   const shrink = (): void => {
@@ -42,7 +42,7 @@ export function createHandles(disk: Pick<Disk, 'open'>): Handles {
         shrink()
         return await work(await handle.file)
       } catch (error) {
-        // What could not be opened may be there another time.
+        // Do not cache a failed open: it may succeed next time.
         await handle.file.catch(() => handles.get(name) === handle && handles.delete(name))
         throw error
       } finally {

@@ -1,75 +1,78 @@
 import { type ChunkRef, type Digest, FleetError, toFleetError } from '../../../protocol/index.ts'
-import { type VerifiedChunk, verifyChunk } from '../verified.ts'
+import { type VerifiedChunk, verifyChunk } from '../verify-chunk.ts'
 import { type Disk, endAt } from './disk.ts'
+import { type Extent, extentsOf } from './extents.ts'
 import { checksumOf, HEAD, readHead } from './format.ts'
 import { createHandles } from './handles.ts'
-import { type InPack, isInPack, type Pack, type Places } from './places.ts'
+import { type ChunkLocations, type InPack, isInPack, type Pack } from './locations.ts'
 import { recover } from './recover.ts'
-import { type Stretch, stretchesOf } from './stretches.ts'
-import { createWriter, type Growing, PACK_SIZE } from './writer.ts'
+import { createWriter, type OpenPack, PACK_SIZE_BYTES } from './writer.ts'
 
-/** Packs that are opened at the same time. */
-const OPENERS = 8
-/** From this share of garbage on a pack is written anew whenever something is removed, and from this one on when space is needed. */
+/** Packs opened concurrently at startup. */
+const MAX_CONCURRENT_OPENS = 8
+/** Share of garbage at which a pack is compacted: after any removal (`usual`), or when space is short (`pressed`). */
 const GARBAGE = { usual: 1 / 4, pressed: 1 / 64 } as const
-/** What is written anew at a time. Bytes. */
-const REWRITE = 1024 * 1024
+/** Bytes moved per compaction step. */
+const COMPACTION_STEP_BYTES = 1024 * 1024
 
-/** Chunks in pack files. What `put` has acknowledged is on the disk, and nothing else is ever said to be here. */
+/** Chunks in append-only pack files. A chunk is reported as present only once it is durable. */
 export interface Packs {
   has(chunk: Digest): boolean
-  /** Idempotent. The bytes have to stay as they are until it settles. `cold`: nobody is about to read them. Rejects with the system's error. */
+  /**
+   * Idempotent. The bytes must not change until it settles. `cold`: they may bypass the page cache. Rejects if the
+   * write fails.
+   */
   put(chunks: readonly VerifiedChunk[], cold?: boolean): Promise<void>
-  /** The bytes of a chunk, compared with their checksum alone where that matches. Undefined when it is not here, `damaged` when the disk gives other bytes back. */
+  /** Reads a chunk and checks its CRC-32, or its digest if that fails. Undefined if the chunk is absent. */
   read(chunk: Digest): Promise<Buffer | 'damaged' | undefined>
   /**
-   * Reads chunks into `into`, one after the other and each behind HEAD bytes, with one call of the system for those that lie together. Undefined
-   * for each that cannot be had so, for whatever reason: `read` tells which. Never rejects.
+   * Reads chunks into `into`, each preceded by HEAD bytes, with one system call per contiguous extent. An entry is
+   * undefined on any failure; `read` gives the reason. Never rejects.
    */
   readMany(chunks: readonly ChunkRef[], into: Buffer): Promise<(Buffer | undefined)[]>
-  /** It was found damaged: it is not here any more, and gone from the disk before long. */
+  /** Removes a damaged chunk and schedules its pack for compaction. */
   drop(chunk: Digest): void
   /**
-   * They are not here any more from now on. They leave the disk only once `after` has resolved; when this resolves, so much of them has left
-   * that no pack is for a quarter or more what nobody needs. What a crash leaves of them is here again at the next start.
+   * Hides chunks at once, and removes them from disk only after `after` has resolved. Resolves when no pack is a
+   * quarter or more garbage. After a crash the chunks may reappear at the next start.
    */
   remove(chunks: readonly Digest[], after: Promise<unknown>): Promise<void>
-  /** Bytes on the disk that nobody needs. */
+  /** Disk space occupied by removed chunks. */
   waste(): number
-  /** Gives back nearly all of that. */
+  /** Compacts packs to free nearly all of `waste`. */
   reclaim(): Promise<void>
-  /** Waits for what is being written. Nothing may be asked of it any more. */
+  /** Waits for pending writes. The packs must not be used afterwards. */
   close(): Promise<void>
 }
 
 export interface PacksInit {
   readonly disk: Disk
-  /** Where each chunk is: kept by the caller, who may have others in it that are in no pack. */
-  readonly places: Places
-  /** The one string that stands for a digest: an index names most of them already. */
+  /** The chunk index. The caller owns it, and may add chunks that are not in packs. */
+  readonly places: ChunkLocations
+  /** Interns a digest string, to share memory with the image indexes. */
   readonly known?: (chunk: Digest) => Digest
-  /** A chunk was found damaged while its pack was written anew, and was dropped. */
+  /** Called when compaction finds and drops a damaged chunk. */
   readonly onDamaged?: (chunk: Digest) => void
   readonly packSize?: number
 }
 
 const NAME = /^\d{8}\.pack$/
-const recordOf = (length: number): number => HEAD + length
+const recordSize = (length: number): number => HEAD + length
 
 /** Rejects `unavailable`, naming the file, when a pack cannot be read. */
 export async function openPacks(init: PacksInit): Promise<Packs> {
-  const { disk, places, known = chunk => chunk, onDamaged = () => undefined, packSize = PACK_SIZE } = init
+  const { disk, places, known = chunk => chunk, onDamaged = () => undefined, packSize = PACK_SIZE_BYTES } = init
   const handles = createHandles(disk)
   const packs = new Set<Pack>()
   const pending = new Map<Digest, Promise<void>>()
   let newest = 0
-  let growing: Growing | undefined
-  /** Of all packs, size less live. It is asked for with every run that is stored, and a large store has thousands of packs. */
+  let growing: OpenPack | undefined
+  /** The sum of `size - live` over all packs. Kept as a counter: every write reads it, and packs number thousands. */
   let waste = 0
 
   const release = (place: InPack): void => {
-    place.pack.live -= recordOf(place.length)
-    waste += recordOf(place.length)
+    place.pack.live -= recordSize(place.length)
+    waste += recordSize(place.length)
   }
   const settle = (digest: Digest, place: InPack): void => {
     const before = places.get(digest)
@@ -83,8 +86,8 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
   }
 
   const names = (await disk.list()).filter(name => NAME.test(name)).sort()
-  for (let at = 0; at < names.length; at += OPENERS) {
-    const some = names.slice(at, at + OPENERS)
+  for (let at = 0; at < names.length; at += MAX_CONCURRENT_OPENS) {
+    const some = names.slice(at, at + MAX_CONCURRENT_OPENS)
     const found = await Promise.all(
       some.map(name => handles.use(name, recover).catch(error => unreadable(name, error))),
     )
@@ -94,8 +97,8 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
       waste += end
       newest = Number.parseInt(pack.name, 10)
       for (const { digest, offset, length } of entries) {
-        pack.live += recordOf(length)
-        waste -= recordOf(length)
+        pack.live += recordSize(length)
+        waste -= recordSize(length)
         settle(known(digest), { pack, offset, length })
       }
       growing = full || end >= packSize ? undefined : { pack, entries: [...entries] }
@@ -103,7 +106,7 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
   }
   for (const pack of packs) if (pack.live === 0 && pack !== growing?.pack) await forget(pack)
 
-  // A process that ended before it knew the newest one's name to be on the disk has left that to us.
+  // The previous process may have died before it synced the newest pack's directory entry.
   if (growing !== undefined) await disk.sync()
 
   const writer = createWriter({
@@ -117,8 +120,8 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
 
   const readAt = (place: InPack): Promise<Buffer> =>
     handles.use(place.pack.name, async file => {
-      const bytes = Buffer.allocUnsafeSlow(recordOf(place.length))
-      // A sector that cannot be read is damage like any other: what was there comes anew from a peer.
+      const bytes = Buffer.allocUnsafeSlow(recordSize(place.length))
+      // Treat an unreadable sector as corruption, so that the chunk is fetched again.
       const read = await file.read(bytes, place.offset).catch((error: NodeJS.ErrnoException) => {
         if (error.code !== 'EIO') throw error
         return 0
@@ -129,12 +132,12 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
     const head = readHead(bytes, 0)
     return (
       head?.digest === chunk &&
-      bytes.byteLength === recordOf(length) &&
+      bytes.byteLength === recordSize(length) &&
       head.checksum === checksumOf(bytes.subarray(HEAD))
     )
   }
-  /** The checksum may have been wrong from the beginning. */
-  const isSound = (bytes: Buffer, chunk: Digest, place: InPack): boolean =>
+  /** Falls back to the digest, because a checksum from a peer may have been wrong from the start. */
+  const isIntact = (bytes: Buffer, chunk: Digest, place: InPack): boolean =>
     isRecordOf(bytes, chunk, place) ||
     (readHead(bytes, 0)?.digest === chunk && verifyChunk(chunk, bytes.subarray(HEAD)) !== undefined)
 
@@ -143,28 +146,28 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
       const place = places.get(chunk)
       if (!isInPack(place)) return undefined
       const bytes = await readAt(place).catch((error: NodeJS.ErrnoException) => {
-        // Its pack was written anew before it could be opened, or it is gone from under us.
+        // The pack was compacted away before it could be opened, or was deleted externally.
         if (error.code !== 'ENOENT') throw error
         return Buffer.alloc(0)
       })
       if (places.get(chunk) !== place) continue
-      return isSound(bytes, chunk, place) ? bytes.subarray(HEAD) : 'damaged'
+      return isIntact(bytes, chunk, place) ? bytes.subarray(HEAD) : 'damaged'
     }
   }
   const readMany: Packs['readMany'] = async (chunks, into) => {
     const found = chunks.map((): Buffer | undefined => undefined)
-    const readStretch = async ({ pack, offset, first, count, start, end }: Stretch): Promise<void> => {
+    const readExtent = async ({ pack, offset, first, count, start, end }: Extent): Promise<void> => {
       const read = await handles.use(pack.name, file => file.read(into.subarray(start, end), offset)).catch(() => 0)
-      // What the memory held before may be a record as well.
+      // After a short read, stale bytes in the buffer could look like a valid record.
       if (read < end - start) return
       for (let at = first, from = start; at < first + count; at++) {
         const ref = chunks[at]!
-        const record = into.subarray(from, from + recordOf(ref.length))
+        const record = into.subarray(from, from + recordSize(ref.length))
         if (isRecordOf(record, ref.digest, ref)) found[at] = record.subarray(HEAD)
         from += record.byteLength
       }
     }
-    await Promise.all(stretchesOf(chunks, places).map(readStretch))
+    await Promise.all(extentsOf(chunks, places).map(readExtent))
     return found
   }
   const drop = (chunk: Digest): void => {
@@ -173,24 +176,27 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
     places.delete(chunk)
     release(place)
     place.pack.damaged = true
-    void rewrite(GARBAGE.usual)
+    void compact(GARBAGE.usual)
   }
 
-  /** Moves what is needed of a pack to where others are added, the last first, and gives its room back on the way: a full disk has none for all of it twice. */
-  const renew = async (pack: Pack, needed: [Digest, InPack][]): Promise<void> => {
+  /**
+   * Moves a pack's live records to the current pack, last first, and truncates it on the way. A full disk has no room
+   * for two copies.
+   */
+  const compactPack = async (pack: Pack, needed: [Digest, InPack][]): Promise<void> => {
     needed.sort(([, a], [, b]) => b.offset - a.offset)
     for (let at = 0; at < needed.length; ) {
       const moving: Promise<void>[] = []
-      for (let bytes = 0; at < needed.length && bytes < REWRITE; at++) {
+      for (let bytes = 0; at < needed.length && bytes < COMPACTION_STEP_BYTES; at++) {
         const [chunk, place] = needed[at]!
         bytes += place.length
         moving.push(move(chunk, place))
       }
       await Promise.all(moving)
       const last = needed[at]?.[1]
-      // Some of it may be on its way out by now, and has to be on the disk until then.
+      // Do not truncate while a removal is pending: those records must stay on disk until it completes.
       if (last === undefined || pack.leaving > 0) continue
-      const end = last.offset + recordOf(last.length)
+      const end = last.offset + recordSize(last.length)
       await handles.use(pack.name, file => endAt(file, end))
       waste -= pack.size - end
       pack.size = end
@@ -201,7 +207,7 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
     if (places.get(chunk) !== place) return
     const bytes = await readAt(place)
     if (places.get(chunk) !== place) return
-    if (!isSound(bytes, chunk, place)) {
+    if (!isIntact(bytes, chunk, place)) {
       drop(chunk)
       return onDamaged(chunk)
     }
@@ -214,8 +220,8 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
     pack.leaving === 0 &&
     (pack.damaged || pack.live === 0 || pack.size - pack.live >= share * pack.size) &&
     pack.size > pack.live
-  const rewriteNow = async (share: number): Promise<void> => {
-    // Begun on a full disk, and never written to.
+  const compactNow = async (share: number): Promise<void> => {
+    // Delete packs that were created on a full disk and never written.
     for (const pack of packs) if (pack.size === 0 && pack !== writer.current()) await forget(pack)
     if (![...packs].some(pack => isDue(pack, share))) return
     const current = writer.current()
@@ -223,14 +229,14 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
     const due = new Map<Pack, [Digest, InPack][]>()
     for (const pack of packs) if (isDue(pack, share) && pack !== writer.current()) due.set(pack, [])
     for (const [chunk, place] of places.all) if (isInPack(place)) due.get(place.pack)?.push([chunk, place])
-    // What holds least is freed first: it may be the room that the others need.
-    for (const [pack, needed] of [...due].sort(([a], [b]) => a.live - b.live)) await renew(pack, needed)
+    // Compact the emptiest packs first: the others may need the space that this frees.
+    for (const [pack, needed] of [...due].sort(([a], [b]) => a.live - b.live)) await compactPack(pack, needed)
   }
-  let rewriting: Promise<void> = Promise.resolve()
-  /** One at a time. What could not be written anew, on a full disk, stays as it was, and is tried again with the next. */
-  const rewrite = (share: number): Promise<void> => {
-    rewriting = rewriting.then(() => rewriteNow(share)).catch(() => undefined)
-    return rewriting
+  let compacting: Promise<void> = Promise.resolve()
+  /** Runs one compaction at a time. A pack that fails, as on a full disk, is left intact and retried next time. */
+  const compact = (share: number): Promise<void> => {
+    compacting = compacting.then(() => compactNow(share)).catch(() => undefined)
+    return compacting
   }
 
   const add = (chunks: readonly VerifiedChunk[], cold: boolean): Promise<void> => {
@@ -259,7 +265,7 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
         if (writing !== undefined) begun.add(writing)
         else if (places.get(chunk.digest) === undefined) fresh.set(chunk.digest, chunk)
       }
-      // Its own first: the caller uses their memory again as soon as this rejects.
+      // Await this call's own write first: the caller reuses the buffers as soon as this rejects.
       if (fresh.size > 0) await add([...fresh.values()], cold)
       for (const writing of begun) await writing
     },
@@ -280,12 +286,12 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
         place.pack.leaving -= 1
         release(place)
       }
-      await rewrite(GARBAGE.usual)
+      await compact(GARBAGE.usual)
     },
     waste: () => waste,
-    reclaim: () => rewrite(GARBAGE.pressed),
+    reclaim: () => compact(GARBAGE.pressed),
     async close() {
-      await rewriting
+      await compacting
       await writer.settled()
       await handles.close()
     },
@@ -295,7 +301,7 @@ export async function openPacks(init: PacksInit): Promise<Packs> {
 function unreadable(name: string, error: unknown): never {
   throw new FleetError(
     'unavailable',
-    `the pack ${name} of the image store cannot be read (${toFleetError(error).message}); delete that one file: what it held comes again from other members`,
+    `cannot read pack ${name} of the image store (${toFleetError(error).message}); delete that one file, and its chunks will be fetched again from other members`,
     { cause: error },
   )
 }

@@ -1,22 +1,33 @@
 import { sha256 } from '../../../protocol/index.ts'
-import { BLOCK } from './direct.ts'
-import { type DiskFile, endAt, readSound as read, seal } from './disk.ts'
-import { decodeTable, type Entry, HEAD, type Head, nextRecord, OPEN, readHead, TRAILER, tableSize } from './format.ts'
+import { BLOCK } from './direct-io.ts'
+import { type DiskFile, endAt, readTolerant as read, seal } from './disk.ts'
+import {
+  decodeTable,
+  HEAD,
+  nextRecord,
+  OPEN,
+  type PackEntry,
+  type RecordHead,
+  readHead,
+  TRAILER,
+  tableSize,
+} from './format.ts'
 
-/** What a pack holds, as it is found at the start. */
-export interface Found {
-  readonly entries: readonly Entry[]
+/** The content of a pack, as found at startup. */
+export interface RecoveredPack {
+  readonly entries: readonly PackEntry[]
   /** Where its last record ends. */
   readonly end: number
-  /** Nothing is to be added any more: it has its table, or something in it has rotted, which who adds to it would vouch for. */
+  /** Whether the pack is closed to appends. It has a table, or has damage that a new record would mark as synced. */
   readonly full: boolean
 }
 
 /**
- * Reads what is in a pack. One without a table, because it was being written when the process or the host ended, is walked from head to
- * head; only what may not have been on the disk then is compared with its digest, and what is behind the last good record is cut off. What it gives is on the disk.
+ * Loads a pack's entries. A pack without a table was still being written, so it is scanned record by record: records
+ * that may not have been synced are verified by digest, and the file is truncated after the last valid one. All
+ * returned entries are durable.
  */
-export async function recover(opened: DiskFile): Promise<Found> {
+export async function recover(opened: DiskFile): Promise<RecoveredPack> {
   let isAllRead = true
   const file: DiskFile = {
     ...opened,
@@ -30,9 +41,9 @@ export async function recover(opened: DiskFile): Promise<Found> {
   const table = await tableOf(file, size)
   if (table !== undefined) return { entries: table.entries, end: table.at, full: true }
   const heads = await walk(file, size)
-  // Behind a rotten head the bytes of a chunk can pass for a record: nothing there is taken at its word.
+  // After a corrupt head, chunk data can look like a record, so ignore the `synced` values found there.
   const synced = heads.reduce((most, { head, sure }) => (sure ? Math.max(most, head.synced) : most), 0)
-  const entries: Entry[] = []
+  const entries: PackEntry[] = []
   let end = 0
   let unsure = false
   let whole = true
@@ -42,28 +53,28 @@ export async function recover(opened: DiskFile): Promise<Found> {
       unsure = true
       if (!(await isGood(file, offset, head))) continue
     }
-    // Behind one that is torn nothing was acknowledged, but behind one that has rotted it was.
+    // A gap may be bit rot rather than a torn write, so the records after it may have been acknowledged.
     whole &&= offset === end
     entries.push({ digest: head.digest, offset, length: head.length })
     end = offset + HEAD + head.length
   }
   const isEnded = size === end + OPEN.byteLength && (await read(file, end, OPEN.byteLength)).equals(OPEN)
-  // On a full disk, or a bad one, it stays as it is, and nothing is added to it.
+  // If the disk is full or failing, leave the pack unchanged and append nothing to it.
   const ended =
     isEnded ||
     (await endAt(file, end)
       .then(() => true)
       .catch(() => false))
-  // Good as it is read, it may still be in memory alone.
+  // Records that read correctly may still be only in the page cache.
   if (unsure || !isEnded) await file.sync()
-  // What was found out is written down: the next start need not look again, and an older fleetd would cut it off at the first gap.
-  // Not where a sector could not be read: it may be another time.
+  // Seal a pack with gaps, so that the next start need not scan it and an older fleetd does not truncate it at the
+  // first gap. Skip this after a read error, which may be transient.
   if (!whole && ended && isAllRead) await seal(file, entries, end)
   return { entries, end, full: !whole || !ended }
 }
 
-async function tableOf(file: DiskFile, size: number): Promise<{ entries: Entry[]; at: number } | undefined> {
-  // Where a host died, a file may end with a block in the middle of a chunk, whose bytes can be anybody's.
+async function tableOf(file: DiskFile, size: number): Promise<{ entries: PackEntry[]; at: number } | undefined> {
+  // After a host crash, a file may end on a block boundary inside a chunk, whose bytes could imitate a table.
   if (size < TRAILER || size % BLOCK === 0) return undefined
   const length = tableSize(await read(file, size - TRAILER, TRAILER), size)
   if (length === undefined) return undefined
@@ -73,8 +84,8 @@ async function tableOf(file: DiskFile, size: number): Promise<{ entries: Entry[]
 
 interface Walked {
   readonly offset: number
-  readonly head: Head
-  /** Reached from head to head. */
+  readonly head: RecordHead
+  /** Whether the record was reached without skipping a corrupt head. */
   readonly sure: boolean
 }
 
@@ -88,7 +99,7 @@ async function walk(file: DiskFile, size: number): Promise<Walked[]> {
       at += HEAD + head.length
       continue
     }
-    // One rotten head must not take all that is behind it along.
+    // Search for the next head, so that one corrupt head does not lose the rest of the pack.
     const next = await search(file, at + 1, size)
     if (next === undefined) break
     sure = false
@@ -104,6 +115,6 @@ async function search(file: DiskFile, from: number, size: number): Promise<numbe
   return undefined
 }
 
-async function isGood(file: DiskFile, offset: number, { length, digest }: Head): Promise<boolean> {
+async function isGood(file: DiskFile, offset: number, { length, digest }: RecordHead): Promise<boolean> {
   return sha256(await read(file, offset + HEAD, length)) === digest
 }

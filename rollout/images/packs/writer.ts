@@ -1,36 +1,36 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { Digest } from '../../../protocol/index.ts'
 import { type Disk, endAt, seal } from './disk.ts'
-import { checksumOf, type Entry, HEAD, OPEN, writeHead } from './format.ts'
+import { checksumOf, HEAD, OPEN, type PackEntry, writeHead } from './format.ts'
 import type { Handles } from './handles.ts'
-import type { InPack, Pack } from './places.ts'
+import type { InPack, Pack } from './locations.ts'
 
-/** A pack takes no more once it is so large: small enough to be written anew for the sake of what is garbage in it. Bytes. */
-export const PACK_SIZE = 32 * 1024 * 1024
-/** What is written and synced at a time, at most, as a share of a pack. */
-const BATCH = 1 / 8
-/** Less than this share of a pack goes through the system's cache though it is cold: it comes slowly, and its blocks would be written twice. */
-const COLD = 1 / 128
+/** A pack is sealed at this size, which keeps compaction cheap. */
+export const PACK_SIZE_BYTES = 32 * 1024 * 1024
+/** The size of one write and sync, as a share of a pack. */
+const BATCH_SHARE = 1 / 8
+/** Cold writes below this share of a pack use the page cache anyway: direct I/O would write their blocks twice. */
+const MIN_COLD_SHARE = 1 / 128
 
-/** Appends chunks to packs, all that wait at a time with one sync for all of them; the next are written while these are synced. */
-export interface Writer {
+/** Appends chunks to packs with group commit. The next batch is written while the previous one is synced. */
+export interface PackWriter {
   /**
-   * On disk when it resolves, one behind the other, with where each is. The bytes have to stay as they are until then. Rejects with the system's
-   * error; none of them counts then. `cold`: nobody is about to read them.
+   * Appends chunks contiguously, and resolves to their locations once they are durable. The bytes must not change until
+   * then. Rejects with the system's error, and then none of them is stored. `cold`: they may bypass the page cache.
    */
   append(chunks: readonly Chunk[], cold?: boolean): Promise<InPack[]>
-  /** The pack that is added to; nobody else may touch it. */
+  /** The pack that is being appended to. Only the writer may modify it. */
   current(): Pack | undefined
-  /** Nothing is added to the current pack any more when it resolves. */
+  /** Stops appending to the current pack. */
   turn(): Promise<void>
-  /** Resolves when all that was appended is on disk, or was refused. */
+  /** Resolves when all pending appends have succeeded or failed. */
   settled(): Promise<void>
 }
 
 interface Chunk {
   readonly digest: Digest
   readonly bytes: Uint8Array
-  /** Worked out where it is not given. */
+  /** Computed if absent. */
   readonly checksum?: number | undefined
 }
 
@@ -42,51 +42,51 @@ interface Waiting {
   readonly reject: (error: unknown) => void
 }
 
-/** Chunks that are in a pack's file up to `end`, and may not be on the disk. */
+/** A batch that is written up to `end` but not yet synced. */
 interface Written {
   readonly batch: readonly Waiting[]
-  readonly to: Growing
+  readonly to: OpenPack
   readonly end: number
 }
 
-/** The pack that is being added to, and what is in it. */
-export interface Growing {
+/** The pack that is being appended to, and its entries. */
+export interface OpenPack {
   readonly pack: Pack
-  readonly entries: Entry[]
+  readonly entries: PackEntry[]
 }
 
 export function createWriter(init: {
   readonly disk: Disk
   readonly handles: Handles
-  /** One that is not full, from before. */
-  readonly growing: Growing | undefined
+  /** An unfinished pack from the previous run. */
+  readonly growing: OpenPack | undefined
   readonly packSize: number
   readonly nextName: () => string
   readonly onPack: (pack: Pack) => void
-}): Writer {
+}): PackWriter {
   const { disk, handles } = init
   let growing = init.growing
   const queue: Waiting[] = []
-  /** Told once what was written of them is taken back. */
+  /** Failed batches. They are rejected after their partial writes have been rolled back. */
   const refused: { readonly batch: readonly Waiting[]; readonly error: unknown }[] = []
   const turning: (() => void)[] = []
   let running: Promise<void> | undefined
 
-  const begin = async (): Promise<Growing> => {
+  const begin = async (): Promise<OpenPack> => {
     const name = init.nextName()
     handles.add(name, await disk.create(name))
     await disk.sync()
-    const begun: Growing = { pack: { name, size: 0, live: 0, leaving: 0, damaged: false }, entries: [] }
-    growing = begun // before anybody can take it for one that is not needed
+    const begun: OpenPack = { pack: { name, size: 0, live: 0, leaving: 0, damaged: false }, entries: [] }
+    growing = begun // set first, or compaction could delete the empty pack
     init.onPack(begun.pack)
     return begun
   }
-  /** What was begun and did not get to the disk is taken back. Where that fails, the next start does it. */
-  const giveUp = async ({ name, size }: Pack): Promise<void> => {
+  /** Rolls back unsynced writes. If that fails, recovery does it at the next start. */
+  const rollBack = async ({ name, size }: Pack): Promise<void> => {
     await handles.use(name, file => endAt(file, size)).catch(() => undefined)
   }
 
-  const withRoom = async (): Promise<Growing> => {
+  const withRoom = async (): Promise<OpenPack> => {
     if (growing === undefined) return begin()
     if (growing.pack.size < init.packSize) return growing
     const { pack, entries } = growing
@@ -94,9 +94,9 @@ export function createWriter(init: {
     growing = undefined
     return begin()
   }
-  /** Of those that wait, behind `before` where that is not synced yet. Undefined where they had to be refused. */
+  /** Writes the next batch, after `before` if that is not synced yet. Undefined if the write failed. */
   const write = async (before?: Written): Promise<Written | undefined> => {
-    const batch = queue.splice(0, countOfBatch(queue, BATCH * init.packSize))
+    const batch = queue.splice(0, countOfBatch(queue, BATCH_SHARE * init.packSize))
     try {
       const to = before?.to ?? (await withRoom())
       const start = before?.end ?? to.pack.size
@@ -111,7 +111,7 @@ export function createWriter(init: {
           head += HEAD
           end += HEAD + bytes.byteLength
         })
-      const isCold = end - start >= COLD * init.packSize && batch.every(({ cold }) => cold)
+      const isCold = end - start >= MIN_COLD_SHARE * init.packSize && batch.every(({ cold }) => cold)
       parts.push(OPEN)
       await handles.use(to.pack.name, file => (isCold ? file.writeCold(parts, start) : file.write(parts, start)))
       return { batch, to, end }
@@ -136,7 +136,7 @@ export function createWriter(init: {
     }
     for (const { chunks, resolve } of batch) resolve(chunks.map(place))
   }
-  /** Until nothing waits, the pack is full or is to be left, or something fails. */
+  /** Writes batches until the queue is empty, the pack is full or being rotated, or a write fails. */
   const writeSome = async (): Promise<void> => {
     let written = await write()
     while (written !== undefined && refused.length === 0) {
@@ -146,9 +146,9 @@ export function createWriter(init: {
       await committed
     }
     if (refused.length === 0) return
-    // What a sync that failed has left in memory is not what is on the disk: nothing counts that is behind it, and nothing is added.
+    // After a failed sync the page cache may differ from the disk. Fail later batches too, and abandon the pack.
     if (written !== undefined) refused.push({ batch: written.batch, error: refused[0]!.error })
-    if (growing !== undefined) await giveUp(growing.pack)
+    if (growing !== undefined) await rollBack(growing.pack)
     growing = undefined
     for (const { batch, error } of refused.splice(0)) for (const { reject } of batch) reject(error)
   }
@@ -164,14 +164,14 @@ export function createWriter(init: {
     running = undefined
   }
   const wake = (): void => {
-    // Behind all that comes in this turn of the loop: chunks of several peers go out with one sync.
+    // Wait for the end of this event loop turn, so that chunks from several peers share one sync.
     running ??= nextTurn().then(run)
   }
 
   return {
     append: (chunks, cold = false) =>
       new Promise((resolve, reject) => {
-        // Now, while the disk is busy with others, and not when it waits for this one.
+        // Compute checksums now, while the disk is busy with other batches.
         const checksums = chunks.map(({ bytes, checksum }) => checksum ?? checksumOf(bytes))
         queue.push({ chunks, checksums, cold, resolve, reject })
         wake()

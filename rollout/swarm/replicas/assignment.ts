@@ -1,45 +1,45 @@
 import type { Digest, NodeId } from '../../../protocol/index.ts'
-import { keepersOf, type Place } from './keepers.ts'
+import { pickReplicaHolders, type ZonedNode } from './rendezvous.ts'
 
-/** An image that is to have copies. */
+/** An image that needs replicas. */
 export interface WantedCopies {
   readonly image: Digest
-  /** What it is called, without the version: versions share most of their chunks, so the same members keep them. */
+  /** The image's name without its version. Versions share most chunks, so they are placed on the same members. */
   readonly name: string
   readonly copies: number
-  /** A member that keeps it beside those. */
+  /** The member that received the push, which keeps the image in addition to the replicas. */
   readonly origin?: NodeId
 }
 
-/** A member that is here and stays. */
-export interface KeeperCandidate extends Place {
-  /** It has no room for more: what it holds in whole it keeps, and nothing else is left to it. */
+/** A member that is eligible to hold replicas. */
+export interface ReplicaCandidate extends ZonedNode {
+  /** A full member keeps its complete replicas but is assigned no new ones. */
   readonly full: boolean
   holds(image: Digest): boolean
 }
 
 /**
- * Who keeps what, decided from who is here: everybody who knows the same members comes to the same, so nobody has to be asked or told. Gives
- * the keepers of an image, the first in line first; `more` names those who are next in line too.
+ * Assigns replicas deterministically, so that nodes with the same member list agree without coordination. The returned
+ * function lists an image's holders in rank order, followed by `more` runners-up.
  */
 export function createAssignment(
-  candidates: readonly KeeperCandidate[],
+  candidates: readonly ReplicaCandidate[],
 ): (wanted: WantedCopies, more?: number) => NodeId[] {
   const full = candidates.filter(candidate => candidate.full)
-  const lines = new Map<string, readonly NodeId[]>()
-  /** Without those who have no room for it, who are the same for nearly all images. */
-  const lineOf = (name: string, out: ReadonlySet<KeeperCandidate>): readonly NodeId[] => {
+  const rankings = new Map<string, readonly NodeId[]>()
+  /** Ranks the candidates that are not in `out`. Cached, since `out` is the same for nearly all images. */
+  const rankingOf = (name: string, out: ReadonlySet<ReplicaCandidate>): readonly NodeId[] => {
     const key = [name, ...[...out].map(({ id }) => id)].join(' ')
-    let line = lines.get(key)
-    if (line === undefined) {
+    let ranking = rankings.get(key)
+    if (ranking === undefined) {
       const able = out.size === 0 ? candidates : candidates.filter(candidate => !out.has(candidate))
-      line = keepersOf(name, able, able.length)
-      lines.set(key, line)
+      ranking = pickReplicaHolders(name, able, able.length)
+      rankings.set(key, ranking)
     }
-    return line
+    return ranking
   }
   return ({ image, name, copies }, more = 0) => {
     const out = new Set(full.filter(candidate => !candidate.holds(image)))
-    return lineOf(name, out).slice(0, copies + more)
+    return rankingOf(name, out).slice(0, copies + more)
   }
 }

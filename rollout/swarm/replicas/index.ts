@@ -1,4 +1,6 @@
-export { createAssignment, type KeeperCandidate, type WantedCopies } from './assignment.ts'
+// Computes which members hold the replicas of an image. Pure; daemon/images/replicas does the downloading.
+
+export { createAssignment, type ReplicaCandidate, type WantedCopies } from './assignment.ts'
 export { inventoryOf, vouchedFor } from './inventory.ts'
-export { keepersOf, type Place } from './keepers.ts'
 export { type CopyOrders, createCopyOrders } from './orders.ts'
+export { pickReplicaHolders, type ZonedNode } from './rendezvous.ts'

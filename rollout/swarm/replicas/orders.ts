@@ -2,9 +2,9 @@ import type { CopiesOrder, Digest, Statement } from '../../../protocol/index.ts'
 
 type Order = Statement<CopiesOrder>
 
-/** The newest word on each image: whatever the order in which they come, and however often, the same ones count. */
+/** The newest replica order per image. The result does not depend on arrival order or on duplicates. */
 export interface CopyOrders {
-  /** False when a newer one is known, or the same. */
+  /** Merges an order. Returns false if it, or a newer one, is already known. */
   take(order: Order): boolean
   get(image: Digest): Order | undefined
   all(): readonly Order[]

@@ -1,1 +1,3 @@
-export { createRegister, type Register } from './register.ts'
+// Merges registry pushes into one map from tag to image. Pure; daemon/images/tags stores and gossips them.
+
+export { createTagRegister, type TagRegister } from './register.ts'

@@ -2,26 +2,26 @@ import type { Digest, NodeId, Push, Statement } from '../../../protocol/index.ts
 
 type PushStatement = Statement<Push>
 
-/** What a register does with a push that it is shown. */
-export interface Taken {
+/** The result of merging a push. */
+export interface PushMergeResult {
   readonly news: boolean
-  /** Pushes that are kept no more. */
+  /** Pushes that were superseded or evicted. */
   readonly dropped: readonly PushStatement[]
 }
 
 /**
- * What `repository:reference` stands for, out of all pushes that are known: the newest push of each. A merge: whatever the order in
- * which the same pushes come, and however often, the same ones are kept, as long as there are fewer than the limits.
+ * A last-writer-wins map from `repository:reference` to its newest push. Below the limits, the result does not depend
+ * on arrival order or on duplicates.
  */
-export interface Register {
-  /** Whether it would replace what is known of its reference. */
+export interface TagRegister {
+  /** Whether a push is newer than the one known for its reference. */
   isNews(push: PushStatement): boolean
-  take(push: PushStatement): Taken
-  /** The newest push of a reference, which may be that it was deleted. */
+  take(push: PushStatement): PushMergeResult
+  /** The newest push of a reference, which may be a deletion. */
   newest(repository: string, reference: string): PushStatement | undefined
   /** The newest pushes of all references of a repository. */
   of(repository: string): readonly PushStatement[]
-  /** Pushes that name an image of the fleet. */
+  /** The pushes that point to this image. */
   naming(image: Digest): readonly PushStatement[]
   get(id: Digest): PushStatement | undefined
   all(): readonly PushStatement[]
@@ -30,8 +30,8 @@ export interface Register {
 const isOlder = (a: PushStatement, b: PushStatement): boolean =>
   a.body.at < b.body.at || (a.body.at === b.body.at && a.id < b.id)
 
-/** Limits: pushes in all, and of one node. Past them the oldest is dropped, so that no node can fill everybody's disk or push out all others. */
-export function createRegister(limits: { readonly pushes: number; readonly ofNode: number }): Register {
+/** Beyond the total or per-node limit the oldest push is evicted, so one node cannot fill disks or displace others. */
+export function createTagRegister(limits: { readonly pushes: number; readonly ofNode: number }): TagRegister {
   const repositories = new Map<string, Map<string, PushStatement>>()
   const byId = new Map<Digest, PushStatement>()
   const byImage = new Map<Digest, Set<PushStatement>>()

@@ -120,6 +120,6 @@ test.each([
 test('statements without end are refused, and so is what goes on behind the end', async () => {
   const statements = Array.from({ length: 600 }, () => ({ kind: 'policy', bytes: Buffer.from('p') }) as const)
   await expect(read(written({ ...PARTS, statements }))).rejects.toMatchObject({ code: 'too-large' })
-  await expect(read(Buffer.concat([written(), Buffer.from('x')]))).rejects.toThrow('goes on behind its end')
-  await expect(read(Buffer.from('PK\x03\x04 a zip file, and no bundle at all'))).rejects.toThrow('no bundle')
+  await expect(read(Buffer.concat([written(), Buffer.from('x')]))).rejects.toThrow('has trailing data')
+  await expect(read(Buffer.from('PK\x03\x04 a zip file, and no bundle at all'))).rejects.toThrow('not a bundle')
 })

@@ -69,7 +69,9 @@ it('says which image is not whole here', async () => {
       .index.slice(-1)
       .map(({ digest }) => digest),
   })
-  await expect(differenceOf(store, v1, v2, signal)).rejects.toThrow(/of shop:disk is not here; fetch the image first/)
+  await expect(differenceOf(store, v1, v2, signal)).rejects.toThrow(
+    /of shop:disk is not on this host; fetch the image first/,
+  )
 })
 
 it('reports a file or directory that became private as a change of mode', async () => {

@@ -101,7 +101,7 @@ describe('a slot beside its image', () => {
   it('is compared with what the store can prove, and with nothing where a chunk is gone', async () => {
     const [first] = store.image(image)!.index
     await store.remove({ images: [], chunks: [first!.digest] })
-    await expect(drift()).rejects.toThrow(/is not here/)
+    await expect(drift()).rejects.toThrow(/is not on this host/)
   })
 
   it('is a file for an image that is one', async () => {

@@ -2,7 +2,7 @@ import { cp, mkdir, readdir, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { type Digest, FleetError, millis } from '../../../protocol/index.ts'
-import { chunkOf } from '../../../rollout/images/verified.ts'
+import { chunkOf } from '../../../rollout/images/verify-chunk.ts'
 import {
   createSpace,
   decideCollection,
@@ -132,7 +132,7 @@ test('the floor of free space refuses what would go below it, and lets it in onc
   }
   spaceOf(store, { limits, now, measure: async () => ({ size: 10_000 * KIB, free }) })
   const put = store.put(chunkOf(noise(60 * KIB, 1)))
-  await expect(put).rejects.toThrow(/--min-free keeps/)
+  await expect(put).rejects.toThrow(/--min-free reserves/)
   free = 5_000 * KIB
   await store.put(chunkOf(noise(60 * KIB, 1)))
   expect(store.bytes()).toBe(60 * KIB)

@@ -115,13 +115,17 @@ test.each<[string, Entry[], string]>([
       { name: 'a', content: 'x' },
       { name: 'a/b', content: 'y' },
     ],
-    'in no directory',
+    'has no parent directory',
   ],
-  ['a file in a directory that is not there', [{ name: 'a/b', content: 'x' }], 'in no directory'],
-  ['a name of 300 letters', [{ name: 'n'.repeat(300), content: 'x' }], 'longer than a disk takes'],
-  ['a path of 6000 letters', [{ name: 'n/'.repeat(3000) + 'n', content: 'x' }], 'longer than a disk takes'],
-  ['a name that is no UTF-8', [{ name: '\ufffd', content: 'x' }], 'no UTF-8'],
-  ['a link to nowhere', [{ name: 'a', type: 'symlink', linkname: 'l'.repeat(5000) }], 'leads to nothing'],
+  ['a file in a directory that is not there', [{ name: 'a/b', content: 'x' }], 'has no parent directory'],
+  ['a name of 300 letters', [{ name: 'n'.repeat(300), content: 'x' }], 'too long for a file system'],
+  ['a path of 6000 letters', [{ name: 'n/'.repeat(3000) + 'n', content: 'x' }], 'too long for a file system'],
+  ['a name that is no UTF-8', [{ name: '\ufffd', content: 'x' }], 'not valid UTF-8'],
+  [
+    'a link to nowhere',
+    [{ name: 'a', type: 'symlink', linkname: 'l'.repeat(5000) }],
+    'whose target is empty, too long or invalid',
+  ],
 ])('%s is refused', async (_, entries, why) => {
   const before = await outside()
   const unpacking = unpack(await archive(...entries))
@@ -134,18 +138,18 @@ const record = (text: string): Buffer => Buffer.concat([Buffer.from(text), Buffe
 test.each<[string, Buffer, RegExp]>([
   ['an extended header of 4 GiB', tarHeader('x', '40000000000\0'), /extended header of 4294967296 bytes/],
   ['a long name of 1 MiB', tarHeader('L', '00004000000\0'), /of 1048576 bytes/],
-  ['a size past all numbers', tarHeader('0', Buffer.alloc(12, 0xff).fill(0x80, 0, 1)), /no size that could be/],
-  ['a negative size', tarHeader('0', Buffer.alloc(12, 0xff)), /no size that could be/],
-  ['a size that is no number', tarHeader('0', 'nonsense'), /no size that could be/],
+  ['a size past all numbers', tarHeader('0', Buffer.alloc(12, 0xff).fill(0x80, 0, 1)), /invalid size/],
+  ['a negative size', tarHeader('0', Buffer.alloc(12, 0xff)), /invalid size/],
+  ['a size that is no number', tarHeader('0', 'nonsense'), /invalid size/],
   ['a file of 8 GiB that is not there', tarHeader('0', '77777777777\0'), /ends in the middle|cannot be unpacked/],
   [
     'a directory with content',
     Buffer.concat([tarHeader('5', '00000001000\0'), tarHeader('0', '0')]),
-    /no file has content/,
+    /not a file has content/,
   ],
   ['an old directory with content', tarHeader('0', '00000001000\0', 'a/'), /directory has content/],
-  ['a global header', tarHeader('g', '00000000014\0'), /of kind "g"/],
-  ['a sparse file', tarHeader('S', '0'), /of kind "S"/],
+  ['a global header', tarHeader('g', '00000000014\0'), /of unsupported type "g"/],
+  ['a sparse file', tarHeader('S', '0'), /of unsupported type "S"/],
   [
     'another size in an extended header',
     Buffer.concat([tarHeader('x', '00000000014\0'), record('12 size=99\n\n'), tarHeader('0', '0')]),

@@ -1,7 +1,12 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { millis } from '../../../protocol/index.ts'
-import { createAllotment, createPurse, type RateLimits, type Want } from '../../../rollout/index.ts'
+import {
+  type BandwidthRequest,
+  createBudgetTracker,
+  createRateLimiter,
+  type RateLimits,
+} from '../../../rollout/index.ts'
 
 const ZONES = ['a', 'b', 'c']
 const rate = fc.integer({ min: 10_000, max: 20_000_000 })
@@ -9,7 +14,7 @@ const limits: fc.Arbitrary<RateLimits> = fc.record({
   total: fc.option(rate, { nil: undefined }),
   zones: fc.dictionary(fc.constantFrom(...ZONES), rate),
 })
-const wants: fc.Arbitrary<Want<number>[]> = fc
+const wants: fc.Arbitrary<BandwidthRequest<number>[]> = fc
   .array(fc.record({ zone: fc.constantFrom(...ZONES), bytes: fc.integer({ min: 0, max: 5_000_000 }) }), {
     maxLength: 8,
   })
@@ -21,7 +26,7 @@ test('within any second no limit is passed by more than a tenth, whoever wants w
       limits,
       fc.array(fc.tuple(fc.integer({ min: 1, max: 400 }), wants), { maxLength: 60 }),
       (given, calls) => {
-        const { allot } = createAllotment()
+        const { allot } = createRateLimiter()
         const passed: { at: number; zone: string; bytes: number }[] = []
         let now = 0
         for (const [later, asked] of calls) {
@@ -50,7 +55,7 @@ test('within any second no limit is passed by more than a tenth, whoever wants w
 test('who always wants more gets the whole of the limit, in equal parts', () => {
   fc.assert(
     fc.property(rate, fc.integer({ min: 1, max: 6 }), (total, count) => {
-      const { allot } = createAllotment()
+      const { allot } = createRateLimiter()
       const got = new Array<number>(count).fill(0)
       for (let now = 0; now <= 20_000; now += 25) {
         // As daemon/images/transfer/throttle.ts asks: who was given something goes to the end.
@@ -68,7 +73,7 @@ test('who always wants more gets the whole of the limit, in equal parts', () => 
 })
 
 test('a limit that is raised, lowered or lifted counts at once', () => {
-  const { allot } = createAllotment()
+  const { allot } = createRateLimiter()
   const want = [{ id: 1, zone: 'a', metered: false, bytes: 10_000_000 }]
   const over = (from: number, to: number, given: RateLimits): number => {
     let sum = 0
@@ -85,16 +90,16 @@ test('a limit that is raised, lowered or lifted counts at once', () => {
 })
 
 test('what is metered stops where the budget ends and goes on in the next window; what is not is not counted', () => {
-  const { allot } = createAllotment()
-  const purse = createPurse()
+  const { allot } = createRateLimiter()
+  const tracker = createBudgetTracker()
   const budget = { bytes: 10_000, window: 60_000 }
   const asked = [
     { id: 'far', zone: 'b', metered: true, bytes: 4_000 },
     { id: 'near', zone: 'a', metered: false, bytes: 4_000 },
   ]
   const round = (now: number): [number, number] => {
-    const shares = allot(millis(now), { zones: {} }, asked, purse.left(budget, millis(now)))
-    purse.spend(shares.get('far') ?? 0)
+    const shares = allot(millis(now), { zones: {} }, asked, tracker.left(budget, millis(now)))
+    tracker.spend(shares.get('far') ?? 0)
     return [shares.get('far') ?? 0, shares.get('near') ?? 0]
   }
   let spent = 0
@@ -108,5 +113,5 @@ test('what is metered stops where the budget ends and goes on in the next window
   expect(spent).toBeLessThanOrEqual(10_000)
   expect(round(60_000)[0]).toBe(4_000)
   // What a former process has spent is spent.
-  expect(createPurse(purse.spent()).left(budget, millis(60_001))).toBe(6_000)
+  expect(createBudgetTracker(tracker.spent()).left(budget, millis(60_001))).toBe(6_000)
 })

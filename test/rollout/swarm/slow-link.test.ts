@@ -7,7 +7,7 @@ import { someChunks } from '../../sim/swarm-world.ts'
 
 const TICK = 50
 /** What a sender is given leave for at a time, and is heard with. Bytes. */
-const PART = 1_400
+const INDEX_PART_BYTES = 1_400
 
 function fetchOver(link: {
   rate: number
@@ -69,7 +69,7 @@ function fetchOver(link: {
       received += bytes
       const [first] = queue
       first!.left -= bytes
-      if (first!.left % PART < bytes) feed({ type: 'heard', peer })
+      if (first!.left % INDEX_PART_BYTES < bytes) feed({ type: 'heard', peer })
       if (first!.left > 0) continue
       queue.shift()
       have.add(first!.index)

@@ -8,11 +8,11 @@ test('a first copy goes to one taker, any other to whoever asks, and nobody is l
   const asking = fc.record({ by: fc.nat(2), indexes: fc.uniqueArray(fc.nat(24)), firstCopy: fc.boolean() })
   fc.assert(
     fc.property(fc.array(asking), askings => {
-      const handouts = createHandouts(20)
-      const takers = [handouts.join(), handouts.join(), handouts.join()]
+      const superSeeder = createHandouts(20)
+      const downloaders = [superSeeder.join(), superSeeder.join(), superSeeder.join()]
       const first = new Map<number, number>()
       for (const { by, indexes, firstCopy } of askings) {
-        const { granted, given } = takers[by]!.ask(indexes, firstCopy)
+        const { granted, given } = downloaders[by]!.ask(indexes, firstCopy)
         const real = indexes.filter(index => index < 20)
         for (const index of real) if (!first.has(index)) first.set(index, by)
         expect(granted).toEqual(real.filter(index => !firstCopy || first.get(index) === by))
@@ -27,9 +27,9 @@ test('a first copy goes to one taker, any other to whoever asks, and nobody is l
 
 test('a downloader whose seed has given everything to somebody out of reach loses one round trip', () => {
   const chunks = someChunks(1, 2 ** 24)
-  const handouts = createHandouts(chunks.length)
-  handouts.join().ask([...chunks.keys()], true)
-  const taker = handouts.join()
+  const superSeeder = createHandouts(chunks.length)
+  superSeeder.join().ask([...chunks.keys()], true)
+  const taker = superSeeder.join()
   const peer = 'seed' as NodeId
   const swarm = createSwarm({ self: 'self' as NodeId, chunks, have: () => false, random: seededRandom(1) })
   const [first] = swarm.step(millis(0), { type: 'peer', peer, has: new Uint8Array(99).fill(0xff) })

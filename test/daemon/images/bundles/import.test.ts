@@ -130,7 +130,7 @@ test('the policies of the fleet come along, so that what a newer publisher signe
 
 test('a plan comes along when it is wanted and signed by an operator, and is for this image', async () => {
   const image = await imageWith(noise(100 * KIB, 8))
-  await expect(bundleBytes(origin, image, { withPlan: true })).rejects.toThrow('knows no plan that brings shop:v1')
+  await expect(bundleBytes(origin, image, { withPlan: true })).rejects.toThrow('knows no plan for shop:v1')
   const { body } = plan({ image: image.digest, version: 'shop:v1' })
   const good = sign(PLAN, FLEET.id, NOW, body, [FLEET.operator])
   origin.plans.push(good)
@@ -177,7 +177,9 @@ test('a plan that too few operators have signed, and one that this host may not 
 test('what is not whole or not signed is not exported', async () => {
   const image = await imageWith(noise(300 * KIB, 9))
   await origin.store.remove({ images: [], chunks: [image.index[1]!.digest] })
-  await expect(bundleBytes(origin, image)).rejects.toThrow('1 chunks of shop:v1 are not on this host')
+  await expect(bundleBytes(origin, image)).rejects.toThrow('cannot export shop:v1: 1 chunks are not on this host')
   const { digest } = await imageOf(origin.store, box.dir, 'raw', noise(10 * KIB, 10))
-  await expect(bundleBytes(origin, origin.store.image(digest)!)).rejects.toThrow('no publisher has signed raw:v1')
+  await expect(bundleBytes(origin, origin.store.image(digest)!)).rejects.toThrow(
+    'cannot export raw:v1: no publisher has signed it',
+  )
 })

@@ -19,6 +19,7 @@ import { memoryMetadata } from '../../../rollout/images/support.ts'
 
 /** A store and what bundles need of a daemon around it, without the daemon. */
 export interface Host extends BundleContext {
+  readonly store: ImageStore
   readonly plans: Statement<Plan>[]
   /** Chunks that others were told of, as they came. */
   readonly offered: number[]

@@ -1,11 +1,11 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { download } from '../../../../daemon/images/transfer/download.ts'
-import { createHeardLikes } from '../../../../daemon/images/transfer/received-delta-hints.ts'
+import { createReceivedHints } from '../../../../daemon/images/transfer/received-delta-hints.ts'
 import { createTraffic } from '../../../../daemon/images/transfer/traffic.ts'
-import { serve, type Upload } from '../../../../daemon/images/transfer/upload.ts'
+import { type PeerUpload, serve } from '../../../../daemon/images/transfer/upload.ts'
 import { decodeMessage, encodeMessage, MAX_INDEXES, type Message } from '../../../../daemon/images/transfer/wire.ts'
-import { createRoom } from '../../../../daemon/images/transfer/write-window.ts'
+import { createWriteWindow } from '../../../../daemon/images/transfer/write-window.ts'
 import { ordinaryMemory } from '../../../../daemon/network/frame-memory.ts'
 import type { Channel, Network } from '../../../../daemon/network/index.ts'
 import { type ChunkRef, type Digest, millis, seededRandom, sha256 } from '../../../../protocol/index.ts'
@@ -67,7 +67,7 @@ test('a peer that sends chunks faster than the disk takes them is read no furthe
       traffic: createTraffic(),
       throttle: unthrottled,
       pacer: unpaced,
-      storing: createRoom(),
+      writeWindow: createWriteWindow(),
       providers: () => [PEER],
       isNear: () => true,
       now: () => millis(Date.now()),
@@ -106,9 +106,9 @@ test.each([
       store: { image: (_: Digest) => image, has: () => false } as unknown as ImageStore,
       traffic: createTraffic(),
       throttle: unthrottled,
-      likes: createHeardLikes(() => millis(Date.now())),
+      hints: createReceivedHints(() => millis(Date.now())),
       log: quiet,
-      handoutsOf: ({ index }) => createHandouts(index.length),
+      superSeederOf: ({ index }) => createHandouts(index.length),
       opened: () => () => {},
     })
     expect(bad.read()).toBe(open ? 2 : 1)
@@ -125,14 +125,14 @@ test('a peer that does not read is told of new chunks in one message, when it re
     })(),
     () => reading,
   )
-  let upload: Upload | undefined
+  let upload: PeerUpload | undefined
   void serve(deaf.channel, {
     store: { image: (_: Digest) => image, has: () => false } as unknown as ImageStore,
     traffic: createTraffic(),
     throttle: unthrottled,
-    likes: createHeardLikes(() => millis(Date.now())),
+    hints: createReceivedHints(() => millis(Date.now())),
     log: quiet,
-    handoutsOf: ({ index }) => createHandouts(index.length),
+    superSeederOf: ({ index }) => createHandouts(index.length),
     opened(given) {
       upload = given
       return () => {}

@@ -4,7 +4,7 @@ import { crc32 } from 'node:zlib'
 import { expect, test } from 'vitest'
 import { createChunkSender } from '../../../../daemon/images/transfer/chunk-sender.ts'
 import { createPartSender } from '../../../../daemon/images/transfer/parts.ts'
-import { createHeardLikes } from '../../../../daemon/images/transfer/received-delta-hints.ts'
+import { createReceivedHints } from '../../../../daemon/images/transfer/received-delta-hints.ts'
 import { type Accepted, decodeMessage } from '../../../../daemon/images/transfer/wire.ts'
 import { ordinaryMemory } from '../../../../daemon/network/frame-memory.ts'
 import type { Channel } from '../../../../daemon/network/index.ts'
@@ -44,7 +44,7 @@ function sending(accepts: readonly Accepted[], taken = Promise.resolve()) {
     ...{ channel, index, accepts, log: quiet, sent() {} },
     store: chunksIn(held) as ImageStore,
     parts: createPartSender(channel, unthrottled, new AbortController().signal),
-    likes: createHeardLikes(() => millis(0)).of(channel.peer),
+    hints: createReceivedHints(() => millis(0)).of(channel.peer),
   })
   return { sender, sent, checksums, held, borrowed }
 }

@@ -2,14 +2,14 @@ import { randomBytes } from 'node:crypto'
 import { brotliCompressSync, constants } from 'node:zlib'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { looksPackable, pack, unpack } from '../../../../daemon/images/transfer/compression.ts'
-import { createPays } from '../../../../daemon/images/transfer/compression-policy.ts'
+import { compress, decompress, looksCompressible } from '../../../../daemon/images/transfer/compression.ts'
+import { createCompressionPolicy } from '../../../../daemon/images/transfer/compression-policy.ts'
 import { download } from '../../../../daemon/images/transfer/download.ts'
-import { createHeardLikes } from '../../../../daemon/images/transfer/received-delta-hints.ts'
+import { createReceivedHints } from '../../../../daemon/images/transfer/received-delta-hints.ts'
 import { createTraffic } from '../../../../daemon/images/transfer/traffic.ts'
 import { serve } from '../../../../daemon/images/transfer/upload.ts'
 import { decodeMessage, encodeMessage, type Message } from '../../../../daemon/images/transfer/wire.ts'
-import { createRoom } from '../../../../daemon/images/transfer/write-window.ts'
+import { createWriteWindow } from '../../../../daemon/images/transfer/write-window.ts'
 import type { Channel, Network } from '../../../../daemon/network/index.ts'
 import { CHUNK, encode, millis, seededRandom, sha256 } from '../../../../protocol/index.ts'
 import { createHandouts, type ImageStore, type StoredImage, verifyChunk } from '../../../../rollout/index.ts'
@@ -30,10 +30,10 @@ describe('a packed chunk', () => {
   test('is smaller and the same when it is unpacked', async () => {
     await fc.assert(
       fc.asyncProperty(words, async bytes => {
-        expect(looksPackable(bytes)).toBe(true)
-        const packed = (await pack(bytes))!
+        expect(looksCompressible(bytes)).toBe(true)
+        const packed = (await compress(bytes))!
         expect(packed.byteLength).toBeLessThan(bytes.byteLength)
-        expect(Buffer.compare((await unpack(packed, bytes.byteLength))!, bytes)).toBe(0)
+        expect(Buffer.compare((await decompress(packed, bytes.byteLength))!, bytes)).toBe(0)
       }),
       { numRuns: 30 },
     )
@@ -41,14 +41,14 @@ describe('a packed chunk', () => {
 
   test('has the length that it should have, or is none', async () => {
     const mebibytes = Buffer.alloc(64 * 2 ** 20)
-    expect(await unpack(brotli(mebibytes, 18), CHUNK.max)).toBeUndefined()
-    expect(await unpack(brotli(Buffer.alloc(CHUNK.max + 1), 18), CHUNK.max)).toBeUndefined()
-    expect(await unpack(brotli(Buffer.alloc(CHUNK.max - 1), 18), CHUNK.max)).toBeUndefined()
-    expect((await unpack(brotli(Buffer.alloc(CHUNK.max), 18), CHUNK.max))?.byteLength).toBe(CHUNK.max)
+    expect(await decompress(brotli(mebibytes, 18), CHUNK.max)).toBeUndefined()
+    expect(await decompress(brotli(Buffer.alloc(CHUNK.max + 1), 18), CHUNK.max)).toBeUndefined()
+    expect(await decompress(brotli(Buffer.alloc(CHUNK.max - 1), 18), CHUNK.max)).toBeUndefined()
+    expect((await decompress(brotli(Buffer.alloc(CHUNK.max), 18), CHUNK.max))?.byteLength).toBe(CHUNK.max)
   })
 
   test('asks for no larger window than the largest chunk', async () => {
-    expect(await unpack(brotli(Buffer.alloc(CHUNK.max), 24), CHUNK.max)).toBeUndefined()
+    expect(await decompress(brotli(Buffer.alloc(CHUNK.max), 24), CHUNK.max)).toBeUndefined()
   })
 
   test('is nothing or of the right length, whatever the bytes', async () => {
@@ -58,19 +58,19 @@ describe('a packed chunk', () => {
       fc.asyncProperty(fc.nat(good.byteLength - 1), fc.nat(255), fc.nat(good.byteLength), async (at, byte, end) => {
         const changed = Uint8Array.from(good).subarray(0, end)
         if (at < end) changed[at] = byte
-        const bytes = await unpack(changed, length)
+        const bytes = await decompress(changed, length)
         expect(bytes === undefined || bytes.byteLength === length).toBe(true)
       }),
     )
   })
 
   test('is not tried of what is random or was compressed before', async () => {
-    expect(looksPackable(randomBytes(64 * 1024))).toBe(false)
+    expect(looksCompressible(randomBytes(64 * 1024))).toBe(false)
     const text = Buffer.from(randomBytes(48 * 1024).toString('base64'))
-    expect(looksPackable(text)).toBe(true)
-    expect(looksPackable(brotli(text, 18))).toBe(false)
-    expect(looksPackable(new Uint8Array())).toBe(false)
-    expect(await pack(randomBytes(64 * 1024))).toBeUndefined()
+    expect(looksCompressible(text)).toBe(true)
+    expect(looksCompressible(brotli(text, 18))).toBe(false)
+    expect(looksCompressible(new Uint8Array())).toBe(false)
+    expect(await compress(randomBytes(64 * 1024))).toBeUndefined()
   })
 })
 
@@ -78,13 +78,13 @@ describe('whether packing pays', () => {
   const CHUNK_SIZE = 64 * 1024
   /** Sends chunks over a link while the next one is packed, and gives the time and how many of the last hundred were packed. */
   const transfer = (link: number, packer: number, share: number, count = 1000) => {
-    const pays = createPays(0)
+    const pays = createCompressionPolicy(0)
     let now = 0
     let packedOfLast = 0
     for (let at = 0; at < count; at++) {
-      const packing = pays.packs ? CHUNK_SIZE / packer : 0
-      if (pays.packs && at >= count - 100) packedOfLast += 1
-      now += Math.max(packing, (CHUNK_SIZE * (pays.packs ? share : 1)) / link)
+      const packing = pays.shouldCompress ? CHUNK_SIZE / packer : 0
+      if (pays.shouldCompress && at >= count - 100) packedOfLast += 1
+      now += Math.max(packing, (CHUNK_SIZE * (pays.shouldCompress ? share : 1)) / link)
       pays.sent(now, { bytes: CHUNK_SIZE, packing })
     }
     return { time: now, packedOfLast }
@@ -113,13 +113,13 @@ describe('whether packing pays', () => {
   })
 
   test('a peer that wants little is sent packed chunks again', () => {
-    const pays = createPays(0)
+    const pays = createCompressionPolicy(0)
     let now = 0
-    for (; pays.packs; now += 1) pays.sent(now, { bytes: CHUNK_SIZE, packing: 1 })
+    for (; pays.shouldCompress; now += 1) pays.sent(now, { bytes: CHUNK_SIZE, packing: 1 })
     for (let at = 0; at < 100; at++, now += 0.1) pays.sent(now, { bytes: CHUNK_SIZE, packing: 0 })
-    expect(pays.packs).toBe(false)
+    expect(pays.shouldCompress).toBe(false)
     for (let at = 0; at < 40; at++, now += 60) pays.sent(now, { bytes: CHUNK_SIZE, packing: 0 })
-    expect(pays.packs).toBe(true)
+    expect(pays.shouldCompress).toBe(true)
   })
 })
 
@@ -161,7 +161,7 @@ describe('chunks on a channel', () => {
           progressed() {},
         },
         network: { self: SELF, links: () => [], openChannel: async () => channel } as unknown as Network,
-        storing: createRoom(),
+        writeWindow: createWriteWindow(),
         providers: () => [PEER],
         isNear: () => true,
         now: () => millis(Date.now()),
@@ -178,9 +178,9 @@ describe('chunks on a channel', () => {
       store: storeOf(contents).store,
       traffic: sender,
       throttle: unthrottled,
-      likes: createHeardLikes(() => millis(Date.now())),
+      hints: createReceivedHints(() => millis(Date.now())),
       log: quiet,
-      handoutsOf: ({ index }) => createHandouts(index.length),
+      superSeederOf: ({ index }) => createHandouts(index.length),
       opened: () => () => {},
     })
     const { held, store } = storeOf([])
@@ -200,9 +200,9 @@ describe('chunks on a channel', () => {
       store: storeOf(contents).store,
       traffic: createTraffic(),
       throttle: unthrottled,
-      likes: createHeardLikes(() => millis(Date.now())),
+      hints: createReceivedHints(() => millis(Date.now())),
       log: quiet,
-      handoutsOf: ({ index }) => createHandouts(index.length),
+      superSeederOf: ({ index }) => createHandouts(index.length),
       opened: () => () => {},
     })
     await ours.send(encode(['open', image.digest]))

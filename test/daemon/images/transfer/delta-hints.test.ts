@@ -1,13 +1,13 @@
 import { randomBytes } from 'node:crypto'
 import type { Logger } from 'pino'
 import { describe, expect, test } from 'vitest'
-import { createLikes } from '../../../../daemon/images/transfer/delta-hints.ts'
+import { createDeltaHints } from '../../../../daemon/images/transfer/delta-hints.ts'
 import { download } from '../../../../daemon/images/transfer/download.ts'
-import { createHeardLikes } from '../../../../daemon/images/transfer/received-delta-hints.ts'
+import { createReceivedHints } from '../../../../daemon/images/transfer/received-delta-hints.ts'
 import { createTraffic } from '../../../../daemon/images/transfer/traffic.ts'
 import { serve } from '../../../../daemon/images/transfer/upload.ts'
-import { decodeMessage, encodeMessage, MAX_LIKES, type Message } from '../../../../daemon/images/transfer/wire.ts'
-import { createRoom } from '../../../../daemon/images/transfer/write-window.ts'
+import { decodeMessage, encodeMessage, MAX_HINTS, type Message } from '../../../../daemon/images/transfer/wire.ts'
+import { createWriteWindow } from '../../../../daemon/images/transfer/write-window.ts'
 import { ordinaryMemory } from '../../../../daemon/network/frame-memory.ts'
 import type { Channel, Network } from '../../../../daemon/network/index.ts'
 import { type Digest, decode, encode, LIMITS, millis, seededRandom, sha256 } from '../../../../protocol/index.ts'
@@ -77,10 +77,10 @@ async function fetchNext(
       ...shared,
       store: storeOf([image], after).store,
       traffic: createTraffic(),
-      handoutsOf: ({ index }) => createHandouts(index.length),
+      superSeederOf: ({ index }) => createHandouts(index.length),
       opened: () => () => {},
     },
-    likes: createHeardLikes(() => millis(Date.now())),
+    hints: createReceivedHints(() => millis(Date.now())),
   })
   const traffic = createTraffic()
   await download(
@@ -88,7 +88,7 @@ async function fetchNext(
       ...{ ...shared, image, store: local.store, traffic, pacer: unpaced, random: seededRandom(1) },
       network: { self: SELF, links: () => [], openChannel: async () => tapped(ours) } as unknown as Network,
       ...{
-        storing: createRoom(),
+        writeWindow: createWriteWindow(),
         providers: () => [PEER],
         isNear: () => true,
         now: () => millis(Date.now()),
@@ -164,7 +164,7 @@ test('a peer whose patches are wrong is told of nothing more after some, and nam
   expect(types.filter(type => type === 'like').length).toBeGreaterThanOrEqual(3)
   // Of sixty: those that were on their way, a mebibyte and some.
   expect(types.filter(type => type === 'like').length).toBeLessThanOrEqual(30)
-  expect(warnings).toEqual([expect.stringMatching(/has sent 3 patches that do not make their chunks/)])
+  expect(warnings).toEqual([expect.stringMatching(/sent 3 patches that failed verification/)])
   expect(banned).toBeUndefined()
 })
 
@@ -187,9 +187,9 @@ test('what somebody else has brought when a patch turns out to be wrong is not a
 test('a patch that is longer than its chunk is not looked at', async () => {
   const [before, chunk] = [randomBytes(600), randomBytes(600)]
   const image = imageOf('2', [chunk])
-  const likes = createLikes(image, storeOf([image, imageOf('1', [before])], [before]).store)
+  const hints = createDeltaHints(image, storeOf([image, imageOf('1', [before])], [before]).store)
   const byteForByte = encode([Array.from({ length: 600 }, () => -1), chunk])
-  expect(await likes.patched({ type: 'patch', index: 0, length: 0, bytes: byteForByte })).toBeUndefined()
+  expect(await hints.patched({ type: 'patch', index: 0, length: 0, bytes: byteForByte })).toBeUndefined()
 })
 
 describe('a peer that answers nothing', () => {
@@ -235,7 +235,7 @@ describe('a peer that answers nothing', () => {
         ...{ log: quiet, throttle: unthrottled, pacer: unpaced, random: seededRandom(1) },
         network: { self: SELF, links: () => [], openChannel: async () => channel } as unknown as Network,
         ...{
-          storing: createRoom(),
+          writeWindow: createWriteWindow(),
           providers: () => [PEER],
           isNear: () => true,
           now: () => millis(Date.now()),
@@ -255,7 +255,7 @@ describe('a peer that answers nothing', () => {
   test('is told of so many chunks and not more, however small they are', async () => {
     const { said, request, ended } = ask(() => [])
     expect((await request).length).toBeGreaterThan(300)
-    expect(said.filter(({ type }) => type === 'like')).toHaveLength(MAX_LIKES)
+    expect(said.filter(({ type }) => type === 'like')).toHaveLength(MAX_HINTS)
     await ended()
   })
 

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { type DownloadInit, download } from '../../../../daemon/images/transfer/download.ts'
 import { createTraffic } from '../../../../daemon/images/transfer/traffic.ts'
 import { encodeMessage, type Message } from '../../../../daemon/images/transfer/wire.ts'
-import { createRoom } from '../../../../daemon/images/transfer/write-window.ts'
+import { createWriteWindow } from '../../../../daemon/images/transfer/write-window.ts'
 import { ordinaryMemory } from '../../../../daemon/network/frame-memory.ts'
 import type { Channel, Network } from '../../../../daemon/network/index.ts'
 import { type Digest, millis, type NodeId, seededRandom, sha256 } from '../../../../protocol/index.ts'
@@ -51,7 +51,7 @@ function fetched(contents: readonly string[], says: readonly Message[], more: Pa
       traffic: createTraffic(),
       throttle: unthrottled,
       pacer: unpaced,
-      storing: createRoom(),
+      writeWindow: createWriteWindow(),
       providers: (): NodeId[] => (says.length === 0 ? [] : [PEER]),
       isNear: () => true,
       now: () => millis(Date.now()),
@@ -83,7 +83,7 @@ test('a chunk that an image has twice comes once, and others are told of both pl
 
 test.each([
   ['nobody', {}, 0],
-  ['a peer', { takers: () => [PEER] }, 1],
+  ['a peer', { downloaders: () => [PEER] }, 1],
   ['whoever wants this part', { wanted: () => true }, 1],
 ])('where %s is about to read a chunk, the system is told so', async (_, more, inCache) => {
   const whole: Message = { type: 'bitmap', has: Uint8Array.of(0xff), patches: false }

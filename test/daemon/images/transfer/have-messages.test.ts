@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { createNews } from '../../../../daemon/images/transfer/have-messages.ts'
+import { createHaveSender } from '../../../../daemon/images/transfer/have-messages.ts'
 import { decodeMessage, type Message } from '../../../../daemon/images/transfer/wire.ts'
 
 beforeEach(() => void vi.useFakeTimers())
@@ -7,7 +7,7 @@ afterEach(() => void vi.useRealTimers())
 
 function listener() {
   const heard: Message[] = []
-  const news = createNews({ send: async frame => void heard.push(decodeMessage(frame)), close: () => undefined })
+  const news = createHaveSender({ send: async frame => void heard.push(decodeMessage(frame)), close: () => undefined })
   return { heard, news }
 }
 

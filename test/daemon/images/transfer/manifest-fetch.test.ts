@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { expect, test } from 'vitest'
-import { createLearning } from '../../../../daemon/images/transfer/manifest-fetch.ts'
-import { answerOf } from '../../../../daemon/images/transfer/manifest-serve.ts'
+import { createManifestFetcher } from '../../../../daemon/images/transfer/manifest-fetch.ts'
+import { indexResponse } from '../../../../daemon/images/transfer/manifest-serve.ts'
 import { decodeQuestion, encodeDescription, type Question } from '../../../../daemon/images/transfer/wire.ts'
 import type { Network } from '../../../../daemon/network/index.ts'
 import {
@@ -26,7 +26,11 @@ const some = (count: number): ChunkRef[] =>
 const old = some(2_000)
 
 /** `answer` stands for the provider. Gives the index that was learnt, the questions, and the bytes of the answers. */
-async function learn(next: readonly ChunkRef[], known: readonly ChunkRef[], answer: typeof answerOf = answerOf) {
+async function learn(
+  next: readonly ChunkRef[],
+  known: readonly ChunkRef[],
+  answer: typeof indexResponse = indexResponse,
+) {
   const manifest = encodeManifest(manifestOf(next))
   const questions: Question[] = []
   let bytes = 0
@@ -41,7 +45,7 @@ async function learn(next: readonly ChunkRef[], known: readonly ChunkRef[], answ
       return description
     },
   } as Partial<Network> as Network
-  const learning = createLearning({
+  const learning = createManifestFetcher({
     network,
     store: {
       image: (_: Digest) => undefined,
@@ -83,7 +87,7 @@ test('a host that knows no image asks for all of it at once, and so does one to 
 
 test('a provider that does not know the short form is understood', async () => {
   const { questions } = await learn(changed, old, (index, { part }) =>
-    answerOf(index, { part, short: false, runs: [] }),
+    indexResponse(index, { part, short: false, runs: [] }),
   )
   expect(questions).toHaveLength(1)
 })
@@ -101,7 +105,7 @@ test('a provider that gives too little, or something else, in short is asked for
     () => new Uint8Array(),
   ]) {
     const { questions } = await learn(changed, old, (index, question) => {
-      const answer = answerOf(index, question)
+      const answer = indexResponse(index, question)
       return question.short || question.runs.length > 0 ? { ...answer, part: change(answer.part) } : answer
     })
     expect(questions.at(-1)).toMatchObject({ short: false, runs: [] })
@@ -119,20 +123,24 @@ test('thousands of gaps are asked for in turns', async () => {
 
 test('an answer is never longer than a part, whatever is asked for', () => {
   const runs = Array.from({ length: 512 }, () => [0, 2 ** 40] as const)
-  expect(answerOf(some(200), { part: 0, short: false, runs }).part.byteLength).toBeLessThan(1_000_000)
-  expect(answerOf(some(5), { part: 2 ** 50, short: true, runs: [] }).part.byteLength).toBe(0)
+  expect(indexResponse(some(200), { part: 0, short: false, runs }).part.byteLength).toBeLessThan(1_000_000)
+  expect(indexResponse(some(5), { part: 2 ** 50, short: true, runs: [] }).part.byteLength).toBe(0)
 })
 
 test('a host that cannot take it in says so at once, and blames nobody', async () => {
   const manifest = encodeManifest(manifestOf(old))
   let asked = 0
-  const learning = createLearning({
+  const learning = createManifestFetcher({
     network: {
       self: nodeNumber(1),
       links: () => [],
       async request(_peer, _service, body) {
         asked += 1
-        return encodeDescription({ manifest, endorsement: new Uint8Array(9), ...answerOf(old, decodeQuestion(body)) })
+        return encodeDescription({
+          manifest,
+          endorsement: new Uint8Array(9),
+          ...indexResponse(old, decodeQuestion(body)),
+        })
       },
     } as Partial<Network> as Network,
     store: { image: (_: Digest) => undefined, images: () => [] } as Partial<ImageStore> as ImageStore,

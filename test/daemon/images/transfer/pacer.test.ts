@@ -1,7 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { createPacer, type Pacer } from '../../../../daemon/images/transfer/pacer.ts'
-import { createCreditor } from '../../../../daemon/images/transfer/parts.ts'
+import { createCreditGranter } from '../../../../daemon/images/transfer/parts.ts'
 import { decodeMessage } from '../../../../daemon/images/transfer/wire.ts'
 import type { Channel } from '../../../../daemon/network/index.ts'
 import { millis } from '../../../../protocol/index.ts'
@@ -59,11 +59,11 @@ test('of a chunk that came packed nothing more is waited for, and others may sen
         if (message.type === 'credit') credits.push(message.bytes)
       },
     } as Channel
-    const creditor = createCreditor({
+    const granter = createCreditGranter({
       ...{ channel, pacer, throttle: unthrottled, asked: () => asked, signal: closing.signal },
     })
-    creditor.consider()
-    return { asked, credits, creditor }
+    granter.consider()
+    return { asked, credits, granter }
   }
   const first = sender(2)
   await eventually('a packet of the first', () => first.credits.length === 2, { everyMs: 1 })
@@ -71,9 +71,9 @@ test('of a chunk that came packed nothing more is waited for, and others may sen
   await eventually('that the second waits', () => second.credits.length === 1, { everyMs: 1 })
   now += 10
   // Less than what it has leave for.
-  first.creditor.came(500)
+  first.granter.came(500)
   Object.assign(first.asked, { bytes: 0, chunks: 0 })
-  first.creditor.consider()
+  first.granter.consider()
   // And not when the pacer looks the next time.
   for (let turn = 0; turn < 20; turn++) await nextTurn()
   expect(first.credits).toEqual([0, 1_400])
@@ -94,13 +94,13 @@ test('what is asked for at whatever moment of giving leave for what was before i
       },
     } as Channel
     const pacer = createPacer(() => millis(now))
-    const creditor = createCreditor({
+    const granter = createCreditGranter({
       ...{ channel, pacer, throttle: unthrottled, asked: () => asked, signal: closing.signal },
     })
-    creditor.consider()
+    granter.consider()
     for (let passed = 0; passed < moment; passed++) await Promise.resolve()
     Object.assign(asked, { bytes: 80_000, chunks: 1 })
-    creditor.consider()
+    granter.consider()
     for (let turn = 0; turn < 5; turn++) await nextTurn()
     expect(credits, `asked for after ${moment} promises`).toEqual([0, 1_400])
     closing.abort()

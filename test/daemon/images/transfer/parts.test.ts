@@ -4,12 +4,12 @@ import { expect, test } from 'vitest'
 import { download } from '../../../../daemon/images/transfer/download.ts'
 import { createPacer, type Pacer } from '../../../../daemon/images/transfer/pacer.ts'
 import { createPartReader } from '../../../../daemon/images/transfer/parts.ts'
-import { createHeardLikes } from '../../../../daemon/images/transfer/received-delta-hints.ts'
+import { createReceivedHints } from '../../../../daemon/images/transfer/received-delta-hints.ts'
 import type { Throttle, ThrottleLimits } from '../../../../daemon/images/transfer/throttle.ts'
 import { createTraffic } from '../../../../daemon/images/transfer/traffic.ts'
 import { serve } from '../../../../daemon/images/transfer/upload.ts'
 import { decodeMessage, encodeMessage, type Message } from '../../../../daemon/images/transfer/wire.ts'
-import { createRoom } from '../../../../daemon/images/transfer/write-window.ts'
+import { createWriteWindow } from '../../../../daemon/images/transfer/write-window.ts'
 import type { Channel, Network } from '../../../../daemon/network/index.ts'
 import { CHUNK, type ChunkRef, millis, seededRandom, sha256 } from '../../../../protocol/index.ts'
 import { createHandouts, type ImageStore, type StoredImage, verifyChunk } from '../../../../rollout/index.ts'
@@ -58,8 +58,8 @@ async function transfer(
     ...shared,
     store: storeOf(image, chunks).store,
     throttle: up,
-    likes: createHeardLikes(() => millis(Date.now())),
-    handoutsOf: ({ index }) => createHandouts(index.length),
+    hints: createReceivedHints(() => millis(Date.now())),
+    superSeederOf: ({ index }) => createHandouts(index.length),
     opened: () => () => {},
   })
   const { held, store } = storeOf(image, [])
@@ -67,7 +67,7 @@ async function transfer(
     {
       ...{ ...shared, image, store, throttle: down, pacer, random: seededRandom(1), stored() {}, progressed() {} },
       network: { self: SELF, links: () => [], openChannel: async () => tapped(ours) } as unknown as Network,
-      storing: createRoom(),
+      writeWindow: createWriteWindow(),
       providers: () => [PEER],
       isNear: () => true,
       now: () => millis(Date.now()),
@@ -163,13 +163,15 @@ test('parts without end, empty ones and parts of anything but a chunk are refuse
   const endless = createPartReader()
   expect(endless.take({ type: 'part', last: false, bytes: half })).toBeUndefined()
   expect(endless.take({ type: 'part', last: false, bytes: half })).toBeUndefined()
-  expect(() => endless.take({ type: 'part', last: false, bytes: Uint8Array.of(1) })).toThrow(/longer than any/)
+  expect(() => endless.take({ type: 'part', last: false, bytes: Uint8Array.of(1) })).toThrow(
+    /oversized multi-part message/,
+  )
   const empty = { type: 'part', last: false, bytes: new Uint8Array() } as const
   expect(() => createPartReader().take(empty)).toThrow()
   const other = encodeMessage({ type: 'has', indexes: [1] })
-  expect(() => createPartReader().take({ type: 'part', last: true, bytes: other })).toThrow(/only a chunk/)
+  expect(() => createPartReader().take({ type: 'part', last: true, bytes: other })).toThrow(/is not a chunk/)
   const nested = encodeMessage({ type: 'part', last: true, bytes: other })
-  expect(() => createPartReader().take({ type: 'part', last: true, bytes: nested })).toThrow(/only a chunk/)
+  expect(() => createPartReader().take({ type: 'part', last: true, bytes: nested })).toThrow(/is not a chunk/)
 })
 
 test('the longest chunk comes in parts of one byte, and the next one after it', () => {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { createLeftAlone } from '../../../../daemon/images/transfer/peer-backoff.ts'
-import { createPartners, MAX_PEERS, type Standing } from '../../../../daemon/images/transfer/peer-selection.ts'
+import { createPeerBackoff } from '../../../../daemon/images/transfer/peer-backoff.ts'
+import { createPeerSelector, type DownloadState, MAX_PEERS } from '../../../../daemon/images/transfer/peer-selection.ts'
 import { millis, type NodeId, seededRandom } from '../../../../protocol/index.ts'
 
 const nodes = (count: number, name = 'peer') => Array.from({ length: count }, (_, at) => `${name} ${at}` as NodeId)
@@ -9,16 +9,16 @@ const SEED = 'seed' as NodeId
 /** A download to which everybody opens at once; it has links to all but the seed. */
 function downloading(providers: readonly NodeId[], isNear = (_: NodeId) => true) {
   const open = new Set<NodeId>()
-  const alone = createLeftAlone()
-  const partners = createPartners({
-    ...{ random: seededRandom(1), alone, isNear, isSeed: peer => peer === SEED },
+  const backoff = createPeerBackoff()
+  const partners = createPeerSelector({
+    ...{ random: seededRandom(1), backoff, isNear, isSeed: peer => peer === SEED },
     network: { links: () => providers.filter(peer => peer !== SEED) },
   })
-  const look = (now: number, change: Partial<Standing> = {}): NodeId[] => {
+  const look = (now: number, change: Partial<DownloadState> = {}): NodeId[] => {
     const usual = {
       providers,
       open,
-      takers: [],
+      downloaders: [],
       connecting: new Set<NodeId>(),
       missing: 2 ** 30,
       idle: 0,
@@ -28,7 +28,7 @@ function downloading(providers: readonly NodeId[], isNear = (_: NodeId) => true)
     for (const peer of called) open.add(peer)
     return called
   }
-  return { open, look, alone }
+  return { open, look, backoff }
 }
 
 test('a seed is called first, then others by and by until they are eight, and who is lost is replaced', () => {
@@ -48,10 +48,10 @@ test('neither a crowd nor who lacks little calls a seed in place of a neighbour'
 
 test('whoever downloads from here is called back, and however many do they leave room for those that it picks', () => {
   const { open, look } = downloading(nodes(30))
-  const takers = nodes(40, 'taker')
-  for (let now = 0; now < 5_000; now += 100) look(now, { takers })
+  const downloaders = nodes(40, 'taker')
+  for (let now = 0; now < 5_000; now += 100) look(now, { downloaders })
   expect(open.size).toBe(MAX_PEERS)
-  expect([...open].filter(peer => !takers.includes(peer))).toHaveLength(3)
+  expect([...open].filter(peer => !downloaders.includes(peer))).toHaveLength(3)
 })
 
 test('more are called while nothing comes', () => {
@@ -67,13 +67,13 @@ test('across zones all are called at once, but over a link that may be slow two 
 })
 
 test('a seed that was not reached in time is called again as soon as it may be', () => {
-  const { look, alone } = downloading([...nodes(15), SEED])
-  alone.late(SEED, millis(0))
+  const { look, backoff } = downloading([...nodes(15), SEED])
+  backoff.late(SEED, millis(0))
   expect([...look(0), ...look(4_000)]).not.toContain(SEED)
   expect(look(5_500)).toEqual([SEED])
 })
 
 test('who lacks one chunk asks a neighbour first, though that one downloads from here', () => {
-  const takers = nodes(1)
-  expect(downloading([SEED, ...takers]).look(0, { takers, missing: 1 })).toEqual(takers)
+  const downloaders = nodes(1)
+  expect(downloading([SEED, ...downloaders]).look(0, { downloaders, missing: 1 })).toEqual(downloaders)
 })

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { expect, test } from 'vitest'
-import { createHeardLikes } from '../../../../daemon/images/transfer/received-delta-hints.ts'
-import { MAX_LIKES, MAX_NAMES } from '../../../../daemon/images/transfer/wire.ts'
+import { createReceivedHints } from '../../../../daemon/images/transfer/received-delta-hints.ts'
+import { MAX_HINT_BYTES, MAX_HINTS } from '../../../../daemon/images/transfer/wire.ts'
 import { millis, namesOf, piecesOf, SALT } from '../../../../protocol/index.ts'
 import { nodeNumber } from '../../../membership/support.ts'
 
@@ -9,12 +9,12 @@ const [PEER, OTHER] = [nodeNumber(2), nodeNumber(3)]
 const salt = Buffer.alloc(SALT, 7)
 const chunk = randomBytes(80_000)
 const names = namesOf(salt, piecesOf(chunk))
-const long = Buffer.concat([names, Buffer.alloc(MAX_NAMES - names.byteLength)])
+const long = Buffer.concat([names, Buffer.alloc(MAX_HINT_BYTES - names.byteLength)])
 const like = (index: number, of: Uint8Array = names) => ({ type: 'like', index, salt, names: of }) as const
 
 test('what is kept for a peer is bounded on all its channels together, and given back when they close', () => {
   let now = 0
-  const heard = createHeardLikes(() => millis(now))
+  const heard = createReceivedHints(() => millis(now))
   const channels = Array.from({ length: 8 }, () => heard.of(PEER))
   for (const channel of channels) for (let index = 0; index < 10; index++) channel.hear(like(index, long))
   const kept = (): number => {
@@ -26,7 +26,7 @@ test('what is kept for a peer is bounded on all its channels together, and given
       }
     return count
   }
-  expect(kept()).toBe(Math.floor((256 * 1024) / (256 + MAX_NAMES)))
+  expect(kept()).toBe(Math.floor((256 * 1024) / (256 + MAX_HINT_BYTES)))
   for (const channel of channels) for (let index = 0; index < 10; index++) channel.hear(like(index, long))
   for (const channel of channels) channel.close()
   const again = heard.of(PEER)
@@ -36,18 +36,18 @@ test('what is kept for a peer is bounded on all its channels together, and given
 })
 
 test('of one channel no more are kept than it may have', () => {
-  const channel = createHeardLikes(() => millis(0)).of(PEER)
-  for (let index = 0; index <= MAX_LIKES; index++) channel.hear(like(index, names.subarray(0, 8 * 8)))
+  const channel = createReceivedHints(() => millis(0)).of(PEER)
+  for (let index = 0; index <= MAX_HINTS; index++) channel.hear(like(index, names.subarray(0, 8 * 8)))
   channel.hear(like(0))
-  expect(channel.patch(MAX_LIKES, chunk)).toBeUndefined()
-  expect(channel.patch(MAX_LIKES - 1, chunk)).toBeDefined()
+  expect(channel.patch(MAX_HINTS, chunk)).toBeUndefined()
+  expect(channel.patch(MAX_HINTS - 1, chunk)).toBeDefined()
   channel.forget(1)
   expect(channel.patch(1, chunk)).toBeUndefined()
 })
 
 test('a peer that asks for patch after patch gets some, and another one not fewer for it; a new channel changes nothing', () => {
   let now = 1_000_000
-  const heard = createHeardLikes(() => millis(now))
+  const heard = createReceivedHints(() => millis(now))
   const patched = (peer: typeof PEER): number => {
     const channel = heard.of(peer)
     let count = 0

@@ -2,7 +2,7 @@ import type { Pacer } from '../../../../daemon/images/transfer/pacer.ts'
 import { createThrottle, type ThrottleLimits } from '../../../../daemon/images/transfer/throttle.ts'
 import { type Digest, millis } from '../../../../protocol/index.ts'
 import { checksumOf, writeHead } from '../../../../rollout/images/packs/format.ts'
-import { createPurse, HEADROOM, type ImageStore, type VerifiedChunk } from '../../../../rollout/index.ts'
+import { createBudgetTracker, HEADROOM, type ImageStore, type VerifiedChunk } from '../../../../rollout/index.ts'
 
 /** A throttle with these limits; every peer is of zone `far`, this node of zone `near`. */
 export const throttled = (limits: () => ThrottleLimits) =>
@@ -10,7 +10,7 @@ export const throttled = (limits: () => ThrottleLimits) =>
     zone: () => 'near',
     zoneOf: () => 'far',
     limits,
-    purse: createPurse(),
+    tracker: createBudgetTracker(),
     now: () => millis(Date.now()),
   })
 

@@ -3,16 +3,16 @@ import { expect, test } from 'vitest'
 import {
   decodeMessage,
   encodeMessage,
-  encodeRunAround,
+  encodeRunInPlace,
   type Message,
-  RUN_HEAD,
+  RUN_HEAD_BYTES,
   runTail,
 } from '../../../../daemon/images/transfer/wire.ts'
 import { decode, encode, FleetError } from '../../../../protocol/index.ts'
 import { HEADROOM } from '../../../../rollout/index.ts'
 
 test('a run that is sent from where it was read is the message that it would be otherwise', () => {
-  expect(RUN_HEAD).toBeLessThanOrEqual(HEADROOM)
+  expect(RUN_HEAD_BYTES).toBeLessThanOrEqual(HEADROOM)
   for (const [index, length] of [
     [0, 0],
     [127, 1],
@@ -21,14 +21,18 @@ test('a run that is sent from where it was read is the message that it would be 
   ] as const) {
     const bytes = Buffer.alloc(HEADROOM + length + runTail(2), 7).subarray(HEADROOM, HEADROOM + length)
     const checksums = Buffer.from('00000001fffffffe', 'hex')
-    expect(Buffer.from(encodeMessage(decodeMessage(encodeRunAround(index, bytes, [1, 0xffff_fffe]))))).toEqual(
+    expect(Buffer.from(encodeMessage(decodeMessage(encodeRunInPlace(index, bytes, [1, 0xffff_fffe]))))).toEqual(
       Buffer.from(encodeMessage({ type: 'chunk', index, bytes, checksums })),
     )
   }
 })
 
 test('whatever is done to such a run, it is taken for a chunk only where msgpack reads the same', () => {
-  const made = encodeRunAround(9, Buffer.alloc(RUN_HEAD + 3 + runTail(2), 7).subarray(RUN_HEAD, RUN_HEAD + 3), [1, 2])
+  const made = encodeRunInPlace(
+    9,
+    Buffer.alloc(RUN_HEAD_BYTES + 3 + runTail(2), 7).subarray(RUN_HEAD_BYTES, RUN_HEAD_BYTES + 3),
+    [1, 2],
+  )
   const changes = fc.array(fc.tuple(fc.nat(made.byteLength - 1), fc.oneof(fc.nat(12), fc.nat(255))), { maxLength: 2 })
   const lengths = fc.oneof(fc.constant(made.byteLength), fc.nat(made.byteLength + 2))
   fc.assert(

@@ -3,7 +3,7 @@ import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import fc from 'fast-check'
 import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
-import { BLOCK, directEndOf } from '../../../../rollout/images/packs/direct.ts'
+import { BLOCK, directEndOf } from '../../../../rollout/images/packs/direct-io.ts'
 import { type Disk, folder } from '../../../../rollout/images/packs/disk.ts'
 import { noise, type Scratch, scratch } from '../support.ts'
 

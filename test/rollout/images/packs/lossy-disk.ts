@@ -1,5 +1,5 @@
 import type { Random } from '../../../../protocol/index.ts'
-import { BLOCK } from '../../../../rollout/images/packs/direct.ts'
+import { BLOCK } from '../../../../rollout/images/packs/direct-io.ts'
 import type { Disk, DiskFile } from '../../../../rollout/images/packs/disk.ts'
 
 /** What a call asks for, so that a test can have it fail. */

@@ -2,8 +2,8 @@ import { crc32 } from 'node:zlib'
 import { expect, test } from 'vitest'
 import { CHUNK, seededRandom, sha256 } from '../../../../protocol/index.ts'
 import { checksumBefore, encodeTable, HEAD, TRAILER } from '../../../../rollout/images/packs/format.ts'
+import { createChunkLocations } from '../../../../rollout/images/packs/locations.ts'
 import { openPacks, type Packs } from '../../../../rollout/images/packs/packs.ts'
-import { createPlaces } from '../../../../rollout/images/packs/places.ts'
 import { type VerifiedChunk, verifyChunk } from '../../../../rollout/index.ts'
 import { noise } from '../support.ts'
 import { type LossyDisk, lossyDisk } from './lossy-disk.ts'
@@ -204,7 +204,7 @@ test('a disk that is nearly full has room enough for what is collected to leave 
     return verifyChunk(sha256(bytes), bytes)!
   })
   const disk = lossyDisk()
-  const packs = await openPacks({ disk, places: createPlaces(), packSize: 24 * SIZE })
+  const packs = await openPacks({ disk, places: createChunkLocations(), packSize: 24 * SIZE })
   await all(packs, large)
   const capacity = bytesOn(disk) + 10 * SIZE
   disk.onCall = call =>

@@ -1,6 +1,6 @@
 import { type Digest, sha256 } from '../../../../protocol/index.ts'
+import { type ChunkLocations, createChunkLocations } from '../../../../rollout/images/packs/locations.ts'
 import { openPacks, type Packs } from '../../../../rollout/images/packs/packs.ts'
-import { createPlaces, type Places } from '../../../../rollout/images/packs/places.ts'
 import { type VerifiedChunk, verifyChunk } from '../../../../rollout/index.ts'
 import { noise } from '../support.ts'
 import type { LossyDisk } from './lossy-disk.ts'
@@ -22,11 +22,11 @@ export async function given(packs: Packs, at: number): Promise<'right' | 'wrong'
 interface Opened {
   readonly disk: LossyDisk
   readonly packs: Packs
-  readonly places: Places
+  readonly places: ChunkLocations
   readonly damaged: Digest[]
 }
 export async function openOn(disk: LossyDisk): Promise<Opened> {
-  const places = createPlaces()
+  const places = createChunkLocations()
   const damaged: Digest[] = []
   const onDamaged = (chunk: Digest) => void damaged.push(chunk)
   return { disk, places, damaged, packs: await openPacks({ disk, places, onDamaged, packSize: PACK }) }

@@ -4,13 +4,13 @@ import { type CopiesOrder, type Digest, type NodeId, type Statement, sha256 } fr
 import {
   createAssignment,
   createCopyOrders,
-  type KeeperCandidate,
-  keepersOf,
-  type Place,
+  pickReplicaHolders,
+  type ReplicaCandidate,
+  type ZonedNode,
 } from '../../../../rollout/index.ts'
 
 const zone = fc.constantFrom('a', 'b', 'c')
-const places: fc.Arbitrary<Place[]> = fc.uniqueArray(
+const places: fc.Arbitrary<ZonedNode[]> = fc.uniqueArray(
   fc.record({ id: fc.stringMatching(/^[a-z]{1,6}$/).map(id => id as NodeId), zone }),
   { minLength: 1, maxLength: 14, selector: ({ id }) => id },
 )
@@ -20,9 +20,9 @@ const image = sha256(Buffer.from('image'))
 test('as many keep an image as are to, the same ones in whatever order members are known', () => {
   fc.assert(
     fc.property(fc.string(), places, count, (name, all, copies) => {
-      const keepers = keepersOf(name, all, copies)
+      const keepers = pickReplicaHolders(name, all, copies)
       expect(new Set(keepers).size).toBe(Math.min(copies, all.length))
-      expect(keepersOf(name, [...all].reverse(), copies)).toEqual(keepers)
+      expect(pickReplicaHolders(name, [...all].reverse(), copies)).toEqual(keepers)
     }),
   )
 })
@@ -30,9 +30,9 @@ test('as many keep an image as are to, the same ones in whatever order members a
 test('who comes or goes moves one copy at most', () => {
   fc.assert(
     fc.property(fc.string(), places, count, (name, all, copies) => {
-      const keepers = keepersOf(name, all, copies)
+      const keepers = pickReplicaHolders(name, all, copies)
       for (const gone of all) {
-        const rest = keepersOf(
+        const rest = pickReplicaHolders(
           name,
           all.filter(each => each !== gone),
           copies,
@@ -49,7 +49,7 @@ test('who comes or goes moves one copy at most', () => {
 test('copies are in as many zones as there can be, and no zone has two more than another that could have more', () => {
   fc.assert(
     fc.property(fc.string(), places, count, (name, all, copies) => {
-      const keepers = keepersOf(name, all, copies)
+      const keepers = pickReplicaHolders(name, all, copies)
       const perZone = new Map(
         [...new Set(all.map(({ zone }) => zone))].map(zone => {
           const there = all.filter(each => each.zone === zone)
@@ -66,7 +66,7 @@ test('names are spread over the members', () => {
   const nodes = Array.from({ length: 20 }, (_, at) => ({ id: `node-${at}` as NodeId, zone: 'z' }))
   const load = new Map<NodeId, number>()
   for (let at = 0; at < 2_000; at++)
-    for (const keeper of keepersOf(`team/app-${at}`, nodes, 3)) load.set(keeper, (load.get(keeper) ?? 0) + 1)
+    for (const keeper of pickReplicaHolders(`team/app-${at}`, nodes, 3)) load.set(keeper, (load.get(keeper) ?? 0) + 1)
   // 300 each on average, with a standard deviation of 16.
   expect(Math.min(...nodes.map(({ id }) => load.get(id) ?? 0))).toBeGreaterThan(200)
   expect(Math.max(...load.values())).toBeLessThan(400)
@@ -76,14 +76,14 @@ test('who has no room is passed over for the next in line, but keeps what it has
   const candidates = fc.array(fc.record({ full: fc.boolean(), has: fc.boolean() }), { minLength: 14, maxLength: 14 })
   fc.assert(
     fc.property(places, candidates, count, (all, states, copies) => {
-      const members: KeeperCandidate[] = all.map((place, at) => ({
+      const members: ReplicaCandidate[] = all.map((place, at) => ({
         ...place,
         full: states[at]!.full,
         holds: () => states[at]!.has,
       }))
       const able = members.filter(member => !member.full || member.holds(image))
       const keepers = createAssignment(members)({ image, name: 'shop', copies })
-      expect(keepers).toEqual(keepersOf('shop', able, copies))
+      expect(keepers).toEqual(pickReplicaHolders('shop', able, copies))
       expect(createAssignment(members)({ image, name: 'shop', copies }, 2).slice(0, copies)).toEqual(keepers)
     }),
   )

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type Digest, millis, type NodeId, type Push, type Statement, sha256 } from '../../../../protocol/index.ts'
-import { createRegister, type Register } from '../../../../rollout/index.ts'
+import { createTagRegister, type TagRegister } from '../../../../rollout/index.ts'
 
 const NO_LIMITS = { pushes: 1_000, ofNode: 1_000 }
 
@@ -27,13 +27,13 @@ const pushes = fc
   )
   .map(all => all.map(({ deleted, ...of }, serial) => push(serial, of, deleted)))
 
-const idsOf = (register: Register): Digest[] =>
+const idsOf = (register: TagRegister): Digest[] =>
   register
     .all()
     .map(({ id }) => id)
     .sort()
-function filled(all: readonly Statement<Push>[], limits = NO_LIMITS): Register {
-  const register = createRegister(limits)
+function filled(all: readonly Statement<Push>[], limits = NO_LIMITS): TagRegister {
+  const register = createTagRegister(limits)
   for (const each of all) register.take(each)
   return register
 }
@@ -80,7 +80,7 @@ test('of each reference the latest push is kept, and found by all that it can be
 test('what take says is what happened', () => {
   fc.assert(
     fc.property(pushes, fc.integer({ min: 1, max: 5 }), fc.integer({ min: 1, max: 5 }), (all, most, ofNode) => {
-      const register = createRegister({ pushes: most, ofNode })
+      const register = createTagRegister({ pushes: most, ofNode })
       const kept = new Set<Digest>()
       for (const each of all) {
         const wasNews = register.isNews(each)

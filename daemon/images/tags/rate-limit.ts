@@ -1,13 +1,13 @@
 import { type Millis, millis, type NodeId } from '../../../protocol/index.ts'
 
-/** Pushes of one node that are passed on at once, and how many more a second: an index for ten platforms makes twelve. */
+/** Burst size and refill rate of each node's bucket. An index for ten platforms takes twelve pushes. */
 const BURST = 256
 const PER_SECOND = 4
-/** Nodes that are remembered. Who is forgotten begins with a full measure. */
+/** Buckets kept. A node whose bucket was evicted starts with a full one. */
 const MAX_NODES = 1024
 
-/** A token bucket for each node that takes pushes, so that none of them can have the whole fleet write to disk all the time. */
-export function createPace(): (node: NodeId, now: Millis) => boolean {
+/** Rate-limits gossiped pushes per origin node, so that one node cannot keep the whole fleet writing to disk. */
+export function createPushRateLimiter(): (node: NodeId, now: Millis) => boolean {
   const buckets = new Map<NodeId, { tokens: number; at: Millis }>()
   return (node, now) => {
     const { tokens, at } = buckets.get(node) ?? { tokens: BURST, at: now }

@@ -6,23 +6,24 @@ declare const verified: unique symbol
 export interface VerifiedChunk {
   readonly digest: Digest
   readonly bytes: Uint8Array
-  /** Its CRC-32 as a peer has told it, which may be wrong. */
+  /** The CRC-32 that the sending peer claimed. It may be wrong. */
   readonly checksum?: number | undefined
   readonly [verified]: true
 }
 
-/** A chunk that is made here: its digest is what its bytes have. */
+/** Makes a chunk from local bytes by computing their digest. */
 export const chunkOf = (bytes: Uint8Array): VerifiedChunk => ({ digest: hash('sha256', bytes), bytes }) as VerifiedChunk
 
-/** Undefined when the bytes are not those that the digest names. */
+/** Checks bytes against their SHA-256 digest. Undefined on a mismatch. */
 export function verifyChunk(expected: Digest, bytes: Uint8Array, checksum?: number): VerifiedChunk | undefined {
-  // In one call: an object for each hash costs a third as much as hashing a chunk does.
+  // One-shot `hash`: creating a Hash object would add a third to the cost per chunk.
   return hash('sha256', bytes) === expected ? ({ digest: expected, bytes, checksum } as VerifiedChunk) : undefined
 }
 
 /**
- * The chunks from `first` on that `bytes` holds end to end, one at least, as views of it; or the first that is cut short, does not match, or is not in the index.
- * `checksums`: what a peer says that theirs are, 4 bytes each and big-endian, as far as they go.
+ * Verifies one or more consecutive chunks from position `first` on, and returns them as views of `bytes`. Otherwise
+ * returns the position of the first chunk that is truncated, wrong or not in the index. `checksums` holds the peer's
+ * CRC-32 values (4 bytes each, big-endian) and may be incomplete.
  */
 export function verifyRun(
   index: readonly ChunkRef[],
@@ -31,12 +32,12 @@ export function verifyRun(
   checksums?: Uint8Array,
 ): VerifiedChunk[] | { readonly bad: number } {
   const chunks: VerifiedChunk[] = []
-  const told = checksums && new DataView(checksums.buffer, checksums.byteOffset, checksums.byteLength)
+  const claimed = checksums && new DataView(checksums.buffer, checksums.byteOffset, checksums.byteLength)
   let start = 0
   do {
     const ref = index[first + chunks.length]
     const at = 4 * chunks.length
-    const checksum = told !== undefined && at + 4 <= told.byteLength ? told.getUint32(at) : undefined
+    const checksum = claimed !== undefined && at + 4 <= claimed.byteLength ? claimed.getUint32(at) : undefined
     const chunk = ref && verifyChunk(ref.digest, bytes.subarray(start, start + ref.length), checksum)
     if (chunk === undefined) return { bad: first + chunks.length }
     chunks.push(chunk)

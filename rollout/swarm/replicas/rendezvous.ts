@@ -1,13 +1,13 @@
 import { type NodeId, sha256 } from '../../../protocol/index.ts'
 
-/** A node that may keep something, and where it is. */
-export interface Place {
+/** A candidate node and its zone. */
+export interface ZonedNode {
   readonly id: NodeId
   readonly zone: string
 }
 
 const weights = new Map<string, number>()
-/** 32 bits that stand for a text. */
+/** A cached 32-bit hash of a string. */
 function weightOf(text: string): number {
   const known = weights.get(text)
   if (known !== undefined) return known
@@ -17,7 +17,10 @@ function weightOf(text: string): number {
   return weight
 }
 
-/** The last mixing steps of MurmurHash3 (Appleby, public domain): every bit of the input reaches every bit of the result. */
+/**
+ * The last mixing steps of MurmurHash3 (Appleby, public domain): every bit of the input reaches every bit of the
+ * result.
+ */
 function mix(value: number): number {
   let bits = value
   bits = Math.imul(bits ^ (bits >>> 16), 0x85ebca6b)
@@ -26,11 +29,10 @@ function mix(value: number): number {
 }
 
 /**
- * The `count` nodes that are to hold the images of a name, the first of them first: rendezvous hashing (Thaler and
- * Ravishankar, 1998), so that everybody who knows the same nodes names the same ones, and one node more or less moves one copy at most. Each
- * zone's first comes before any zone's second: the copies are in as many zones as there can be.
+ * Picks the `count` replica holders for an image name by rendezvous hashing (Thaler and Ravishankar, 1998), so that
+ * adding or removing a node moves at most one replica. Every zone gets one replica before any zone gets a second.
  */
-export function keepersOf(name: string, nodes: readonly Place[], count: number): NodeId[] {
+export function pickReplicaHolders(name: string, nodes: readonly ZonedNode[], count: number): NodeId[] {
   const key = weightOf(name)
   const byWeight = nodes
     .map(({ id, zone }) => ({ id, zone, weight: mix(key ^ weightOf(id)) }))

@@ -3,23 +3,23 @@ import { join } from 'node:path'
 import pLimit from 'p-limit'
 import { type Digest, toFleetError } from '../../protocol/index.ts'
 
-/** Files that are removed at the same time. */
-const REMOVERS = 16
+/** Concurrent file deletions. */
+const MAX_CONCURRENT_REMOVALS = 16
 
 /**
- * Chunks in files named by their digest, `chunks/ab/<hex>`, as versions before packs kept them. They are read where they are, and removed;
- * none is added (docs/decisions/0033).
+ * The store format before packs: one file per chunk, `chunks/ab/<hex>`. No release migrates these files, so an upgraded
+ * data directory can still hold them. They are read and removed in place, and never added.
  */
-export interface ChunkFiles {
-  /** The chunks that are here, and their lengths in bytes. */
+export interface LegacyChunkFiles {
+  /** Lists the chunks with their lengths in bytes. */
   list(lengthOf: (chunk: Digest) => number | undefined): Promise<[Digest, number][]>
-  /** Whatever the file holds; undefined when there is none. */
+  /** The file's unverified content. Undefined if there is no file. */
   read(chunk: Digest): Promise<Buffer | undefined>
   remove(chunks: readonly Digest[]): Promise<void>
 }
 
-export function chunkFiles(root: string): ChunkFiles {
-  const removing = pLimit(REMOVERS)
+export function legacyChunkFiles(root: string): LegacyChunkFiles {
+  const removing = pLimit(MAX_CONCURRENT_REMOVALS)
   const pathOf = (chunk: Digest): string => join(root, chunk.slice(0, 2), chunk)
   return {
     async list(lengthOf) {
@@ -29,7 +29,7 @@ export function chunkFiles(root: string): ChunkFiles {
         for (const name of names) {
           const chunk = name as Digest
           if (/^[0-9a-f]{64}$/.test(name)) found.push([chunk, lengthOf(chunk) ?? (await stat(pathOf(chunk))).size])
-          else await rm(join(root, folder, name), { force: true }) // a write that a crash cut short
+          else await rm(join(root, folder, name), { force: true }) // left by a crash during a write
         }
       }
       if (found.length === 0) await rm(root, { recursive: true, force: true })
@@ -38,7 +38,7 @@ export function chunkFiles(root: string): ChunkFiles {
     read: chunk =>
       readFile(pathOf(chunk)).catch((error: NodeJS.ErrnoException) => {
         if (error.code === 'ENOENT') return undefined
-        // A sector that cannot be read is damage like any other: it comes anew from a peer.
+        // Treat an unreadable sector as corruption, so that the chunk is fetched again.
         if (error.code === 'EIO') return Buffer.alloc(0)
         throw toFleetError(error)
       }),

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { createSpread, type Holdings } from '../../../rollout/swarm/spread.ts'
+import { type Bitfield, createAvailability } from '../../../rollout/swarm/availability.ts'
 
 const CHUNKS = 11
 
@@ -15,25 +15,25 @@ test('what is counted is what a count from the beginning would give, whoever com
   })
   fc.assert(
     fc.property(fc.array(act, { maxLength: 60 }), acts => {
-      const spread = createSpread(CHUNKS)
-      const peers: Holdings[] = []
+      const availability = createAvailability(CHUNKS)
+      const peers: Bitfield[] = []
       for (const { what, bits, near, peer: at, index } of acts) {
         const peer = peers[at % Math.max(1, peers.length)]
-        if (what === 'join') peers.push(spread.join(Uint8Array.from(bits), near))
+        if (what === 'join') peers.push(availability.join(Uint8Array.from(bits), near))
         else if (peer === undefined) continue
         else if (what === 'leave') {
-          spread.leave(peer)
+          availability.leave(peer)
           peers.splice(peers.indexOf(peer), 1)
-        } else spread[what](peer, index)
+        } else availability[what](peer, index)
 
-        const held = (by: (peer: Holdings) => boolean): number[] =>
+        const held = (by: (peer: Bitfield) => boolean): number[] =>
           Array.from(
             { length: CHUNKS },
-            (_, chunk) => peers.filter(each => by(each) && spread.holds(each, chunk)).length,
+            (_, chunk) => peers.filter(each => by(each) && availability.holds(each, chunk)).length,
           )
-        expect([...spread.all]).toEqual(held(() => true))
-        expect([...spread.among]).toEqual(held(each => !spread.complete(each)))
-        expect([...spread.near]).toEqual(held(each => each.near))
+        expect([...availability.all]).toEqual(held(() => true))
+        expect([...availability.among]).toEqual(held(each => !availability.complete(each)))
+        expect([...availability.near]).toEqual(held(each => each.near))
       }
     }),
   )

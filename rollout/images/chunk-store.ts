@@ -1,30 +1,30 @@
 import { join } from 'node:path'
 import { type ChunkRef, type Digest, FleetError } from '../../protocol/index.ts'
-import { chunkFiles } from './chunk-files.ts'
+import { legacyChunkFiles } from './legacy-chunk-files.ts'
 import { type Disk, folder } from './packs/disk.ts'
+import { createChunkLocations } from './packs/locations.ts'
 import { openPacks, type Packs } from './packs/packs.ts'
-import { createPlaces } from './packs/places.ts'
-import { type VerifiedChunk, verifyChunk } from './verified.ts'
+import { type VerifiedChunk, verifyChunk } from './verify-chunk.ts'
 
-/** All chunks of a store, named by their digest. What `put` has acknowledged is on the disk, whole. */
+/** Chunk storage by digest, over the packs and any legacy chunk files. Drops the chunks that it finds damaged. */
 export interface Chunks {
-  /** The chunks that are here, and their lengths in bytes. */
+  /** The stored chunks and their lengths in bytes. */
   readonly all: ReadonlyMap<Digest, { readonly length: number }>
-  /** Bytes of all chunks. */
+  /** Total size of all chunks. */
   bytes(): number
-  /** Bytes on the disk that chunks have left behind. */
+  /** Disk space still occupied by removed chunks. */
   waste(): number
-  /** Gives nearly all of them back. */
+  /** Compacts packs to free nearly all of `waste`. */
   reclaim(): Promise<void>
   readonly put: Packs['put']
-  /** Undefined when it is not here. Throws `corrupt` when the disk gives other bytes back; it is not here any more then. */
+  /** Reads a chunk and verifies its digest. Undefined if absent. A damaged chunk is removed, and `corrupt` thrown. */
   get(chunk: Digest): Promise<VerifiedChunk | undefined>
-  /** As `get`, for whoever compares it with the digest anyway: against rot it has a checksum alone, where that matches. */
+  /** Like `get`, but a matching CRC-32 is enough. */
   read(chunk: Digest): Promise<Buffer | undefined>
   readonly readMany: Packs['readMany']
   /**
-   * They are not here any more from now on, and off the disk, or waste on it, when it resolves, which they leave only once `after` has
-   * resolved. What a crash leaves of them is here again at the next start.
+   * Hides chunks at once, and releases their disk space once `after` has resolved. After a crash they may reappear at
+   * the next start.
    */
   remove(chunks: readonly Digest[], after: Promise<unknown>): Promise<void>
   close(): Promise<void>
@@ -32,13 +32,13 @@ export interface Chunks {
 
 export { checksumBefore, HEAD as HEADROOM } from './packs/format.ts'
 
-/** `refOf`: what an index says of a chunk, which saves a look at its file, and a copy of its digest in memory. */
+/** `refOf` looks a chunk up in the image indexes, which saves a `stat` and a second copy of the digest string. */
 export async function openChunks(
   directory: string,
   refOf: (chunk: Digest) => ChunkRef | undefined,
   { onDamaged, disk }: { onDamaged: (chunk: Digest) => void; disk?: Disk },
 ): Promise<Chunks> {
-  const places = createPlaces()
+  const places = createChunkLocations()
   const known = (chunk: Digest): Digest => refOf(chunk)?.digest ?? chunk
   const packs = await openPacks({
     disk: disk ?? (await folder(join(directory, 'packs'))),
@@ -46,12 +46,12 @@ export async function openChunks(
     known,
     onDamaged,
   })
-  const files = chunkFiles(join(directory, 'chunks'))
+  const files = legacyChunkFiles(join(directory, 'chunks'))
   for (const [chunk, length] of await files.list(each => refOf(each)?.length))
     if (places.get(chunk) === undefined) places.set(known(chunk), { length })
 
   const isInFile = (chunk: Digest): boolean => places.get(chunk) !== undefined && !packs.has(chunk)
-  const lose = async (chunk: Digest): Promise<never> => {
+  const dropDamaged = async (chunk: Digest): Promise<never> => {
     if (packs.has(chunk)) packs.drop(chunk)
     else {
       places.delete(chunk)
@@ -60,26 +60,26 @@ export async function openChunks(
     onDamaged(chunk)
     throw new FleetError(
       'corrupt',
-      `chunk ${chunk.slice(0, 12)} is damaged on this disk and was removed; "fleetctl image verify --repair" gets it from another member again`,
+      `chunk ${chunk.slice(0, 12)} is damaged on this disk and was removed; run "fleetctl image verify --repair" to fetch it again`,
     )
   }
-  /** What the disk gives, compared with nothing where it is in a file of its own. */
+  /** Reads without verifying the digest. A chunk from a legacy file is not checked at all. */
   const raw = async (chunk: Digest): Promise<Buffer | undefined> => {
     if (packs.has(chunk)) {
       const content = await packs.read(chunk)
-      return content === 'damaged' ? lose(chunk) : content
+      return content === 'damaged' ? dropDamaged(chunk) : content
     }
     const place = places.get(chunk)
     if (place === undefined) return undefined
     const content = await files.read(chunk)
-    // Undefined also where it was removed while it was being read.
+    // A chunk that was removed during the read is absent, not damaged.
     if (content !== undefined || places.get(chunk) !== place) return content
-    return lose(chunk)
+    return dropDamaged(chunk)
   }
   const get: Chunks['get'] = async chunk => {
     const content = await raw(chunk)
     if (content === undefined) return undefined
-    return verifyChunk(chunk, content) ?? (places.get(chunk) !== undefined ? lose(chunk) : undefined)
+    return verifyChunk(chunk, content) ?? (places.get(chunk) !== undefined ? dropDamaged(chunk) : undefined)
   }
 
   return {
@@ -91,7 +91,7 @@ export async function openChunks(
     get,
     readMany: packs.readMany,
     async read(chunk) {
-      // A file of its own has no checksum.
+      // Legacy files have no checksum, so verify the digest.
       if (isInFile(chunk)) return (await get(chunk))?.bytes as Buffer | undefined
       return raw(chunk)
     },

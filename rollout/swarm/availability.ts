@@ -1,49 +1,49 @@
-/** What one peer holds of an image, as the swarm knows it. */
-export interface Holdings {
-  /** Of this node's zone. */
+/** The chunks of an image that one peer is known to have. */
+export interface Bitfield {
+  /** Whether the peer is in this node's zone. */
   readonly near: boolean
-  /** A bit for each chunk, the lowest of each byte first. */
+  /** One bit per chunk, least significant bit first. */
   readonly has: Uint8Array
-  /** How many chunks that is. */
+  /** The number of bits set. */
   count: number
 }
 
-/** How many peers hold each chunk, kept up as they come, get more and go. */
-export interface Spread {
-  /** All that hold it. */
+/** Chunk availability: how many connected peers have each chunk. */
+export interface Availability {
+  /** Counts over all peers. */
   readonly all: Uint16Array
-  /** Those among them that lack something themselves: the downloaders. */
+  /** Counts over the peers that are still downloading. */
   readonly among: Uint16Array
-  /** Those of this node's zone. */
+  /** Counts over the peers in this node's zone. */
   readonly near: Uint16Array
-  holds(peer: Holdings, index: number): boolean
-  complete(peer: Holdings): boolean
-  /** A peer that holds what `bits` says; a bit beyond the last chunk says nothing. */
-  join(bits: Uint8Array, near: boolean): Holdings
-  leave(peer: Holdings): void
-  gained(peer: Holdings, index: number): void
-  lost(peer: Holdings, index: number): void
+  holds(peer: Bitfield, index: number): boolean
+  complete(peer: Bitfield): boolean
+  /** Adds a peer with this bitfield. Bits beyond the last chunk are ignored. */
+  join(bits: Uint8Array, near: boolean): Bitfield
+  leave(peer: Bitfield): void
+  gained(peer: Bitfield, index: number): void
+  lost(peer: Bitfield, index: number): void
 }
 
-export function createSpread(chunks: number): Spread {
+export function createAvailability(chunks: number): Availability {
   const all = new Uint16Array(chunks)
   const among = new Uint16Array(chunks)
   const near = new Uint16Array(chunks)
 
-  const holds = (peer: Holdings, index: number): boolean => ((peer.has[index >> 3] ?? 0) & (1 << (index & 7))) !== 0
-  const complete = (peer: Holdings): boolean => peer.count === chunks
-  const each = (peer: Holdings, then: (index: number) => void): void => {
+  const holds = (peer: Bitfield, index: number): boolean => ((peer.has[index >> 3] ?? 0) & (1 << (index & 7))) !== 0
+  const complete = (peer: Bitfield): boolean => peer.count === chunks
+  const each = (peer: Bitfield, then: (index: number) => void): void => {
     for (let index = 0; index < chunks; index++) if (holds(peer, index)) then(index)
   }
   const add = (counts: Uint16Array, index: number, by: 1 | -1): void => {
     counts[index] = counts[index]! + by
   }
-  const count = (peer: Holdings, index: number, by: 1 | -1): void => {
+  const count = (peer: Bitfield, index: number, by: 1 | -1): void => {
     add(all, index, by)
     if (peer.near) add(near, index, by)
   }
-  /** What a peer holds counts among the downloaders', or does no more. */
-  const countAmong = (peer: Holdings, by: 1 | -1): void => each(peer, index => add(among, index, by))
+  /** Adds a peer's chunks to the downloaders' counts, or subtracts them. */
+  const countAmong = (peer: Bitfield, by: 1 | -1): void => each(peer, index => add(among, index, by))
 
   return {
     all,
@@ -54,7 +54,7 @@ export function createSpread(chunks: number): Spread {
     join(bits, isNear) {
       const has = new Uint8Array(Math.ceil(chunks / 8))
       has.set(bits.subarray(0, has.byteLength))
-      const peer: Holdings = { near: isNear, has, count: 0 }
+      const peer: Bitfield = { near: isNear, has, count: 0 }
       each(peer, index => {
         peer.count += 1
         count(peer, index, 1)

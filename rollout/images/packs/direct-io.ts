@@ -1,37 +1,41 @@
 import { constants } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
 
-/** Position, length and memory of a direct write are multiples of the disk's block (open(2), "O_DIRECT"), and this is one of all that are usual. Bytes. */
+/** O_DIRECT needs offset, length and memory aligned to the disk's block size (open(2)). This suits all usual disks. */
 export const BLOCK = 4096
-/** What is written at a time: a batch of the writer's, and the run that filled it. Bytes. */
-const AT_A_TIME = 5 * 1024 * 1024
-/** Of WebAssembly's memory (core specification, 4.2.8). Bytes. */
-const PAGE = 64 * 1024
+/** The size of the aligned buffer: one writer batch, plus the run that overfills it. */
+const BUFFER_BYTES = 5 * 1024 * 1024
+/** The WebAssembly page size (core specification, 4.2.8). */
+const WASM_PAGE_BYTES = 64 * 1024
 
 declare const WebAssembly: { Memory: new (pages: { initial: number; maximum: number }) => { buffer: ArrayBuffer } }
 
-/** The end of one file, written past the system's cache (docs/decisions/0063). One call at a time. */
+/** Appends to a file with O_DIRECT, bypassing the page cache. Calls must not overlap. */
 export interface DirectEnd {
   /**
-   * Writes from `position` on, and zeros behind it to the end of a block. False where this system or file system cannot: a part may have been
-   * written then. Rejects with any other error of the system.
+   * Writes at `position` and pads with zeros to a block boundary. Returns false, possibly after a partial write, if
+   * direct I/O is unsupported. Rejects on any other system error.
    */
   write(parts: readonly Uint8Array[], position: number): Promise<boolean>
-  /** The file was written in another way. */
+  /** Invalidates the cached tail after the file was written by other means. */
   changed(): void
-  /** Until the next write. */
+  /** Closes the descriptor. The next write reopens it. */
   close(): Promise<void>
 }
 
-/** Memory that nobody writes from just now; the next full collection takes it. */
+/** An idle aligned buffer, kept for reuse until the next full garbage collection. */
 let spare: WeakRef<ArrayBuffer> | undefined
 
-/** The one kind of memory in Node.js that begins where a page does. Undefined where there is none to be had, as under a limit on address space. */
+/** WebAssembly memory is the only page-aligned memory in Node.js. Undefined if none is left, as under `ulimit -v`. */
 function takeAligned(): Buffer<ArrayBuffer> | undefined {
   const kept = spare?.deref()
   spare = undefined
   try {
-    return Buffer.from(kept ?? new WebAssembly.Memory({ initial: AT_A_TIME / PAGE, maximum: AT_A_TIME / PAGE }).buffer)
+    return Buffer.from(
+      kept ??
+        new WebAssembly.Memory({ initial: BUFFER_BYTES / WASM_PAGE_BYTES, maximum: BUFFER_BYTES / WASM_PAGE_BYTES })
+          .buffer,
+    )
   } catch {
     return undefined
   }
@@ -40,7 +44,7 @@ function takeAligned(): Buffer<ArrayBuffer> | undefined {
 export function directEndOf(path: string): DirectEnd {
   let opened: FileHandle | undefined
   let isPossible = constants.O_DIRECT !== undefined
-  /** The last blocks that were written: the next write begins in one of them, and has to bring all of it. */
+  /** The last blocks written. The next write starts inside one of them and must rewrite it in full. */
   let last: { readonly position: number; readonly bytes: Buffer } | undefined
 
   const writeBlocks = async (
@@ -59,12 +63,12 @@ export function directEndOf(path: string): DirectEnd {
 
     for (const part of parts)
       for (let at = 0; at < part.byteLength; ) {
-        if (filled === AT_A_TIME) {
+        if (filled === BUFFER_BYTES) {
           await writeAll(file, aligned, start)
-          start += AT_A_TIME
+          start += BUFFER_BYTES
           filled = 0
         }
-        const some = Math.min(part.byteLength - at, AT_A_TIME - filled)
+        const some = Math.min(part.byteLength - at, BUFFER_BYTES - filled)
         aligned.set(some === part.byteLength ? part : part.subarray(at, at + some), filled)
         at += some
         filled += some

@@ -1,0 +1,198 @@
+import type { ChunkRef, Millis, NodeId, Random } from '../../protocol/index.ts'
+import type { Availability } from './availability.ts'
+import type { Missing } from './missing.ts'
+import { createOwners } from './owners.ts'
+import type { SwarmPeer } from './peer.ts'
+import { segmentsOf } from './segments.ts'
+
+/** Candidates examined per pick. A random sample of the missing chunks is as good as all of them. */
+const SAMPLE_SIZE = 512
+/** A downloader that gains no chunk for this long is not relied on to fetch chunks for others. */
+const IDLE_MS = 3_000
+/** Downloaders take turns once no more than this is missing. Before that, random picks rarely collide. */
+const ENDING_BYTES = 2 * 1024 * 1024
+
+/** The priority of requesting a chunk now, best first. Within a rank, the rarest chunk wins. */
+const RANK = {
+  /** No downloader is known to have or be fetching the chunk, and this node is its owner. */
+  ownFirstCopy: 0,
+  firstCopy: 1,
+  timely: 2,
+  /** Better left to other downloaders, but requested from an idle peer anyway, in case the owner is slow. */
+  untimely: 3,
+  never: 4,
+} as const
+
+export interface PickMode {
+  /** If false, also request chunks that are better left to other downloaders. */
+  readonly patient: boolean
+  /** If false, also request cross-zone chunks that another gateway should fetch. */
+  readonly trusting: boolean
+  /** If false, the link may be slow, so whole segments are not requested at once. */
+  readonly fast: boolean
+}
+
+/** Consecutive chunks of the image. */
+export interface ChunkRun {
+  readonly indexes: readonly number[]
+  /** Request them only if the peer has sent them to no other downloader. */
+  readonly firstCopy: boolean
+}
+
+/**
+ * Picks the chunks to request from a peer: rarest first with random ties, as in BitTorrent (Legout et al., IMC 2006).
+ * A seed is first asked for chunks that it has not sent yet, so that it sends everything once before anything twice
+ * (super-seeding, BEP 16). Each segment has an owner among the downloaders, by rendezvous hash, to avoid duplicates.
+ *
+ * A chunk that is available in this zone is not requested from another. Otherwise the same hash elects one downloader
+ * of the zone as its gateway and the others wait for it, so that each chunk crosses the zone border once.
+ */
+export interface ChunkPicker {
+  /** Recomputes the active downloaders, among which owners and gateways are elected. */
+  regroup(now: Millis): void
+  /**
+   * Picks the best chunk and extends it with equally good neighbours, up to `most` bytes. On a fast link it takes whole
+   * segments, at least one. Undefined if there is nothing to request from this peer.
+   */
+  next(peer: SwarmPeer, mode: PickMode, most: number): ChunkRun | undefined
+  /** Whether a chunk should come from within the zone: a local peer has it, or another node is its gateway. */
+  isOfZone(index: number): boolean
+  /** Records that a peer has sent this chunk to another downloader. */
+  given(now: Millis, index: number): void
+  /** Drops the state for a chunk that has arrived. */
+  forget(index: number): void
+}
+
+export function createChunkPicker(init: {
+  readonly self: NodeId
+  readonly chunks: readonly ChunkRef[]
+  readonly peers: ReadonlyMap<NodeId, SwarmPeer>
+  readonly asked: ReadonlyMap<number, unknown>
+  readonly missing: Missing
+  readonly availability: Availability
+  readonly random: Random
+}): ChunkPicker {
+  const { self, chunks, peers, asked, missing, availability, random } = init
+  const { holds, complete } = availability
+  /** Per chunk given to another downloader: how long to wait for it, as that node may be gone. 0 if not given. */
+  const awaited = new Float64Array(chunks.length)
+  let time = 0
+  let isEnding = false
+  const segments = segmentsOf(chunks)
+  /** A segment is identified by the digest of its first chunk. */
+  const named = chunks.map((_, index) => chunks[segments.firsts[index]!]!)
+  const owners = createOwners(self, named)
+  const gateways = createOwners(self, named)
+
+  const isOfZone = (index: number): boolean => availability.near[index]! > 0 || gateways.isOther(index)
+
+  /**
+   * Each holder passes a chunk to one downloader at a time, so the holders double each round, which is optimal
+   * (Mundinger, Weber and Weiss, 2008). Otherwise all would ask the first holder while their own uplinks sat idle.
+   */
+  const isTurn = (index: number): boolean =>
+    owners.isAmongFirst(index, availability.among[index]!, id => {
+      const peer = peers.get(id)
+      return peer !== undefined && !holds(peer, index)
+    })
+
+  /** Whether a downloader that has the chunk has room for another request. */
+  const hasFreeHolder = (index: number): boolean => {
+    if (availability.among[index] === 0) return false
+    for (const peer of peers.values()) {
+      // A chunk that is available in this zone is not requested from another.
+      if (complete(peer) || (!peer.near && availability.near[index]! > 0)) continue
+      if (peer.askedBytes < peer.window && holds(peer, index)) return true
+    }
+    return false
+  }
+
+  const rankOf = (peer: SwarmPeer, index: number, { patient, trusting }: PickMode): number => {
+    if (asked.has(index) || !holds(peer, index) || (trusting && !peer.near && isOfZone(index))) return RANK.never
+    if (!patient) return RANK.timely
+    const idle = peer.askedBytes === 0
+    if (!complete(peer)) return !isEnding || isTurn(index) ? RANK.timely : idle ? RANK.untimely : RANK.never
+    // Save the seed's uplink for chunks that no downloader has.
+    if (availability.among[index] === 0) {
+      if (awaited[index] === 0) return owners.isOther(index) ? RANK.firstCopy : RANK.ownFirstCopy
+      if (time > awaited[index]! || !owners.isOther(index)) return RANK.timely
+    }
+    return idle && !hasFreeHolder(index) ? RANK.untimely : RANK.never
+  }
+
+  const bestOf = (peer: SwarmPeer, mode: PickMode): { index: number; rank: number } | undefined => {
+    const whole = complete(peer)
+    const candidates = whole ? missing.indexes : peer.offers
+    const top = whole && mode.patient ? RANK.ownFirstCopy : RANK.timely
+    let best: { index: number; rank: number; holders: number } | undefined
+    let at = candidates.length === 0 ? 0 : random.int(candidates.length)
+    for (let examined = 0; examined < SAMPLE_SIZE && examined < candidates.length; ) {
+      if (at >= candidates.length) at = 0
+      const index = candidates[at]!
+      if (!whole && !missing.has(index)) {
+        peer.offers[at] = peer.offers.at(-1)!
+        peer.offers.pop()
+        continue
+      }
+      examined += 1
+      at += 1
+      const holders = availability.all[index]!
+      if (best?.rank === top && holders >= best.holders) continue
+      const rank = rankOf(peer, index, mode)
+      if (rank === RANK.never || (best !== undefined && (rank - best.rank || holders - best.holders) >= 0)) continue
+      best = { index, rank, holders }
+      // Nothing is rarer than what no other downloader has.
+      if (rank === top && availability.among[index] === (whole ? 0 : 1)) break
+    }
+    return best
+  }
+
+  return {
+    regroup(now) {
+      time = now
+      isEnding = missing.total - missing.done <= ENDING_BYTES
+      const active: NodeId[] = []
+      const bringing: NodeId[] = []
+      peers.forEach((peer, id) => {
+        if (complete(peer)) return
+        if (now - peer.newsAt < IDLE_MS) active.push(id)
+        // A peer that gains only chunks that this node already has is evidently not fetching across zones.
+        if (peer.near && now - peer.broughtAt < IDLE_MS) bringing.push(id)
+      })
+      owners.regroup(active)
+      gateways.regroup(bringing)
+    },
+    next(peer, mode, most) {
+      const best = bestOf(peer, mode)
+      if (best === undefined) return undefined
+      let first = best.index
+      let last = best.index
+      let bytes = chunks[best.index]!.length
+      // Near the end there are fewer segments than peers, so request single chunks.
+      const inSegments = mode.fast && !isEnding
+      const fits = (index: number, beside: number): boolean => {
+        if (chunks[index] === undefined || !missing.has(index)) return false
+        if (rankOf(peer, index, mode) > Math.max(best.rank, RANK.firstCopy)) return false
+        if (inSegments && segments.firsts[index] === segments.firsts[beside]) return true
+        return (
+          best.rank !== RANK.untimely &&
+          bytes + Math.max(chunks[index].length, inSegments ? segments.longest : 0) <= most
+        )
+      }
+      while (fits(last + 1, last)) bytes += chunks[++last]!.length
+      while (fits(first - 1, first)) bytes += chunks[--first]!.length
+      return {
+        indexes: Array.from({ length: last - first + 1 }, (_, at) => first + at),
+        firstCopy: best.rank <= RANK.firstCopy,
+      }
+    },
+    isOfZone,
+    given(now, index) {
+      awaited[index] ||= now + IDLE_MS
+    },
+    forget(index) {
+      owners.forget(index)
+      gateways.forget(index)
+    },
+  }
+}
