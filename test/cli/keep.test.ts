@@ -90,7 +90,7 @@ test('drift names what differs and exits with 1, and with 0 once nothing does', 
 test('hotfixes are a table, with those whose node does not answer', async () => {
   const { stdout } = await ctl.run(['hotfix', 'list'])
   expect(stdout).toMatch(
-    /NODE +LAYER +SINCE +UNTIL +BY +REASON\nalpha +app .*cdcdcdcdcdcd +ticket 812\nbeta has one and does not answer/,
+    /NODE +LAYER +SINCE +UNTIL +BY +REASON\nalpha +app .*cdcdcdcdcdcd +ticket 812\nbeta has a hotfix but is unreachable/,
   )
 })
 

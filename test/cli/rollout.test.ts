@@ -283,7 +283,7 @@ test('a ledger is recovered only when each voter that does not answer is named, 
   expect(unnamed.stderr).toContain(`${lost} (connection refused) do not answer`)
   expect(unnamed).toMatchObject({ code: 5, stderr: expect.stringContaining(`ledger recover web --lost ${lost} `) })
   const wrong = await recover('--lost', lost!, '--lost', 'beta')
-  expect(wrong).toMatchObject({ code: 5, stderr: expect.stringMatching(/beta is no voter .* does not answer/) })
+  expect(wrong).toMatchObject({ code: 5, stderr: expect.stringMatching(/beta is not an unreachable voter/) })
   expect(fake.recovery).toBeUndefined()
   const done = await recover('--lost', lost!)
   expect(done).toMatchObject({ code: 0, stdout: expect.stringMatching(/with voters alpha \(epoch 2\)/) })
