@@ -1,6 +1,6 @@
-// What an idle daemon does is not worth compiling to machine code, so V8 waits for 15 times as much work as it would (docs/decisions/0007).
-// Set here, before anything else is loaded, and not with the other flags in the daemon's first line: this one has another name from
-// Node 22 on, and node does not start with a flag that it does not know.
+// Makes V8 wait for 15 times more work before it optimizes a function, which saves memory in an idle daemon (see
+// docs/internals/runtime.md). This runs before anything else is loaded. The flag cannot go in the shebang line: its
+// name changed in Node 22, and node refuses to start with an unknown flag.
 import { setFlagsFromString } from 'node:v8'
 
 const major = Number.parseInt(process.versions.node, 10)

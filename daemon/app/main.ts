@@ -6,19 +6,19 @@ import { EXIT_CODE, toFleetError } from '../../protocol/index.ts'
 import { createLog } from '../base/log.ts'
 import { openDataDir } from '../base/state/index.ts'
 import { defaultDataDir, loadConfig } from '../config/index.ts'
-import { type Fleetd, startFleetd } from './fleetd.ts'
+import { type RunningDaemon, startFleetd } from './fleetd.ts'
 import { createReload } from './reload.ts'
 import { notify, notifyReady } from './sd-notify.ts'
 
 declare const __VERSION__: string | undefined
 const VERSION = typeof __VERSION__ === 'undefined' ? '0.0.0-source' : __VERSION__
 
-/** How long a stop may take before the process ends all the same. Milliseconds. */
-const STOP_LIMIT = 15_000
-/** How long a stop may take that ends the programs too. Milliseconds. */
-const LEAVE_LIMIT = 180_000
-/** A signal that comes within so long of the first is the same one, by way of the launcher or of npm. Milliseconds. */
-const SAME_SIGNAL = 1_000
+/** How long a stop may take before the process exits anyway. */
+const STOP_TIMEOUT_MS = 15_000
+/** The same for leaving the fleet, which also stops the programs. */
+const LEAVE_TIMEOUT_MS = 180_000
+/** A signal this soon after the first is the same one, forwarded by the launcher or by npm. */
+const DUPLICATE_SIGNAL_MS = 1_000
 
 async function main(): Promise<void> {
   const loaded = await loadConfig(process.argv.slice(2), process.env, VERSION)
@@ -30,36 +30,36 @@ async function main(): Promise<void> {
   const { config } = loaded
   const { log, tap, setLevel } = await createLog(config.logLevel, config.logFormat)
   const dataDir = await openDataDir(config.dataDir, log)
-  let fleetd: Fleetd | undefined
+  let fleetd: RunningDaemon | undefined
   let stopping: 'stop' | 'leave' | undefined
   const stop = ({ leave, restart }: { leave: boolean; restart?: true }): void => {
     if (stopping !== undefined) return
     stopping = leave ? 'leave' : 'stop'
-    // The unit goes on when another fleetd is started in the place of this one: systemd would end that too.
-    // Nor does one that leaves say so: systemd would give it 20 s, and start it again when its programs take longer.
+    // No STOPPING on a restart, or systemd would kill the next fleetd too. Nor on a leave: systemd would allow it 20 s,
+    // and restart it if its programs take longer to stop.
     if (restart !== true && !leave) notify('STOPPING=1', log)
     log.info(leave ? 'leaving the fleet' : 'stopping')
     if (leave) tellLauncher(log)
-    // Who has left is not to be started again, as a unit is that fails.
+    // Exit with 0 after a leave even on failure, because systemd restarts a failed unit.
     const failed = leave ? 0 : 1
-    setTimeout(() => process.exit(failed), leave ? LEAVE_LIMIT : STOP_LIMIT).unref()
+    setTimeout(() => process.exit(failed), leave ? LEAVE_TIMEOUT_MS : STOP_TIMEOUT_MS).unref()
     if (fleetd === undefined) process.exit(0)
     fleetd.stop({ leave }).then(
       () => process.exit(0),
       error => {
-        log.error({ err: error }, 'the stop was not clean')
+        log.error({ err: error }, 'failed to stop cleanly')
         process.exit(failed)
       },
     )
   }
-  // A terminal, and a unit with KillMode=control-group, tell us and whoever started us: what that one passes on is not a second signal.
-  let toldAt: number | undefined
+  // A terminal, or a unit with KillMode=control-group, signals both fleetd and its parent, which forwards the signal.
+  let signalledAt: number | undefined
   const onSignal = (leave: boolean) => () => {
-    if (toldAt !== undefined && performance.now() - toldAt <= SAME_SIGNAL) return
-    // A second signal means now. One that comes while it leaves, because somebody asked for that over the API, is the first.
-    if (toldAt !== undefined) process.exit(1)
-    toldAt = performance.now()
-    if (stopping === 'leave') notify(`EXTEND_TIMEOUT_USEC=${LEAVE_LIMIT * 1_000}`, log)
+    if (signalledAt !== undefined && performance.now() - signalledAt <= DUPLICATE_SIGNAL_MS) return
+    // A second signal exits at once. A signal during a leave that was requested through the API counts as the first.
+    if (signalledAt !== undefined) process.exit(1)
+    signalledAt = performance.now()
+    if (stopping === 'leave') notify(`EXTEND_TIMEOUT_USEC=${LEAVE_TIMEOUT_MS * 1_000}`, log)
     stop({ leave })
   }
   process.on('SIGINT', onSignal(true))
@@ -75,43 +75,45 @@ async function main(): Promise<void> {
     log,
   })
   process.on('SIGHUP', () => {
-    // Before it is ready there is nothing to tell systemd of, and the files have only just been read.
-    if (fleetd === undefined) log.warn('SIGHUP came before the daemon was ready: nothing is reloaded; send it again')
+    // During startup the files have only just been read, and systemd expects no reload notification.
+    if (fleetd === undefined) log.warn('ignoring SIGHUP: the daemon is not ready yet; send it again later')
     else void reload()
   })
   process.on('unhandledRejection', error =>
-    log.error({ err: error }, 'a failure that nobody took care of; please report it'),
+    log.error({ err: error }, 'unhandled promise rejection; please report this bug'),
   )
   fleetd = await startFleetd(config, dataDir, VERSION, log, tap, stop)
-  log.info({ id: fleetd.network.self, addresses: fleetd.network.addresses(), api: fleetd.api() }, 'fleetd ready')
+  const { network } = fleetd.node
+  log.info({ id: network.self, addresses: network.addresses(), api: fleetd.servers.api() }, 'fleetd ready')
   void notifyReady(log)
-  sayWhatIsNext(fleetd, log)
+  printNextSteps(fleetd, log)
 }
 
-/** A stop that comes now must not take the time for granted that one takes. */
+/** Tells the launcher that fleetd is leaving, so that it allows more time than for a normal stop. */
 function tellLauncher(log: Logger): void {
   const directory = process.env.FLEET_LAUNCHER
   if (directory === undefined) return
   try {
     writeFileSync(join(directory, 'launch/leaving'), '')
   } catch (error) {
-    log.warn({ err: error }, 'the launcher could not be told that this takes a while')
+    log.warn({ err: error }, 'failed to tell the launcher that fleetd is leaving; it may stop fleetd early')
   }
 }
 
 /** In a checkout, relative to where `npm start` runs. */
 const EXAMPLE = 'examples/hello'
 
-function sayWhatIsNext(fleetd: Fleetd, log: Logger): void {
+function printNextSteps(fleetd: RunningDaemon, log: Logger): void {
   // Under npm, in a checkout, the programs are not on the PATH.
   const program = process.env.npm_lifecycle_event === undefined ? 'fleetctl' : 'npx fleetctl'
-  const api = fleetd.api().find(address => address.startsWith('unix:')) ?? fleetd.api()[0]!
-  const fingerprint = fleetd.apiFingerprint()
+  const { servers } = fleetd
+  const api = servers.api().find(address => address.startsWith('unix:')) ?? servers.api()[0]!
+  const fingerprint = servers.apiFingerprint()
   const secured = api.startsWith('https:')
     ? ` --api-token-file ${fleetd.config.apiTokenFile} --api-fingerprint ${fingerprint}`
     : ''
   const ctl = api === `unix:${join(defaultDataDir(), 'fleetd.sock')}` ? program : `${program} --api ${api}${secured}`
-  const { trust, network } = fleetd
+  const { trust, network } = fleetd.node
   const lines =
     trust.authority() === undefined
       ? [
@@ -125,9 +127,9 @@ function sayWhatIsNext(fleetd: Fleetd, log: Logger): void {
           `  who is here:     ${ctl} members`,
           `  a second host:   ${ctl} invite          then there: fleetd --join TOKEN`,
         ]
-  const page = fleetd.web()
+  const page = servers.web()
   const places = [
-    `  API:             ${fleetd.api().join(' ')}`,
+    `  API:             ${servers.api().join(' ')}`,
     ...(fingerprint === undefined ? [] : [`  its certificate: ${fingerprint}   (fleetctl --api-fingerprint)`]),
     ...(page === undefined ? [] : [`  web page:        http://${page}/`]),
   ]

@@ -6,21 +6,21 @@ import { type Config, changesBetween } from '../config/index.ts'
 export interface ReloadInit {
   /** The configuration that the daemon was started with. */
   readonly running: Config
-  /** Reads files, variables and flags anew. Throws `bad-input` on a mistake. */
+  /** Reads files, variables and flags again. Throws `bad-input` if they are invalid. */
   load(): Promise<Config>
-  /** Makes it the daemon's; throws, with all as it was, when it cannot be. */
+  /** Applies the configuration, or throws and changes nothing. */
   apply(next: Config): void
-  /** Tells systemd, which wants to know of both ends, whatever comes of it (sd_notify(3)). */
+  /** Tells systemd that a reload began and ended, whether or not it succeeded (sd_notify(3)). */
   readonly notify: { began(): Promise<unknown>; ended(): Promise<unknown> }
   readonly log: Logger
 }
 
 /**
- * What SIGHUP does: takes up what can change while the daemon runs, and says in the log what that was and what waits for a
- * restart. A configuration with a mistake changes nothing. Several at once are done one after another; never rejects.
+ * The SIGHUP handler. It applies the reloadable settings, and logs what changed and what needs a restart. An invalid
+ * configuration changes nothing. Reloads run one at a time and never reject.
  */
 export function createReload({ running, load, apply, notify, log }: ReloadInit): () => Promise<void> {
-  const lane = createSerialQueue()
+  const enqueue = createSerialQueue()
   let current = running
   const reload = async (): Promise<void> => {
     try {
@@ -37,7 +37,7 @@ export function createReload({ running, load, apply, notify, log }: ReloadInit):
     }
   }
   return () =>
-    lane(async () => {
+    enqueue(async () => {
       await notify.began()
       await reload()
       await notify.ended()

@@ -2,17 +2,16 @@ import { execFile } from 'node:child_process'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Logger } from 'pino'
 
-/** How long systemd may take to hear of it, milliseconds. Nothing waits for that. */
-const PATIENCE = 5_000
-/** How soon it is told again. Milliseconds. */
-const AGAIN = 1_000
-/** With PATIENCE that is longer than systemd waits for anybody (DefaultTimeoutStartSec is 90 s). */
-const TRIES = 20
+/** Time limit for one systemd-notify call. */
+const TIMEOUT_MS = 5_000
+const RETRY_MS = 1_000
+/** Together with TIMEOUT_MS, this outlasts systemd's DefaultTimeoutStartSec of 90 s. */
+const MAX_ATTEMPTS = 20
 
 /**
- * Tells systemd how the daemon stands (sd_notify(3)); does nothing where no service manager listens. Node has no datagram
- * socket for it, so the program that comes with systemd is asked. It speaks from a process of its own, so a unit that does not
- * run as root needs `NotifyAccess=all`. Resolves with false when it is worth another try; never rejects: a failure is a line in the log.
+ * Reports the daemon's state to systemd (sd_notify(3)); does nothing without NOTIFY_SOCKET. Node has no Unix datagram
+ * sockets, so this runs systemd-notify. That is a separate process, so a unit that does not run as root needs
+ * `NotifyAccess=all`. Resolves to false if a retry may help. Failures are logged, and it never rejects.
  */
 export function notify(
   state: 'READY=1' | 'STOPPING=1' | 'RELOADING=1' | `EXTEND_TIMEOUT_USEC=${number}`,
@@ -20,9 +19,9 @@ export function notify(
 ): Promise<boolean> {
   if (process.env.NOTIFY_SOCKET === undefined) return Promise.resolve(true)
   return new Promise(done => {
-    // Type=notify-reload wants to know when the reload began, on CLOCK_MONOTONIC, which is what hrtime reads.
+    // Type=notify-reload needs the start time of the reload on CLOCK_MONOTONIC, which hrtime reads.
     const more = state === 'RELOADING=1' ? [`MONOTONIC_USEC=${process.hrtime.bigint() / 1_000n}`] : []
-    execFile('systemd-notify', [state, ...more], { timeout: PATIENCE }, error => {
+    execFile('systemd-notify', [state, ...more], { timeout: TIMEOUT_MS }, error => {
       if (error !== null) {
         const missing = error.code === 'ENOENT'
         log.warn(
@@ -37,10 +36,10 @@ export function notify(
   })
 }
 
-/** Tells systemd that the daemon is ready, again and again until it has heard: it ends one that it has not heard of, however well that is. */
+/** Sends READY=1 until it succeeds, because systemd kills a daemon that never reports it, even a healthy one. */
 export async function notifyReady(log: Logger): Promise<void> {
-  for (let tries = 0; tries < TRIES; tries++) {
+  for (let tries = 0; tries < MAX_ATTEMPTS; tries++) {
     if (await notify('READY=1', log)) return
-    await sleep(AGAIN, undefined, { ref: false })
+    await sleep(RETRY_MS, undefined, { ref: false })
   }
 }

@@ -15,60 +15,57 @@ import { timeLimit } from '../base/time-limit.ts'
 import type { Network } from '../network/index.ts'
 
 const SERVICE = 'ledger-propose'
-/** How long a proposal waits at a delegate for those before it, until it comes to nothing. Milliseconds. */
-const WAIT = 8_000
-/** How long the delegate then tries. */
-const TRY = 8_000
-/** Who hears nothing for so long turns to the next voter. Longer than a delegate takes that answers at all: one that is only busy is not to get company. */
-const PATIENCE = 25_000
-/** How long a voter is passed over that did not answer, or reached no majority. */
-const PASSED_OVER = 60_000
-/** Proposals that wait at one daemon. */
-const MAX_WAITING = 256
-/** And of one host: it has a few layers, and must not keep all others waiting. */
-const MAX_WAITING_OF_ONE = 4
-/** How often it is looked whether the voter that is waited for is still a member that is there. */
-const LOOK_EVERY = 1_000
+/** How long a forwarded proposal may wait in the voter's queue before it is answered as busy. */
+const QUEUE_TIMEOUT_MS = 8_000
+const PROPOSE_TIMEOUT_MS = 8_000
+/** Longer than the two timeouts above, so that a voter that is only busy does not get a competing proposer. */
+const FORWARD_TIMEOUT_MS = 25_000
+/** How long to skip a voter that did not answer or reached no majority. */
+const SKIP_VOTER_MS = 60_000
+const MAX_QUEUED = 256
+/** A host has only a few layers, and must not fill the queue. */
+const MAX_QUEUED_PER_NODE = 4
+/** How often to check that the voter being waited for is still alive. */
+const ALIVE_POLL_MS = 1_000
 
 /**
- * One voter proposes for the whole group: the distinguished proposer of Paxos (Lamport, "Paxos Made Simple", §2.4). Proposals of many nodes outbid
- * each other, and come to nothing where voters are slow; those of one wait for one another. That is for speed alone: where no voter does it,
- * each node proposes by itself, and two that do it at once are as safe as any two proposers.
+ * Forwards proposals to one voter, the distinguished proposer (Lamport, "Paxos Made Simple", §2.4), which queues them.
+ * Otherwise many proposers outbid each other and make no progress when voters are slow. This is only for speed: a node
+ * falls back to proposing by itself, and concurrent proposers are safe.
  */
-export interface Delegate {
-  /** Has the first voter that is here propose it. Undefined where this node has to do so itself. */
+export interface Forwarder {
+  /** Forwards to the first voter that is alive. Undefined if this node must propose by itself. */
   propose(value: LedgerValue, action: Action, signal: AbortSignal): Promise<ProposerOutcome | undefined>
 }
 
-export function createDelegate(init: {
+export function createForwarder(init: {
   readonly network: Network
-  /** Whether a node is there to be asked, as far as this one knows. */
-  readonly isHere: (node: NodeId) => boolean
+  readonly isAlive: (node: NodeId) => boolean
   readonly addresses: (node: NodeId) => readonly Address[]
   /** Whether this node votes for the group. */
   readonly votesFor: (group: string) => Promise<boolean>
-  /** By this node itself. */
+  /** Proposes from this node, without forwarding. */
   readonly propose: (group: string, action: Action, signal: AbortSignal) => Promise<ProposerOutcome>
-  /** The plan that a value is about, where it is known here. */
+  /** The value's current plan, if this node has it. */
   readonly planOf: (value: LedgerValue) => Plan | undefined
   readonly now: () => Millis
-}): Delegate {
+}): Forwarder {
   const { network, now } = init
-  const passedOverAt = new Map<NodeId, Millis>()
-  const inTurn = pLimit(1)
+  const skippedAt = new Map<NodeId, Millis>()
+  const enqueue = pLimit(1)
   const waiting = new Map<NodeId, number>()
-  /** By group: what was committed last by way of this node. */
+  /** By group, the last value that a forwarded proposal returned. */
   const committed = new Map<string, { readonly value: LedgerValue; readonly at: Millis }>()
 
   const proposeFor = async (group: string, action: Action, since: Millis, signal: AbortSignal): Promise<Uint8Array> => {
-    const vain = refusedInVain(committed.get(group), action, init.planOf, now())
-    if (vain !== undefined) return encodeOutcome(vain)
-    if (now() - since > WAIT) return encodeOutcome(BUSY)
+    const rejection = refusedInVain(committed.get(group), action, init.planOf, now())
+    if (rejection !== undefined) return encodeOutcome(rejection)
+    if (now() - since > QUEUE_TIMEOUT_MS) return encodeOutcome(BUSY)
     const began = now()
-    const outcome = await init.propose(group, action, timeLimit(TRY, signal))
-    // Others may reach those that this node does not.
+    const outcome = await init.propose(group, action, timeLimit(PROPOSE_TIMEOUT_MS, signal))
+    // Throw, so that the sender tries another voter, which may reach a majority.
     if (outcome.type === 'no-quorum') throw new FleetError('no-quorum', outcome.reason)
-    // As old as the question: a newer one may have been committed while it was answered.
+    // Use the start time: a newer value may have been committed while this one was in flight.
     committed.set(group, { value: outcome.value, at: began })
     return encodeOutcome(outcome)
   }
@@ -76,12 +73,12 @@ export function createDelegate(init: {
   network.serve(SERVICE, async (from, body, signal) => {
     const { group, action } = decodeProposal(body)
     if (!(await init.votesFor(group)))
-      throw new FleetError('refused', `this daemon is no voter of group ${group}, and proposes for nobody else`)
+      throw new FleetError('refused', `cannot forward the proposal: this daemon is no voter of group ${group}`)
     const waits = waiting.get(from) ?? 0
-    if (inTurn.pendingCount >= MAX_WAITING || waits >= MAX_WAITING_OF_ONE) return encodeOutcome(BUSY)
+    if (enqueue.pendingCount >= MAX_QUEUED || waits >= MAX_QUEUED_PER_NODE) return encodeOutcome(BUSY)
     waiting.set(from, waits + 1)
     const since = now()
-    return inTurn(() => proposeFor(group, action, since, signal)).finally(() => {
+    return enqueue(() => proposeFor(group, action, since, signal)).finally(() => {
       const left = waiting.get(from)! - 1
       if (left > 0) waiting.set(from, left)
       else waiting.delete(from)
@@ -89,16 +86,16 @@ export function createDelegate(init: {
   })
 
   const isAskable = (voter: NodeId): boolean =>
-    init.isHere(voter) && now() - (passedOverAt.get(voter) ?? Number.NEGATIVE_INFINITY) > PASSED_OVER
+    init.isAlive(voter) && now() - (skippedAt.get(voter) ?? Number.NEGATIVE_INFINITY) > SKIP_VOTER_MS
 
-  /** Rejects when the voter does not answer in time, or is found to be gone. */
+  /** Rejects if the voter does not answer in time or is no longer alive. */
   const ask = async (voter: NodeId, proposal: Uint8Array, signal: AbortSignal): Promise<ProposerOutcome> => {
     const gone = new AbortController()
     const watch = setInterval(() => {
-      if (!init.isHere(voter)) gone.abort()
-    }, LOOK_EVERY)
+      if (!init.isAlive(voter)) gone.abort()
+    }, ALIVE_POLL_MS)
     try {
-      const given = { signal: timeLimit(PATIENCE, signal, gone.signal), addresses: init.addresses(voter) }
+      const given = { signal: timeLimit(FORWARD_TIMEOUT_MS, signal, gone.signal), addresses: init.addresses(voter) }
       return decodeOutcome(await network.request(voter, SERVICE, proposal, given))
     } finally {
       clearInterval(watch)
@@ -115,8 +112,8 @@ export function createDelegate(init: {
         try {
           return await ask(voter, proposal, signal)
         } catch (error) {
-          // Also where the caller had less patience: it would ask the same one for ever.
-          passedOverAt.set(voter, now())
+          // Skip the voter even if the caller's shorter timeout fired, or every retry would go to the same one.
+          skippedAt.set(voter, now())
           if (signal.aborted) return { type: 'no-quorum', reason: toFleetError(error).message }
         }
       }

@@ -1,10 +1,9 @@
-// Each group's ledger on this node: the voter, the quorum client, the cache of what was last heard, and the local ledger of a
-// host that is away. It stores and orders decisions; daemon/rollout acts on them.
+// Each group's ledger on this node: the voter, the quorum client, the cache of last known values, and the local ledger
+// of a host that cannot reach its voters. ledger.ts puts them behind one object. This folder stores and orders
+// decisions; daemon/rollout acts on them. The rules for granting a permit are in the top-level rollout/ledger.
 
-export type { LedgerAccess, Proposal } from './access.ts'
-export { createGroups, type Groups } from './cache.ts'
-export { createLocal, type HostLedger, type Local } from './local.ts'
-export { createOwnLedger } from './local-ledger.ts'
+export type { Groups } from './cache.ts'
+export { createLedger, type Ledger } from './ledger.ts'
+export type { EffectiveLedger, HostLedger } from './local.ts'
 export { createPlans, type Plans } from './plans.ts'
-export { assertLost, recoveredAlready, recoveryOf } from './recovery.ts'
-export { handOnVotes, tendVoters } from './voters.ts'
+export { refusalError } from './refusal-error.ts'

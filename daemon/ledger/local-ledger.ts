@@ -7,20 +7,21 @@ import {
   isRefusal,
   type LocalLedger,
   localGenesis,
+  type ProposerOutcome,
 } from '../../rollout/index.ts'
-import type { Proposal } from './access.ts'
+import { createSerialQueue } from '../base/serial-queue.ts'
 
-/** This node's own ledger on its own disk: one for each group that it has been of, so that a generation is never counted twice. */
-export interface OwnLedger {
-  /** Reads what is on disk, once. Throws `corrupt`. */
+/** This node's local ledger on disk. Each group that it has been in has its own, so generations never repeat. */
+export interface LocalLedgerStore {
+  /** Reads the disk on first use. Throws `corrupt`. */
   load(): Promise<LocalLedger>
-  /** Undefined until it was loaded. */
+  /** Undefined until it is loaded. */
   known(): LocalLedger | undefined
-  /** Resolves once the disk has what became of it; `no-quorum` when the disk refuses, the only voter that there is. */
-  propose(action: Action): Promise<Proposal>
+  /** Resolves when the result is on disk. The disk is the only voter, so a failed write gives `no-quorum`. */
+  propose(action: Action): Promise<ProposerOutcome>
 }
 
-export function createOwnLedger(init: {
+export function createLocalLedgerStore(init: {
   readonly node: NodeId
   readonly group: () => string
   readonly fleet: () => FleetId
@@ -29,25 +30,25 @@ export function createOwnLedger(init: {
     save(group: string, ledger: Uint8Array): Promise<void>
   }
   readonly onChange: () => void
-}): OwnLedger {
+}): LocalLedgerStore {
   const { node, store } = init
-  const held = new Map<string, LocalLedger>()
-  let turn: Promise<unknown> = Promise.resolve()
+  const loaded = new Map<string, LocalLedger>()
+  const enqueue = createSerialQueue()
 
   const load = async (): Promise<LocalLedger> => {
     const group = init.group()
-    let ledger = held.get(group)
+    let ledger = loaded.get(group)
     if (ledger === undefined) {
       const bytes = await store.load(group)
-      // A kept plan's right to be said was checked when it was taken; operators come and go.
+      // A stored plan's signers were authorized when it was accepted. The operators may have changed since.
       ledger =
         bytes === undefined ? localGenesis(group, node) : decodeLocal(bytes, plan => open(PLAN, init.fleet(), plan))
-      held.set(group, ledger)
+      loaded.set(group, ledger)
     }
     return ledger
   }
 
-  const write = async (action: Action): Promise<Proposal> => {
+  const write = async (action: Action): Promise<ProposerOutcome> => {
     const before = await load()
     const result = applyLocally(before, action, node)
     if (isRefusal(result)) return { type: 'refused', refusal: result, value: before.value }
@@ -55,20 +56,16 @@ export function createOwnLedger(init: {
     try {
       await store.save(group, encodeLocal(result))
     } catch (error) {
-      return { type: 'no-quorum', reason: `this node's own ledger cannot be written: ${toFleetError(error).message}` }
+      return { type: 'no-quorum', reason: `failed to write this node's local ledger: ${toFleetError(error).message}` }
     }
-    held.set(group, result)
+    loaded.set(group, result)
     init.onChange()
     return { type: 'committed', value: result.value }
   }
 
   return {
     load,
-    known: () => held.get(init.group()),
-    propose(action) {
-      const mine = turn.then(() => write(action))
-      turn = mine.catch(() => undefined)
-      return mine
-    },
+    known: () => loaded.get(init.group()),
+    propose: action => enqueue(() => write(action)),
   }
 }

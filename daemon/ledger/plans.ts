@@ -1,6 +1,6 @@
 import type { Digest, Plan, Statement } from '../../protocol/index.ts'
 
-/** The plans that this node has seen and found signed by an operator, by digest. The newest of each group stay. */
+/** The verified plans that this node has seen, by digest. Only the newest of each group are kept. */
 export interface Plans {
   get(id: Digest): Statement<Plan> | undefined
   /** Idempotent. */
@@ -13,12 +13,14 @@ export interface Plans {
 
 const KEPT_PER_GROUP = 32
 
-/** `onOld`: a plan has been followed by so many that it is of no use to anybody. `isNeeded`: not this one, whatever its number. */
-export function createPlans(
-  onNew: (plan: Statement<Plan>) => void,
-  onOld: (plan: Statement<Plan>) => void = () => undefined,
-  isNeeded: (plan: Statement<Plan>) => boolean = () => false,
-): Plans {
+export interface PlanHooks {
+  onAdded?(plan: Statement<Plan>): void
+  onEvicted?(plan: Statement<Plan>): void
+  /** Protects a plan from eviction, however old it is. */
+  isNeeded?(plan: Statement<Plan>): boolean
+}
+
+export function createPlans({ onAdded, onEvicted, isNeeded }: PlanHooks = {}): Plans {
   const byId = new Map<Digest, Statement<Plan>>()
   const byGroup = new Map<string, Statement<Plan>[]>()
   return {
@@ -27,16 +29,16 @@ export function createPlans(
       if (byId.has(plan.id)) return
       byId.set(plan.id, plan)
       const list = [...(byGroup.get(plan.body.group) ?? []), plan].sort((a, b) => b.body.generation - a.body.generation)
-      const old = list.slice(KEPT_PER_GROUP).filter(each => !isNeeded(each))
+      const old = list.slice(KEPT_PER_GROUP).filter(each => !isNeeded?.(each))
       byGroup.set(
         plan.body.group,
         list.filter(each => !old.includes(each)),
       )
       for (const each of old) {
         byId.delete(each.id)
-        onOld(each)
+        onEvicted?.(each)
       }
-      if (byId.has(plan.id)) onNew(plan)
+      if (byId.has(plan.id)) onAdded?.(plan)
     },
     of: group => byGroup.get(group) ?? [],
     newest: () =>

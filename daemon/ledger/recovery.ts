@@ -1,18 +1,76 @@
-import { FleetError, LIMITS, type Millis, type NodeId, type Random, type Recovery } from '../../protocol/index.ts'
+import {
+  FleetError,
+  LIMITS,
+  type Millis,
+  type NodeId,
+  openKeptRecovery,
+  openRecovery,
+  type Random,
+  type Recovery,
+  type RecoveryDraft,
+  type Statement,
+} from '../../protocol/index.ts'
 import { draftRecovery, fillVoters, type LedgerValue } from '../../rollout/index.ts'
 import type { MemberLookup } from '../cluster/members/lookup.ts'
+import type { NodeContext } from '../cluster/node-context.ts'
+import type { LedgerCache } from './cache.ts'
 import type { Plans } from './plans.ts'
-import type { Survey } from './registers.ts'
+import type { Registers, VoterSurvey } from './registers.ts'
 
-/** Epochs that a recovery may begin with: so many that two operators who know nothing of each other do not hit on the same. */
-const CHANCE = 500_000
+/** A recovery picks its epoch at random from this many, so that two independent recoveries do not collide. */
+const EPOCH_CHOICES = 500_000
+
+/** Lets operators restart a ledger that has permanently lost a majority of its voters. */
+export interface Recoveries {
+  /** Drafts the recovery for operators to sign. Throws `refused` while a majority of the voters answers. */
+  draft(group: string, signal: AbortSignal): Promise<RecoveryDraft>
+  /** Throws `refused` while a majority of the voters answers. */
+  assertLost(group: string, signal: AbortSignal): Promise<void>
+  /** Applies a verified recovery, which must be stored already, and audits it if it is new. */
+  accept(recovery: Statement<Recovery>): void
+}
+
+export function createRecoveries(
+  node: NodeContext,
+  registers: Registers,
+  cache: LedgerCache,
+  plans: Plans,
+): Recoveries {
+  const { trust, directory, documents, audit, now, random } = node
+  const survey = async (group: string, signal: AbortSignal): Promise<VoterSurvey> =>
+    registers.survey(group, await cache.gather(group, signal), signal)
+
+  function accept({ id, body, signers }: Statement<Recovery>): void {
+    if (!registers.acceptRecovery(body)) return
+    audit.note({
+      kind: 'recovery',
+      subject: body.group,
+      by: signers.join(' '),
+      text: `the ledger of group ${body.group} was recovered without ${body.lost.length} lost voters: ${body.reason}`,
+      detail: { recovery: id, epoch: `${body.epoch}` },
+    })
+  }
+  documents.subscribe('recovery', (statement, fromDisk) =>
+    accept((fromDisk ? openKeptRecovery : openRecovery)(trust.demand(), statement)),
+  )
+
+  return {
+    async draft(group, signal) {
+      const found = await survey(group, signal)
+      const recovery = recoveryOf(found, { members: directory.all, plans, now, random })
+      return { recovery, silent: [...found.silent].map(([node, reason]) => ({ node, reason })) }
+    },
+    assertLost: async (group, signal) => assertLost(await survey(group, signal)),
+    accept,
+  }
+}
 
 /**
- * What an operator is to sign so that a ledger goes on without the voters that do not answer. Throws `refused` where a majority answers, where nobody
- * could vote, where nothing is left to go on from, and where there are more members than a ledger can begin with.
+ * The recovery that drops the silent voters. Throws `refused` if a majority answers, if no member can vote, if no state
+ * of the ledger survives, or if the group is too large.
  */
 export function recoveryOf(
-  { newest: base, silent }: Survey,
+  { newest: base, silent }: VoterSurvey,
   init: { members: MemberLookup['all']; plans: Plans; now: () => Millis; random: Random },
 ): Recovery {
   assertLost({ newest: base, silent })
@@ -29,7 +87,10 @@ export function recoveryOf(
   const staying = base.voters.filter(node => there.has(node) && !isOut(node))
   const voters = fillVoters(group, staying, candidates, isOut)
   if (voters.length === 0)
-    throw new FleetError('refused', `no member that is alive and always there could vote for group ${group}`)
+    throw new FleetError(
+      'refused',
+      `cannot recover the ledger of group ${group}: no member is alive and eligible to vote (intermittent hosts are not)`,
+    )
   const members = new Map<NodeId, string>()
   for (const { node, zone } of base.permits) if (!isOut(node)) members.set(node, zone)
   for (const { id, zone, group: of, status, layers } of all) {
@@ -39,7 +100,7 @@ export function recoveryOf(
   if (members.size > LIMITS.recoveredMembers)
     throw new FleetError(
       'refused',
-      `group ${group} has ${members.size} members, and a ledger of more than ${LIMITS.recoveredMembers} cannot be recovered; begin another group with its hosts`,
+      `group ${group} has ${members.size} members, and a ledger of more than ${LIMITS.recoveredMembers} cannot be recovered; move its hosts to a new group`,
     )
   return draftRecovery(base, {
     voters: [...voters],
@@ -47,32 +108,25 @@ export function recoveryOf(
     members: [...members].map(([node, zone]) => ({ node, zone })),
     planned: init.plans.of(group)[0]?.body.generation ?? 0,
     now: init.now(),
-    chance: init.random.int(CHANCE),
+    chance: init.random.int(EPOCH_CHOICES),
   })
 }
 
-/** Throws `refused` while a majority of the voters answers: what they grant, no recovery could know of. */
-export function assertLost({ newest: { group, voters }, silent }: Survey): void {
+/** Throws `refused` while a majority of the voters answers: they could grant permits that the recovery would miss. */
+function assertLost({ newest: { group, voters }, silent }: VoterSurvey): void {
   const answering = voters.filter(node => !silent.has(node)).length
   if (answering <= voters.length >> 1) return
   throw new FleetError(
     'refused',
-    `${answering} of the ${voters.length} voters of group ${group} answer, so its ledger is not lost; a voter that is gone gives its place to another once it is written off: fleetctl node write-off NODE`,
+    `${answering} of the ${voters.length} voters of group ${group} answer, so its ledger is not lost; to replace a lost voter, run: fleetctl node write-off NODE`,
   )
 }
 
-/** Throws `refused` where plans were made for a group and all that is left of its ledger is its beginning: what is denied and who is written off would be forgotten. */
+/** Throws `refused` if the group has plans but only its genesis value is left: denials and write-offs would be lost. */
 function assertKnown({ group, version, epoch }: LedgerValue, plans: Plans): void {
   if (epoch > 1 || version > 0 || plans.of(group).length === 0) return
   throw new FleetError(
     'refused',
-    `there are plans for group ${group}, and nobody who answers knows anything of its ledger; start a host that does, or begin another group with its hosts`,
+    `cannot recover the ledger of group ${group}: it has plans, but no reachable host has any state of its ledger; start a host that does, or move the hosts to a new group`,
   )
 }
-
-/** Why nobody who has not heard of a recovery may draft another. */
-export const recoveredAlready = (group: string, by: NodeId): FleetError =>
-  new FleetError(
-    'refused',
-    `a recovery of the ledger of group ${group} is signed already, and ${by} goes by it; wait until this host has heard of it`,
-  )

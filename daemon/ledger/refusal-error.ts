@@ -1,7 +1,7 @@
-import { FleetError } from '../../protocol/index.ts'
+import { FleetError, type NodeId } from '../../protocol/index.ts'
 import type { LedgerValue, Refusal } from '../../rollout/index.ts'
 
-/** What a ledger refused, as an error: `conflict` where it may be asked again when something else is over. */
+/** Turns a ledger's refusal into an error. `conflict` means that a later retry may succeed. */
 export function refusalError(what: string, refusal: Refusal, value: LedgerValue): FleetError {
   const detail = { generation: value.generation, phase: value.phase, refused: refusal.refused }
   switch (refusal.refused) {
@@ -13,3 +13,10 @@ export function refusalError(what: string, refusal: Refusal, value: LedgerValue)
       return new FleetError('refused', `${what}: ${refusal.reason}`, { detail })
   }
 }
+
+/** A node that has not received the newest recovery must not draft another. */
+export const alreadyRecoveredError = (group: string, by: NodeId): FleetError =>
+  new FleetError(
+    'refused',
+    `a recovery of the ledger of group ${group} is signed already, and ${by} has applied it; wait until this host has received it`,
+  )

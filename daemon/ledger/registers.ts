@@ -1,7 +1,5 @@
 import type { Logger } from 'pino'
-import type { MemberView } from '../../membership/index.ts'
 import {
-  type Address,
   type Authority,
   type Digest,
   eraOf,
@@ -20,7 +18,6 @@ import {
 } from '../../protocol/index.ts'
 import {
   type Action,
-  type Candidate,
   createLedgerClient,
   createVoter,
   decodeReply,
@@ -30,96 +27,94 @@ import {
   genesis,
   type LedgerClient,
   type LedgerValue,
-  nextVoters,
+  type ProposerOutcome,
   type Reply,
   type Request,
   recovered,
-  type Voter,
   type VoterStore,
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { Trust } from '../cluster/trust/index.ts'
 import type { Network } from '../network/index.ts'
-import type { LedgerAccess, Proposal } from './access.ts'
-import { createDelegate } from './forwarder.ts'
-import { recoveredAlready } from './recovery.ts'
+import { createForwarder } from './forwarder.ts'
+import type { LedgerMembers } from './members.ts'
+import type { PlanValidator } from './plan-validator.ts'
+import { alreadyRecoveredError } from './refusal-error.ts'
 
 const SERVICE = 'ledger'
-const ASK_TIMEOUT = 2_000
+const REQUEST_TIMEOUT_MS = 2_000
 
-export interface Ledgers {
-  access(group: string): LedgerAccess
-  /** A value that was heard of: where to look for the voters from now on. */
-  believe(value: LedgerValue): void
-  /** Where the voters are looked for; undefined while that is only where the policy says that they began. */
-  believed(group: string): LedgerValue | undefined
-  /** Believes what this node has on disk as a voter. Gives the groups that it votes for, or did. */
-  recall(): Promise<readonly string[]>
-  readonly voter: Voter
+/** The CASPaxos register of each group: this node's voter, and a client that reaches a majority of the voters. */
+export interface Registers {
+  propose(group: string, action: Action, signal: AbortSignal): Promise<ProposerOutcome>
+  /** A quorum read. Null if too few voters answer. */
+  read(group: string, signal: AbortSignal): Promise<LedgerValue | null>
+  /** Sends future requests to the voters that this value names, if its epoch is newer. */
+  useVotersOf(value: LedgerValue): void
+  /** The first value of the epoch whose voters are asked. Undefined while those are the policy's genesis voters. */
+  epochStart(group: string): LedgerValue | undefined
+  /** Loads this node's stored voter state, and returns the groups that it votes or voted for. */
+  restore(): Promise<readonly string[]>
   genesisVoters(group: string): readonly NodeId[]
-  /** Takes an operator's word that the ledger of a group goes on without its lost voters; it is on disk already. False when it is no news. */
+  /** Applies an operator's recovery, which must be stored already. False if it is not new. */
   acceptRecovery(recovery: Recovery): boolean
-  /** Whether a value may be taken note of: what follows a recovery only by whoever has the operator's word of it on disk. */
-  isOfEra(value: LedgerValue): boolean
+  /** Each recovery begins an era. A value of a later era is unusable until this node has stored that recovery. */
+  isKnownEra(value: LedgerValue): boolean
   /**
-   * What is known of a ledger whose voters are lost: asked of each voter alone, from the newest of what was `heard` and what is known here on. Throws
-   * `refused` where a voter goes by a recovery that this node has not heard of.
+   * Asks each voter separately for its state, starting from the newest of `heard` and what this node knows. Throws
+   * `refused` if a voter has applied a recovery that this node lacks.
    */
-  survey(group: string, heard: LedgerValue | undefined, signal: AbortSignal): Promise<Survey>
+  survey(group: string, heard: LedgerValue | undefined, signal: AbortSignal): Promise<VoterSurvey>
 }
 
-/** What those who are left know of a group's ledger. */
-export interface Survey {
-  /** The newest value that anybody has. */
+/** What the surviving nodes know of a group's ledger. */
+export interface VoterSurvey {
+  /** The newest value that any node has. */
   readonly newest: LedgerValue
-  /** Its voters that did not answer, and the successors that did not, where it names some; with the reason of each. */
+  /** The voters and designated successors of that value that did not answer, each with its error. */
   readonly silent: ReadonlyMap<NodeId, string>
 }
 
-/** Throws `refused` where no policy names any. */
+/** Throws `refused` if no policy names voters for the group. */
 function genesisVoters(authority: Authority, group: string): readonly NodeId[] {
   const voters = genesisVotersOf(authority, group)
   if (voters === undefined)
-    throw new FleetError(
-      'refused',
-      `the policy names no voters for group ${group}; operators have to sign one that does`,
-    )
+    throw new FleetError('refused', `the policy names no voters for group ${group}; sign a policy that does`)
   return voters
 }
 
-/** This node as a voter, and its way to every group's voters. */
-export function createLedgers(init: {
-  network: Network
-  trust: Trust
-  store: VoterStore
-  plan: (id: Digest) => Statement<Plan> | undefined
-  /** Whether a ledger is known to go by this plan: then its time to be judged by the policy is over. */
-  isGoneBy: (plan: Statement<Plan>) => boolean
-  addresses: (node: NodeId) => readonly Address[]
-  /** Whether a node is there to be asked, as far as this one knows. */
-  isHere: (node: NodeId) => boolean
-  /** Whether members are in it, or a policy names voters for it. */
-  isGroup: (group: string) => boolean
-  /** What this node has against a plan that is about to begin. */
-  objection: (plan: Statement<Plan>) => string | undefined
-  /** Somebody proposes a plan that operators have not signed, or too few of them. */
-  onForged: (plan: Uint8Array, reason: FleetError) => void
-  now: () => Millis
-  /** By what this voter judges whether a plan has expired. */
-  latest: () => Millis
-  random: Random
-  log: Logger
-}): Ledgers {
-  const { network, trust, random, now, log } = init
+export interface RegistersInit {
+  readonly network: Network
+  readonly trust: Trust
+  readonly store: VoterStore
+  readonly members: LedgerMembers
+  readonly plans: {
+    get(id: Digest): Statement<Plan> | undefined
+    /** A plan that a ledger has started is not checked against later policies. */
+    isCurrent(plan: Statement<Plan>): boolean
+  }
+  readonly validator: Pick<PlanValidator, 'checkStart' | 'auditForged'>
+  readonly now: () => Millis
+  /** The trusted clock, by which the voter decides whether a plan has expired. */
+  readonly latest: () => Millis
+  readonly random: Random
+  readonly log: Logger
+}
+
+export function createRegisters(init: RegistersInit): Registers {
+  const { network, trust, members, plans, validator, random, now, log } = init
   const clients = new Map<string, LedgerClient>()
   const recoveries = new Map<string, LedgerValue>()
-  const isOfEra = ({ group, epoch }: LedgerValue): boolean => eraOf(epoch) <= eraOf(recoveries.get(group)?.epoch ?? 0)
+  const isKnownEra = ({ group, epoch }: LedgerValue): boolean =>
+    eraOf(epoch) <= eraOf(recoveries.get(group)?.epoch ?? 0)
   const votersOf = (group: string): readonly NodeId[] => genesisVoters(trust.demand(), group)
-  // A kept plan's right to be said was checked when it was taken; operators come and go.
-  const { plan, objection } = init
   const voter = createVoter(
     {
-      ...{ self: network.self, plan, genesisVoters: votersOf, objection, now: init.latest },
+      self: network.self,
+      plan: plans.get,
+      genesisVoters: votersOf,
+      objection: plan => validator.checkStart(plan)?.reason,
+      now: init.latest,
       recovered: group => recoveries.get(group),
     },
     {
@@ -128,45 +123,46 @@ export function createLedgers(init: {
         try {
           await init.store.save(group, state)
         } catch (error) {
-          // A promise that is not on disk is none, and what was said since cannot be known (rollout/ledger/voter.ts).
+          // After a failed write the voter cannot know which Paxos promises are durable (rollout/ledger/voter.ts).
           init.log.error(
             { err: error, group },
-            `this voter of group ${group} could not write to its disk, and votes no more until fleetd is restarted here`,
+            `failed to store the voter state of group ${group}; this node stops voting until fleetd is restarted`,
           )
           throw error
         }
       },
     },
+    // A stored plan's signers were authorized when it was accepted. The operators may have changed since.
     bytes => open(PLAN, trust.demand().fleet, bytes),
   )
-  const opened = (bytes: Uint8Array): Statement<Plan> => {
+  const openProposedPlan = (bytes: Uint8Array): Statement<Plan> => {
     try {
-      return openSentPlan(trust.demand(), bytes, init.isGoneBy)
+      return openSentPlan(trust.demand(), bytes, plans.isCurrent)
     } catch (error) {
-      init.onForged(bytes, toFleetError(error))
+      validator.auditForged(bytes, toFleetError(error))
       throw error
     }
   }
   network.serve(SERVICE, async (from, body) => {
-    const request = decodeRequest(body, opened)
-    // What it was once installed in stays on its disk for good.
-    if (request.type === 'install' && !init.isGroup(request.group)) {
-      log.warn({ from, group: request.group }, `node ${from} would have this one vote for a group that nobody is in`)
-      throw new FleetError('refused', `no member and no policy knows of group ${request.group}`)
+    const request = decodeRequest(body, openProposedPlan)
+    // Voter state is never deleted, so do not let a peer create it for made-up groups.
+    if (request.type === 'install' && !members.isGroup(request.group)) {
+      log.warn({ from, group: request.group }, `refused node ${from}'s request to vote for an unknown group`)
+      throw new FleetError('refused', `unknown group ${request.group}: it has no members, and no policy names it`)
     }
     return encodeReply(await voter.answer(request))
   })
 
   const askAnyEra = async (to: NodeId, request: Request, signal: AbortSignal): Promise<Reply> => {
     if (to === network.self) return voter.answer(request)
-    const bounded = timeLimit(ASK_TIMEOUT, signal)
+    const bounded = timeLimit(REQUEST_TIMEOUT_MS, signal)
     const body = encodeRequest(request)
-    return decodeReply(await network.request(to, SERVICE, body, { signal: bounded, addresses: init.addresses(to) }))
+    return decodeReply(await network.request(to, SERVICE, body, { signal: bounded, addresses: members.addresses(to) }))
   }
   const ask = async (to: NodeId, request: Request, signal: AbortSignal): Promise<Reply> => {
     const reply = await askAnyEra(to, request, signal)
-    if (reply.type === 'moved' && !isOfEra(reply.first))
-      throw new FleetError('unavailable', 'it goes by a recovery that this node has not heard of yet')
+    if (reply.type === 'moved' && !isKnownEra(reply.first))
+      throw new FleetError('unavailable', 'the voter has applied a ledger recovery that this node has not received yet')
     return reply
   }
 
@@ -176,7 +172,7 @@ export function createLedgers(init: {
       known = createLedgerClient({
         self: network.self,
         genesis: genesis(group, votersOf(group)),
-        plan: init.plan,
+        plan: plans.get,
         random,
         now,
         send: ask,
@@ -188,45 +184,50 @@ export function createLedgers(init: {
     return known
   }
 
-  const delegate = createDelegate({
+  const forwarder = createForwarder({
     network,
-    isHere: init.isHere,
-    addresses: init.addresses,
+    isAlive: members.isAlive,
+    addresses: members.addresses,
     votesFor: async group => (await voter.recall(group)) !== null,
     propose: (group, action, signal) => client(group).propose(action, signal),
-    planOf: ({ plan: id }) => (id === null ? undefined : plan(id)?.body),
+    planOf: ({ plan: id }) => (id === null ? undefined : plans.get(id)?.body),
     now,
   })
-  /** A delegate's answer of an era that this node has not heard of is none. */
-  const delegated = async (group: string, action: Action, signal: AbortSignal): Promise<Proposal | undefined> => {
-    const outcome = await delegate.propose(client(group).believed(), action, signal)
-    return outcome === undefined || outcome.type === 'no-quorum' || isOfEra(outcome.value) ? outcome : undefined
+  /** Undefined if this node must propose by itself, which includes an answer from an era that it does not know. */
+  const forward = async (group: string, action: Action, signal: AbortSignal): Promise<ProposerOutcome | undefined> => {
+    const outcome = await forwarder.propose(client(group).believed(), action, signal)
+    return outcome === undefined || outcome.type === 'no-quorum' || isKnownEra(outcome.value) ? outcome : undefined
   }
 
   return {
-    voter,
-    genesisVoters: votersOf,
-    believe(value) {
-      if (isOfEra(value)) client(value.group).believe(value)
+    propose: async (group, action, signal) =>
+      (await forward(group, action, signal)) ?? client(group).propose(action, signal),
+    async read(group, signal) {
+      const outcome = await client(group).read(signal)
+      return outcome.type === 'committed' ? outcome.value : null
     },
-    believed(group) {
+    genesisVoters: votersOf,
+    useVotersOf(value) {
+      if (isKnownEra(value)) client(value.group).believe(value)
+    },
+    epochStart(group) {
       const first = clients.get(group)?.believed()
       return first === undefined || first.epoch === 1 ? undefined : first
     },
-    async recall() {
+    async restore() {
       const groups = await init.store.groups()
       for (const group of groups) {
         try {
-          // Not the value: whether that was committed only a quorum can say.
+          // Use only the epoch. The stored value may not have been committed, which only a quorum can tell.
           const first = (await voter.recall(group))?.first
-          if (first !== undefined && isOfEra(first)) client(group).believe(first)
+          if (first !== undefined && isKnownEra(first)) client(group).believe(first)
         } catch (error) {
-          log.error({ group, err: error }, `this node cannot vote for group ${group}`)
+          log.error({ group, err: error }, `failed to load the voter state; this node cannot vote for group ${group}`)
         }
       }
       return groups
     },
-    isOfEra,
+    isKnownEra,
     acceptRecovery(body) {
       const first = recovered(body)
       if (first.epoch <= (recoveries.get(body.group)?.epoch ?? 0)) return false
@@ -238,8 +239,8 @@ export function createLedgers(init: {
       const kept = await voter.recall(group).catch(() => null)
       let newest = genesis(group, votersOf(group))
       for (const value of [heard, clients.get(group)?.believed(), kept?.value, recoveries.get(group)])
-        if (value !== undefined && isOfEra(value) && isNewer(value, newest)) newest = value
-      // Who has moved on names voters that have not been asked yet.
+        if (value !== undefined && isKnownEra(value) && isNewer(value, newest)) newest = value
+      // A voter in a newer epoch names other voters, which must be asked too.
       for (;;) {
         const { epoch, voters, successors } = newest
         const asked = new Map([
@@ -253,58 +254,17 @@ export function createLedgers(init: {
               silent.set(to, toFleetError(error).message)
             })
             const value = reply?.type === 'state' ? reply.value : reply?.type === 'moved' ? reply.first : newest
-            if (!isOfEra(value)) throw recoveredAlready(group, to)
+            if (!isKnownEra(value)) throw alreadyRecoveredError(group, to)
             if (isNewer(value, newest)) newest = value
           }),
         )
         if (newest.epoch === epoch && (newest.successors === null || successors !== null)) return { newest, silent }
       }
     },
-    access: group => ({
-      propose: async (action, signal) =>
-        (await delegated(group, action, signal)) ?? client(group).propose(action, signal),
-      async read(signal) {
-        const outcome = await client(group).read(signal)
-        return outcome.type === 'committed' ? outcome.value : null
-      },
-    }),
   }
 }
 
-const isNewer = (a: LedgerValue, b: LedgerValue): boolean =>
+type Position = Pick<LedgerValue, 'epoch' | 'version'>
+
+export const isNewer = (a: Position, b: Position): boolean =>
   a.epoch !== b.epoch ? a.epoch > b.epoch : a.version > b.version
-
-/** How long a voter may be failed, or unheard of, before another takes its place. Milliseconds. */
-export const GIVEN_UP_AFTER = 3_600_000
-
-/** What is known here of a node that is a voter. */
-export interface Standing {
-  /** An operator said that it will not come back: written off, revoked. */
-  readonly putOut: boolean
-  /** Undefined when it is not listed. */
-  readonly member: Pick<MemberView, 'status' | 'since'> | undefined
-  /** Since when this daemon has been able to hear of it. */
-  readonly listening: Millis
-}
-
-/**
- * Whether a voter is given up: an operator or it itself said that it is gone, or it has not been there for an hour. That it may be away costs it no more than its
- * vote, and the others could not replace one that is gone for good meanwhile.
- */
-export function isGivenUp({ putOut, member, listening }: Standing, now: Millis): boolean {
-  if (putOut || member?.status === 'left') return true
-  if (member?.status === 'alive') return false
-  return now - Math.max(member?.since ?? 0, listening) >= GIVEN_UP_AFTER
-}
-
-/** The voters that a group should have instead, where it is up to this node to ask for them: the first of those there are that is here. */
-export function votersToAskFor(
-  self: NodeId,
-  value: LedgerValue,
-  candidates: readonly Candidate[],
-  isGone: (node: NodeId) => boolean,
-): readonly NodeId[] | undefined {
-  const here = new Set(candidates.filter(({ node, here }) => here && !isGone(node)).map(({ node }) => node))
-  if (value.successors !== null || value.voters.find(node => here.has(node)) !== self) return undefined
-  return nextVoters(value.group, value.voters, candidates, isGone)
-}

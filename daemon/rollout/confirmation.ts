@@ -4,16 +4,16 @@ import type { MemberLookup } from '../cluster/members/lookup.ts'
 import type { Network } from '../network/index.ts'
 
 const SERVICE = 'confirm'
-/** The asker names one of its layers, and is judged by that alone. */
+/** The caller names one of its layers, and only that layer's health counts. */
 const LAYER_SERVICE = 'confirm-layer'
-const TIMEOUT = 2_000
-/** How many peers have to see a replaced node alive and passing before its permit goes back. */
+const REQUEST_TIMEOUT_MS = 2_000
+/** How many peers must see a replaced node alive and healthy before it releases its permit. */
 const CONFIRMATIONS = 2
 
-/** Answers whether this node sees another one alive and not failing. */
+/** Serves peers' requests to confirm that a node is alive and not failing. */
 export function serveConfirmations(network: Network, members: Pick<MemberLookup, 'find'>): void {
   network.serve(SERVICE, (from, body) => {
-    const member = members.find(body.byteLength === 0 ? from : confirmedOf(body))
+    const member = members.find(body.byteLength === 0 ? from : subjectOf(body))
     return encode(member !== undefined && member.status === 'alive' && member.health !== 'failing')
   })
   network.serve(LAYER_SERVICE, (from, body) => {
@@ -23,14 +23,15 @@ export function serveConfirmations(network: Network, members: Pick<MemberLookup,
   })
 }
 
-/** Who is asked about. Throws `corrupt`. */
-function confirmedOf(body: Uint8Array): NodeId {
+/** The node that a request is about. Throws `corrupt`. */
+function subjectOf(body: Uint8Array): NodeId {
   const node = check(fields.nodeId, decode(body, 256))
-  if (!node.success) throw new FleetError('corrupt', 'not a question about a node')
+  if (!node.success) throw new FleetError('corrupt', 'invalid confirm request: expected a node id')
   return node.data
 }
 
 export interface ConfirmationOptions {
+  /** This host follows its local ledger. Peers that do not answer are not counted, as its member list may be stale. */
   readonly alone: boolean
   readonly hasQuorum: () => Promise<boolean>
   /** The layer of this node that was replaced. Peers that can do so ignore the health of its other layers. */
@@ -38,9 +39,8 @@ export interface ConfirmationOptions {
 }
 
 /**
- * Asks neighbours whether they see a node, this one or another, alive and not failing; enough are two, or all there are. Where there are none the voters of its group
- * have to answer: an image that cuts off its host must not pass because nobody is left to object. `alone`: this host goes by itself, and those that do not answer do
- * not count. A device that is away observes nobody, and takes those for alive whom it left behind.
+ * Asks neighbours whether they see a node alive and not failing. Two must confirm, or all if there are fewer. With no
+ * neighbours, a quorum of the group's voters must answer instead: an image that disconnects its host must not pass.
  */
 export async function askForConfirmation(
   network: Network,
@@ -52,10 +52,12 @@ export async function askForConfirmation(
   const question = node === network.self ? new Uint8Array() : encode(node)
   const asked = neighbours.filter(peer => peer !== node).slice(0, CONFIRMATIONS * 2)
   if (asked.length === 0 && !alone && !(await hasQuorum()))
-    return { enough: false, reason: 'this host sees no other one, and no quorum of the voters of its group answers' }
+    return { enough: false, reason: "this host has no live peers, and no quorum of its group's voters answers" }
   const ask = async (peer: NodeId): Promise<boolean> => {
     const [service, body] = layer?.isKnownTo(peer) === true ? [LAYER_SERVICE, encode(layer.name)] : [SERVICE, question]
-    return decode(await network.request(peer, service, body, { signal: timeLimit(TIMEOUT, signal) }), 64) === true
+    return (
+      decode(await network.request(peer, service, body, { signal: timeLimit(REQUEST_TIMEOUT_MS, signal) }), 64) === true
+    )
   }
   const answers = await Promise.allSettled(asked.map(ask))
   const counted = alone ? answers.filter(({ status }) => status === 'fulfilled') : answers
@@ -63,6 +65,6 @@ export async function askForConfirmation(
   const confirmed = answers.filter(answer => answer.status === 'fulfilled' && answer.value).length
   return {
     enough: confirmed >= needed,
-    reason: `${confirmed} of the ${needed} peers that are needed see ${node === network.self ? 'this node' : 'the new host'} alive and well`,
+    reason: `${confirmed} of the ${needed} required peers see ${node === network.self ? 'this node' : 'the new host'} alive and healthy`,
   }
 }

@@ -17,8 +17,7 @@ import type { DataDir } from '../base/state/index.ts'
 import type { Noting } from '../cluster/audit/index.ts'
 
 const FILE = 'consent'
-/** The longest that a consent is good for. */
-const LONGEST = 31 * 86_400_000
+const MAX_CONSENT_MS = 31 * 86_400_000
 
 const consentSchema: z.ZodType<ConsentView> = z.object({
   until: fields.time,
@@ -27,28 +26,28 @@ const consentSchema: z.ZodType<ConsentView> = z.object({
   by: z.string(),
 })
 
-/** The operators' leave for rollouts to replace this host, which it needs where its group is protected. */
+/** The operators' consent for a rollout to replace this host. A host in a protected group needs it. */
 export interface Consents {
-  /** What its layers go by; null where none is needed. */
+  /** The input for the replacement machines. Null if no consent is needed. */
   current(): Consent | null
-  /** Null: nobody has given any, or its time is over. */
+  /** Null if none was given, or it has expired. */
   report(): ConsentView | null
-  /** Resolves once it is on disk. Throws `refused` for a time that is over or too far. */
+  /** Durable when it resolves. Throws `refused` if `until` is in the past or too far ahead. */
   give(until: Millis, reason: string, by: string): Promise<void>
-  /** A layer goes by it for this plan: from now on it is good for no other. On disk when it resolves. */
+  /** Binds the consent to this plan, so that no other can use it. Durable when it resolves. */
   use(plan: Digest): Promise<void>
-  /** What it was used for is done: the next one needs another. On disk when it resolves. */
+  /** Expires a consent that was used. Durable when it resolves. */
   end(): Promise<void>
 }
 
-/** Throws `corrupt` where what is on disk cannot be read. */
+/** Throws `corrupt` if the stored consent cannot be read. */
 export async function createConsents(init: {
   readonly name: string
-  /** Undefined while the daemon belongs to no fleet. */
+  /** Undefined until the daemon has joined a fleet. */
   readonly policy: () => Policy | undefined
   readonly group: () => string
   readonly store: Pick<DataDir, 'readFile' | 'writeDurably'>
-  /** `current` says something else now. */
+  /** Called when the result of `current` has changed. */
   readonly onChange: () => void
   readonly note: Noting
   readonly now: () => Millis
@@ -71,8 +70,8 @@ export async function createConsents(init: {
     },
     report: () => (given === undefined || given.until <= now() ? null : given),
     async give(until, reason, by) {
-      if (until <= now()) throw new FleetError('refused', 'the time of this consent is over already')
-      if (until - now() > LONGEST) throw new FleetError('refused', 'a consent is good for 31 days at most')
+      if (until <= now()) throw new FleetError('refused', 'this consent has already expired')
+      if (until - now() > MAX_CONSENT_MS) throw new FleetError('refused', 'a consent can be valid for 31 days at most')
       await save({ until, plan: null, reason, by })
       const text = `a rollout may replace this host until ${new Date(until).toISOString()}${reason === '' ? '' : `: ${reason}`}`
       init.note({ kind: 'consent', subject: 'host', by, text, detail: { until: `${until}` } })

@@ -21,26 +21,26 @@ export interface Draft {
     version: string | null
     taint: readonly string[]
     drained: boolean
-    /** Another host is made beside it before it goes. */
+    /** The host is replaced by launching a successor first. */
     surges: boolean
-    /** What its layers run. */
+    /** The image that each of its layers runs. */
     layers: Readonly<Record<string, Digest | null>>
   }[]
   /** Members of the group that the plan leaves out, and why. */
   readonly excluded: readonly { node: NodeId; name: string; reason: string }[]
-  /** How many have the layer and not the tags that were asked for. */
+  /** How many members have the layer but do not match the selector. */
   readonly unselected: number
-  /** Members of the group that are down, and so count against the budget of whatever plan. */
+  /** Members of the group that are down, and so count against the budget of any plan. */
   readonly down: readonly { node: NodeId; name: string }[]
 }
 
-/** Who is away can be named in a plan that it carries out by itself when it has it. */
-const REACHED: Readonly<Record<Coordination, readonly string[]>> = {
+/** The statuses that a roster may include. A host that is away can run a local plan when it receives it. */
+const ELIGIBLE_STATUSES: Readonly<Record<Coordination, readonly string[]>> = {
   group: ['alive', 'suspect'],
   local: ['alive', 'suspect', 'away', 'overdue'],
 }
 
-export interface Scope {
+export interface DraftScope {
   readonly layer: string
   /** Tags that a member must have, as regular expressions. */
   readonly select: Readonly<Record<string, string>>
@@ -51,10 +51,10 @@ export interface Scope {
 
 const EMPTY_LAYER: Pick<LayerStatus, 'digest' | 'version' | 'surges'> = { digest: null, version: null }
 
-/** What a plan for this layer would be, if it were signed now. */
+/** Computes the roster and generation that a plan for this layer would have if it were signed now. */
 export function draftOf(
   ledger: LedgerValue,
-  { layer, select, coordination, release }: Scope,
+  { layer, select, coordination, release }: DraftScope,
   members: ReturnType<MemberLookup['all']>,
 ): Draft {
   const value = settled(ledger)
@@ -74,15 +74,15 @@ export function draftOf(
       if (running !== undefined && !value.fenced.includes(member.id)) unselected += 1
       continue
     }
-    // It may be switched off, and follows all the same when it is back.
+    // A drained host is included even if it is switched off. It catches up when it returns.
     const drained = isDrained(member.id)
     const reason =
       running === undefined
         ? `it has no layer ${layer}`
         : value.fenced.includes(member.id)
           ? 'it was written off; it has to join again as a new node'
-          : drained || REACHED[coordination].includes(member.status)
-            ? kinship(member, members)
+          : drained || ELIGIBLE_STATUSES[coordination].includes(member.status)
+            ? surgeExclusion(member, members)
             : `it is ${member.status}`
     if (reason !== undefined) excluded.push({ node: member.id, name: member.name, reason })
     else
@@ -116,16 +116,18 @@ export function draftOf(
   }
 }
 
-/** Of a host and the one that was launched in its place the plan names one: the new one from when the old one hands over. */
-function kinship(member: Member, members: readonly Member[]): string | undefined {
+/** Why a host is excluded during a surge. A plan names the old host until it hands over, and its successor after. */
+function surgeExclusion(member: Member, members: readonly Member[]): string | undefined {
   const isLeaving = ({ layers }: Member): boolean => layers.some(({ surges, state }) => surges && state === 'draining')
-  if (isLeaving(member)) return 'another host is taking its place'
+  if (isLeaving(member)) return 'a successor host is replacing it'
   const replaced = members.find(({ id }) => id === member.replaces?.node)
   const stays = replaced !== undefined && (replaced.status === 'alive' || replaced.status === 'suspect')
-  return stays && !isLeaving(replaced) ? `it was launched in the place of ${replaced.name}, which stays` : undefined
+  return stays && !isLeaving(replaced)
+    ? `it was launched to replace ${replaced.name}, which is still in service`
+    : undefined
 }
 
-/** The images that generations brought and that were not undone, each where it came last. */
+/** The images of the layer's completed generations. An image that was rolled out twice has its later position. */
 function pastOf({ history, phase }: LedgerValue, layer: string): Draft['past'] {
   const kept = history.filter(past => past.layer === layer && (past.end?.phase ?? phase) === 'done')
   return kept

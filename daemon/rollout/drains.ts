@@ -19,18 +19,20 @@ import {
   type DrainIntent,
   type LedgerValue,
 } from '../../rollout/index.ts'
+import { createSerialQueue } from '../base/serial-queue.ts'
 import type { DataDir } from '../base/state/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
+import { createWakeTimer } from '../base/wake-timer.ts'
 import type { Noting } from '../cluster/audit/index.ts'
 import type { HookAnswer } from '../host/drivers/index.ts'
 import { refusalError } from '../ledger/refusal-error.ts'
 import { HOST, type Turns } from './host-lock.ts'
-import { type HostPermits, unwellLayer } from './host-permits.ts'
+import { type HostPermits, unhealthyLayer } from './host-permits.ts'
 import type { Layer } from './layer.ts'
 
 const FILE = 'drain'
-/** How long the ledger may take to answer an operator who waits for it. Milliseconds. */
-const PATIENCE = 8_000
+/** How long an operator's request waits for the ledger. */
+const LEDGER_TIMEOUT_MS = 8_000
 
 const intentSchema: z.ZodType<DrainIntent | null> = z
   .object({
@@ -43,21 +45,21 @@ const intentSchema: z.ZodType<DrainIntent | null> = z
   })
   .nullable()
 
-/** This host out of service as a whole, because an operator says so. */
+/** Takes the whole host out of service on an operator's order (`fleetctl node drain`). */
 export interface Drains {
-  /** Goes on where the life of the daemon before this one was. */
+  /** Continues a drain that was in progress before the daemon restarted. */
   start(): void
-  /** Resolves once the host holds a permit, and is on its way out of service. Throws `refused`, `conflict` or `no-quorum` when it gets none. */
+  /** Resolves once the host holds a permit and starts to drain. Throws `refused`, `conflict` or `no-quorum`. */
   drain(reason: string, by: string, signal: AbortSignal): Promise<void>
-  /** On its way back. Throws `conflict` where it is not drained. */
+  /** Starts to return the host to service. Throws `conflict` if it is not drained. */
   undrain(by: string): void
-  /** Null while it is in service. */
+  /** Null while the host is in service. */
   report(): DrainView | null
-  /** What went wrong with the last one; '' where nothing did. */
+  /** Why the last drain failed; '' if it did not. */
   failure(): string
-  /** Nobody is to be sent to what this host offers. */
+  /** Whether the host's services are withdrawn from discovery. */
   isQuiet(): boolean
-  /** The ledger of its group is known to say this. */
+  /** Takes a cached value of the group's ledger. */
   observe(value: LedgerValue): void
   stop(): Promise<void>
 }
@@ -66,11 +68,11 @@ export interface DrainsInit {
   readonly node: NodeId
   readonly store: Pick<DataDir, 'readFile' | 'writeDurably'>
   readonly permits: HostPermits
-  readonly turns: Turns
+  readonly hostLock: Turns
   readonly layers: readonly Layer[]
-  /** Resolves when nobody is sent to what the host offers any more. */
+  /** Resolves when no client is directed to the host's services any more. */
   readonly quiesce: (signal: AbortSignal) => Promise<void>
-  /** What `report` or `isQuiet` say has changed. */
+  /** Called when the result of `report` or `isQuiet` has changed. */
   readonly onChange: () => void
   readonly note: Noting
   readonly now: () => Millis
@@ -78,40 +80,40 @@ export interface DrainsInit {
   readonly log: Logger
 }
 
-/** Throws `corrupt` where what is on disk cannot be read. */
+/** Throws `corrupt` if the stored drain state cannot be read. */
 export async function createDrains(init: DrainsInit): Promise<Drains> {
-  const { node, store, permits, turns, layers, note, now, log } = init
+  const { node, store, permits, hostLock, layers, note, now, log } = init
   const bytes = await store.readFile(FILE)
   const before = bytes === undefined ? null : intentSchema.parse(decode(bytes, LIMITS.record))
   const machine = createDrain({ node, intent: before, random: init.random })
   const stopping = new AbortController()
   const running = new Set<Promise<void>>()
-  let timer: NodeJS.Timeout | undefined
-  let writes: Promise<void> = Promise.resolve()
-  let told = 'false undefined'
+  const wakeTimer = createWakeTimer(now, () => input({ type: 'wake' }))
+  const enqueueWrite = createSerialQueue()
+  let reported = 'false undefined'
   let failure = ''
-  let claiming = false
-  if (before !== null) turns.resume(HOST)
+  let renewing = false
+  if (before !== null) hostLock.resume(HOST)
 
   const input = (next: DrainInput): void => {
     if (stopping.signal.aborted) return
     for (const effect of machine.step(now(), next)) perform(effect)
     const { intent, asking, quiet } = machine.view()
-    if (intent === null && !asking) turns.end(HOST)
+    if (intent === null && !asking) hostLock.end(HOST)
     if (intent !== null) failure = intent.failure
-    // Whatever is told of a change is told to everybody.
-    const says = `${quiet} ${intent?.reason}`
-    if (says !== told) init.onChange()
-    told = says
+    // Each change is gossiped to the whole fleet, so report only real ones.
+    const summary = `${quiet} ${intent?.reason}`
+    if (summary !== reported) init.onChange()
+    reported = summary
   }
-  /** Carries one effect out and owns the promise until it has ended. */
-  const own = (work: () => Promise<DrainInput | undefined>): void => {
+  /** Runs one effect, feeds its result to the machine, and tracks it so that `stop` can wait for it. */
+  const spawn = (work: () => Promise<DrainInput | undefined>): void => {
     const task = work().then(
       result => {
         if (result !== undefined) input(result)
       },
       error => {
-        if (!stopping.signal.aborted) log.error({ err: error }, 'a step of a drain failed in a way that it should not')
+        if (!stopping.signal.aborted) log.error({ err: error }, 'unexpected error in a drain step')
       },
     )
     const owned = task.finally(() => running.delete(owned))
@@ -121,44 +123,39 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
   const perform = (effect: DrainEffect): void => {
     switch (effect.type) {
       case 'wakeAt':
-        clearTimeout(timer)
-        timer = setTimeout(() => input({ type: 'wake' }), Math.max(0, effect.at - now()))
-        return
+        return wakeTimer.set(effect.at)
       case 'ask-permit':
-        // By `drain`, where an operator waits for what comes of it.
+        // `drain` requests the permit itself, so that it can return the outcome to the operator.
         return
       case 'persist':
-        return own(() => persist(effect.intent))
+        return spawn(() => persist(effect.intent))
       case 'leave':
-        return own(async () => ({ type: 'left', ...(await leave()) }))
+        return spawn(async () => ({ type: 'left', ...(await leave()) }))
       case 'return':
-        return own(comeBack)
+        return spawn(comeBack)
       case 'look': {
-        const unwell = unwellLayer(layers)
-        const reason = unwell === undefined ? '' : `layer ${unwell.name}: ${unwell.health().reason}`
-        return own(async () => ({ type: 'looked', well: unwell === undefined, reason }))
+        const unhealthy = unhealthyLayer(layers)
+        const reason = unhealthy === undefined ? '' : `layer ${unhealthy.name}: ${unhealthy.health().reason}`
+        return spawn(async () => ({ type: 'looked', well: unhealthy === undefined, reason }))
       }
       case 'release':
-        return own(() => release(effect.token))
+        return spawn(() => release(effect.token))
       default:
         return effect satisfies never
     }
   }
 
   const persist = async (intent: DrainIntent | null): Promise<DrainInput | undefined> => {
-    // One file: what was asked for last is to be what stays.
-    const write = writes.then(() => store.writeDurably(FILE, encode(intent)))
-    writes = write.catch(() => undefined)
     try {
-      await write
+      await enqueueWrite(() => store.writeDurably(FILE, encode(intent)))
       return intent === null ? undefined : { type: 'persisted' }
     } catch (error) {
-      log.error({ err: error }, 'what this host is drained for could not be written')
+      log.error({ err: error }, 'failed to store the drain state')
       return intent === null ? undefined : { type: 'not-persisted', reason: toFleetError(error).message }
     }
   }
 
-  /** Layers that are in service again while others are not: to start their programs once more would help nobody. */
+  /** Layers that are already back in service, so that a retry for the others does not restart their programs. */
   const back = new Set<Layer>()
   const leave = async (): Promise<HookAnswer> => {
     back.clear()
@@ -187,13 +184,13 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
   }
 
   const release = async (token: number): Promise<DrainInput> => {
-    log.info({ token, event: 'disrupt-end' }, `the host is in service again, and permit ${token} goes back`)
-    const { gone, answer } = await permits.giveBack(token, 'the host is in service again', stopping.signal)
+    log.info({ token, event: 'disrupt-end' }, `the host is in service again, releasing permit ${token}`)
+    const { gone, answer } = await permits.release(token, 'the host is in service again', stopping.signal)
     const reason = answer.type === 'no-quorum' ? answer.reason : answer.type === 'refused' ? answer.refusal.reason : ''
     return { type: 'released', gone, reason }
   }
 
-  const say = (by: string, text: string, state: 'on' | 'over'): void => {
+  const logAndAudit = (by: string, text: string, state: 'on' | 'over'): void => {
     log.warn({ state }, text)
     note({ kind: 'drain', subject: 'host', by, text, detail: { state } })
   }
@@ -205,23 +202,23 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
       if (intent?.act === 'release')
         throw new FleetError(
           'conflict',
-          `the host is on its way back into service, and gives back permit ${intent.token}; ask again`,
+          `the host is returning to service and is releasing permit ${intent.token}; try again`,
         )
       if (intent !== null) return input({ type: 'drain', reason, by })
-      const other = asking ? 'it is being drained already' : turns.take(HOST)
-      if (other !== undefined) throw new FleetError('conflict', `the host cannot be drained now: ${other}; ask again`)
+      const other = asking ? 'it is being drained already' : hostLock.take(HOST)
+      if (other !== undefined) throw new FleetError('conflict', `the host cannot be drained now: ${other}; try again`)
       input({ type: 'drain', reason, by })
       try {
-        const limit = timeLimit(PATIENCE, signal, stopping.signal)
+        const limit = timeLimit(LEDGER_TIMEOUT_MS, signal, stopping.signal)
         const { permit, answer } = await permits.take({ drain: true }, limit)
         if (permit !== undefined) {
           input({ type: 'granted', permit })
-          return say(by, `the host is drained: ${reason}`, 'on')
+          return logAndAudit(by, `the host is drained: ${reason}`, 'on')
         }
         if (answer.type === 'no-quorum')
           throw new FleetError('no-quorum', `the host cannot be drained: ${answer.reason}`)
         if (answer.type === 'refused') throw refusalError('the host cannot be drained', answer.refusal, answer.value)
-        throw new FleetError('conflict', 'no permit was granted; ask again')
+        throw new FleetError('conflict', 'the host cannot be drained: no permit was granted; try again')
       } finally {
         input({ type: 'not-granted' })
       }
@@ -231,7 +228,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
       if (intent === null) throw new FleetError('conflict', 'the host is not drained')
       if (intent.act !== 'leave' && intent.act !== 'stay') return
       input({ type: 'undrain' })
-      say(by, 'the host goes back into service', 'over')
+      logAndAudit(by, 'the host is returning to service', 'over')
     },
     report() {
       const { intent, waitingFor } = machine.view()
@@ -244,25 +241,26 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
       const held = value.permits.find(permit => permit.node === node)
       const { intent } = machine.view()
       const stays = intent?.act === 'leave' || intent?.act === 'stay'
-      if (held?.kind !== 'recover' || !stays || claiming) return
-      // Its ledger was recovered, and says no more why this host is out of service: rollouts would wait for it.
-      claiming = true
-      own(async () => {
-        await permits.take({ drain: true, renew: true }, timeLimit(PATIENCE, stopping.signal)).finally(() => {
-          claiming = false
+      if (held?.kind !== 'recover' || !stays || renewing) return
+      // A recovered ledger no longer records that this permit is for a drain. Renew it, or rollouts would wait for this
+      // host.
+      renewing = true
+      spawn(async () => {
+        await permits.take({ drain: true, renew: true }, timeLimit(LEDGER_TIMEOUT_MS, stopping.signal)).finally(() => {
+          renewing = false
         })
         return undefined
       })
     },
     async stop() {
       stopping.abort()
-      clearTimeout(timer)
+      wakeTimer.cancel()
       await Promise.allSettled(running)
     },
   }
 }
 
-/** How a drained host stands, in a sentence. */
+/** Describes a drain for `fleetctl explain`. */
 export function drainText({ act, token, since, reason, failure, waitingFor }: DrainView): string {
   const why = `${reason} (permit ${token}, since ${new Date(since).toISOString()})`
   const waits = waitingFor === '' ? '' : `; ${waitingFor}`
@@ -270,10 +268,10 @@ export function drainText({ act, token, since, reason, failure, waitingFor }: Dr
     case 'leave':
       return `it is being drained: ${why}${waits}`
     case 'stay':
-      return `it is drained: ${why}; a rollout passes it over, and it follows once "fleetctl node undrain" has put it back into service${waits}`
+      return `it is drained: ${why}; rollouts skip it, and it catches up after "fleetctl node undrain"${waits}`
     case 'return':
     case 'release':
-      return `it is on its way back into service; it was drained: ${why}${failure === '' ? '' : `; ${failure}`}${waits}`
+      return `it is returning to service; it was drained: ${why}${failure === '' ? '' : `; ${failure}`}${waits}`
     default:
       return act satisfies never
   }

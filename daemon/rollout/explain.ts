@@ -4,17 +4,20 @@ import type { MemberLookup } from '../cluster/members/lookup.ts'
 import type { Groups } from '../ledger/cache.ts'
 import type { Network } from '../network/index.ts'
 import { type Drains, drainText } from './drains.ts'
-import type { Layer } from './layer.ts'
+import type { LayerView } from './layer.ts'
 
 const SERVICE = 'explain'
-const TIMEOUT = 3_000
+const REQUEST_TIMEOUT_MS = 3_000
 
-/** Why a node runs what it runs, in a sentence: it is asked itself, and answers others. One that does not answer is told of as far as this node knows. */
+/**
+ * Implements `fleetctl explain`: asks a node why it runs what it runs. If it does not answer, describes its last known
+ * state.
+ */
 export function createExplanations(init: {
   readonly network: Network
   readonly groups: Groups
   readonly members: MemberLookup
-  readonly layers: readonly Layer[]
+  readonly layers: readonly LayerView[]
   readonly drains: Pick<Drains, 'report'>
 }): (node: NodeId, signal: AbortSignal) => Promise<string> {
   const { network, groups, members, layers, drains } = init
@@ -39,13 +42,13 @@ export function createExplanations(init: {
         : `; it holds permit ${permit.token} since ${new Date(permit.since).toISOString()}, which keeps counting against the budget`
     const ran = member.layers.map(({ layer, version }) => `${layer} ran ${version ?? 'nothing'}`).join(', ')
     if (member.status !== 'alive' && member.status !== 'suspect')
-      return `it is ${member.status}${ran === '' ? '' : `; when it was last heard of, ${ran}`}${holding}`
+      return `it is ${member.status}${ran === '' ? '' : `; when it was last seen, ${ran}`}${holding}`
     try {
       const answer = await network.request(node, SERVICE, new Uint8Array(), {
-        signal: timeLimit(TIMEOUT, signal),
+        signal: timeLimit(REQUEST_TIMEOUT_MS, signal),
       })
       const text = decode(answer, LIMITS.rpcMessage)
-      if (typeof text !== 'string') throw new FleetError('corrupt', 'its answer is no text')
+      if (typeof text !== 'string') throw new FleetError('corrupt', 'invalid explain response')
       return text
     } catch (error) {
       return `it does not answer (${(error as Error).message})${holding}`

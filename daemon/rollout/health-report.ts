@@ -8,96 +8,100 @@ import type { Services } from '../host/services/index.ts'
 import type { Images } from '../images/index.ts'
 import type { Keeper } from '../images/replicas/index.ts'
 import type { Drains } from './drains.ts'
-import type { Layer } from './layer.ts'
+import type { LayerView } from './layer.ts'
 
-/** Whom this node's vitals are read from. */
-export interface VitalParts {
-  readonly layers: readonly Layer[]
+/** The sources of this node's health report. */
+export interface HealthSources {
+  readonly layers: readonly LayerView[]
   readonly images: Pick<Images, 'get' | 'holdings'>
-  readonly keeper: Pick<Keeper, 'kept' | 'inventory' | 'isWhole' | 'isFull'>
+  readonly replicator: Pick<Keeper, 'kept' | 'inventory' | 'isWhole' | 'isFull'>
   readonly services: Pick<Services, 'states' | 'offered'>
   readonly promises: Pick<Promises, 'states'>
-  readonly keeping: Pick<Keeping, 'taints'>
+  readonly drift: Pick<Keeping, 'taints'>
   readonly drains: Pick<Drains, 'report'>
 }
 
-/** Tells the fleet how this node is. */
-export interface Vitals {
-  /** Something of it has changed: it is told once for all changes of one turn. */
+/** Builds this node's health report and gossips it. */
+export interface HealthReporter {
+  /** Schedules a report. All changes in one turn of the event loop share it. */
   changed(): void
-  /** The parts are there: before that there is nothing to tell. */
-  from(parts: VitalParts): void
+  /** Nothing is reported until this has been called. */
+  setSources(sources: HealthSources): void
 }
 
 /**
- * How long a layer's steps up to its permit wait for what else there is to tell: when a rollout begins, the whole group takes them at once, and what one says all hear. At
- * the least, and for each member. Milliseconds.
+ * A change among the states before the permit is reported late, because a whole group goes through them at once when a
+ * rollout starts, and every report reaches every member.
  */
-const STEPS_WAIT = { least: 3_000, each: 50 }
-const STEPS: ReadonlySet<string> = new Set(['running', 'fetching', 'staged', 'waiting'])
+const DELAYED_STATES: ReadonlySet<string> = new Set(['running', 'fetching', 'staged', 'waiting'])
+const DELAY_MS = { min: 3_000, perMember: 50 }
 
-export function createVitals(roster: Roster): Vitals {
-  let parts: VitalParts | undefined
-  let told: SelfVitals | undefined
-  let looking = false
+export function createHealthReporter(directory: Roster): HealthReporter {
+  let sources: HealthSources | undefined
+  let reported: SelfVitals | undefined
+  let isScheduled = false
   let later: NodeJS.Timeout | undefined
-  const tell = (vitals: SelfVitals): void => {
+  const send = (vitals: SelfVitals): void => {
     clearTimeout(later)
     later = undefined
-    told = vitals
-    roster.members()?.setVitals(vitals)
+    reported = vitals
+    directory.members()?.setVitals(vitals)
   }
   return {
     changed() {
-      if (looking) return
-      looking = true
+      if (isScheduled) return
+      isScheduled = true
       setImmediate(() => {
-        looking = false
-        if (parts === undefined) return
-        const members = roster.members()
-        const services = parts.services.offered() ?? []
+        isScheduled = false
+        if (sources === undefined) return
+        const members = directory.members()
+        const services = sources.services.offered() ?? []
         if (members !== undefined && !isDeepStrictEqual(services, members.record().services ?? []))
           members.changeRecord({ services })
-        const vitals = vitalsOf(parts)
-        if (told === undefined || !isDeepStrictEqual(withoutSteps(vitals), withoutSteps(told))) return tell(vitals)
+        const vitals = vitalsOf(sources)
+        if (reported === undefined || !isDeepStrictEqual(withoutDelayedStates(vitals), withoutDelayedStates(reported)))
+          return send(vitals)
         if (later !== undefined) return
-        const wait = Math.max(STEPS_WAIT.least, STEPS_WAIT.each * (roster.members()?.stats().alive ?? 0))
-        later = setTimeout(() => parts !== undefined && tell(vitalsOf(parts)), wait).unref()
+        const wait = Math.max(DELAY_MS.min, DELAY_MS.perMember * (directory.members()?.stats().alive ?? 0))
+        later = setTimeout(() => sources !== undefined && send(vitalsOf(sources)), wait).unref()
       })
     },
-    from(given) {
-      parts = given
+    setSources(given) {
+      sources = given
     },
   }
 }
 
-const withoutSteps = (vitals: SelfVitals): unknown => ({
+const withoutDelayedStates = (vitals: SelfVitals): unknown => ({
   ...vitals,
   layers: vitals.layers.map(layer => ({
     ...layer,
     progress: null,
-    state: STEPS.has(layer.state) ? null : layer.state,
+    state: DELAYED_STATES.has(layer.state) ? null : layer.state,
   })),
 })
 
-function vitalsOf(parts: VitalParts): SelfVitals {
-  const { images, keeper, services, promises, keeping, drains } = parts
-  const layers = parts.layers.filter(layer => !layer.isGone()).slice(0, LIMITS.layers)
+function vitalsOf(sources: HealthSources): SelfVitals {
+  const { images, replicator, services, promises, drift, drains } = sources
+  const layers = sources.layers.filter(layer => !layer.isGone()).slice(0, LIMITS.layers)
   const states = layers.map(layer => layer.health())
   const failing = states.find(state => state.health === 'failing')
   const allPass = states.length > 0 && states.every(state => state.health === 'passing')
   const health: Health = failing !== undefined ? 'failing' : allPass ? 'passing' : 'unknown'
   const reason = (failing ?? states.find(state => state.health !== 'passing'))?.reason ?? ''
-  // What is to run here comes first: it is what others fetch when there are more images than can be told.
+  // The report lists a limited number of images. Those being staged come first, since peers are fetching them too.
   const wanted = layers.flatMap(layer => layer.wanted() ?? []).filter(image => images.get(image) !== undefined)
-  // Then copies, but no more than half: of those others know who should have them.
-  const copies = keeper
+  // Replicas get at most half of the list: peers can compute which nodes should hold them.
+  const copies = replicator
     .kept()
     .filter(image => images.get(image) !== undefined)
     .slice(0, LIMITS.namedCopies)
-  const told = [...new Set<Digest>([...wanted, ...copies, ...images.holdings().toReversed()])].slice(0, LIMITS.images)
-  const whole = told.filter(keeper.isWhole)
-  const inventory = keeper.inventory()
+  const reported = [...new Set<Digest>([...wanted, ...copies, ...images.holdings().toReversed()])].slice(
+    0,
+    LIMITS.images,
+  )
+  const whole = reported.filter(replicator.isWhole)
+  const inventory = replicator.inventory()
   const serviceStates = services.states()
   const promiseStates = promises.states()
   const drain = drains.report()
@@ -107,11 +111,11 @@ function vitalsOf(parts: VitalParts): SelfVitals {
     health,
     reason: reason.slice(0, 512),
     layers: layers.map(layer => layer.status()),
-    images: [...whole, ...told.filter(image => !whole.includes(image))],
+    images: [...whole, ...reported.filter(image => !whole.includes(image))],
     whole: whole.length,
     ...(inventory === undefined ? {} : { inventory }),
-    full: keeper.isFull(),
-    taint: keeping.taints(),
+    full: replicator.isFull(),
+    taint: drift.taints(),
     ...(drain === null ? {} : { drained: drain.reason.slice(0, 512) }),
   }
 }

@@ -1,10 +1,6 @@
-/**
- * The layers of a host share its permit, which names the host and not the layer: one of them at a time asks for it or is bound to it. Two that went
- * by one permit would leave the second out of service with none when the first gives it back.
- */
-/** Takes the turn in place of a layer while the host is drained as a whole. No layer can be called so. */
+/** The lock holder while the whole host is drained. No layer can have this name. */
 export const HOST = ''
-/** Takes it while the host may restart at any moment. No layer can be called so either. */
+/** The lock holder while the host may reboot at any moment. No layer can have this name. */
 export const RESTART = ' '
 
 const REASONS = new Map([
@@ -12,13 +8,17 @@ const REASONS = new Map([
   [RESTART, 'the host restarts'],
 ])
 
+/**
+ * A permit names a host, not a layer, so only one layer at a time may request or use it. If two shared it, the first
+ * could release it while the second was still out of service.
+ */
 export interface Turns {
-  /** Undefined: the turn is this layer's, until `end`. Otherwise whose it is, in a sentence. */
+  /** Takes the lock until `end`. If another holder has it, returns a description of that holder instead. */
   take(layer: string): string | undefined
-  /** This layer was bound when the daemon started, and has the turn whatever the others do. */
+  /** Takes the lock unconditionally, for a holder that already has a permit, as after a restart. */
   resume(layer: string): void
   end(layer: string): void
-  /** What the host may be out of service for, in a sentence; undefined while nobody has the turn. */
+  /** Why the host may be out of service; undefined while the lock is free. */
   reason(): string | undefined
 }
 

@@ -1,18 +1,28 @@
-// How this host takes part in rollouts: one replacement machine a layer, the ledgers it reads and votes in, and the plans it knows.
-// It decides nothing: the machines of rollout/ do, and this folder carries their effects out.
-// It knows the network through `Network` and the members through `MemberLookup`.
+// Runs rollouts, drains and reboots on this host. The state machines of the top-level rollout/ decide what to do; this
+// folder feeds them ledger values and performs their effects. Start with layer.ts (one layer's replacement),
+// observer.ts (how ledger values reach the layers) and rollouts.ts (what operators submit).
 
-export { planRefused } from './audit-entries.ts'
+export { planRefused } from '../ledger/audit-entries.ts'
+export { createHostAvailability } from './availability.ts'
 export { askForConfirmation } from './confirmation.ts'
 export { type Consents, createConsents } from './consents.ts'
 export type { Draft } from './draft.ts'
 export { createDrains, type Drains } from './drains.ts'
-export { createTurns } from './host-lock.ts'
+export { createHealthReporter, type HealthReporter } from './health-report.ts'
+export { enterGroup } from './home-group.ts'
+export { createTurns, type Turns } from './host-lock.ts'
 export { createHostPermits, type HostPermits } from './host-permits.ts'
-export { createLayer, type Layer } from './layer.ts'
+export { openIntentStore } from './intent-store.ts'
+export { createLayer, type Layer, type LayerView } from './layer.ts'
+export { prepareLayerDirectories } from './layer-directories.ts'
+export { createLayerEvidence } from './layer-evidence.ts'
+export { createLayerImages, isBeingRolledOut } from './layer-images.ts'
+export { createLayerMembers } from './layer-members.ts'
+export { createLayerSet, type LayerSet } from './layer-set.ts'
 export { findImage, lackingOf, lineageOf } from './lineage.ts'
 export { createKeepOrders, type KeepOrders } from './node-orders.ts'
-export { predecessors } from './predecessors.ts'
+export { createRosterPosition, type RosterPosition } from './predecessors.ts'
 export { createReboots, type Reboots } from './reboots.ts'
 export { createRollouts, type Rollouts } from './rollouts.ts'
 export { statusOf } from './status.ts'
+export { createSuccession } from './successor.ts'

@@ -1,32 +1,34 @@
 import type { AuditKind, Digest } from '../../protocol/index.ts'
 import type { Permit, ReplacementEffect, SlotMark } from '../../rollout/index.ts'
-import type { LayerInit, Standing } from './layer-init.ts'
+import type { LayerInit, SharedLayerState } from './layer-init.ts'
 
-/** Tells the audit log how the replacement of a layer goes. A step that is done again is told of once. */
-export interface LayerNotes {
+/** Writes the steps of a layer's replacement to the audit log. A repeated step is recorded once. */
+export interface LayerAudit {
   staged(image: Digest): void
   permitTaken(permit: Permit, group: string): void
   permitReturned(release: Extract<ReplacementEffect, { type: 'release' }>): void
-  /** The driver has put `image` in the place of `from`, or launched a host with it. */
+  /** The driver has replaced `from` with `image`, or launched a successor host with it. */
   flipped(image: Digest, from: Digest | null): void
-  /** The slot that had these marks is not current any more. */
+  /** The slot that had these marks has been replaced. */
   unmarked(marks: readonly SlotMark[]): void
-  /** At start: what runs may have been put in place by a daemon that this one took the place of. */
-  found(): void
+  /** At startup, records a flip that the previous daemon process made and may not have recorded. */
+  activatedBeforeRestart(): void
 }
 
-export function createLayerNotes(init: LayerInit, standing: Readonly<Standing>): LayerNotes {
+export function createLayerAudit(init: LayerInit, shared: Readonly<SharedLayerState>): LayerAudit {
   const { layer, driver, log } = init
-  /** The permit and the staging that the audit log knows of. */
-  let notedToken = init.intent?.token ?? 0
+  /** The last permit and staged image that were recorded. */
+  let notedToken = init.intents.initial?.token ?? 0
   let notedStaging: Digest | undefined
 
   const name = (image: Digest | null): string =>
-    image === null ? 'nothing' : (init.labelOf(image) ?? image.slice(0, 12))
-  /** What a step has in common with others is the permit and the plan. */
+    image === null ? 'nothing' : (init.images.labelOf(image) ?? image.slice(0, 12))
+  const activatedText = (image: Digest, from: Digest | null): string =>
+    from === null ? `started ${name(image)}` : `replaced ${name(from)} with ${name(image)}`
+  /** Adds the permit and the plan, which link the entries of one replacement. */
   const note = (kind: AuditKind, text: string, detail: Record<string, string> = {}): void => {
-    const { bound, plan: latest } = standing
-    const plan = bound?.act === 'replace' ? bound.plan : latest?.id
+    const { intent, plan: latest } = shared
+    const plan = intent?.act === 'replace' ? intent.plan : latest?.id
     init.note({
       kind,
       subject: layer,
@@ -35,7 +37,7 @@ export function createLayerNotes(init: LayerInit, standing: Readonly<Standing>):
         layer,
         ...(plan === undefined ? {} : { plan }),
         ...(latest === undefined || latest.id !== plan ? {} : { generation: `${latest.body.generation}` }),
-        ...(bound === null ? {} : { token: `${bound.token}` }),
+        ...(intent === null ? {} : { token: `${intent.token}` }),
         ...detail,
       },
     })
@@ -55,31 +57,31 @@ export function createLayerNotes(init: LayerInit, standing: Readonly<Standing>):
     },
     permitReturned({ token, outcome, reason }) {
       if (outcome === 'ok') note('healthy', `${name(driver.current().digest ?? null)} is healthy, and peers confirm it`)
-      log.info({ layer, token, outcome, event: 'permit-returned' }, `layer ${layer}: permit ${token} is given back`)
-      note('permit-returned', `permit ${token} is given back (${outcome}): ${reason}`, { outcome })
+      log.info({ layer, token, outcome, event: 'permit-returned' }, `layer ${layer}: released permit ${token}`)
+      note('permit-returned', `released permit ${token} (${outcome}): ${reason}`, { outcome })
     },
     flipped(image, from) {
-      const { bound } = standing
+      const { intent } = shared
       const detail = { image, from: from ?? '' }
       if (driver.surge !== undefined)
-        note('activated', `a host with ${name(image)} is launched beside this one, which runs ${name(from)}`, detail)
-      else if (bound?.act === 'replace' && bound.failure !== null)
-        note('rolled-back', `back from ${name(from)} to ${name(image)}: ${bound.failure}`, detail)
-      else note('activated', `${name(image)} runs in the place of ${name(from)}`, detail)
+        note('activated', `launched a successor host with ${name(image)}; this host runs ${name(from)}`, detail)
+      else if (intent?.act === 'replace' && intent.failure !== null)
+        note('rolled-back', `rolled back from ${name(from)} to ${name(image)}: ${intent.failure}`, detail)
+      else note('activated', activatedText(image, from), detail)
     },
     unmarked(marks) {
       for (const { why } of marks)
-        note(why === 'drift' || why === 'hotfix' ? why : 'taint', `the slot that was marked (${why}) is replaced`, {
+        note(why === 'drift' || why === 'hotfix' ? why : 'taint', `replaced the slot that was marked (${why})`, {
           why,
           state: 'over',
         })
     },
-    found() {
-      const { bound } = standing
-      if (bound?.act !== 'replace' || bound.failure !== null) return
-      const { from, to } = bound
+    activatedBeforeRestart() {
+      const { intent } = shared
+      if (intent?.act !== 'replace' || intent.failure !== null) return
+      const { from, to } = intent
       if (to !== driver.current().digest || from === to) return
-      const text = `${name(to)} runs in the place of ${name(from)}, as this daemon finds when it starts`
+      const text = `${activatedText(to, from)} (found at daemon startup)`
       note('activated', text, { image: to, from: from ?? '' })
     },
   }

@@ -23,7 +23,7 @@ const OUTPUT_LINES = 20
 /** Bytes of earlier output by which the start of the new program's output is recognised. */
 const BOUNDARY_BYTES = 512
 
-/** What a layer has done for one plan, kept for whoever follows the rollout. */
+/** Records what a layer has done for one plan, for clients that follow the rollout. */
 export interface LayerProgress {
   /** Another plan has begun. */
   reset(): void

@@ -18,135 +18,137 @@ import {
   type ReplacementEffect,
   type ReplacementInput,
 } from '../../rollout/index.ts'
+import { createWakeTimer } from '../base/wake-timer.ts'
 import type { HookAnswer } from '../host/drivers/index.ts'
-import { createExchange, forced } from './activate.ts'
-import { createLayerNotes } from './layer-audit.ts'
-import type { LayerInit, Standing } from './layer-init.ts'
+import { createActivation, forced } from './activate.ts'
+import { createLayerAudit } from './layer-audit.ts'
+import type { LayerInit, SharedLayerState } from './layer-init.ts'
 import { createLayerLedger } from './layer-ledger.ts'
 import { markOfLayer, restartPlanOf } from './layer-mark.ts'
 import { createLayerProgress } from './layer-progress.ts'
 import { createMarkedSlot } from './marked-slot.ts'
 import { createStaging } from './staging.ts'
 
-/** The longest that one timer sleeps: longer ones overflow, and clocks are set. */
-const LOOK_AGAIN = 60 * 60_000
-/** A clock that is ahead of the monotonic one by so much more than before was set, or its host slept. Milliseconds. */
-const LEAP = 1_000
+/** If the wall clock gains this much on the monotonic clock, it was set or the host was suspended. */
+const CLOCK_JUMP_MS = 1_000
 
-/** One layer of this host: its driver, and the replacement machine that says what the driver does when. */
-export interface Layer {
+/** The read-only state of a layer. */
+export interface LayerView {
   readonly name: string
-  start(): void
-  stop(): Promise<void>
-  /** What the ledger is known to say; starts things and never grants. */
-  observe(value: LedgerValue, plan: Statement<Plan> | undefined): void
   status(): LayerStatus
   health(): { health: Health; reason: string }
+  /** What the layer is waiting for, or why it has nothing to do. */
   explain(): string
-  /** What it has done for its group's newest plan. */
+  /** What the layer has done for its group's newest plan. */
   progress(): { readonly plan: Digest | null; readonly progress: HostProgress }
   /** The image that it ran before, if a slot still holds it. */
   previous(): { readonly digest: Digest; readonly version: string | null } | null
-  /** It was made for a release, and has nothing to run: the host no longer reports it. */
+  /** The layer was created for a release and has nothing to run, so the host no longer reports it. */
   isGone(): boolean
-  /** The marks of its slot have changed, or the time of one has come. */
-  marked(): void
-  /** The operators' leave to replace this host, or whether it is needed, may have changed. */
-  consentChanged(): void
-  /** Another layer of the host runs something else now. */
-  besideChanged(): void
-  /** Nothing is under way, and so no permit can be its. */
+  /** No replacement is in progress, so no permit belongs to this layer. */
   idle(): boolean
-  /** It holds a permit, as far as it knows. */
-  bound(): boolean
-  /** Gives back a permit that no layer of this host knows of. Only while it is idle. */
-  giveBack(permit: Permit): void
-  /** Takes what runs out of service, as far as that is up to it; `ok` where nothing runs. */
-  drain(signal: AbortSignal): Promise<HookAnswer>
-  /** Puts it back, starting it afresh where nothing else does. */
-  undrain(signal: AbortSignal): Promise<void>
-  /** The image on its way, which must not be collected. */
+  holdsPermit(): boolean
+  /** The image being staged, which must not be garbage-collected. */
   wanted(): Digest | null
 }
 
+/** One layer of this host: runs its replacement machine and performs the effects through its driver. */
+export interface Layer extends LayerView {
+  start(): void
+  stop(): Promise<void>
+  /** Takes a cached ledger value. That can start a replacement, but never counts as a grant. */
+  observe(value: LedgerValue, plan: Statement<Plan> | undefined): void
+  /** Call when the marks of the current slot have changed, or one has become due. */
+  marksChanged(): void
+  /** Call when the operators' consent, or the need for it, may have changed. */
+  consentChanged(): void
+  /** Call when another layer of the host runs another image. */
+  siblingsChanged(): void
+  /** Releases a permit that no layer of this host knows about. Call only while the layer is idle. */
+  releaseOrphaned(permit: Permit): void
+  /** Runs the driver's drain step. Gives `ok` if nothing is installed. */
+  drain(signal: AbortSignal): Promise<HookAnswer>
+  /** Puts the program back into service, restarting it if necessary. */
+  undrain(signal: AbortSignal): Promise<void>
+}
+
 export function createLayer(init: LayerInit): Layer {
-  const { layer, driver, turns, now, log } = init
+  const { layer, driver, hostLock, images, host, intents, now, log } = init
   const machine = createReplacement({
     node: init.node,
     layer,
     surges: driver.surge !== undefined,
     current: driver.current().digest ?? null,
-    intent: init.intent,
+    intent: intents.initial,
     mark: markOfLayer(driver, undefined, now()),
     random: init.random,
   })
   const stopping = new AbortController()
   const { signal } = stopping
   const running = new Set<Promise<void>>()
-  let timer: NodeJS.Timeout | undefined
-  let due: NodeJS.Timeout | undefined
+  const wakeTimer = createWakeTimer(now, () => input({ type: 'wake' }))
+  const markTimer = createWakeTimer(now, () => checkMarks(), { unref: true })
   let state: LayerStatus['state'] = driver.current().digest === undefined ? 'empty' : 'running'
   let reason = ''
   let consent: Consent | null = null
-  /** The ledger was asked for a permit, and what it said is not known here yet. */
+  /** A permit request is in flight. */
   let asking = false
-  if (init.intent !== null) turns.resume(layer)
+  if (intents.initial !== null) hostLock.resume(layer)
   let ahead = now() - performance.now()
 
   const input = (next: ReplacementInput): void => {
     if (signal.aborted) return
     const by = now() - performance.now() - ahead
-    if (by > LEAP) {
+    if (by > CLOCK_JUMP_MS) {
       ahead += by
       input({ type: 'leapt', by })
     }
     if (next.type === 'granted' || next.type === 'not-granted') asking = false
     for (const effect of machine.step(now(), next)) perform(effect)
-    if (!asking && machine.view().token === null) turns.end(layer)
+    if (!asking && machine.view().token === null) hostLock.end(layer)
   }
 
-  /** Tells the machine of the marks of the slot that runs, and again when the time of one has come. */
-  const look = (): void => {
+  /** Passes the current slot's marks to the machine, and again when the next one is due. */
+  const checkMarks = (): void => {
     if (signal.aborted) return
     const { marks } = driver.current()
-    clearTimeout(due)
+    markTimer.cancel()
     const next = nextDue(marks, now())
-    if (next !== undefined) due = setTimeout(look, Math.min(LOOK_AGAIN, next - now())).unref()
-    input({ type: 'marked', mark: markOfLayer(driver, restartPlanOf(standing.plan, layer), now()) })
-    init.onChange()
+    if (next !== undefined) markTimer.set(next)
+    input({ type: 'marked', mark: markOfLayer(driver, restartPlanOf(shared.plan, layer), now()) })
+    host.onChange()
   }
   const consentChanged = (): void => {
-    const next = init.consent()
+    const next = init.consents.current()
     if (isDeepStrictEqual(next, consent)) return
     consent = next
     input({ type: 'consent', consent })
   }
-  const besideChanged = (): void => input({ type: 'beside', layers: init.beside() })
+  const siblingsChanged = (): void => input({ type: 'beside', layers: host.siblings() })
 
-  const standing: Standing = { bound: init.intent, plan: undefined, seated: {} }
-  const notes = createLayerNotes(init, standing)
+  const shared: SharedLayerState = { intent: intents.initial, plan: undefined, position: {} }
+  const audit = createLayerAudit(init, shared)
   const keepMarked = createMarkedSlot(init)
   const progress = createLayerProgress(driver, now)
-  const staging = createStaging(init, standing, { notes, progress, keepMarked }, signal)
-  const ledger = createLayerLedger(init, standing, notes, signal)
+  const staging = createStaging(init, shared, { audit, progress, keepMarked }, signal)
+  const ledger = createLayerLedger(init, shared, audit, signal)
   const onFlipped = (): void => {
-    look()
-    init.onFlip()
+    checkMarks()
+    host.onFlip()
   }
-  const exchange = createExchange(init, standing, notes, keepMarked, onFlipped, signal)
+  const activation = createActivation(init, shared, audit, keepMarked, onFlipped, signal)
 
-  /** The slot that was last said to stay. */
+  /** The slot that the driver was last told to keep. */
   let settled: string | undefined
 
-  /** Carries one effect out and owns the promise until it has ended. */
-  const own = (work: () => Promise<ReplacementInput | undefined>): void => {
+  /** Runs one effect, feeds its result to the machine, and tracks it so that `stop` can wait for it. */
+  const spawn = (work: () => Promise<ReplacementInput | undefined>): void => {
     const task = work().then(
       result => {
         if (result !== undefined) input(result)
       },
       error => {
-        if (!signal.aborted)
-          log.error({ layer, err: error }, 'a step of the replacement failed in a way that it should not')
+        if (!signal.aborted) log.error({ layer, err: error }, 'unexpected error in a replacement step')
       },
     )
     const owned = task.finally(() => running.delete(owned))
@@ -156,65 +158,62 @@ export function createLayer(init: LayerInit): Layer {
   const perform = (effect: ReplacementEffect): void => {
     switch (effect.type) {
       case 'wakeAt':
-        clearTimeout(timer)
-        // A window may open in a month, and a timer that is longer than 24 days goes off at once.
-        timer = setTimeout(() => input({ type: 'wake' }), Math.min(LOOK_AGAIN, Math.max(0, effect.at - now())))
-        return
+        return wakeTimer.set(effect.at)
       case 'state':
         state = effect.state
         reason = effect.reason
         progress.entered(state, reason)
         log.info({ layer, state, token: machine.view().token ?? undefined, reason }, `layer ${layer}: ${reason}`)
-        init.onChange()
+        host.onChange()
         return
       case 'stage':
-        return own(async () => {
+        return spawn(async () => {
           const result = await staging.stage(effect.image)
-          // What the image requires of the other layers is judged by what they run now.
-          if (result?.type === 'staged') besideChanged()
+          // The image's requirements are checked against what the other layers run now.
+          if (result?.type === 'staged') siblingsChanged()
           return result
         })
       case 'ask-ready':
-        return own(async () => ({
+        return spawn(async () => ({
           type: 'ready',
-          ...forced(await driver.ready(effect.image, signal), driver, standing),
+          ...forced(await driver.ready(effect.image, signal), driver, shared),
         }))
       case 'ask-permit':
-        return own(() => askPermit(effect.renew))
+        return spawn(() => askPermit(effect.renew))
       case 'persist-intent':
-        return own(() => persist(effect.intent))
+        return spawn(() => persist(effect.intent))
       case 'drain':
-        return own(() => exchange.drain(effect.image, machine.view().token))
+        return spawn(() => activation.drain(effect.image, machine.view().token))
       case 'undrain':
-        return own(exchange.undrain)
+        return spawn(activation.undrain)
       case 'reread':
-        return own(() => ledger.reread(machine.view().token, effect.asked))
+        return spawn(() => ledger.reread(machine.view().token, effect.asked))
       case 'flip':
-        return own(async () => {
+        return spawn(async () => {
           await progress.flipping()
-          return exchange.flip(effect.image, effect.actBy)
+          return activation.flip(effect.image, effect.actBy)
         })
       case 'confirm':
-        return own(exchange.confirm)
+        return spawn(activation.confirm)
       case 'release':
-        return own(() => ledger.giveBack(effect))
+        return spawn(() => ledger.release(effect))
       case 'already':
-        return own(() => ledger.tell(effect))
+        return spawn(() => ledger.report(effect))
       case 'unwell':
-        log.warn({ layer, reason: effect.reason }, `layer ${layer}: not well since its replacement: ${effect.reason}`)
-        return own(async () => {
+        log.warn({ layer, reason: effect.reason }, `layer ${layer}: unhealthy since its replacement: ${effect.reason}`)
+        return spawn(async () => {
           await progress.failed(effect.reason)
-          return ledger.tell({ ...effect, reason: effect.reason.slice(0, 512) })
+          return ledger.report({ ...effect, reason: effect.reason.slice(0, 512) })
         })
       case 'retire':
-        return own(exchange.retire)
+        return spawn(activation.retire)
       default:
         return effect satisfies never
     }
   }
 
   const askPermit = async (renewing: boolean): Promise<ReplacementInput> => {
-    const reason = turns.take(layer)
+    const reason = hostLock.take(layer)
     if (reason !== undefined) return { type: 'not-granted', refusal: { refused: 'turn', reason }, reason }
     asking = true
     return ledger.askPermit(renewing)
@@ -225,11 +224,11 @@ export function createLayer(init: LayerInit): Layer {
       if (intent === null) await driver.settle()
       const failure = failureIn(intent)
       if (failure !== null) await progress.failed(failure)
-      await init.persistIntent(intent)
-      standing.bound = intent
+      await intents.save(intent)
+      shared.intent = intent
       return intent === null ? undefined : { type: 'intent-persisted' }
     } catch (error) {
-      log.error({ layer, err: error }, "the layer's intent could not be written")
+      log.error({ layer, err: error }, "failed to store the layer's replacement intent")
       return intent === null ? undefined : { type: 'intent-not-persisted', reason: toFleetError(error).message }
     }
   }
@@ -238,67 +237,67 @@ export function createLayer(init: LayerInit): Layer {
     name: layer,
     start() {
       driver.onHealth(() => {
-        // What has to prove itself is the new host, while there is one.
+        // During a surge, the successor's health is what is being verified.
         const seen = driver.surge?.heir() ?? driver.health()
         input({ type: 'health', health: seen.health, reason: seen.reason })
-        init.onChange()
-        // Where nothing ran before an image is installed without a permit, and nobody gives one back: what is well has proved itself.
+        host.onChange()
+        // A first install takes no permit, so no release settles its slot. Settle it once it is healthy.
         const { slot } = driver.current()
-        if (seen.health !== 'passing' || standing.bound !== null || slot === undefined || slot === settled) return
-        own(async () => {
+        if (seen.health !== 'passing' || shared.intent !== null || slot === undefined || slot === settled) return
+        spawn(async () => {
           await driver.settle()
           settled = slot
           return undefined
         })
       })
-      notes.found()
+      audit.activatedBeforeRestart()
       input({ type: 'wake' })
-      look()
+      checkMarks()
     },
     async stop() {
       stopping.abort()
-      clearTimeout(timer)
-      clearTimeout(due)
+      wakeTimer.cancel()
+      markTimer.cancel()
       await Promise.allSettled(running)
     },
     observe(value, plan) {
-      const isNew = plan?.id !== standing.plan?.id
-      standing.plan = plan
+      const isNew = plan?.id !== shared.plan?.id
+      shared.plan = plan
       if (isNew) {
         progress.reset()
         input({ type: 'marked', mark: markOfLayer(driver, restartPlanOf(plan, layer), now()) })
       }
       consentChanged()
-      const seat = init.seat(plan)
-      standing.seated = seat === undefined ? {} : { seat }
+      const seat = init.members.inheritedPosition(plan)
+      shared.position = seat === undefined ? {} : { seat }
       input({ type: 'ledger', value, plan, seat })
     },
     status() {
       const digest = driver.current().digest ?? null
       return {
         ...{ layer, digest, state, progress: staging.progress(), health: driver.health().health },
-        version: digest === null ? null : init.labelOf(digest),
+        version: digest === null ? null : images.labelOf(digest),
         ...(driver.surge === undefined ? {} : { surges: true }),
         ...(driver.settings().changed ? { settingsChanged: true } : {}),
       }
     },
-    progress: () => ({ plan: standing.plan?.id ?? null, progress: progress.report() }),
+    progress: () => ({ plan: shared.plan?.id ?? null, progress: progress.report() }),
     previous() {
       const { previous: digest } = driver.current()
-      return digest === undefined ? null : { digest, version: init.labelOf(digest) }
+      return digest === undefined ? null : { digest, version: images.labelOf(digest) }
     },
     isGone() {
       const { fromRelease, undeployed } = driver.settings()
       return fromRelease && (undeployed || driver.current().digest === undefined) && machine.view().stage === 'idle'
     },
     health: () => driver.health(),
-    marked: look,
+    marksChanged: checkMarks,
     consentChanged,
-    besideChanged,
+    siblingsChanged,
     idle: () => machine.view().stage === 'idle',
-    bound: () => machine.view().token !== null,
-    giveBack(permit) {
-      if (turns.take(layer) === undefined) input({ type: 'forgotten', permit })
+    holdsPermit: () => machine.view().token !== null,
+    releaseOrphaned(permit) {
+      if (hostLock.take(layer) === undefined) input({ type: 'forgotten', permit })
     },
     explain: () => progress.report().problem ?? (machine.view().waitingFor || reason),
     async drain(signal) {

@@ -4,10 +4,10 @@ import { timeLimit } from '../base/time-limit.ts'
 import type { Images } from '../images/index.ts'
 import type { Draft } from './draft.ts'
 
-/** How long those who have an old image may take to say what it is. Milliseconds. */
-const LEARN_LIMIT = 3_000
+/** How long to wait for peers to send a manifest. */
+const MANIFEST_TIMEOUT_MS = 3_000
 
-/** What the images that a layer has run say of themselves. One that nobody can be asked about is no barrier, and `reversible` is null then. */
+/** The barrier and reversible flags of a layer's past images. Without a manifest, they are false and null. */
 export const lineageOf = (
   images: Pick<Images, 'get' | 'learn'>,
   past: Draft['past'],
@@ -39,13 +39,13 @@ async function manifestOf(
   const known = images.get(image)
   if (known !== undefined) return known.manifest
   try {
-    return (await images.learn(image, timeLimit(LEARN_LIMIT, signal))).manifest
+    return (await images.learn(image, timeLimit(MANIFEST_TIMEOUT_MS, signal))).manifest
   } catch {
     return undefined
   }
 }
 
-/** Nodes that do not run beside the layer what its new image requires. */
+/** The hosts whose other layers do not run the images that the new image requires. */
 export const lackingOf = (roster: Draft['roster'], requires: Manifest['requires']): RolloutDraft['lacking'] =>
   roster.flatMap(({ node, name, layers }) =>
     Object.entries(requires).flatMap(([layer, image]) => {

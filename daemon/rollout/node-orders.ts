@@ -14,6 +14,7 @@ import {
   type Statement,
   toFleetError,
 } from '../../protocol/index.ts'
+import { createSerialQueue } from '../base/serial-queue.ts'
 import type { DataDir } from '../base/state/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { Noting } from '../cluster/audit/index.ts'
@@ -25,98 +26,97 @@ import type { Drains } from './drains.ts'
 
 const FILE = 'mark-orders'
 const SERVICE = { order: 'mark', report: 'kept', scan: 'compare' } as const
-/** How long an order is good for after it was signed: it is carried to its node at once, or not at all. */
-const GOOD_FOR = 10 * 60_000
-/** Orders that are remembered as done; more than are signed in the time that they are good for. */
-const REMEMBERED = 256
-const ASK_TIMEOUT = 10_000
-/** Comparisons may take as long as the slots are large. */
-const SCAN_TIMEOUT = 30 * 60_000
+/** How long an order is valid after it was signed. It is delivered at once or not at all. */
+const ORDER_TTL_MS = 10 * 60_000
+/** How many executed orders are remembered against replay. More than are signed within ORDER_TTL_MS. */
+const MAX_REMEMBERED = 256
+const REQUEST_TIMEOUT_MS = 10_000
+/** A drift scan reads whole slots, which may be large. */
+const SCAN_TIMEOUT_MS = 30 * 60_000
 
 const doneSchema = z.array(fields.digest)
 
-/** Orders about what a node runs, and questions about it, from anywhere in the fleet. */
+/** Operators' orders for one node (drain, consent, marks) and requests for its drift status, through any member. */
 export interface KeepOrders {
-  /** Carries an operator's order to the node that it names, which may be this one. Throws that node's refusal, or `unavailable`. */
+  /**
+   * Delivers an order to the node that it names, which may be this one. Throws that node's refusal, or `unavailable`.
+   */
   give(statement: Uint8Array, signal: AbortSignal): Promise<{ node: NodeId; kept: Kept }>
   report(node: NodeId, signal: AbortSignal): Promise<Kept>
   scan(node: NodeId, signal: AbortSignal): Promise<Kept>
 }
 
-/** Throws `corrupt` where what was done cannot be read. */
+/** Throws `corrupt` if the stored list of executed orders cannot be read. */
 export async function createKeepOrders(init: {
   readonly network: Network
   readonly trust: Pick<Trust, 'demand'>
   readonly store: Pick<DataDir, 'readFile' | 'writeDurably'>
-  readonly keeping: Keeping
+  readonly drift: Keeping
   readonly drains: Drains
   readonly consents: Consents
   readonly note: Noting
   readonly now: () => Millis
 }): Promise<KeepOrders> {
-  const { network, trust, store, keeping, drains, consents, note, now } = init
+  const { network, trust, store, drift, drains, consents, note, now } = init
   const bytes = await store.readFile(FILE)
   let done: readonly string[] = bytes === undefined ? [] : doneSchema.parse(decode(bytes, LIMITS.rpcMessage))
-  let turn: Promise<unknown> = Promise.resolve()
+  const enqueue = createSerialQueue()
 
   const report = (): Kept => ({
-    ...keeping.report(),
+    ...drift.report(),
     drain: drains.report(),
     drainFailure: drains.failure(),
     consent: consents.report(),
   })
 
-  const obey = async (order: Statement<MarkOrder>): Promise<void> => {
+  const execute = async (order: Statement<MarkOrder>): Promise<void> => {
     const by = order.signers.join(' ')
-    if (order.body.act === 'drain') await drains.drain(order.body.reason, by, timeLimit(ASK_TIMEOUT))
+    if (order.body.act === 'drain') await drains.drain(order.body.reason, by, timeLimit(REQUEST_TIMEOUT_MS))
     else if (order.body.act === 'undrain') drains.undrain(by)
     else if (order.body.act === 'consent') await consents.give(order.body.until, order.body.reason, by)
-    else await keeping.order(order)
+    else await drift.order(order)
   }
 
-  /** Once, in time, and on disk that it was before it is done: whoever has heard an order cannot say it again. */
-  const carryOut = async (order: Statement<MarkOrder>): Promise<Kept> => {
-    if (done.includes(order.id)) throw new FleetError('refused', 'this order was carried out before')
-    if (now() - order.clock > GOOD_FOR)
+  /** Stores the order's id before executing it, so that it cannot be replayed. */
+  const executeOnce = async (order: Statement<MarkOrder>): Promise<Kept> => {
+    if (done.includes(order.id)) throw new FleetError('refused', 'this order has already been executed')
+    if (now() - order.clock > ORDER_TTL_MS)
       throw new FleetError(
         'refused',
-        `this order was signed at ${new Date(order.clock).toISOString()} and was good for ten minutes; set the clocks, or sign it again`,
+        `this order has expired: it was signed at ${new Date(order.clock).toISOString()} and was valid for ten minutes; check the clocks, or sign it again`,
       )
-    const next = [...done, order.id].slice(-REMEMBERED)
+    const next = [...done, order.id].slice(-MAX_REMEMBERED)
     await store.writeDurably(FILE, encode(next))
     done = next
-    await obey(order)
+    await execute(order)
     return report()
   }
-  const take = (statement: Uint8Array): Promise<Kept> => {
-    const mine = turn.then(async () => {
+  const take = (statement: Uint8Array): Promise<Kept> =>
+    enqueue(async () => {
       try {
         const order = openMarkOrder(trust.demand(), statement, now())
         if (order.body.node !== network.self) throw new FleetError('refused', 'this order is for another node')
-        return await carryOut(order)
+        return await executeOnce(order)
       } catch (error) {
         const { code, message } = toFleetError(error)
         note({
           kind: 'order-refused',
           subject: 'mark',
-          text: `an order about what this node runs was refused: ${message}`,
+          text: `an order for this node was refused: ${message}`,
           detail: { code },
           outsider: true,
         })
         throw error
       }
     })
-    turn = mine.catch(() => undefined)
-    return mine
-  }
 
   network.serve(SERVICE.order, async (_from, body) => encode(await take(body)))
   network.serve(SERVICE.report, () => encode(report()))
   let scanning: Promise<Kept> | undefined
-  /** One at a time, whoever asks. */
+  /** Concurrent requests share one scan. */
   const scan = (): Promise<Kept> => {
-    scanning ??= keeping
-      .scan(timeLimit(SCAN_TIMEOUT))
+    scanning ??= drift
+      .scan(timeLimit(SCAN_TIMEOUT_MS))
       .then(report)
       .finally(() => {
         scanning = undefined
@@ -125,11 +125,17 @@ export async function createKeepOrders(init: {
   }
   network.serve(SERVICE.scan, async () => encode(await scan()))
 
-  const ask = async (node: NodeId, service: string, body: Uint8Array, signal: AbortSignal, patience = ASK_TIMEOUT) =>
+  const ask = async (
+    node: NodeId,
+    service: string,
+    body: Uint8Array,
+    signal: AbortSignal,
+    timeoutMs = REQUEST_TIMEOUT_MS,
+  ) =>
     keptOf(
       decode(
         await network.request(node, service, body, {
-          signal: timeLimit(patience, signal),
+          signal: timeLimit(timeoutMs, signal),
         }),
         LIMITS.rpcMessage,
       ),
@@ -145,6 +151,7 @@ export async function createKeepOrders(init: {
       }
     },
     report: async (node, signal) => (node === network.self ? report() : ask(node, SERVICE.report, nothing, signal)),
-    scan: (node, signal) => (node === network.self ? scan() : ask(node, SERVICE.scan, nothing, signal, SCAN_TIMEOUT)),
+    scan: (node, signal) =>
+      node === network.self ? scan() : ask(node, SERVICE.scan, nothing, signal, SCAN_TIMEOUT_MS),
   }
 }

@@ -4,49 +4,50 @@ import { type Action, awaited, isOver, type LedgerValue, soakOf, stalled } from 
 import type { MemberLookup } from '../cluster/members/lookup.ts'
 import type { Groups } from '../ledger/cache.ts'
 
-/** The longest that one timer sleeps: longer ones overflow. */
-const LOOK_AGAIN = 60 * 60_000
-/** How often a rollout is looked at that has stood still for long and is not to be paused for that: its window is closed, or there is no quorum. */
-const STILL_EVERY = 30_000
-/** Hosts that are named when a rollout stands still. */
-const NAMED = 3
-/** Nodes of a group do not all end its soak or pause it in the same moment: over so long for each of them, they take it in turn who is first. */
-const SPREAD_PER_NODE = 20
+/** The longest delay of one timer. setTimeout overflows after 24 days. */
+const MAX_DELAY_MS = 60 * 60_000
+/** How often to retry when a soak could not be ended or a stall not recorded: no quorum, or a closed window. */
+const RETRY_MS = 30_000
+/** How many hosts a stall's reason names. */
+const MAX_NAMED = 3
+/** Jitter for each node of the roster, so that the nodes do not all propose at once. */
+const JITTER_PER_NODE_MS = 20
 
-/** What a rollout needs that is nobody's own business: whoever sees first that it is time writes it, and the others see that it was written. */
-export interface Upkeep {
+/** Ends soaks and pauses stalled rollouts. Every node runs these timers, and the first one that fires proposes. */
+export interface RolloutTimers {
   observe(value: LedgerValue, plan: Statement<Plan> | undefined): void
   stop(): void
 }
 
-/**
- * The soak that the ledger is in, and when it ends here; and when the ledger moved last, and when that was news here. `ends` and `since` are on the clock
- * that nobody sets: each host writes by its own wall clock, and by that of another a soak may be over before it began, or last for a year.
- */
+// `ends` and `since` below are monotonic times. Times in the ledger come from other hosts' wall clocks, by which a soak
+// could be over before it began, or last a year.
 interface Soak {
+  /** The ledger's `soakUntil`. */
   readonly until: Millis
   readonly ends: number
 }
-interface Move {
+interface LastProgress {
+  /** The ledger's `progressAt`. */
   readonly at: Millis
+  /** When this node saw it change. */
   readonly since: number
-  /** The time at `since`. */
+  /** The wall-clock time at `since`. */
   readonly from: Millis
 }
 
-export function createUpkeep(init: {
+export function createRolloutTimers(init: {
   readonly groups: Pick<Groups, 'propose'>
   readonly members: Pick<MemberLookup, 'find'>
   readonly now: () => Millis
   readonly random: Random
   readonly log: Logger
-}): Upkeep {
+}): RolloutTimers {
   const { groups, members, now, random, log } = init
   const stopping = new AbortController()
   let timer: NodeJS.Timeout | undefined
   let last: { readonly value: LedgerValue; readonly plan: Digest } | undefined
   let soak: Soak | undefined
-  let move: Move | undefined
+  let lastProgress: LastProgress | undefined
   let proposing = false
 
   const propose = async (group: string, action: Action): Promise<void> => {
@@ -54,40 +55,46 @@ export function createUpkeep(init: {
     proposing = true
     await groups
       .propose(group, action, stopping.signal)
-      .catch(error => log.debug({ group, err: error, action: action.type }, 'the upkeep of a rollout has to wait'))
+      .catch(error =>
+        log.debug(
+          { group, err: error, action: action.type },
+          'failed to end a soak or pause a stalled rollout; will retry',
+        ),
+      )
     proposing = false
   }
 
   /**
-   * The wall clock counts once, for what this daemon finds when it starts: where all are switched off at night, a soak is not to begin again each
-   * morning, nor a rollout to be paused because nobody was there.
+   * Uses the wall clock only for the soak that the daemon finds at startup. If all hosts are off at night, a soak must
+   * not restart each morning, and the rollout must not be paused as stalled.
    */
-  const note = (value: LedgerValue, plan: Plan): { soak: Soak; move: Move } => {
+  const track = (value: LedgerValue, plan: Plan): { soak: Soak; lastProgress: LastProgress } => {
     const { soakUntil, progressAt } = value
     const at = performance.now()
     const whole = soakOf(value, plan)
     const left = soak === undefined ? Math.min(Math.max(soakUntil - now(), 0), whole) : whole
     if (soak?.until !== soakUntil) soak = { until: soakUntil, ends: at + left }
-    // Whether a window is open has to be asked of some clock: the one of this host, or whoever wrote it if that one is ahead.
-    if (move?.at !== progressAt) move = { at: progressAt, since: at, from: millis(Math.max(progressAt, now())) }
-    return { soak, move }
+    // Maintenance windows need a wall clock: use this host's, or the writer's if that is ahead.
+    if (lastProgress?.at !== progressAt)
+      lastProgress = { at: progressAt, since: at, from: millis(Math.max(progressAt, now())) }
+    return { soak, lastProgress }
   }
 
-  /** Ends a soak when its time has come, and tries again until there is news of the ledger: there may be no quorum just then. */
+  /** Ends the soak when it is due, and retries until the ledger changes, since there may be no quorum. */
   const endSoak = (value: LedgerValue, nodes: number, current: Soak): void => {
-    const wait = Math.max(0, current.ends - performance.now()) + random.int(SPREAD_PER_NODE * nodes + 1)
+    const wait = Math.max(0, current.ends - performance.now()) + random.int(JITTER_PER_NODE_MS * nodes + 1)
     timer = setTimeout(
       () => {
         if (performance.now() < current.ends) return endSoak(value, nodes, current)
-        // The time that was written, and none of this host: whoever was cut off ends no later soak with it.
+        // Send the ledger's own `soakUntil`, so that a node with a stale value cannot end a later soak.
         void propose(value.group, { type: 'soaked', now: current.until })
-        timer = setTimeout(() => endSoak(value, nodes, current), STILL_EVERY)
+        timer = setTimeout(() => endSoak(value, nodes, current), RETRY_MS)
       },
-      Math.min(wait, LOOK_AGAIN),
+      Math.min(wait, MAX_DELAY_MS),
     )
   }
 
-  /** Who keeps it waiting: those who are not there first, as they may never come. */
+  /** Names the hosts that the rollout waits for. Those that are not alive come first, as they may never return. */
   const waitingFor = (value: LedgerValue, plan: Plan): string => {
     const all = awaited(value, plan).map(node => ({
       name: node as string,
@@ -95,23 +102,25 @@ export function createUpkeep(init: {
       ...members.find(node),
     }))
     const named = [...all.filter(({ status }) => status !== 'alive'), ...all.filter(({ status }) => status === 'alive')]
-      .slice(0, NAMED)
+      .slice(0, MAX_NAMED)
       .map(({ name, status }) => `${name} (${status})`)
     if (all.length === 0) return ''
-    return `, and it waits for ${named.join(', ')}${all.length > NAMED ? ` and ${all.length - NAMED} more` : ''}`
+    return `, and it waits for ${named.join(', ')}${all.length > MAX_NAMED ? ` and ${all.length - MAX_NAMED} more` : ''}`
   }
 
-  /** Looks when nothing has moved for too long: news of the ledger would not come, as nothing moves. */
-  const awaitStall = (value: LedgerValue, plan: Plan, current: Move): void => {
+  /**
+   * Pauses the rollout if it makes no progress for too long. This needs a timer, as a stalled ledger sends no updates.
+   */
+  const awaitStall = (value: LedgerValue, plan: Plan, current: LastProgress): void => {
     if (isOver(value.phase) || value.phase === 'paused' || value.phase === 'soaking') return
-    const still = (): number => performance.now() - current.since
-    const patience = plan.deadline + plan.progressDeadline
-    const left = patience - still()
-    const wait = (left > 0 ? left : STILL_EVERY) + random.int(SPREAD_PER_NODE * plan.roster.length + 1)
+    const stalledFor = (): number => performance.now() - current.since
+    const timeoutMs = plan.deadline + plan.progressDeadline
+    const left = timeoutMs - stalledFor()
+    const wait = (left > 0 ? left : RETRY_MS) + random.int(JITTER_PER_NODE_MS * plan.roster.length + 1)
     timer = setTimeout(
       () => {
-        const at = millis(Math.ceil(current.from + still()))
-        const reason = still() < patience ? undefined : stalled(value, plan, at)
+        const at = millis(Math.ceil(current.from + stalledFor()))
+        const reason = stalledFor() < timeoutMs ? undefined : stalled(value, plan, at)
         if (reason !== undefined)
           void propose(value.group, {
             type: 'stall',
@@ -120,20 +129,20 @@ export function createUpkeep(init: {
           })
         awaitStall(value, plan, current)
       },
-      Math.min(wait, LOOK_AGAIN),
+      Math.min(wait, MAX_DELAY_MS),
     )
   }
 
   return {
     observe(value, plan) {
-      // It is told again and again, and the timer that runs is to end.
+      // The same value is delivered repeatedly, and must not reset the running timer.
       if (last?.value === value && last.plan === plan?.id) return
       clearTimeout(timer)
       if (plan === undefined || stopping.signal.aborted) return
       last = { value, plan: plan.id }
-      const noted = note(value, plan.body)
-      if (value.phase === 'soaking') endSoak(value, plan.body.roster.length, noted.soak)
-      else awaitStall(value, plan.body, noted.move)
+      const tracked = track(value, plan.body)
+      if (value.phase === 'soaking') endSoak(value, plan.body.roster.length, tracked.soak)
+      else awaitStall(value, plan.body, tracked.lastProgress)
     },
     stop() {
       stopping.abort()

@@ -1,25 +1,25 @@
 import { type Digest, toFleetError } from '../../protocol/index.ts'
 import type { ReplacementInput } from '../../rollout/index.ts'
-import type { LayerNotes } from './layer-audit.ts'
-import type { LayerInit, Standing } from './layer-init.ts'
+import type { LayerAudit } from './layer-audit.ts'
+import type { LayerInit, SharedLayerState } from './layer-init.ts'
 import type { LayerProgress } from './layer-progress.ts'
 
-/** Brings images to this host and into a slot of a layer, one at a time: the latest replaces the one before. */
-export interface Staging {
-  /** Undefined where the image is on its way already, or is given up. */
+/** Fetches an image and unpacks it into a spare slot. A request for another image cancels the one in progress. */
+export interface LayerStaging {
+  /** Undefined if the image is already being staged, or staging was cancelled. */
   stage(image: Digest): Promise<ReplacementInput | undefined>
-  /** How much of the image on its way is here; 1 while there is none. */
+  /** The fraction of the image that has been fetched; 1 when idle. */
   progress(): number
 }
 
 export function createStaging(
   init: LayerInit,
-  standing: Readonly<Standing>,
-  parts: { notes: LayerNotes; progress: LayerProgress; keepMarked: (signal: AbortSignal) => Promise<void> },
+  shared: Readonly<SharedLayerState>,
+  parts: { audit: LayerAudit; progress: LayerProgress; keepMarked: (signal: AbortSignal) => Promise<void> },
   signal: AbortSignal,
-): Staging {
+): LayerStaging {
   const { driver } = init
-  const { notes, keepMarked } = parts
+  const { audit, keepMarked } = parts
   let progress = 1
   let staging: { image: Digest; abort: AbortController } | undefined
   return {
@@ -35,24 +35,24 @@ export function createStaging(
       let step = 'fetch'
       try {
         progress = 0
-        // A slot is only given up once what takes its place is here.
-        await init.fetch(image, either, fraction => {
+        // Fetch first, so that the spare slot is overwritten only once the whole image is here.
+        await init.images.fetch(image, either, fraction => {
           progress = fraction
-          init.onChange()
+          init.host.onChange()
         })
         step = 'unpack'
-        init.authorize(image, standing.plan)
+        init.images.authorize(image, shared.plan)
         parts.progress.unpacking()
         await keepMarked(either)
-        await init.witnessed()
-        await driver.stage({ digest: image }, (directory, until) => init.unpack(image, directory, until), either)
-        notes.staged(image)
+        await init.evidence.replicated()
+        await driver.stage({ digest: image }, (directory, until) => init.images.unpack(image, directory, until), either)
+        audit.staged(image)
         parts.progress.blocked(undefined)
-        const conditions = init.conditionsOf(image)
+        const conditions = init.images.conditionsOf(image)
         return { type: 'staged', image, ...(conditions === undefined ? {} : { conditions }) }
       } catch (error) {
         if (either.aborted) return undefined
-        const reason = `cannot ${step} ${init.labelOf(image) ?? image.slice(0, 12)}: ${toFleetError(error).message}`
+        const reason = `cannot ${step} ${init.images.labelOf(image) ?? image.slice(0, 12)}: ${toFleetError(error).message}`
         parts.progress.blocked(reason)
         return { type: 'stage-failed', image, reason }
       } finally {
@@ -60,7 +60,7 @@ export function createStaging(
           staging = undefined
           progress = 1
         }
-        init.onChange()
+        init.host.onChange()
       }
     },
     progress: () => progress,

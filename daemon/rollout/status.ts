@@ -10,7 +10,7 @@ import {
   stagesOf,
 } from '../../rollout/index.ts'
 
-/** What a ledger's value says, as people and programs see it. `plan` is the plan that it names, where it is known here. */
+/** A ledger value as the API shows it. `plan` is its current plan, if this node has it. */
 export function statusOf(
   value: LedgerValue,
   plan: Statement<Plan> | undefined,
@@ -41,7 +41,10 @@ export function statusOf(
   }
 }
 
-/** The ledger knows a host that failed by its position in the roster. All voters must write the same text, so the name is put in here. */
+/**
+ * The ledger names a failed host by its roster position, since all voters must write the same text. This inserts its
+ * name.
+ */
 function withHostName({ reason, failed }: LedgerValue, { roster }: Plan, nameOf: (node: NodeId) => string): string {
   return reason.replace(/^(?:node (\d+) of the roster|the canary) failed/, (text, position: string | undefined) => {
     const node = position === undefined ? roster.find((_, at) => hasBit(failed, at)) : roster[Number(position) - 1]
@@ -49,7 +52,7 @@ function withHostName({ reason, failed }: LedgerValue, { roster }: Plan, nameOf:
   })
 }
 
-/** The stages of a plan that has more than one: its canaries and the rest, or its waves. */
+/** The stages of a plan that has several: its canaries and the rest, or its waves. */
 function wavesOf(value: LedgerValue, plan: Plan): WaveView[] {
   const ends = stagesOf(plan)
   if (ends.length < 2) return []
@@ -75,7 +78,7 @@ function wavesOf(value: LedgerValue, plan: Plan): WaveView[] {
   })
 }
 
-/** The group's generations as its ledger remembers them, newest first. */
+/** The generations in the ledger's history, newest first. */
 export function historyOf(value: LedgerValue): RolloutHistory {
   return {
     group: value.group,

@@ -1,75 +1,53 @@
 import { randomInt } from 'node:crypto'
 import type { Logger } from 'pino'
-import { type LaunchToken, type Millis, parseLaunchToken, type Random, seededRandom } from '../../../protocol/index.ts'
+import { type LaunchToken, type Millis, parseLaunchToken, seededRandom } from '../../../protocol/index.ts'
 import { createClock, wholeMillis } from '../../base/clock.ts'
 import type { DataDir } from '../../base/state/index.ts'
-import { createLatest, type Latest } from '../../base/trusted-clock.ts'
-import {
-  type Audit,
-  type Auditor,
-  createAuditor,
-  createWitness,
-  openAudit,
-  type Witness,
-} from '../../cluster/audit/index.ts'
+import { createLatest } from '../../base/trusted-clock.ts'
+import { type Auditor, createAuditor, createWitness, openAudit, type Witness } from '../../cluster/audit/index.ts'
 import { createHappenings, type Happenings } from '../../cluster/event-bus.ts'
-import { createRoster, type Roster } from '../../cluster/members/directory.ts'
-import { createTrust, type Labels, type Trust } from '../../cluster/trust/index.ts'
+import { createFleetDocuments } from '../../cluster/fleet-documents.ts'
+import { createRoster } from '../../cluster/members/directory.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
+import { openTrust } from '../../cluster/trust/open.ts'
 import type { Config } from '../../config/index.ts'
-import { createLibp2pNetwork, type Network } from '../../network/index.ts'
-import { createVitals, type Vitals } from '../../rollout/health-report.ts'
+import { createLiveConfig, type LiveConfig } from '../../config/live-config.ts'
+import { addressed, createLibp2pNetwork, type Network } from '../../network/index.ts'
+import { createSubscriptions } from '../../network/subscriptions.ts'
+import { createHealthReporter, type HealthReporter } from '../../rollout/index.ts'
 
-/** What every part of a daemon stands on. */
-export interface Ground {
-  /** As the daemon was started. */
+/** What the other wiring files build on. */
+export interface DaemonContext {
+  readonly node: NodeContext
+  /** The configuration at startup. */
   readonly config: Config
+  readonly live: LiveConfig
   readonly version: string
-  readonly dataDir: DataDir
-  readonly log: Logger
-  readonly now: () => Millis
-  /** By what it is judged whether a plan has expired. */
-  readonly latest: Latest
-  /** The same clock with fractions, for round trips. */
+  /** `node.now` with fractions of a millisecond, for round-trip times. */
   readonly exactNow: () => Millis
-  readonly random: Random
-  readonly trust: Trust
-  readonly network: Network
-  readonly audit: Audit
+  /** `node.network`, dialling members at the addresses in their records. It reaches members that are not neighbours. */
+  readonly memberNetwork: Network
   readonly witness: Witness
   readonly auditor: Auditor
-  readonly happenings: Happenings
-  readonly roster: Roster
-  readonly vitals: Vitals
-  /** How this host came to be; undefined where no other launched it in its place. */
+  readonly eventBus: Happenings
+  readonly health: HealthReporter
+  /** Set if another host launched this one as its successor. */
   readonly launched: LaunchToken | undefined
-  /** What can change while the daemon runs: the configuration as last reloaded, and what this node says of itself. Written by ./standing.ts alone. */
-  readonly present: { settings: Config; labels: Labels }
 }
 
-export async function createGround(config: Config, dataDir: DataDir, version: string, log: Logger): Promise<Ground> {
+export async function createDaemonContext(
+  config: Config,
+  dataDir: DataDir,
+  version: string,
+  log: Logger,
+): Promise<DaemonContext> {
   const exactNow = createClock()
   const now = wholeMillis(exactNow)
   const latest = await createLatest(dataDir, now, log)
   const random = seededRandom(randomInt(2 ** 31))
-  const roster = createRoster(random)
-  const isAlone = (): boolean => roster.all().every(({ id }) => id === network.self)
-  /** Whom it knew when it was ended: after a power cut all of them come back at once, and have invites that are long over. */
-  const before = new Set((await dataDir.peers.load()).map(([node]) => node))
-  const trust = createTrust({
-    key: dataDir.key,
-    store: {
-      saveMembership: membership => dataDir.fleet.save(membership),
-      saveRevocations: revocations => dataDir.revocations.add(revocations),
-    },
-    membership: await dataDir.fleet.load(),
-    revocations: await dataDir.revocations.load(),
-    now,
-    known: node => roster.knows(node) || before.has(node),
-    alone: isAlone,
-    onChange: () => network.reconsider(),
-  })
-  for (const policy of trust.authority()?.chain ?? []) latest.signed(policy.clock)
-  const network = createLibp2pNetwork({
+  const directory = createRoster(random)
+  const trust = await openTrust({ dataDir, directory, now, latest, onChange: () => network.reconsider() })
+  const network: Network = createLibp2pNetwork({
     key: dataDir.key,
     listen: config.listen,
     advertise: config.advertise,
@@ -79,6 +57,7 @@ export async function createGround(config: Config, dataDir: DataDir, version: st
     admission: trust,
     log,
   })
+  const subscriptions = createSubscriptions()
   let witness: Witness | undefined
   const { epoch } = dataDir
   const audit = await openAudit({
@@ -96,34 +75,29 @@ export async function createGround(config: Config, dataDir: DataDir, version: st
     db: dataDir.db,
     audit,
     epoch,
-    knows: roster.knows,
-    isListed: node => roster.find(node) !== undefined,
+    knows: directory.knows,
+    isListed: node => directory.find(node) !== undefined,
     now,
     random,
     log,
   })
   witness.grown()
+  subscriptions.links({ linkUp: witness.linkUp })
+  subscriptions.eventsTopic('audit', witness.gossip)
+  const live = createLiveConfig(config, { store: dataDir, trust, directory, log })
+  const documents = createFleetDocuments({ trust, directory, audit, latest, log })
+  const { labels } = live
   return {
+    node: { dataDir, network, subscriptions, trust, directory, documents, audit, labels, now, latest, random, log },
     config,
+    live,
     version,
-    dataDir,
-    log,
-    now,
-    latest,
     exactNow,
-    random,
-    trust,
-    network,
-    audit,
+    memberNetwork: addressed(network, node => directory.find(node)?.addresses ?? []),
     witness,
-    auditor: createAuditor({ network, trust, audit, witness, alive: roster.alivePeers, now }),
-    happenings: createHappenings(error => log.error({ err: error }, 'somebody who listens to what happens failed')),
-    roster,
-    vitals: createVitals(roster),
+    auditor: createAuditor({ network, trust, audit, witness, alive: directory.alivePeers, now }),
+    eventBus: createHappenings(error => log.error({ err: error }, 'event listener threw')),
+    health: createHealthReporter(directory),
     launched: config.replaces === undefined ? undefined : parseLaunchToken(config.replaces),
-    present: {
-      settings: config,
-      labels: { class: config.class, group: config.group, zone: config.zone, tags: config.tag },
-    },
   }
 }

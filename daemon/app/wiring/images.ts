@@ -1,174 +1,111 @@
-import type { MemberView } from '../../../membership/index.ts'
 import type { Digest } from '../../../protocol/index.ts'
-import { type ImageStore, openStore, type WantedCopies } from '../../../rollout/index.ts'
+import { openStore } from '../../../rollout/index.ts'
+import type { ImageDeps } from '../../api/deps.ts'
+import { createListeners } from '../../base/listeners.ts'
+import { auditImageAdded, auditImageRemoved } from '../../images/audit-entries.ts'
+import { type ImageDemand, neededImages, wantedReplicas } from '../../images/demand.ts'
+import { createEndorsements } from '../../images/endorsements.ts'
+import { imagePeersOf } from '../../images/image-peers.ts'
 import {
   createImages,
   createRetention,
   createScrub,
   createThrottles,
   type Images,
-  type KeptFor,
   openPins,
-  type Retention,
-  type Scrub,
 } from '../../images/index.ts'
-import { createKeeper, createOrders, type Keeper, type Orders } from '../../images/replicas/index.ts'
-import { COPIES, createPushes, type Pushes } from '../../images/tags/index.ts'
-import { addressed } from '../../network/index.ts'
-import type { Ground } from './context.ts'
-import { createEndorsements } from './endorsements.ts'
+import { createKeeper, createOrders, type Keeper } from '../../images/replicas/index.ts'
+import { createPushes, type Pushes } from '../../images/tags/index.ts'
+import { imageTagged } from '../../images/tags/reference.ts'
+import type { DaemonContext } from './context.ts'
 
-/** The images that this node has, gets, gives and gives up. */
-export interface Holdings {
-  readonly store: ImageStore
-  readonly images: Images
-  readonly retention: Retention
-  readonly scrub: Scrub
-  readonly pushes: Pushes
-  readonly keeper: Keeper
-  /** How many copies of which image operators and publishers want. */
-  readonly copyOrders: Orders
+/** The image store, and the parts that fill, serve, check and prune it. */
+export interface ImageServices extends ImageDeps {
   stop(): Promise<void>
 }
 
-/**
- * `inUse`: what the layers need; undefined until every layer has found what it runs, and nothing is given up before. `isBrought`: whether a
- * rollout brings an image to anybody, who may have it from nobody else.
- */
-export async function createHoldings(
-  ground: Ground,
-  inUse: () => Iterable<readonly [Digest, KeptFor]> | undefined,
-  isBrought: (image: Digest) => boolean,
-): Promise<Holdings> {
-  const { dataDir, network, trust, roster, vitals, audit, now, random, log } = ground
-  const onDamage: ((chunk: Digest) => void)[] = []
-  const store = await openStore(dataDir.path, dataDir.db, {
-    onDamaged(chunk) {
-      for (const tell of onDamage) tell(chunk)
-    },
-  })
-  function* needed(layers: Iterable<readonly [Digest, KeptFor]>): Generator<readonly [Digest, KeptFor]> {
-    yield* layers
-    for (const { digest } of store.images()) if (isBrought(digest)) yield [digest, 'wanted']
-    for (const image of keeper.kept()) yield [image, 'copy']
-  }
+export async function createImageServices(context: DaemonContext, demand: ImageDemand): Promise<ImageServices> {
+  const { node, live, health } = context
+  const { dataDir, network, subscriptions, trust, directory, documents, audit, now, latest, random, log } = node
+  const damage = createListeners<[Digest]>()
+  const store = await openStore(dataDir.path, dataDir.db, { onDamaged: damage.emit })
   const retention = createRetention({
     store,
     directory: dataDir.path,
     pins: await openPins(dataDir),
-    limits: () => ground.present.settings,
-    needed() {
-      const layers = inUse()
-      return layers && needed(layers)
-    },
+    limits: live.settings,
+    needed: () => neededImages(demand, store, () => replicator.kept()),
     now,
     log,
-    onRemoved(gone) {
-      for (const image of gone)
-        audit.note({
-          kind: 'image-removed',
-          subject: image,
-          text: `image ${image.slice(0, 12)} is removed from this node`,
-          detail: { image },
-        })
-      vitals.changed()
+    onRemoved(removed) {
+      for (const image of removed) auditImageRemoved(audit.note, image)
+      health.changed()
     },
   })
   const endorsements = createEndorsements(store, trust.demand)
+  const peers = imagePeersOf(node, image => replicator.holders(image))
   const images: Images = createImages({
     store: { ...store, endorse: endorsements.save },
-    // A provider need be no neighbour of ours, nor somebody whom we can dial.
-    network: addressed(network, node => roster.find(node)?.addresses ?? []),
-    // One of whom it is not known yet is taken to be here.
-    isNear: peer => (roster.find(peer)?.zone ?? ground.present.labels.zone) === ground.present.labels.zone,
+    network: context.memberNetwork,
     throttle: await createThrottles({
       db: dataDir.db,
-      limits: () => ground.present.settings,
-      zone: () => ground.present.labels.zone,
-      zoneOf: peer => roster.find(peer)?.zone ?? '',
+      limits: live.settings,
+      zone: () => node.labels().zone,
+      zoneOf: peer => directory.find(peer)?.zone ?? '',
       now,
       log,
     }),
     now,
     random,
     log,
-    providers(image) {
-      const holders = keeper.holders(image)
-      return roster
-        .all()
-        .filter(member => member.id !== network.self && reachable(member))
-        .filter(member => member.images.includes(image) || holders.includes(member.id))
-        .map(member => member.id)
-    },
-    isSeed: (peer, image) => roster.find(peer)?.whole.includes(image) === true,
-    groupSize: () => roster.all().filter(({ group }) => group === ground.present.labels.group).length,
+    providers: peers.providers,
+    isNear: peers.isNear,
+    isSeed: peers.isSeed,
+    groupSize: peers.groupSize,
     vouched: image => pushes.naming(image).length > 0,
-    tagged(reference) {
-      const [, repository, tag] = /^(.+):([^:/]+)$/.exec(reference) ?? []
-      return repository === undefined ? undefined : pushes.resolve(repository, tag!)?.body.pushed.image
-    },
+    tagged: reference => imageTagged(pushes, reference),
     endorsed: endorsements.counts,
-    onHoldings: vitals.changed,
-    onComplete({ digest, manifest: { name, version, size } }, how) {
-      vitals.changed()
-      audit.note({
-        kind: 'image-added',
-        subject: `${name}:${version}`,
-        text: `image ${name}:${version} (${digest.slice(0, 12)}, ${size} bytes) was ${how} here`,
-        detail: { image: digest },
-      })
+    onHoldings: health.changed,
+    onComplete(image, how) {
+      health.changed()
+      auditImageAdded(audit.note, image, how)
     },
     during: retention.during,
     makeRoomBeside: retention.makeRoomBeside,
   })
   const scrub = await createScrub({ store, mend: images.mend, db: dataDir.db, log, start: random.int(256) })
-  onDamage.push(scrub.found)
-  const changed = (): void => {
-    vitals.changed()
-    keeper.consider()
+  damage.subscribe(scrub.found)
+  const onChange = (): void => {
+    health.changed()
+    replicator.consider()
   }
-  const copyOrders = createOrders({ trust, note: audit.note, onChange: changed })
-  const pushes: Pushes = await createPushes({
-    network,
-    trust,
-    db: dataDir.db,
-    now,
-    latest: ground.latest,
-    random,
-    log,
-    onChange: changed,
-  })
-  const keeper: Keeper = createKeeper({
+  const orders = createOrders({ trust, note: audit.note, onChange })
+  const pushes: Pushes = await createPushes({ network, trust, db: dataDir.db, now, latest, random, log, onChange })
+  const replicator: Keeper = createKeeper({
     self: network.self,
-    // What somebody asked for comes first: a node can tell the others of so many images alone.
-    wanted: (): WantedCopies[] => [
-      ...copyOrders.all().flatMap(({ body }) => (body.copies === 0 ? [] : [body])),
-      ...pushes.live().map(({ body }) => ({
-        image: body.pushed.image,
-        name: body.repository,
-        copies: COPIES,
-        origin: body.node,
-      })),
-    ],
+    wanted: () => wantedReplicas(orders, pushes),
     images,
     has: store.has,
     hasRoom: retention.hasRoomForCopy,
-    members: roster.all,
+    members: directory.all,
     now,
     log,
-    onChange: vitals.changed,
+    onChange: health.changed,
   })
-  onDamage.push(keeper.recheck)
+  damage.subscribe(replicator.recheck)
+  documents.subscribe('copies', orders.take)
+  subscriptions.links({ linkUp: pushes.linkUp })
+  subscriptions.eventsTopic('push', pushes.gossip)
   return {
     store,
     images,
     retention,
     scrub,
     pushes,
-    keeper,
-    copyOrders,
+    keeper: replicator,
+    copyOrders: orders,
     async stop() {
-      await keeper.stop()
+      await replicator.stop()
       await pushes.stop()
       await scrub.stop()
       await retention.stop()
@@ -176,5 +113,3 @@ export async function createHoldings(
     },
   }
 }
-
-const reachable = (member: MemberView): boolean => member.status === 'alive' || member.status === 'suspect'

@@ -1,9 +1,11 @@
-// The parts of a daemon, put together: each file makes one group of them out of what was made before it. What is decided
-// and what is done is elsewhere; here is only who is given whom. daemon/app/fleetd.ts makes a daemon of them.
+// Constructs the parts of the daemon and hands each its collaborators. No rule lives here. ../fleetd.ts starts and
+// stops what these files build.
 
-export { createGround } from './context.ts'
-export { createHoldings } from './images.ts'
-export { createStanding } from './join.ts'
-export { createLayers, type Layers, type StopRequest } from './layers.ts'
-export { createGroupLedgers } from './ledgers.ts'
-export { assertOpenable, type Doors, openDoors } from './servers.ts'
+export { createCluster } from './cluster.ts'
+export { createDaemonContext, type DaemonContext } from './context.ts'
+export { wireHandlers } from './handlers.ts'
+export { createHost } from './host.ts'
+export { createImageServices } from './images.ts'
+export type { StopRequest } from './layers.ts'
+export { createRolloutServices } from './rollouts.ts'
+export { type Servers, startServers } from './servers.ts'

@@ -11,10 +11,8 @@ import { serveSerf } from '../../api/serf/serve.ts'
 import { serveWeb } from '../../api/web/index.ts'
 import { startTidying } from '../../base/periodic-gc.ts'
 
-export { assertOpenable } from '../../api/listen-check.ts'
-
 /** The running servers: the HTTP API, and whichever of web, Serf RPC, DNS, OCI and FleetLock are configured. */
-export interface Doors {
+export interface Servers {
   /** The addresses that the API listens on. */
   api(): readonly string[]
   /** SHA-256 of the API's TLS certificate; undefined without TLS. */
@@ -34,7 +32,7 @@ export interface ServersInit {
 }
 
 /** Starts every configured server. Throws `unavailable` if an address cannot be bound. */
-export async function startServers(deps: ServerDeps, { eventHandlers, random, log }: ServersInit): Promise<Doors> {
+export async function startServers(deps: ServerDeps, { eventHandlers, random, log }: ServersInit): Promise<Servers> {
   const { node } = deps
   const service = createApiHandlers(deps)
   const gc = startTidying()
@@ -62,13 +60,3 @@ export async function startServers(deps: ServerDeps, { eventHandlers, random, lo
     },
   }
 }
-
-type AllDeps = ServerDeps['node'] &
-  ServerDeps['cluster'] &
-  ServerDeps['images'] &
-  ServerDeps['host'] &
-  ServerDeps['rollouts']
-
-/** Adapts one flat object that has the members of all five groups, such as `Fleetd`, to `startServers`. */
-export const openDoors = (all: AllDeps, init: ServersInit): Promise<Doors> =>
-  startServers({ node: all, cluster: all, images: all, host: all, rollouts: all }, init)

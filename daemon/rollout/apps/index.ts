@@ -1,8 +1,8 @@
-// Apps: layers that a host creates because its group's ledger names a release, and what hosts tell each other about them.
-// It decides nothing about when a program is replaced. That is the ledger's and the replacement machine's job.
+// Apps: layers that a host creates because its group's ledger names a release, and the RPCs that report on them. When a
+// program is replaced is decided by the ledger and the replacement machine, not here.
 export { type AppPeers, canBeAsked, createAppPeers, isReachable } from './peers.ts'
 export { createPreflight } from './preflight.ts'
 export { createProgramHost } from './program-host.ts'
-export { createReleaseLayers, storedReleaseLayers } from './release-layers.ts'
+export { createReleaseLayers } from './release-layers.ts'
 export { selectorOf } from './selector.ts'
 export { appStatuses } from './status.ts'

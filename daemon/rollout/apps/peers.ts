@@ -23,7 +23,7 @@ import {
 import type { ImageStore } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
-import type { Layer } from '../layer.ts'
+import type { LayerView } from '../layer.ts'
 
 const REPORT_TIMEOUT_MS = 2_000
 const PREFLIGHT_TIMEOUT_MS = 20_000
@@ -32,9 +32,9 @@ const MANIFEST_SOURCES = 3
 const MAX_MANIFESTS = 256
 
 const reportSchema = z.object({
-  /** Newer than what gossip says. Null for a layer that the host no longer reports. */
+  /** Fresher than gossip. Null for a layer that the host no longer reports. */
   status: layerStatusSchema.nullable(),
-  /** Why the layer is as healthy as it is. */
+  /** The reason for the layer's health. */
   reason: z.string().max(LIMITS.reason),
   /** What it is waiting for, or why it has nothing to do. */
   explanation: z.string().max(LIMITS.reason),
@@ -54,7 +54,7 @@ const reportSchema = z.object({
 })
 export type LayerReport = z.infer<typeof reportSchema>
 
-/** Questions about apps that any member answers. This host is asked in the same way, without the network. */
+/** RPCs about apps, which every member serves. A call to this node skips the network. */
 export interface AppPeers {
   /** Null if the host has no such layer. */
   report(node: NodeId, layer: string, signal: AbortSignal): Promise<LayerReport | null>
@@ -67,13 +67,13 @@ export interface AppPeersInit {
   readonly network: Network
   readonly members: () => readonly MemberView[]
   readonly store: Pick<ImageStore, 'image' | 'manifestBytes'>
-  readonly layers: readonly Layer[]
+  readonly layers: readonly LayerView[]
   readonly preflight: (question: Preflight, signal: AbortSignal) => Promise<HostVerdict>
   readonly random: Random
 }
 
 export function createAppPeers({ network, members, store, layers, preflight, random }: AppPeersInit): AppPeers {
-  /** Serves a question, and returns the function that asks it. */
+  /** Registers an RPC service, and returns its client function. */
   function rpc<Q, A>(
     service: string,
     schemas: { readonly question: z.ZodType<Q>; readonly answer: z.ZodType<A>; readonly timeoutMs: number },
@@ -137,7 +137,7 @@ export function createAppPeers({ network, members, store, layers, preflight, ran
 export const isReachable = ({ status }: Pick<MemberView, 'status'>): boolean =>
   status === 'alive' || status === 'suspect'
 
-/** Whether a member answers the questions of `AppPeers`. */
+/** Whether a member is reachable and new enough to serve the `AppPeers` RPCs. */
 export const canBeAsked = (member: Pick<MemberView, 'status' | 'features'>): boolean =>
   isReachable(member) && member.features.includes('releases')
 

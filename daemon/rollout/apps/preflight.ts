@@ -10,7 +10,6 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import { LAYERS } from '../../base/state/index.ts'
-import type { Config } from '../../config/index.ts'
 import {
   createRuntimes,
   isRoot,
@@ -19,14 +18,18 @@ import {
   releaseWorkload,
 } from '../../host/drivers/index.ts'
 import type { Services } from '../../host/services/index.ts'
-import type { Layer } from '../layer.ts'
+import type { LayerView } from '../layer.ts'
 
 export interface PreflightInit {
   readonly node: NodeId
-  readonly config: Config
+  readonly config: {
+    readonly dataDir: string
+    readonly releases?: boolean | undefined
+    readonly layers: Readonly<Record<string, LayerConfig>>
+  }
   readonly acceptsReleases: boolean
   readonly host: ProgramHost
-  readonly layers: readonly Layer[]
+  readonly layers: readonly LayerView[]
   readonly services: Pick<Services, 'layerOf' | 'offered'>
   readonly log: Logger
 }
@@ -99,6 +102,6 @@ function verifyConfigured({ driver }: LayerConfig, { layer, kind, release, resta
     return isSupervised ? [] : refuse(`${has}; remove it from the configuration instead`)
   if (driver === 'agent' || driver === 'instance') refuse(`${has}; use "fleetctl rollout start" for it`)
   if (isSupervised && (kind === 'oci') !== (driver === 'container'))
-    refuse(`${has}, and the release is ${kind === 'oci' ? 'a container image' : 'no container image'}`)
+    refuse(`${has}, and the release is ${kind === 'oci' ? 'a container image' : 'not a container image'}`)
   return [`layer ${layer} is in its own configuration, which wins over the release's run settings and secrets`]
 }

@@ -3,14 +3,22 @@ import { join } from 'node:path'
 import { settings } from '../../../protocol/index.ts'
 import { APP_DATA } from '../../base/state/index.ts'
 import type { Labels } from '../../cluster/trust/index.ts'
-import type { Config } from '../../config/index.ts'
 import type { ProgramHost } from '../../host/drivers/index.ts'
 import type { Secrets } from '../../host/secrets/index.ts'
 import type { Images } from '../../images/index.ts'
 import { endpointOf, expandWildcard, parseAddress } from '../../network/index.ts'
 
+interface HostSettings {
+  readonly releaseUsers?: ProgramHost['releaseUsers']
+  readonly name: string
+  readonly dataDir: string
+  readonly listen: readonly string[]
+  readonly advertise: readonly string[]
+}
+
+/** What drivers need from this host to run a program: its variables, data directory and secrets. */
 export function createProgramHost(init: {
-  readonly config: Config
+  readonly config: HostSettings
   readonly labels: () => Promise<Labels>
   readonly images: Pick<Images, 'get'>
   readonly secrets: Secrets
@@ -36,8 +44,11 @@ export function createProgramHost(init: {
   }
 }
 
-/** The address at which peers reach this host, IPv4 if it has one. Programs start before the daemon listens, so it comes from the settings. */
-function addressOf({ advertise, listen }: Config): string {
+/**
+ * The address at which peers reach this host, IPv4 if it has one. It comes from the settings, because programs start
+ * before the daemon listens.
+ */
+function addressOf({ advertise, listen }: HostSettings): string {
   const endpoints = (advertise.length > 0 ? advertise : listen).map(address => endpointOf(parseAddress(address)))
   const hosts = endpoints.flatMap(endpoint => expandWildcard(endpoint)).map(({ host }) => host)
   return hosts.find(host => isIPv4(host)) ?? hosts[0] ?? '127.0.0.1'

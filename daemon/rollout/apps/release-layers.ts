@@ -28,23 +28,23 @@ export interface ReleaseLayersInit {
 }
 
 export function createReleaseLayers({ node, peers, tags, has, create, log }: ReleaseLayersInit): ReleaseLayers {
-  /** By layer, the image that the ledger wants in it and the attempts to create it. */
-  const pursuits = new Map<string, { readonly image: Digest; readonly cancel: AbortController }>()
-  const inTurn = createSerialQueue()
+  /** By layer, the image that the ledger wants in it, and the retry loop that creates the layer. */
+  const pending = new Map<string, { readonly image: Digest; readonly cancel: AbortController }>()
+  const enqueue = createSerialQueue()
   let isStopped = false
 
-  /** True once there is nothing more to do for this image. A host that is not selected keeps looking: its tags may change. */
+  /** True once there is nothing more to do for this image. A host that is not selected retries: its tags may change. */
   async function attempt(layer: string, image: Digest, signal: AbortSignal): Promise<boolean> {
     const manifest = await peers.manifest(image, signal)
     if (manifest === undefined) return false
     const { release } = manifest
     if (release?.layer !== layer || release.undeploy !== undefined) return true
     if (!(await selectorOf(release))(tags())) return false
-    await inTurn(async () => (signal.aborted || has(layer) ? undefined : create(layer)))
+    await enqueue(async () => (signal.aborted || has(layer) ? undefined : create(layer)))
     return true
   }
 
-  async function pursue(layer: string, image: Digest, signal: AbortSignal): Promise<void> {
+  async function retryUntilCreated(layer: string, image: Digest, signal: AbortSignal): Promise<void> {
     for (let delay = RETRY_MS.first; !signal.aborted; delay = Math.min(RETRY_MS.last, delay * 2)) {
       try {
         if (await attempt(layer, image, signal)) return
@@ -56,16 +56,16 @@ export function createReleaseLayers({ node, peers, tags, has, create, log }: Rel
   }
 
   function want(images: ReadonlyMap<string, Digest>): void {
-    for (const [layer, { image, cancel }] of pursuits) {
+    for (const [layer, { image, cancel }] of pending) {
       if (images.get(layer) === image) continue
       cancel.abort()
-      pursuits.delete(layer)
+      pending.delete(layer)
     }
     for (const [layer, image] of images) {
-      if (has(layer) || pursuits.has(layer)) continue
+      if (has(layer) || pending.has(layer)) continue
       const cancel = new AbortController()
-      pursuits.set(layer, { image, cancel })
-      void pursue(layer, image, cancel.signal)
+      pending.set(layer, { image, cancel })
+      void retryUntilCreated(layer, image, cancel.signal)
     }
   }
 
@@ -79,7 +79,7 @@ export function createReleaseLayers({ node, peers, tags, has, create, log }: Rel
     async stop() {
       isStopped = true
       want(new Map())
-      await inTurn(async () => undefined)
+      await enqueue(async () => undefined)
     },
   }
 }

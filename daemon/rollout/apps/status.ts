@@ -6,14 +6,14 @@ import type { LedgerValue } from '../../../rollout/index.ts'
 import { type AppPeers, canBeAsked, isReachable, type LayerReport } from './peers.ts'
 import { type Selector, selectorOf } from './selector.ts'
 
-/** Hosts of one app that are asked directly. What gossip says has to do for the rest. */
+/** How many hosts of one app are asked directly. The status of the others comes from gossip. */
 const MAX_ASKED = 64
 const CONCURRENCY = 16
 
 export interface GroupState {
   readonly value: LedgerValue
   readonly members: readonly MemberView[]
-  /** The reason for the ledger's phase, as people read it. */
+  /** The reason for the ledger's phase, with host names filled in. */
   readonly reason: string
   readonly plan: (id: Digest) => Statement<Plan> | undefined
 }
@@ -41,7 +41,7 @@ const hasEnded = ({ phase }: Pick<LedgerValue, 'phase'>): boolean =>
 
 const isActive = ({ rollout }: AppView): boolean => rollout !== null && !hasEnded(rollout)
 
-/** Whether an image is what `undeploy` rolls out. Its manifest may be gone by now, so its version has to tell. */
+/** Whether an image is one that `undeploy` rolls out. Checks the version, since the manifest may be gone. */
 const isUndeployment = (version: string | null): boolean =>
   Object.values(UNDEPLOY_VERSIONS).some(each => version?.endsWith(`:${each}`))
 
@@ -106,7 +106,7 @@ interface Observed {
 const gossipedLayer = (member: MemberView, app: string): LayerStatus | undefined =>
   member.layers.find(({ layer }) => layer === app)
 
-/** Gossip lags by a second or more and carries no reason for each layer, so hosts are asked: first those that seem to have a problem. */
+/** Asks hosts directly, unhealthy ones first, because gossip lags by a second or more and has no per-layer reason. */
 function observe(
   members: readonly MemberView[],
   app: string,
@@ -133,7 +133,10 @@ function observe(
   )
 }
 
-/** The ledger remembers only a few generations of all the group's apps together. Beyond them, the hosts' other slots tell. */
+/**
+ * The app's earlier images. The ledger keeps only a few generations for all apps, so this falls back to the hosts'
+ * spare slots.
+ */
 function earlierOf(app: string, value: LedgerValue, hosts: readonly Observed[]): AppView['earlier'] {
   const target = value.targets[app]
   const completed = value.history
@@ -165,7 +168,7 @@ function paceOf(app: string, { value, plan }: GroupState): AppView['pace'] {
 const versionOf = (image: Digest, { history }: LedgerValue): string | null =>
   history.findLast(past => past.image === image)?.version ?? null
 
-/** What a host said before it went away is not its health now. An older fleetd reports only the health of all its layers together. */
+/** An unreachable host's last report is stale. An older fleetd reports only the combined health of its layers. */
 function healthOf(member: MemberView, layer: LayerStatus | undefined): Health {
   if (!isReachable(member) || layer === undefined || layer.digest === null) return 'unknown'
   return layer.health ?? member.health

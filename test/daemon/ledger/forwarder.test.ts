@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { createDelegate, type Delegate } from '../../../daemon/ledger/forwarder.ts'
+import { createForwarder, type Forwarder } from '../../../daemon/ledger/forwarder.ts'
 import type { Network } from '../../../daemon/network/index.ts'
 import { encode, generateKeyPair, type Millis, type NodeId, nodeIdOf } from '../../../protocol/index.ts'
 import { type Action, genesis, type ProposerOutcome } from '../../../rollout/index.ts'
@@ -14,7 +14,7 @@ const grant: Action = { type: 'grant', node: ids[3]!, zone: 'z', unavailable: []
 const soaked: Action = { type: 'soaked', now: 1 as Millis }
 
 interface Peer {
-  readonly delegate: Delegate
+  readonly delegate: Forwarder
   readonly network: Network
   /** What it proposed, for itself or for others. */
   readonly proposed: Action[]
@@ -45,9 +45,9 @@ async function start(key: (typeof keys)[number]): Promise<Peer> {
     network,
     proposed: [],
     outcome: async () => ({ type: 'committed', value }),
-    delegate: createDelegate({
+    delegate: createForwarder({
       network,
-      isHere: node => !gone.has(node),
+      isAlive: node => !gone.has(node),
       addresses: node => peers.find(({ network }) => network.self === node)?.network.addresses() ?? [],
       async votesFor(group) {
         served += 1

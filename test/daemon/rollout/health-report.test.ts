@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { createVitals, type VitalParts } from '../../../daemon/rollout/health-report.ts'
+import { createHealthReporter, type HealthSources } from '../../../daemon/rollout/health-report.ts'
 import type { SelfVitals } from '../../../membership/index.ts'
 
 beforeEach(() => void vi.useFakeTimers())
@@ -9,7 +9,7 @@ test("a layer's steps up to its permit are told with what comes next, everything
   const told: string[] = []
   let state = 'running'
   let health = 'passing'
-  const vitals = createVitals({
+  const vitals = createHealthReporter({
     members: () => ({
       stats: () => ({ alive: 3 }),
       record: () => ({}),
@@ -17,7 +17,7 @@ test("a layer's steps up to its permit are told with what comes next, everything
     }),
   } as never)
   const none = () => []
-  vitals.from({
+  vitals.setSources({
     layers: [
       {
         status: () => ({ layer: 'app', state, progress: null }),
@@ -27,12 +27,12 @@ test("a layer's steps up to its permit are told with what comes next, everything
       },
     ],
     images: { get: () => undefined, holdings: none },
-    keeper: { kept: none, inventory: () => undefined, isWhole: () => false, isFull: () => false },
+    replicator: { kept: none, inventory: () => undefined, isWhole: () => false, isFull: () => false },
     services: { states: () => undefined, offered: () => undefined },
     promises: { states: () => undefined },
-    keeping: { taints: none },
+    drift: { taints: none },
     drains: { report: () => null },
-  } as unknown as VitalParts)
+  } as unknown as HealthSources)
   const change = async (to: string, well = 'passing'): Promise<void> => {
     state = to
     health = well

@@ -37,7 +37,7 @@ function host() {
         new Promise(done => signal.addEventListener('abort', () => done({ answer: 'busy', reason: '' }))),
     } as unknown as Driver
     const made = createLayer({
-      ...{ layer: name, node, zone: 'z', driver, intent, turns },
+      ...{ layer: name, node, driver, hostLock: turns },
       ledger: {
         async propose(action) {
           if (action.type === 'grant') asked.push(name)
@@ -47,30 +47,35 @@ function host() {
           return { type: 'committed', value: ledger }
         },
         read: async () => null,
-        isOwn: () => false,
       },
-      persistIntent: async () => undefined,
-      fetch: async () => undefined,
-      authorize: () => undefined,
-      unpack: async () => undefined,
-      unavailable: () => [],
-      confirm: async () => ({ enough: true, reason: '' }),
-      quiesce: async () => undefined,
-      seat: () => undefined,
-      depart: async () => undefined,
-      onRetired: () => undefined,
-      labelOf: () => null,
-      conditionsOf: () => undefined,
-      consent: () => null,
-      beside: () => ({}),
-      onFlip: () => undefined,
+      intents: { initial: intent, save: async () => undefined },
+      images: {
+        fetch: async () => undefined,
+        authorize: () => undefined,
+        unpack: async () => undefined,
+        labelOf: () => null,
+        conditionsOf: () => undefined,
+      },
+      members: {
+        unavailable: () => [],
+        confirm: async () => ({ enough: true, reason: '' }),
+        inheritedPosition: () => undefined,
+        leave: async () => undefined,
+      },
+      evidence: { collect: async () => undefined, replicated: async () => undefined },
+      consents: { current: () => null },
+      host: {
+        zone: 'z',
+        siblings: () => ({}),
+        quiesce: async () => undefined,
+        onChange: () => undefined,
+        onFlip: () => undefined,
+        onRetired: () => undefined,
+      },
       now: () => NOW as Millis,
       random: seededRandom(1),
       log: pino({ level: 'silent' }),
       note: () => undefined,
-      witness: async () => undefined,
-      witnessed: async () => undefined,
-      onChange: () => undefined,
     })
     layers.push(made)
     made.start()

@@ -1,11 +1,14 @@
 import { beforeEach, expect, test, vi } from 'vitest'
-import { createGroups, createPlans, type Groups, recoveryOf } from '../../../daemon/ledger/index.ts'
-import { createLedgers, type Ledgers } from '../../../daemon/ledger/registers.ts'
+import { createLedgerCache, type LedgerCache } from '../../../daemon/ledger/cache.ts'
+import { createPlans } from '../../../daemon/ledger/index.ts'
+import { recoveryOf } from '../../../daemon/ledger/recovery.ts'
+import { createRegisters, type Registers } from '../../../daemon/ledger/registers.ts'
 import type { Network } from '../../../daemon/network/index.ts'
 import {
   generateKeyPair,
   type KeyPair,
   millis,
+  type NodeId,
   nodeIdOf,
   type Recovery,
   seededRandom,
@@ -41,8 +44,8 @@ const kept = (value: LedgerValue, of: LedgerValue = value): Uint8Array => {
 
 interface Peer {
   readonly network: Network
-  readonly ledgers: Ledgers
-  readonly groups: Groups
+  readonly ledgers: Registers
+  readonly groups: LedgerCache
 }
 let hub: MemoryHub
 let of: TestFleet
@@ -57,16 +60,23 @@ async function start(at: number, disk?: Uint8Array): Promise<Peer> {
     sign: (kind: never, body: never) => sign(kind, of.id, now(), body, [key]),
   }
   const states = new Map(disk === undefined ? [] : [['web', disk]])
+  const others = () => up.map(({ self }) => self).filter(node => node !== network.self)
   const parts = {
     network,
     trust: trust as never,
     now,
     random: seededRandom(at),
     log: quiet,
-    isGroup: () => true,
-    addresses: () => [],
+    members: {
+      isGroup: () => true,
+      addresses: () => [],
+      isAlive: () => true,
+      isMember: (node: NodeId) => ids.includes(node),
+      neighbours: others,
+      alive: others,
+    },
   }
-  const ledgers = createLedgers({
+  const ledgers = createRegisters({
     ...parts,
     store: {
       load: async group => states.get(group),
@@ -74,25 +84,11 @@ async function start(at: number, disk?: Uint8Array): Promise<Peer> {
       groups: async () => [...states.keys()],
     },
     latest: now,
-    plan: () => undefined,
-    isGoneBy: () => false,
-    isHere: () => true,
-    objection: () => undefined,
-    onForged: () => undefined,
+    plans: { get: () => undefined, isCurrent: () => false },
+    validator: { checkStart: () => undefined, auditForged: () => undefined },
   })
   const links = new Set<string>()
-  const groups = createGroups({
-    ...parts,
-    access: ledgers.access,
-    isOfEra: ledgers.isOfEra,
-    believe: ledgers.believe,
-    believed: ledgers.believed,
-    members: () => {
-      const others = up.map(({ self }) => self).filter(node => node !== network.self)
-      return { knows: node => ids.includes(node), links: others, alive: others }
-    },
-    onValue: ledgers.believe,
-  })
+  const groups = createLedgerCache({ ...parts, registers: ledgers, onValue: () => undefined })
   await network.start({
     linkUp: peer => void links.add(peer),
     linkDown: peer => void links.delete(peer),
@@ -103,12 +99,12 @@ async function start(at: number, disk?: Uint8Array): Promise<Peer> {
   })
   for (const other of up) await network.connect(other.self, other.addresses(), soon())
   up.push(network)
-  await ledgers.recall()
+  await ledgers.restore()
   return { network, ledgers, groups }
 }
 
 const survey = async ({ ledgers, groups }: Peer) => ledgers.survey('web', await groups.gather('web', soon()), soon())
-const draft = (found: Awaited<ReturnType<typeof survey>>, plans = createPlans(() => undefined)): Recovery =>
+const draft = (found: Awaited<ReturnType<typeof survey>>, plans = createPlans()): Recovery =>
   recoveryOf(found, {
     members: () =>
       [1, 2, 3, 4, 5].map(at => ({
@@ -128,7 +124,7 @@ beforeEach(() => {
 
 test('voters that start again find one another by what is on their disks', async () => {
   const [one] = [await start(1, kept(second)), await start(2, kept(second))]
-  expect(await one.ledgers.access('web').read(soon())).toMatchObject({ epoch: 2, version: 8 })
+  expect(await one.ledgers.read('web', soon())).toMatchObject({ epoch: 2, version: 8 })
 })
 
 test('a host that knows nothing asks its neighbours where the voters are', async () => {
@@ -207,9 +203,9 @@ test('a ledger that plans were made for does not begin anew from nothing', async
   const stranger = await start(5)
   const found = await survey(stranger)
   expect(draft(found)).toMatchObject({ generation: 100, lost: [FOUNDER] })
-  const plans = createPlans(() => undefined)
+  const plans = createPlans()
   plans.add(plan({ group: 'web' }))
-  expect(() => draft(found, plans)).toThrow(/nobody who answers knows anything of its ledger/)
+  expect(() => draft(found, plans)).toThrow(/no reachable host has any state of its ledger/)
 })
 
 test('a voter that goes by a recovery already is not counted among the silent ones', async () => {
@@ -219,7 +215,7 @@ test('a voter that goes by a recovery already is not counted among the silent on
   const [one, stranger] = [await start(1, kept(second)), await start(5)]
   one.ledgers.acceptRecovery(recovery)
   await expect(survey(stranger)).rejects.toThrow(
-    /a recovery .* is signed already.*wait until this host has heard of it/,
+    /a recovery .* is signed already.*wait until this host has received it/,
   )
   // The same said by the voter itself, to a host that knows where it is.
   await expect(stranger.ledgers.survey('web', second, soon())).rejects.toThrow(/is signed already/)

@@ -9,7 +9,7 @@ test('what is marked after the next image was made ready is kept before the slot
   const keep = createMarkedSlot({
     driver: { current: () => ({ digest: 'x', slot: 'a', marks }) } as never,
     now: () => 1 as Millis,
-    witness: async (_cause, reason) => void kept.push(reason),
+    evidence: { collect: async (_cause, reason) => void kept.push(reason), replicated: async () => undefined },
   })
   const { signal } = new AbortController()
   await keep(signal)

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { placeLeftBy } from '../../../daemon/rollout/predecessors.ts'
+import { positionVacatedBy } from '../../../daemon/rollout/predecessors.ts'
 import type { NodeId } from '../../../protocol/index.ts'
 
 const [first, second, third, other] = ['first', 'second', 'third', 'other'] as NodeId[] as [
@@ -20,9 +20,12 @@ const members = (statuses: Readonly<Record<string, string>>) => {
 
 test('with a launched host that is written off goes the place that it stood in, and nobody who may yet be there', () => {
   const gone = { first: 'left', second: 'left', third: 'failed' }
-  expect(placeLeftBy(third, [first], members(gone))).toBe(first)
-  expect(placeLeftBy(third, [first, third], members(gone)), 'it is named itself').toBeUndefined()
-  expect(placeLeftBy(third, [first], members({ ...gone, second: 'failed' })), 'it may be cut off').toBeUndefined()
-  expect(placeLeftBy(third, [first], members({ ...gone, other: 'alive' })), 'another is there').toBeUndefined()
-  expect(placeLeftBy(other, [first], members({ first: 'left', other: 'failed' })), 'nobody knows how').toBeUndefined()
+  expect(positionVacatedBy(third, [first], members(gone))).toBe(first)
+  expect(positionVacatedBy(third, [first, third], members(gone)), 'it is named itself').toBeUndefined()
+  expect(positionVacatedBy(third, [first], members({ ...gone, second: 'failed' })), 'it may be cut off').toBeUndefined()
+  expect(positionVacatedBy(third, [first], members({ ...gone, other: 'alive' })), 'another is there').toBeUndefined()
+  expect(
+    positionVacatedBy(other, [first], members({ first: 'left', other: 'failed' })),
+    'nobody knows how',
+  ).toBeUndefined()
 })

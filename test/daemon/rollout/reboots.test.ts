@@ -41,7 +41,7 @@ function world() {
             const held = permits.find(({ holder }) => 'reboot' in purpose && holder === purpose.reboot)
             return { permit: held, answer: { type: 'committed', value: value() } }
           },
-          async giveBack() {
+          async release() {
             permits = []
             return { gone: true, answer: { type: 'committed', value: value() } }
           },
@@ -50,7 +50,7 @@ function world() {
           readFile: async name => files.get(name),
           writeDurably: async (name, bytes) => void files.set(name, bytes),
         },
-        turns,
+        hostLock: turns,
         layers: [
           {
             name: 'app',
@@ -79,10 +79,10 @@ test('no layer gives back the permit of a recovered ledger, or does anything els
   expect(after.turns.take('app')).toBe('the host restarts')
   // It was let before the voters were lost, and has not restarted yet.
   await after.reboots.lock('zincati', signal)
-  await expect(after.reboots.lock('another', signal)).rejects.toThrow(/ask again/)
+  await expect(after.reboots.lock('another', signal)).rejects.toThrow(/try again/)
   for (const health of ['unknown', 'failing'] as const) {
     host.ail(health)
-    await expect(after.reboots.unlock('zincati', signal)).rejects.toThrow(/layer app of this host is not well yet/)
+    await expect(after.reboots.unlock('zincati', signal)).rejects.toThrow(/layer app of this host is not healthy yet/)
   }
   host.ail('passing')
   await after.reboots.unlock('zincati', signal)
@@ -106,9 +106,9 @@ test('a host that stays ill gives its permit back after two minutes: it could no
   const { reboots, turns } = await host.start()
   await reboots.lock('zincati', signal)
   host.ail('failing')
-  await expect(reboots.unlock('zincati', signal)).rejects.toThrow(/not well yet/)
+  await expect(reboots.unlock('zincati', signal)).rejects.toThrow(/not healthy yet/)
   host.later(119_999)
-  await expect(reboots.unlock('zincati', signal)).rejects.toThrow(/not well yet/)
+  await expect(reboots.unlock('zincati', signal)).rejects.toThrow(/not healthy yet/)
   host.later(1)
   await reboots.unlock('zincati', signal)
   expect(host.holds()).toEqual([])

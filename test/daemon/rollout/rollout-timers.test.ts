@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { createUpkeep } from '../../../daemon/rollout/rollout-timers.ts'
+import { createRolloutTimers } from '../../../daemon/rollout/rollout-timers.ts'
 import { millis, type Plan, type Statement, seededRandom } from '../../../protocol/index.ts'
 import { type Action, apply, isRefusal, type LedgerValue } from '../../../rollout/index.ts'
 import { quiet } from '../network/support.ts'
@@ -29,7 +29,7 @@ const soaking = (at: number): LedgerValue => ({
 /** A host whose clock is `ahead` of the real time by so many milliseconds. */
 function host(ahead = 0) {
   const asked: Action[] = []
-  const upkeep = createUpkeep({
+  const upkeep = createRolloutTimers({
     groups: {
       async propose(_group, action) {
         asked.push(action)

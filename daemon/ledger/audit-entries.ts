@@ -11,7 +11,7 @@ import {
 import type { LedgerValue } from '../../rollout/index.ts'
 import type { Noting } from '../cluster/audit/index.ts'
 
-/** Nobody has looked at what was asked for; it may be asked again. */
+/** Errors that mean the request was never judged, so it may be submitted again. */
 const NOT_DECIDED: readonly ErrorCode[] = ['no-quorum', 'timeout', 'unavailable', 'unclaimed', 'internal']
 
 const signersOf = ({ signers }: Statement<unknown>): string => signers.join(' ')
@@ -23,19 +23,19 @@ const detailOf = (plan: Statement<Plan>): Record<string, string> => ({
 })
 const because = (reason: string): string => (reason === '' ? '' : `: ${reason}`)
 
-/** The plan is the one that the ledger names. */
+/** Audits a plan that the ledger has started. */
 export function planAccepted(note: Noting, plan: Statement<Plan>): void {
   const { group, generation, layer, version, roster, reason } = plan.body
   note({
     kind: 'plan-accepted',
     subject: group,
     by: signersOf(plan),
-    text: `plan ${generation} brings layer ${layer} of ${roster.length} ${roster.length === 1 ? 'node' : 'nodes'} to ${version}${because(reason)}`,
+    text: `plan ${generation} updates layer ${layer} of ${roster.length} ${roster.length === 1 ? 'node' : 'nodes'} to ${version}${because(reason)}`,
     detail: detailOf(plan),
   })
 }
 
-/** `plan`: where it could be opened; otherwise nothing in it can be believed but its digest. */
+/** `plan` is undefined if it failed verification. Then only its digest is recorded. */
 export function planRefused(note: Noting, bytes: Uint8Array, plan: Statement<Plan> | undefined, error: unknown): void {
   const { code, message } = toFleetError(error)
   note({
@@ -48,24 +48,24 @@ export function planRefused(note: Noting, bytes: Uint8Array, plan: Statement<Pla
   })
 }
 
-/** Refusals that are remembered, so that a plan which comes over and over is told of once. */
-const REMEMBERED = 256
+/** How many refusals are remembered, so that a plan which keeps arriving is audited once. */
+const MAX_REMEMBERED = 256
 
-/** Like `planRefused`, for plans that nobody gives to this node in person: each is told of once for a reason. */
-export function refusedUnasked(
+/** Like `planRefused`, for plans that come from peers: audits each plan once for each reason. */
+export function createRefusalAuditor(
   note: Noting,
 ): (bytes: Uint8Array, plan: Statement<Plan> | undefined, error: unknown) => void {
-  const told = new Set<string>()
+  const audited = new Set<string>()
   return (bytes, plan, error) => {
     const key = `${plan?.id ?? sha256(bytes)} ${toFleetError(error).message}`
-    if (told.has(key)) return
-    if (told.size >= REMEMBERED) told.delete(told.values().next().value as string)
-    told.add(key)
+    if (audited.has(key)) return
+    if (audited.size >= MAX_REMEMBERED) audited.delete(audited.values().next().value as string)
+    audited.add(key)
     planRefused(note, bytes, plan, error)
   }
 }
 
-export function orderTaken(note: Noting, order: Statement<Order>, phase: string): void {
+export function orderAccepted(note: Noting, order: Statement<Order>, phase: string): void {
   const { group, generation, verb, node, reason } = order.body
   note({
     kind: 'order-accepted',
@@ -93,7 +93,7 @@ export function orderRefused(
   })
 }
 
-export function phaseSeen(note: Noting, value: LedgerValue): void {
+export function phaseChanged(note: Noting, value: LedgerValue): void {
   note({
     kind: 'rollout-phase',
     subject: value.group,

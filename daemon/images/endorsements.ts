@@ -6,8 +6,8 @@ import {
   isPublisher,
   open,
   wasEverDeployer,
-} from '../../../protocol/index.ts'
-import type { ImageStore } from '../../../rollout/index.ts'
+} from '../../protocol/index.ts'
+import type { ImageStore } from '../../rollout/index.ts'
 
 /** Decides which signatures on an image count, and which of them is stored. */
 export interface Endorsements {

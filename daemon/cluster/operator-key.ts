@@ -10,8 +10,8 @@ import {
 } from '../../protocol/index.ts'
 import { writeDurably } from '../base/state/index.ts'
 
-/** The operator's key for `--init`: from its file, which is made when it is absent. It is used once, and this daemon forgets it. */
-export async function operatorKey(file: string): Promise<KeyPair> {
+/** Reads the operator key for `--init`, or creates its file. The daemon uses the key once and does not keep it. */
+export async function loadOrCreateOperatorKey(file: string): Promise<KeyPair> {
   const info = await stat(file).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return undefined
     throw toFleetError(error)

@@ -1,0 +1,81 @@
+import { PROFILES } from '../../../membership/index.ts'
+import type { ClusterDeps } from '../../api/deps.ts'
+import { createCheckup } from '../../cluster/checkup/index.ts'
+import { createJoinLifecycle, type JoinLifecycle } from '../../cluster/join.ts'
+import { createQueries } from '../../cluster/queries/index.ts'
+import type { Handlers } from '../../host/handlers/index.ts'
+import type { Ledger } from '../../ledger/index.ts'
+import { enterGroup } from '../../rollout/index.ts'
+import type { DaemonContext } from './context.ts'
+import type { HostParts } from './host.ts'
+import type { ImageServices } from './images.ts'
+
+/** Membership, user events, queries and the checks of `fleetctl doctor`. */
+export interface Cluster extends ClusterDeps {
+  readonly lifecycle: JoinLifecycle
+}
+
+export function createCluster(
+  context: DaemonContext,
+  init: { handlers: Handlers; imageServices: ImageServices; ledger: Ledger; host: HostParts },
+): Cluster {
+  const { node, config, live, version, launched, exactNow, eventBus, health } = context
+  const { dataDir, network, subscriptions, trust, directory, documents, now, random, log } = node
+  const { handlers, imageServices, ledger, host } = init
+  const queries = createQueries({
+    network,
+    trust,
+    epoch: dataDir.epoch,
+    members: directory.members,
+    tell: query => eventBus.tell({ type: 'query', query }),
+    now,
+    random,
+    log,
+  })
+  subscriptions.eventsTopic('query', queries.gossip.query)
+  subscriptions.eventsTopic('answer', queries.gossip.answer)
+  const checkup = createCheckup({
+    network,
+    members: directory.all,
+    disk: async () => ({ path: dataDir.path, ...(await imageServices.retention.space()) }),
+    healthScore: () => directory.members()?.stats().healthScore ?? 0,
+    damagedChunks: () => imageServices.scrub.stats().lacking,
+    twin: () => directory.members()?.twin() ?? null,
+    now,
+    wall: Date.now,
+    random,
+  })
+  const lifecycle = createJoinLifecycle(node, {
+    ...{ version, launched, exactNow, eventBus },
+    name: config.name,
+    profile: PROFILES[config.profile],
+    labels: live,
+    plans: { isCurrent: ledger.isCurrent, auditForged: ledger.validator.auditForged },
+    hooks: {
+      enterGroup: group => enterGroup(dataDir, group, host.hostLock.reason()),
+      services: host.shared.services.offered,
+      followEvents: handlers.follow,
+      joined(group) {
+        health.changed()
+        return ledger.start(group)
+      },
+    },
+  })
+  return {
+    lifecycle,
+    trust,
+    network,
+    queries,
+    checkup,
+    happenings: eventBus,
+    audit: node.audit,
+    auditor: context.auditor,
+    members: directory.members,
+    events: lifecycle.events,
+    enter: lifecycle.enter,
+    acceptPolicy: documents.acceptPolicy,
+    acceptRevocation: documents.acceptRevocation,
+    spread: directory.spread,
+    changeTags: live.changeTags,
+  }
+}

@@ -1,0 +1,77 @@
+import { millis } from '../../../protocol/index.ts'
+import { createKeeping, type Keeping } from '../../host/drift/index.ts'
+import { createEvidence, type EvidenceKeeper } from '../../host/evidence/index.ts'
+import { createPromises, type Promises } from '../../host/promises/index.ts'
+import { createSecrets, type Secrets } from '../../host/secrets/index.ts'
+import { createServices, type Services } from '../../host/services/index.ts'
+import type { HostAvailability } from '../../rollout/availability.ts'
+import type { DaemonContext } from './context.ts'
+import type { ImageServices } from './images.ts'
+
+/** The parts of daemon/host that all layers share. */
+export interface HostServices {
+  readonly evidence: EvidenceKeeper
+  readonly services: Services
+  readonly promises: Promises
+  readonly drift: Keeping
+  readonly secrets: Secrets
+}
+
+export async function createHostServices(
+  { node, config, health, memberNetwork }: DaemonContext,
+  { store, retention }: ImageServices,
+  state: HostAvailability,
+): Promise<HostServices> {
+  const { dataDir, network, trust, directory, audit, now, latest, random, log } = node
+  const evidence = await createEvidence({
+    directory: dataDir.path,
+    network,
+    alive: directory.alivePeers,
+    nameOf: id => (id === network.self ? config.name : (directory.find(id)?.name ?? id)),
+    note: audit.note,
+    now,
+    log,
+  })
+  const services = createServices({
+    config: config.services,
+    layer: state.layer,
+    drained: state.isOutOfService,
+    setting: { cwd: dataDir.path, env: {} },
+    onChange: health.changed,
+  })
+  const promises = await createPromises({
+    config: config.promises,
+    store: dataDir,
+    suspended: state.promisesSuspended,
+    replace: (layer, reason) => drift.mark(layer, { why: 'promise', reason, by: '', due: millis(0) }),
+    setting: { cwd: dataDir.path, env: {} },
+    audit,
+    onChange: health.changed,
+    now,
+    log,
+  })
+  const drift = createKeeping({
+    node: network.self,
+    name: config.name,
+    store,
+    note: audit.note,
+    during: retention.during,
+    now,
+    latest,
+    random,
+    log,
+  })
+  const group = (): string => node.labels().group
+  const secrets = await createSecrets({
+    dataDir,
+    network: memberNetwork,
+    trust,
+    roster: directory,
+    audit,
+    group,
+    now,
+    log,
+  })
+  node.subscriptions.links({ linkUp: secrets.linkUp })
+  return { evidence, services, promises, drift, secrets }
+}

@@ -1,0 +1,179 @@
+import { createLogs, type Logs } from '../../host/logs/index.ts'
+import type { Ledger } from '../../ledger/index.ts'
+import {
+  type AppPeers,
+  createAppPeers,
+  createPreflight,
+  createProgramHost,
+  createReleaseLayers,
+} from '../../rollout/apps/index.ts'
+import {
+  type Consents,
+  createConsents,
+  createDrains,
+  createHostAvailability,
+  createHostPermits,
+  createReboots,
+  createTurns,
+  type Drains,
+  type LayerSet,
+  prepareLayerDirectories,
+  type Reboots,
+  type Turns,
+} from '../../rollout/index.ts'
+import type { DaemonContext } from './context.ts'
+import { createHostServices, type HostServices } from './host-services.ts'
+import type { ImageServices } from './images.ts'
+import { createLayerFactory, type StopRequest } from './layers.ts'
+
+/** What runs on this host, and what monitors it or takes it out of service. */
+export interface HostParts {
+  readonly shared: HostServices
+  readonly logs: Logs
+  readonly appPeers: AppPeers
+  readonly consents: Consents
+  readonly drains: Drains
+  readonly reboots: Reboots
+  readonly hostLock: Turns
+  start(): void
+  /** With `leave`, the programs are stopped too. */
+  stop(options: { leave: boolean }): Promise<void>
+}
+
+export interface HostInit {
+  readonly imageServices: ImageServices
+  readonly ledger: Ledger
+  readonly layers: LayerSet
+  requestStop(request: StopRequest): void
+}
+
+/** Resolves when every driver has found what it runs. */
+export async function createHost(context: DaemonContext, init: HostInit): Promise<HostParts> {
+  const { node, config, live, health, memberNetwork } = context
+  const { dataDir, network, directory, now, random, log } = node
+  const { imageServices, ledger, layers, requestStop } = init
+  const { images, store } = imageServices
+  const hostLock = createTurns()
+  let drains: Drains | undefined
+  const state = createHostAvailability(layers.all, () => drains?.isQuiet() === true)
+  const shared = await createHostServices(context, imageServices, state)
+  const { services, promises, drift, secrets, evidence } = shared
+  const consents = await openConsents(context, layers)
+  /** Called when a layer or the drain has changed. */
+  const onChange = (): void => {
+    for (const [name, driver] of layers.drivers) services.release(name, driver.settings())
+    health.changed()
+    promises.reconsider()
+  }
+
+  const acceptsReleases = config.releases ?? dataDir.acceptsReleases
+  const programHost = createProgramHost({ config, labels: live.expectedLabels, images, secrets })
+  const directories = await prepareLayerDirectories(node, config.layers, acceptsReleases)
+  const factory = createLayerFactory(context, {
+    ...{ layers, directories, ledger, images, shared, programHost },
+    ...{ consents, hostLock, onChange, requestStop },
+  })
+  for (const [name, layerConfig] of directories.initial) await factory.add(name, layerConfig)
+
+  const appPeers = createAppPeers({
+    network: memberNetwork,
+    members: directory.all,
+    store,
+    layers: layers.all,
+    random,
+    preflight: createPreflight({
+      node: network.self,
+      config,
+      acceptsReleases,
+      host: programHost,
+      layers: layers.all,
+      services,
+      log,
+    }),
+  })
+  const releaseLayers = createReleaseLayers({
+    node: network.self,
+    peers: appPeers,
+    tags: () => node.labels().tags,
+    has: name => layers.drivers.has(name),
+    async create(name) {
+      const layer = await factory.add(name)
+      factory.start(layer)
+      layers.catchUp(layer)
+    },
+    log,
+  })
+  if (acceptsReleases) layers.subscribe(({ value, plan }) => releaseLayers.observe(value, plan))
+  const logs = createLogs({
+    network: memberNetwork,
+    roster: directory,
+    redact: secrets.redact,
+    now,
+    log,
+    layer(name) {
+      const driver = layers.drivers.get(name)
+      return driver && { driver, directory: directories.pathOf(name) }
+    },
+  })
+
+  const maintenance = await createMaintenance(context, { ledger, layers, hostLock, shared, onChange })
+  drains = maintenance.drains
+  const replicator = imageServices.keeper
+  health.setSources({ layers: layers.all, images, replicator, services, promises, drift, drains })
+  layers.markLoaded()
+  return {
+    ...{ shared, logs, appPeers, consents, hostLock, ...maintenance },
+    start() {
+      for (const layer of layers.all) factory.start(layer)
+      secrets.start()
+      drains.start()
+      services.start()
+      promises.start()
+    },
+    async stop({ leave }) {
+      await releaseLayers.stop()
+      await logs.stop()
+      await secrets.stop()
+      await promises.stop()
+      await drains.stop()
+      await drift.stop()
+      await evidence.stop()
+      await layers.stop({ leave })
+      services.stop()
+    },
+  }
+}
+
+function openConsents({ node, config }: DaemonContext, layers: LayerSet): Promise<Consents> {
+  node.documents.onPolicyChange(layers.consentChanged)
+  return createConsents({
+    name: config.name,
+    policy: () => node.trust.authority()?.policy,
+    group: () => node.labels().group,
+    store: node.dataDir,
+    onChange: layers.consentChanged,
+    note: node.audit.note,
+    now: node.latest,
+  })
+}
+
+/** Drains and reboots, which take the whole host out of service. */
+async function createMaintenance(
+  { node, config }: DaemonContext,
+  init: { ledger: Ledger; layers: LayerSet; hostLock: Turns; shared: HostServices; onChange(): void },
+): Promise<Pick<HostParts, 'drains' | 'reboots'>> {
+  const { dataDir: store, directory, now, random, log } = node
+  const { ledger: groups, hostLock, shared, onChange } = init
+  const { self } = node.network
+  const { note } = node.audit
+  const layers = init.layers.all
+  const group = (): string => node.labels().group
+  const down = () => directory.outOfService(group(), self)
+  const quiesce = (signal: AbortSignal) => shared.services.quiesce(null, signal)
+  const permits = createHostPermits({ node: self, zone: config.zone, group, groups, down, note, now, log })
+  const common = { node: self, store, permits, hostLock, layers, now }
+  return {
+    drains: await createDrains({ ...common, quiesce, onChange, note, random, log }),
+    reboots: await createReboots({ ...common, group, groups }),
+  }
+}

@@ -1,0 +1,38 @@
+import type { RolloutDeps } from '../../api/deps.ts'
+import { lastNoted } from '../../cluster/audit/index.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
+import type { Ledger } from '../../ledger/index.ts'
+import { createKeepOrders, createRollouts, type LayerSet } from '../../rollout/index.ts'
+import type { HostParts } from './host.ts'
+
+/** What takes operators' plans and orders. */
+export async function createRolloutServices(
+  node: NodeContext,
+  { ledger, layers, host }: { ledger: Ledger; layers: LayerSet; host: HostParts },
+): Promise<RolloutDeps> {
+  const { dataDir, network, trust, documents, audit, now } = node
+  const { drains, consents, hostLock } = host
+  const nodeOrders = await createKeepOrders({
+    network,
+    trust,
+    store: dataDir,
+    drift: host.shared.drift,
+    drains,
+    consents,
+    note: audit.note,
+    now,
+  })
+  const rollouts = createRollouts(node, { ledger, layers, drains, hostLock, audited: await lastNoted(audit) })
+  documents.subscribe('plan', rollouts.acceptPlan)
+  return {
+    groups: ledger,
+    plans: ledger.plans,
+    rollouts,
+    reboots: host.reboots,
+    keepOrders: nodeOrders,
+    appPeers: host.appPeers,
+    acceptRecovery: ledger.recoveries.accept,
+    draftRecovery: ledger.recoveries.draft,
+    assertLost: ledger.recoveries.assertLost,
+  }
+}

@@ -1,0 +1,56 @@
+import { foundFleet, isToken, millis, parseToken, toFleetError } from '../../protocol/index.ts'
+import { parseAddress } from '../network/index.ts'
+import type { JoinLifecycle } from './join.ts'
+import type { NodeContext } from './node-context.ts'
+import { loadOrCreateOperatorKey } from './operator-key.ts'
+
+export interface BootstrapSettings {
+  readonly init: boolean
+  /** Path of the key file for `init`. */
+  readonly operatorKey: string
+  /** Invites and addresses. */
+  readonly join: readonly string[]
+}
+
+/** At startup: rejoins the stored fleet or creates one for `--init`, and then applies `--join`. */
+export async function bootstrap(
+  node: NodeContext,
+  lifecycle: JoinLifecycle,
+  settings: BootstrapSettings,
+): Promise<void> {
+  const { trust, network, directory, now, log } = node
+  const { operatorKey } = settings
+  if (trust.authority() !== undefined) await lifecycle.resume()
+  // An invite overrides `init`, which may come from a configuration file that all hosts share.
+  else if (settings.init && !settings.join.some(isToken)) {
+    await lifecycle.enter(foundFleet(await loadOrCreateOperatorKey(operatorKey), network.self, now()))
+    log.info(
+      { fleet: trust.demand().fleet, operatorKey },
+      'created a new fleet; only its operator key can change it, so keep the key safe',
+    )
+  }
+  for (const target of settings.join) {
+    const members = directory.members()
+    if (isToken(target)) await joinWithInvite(node, lifecycle, target)
+    else if (members !== undefined) members.join([parseAddress(target)])
+    else
+      log.warn(
+        { target },
+        'cannot join by address: this daemon has no certificate yet and needs an invite (run "fleetctl invite" on a member)',
+      )
+  }
+}
+
+async function joinWithInvite(node: NodeContext, lifecycle: JoinLifecycle, invite: string): Promise<void> {
+  const isNew = node.trust.authority() === undefined
+  // On later starts the invite may have expired, but a host that has not met a peer yet still needs its addresses.
+  const token = parseToken(invite, isNew ? node.now() : millis(0))
+  try {
+    await lifecycle.enter(token)
+  } catch (error) {
+    const { code, message } = toFleetError(error)
+    if (isNew || code !== 'unauthorized') throw error
+    node.log.warn(`ignoring the invite in --join and keeping this host's membership: ${message}`)
+    node.directory.members()!.join(token.bootstrap)
+  }
+}

@@ -1,0 +1,95 @@
+import type { Logger } from 'pino'
+import { type DocumentKind, decodeDocument, type NodeId, toFleetError } from '../../protocol/index.ts'
+import { createListeners } from '../base/listeners.ts'
+import type { Latest } from '../base/trusted-clock.ts'
+import type { Audit } from './audit/index.ts'
+import type { Roster } from './members/directory.ts'
+import type { Trust } from './trust/index.ts'
+
+/** `fromDisk`: the document was stored before this daemon started. */
+type DocumentHandler = (statement: Uint8Array, fromDisk: boolean) => unknown
+
+/** Applies the operators' documents: policies and revocations itself, other kinds through their subscriber. */
+export interface FleetDocuments {
+  /** Sets the one handler of a kind of document. */
+  subscribe(kind: Exclude<DocumentKind, 'policy' | 'revocation'>, handler: DocumentHandler): void
+  /** Applies a verified and stored document. Rejects only on a disk error, so that the caller retries. */
+  apply(document: Uint8Array, fromDisk: boolean): Promise<void>
+  /** Applies a policy from any source, and audits it if it is new. */
+  acceptPolicy(statement: Uint8Array): Promise<void>
+  /** Applies a revocation from any source, and audits it if it is new. */
+  acceptRevocation(statement: Uint8Array): Promise<void>
+  onPolicyChange(listener: () => void): void
+  onRevocation(listener: (node: NodeId) => void): void
+}
+
+export function createFleetDocuments(init: {
+  readonly trust: Trust
+  readonly directory: Roster
+  readonly audit: Pick<Audit, 'note'>
+  readonly latest: Latest
+  readonly log: Logger
+}): FleetDocuments {
+  const { trust, directory, audit, latest, log } = init
+  const policyChanges = createListeners()
+  const revocations = createListeners<[NodeId]>()
+
+  async function acceptPolicy(statement: Uint8Array): Promise<void> {
+    if (!(await trust.acceptPolicy(statement))) return
+    directory.members()?.askAgain()
+    policyChanges.emit()
+    const { chain, policy } = trust.demand()
+    const { clock, signers, id } = chain.at(-1)!
+    latest.signed(clock)
+    audit.note({
+      kind: 'policy',
+      by: signers.join(' '),
+      text: `policy ${policy.version} is in force`,
+      detail: { policy: id, version: `${policy.version}` },
+    })
+  }
+
+  async function acceptRevocation(statement: Uint8Array): Promise<void> {
+    const node = await trust.acceptRevocation(statement)
+    if (node === undefined) return
+    directory.members()?.revoked(node)
+    revocations.emit(node)
+    const { body, signers, id } = trust.demand().revoked.get(node)!
+    audit.note({
+      kind: 'revocation',
+      subject: node,
+      by: signers.join(' '),
+      text: `node ${node} is revoked: ${body.reason}`,
+      detail: { revocation: id },
+    })
+  }
+
+  const handlers = new Map<DocumentKind, DocumentHandler>()
+  handlers.set('revocation', acceptRevocation)
+  handlers.set('policy', statement =>
+    acceptPolicy(statement).catch(error => {
+      // Any other error means that the policy is already in the chain.
+      if (isDiskError(error)) throw error
+    }),
+  )
+
+  return {
+    subscribe: (kind, handler) => void handlers.set(kind, handler),
+    async apply(document, fromDisk) {
+      try {
+        const { kind, statement } = decodeDocument(document)
+        await handlers.get(kind)!(statement, fromDisk)
+      } catch (error) {
+        if (isDiskError(error)) throw error
+        log.error({ err: error }, 'failed to apply a document')
+      }
+    },
+    acceptPolicy,
+    acceptRevocation,
+    onPolicyChange: policyChanges.subscribe,
+    onRevocation: revocations.subscribe,
+  }
+}
+
+/** The disk is full, or a write failed for another reason that may be temporary. */
+const isDiskError = (error: unknown): boolean => ['no-space', 'unavailable'].includes(toFleetError(error).code)

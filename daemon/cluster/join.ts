@@ -1,0 +1,233 @@
+import {
+  isEventFrame,
+  type MemberEvent,
+  type MemberView,
+  type Profile,
+  type SelfRecord,
+} from '../../membership/index.ts'
+import {
+  claimLaunch,
+  encodeDocument,
+  FEATURES,
+  FleetError,
+  genesisVotersOf,
+  type InviteToken,
+  type LaunchToken,
+  type Millis,
+  millis,
+  type Plan,
+  type Statement,
+} from '../../protocol/index.ts'
+import { refusals } from './audit/index.ts'
+import type { Happenings } from './event-bus.ts'
+import { createEvents, type Events } from './events/index.ts'
+import { createMembers, type Members } from './members/index.ts'
+import { createMemberWords } from './members/serf-events.ts'
+import type { NodeContext } from './node-context.ts'
+import type { Labels } from './trust/index.ts'
+
+/**
+ * The assumed downtime of this daemon. A member that failed within it is reported to handlers, perhaps a second time,
+ * because the event may have been missed. Older failures are not reported.
+ */
+const ASSUMED_DOWNTIME_MS = 10 * 60_000
+
+/** Makes this node a member of a fleet, and starts and stops membership and user events. */
+export interface JoinLifecycle {
+  /** Undefined until the daemon has joined a fleet. */
+  events(): Events | undefined
+  /** Redeems an invite, starts membership if it is not running, and dials the invite's addresses. */
+  enter(token: InviteToken): Promise<void>
+  /** Starts membership with the stored certificate. */
+  resume(): Promise<void>
+  close(): Promise<void>
+}
+
+/** Works out this node's labels, some of which its invite may fix. */
+export interface LabelBinder {
+  /** Throws `unauthorized` if the invite has another value for a configured tag. */
+  assertAllowedBy(token: InviteToken): void
+  /** Combines the configuration, the tags set at run time and the invite. `check` may veto the result. */
+  bind(check: (labels: Labels) => Promise<void>): Promise<Labels>
+}
+
+/** What the rest of the daemon contributes to a join, in the order of the calls. */
+export interface JoinHooks {
+  /** Rejects if the host may not join this group now. */
+  enterGroup(group: string): Promise<void>
+  services(): SelfRecord['services']
+  followEvents(events: Events): void
+  /** Membership runs, and all stored documents have been applied. */
+  joined(group: string): Promise<void>
+}
+
+export interface JoinInit {
+  readonly name: string
+  readonly version: string
+  readonly profile: () => Profile
+  /** Set if another host launched this one as its successor. */
+  readonly launched: LaunchToken | undefined
+  /** `now` with fractions of a millisecond, for round-trip times. */
+  readonly exactNow: () => Millis
+  readonly labels: LabelBinder
+  readonly eventBus: Happenings
+  readonly plans: {
+    isCurrent(plan: Statement<Plan>): boolean
+    auditForged(plan: Uint8Array, reason: FleetError): void
+  }
+  readonly hooks: JoinHooks
+}
+
+export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLifecycle {
+  const { dataDir, network, trust, directory, documents, now, random, log } = node
+  const { launched, eventBus, hooks } = init
+  let events: Events | undefined
+  let starting: Promise<void> | undefined
+  subscribe(node, () => events)
+
+  const toSerfEvent = createMemberWords(millis(now() - ASSUMED_DOWNTIME_MS))
+  const publishMemberEvent = (event: MemberEvent, member: MemberView): void => {
+    const serfEvent = toSerfEvent(event, member)
+    if (serfEvent !== undefined) eventBus.tell({ type: 'members', event: serfEvent, members: [member] })
+  }
+
+  function recordOf(labels: Labels): SelfRecord {
+    const services = hooks.services()
+    return {
+      name: init.name,
+      addresses: [...network.addresses()],
+      class: labels.class,
+      zone: labels.zone,
+      group: labels.group,
+      tags: labels.tags,
+      version: init.version,
+      features: [...FEATURES],
+      certificate: trust.credentials()!.certificate,
+      ...(launched === undefined ? {} : { replaces: claimPredecessor(node, launched) }),
+      ...(services === undefined ? {} : { services }),
+    } as SelfRecord
+  }
+
+  async function startServices(members: Members, group: string): Promise<void> {
+    // A crash or a disk error may have come between applying a policy and gossiping it.
+    for (const { bytes } of trust.demand().chain.slice(1)) await members.addDocument(encodeDocument('policy', bytes))
+    const isFounder =
+      genesisVotersOf(trust.demand(), group)?.includes(network.self) === true &&
+      (await dataDir.peers.load()).length === 0
+    events = await createEvents({
+      ...{ network, trust, isFounder, directory: dataDir.path, now, random, log },
+      happenings: eventBus,
+      knows: members.knows,
+    })
+    hooks.followEvents(events)
+    for (const peer of network.links()) events.network.linkUp(peer)
+    publishMemberEvent('join', members.find(network.self)!)
+    for (const revoked of trust.demand().revoked.keys()) {
+      members.revoked(revoked)
+      events.revoked(revoked)
+    }
+    await hooks.joined(group)
+  }
+
+  async function resume(): Promise<void> {
+    const labels = await init.labels.bind(({ group }) => hooks.enterGroup(group))
+    const members = await createMembers({
+      network,
+      trust,
+      store: dataDir,
+      profile: init.profile(),
+      epoch: dataDir.epoch,
+      record: recordOf(labels),
+      now,
+      exactNow: init.exactNow,
+      random,
+      log,
+      isGoneBy: init.plans.isCurrent,
+      onEvent(event, member) {
+        log[event === 'update' ? 'debug' : 'info'](
+          { event: `member-${event}`, node: member.id, name: member.name },
+          `${member.name}: ${event}`,
+        )
+        publishMemberEvent(event, member)
+      },
+      onDocument: documents.apply,
+      onRefused: refusals(node.audit.note, init.plans.auditForged),
+    })
+    directory.entered(members)
+    try {
+      await startServices(members, labels.group)
+    } catch (error) {
+      // Undo the partial start, so that the next join begins from a clean state.
+      members.stop()
+      await events?.close()
+      events = undefined
+      directory.entered(undefined)
+      throw error
+    }
+  }
+
+  return {
+    events: () => events,
+    async enter(token) {
+      const known = trust.authority()
+      // Check before the membership is stored, so that the node can still join with another invite.
+      if (known === undefined) init.labels.assertAllowedBy(token)
+      // If the operators changed while this host was away, it needs the newer policies before any peer will admit it.
+      else if (known.fleet === token.fleet)
+        for (const policy of token.chain.slice(known.chain.length)) await documents.acceptPolicy(policy)
+      const isNew = await trust.enter(token, node.labels())
+      if (isNew) directory.members()?.changeRecord({ certificate: trust.credentials()!.certificate })
+      // Concurrent joins share one start.
+      if (directory.members() === undefined) {
+        starting ??= resume().finally(() => {
+          starting = undefined
+        })
+        await starting
+      }
+      if (token.bootstrap.length > 0) directory.members()!.join(token.bootstrap)
+    },
+    resume,
+    async close() {
+      directory.members()?.stop()
+      await events?.close()
+    },
+  }
+}
+
+/** Passes network events to membership and user events. Until the node has joined, they are dropped. */
+function subscribe({ subscriptions, documents, directory }: NodeContext, events: () => Events | undefined): void {
+  const { members } = directory
+  subscriptions.links(
+    {
+      linkUp(peer) {
+        members()?.events.linkUp(peer)
+        events()?.network.linkUp(peer)
+      },
+      linkDown(peer, cause) {
+        members()?.events.linkDown(peer, cause)
+        events()?.network.linkDown(peer)
+      },
+      frame: (peer, frame) =>
+        isEventFrame(frame) ? events()?.network.frame(peer, frame) : members()?.events.frame(peer, frame),
+      heard: peer => members()?.events.heard(peer),
+      discovered: (peer, addresses) => members()?.events.discovered(peer, addresses),
+      moved: addresses => members()?.changeRecord({ addresses: [...addresses] }),
+    },
+    // Other listeners look peers up in the member list.
+    { first: true },
+  )
+  subscriptions.topic('members', message => members()?.gossip(message) ?? 'ignore')
+  subscriptions.eventsTopic('event', (statement, from) => events()?.gossip(statement, from) ?? 'ignore')
+  documents.onRevocation(node => events()?.revoked(node))
+}
+
+/** The signed claim to be the successor of the host that launched this one. Throws `refused` for another fleet. */
+function claimPredecessor({ trust, network, now }: NodeContext, token: LaunchToken): SelfRecord['replaces'] {
+  const { fleet, body } = token.launch
+  if (fleet !== trust.demand().fleet)
+    throw new FleetError(
+      'refused',
+      `cannot join fleet ${trust.demand().fleet.slice(0, 12)}: this host was launched to replace a host of fleet ${fleet.slice(0, 12)}; use an invite of that fleet`,
+    )
+  return { node: body.node, host: body.host, claim: claimLaunch(token, network.self, now()).bytes }
+}

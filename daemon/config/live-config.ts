@@ -1,0 +1,110 @@
+import { isDeepStrictEqual } from 'node:util'
+import type { Logger } from 'pino'
+import * as z from 'zod'
+import { decode, encode, FleetError, recordSchema } from '../../protocol/index.ts'
+import { createListeners } from '../base/listeners.ts'
+import type { DataDir } from '../base/state/index.ts'
+import type { LabelBinder } from '../cluster/join.ts'
+import type { Roster } from '../cluster/members/directory.ts'
+import { boundBy, type Labels, type Trust } from '../cluster/trust/index.ts'
+import { changedTags } from './reload.ts'
+import { type Config, DEFAULT_LABELS } from './schema.ts'
+
+type Tags = Readonly<Record<string, string>>
+type TagStore = Pick<DataDir, 'readFile' | 'writeDurably'>
+
+const TAGS_FILE = 'tags'
+/** The configured tags at the time of the last change, and the tags that resulted. */
+const tagsFileSchema = z.tuple([recordSchema.shape.tags, recordSchema.shape.tags])
+
+/** What can change while the daemon runs: the reloadable settings and this node's labels. */
+export interface LiveConfig extends LabelBinder {
+  /** The configuration as last reloaded. */
+  settings(): Config
+  labels(): Labels
+  /** Like `labels`, but before the node has rejoined its fleet it gives the labels that it will have then. */
+  expectedLabels(): Promise<Labels>
+  /** Applies the RELOADABLE settings. Throws `unauthorized` if the invite forbids a tag. */
+  reload(next: Config): void
+  onReload(listener: (next: Config) => void): void
+  /** Replaces this node's tags, across restarts too. Throws `unauthorized` if the invite forbids them. */
+  changeTags(tags: Tags): Promise<void>
+}
+
+export function createLiveConfig(
+  config: Config,
+  init: { readonly store: TagStore; readonly trust: Trust; readonly directory: Roster; readonly log: Logger },
+): LiveConfig {
+  const { store, trust, directory, log } = init
+  const reloads = createListeners<[Config]>()
+  let settings = config
+  let labels: Labels = { class: config.class, group: config.group, zone: config.zone, tags: config.tag }
+  const boundWith = (tags: Tags): Labels => trust.bound({ ...labels, tags }, DEFAULT_LABELS)
+
+  return {
+    settings: () => settings,
+    labels: () => labels,
+    async expectedLabels() {
+      if (directory.members() !== undefined || trust.authority() === undefined) return labels
+      return boundWith(await loadTags(store, labels.tags))
+    },
+    assertAllowedBy: token => assertNoConflict(labels.tags, boundBy(token.invite.body, labels, DEFAULT_LABELS).tags),
+    async bind(check) {
+      const tags = await loadTags(store, labels.tags)
+      const bound = boundWith(tags)
+      const conflict = tagConflict(tags, bound.tags)
+      if (conflict !== undefined) log.warn(conflict)
+      await check(bound)
+      labels = bound
+      return bound
+    },
+    reload(next) {
+      const members = directory.members()
+      const tags = changedTags(settings.tag, next.tag, members?.record().tags ?? labels.tags)
+      // Check first: a refused reload must change nothing.
+      const bound = trust.authority() === undefined ? { ...labels, tags } : boundWith(tags)
+      assertNoConflict(tags, bound.tags)
+      if (!isDeepStrictEqual(settings.tag, next.tag)) {
+        members?.changeRecord({ tags: bound.tags })
+        labels = bound
+        loadTags(store, next.tag).catch(error =>
+          log.warn({ err: error }, 'failed to store the reloaded tags; they may differ after the next start'),
+        )
+      }
+      reloads.emit(next)
+      settings = next
+    },
+    onReload: reloads.subscribe,
+    async changeTags(tags) {
+      directory.members()!.changeRecord({ tags })
+      labels = { ...labels, tags }
+      await saveTags(store, settings.tag, tags)
+    },
+  }
+}
+
+/** This node's tags. One that was set at run time stays until the configuration changes it. Throws `corrupt`. */
+async function loadTags(store: TagStore, configured: Tags): Promise<Tags> {
+  const bytes = await store.readFile(TAGS_FILE)
+  if (bytes === undefined) return configured
+  const [configuredBefore, stored] = tagsFileSchema.parse(decode(bytes, Number.MAX_SAFE_INTEGER))
+  const tags = changedTags(configuredBefore, configured, stored)
+  // Save the result, or an overridden tag would come back when the configuration is reverted.
+  if (!isDeepStrictEqual(configuredBefore, configured)) await saveTags(store, configured, tags)
+  return tags
+}
+
+const saveTags = (store: TagStore, configured: Tags, tags: Tags): Promise<void> =>
+  store.writeDurably(TAGS_FILE, encode([configured, tags]))
+
+/** Describes the first configured tag for which the invite has another value. */
+function tagConflict(configured: Tags, bound: Tags): string | undefined {
+  const key = Object.keys(configured).find(name => bound[name] !== configured[name])
+  if (key === undefined) return undefined
+  return `tag ${key}=${configured[key]} is configured, and this host's invite has ${key}=${bound[key]}, which takes precedence; remove the tag from the configuration, or ask for another invite`
+}
+
+function assertNoConflict(configured: Tags, bound: Tags): void {
+  const conflict = tagConflict(configured, bound)
+  if (conflict !== undefined) throw new FleetError('unauthorized', conflict)
+}

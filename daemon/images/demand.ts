@@ -1,0 +1,37 @@
+import type { Digest } from '../../protocol/index.ts'
+import type { ImageStore, WantedCopies } from '../../rollout/index.ts'
+import type { Orders } from './replicas/index.ts'
+import type { KeptFor } from './retention.ts'
+import { COPIES, type Pushes } from './tags/index.ts'
+
+type Needed = Iterable<readonly [Digest, KeptFor]>
+
+/** What layers and rollouts need from the image store. */
+export interface ImageDemand {
+  /** Undefined until every layer has found what it runs. */
+  inUse(): Needed | undefined
+  isBeingRolledOut(image: Digest): boolean
+}
+
+/** The images that must not be garbage-collected, and why. Undefined while that is not known yet. */
+export function neededImages(
+  demand: ImageDemand,
+  store: ImageStore,
+  replicas: () => Iterable<Digest>,
+): Needed | undefined {
+  function* all(inUse: Needed): Needed {
+    yield* inUse
+    for (const { digest } of store.images()) if (demand.isBeingRolledOut(digest)) yield [digest, 'wanted']
+    for (const image of replicas()) yield [image, 'copy']
+  }
+  const inUse = demand.inUse()
+  return inUse && all(inUse)
+}
+
+/** The replicas that the fleet should hold. Explicit orders come first, since a node advertises only so many images. */
+export const wantedReplicas = (orders: Orders, pushes: Pushes): WantedCopies[] => [
+  ...orders.all().flatMap(({ body }) => (body.copies === 0 ? [] : [body])),
+  ...pushes
+    .live()
+    .map(({ body }) => ({ image: body.pushed.image, name: body.repository, copies: COPIES, origin: body.node })),
+]

@@ -1,0 +1,84 @@
+import { encodeDocument } from '../../protocol/index.ts'
+import type { LedgerValue } from '../../rollout/index.ts'
+import { createListeners } from '../base/listeners.ts'
+import type { NodeContext } from '../cluster/node-context.ts'
+import { createLedgerCache, type Groups, type LedgerCache } from './cache.ts'
+import { createHostLedger, type HostLedger } from './local.ts'
+import { ledgerMembersOf } from './members.ts'
+import { createPlanValidator, type PlanValidator } from './plan-validator.ts'
+import { createPlans, type Plans } from './plans.ts'
+import { createRecoveries, type Recoveries } from './recovery.ts'
+import { createRegisters } from './registers.ts'
+import { createVoterUpkeep, type VoterUpkeep } from './voters.ts'
+
+/** This node's access to the ledgers of all groups. */
+export interface Ledger extends Groups {
+  /**
+   * The listener gets each newer value of any group. The last value is repeated periodically and when its plan arrives.
+   */
+  subscribe(listener: (value: LedgerValue) => void): void
+  /** The ledger that this host's layers follow: its group's, or its local one. */
+  readonly host: HostLedger
+  readonly plans: Plans
+  readonly validator: PlanValidator
+  readonly voters: VoterUpkeep
+  readonly recoveries: Recoveries
+  /** Follows this node's group and those that it votes for. Stored plans and recoveries must be applied first. */
+  start(group: string): Promise<void>
+  stop(): void
+}
+
+/** `holdsPermit`: whether a layer of this host holds a permit. */
+export function createLedger(node: NodeContext, holdsPermit: () => boolean): Ledger {
+  const { network, trust, directory, subscriptions, now, latest, random, log } = node
+  const values = createListeners<[LedgerValue]>()
+  const members = ledgerMembersOf(node)
+  const validator = createPlanValidator(node)
+  const plans: Plans = createPlans({
+    onAdded(plan) {
+      const value = cache.known(plan.body.group)
+      if (value?.plan === plan.id) values.emit(value)
+      else host.reconcile()
+    },
+    onEvicted: plan => directory.members()?.dropDocument(encodeDocument('plan', plan.bytes)),
+    // At startup no ledger is known and no document can be dropped, so keep all. The next new plan evicts the excess.
+    isNeeded: plan => directory.members() === undefined || cache.isCurrent(plan),
+  })
+  const registers = createRegisters({
+    ...{ network, trust, members, validator, now, latest, random, log },
+    store: node.dataDir.ledger,
+    plans: { get: plans.get, isCurrent: plan => cache.isCurrent(plan) },
+  })
+  const cache: LedgerCache = createLedgerCache({
+    ...{ network, trust, members, registers, now, random, log },
+    onValue: values.emit,
+  })
+  const host: HostLedger = createHostLedger(node, { groups: cache, plans, validator, holdsPermit })
+
+  subscriptions.topic('rollouts', cache.gossip)
+  // A host that was disconnected has results to report, or has missed decisions.
+  subscriptions.links({ linkUp: () => host.reconcile() })
+
+  return {
+    propose: cache.propose,
+    read: cache.read,
+    subscribe: values.subscribe,
+    known: cache.known,
+    isCurrent: cache.isCurrent,
+    follow: cache.follow,
+    host,
+    plans,
+    validator,
+    voters: createVoterUpkeep(node, registers, cache),
+    recoveries: createRecoveries(node, registers, cache, plans),
+    async start(group) {
+      await host.start()
+      cache.follow(group)
+      for (const votedFor of await registers.restore()) cache.follow(votedFor)
+    },
+    stop() {
+      cache.stop()
+      host.stop()
+    },
+  }
+}

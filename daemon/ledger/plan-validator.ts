@@ -1,0 +1,57 @@
+import { FleetError, type Plan, type Statement } from '../../protocol/index.ts'
+import { type LedgerValue, type Objection, objectionTo } from '../../rollout/index.ts'
+import type { NodeContext } from '../cluster/node-context.ts'
+import { createRefusalAuditor } from './audit-entries.ts'
+
+/** Checks plans against the policy, the member list and the trusted clock. */
+export interface PlanValidator {
+  /** Why the plan may not start. `value`: its group's ledger, if known. `isFresh`: that value is from a quorum read. */
+  check(plan: Statement<Plan>, value: LedgerValue | undefined, isFresh?: boolean): Objection | undefined
+  /** `check` without a ledger value, for a plan that is about to start. A refusal is logged and audited. */
+  checkStart(plan: Statement<Plan>): Objection | undefined
+  logRefusal(plan: Statement<Plan>, objection: Objection): void
+  /** Audits the refusal of a plan that came from a peer, once for each plan and reason. */
+  auditRefusal(plan: Statement<Plan>, objection: Objection): void
+  /** Audits bytes that a peer sent or proposed as a plan, and that too few operators have signed. */
+  auditForged(plan: Uint8Array, reason: FleetError): void
+  /** Whether this node is to run the plan by itself (`coordination: local`). */
+  runsLocally(plan: Statement<Plan>): boolean
+}
+
+export function createPlanValidator(node: NodeContext): PlanValidator {
+  const { network, trust, directory, latest, log } = node
+  const audit = createRefusalAuditor(node.audit.note)
+  const validator: PlanValidator = {
+    check(plan, value, isFresh = false) {
+      latest.signed(plan.clock)
+      const objection = objectionTo(plan, {
+        now: latest(),
+        policy: trust.demand().policy,
+        members: directory.all().filter(({ status }) => status !== 'left'),
+        value,
+        isCurrent: isFresh,
+      })
+      // Store the time, so that the plan stays expired if this host is killed now and its clock is set back.
+      if (objection?.refused === 'expired' && validator.runsLocally(plan)) void latest.keep()
+      return objection
+    },
+    checkStart(plan) {
+      const objection = validator.check(plan, undefined)
+      if (objection !== undefined) {
+        validator.logRefusal(plan, objection)
+        validator.auditRefusal(plan, objection)
+      }
+      return objection
+    },
+    logRefusal: (plan, { refused, reason }) =>
+      log.warn(
+        { event: 'plan-refused', plan: plan.id, group: plan.body.group, refused, reason },
+        `plan refused: ${reason}`,
+      ),
+    auditRefusal: (plan, { reason }) => audit(plan.bytes, plan, new FleetError('refused', reason)),
+    auditForged: (plan, reason) => audit(plan, undefined, reason),
+    runsLocally: ({ body }) =>
+      body.coordination === 'local' && body.group === node.labels().group && body.roster.includes(network.self),
+  }
+  return validator
+}

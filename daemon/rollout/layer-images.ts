@@ -1,0 +1,67 @@
+import { assertMayRun, type Digest, type Millis, type Plan, type Statement } from '../../protocol/index.ts'
+import { type Conditions, isOver } from '../../rollout/index.ts'
+import type { NodeContext } from '../cluster/node-context.ts'
+import type { Images } from '../images/index.ts'
+import type { Ledger } from '../ledger/index.ts'
+
+/** The image operations of one layer. */
+export interface LayerImages {
+  /** Downloads and verifies the whole image. */
+  fetch(image: Digest, signal: AbortSignal, onProgress?: (fraction: number) => void): Promise<void>
+  /** Throws `unauthorized` unless the signers of the image and of the plan may run it in this layer. */
+  authorize(image: Digest, plan: Statement<Plan> | undefined): void
+  unpack(image: Digest, directory: string, signal: AbortSignal): Promise<void>
+  /** `name:version`, or null if this node lacks the manifest. */
+  labelOf(image: Digest): string | null
+  /** What the image requires, and whether it is reversible. Undefined if this node lacks the manifest. */
+  conditionsOf(image: Digest): Conditions | undefined
+}
+
+export function createLayerImages(
+  { trust, labels }: NodeContext,
+  images: Pick<Images, 'fetch' | 'resolve' | 'unpack' | 'get'>,
+  layer: string,
+): LayerImages {
+  return {
+    async fetch(image, signal, onProgress) {
+      await images.fetch(image, {
+        signal,
+        withAll: true,
+        onProgress: ({ done, total }) => onProgress?.(total === 0 ? 1 : done / total),
+      })
+    },
+    authorize(image, plan) {
+      const { manifest, endorsement } = images.resolve(image)
+      const own = plan?.body.layer === layer && installs(plan.body, image) ? plan : undefined
+      assertMayRun(trust.demand(), { manifest, endorsement, layer, group: labels().group, plan: own })
+    },
+    unpack: (image, directory, signal) => images.unpack(image, directory, signal),
+    labelOf(image) {
+      const manifest = images.get(image)?.manifest
+      return manifest === undefined ? null : `${manifest.name}:${manifest.version}`
+    },
+    conditionsOf: image => images.get(image)?.manifest,
+  }
+}
+
+/** Whether hosts must pass through this image on their way to the plan's. */
+const isBarrier = ({ lineage }: Plan, image: Digest): boolean =>
+  lineage.some(past => past.barrier && past.image === image)
+
+/** Whether the plan installs this image, as its target or as a barrier. */
+const installs = (plan: Plan, image: Digest): boolean =>
+  image === plan.image || (image !== plan.previous && isBarrier(plan, image))
+
+/** Whether an unfinished rollout of any group needs this image. This node may have the only copy. */
+export function isBeingRolledOut(ledger: Pick<Ledger, 'known' | 'plans'>, image: Digest, now: Millis): boolean {
+  // A host may run a local plan at any time until it expires, so such a plan is never finished.
+  const isFinished = ({ id, body }: Statement<Plan>): boolean => {
+    const value = ledger.known(body.group)
+    if (body.coordination === 'local' || value === undefined || value.generation < body.generation) return false
+    return value.plan !== id || isOver(value.phase)
+  }
+  return ledger.plans.newest().some(plan => {
+    const { body } = plan
+    return (body.image === image || isBarrier(body, image)) && now <= body.notAfter && !isFinished(plan)
+  })
+}
