@@ -1,31 +1,31 @@
 import type { Millis } from '../protocol/index.ts'
 
-/** How long news of one key is gathered before the last of it is handed on. Milliseconds. */
+/** How long items are collected before they are emitted, in milliseconds. */
 export interface CoalescePeriods {
-  /** Handed on once nothing has come for so long. More: fewer runs of a handler, later. Serf's agent: 1 000. */
+  /** Emit after this long without a new item. Longer means fewer and later handler runs. Serf's agent uses 1,000. */
   readonly quiescent: number
-  /** Handed on at the latest so long after the first, however much comes. Serf's agent: 3 000. */
+  /** Emit at most this long after the first item, even if more keep arriving. Serf's agent uses 3,000. */
   readonly period: number
 }
 
-/** Those of Serf's agent (command/agent/config.go, QuiescentPeriod and CoalescePeriod). */
+/** The defaults of Serf's agent (command/agent/config.go, QuiescentPeriod and CoalescePeriod). */
 export const COALESCE: CoalescePeriods = { quiescent: 1_000, period: 3_000 }
 
-/** Keys that are gathered at most; one more makes all of them be handed on. */
+/** Limit on pending keys. One more flushes them all. */
 const MAX_KEYS = 4_096
 
 /**
- * Gathers items and hands on one for each key: the last, or what `merge` makes of the one before and it. What was handed
- * on is forgotten, so nothing is ever handed on twice. Items come out in the order in which the last of each key came.
+ * Collects items and emits one per key: the last, or the result of `merge`. Nothing is emitted twice. Items come out in
+ * the order in which the last item of each key arrived.
  */
 export interface Coalescer<T> {
-  /** Takes an item at time `now`; gives what has to go at once, which is nothing unless too many keys are gathered. */
+  /** Adds an item. Returns the items to emit at once: none, unless the key limit was reached. */
   add(now: Millis, item: T): T[]
-  /** What is due at `now`, all or nothing. */
+  /** Removes and returns all pending items if they are due, else none. */
   due(now: Millis): T[]
-  /** All that is gathered, due or not. */
+  /** Removes and returns all pending items, due or not. */
   flush(): T[]
-  /** When something becomes due; Infinity while nothing is gathered. */
+  /** When the pending items become due; Infinity if there are none. */
   nextAt(): number
 }
 
@@ -52,7 +52,7 @@ export function createCoalescer<T>(
       const full = before === undefined && gathered.size >= MAX_KEYS ? flush() : []
       if (gathered.size === 0) first = now
       last = now
-      // Put behind all others: the order is that of the last word on each key.
+      // Reinsert the key, so that map order follows each key's latest item.
       gathered.delete(key)
       gathered.set(key, before === undefined ? item : merge(before, item))
       return full
@@ -64,8 +64,8 @@ export function createCoalescer<T>(
 }
 
 /**
- * One period's news of one member as one piece of news: the last, except that an `update` only brings the newer view. A
- * handler for joins is told of a member that joined and changed a tag at once; in Serf the update takes the join's place.
+ * Merges two events of one member: the later wins, except that an `update` keeps the earlier event type. So a join
+ * handler still runs for a member that joined and changed a tag at once. In Serf the update replaces the join.
  */
 export function lastOfMember<T extends { readonly event: string }>(before: T, next: T): T {
   return next.event === 'update' ? { ...next, event: before.event } : next

@@ -1,8 +1,15 @@
-// Who is in the fleet and who is alive: one machine, without clock, socket or promise.
-// It is given frames that have been decoded and statements that have been verified, and gives back what to send, publish, dial and tell.
-// It may import protocol/ and nothing else of ours, and knows nothing of images and rollouts.
+// Cluster membership and failure detection (SWIM with Lifeguard), as a state machine without clock, socket or promise.
+// It takes decoded frames and verified statements, and returns effects: what to send, publish, dial and report.
+// It may import only protocol/, and knows nothing of images or rollouts.
+//
+//   machine.ts     connects the parts below
+//   state/         the replicated table of signed statements, and the wire frames
+//   overlay/       hash rings: which members observe and connect to each other
+//   detector/      probes raise suspicions (detector.ts), which expire into `failed` (suspect-to-failed.ts)
+//   sync/          merging, refutation and anti-entropy
+//   coordinates/   Vivaldi network coordinates
+//   events/, queries/   user events and queries, as machines of their own
 
-export { type Bucket, createBucket } from './bucket.ts'
 export { COALESCE, type CoalescePeriods, type Coalescer, createCoalescer, lastOfMember } from './coalesce.ts'
 export { rttBetween } from './coordinates/vivaldi.ts'
 export { suspicionTimeout } from './detector/suspicion-timeout.ts'
@@ -15,24 +22,25 @@ export {
   createOutbox,
   defaultTimeout,
   type Filters,
+  type FilterTarget,
   type Inbox,
-  type Labels,
-  type Origin,
   type Outbox,
   passes,
+  type QueryOrigin,
   type Totals,
 } from './queries/index.ts'
-export type { Knock } from './state/evidence.ts'
 export { decodeFrame, decodeGossip, encodeFrame, encodeGossip, type Frame, type GossipKind } from './state/frames.ts'
 export type { MemberView, Status } from './state/members.ts'
-export { type Atlas, createAtlas } from './state/node-index.ts'
+export { createNodeIndex, type NodeIndex } from './state/node-index.ts'
+export type { TcpProbeResult } from './state/suspicion-cause.ts'
 export type {
-  Effect as MembershipEffect,
-  Heard,
-  Input as MembershipInput,
   MemberEvent,
   Membership,
+  MembershipEffect,
   MembershipInit,
+  MembershipInput,
   SelfRecord,
   SelfVitals,
+  VerifiedStatement,
 } from './state/types.ts'
+export { type Bucket, createBucket } from './token-bucket.ts'

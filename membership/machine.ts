@@ -1,54 +1,50 @@
-import {
-  type Address,
-  DISMISSAL,
-  documentId,
-  type Millis,
-  millis,
-  type NodeId,
-  SUSPICION,
-  type Suspicion,
-} from '../protocol/index.ts'
+import { type Address, DISMISSAL, documentId, type Millis, millis, type NodeId, SUSPICION } from '../protocol/index.ts'
 import { createCoordinates, isPlaced } from './coordinates/vivaldi.ts'
 import { createAbsence } from './detector/absence.ts'
 import { createAwareness } from './detector/awareness.ts'
-import { createDetector } from './detector/detector.ts'
-import { createRelays } from './detector/indirect-probes.ts'
-import { createRoster, type Roster } from './detector/roster.ts'
-import { createJudge } from './detector/suspicion-timers.ts'
+import {
+  createDetector,
+  type DetectorActions,
+  type DetectorTopology,
+  type DetectorTraffic,
+} from './detector/detector.ts'
+import { createIndirectProbes } from './detector/indirect-probes.ts'
+import { createStatusTracker, type StatusTracker } from './detector/member-status.ts'
+import { createSuspicionTimers } from './detector/suspect-to-failed.ts'
 import { brokenInvariants } from './invariants.ts'
 import { createAddressBook } from './overlay/address-book.ts'
 import { createOverlay, type Overlay } from './overlay/overlay.ts'
 import { createRedial } from './overlay/redial.ts'
-import { strength } from './state/evidence.ts'
 import { encodeGossip, type Frame, type GossipKind, type Item } from './state/frames.ts'
-import { isNews } from './state/heard.ts'
 import { viewOf } from './state/members.ts'
-import { createAtlas } from './state/node-index.ts'
-import { createTable, type Table } from './state/table.ts'
-import type { Effect, Input, Membership, MembershipInit } from './state/types.ts'
-import { createAnswering, isDoubted } from './sync/answering.ts'
-import { createVoice } from './sync/local-node.ts'
-import { createHearing } from './sync/merge.ts'
-import { createSyncing } from './sync/syncing.ts'
+import { createNodeIndex } from './state/node-index.ts'
+import { isNews } from './state/statements.ts'
+import { type SuspicionCause, strength } from './state/suspicion-cause.ts'
+import { createTable, type MembershipTable } from './state/table.ts'
+import type { Membership, MembershipEffect, MembershipInit, MembershipInput } from './state/types.ts'
+import { createLocalNode } from './sync/local-node.ts'
+import { createMerger } from './sync/merge.ts'
+import { createResponder, isSuspected } from './sync/responder.ts'
+import { createSyncScheduler } from './sync/scheduler.ts'
 
 /**
- * Who is in the fleet and who is alive, as one machine without clock or socket (DESIGN §5, docs/membership.md). It keeps a
- * table of signed statements that merges like a set, probes the nodes that the overlay assigns to it, and derives
- * every member's status from what it holds: nobody declares another one failed. With `like` it begins with all that another
- * machine, of the same atlas, holds: so do simulated fleets that are of one mind from the start.
+ * The membership state machine (docs/internals/membership.md). It keeps a table of signed statements that merges like a
+ * set, probes the nodes that the overlay assigns to it, and derives every member's status from the table: no node
+ * declares another failed. With `like` it starts as a copy of another machine that shares its node index, which lets
+ * the simulator start a converged fleet.
  */
 export function createMembership(init: MembershipInit, like?: Membership): Membership {
   const { self, profile, random } = init
-  const atlas = init.atlas ?? createAtlas()
-  const table = createTable(atlas)
+  const nodeIndex = init.nodeIndex ?? createNodeIndex()
+  const table = createTable(nodeIndex)
   const others = like === undefined ? undefined : parts.get(like)
   if (others !== undefined) table.copy(others.table)
-  /** Known from an earlier life, and not among the members. */
+  /** Peers remembered from an earlier run that are not in the table. */
   const strays = init.peers.filter(([node]) => node !== self && table.entries.get(node) === undefined)
-  const overlay = createOverlay(self, atlas, others?.overlay)
+  const overlay = createOverlay(self, nodeIndex, others?.overlay)
   const awareness = createAwareness()
-  const judge = createJudge(profile, overlay, awareness, atlas, slot => roster.members.failedAt(slot))
-  const voice = createVoice(init)
+  const timers = createSuspicionTimers(profile, overlay, awareness, nodeIndex, row => tracker.members.failedAt(row))
+  const localNode = createLocalNode(init)
   const book = createAddressBook(
     strays,
     init.peers.some(([node]) => node !== self),
@@ -57,32 +53,32 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       peers: () =>
         [...table.entries.values()]
           .filter(({ node, record }) => node !== self && record.body.presence === 'here')
-          .map(({ node, record }) => atlas.derived(record, record, () => [node, record.body.addresses] as const)),
+          .map(({ node, record }) => nodeIndex.derived(record, record, () => [node, record.body.addresses] as const)),
     },
   )
-  const relays = createRelays(profile)
+  const relays = createIndirectProbes(profile)
   const coordinates = createCoordinates(random)
   const revoked = new Set<NodeId>()
-  let effects: Effect[] = []
+  let effects: MembershipEffect[] = []
   let stepNow = init.now
   let askedToWake: number = init.now
   let armedAt: number | undefined
-  /** Counts what changes whom we want besides the overlay itself. */
-  let turn = 0
+  /** Counts changes outside the overlay that affect which peers this node wants. */
+  let localVersion = 0
 
-  const saidAt = new Map<NodeId, Millis>()
-  /** When something last came over each link. */
+  const sentAt = new Map<NodeId, Millis>()
+  /** When each link last received anything. */
   const directAt = new Map<NodeId, Millis>()
   const send = (peer: NodeId, frame: Frame): void => {
-    saidAt.set(peer, stepNow)
+    sentAt.set(peer, stepNow)
     effects.push({ type: 'send', peer, frame })
   }
   const publish = (kind: GossipKind, bytes: Uint8Array): void =>
     void effects.push({ type: 'publish', message: encodeGossip(kind, bytes) })
 
-  // ---- the parts ----
+  // ---- components ----
 
-  const syncing = createSyncing({
+  const sync = createSyncScheduler({
     self,
     table,
     profile,
@@ -94,11 +90,11 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
     send,
     sendAside: (peer, frame) => effects.push({ type: 'send', peer, frame }),
     publish,
-    isReaped: node => roster.members.get(node)?.reaped === true,
+    isReaped: node => tracker.members.get(node)?.reaped === true,
     take: (now, items, onNews) => void take(now, items, onNews),
   })
 
-  const version = (): number => overlay.version + turn
+  const version = (): number => overlay.version + localVersion
   const whenChanged = <T>(compute: () => T): (() => T) => {
     let known: { version: number; value: T } | undefined
     return () => {
@@ -106,17 +102,20 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       return known.value
     }
   }
-  const attached = (): boolean => voice.record.class === 'intermittent'
+  const attached = (): boolean => localNode.record.class === 'intermittent'
   const isIntermittent = (node: NodeId): boolean => table.entries.get(node)?.record.body.class === 'intermittent'
   const neighbours = whenChanged(
-    (): ReadonlySet<NodeId> => new Set(voice.leaving ? [] : attached() ? overlay.attachments() : overlay.neighbours()),
+    (): ReadonlySet<NodeId> =>
+      new Set(localNode.leaving ? [] : attached() ? overlay.attachments() : overlay.neighbours()),
   )
-  const subjects = whenChanged((): readonly NodeId[] => (voice.leaving || attached() ? [] : overlay.successors()))
-  const observers = whenChanged((): readonly NodeId[] => (voice.leaving || attached() ? [] : overlay.predecessors()))
+  const subjects = whenChanged((): readonly NodeId[] => (localNode.leaving || attached() ? [] : overlay.successors()))
+  const observers = whenChanged((): readonly NodeId[] =>
+    localNode.leaving || attached() ? [] : overlay.predecessors(),
+  )
   const lost = (): readonly NodeId[] => {
-    if (voice.leaving) return []
+    if (localNode.leaving) return []
     if (!attached()) return overlay.lostNearby()
-    // No ring neighbours would call it: cut off, it calls whoever it ever knew.
+    // An intermittent node has no ring neighbours to redial it, so when cut off it dials every known address.
     return cutOff() ? book.nodes() : []
   }
   const cutOff = (): boolean => {
@@ -144,68 +143,67 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
     },
     init.now,
   )
-  const roster = createRoster({
+  const tracker = createStatusTracker({
     self,
-    atlas,
+    nodeIndex,
     profile,
     table,
     overlay,
-    judge,
+    timers,
     book,
     linked: redial.linked,
     start: init.now,
     notify: (event, member) => effects.push({ type: 'event', event, member }),
     failed(node) {
-      // Whatever connection is left of it is dead, be it a link or not, and would look like one that works.
+      // Any remaining connection to a failed member is dead but would look usable.
       effects.push({ type: 'disconnect', peer: node })
-      // Gossip may have lost its refutation, and a neighbour may have it.
-      syncing.hurry(stepNow)
+      // Gossip may have dropped its refutation, which a neighbour may have.
+      sync.syncSoon(stepNow)
       watched = undefined
     },
   })
-  const detector = createDetector(
-    {
-      profile,
-      awareness,
-      random,
-      members: () => overlay.size,
-      subjects,
-      attachments: () => (attached() && !voice.leaving ? [...neighbours()] : []),
-      measurements: () => coordinates.observations,
-      observers,
-      saidAt: node => saidAt.get(node),
-      sendBeat(node) {
-        saidAt.set(node, stepNow)
-        effects.push({ type: 'beat', peer: node })
-      },
-      heardAt: node => roster.members.get(node)?.heardAt,
-      directAt: node => directAt.get(node),
-      relays: subject => [...redial.links().keys()].filter(peer => peer !== subject && overlay.has(peer)),
-      linked: redial.linked,
-      sendProbe: (node, serial) => send(node, { type: 'probe', serial }),
-      askRelay: (relay, serial, subject) => send(relay, { type: 'relay', serial, subject }),
-      measured(now, node, rtt, theirs) {
-        const member = roster.members.get(node)
-        if (member === undefined) return
-        // Smoothed as TCP does it (RFC 6298, alpha = 1/8).
-        member.rtt = member.rtt === undefined ? rtt : member.rtt + (rtt - member.rtt) / 8
-        if (isPlaced(theirs)) member.coordinate = theirs
-        if (coordinates.observe(node, theirs, rtt)) locate(now)
-      },
-      knock: node =>
-        effects.push({ type: 'knock', peer: node, addresses: addressesOf(node), timeout: profile.knockTimeout }),
-      unheard: (node, evidence) => suspect(node, evidence),
-      deadLink: node => effects.push({ type: 'disconnect', peer: node }),
+  const topology: DetectorTopology = {
+    size: () => overlay.size,
+    subjects,
+    observers,
+    attachments: () => (attached() && !localNode.leaving ? [...neighbours()] : []),
+    relays: subject => [...redial.links().keys()].filter(peer => peer !== subject && overlay.has(peer)),
+  }
+  const traffic: DetectorTraffic = {
+    linked: redial.linked,
+    sentAt: node => sentAt.get(node),
+    heardAt: node => tracker.members.get(node)?.heardAt,
+    directAt: node => directAt.get(node),
+    measurements: () => coordinates.observations,
+  }
+  const actions: DetectorActions = {
+    sendHeartbeat(node) {
+      sentAt.set(node, stepNow)
+      effects.push({ type: 'heartbeat', peer: node })
     },
-    init.now,
-  )
+    sendProbe: (node, serial) => send(node, { type: 'probe', serial }),
+    askRelay: (relay, serial, subject) => send(relay, { type: 'relay', serial, subject }),
+    tcpProbe: node =>
+      effects.push({ type: 'tcpProbe', peer: node, addresses: addressesOf(node), timeout: profile.tcpProbeTimeout }),
+    measured(now, node, rtt, theirs) {
+      const member = tracker.members.get(node)
+      if (member === undefined) return
+      // Smoothed as in TCP (RFC 6298, alpha = 1/8).
+      member.rtt = member.rtt === undefined ? rtt : member.rtt + (rtt - member.rtt) / 8
+      if (isPlaced(theirs)) member.coordinate = theirs
+      if (coordinates.observe(node, theirs, rtt)) locate(now)
+    },
+    suspect: (node, cause) => suspect(node, cause),
+    deadLink: node => effects.push({ type: 'disconnect', peer: node }),
+  }
+  const detector = createDetector({ profile, awareness, random, topology, traffic, actions }, init.now)
 
-  const { take } = createHearing({
+  const { take } = createMerger({
     self,
     table,
     profile,
-    voice,
-    roster,
+    localNode,
+    tracker,
     overlay,
     awareness,
     revoked,
@@ -214,59 +212,65 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       if (book.learn(now, node, addresses, before)) detector.moved(node)
       redial.retry(now, node)
     },
-    twin: addresses => effects.push({ type: 'twin', addresses }),
+    twin: addresses => effects.push({ type: 'duplicateIdentity', addresses }),
     document: bytes => effects.push({ type: 'document', bytes }),
   })
-  const absence = createAbsence(roster, init.now)
-  const answering = createAnswering({
+  const absence = createAbsence(tracker, init.now)
+  const responder = createResponder({
     self,
-    roster,
+    tracker,
     relays,
     detector,
-    syncing,
+    sync,
     coordinates,
     absence,
     linked: redial.linked,
     send,
   })
 
-  // ---- what is said ----
+  // ---- statements that this node signs ----
 
-  const suspect = (node: NodeId, evidence: Suspicion['evidence']): void => {
-    const member = roster.members.get(node)
-    if (member === undefined || voice.leaving || !overlay.has(node)) return
+  const suspect = (node: NodeId, cause: SuspicionCause): void => {
+    const member = tracker.members.get(node)
+    if (member === undefined || localNode.leaving || !overlay.has(node)) return
     const { epoch, seq } = member.entry.record.body
     const known = member.entry.suspicions.get(self)?.body
-    if (known?.epoch === epoch && known.seq === seq && strength(evidence) <= strength(known.evidence)) return
-    if (judge.settled(stepNow, member, evidence)) return
-    const statement = init.sign(SUSPICION, { subject: node, epoch, seq, evidence, since: millis(Math.floor(stepNow)) })
+    if (known?.epoch === epoch && known.seq === seq && strength(cause) <= strength(known.evidence)) return
+    if (timers.isConfirmed(stepNow, member, cause)) return
+    const statement = init.sign(SUSPICION, {
+      subject: node,
+      epoch,
+      seq,
+      evidence: cause,
+      since: millis(Math.floor(stepNow)),
+    })
     if (take(stepNow, [{ kind: 'suspicion', statement, observer: self }]) > 0) publish('suspicion', statement.bytes)
   }
 
   const dismiss = (node: NodeId, prune: boolean): void => {
-    const member = roster.members.get(node)
+    const member = tracker.members.get(node)
     if (member === undefined || !['failed', 'overdue', 'left'].includes(member.status)) return
     const { epoch, seq, presence } = member.entry.record.body
     const statement = init.sign(DISMISSAL, { subject: node, epoch, seq, presence, prune })
     if (take(stepNow, [{ kind: 'dismissal', statement }]) > 0) publish('dismissal', statement.bytes)
   }
 
-  const speak = (now: Millis): void => {
-    if (now < voice.nextAt()) return
-    const { record, vitals } = voice.say(now)
+  const publishOwn = (now: Millis): void => {
+    if (now < localNode.nextAt()) return
+    const { record, vitals } = localNode.signDue(now)
     if (record !== undefined && table.mergeRecord(record)) {
       publish('record', record.bytes)
-      roster.reflect(now, self, { record: true, vitals: false })
+      tracker.reflect(now, self, { record: true, vitals: false })
     }
     if (vitals !== undefined && table.mergeVitals(vitals)) publish('vitals', vitals.bytes)
   }
 
-  /** This node's place has changed: seen here at once, and said when it is worth it. */
+  /** Applies a change of this node's coordinate locally, and schedules it for gossip if it moved enough. */
   const locate = (now: Millis): void => {
     const { own } = coordinates
-    const me = roster.members.get(self)
+    const me = tracker.members.get(self)
     if (me !== undefined) me.coordinate = isPlaced(own) ? own : undefined
-    voice.locate(now, own)
+    localNode.locate(now, own)
   }
 
   // ---- inputs ----
@@ -276,24 +280,26 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
     detector.wake(now)
     redial.wake(now)
     for (const { asker, serial } of relays.expired(now)) send(asker, { type: 'relayed', serial, alive: false })
-    syncing.wake(now)
+    sync.wake(now)
     const peers = book.due(now)
     if (peers !== undefined) effects.push({ type: 'peers', peers })
   }
-  /** Standing still, we heard nothing: it was us, not they, and nobody is judged by it. */
-  const resume = (now: Millis, stoodStill: number): void => {
+  /** Handles a pause of this process. The silence was local, so it must not count against any member. */
+  const resume = (now: Millis, paused: number): void => {
     detector.forget(now)
-    judge.postpone(now, stoodStill + profile.probeInterval)
-    absence.stoodStill(now, stoodStill)
+    timers.postpone(now, paused + profile.probeInterval)
+    absence.paused(now, paused)
   }
-  /** It is alive, and others are its neighbours: on a LAN all see all, and would be connected to all. */
+  /**
+   * The peer is alive and not a neighbour. mDNS finds every node on a LAN; dialling them all would make a full mesh.
+   */
   const isElsewhere = (peer: NodeId): boolean =>
-    !cutOff() && !neighbours().has(peer) && roster.members.get(peer)?.status === 'alive'
+    !cutOff() && !neighbours().has(peer) && tracker.members.get(peer)?.status === 'alive'
   const linksChanged = (wasCutOff: boolean): void => {
-    if (wasCutOff !== cutOff()) turn += 1
+    if (wasCutOff !== cutOff()) localVersion += 1
   }
 
-  const handle = (now: Millis, input: Input): void => {
+  const handle = (now: Millis, input: MembershipInput): void => {
     switch (input.type) {
       case 'wake':
         armedAt = undefined
@@ -305,17 +311,17 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
         const known = redial.linked(input.peer)
         const wasCutOff = cutOff()
         redial.linkUp(now, input.peer)
-        roster.heard(now, input.peer)
+        tracker.heard(now, input.peer)
         linksChanged(wasCutOff)
-        if (!known) syncing.compare(now, input.peer)
-        return answering.tellDoubted(now, input.peer)
+        if (!known) sync.compare(now, input.peer)
+        return responder.notifySuspect(now, input.peer)
       }
       case 'linkDown': {
         const wasCutOff = cutOff()
-        saidAt.delete(input.peer)
+        sentAt.delete(input.peer)
         directAt.delete(input.peer)
         redial.linkDown(now, input.peer)
-        syncing.drop(input.peer)
+        sync.drop(input.peer)
         return linksChanged(wasCutOff)
       }
       case 'dialFailed':
@@ -323,58 +329,58 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
         if (
           input.refused &&
           input.peer !== undefined &&
-          redial.lostLately(now, input.peer) &&
+          redial.brokeRecently(now, input.peer) &&
           overlay.mayObserve(self, input.peer)
         )
           suspect(input.peer, 'refused')
         return
-      case 'knocked':
-        return detector.knocked(now, input.peer, input.answer)
+      case 'tcpProbed':
+        return detector.tcpProbed(now, input.peer, input.answer)
       case 'frame':
         if (revoked.has(input.peer)) return
-        roster.heard(now, input.peer)
-        answering.frame(now, input.peer, input.frame)
-        return answering.tellDoubted(now, input.peer)
+        tracker.heard(now, input.peer)
+        responder.frame(now, input.peer, input.frame)
+        return responder.notifySuspect(now, input.peer)
       case 'heard':
-        roster.heard(now, input.peer)
-        return answering.tellDoubted(now, input.peer)
+        tracker.heard(now, input.peer)
+        return responder.notifySuspect(now, input.peer)
       case 'gossip':
-        return syncing.learned(now, take(now, [input.heard]))
+        return sync.learned(now, take(now, [input.heard]))
       case 'join':
         if (input.peer !== undefined && (input.peer === self || revoked.has(input.peer) || isElsewhere(input.peer)))
           return
         return redial.seek(now, input.peer, input.addresses)
       case 'record':
-        turn += 1
+        localVersion += 1
         if (input.change.addresses !== undefined) redial.retryAll(now)
-        return voice.change(now, input.change)
+        return localNode.change(now, input.change)
       case 'vitals':
-        return voice.setVitals(now, input.vitals)
+        return localNode.setVitals(now, input.vitals)
       case 'document':
         if (table.addDocument(documentId(input.bytes), input.bytes)) publish('document', input.bytes)
         return
       case 'forget':
         table.removeDocument(input.id)
-        return syncing.forget(now, input.id)
+        return sync.forget(now, input.id)
       case 'policy':
-        return syncing.reconsider(now)
+        return sync.reconsider(now)
       case 'revoked':
-        // Of ourselves: it is for the others to act on.
+        // This node's own revocation is enforced by the other members.
         if (input.node === self) return
         revoked.add(input.node)
-        roster.expel(now, input.node)
-        // What it said of others is taken from it by nobody any more, so it must not count where it was heard before.
+        tracker.expel(now, input.node)
+        // Members no longer accept a revoked node's suspicions, so drop the ones already held too.
         for (const subject of table.dropSuspicionsBy(input.node))
-          roster.reflect(now, subject, { record: false, vitals: false })
+          tracker.reflect(now, subject, { record: false, vitals: false })
         if (redial.linked(input.node)) effects.push({ type: 'disconnect', peer: input.node })
         return
       case 'dismiss':
         return dismiss(input.node, input.prune)
       case 'leave': {
-        turn += 1
-        voice.leave(now)
-        speak(now)
-        // Gossip may need its heartbeat; the neighbours hear it at once.
+        localVersion += 1
+        localNode.leave(now)
+        publishOwn(now)
+        // Gossip may wait for its next heartbeat, so also send the leave record directly to the neighbours.
         const goodbye: Item = ['record', table.entries.get(self)!.record.bytes]
         for (const peer of redial.links().keys()) send(peer, { type: 'items', items: [goodbye], last: false })
         return
@@ -385,20 +391,26 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
   }
 
   let watched: { readonly version: number; readonly at: number } | undefined
-  /** Of the parts that gossip makes look sooner only by changing who there is to look at, or by a failure. */
-  const watchedAt = (input: Input): number => {
+  /**
+   * The next wake of the detector, the indirect probes and the sync scheduler. Cached across gossip inputs, which can
+   * bring it forward only by changing the overlay or failing a member.
+   */
+  const watchedAt = (input: MembershipInput): number => {
     if (input.type !== 'gossip' || watched?.version !== version())
-      watched = { version: version(), at: Math.min(detector.nextAt(), relays.nextAt(), syncing.nextAt()) }
+      watched = { version: version(), at: Math.min(detector.nextAt(), relays.nextAt(), sync.nextAt()) }
     return watched.at
   }
-  const nextWake = (now: Millis, input: Input): Millis =>
+  const nextWake = (now: Millis, input: MembershipInput): Millis =>
     millis(
-      Math.max(now + 5, Math.min(watchedAt(input), redial.nextAt(), roster.nextAt(), voice.nextAt(), book.nextAt())),
+      Math.max(
+        now + 5,
+        Math.min(watchedAt(input), redial.nextAt(), tracker.nextAt(), localNode.nextAt(), book.nextAt()),
+      ),
     )
 
-  if (others !== undefined) roster.copy(others.roster)
+  if (others !== undefined) tracker.copy(others.tracker)
   for (const [node] of strays) overlay.put(node, 'lost')
-  speak(init.now)
+  publishOwn(init.now)
 
   const machine: Membership = {
     step(now, input) {
@@ -406,14 +418,14 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       stepNow = now
       if (input.type === 'heard' || input.type === 'frame' || input.type === 'linkUp') directAt.set(input.peer, now)
       if (now - askedToWake > 2 * profile.probeInterval) resume(now, now - askedToWake)
-      else if (input.type === 'heard' && !isDoubted(roster.members.get(input.peer))) {
-        // Every byte from a peer comes by here: nothing that needs a conclusion.
-        roster.heard(now, input.peer)
+      else if (input.type === 'heard' && !isSuspected(tracker.members.get(input.peer))) {
+        // Fast path: all traffic from a peer lands here, and changes no status.
+        tracker.heard(now, input.peer)
         return effects
       }
       handle(now, input)
-      speak(now)
-      roster.wake(now)
+      publishOwn(now)
+      tracker.wake(now)
       askedToWake = nextWake(now, input)
       if (askedToWake !== armedAt) {
         armedAt = askedToWake
@@ -421,23 +433,23 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       }
       return effects
     },
-    members: () => [...roster.members.values()].filter(member => !member.reaped).map(viewOf),
+    members: () => [...tracker.members.values()].filter(member => !member.reaped).map(viewOf),
     member(node) {
-      const member = roster.members.get(node)
+      const member = tracker.members.get(node)
       return member === undefined || member.reaped ? undefined : viewOf(member)
     },
     status(node) {
-      const member = roster.members.get(node)
+      const member = tracker.members.get(node)
       return member?.reaped === false ? member.status : undefined
     },
     record: node => table.entries.get(node)?.record,
     links: () => [...redial.links().keys()],
     neighbours: () => [...neighbours()],
     news: item => isNews(table, revoked, item),
-    knows: node => roster.members.has(node) || book.of(node).length > 0,
+    knows: node => tracker.members.has(node) || book.of(node).length > 0,
     stats() {
       const count = { alive: 0, failed: 0, left: 0 }
-      for (const { status, reaped } of roster.members.values()) {
+      for (const { status, reaped } of tracker.members.values()) {
         if (reaped) continue
         if (status === 'alive' || status === 'suspect') count.alive += 1
         else if (status === 'failed' || status === 'left') count[status] += 1
@@ -445,11 +457,11 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       const { documents, documentBytes } = table.stats()
       return { healthScore: awareness.score, ...count, documents, documentBytes, coordinateResets: coordinates.resets }
     },
-    invariants: () => brokenInvariants({ self, leaving: voice.leaving, table, roster, overlay, revoked }),
+    invariants: () => brokenInvariants({ self, leaving: localNode.leaving, table, tracker, overlay, revoked }),
   }
-  parts.set(machine, { table, roster, overlay })
+  parts.set(machine, { table, tracker, overlay })
   return machine
 }
 
-/** What a machine can be copied from. */
-const parts = new WeakMap<Membership, { table: Table; roster: Roster; overlay: Overlay }>()
+/** The internals of each machine, for `like`. */
+const parts = new WeakMap<Membership, { table: MembershipTable; tracker: StatusTracker; overlay: Overlay }>()

@@ -1,72 +1,77 @@
-/** Timing of the membership machine. All lengths of time in milliseconds. */
+/** Timing of the membership machine. All durations are in milliseconds. */
 export interface Profile {
   /**
-   * How often an observer makes sure of each node that it observes. A node that was heard meanwhile, in whatever way, is not
-   * asked. Shorter finds silent nodes sooner (about two of these and the suspicion timeout) for more frames: SWIM's period T'.
-   * A probe that is not answered takes max(probeInterval, 2 * probeTimeout) * (health score + 1), and no other one is sent meanwhile:
-   * so a node that is unwell probes up to nine times as seldom (Lifeguard §IV-A).
+   * SWIM's protocol period T': how often an observer checks each subject. A subject heard in the meantime is not
+   * probed. A shorter period costs more frames and detects silent nodes sooner (about two periods plus the suspicion
+   * timeout). An unanswered probe lasts max(probeInterval, 2 * probeTimeout) * (health score + 1) and blocks the next,
+   * so an unhealthy node probes up to nine times less often (Lifeguard §IV-A).
    */
   readonly probeInterval: number
   /**
-   * How long a direct probe may take before two others are asked to try: the 99th percentile of a round trip, generously.
-   * Multiplied by (health score + 1). Shorter asks others needlessly; longer than half the interval makes rounds overlap.
+   * How long to wait for an ack before requesting indirect probes: a generous 99th percentile of the round-trip time,
+   * multiplied by (health score + 1). Too short causes needless indirect probes; more than half the interval makes
+   * rounds overlap.
    */
   readonly probeTimeout: number
   /**
-   * How many others are asked. Each one more makes a suspicion through one bad path less likely, for four frames. SWIM's k. Each has
-   * 0.8 * probeTimeout to say that it did not get through either; whoever says nothing counts against our own health.
+   * SWIM's k: the number of indirect probes. Each costs four frames and makes a suspicion caused by one bad path less
+   * likely. A relay has 0.8 * probeTimeout to nack; a missing nack worsens this node's health score.
    */
   readonly relays: number
   /**
-   * How long a host may take to answer a connection that is only begun, when its daemon does not answer probes. Several are
-   * begun within this time, so that no lost packet decides. Shorter takes a lossy path for a dead host; longer finds dead hosts later.
+   * Timeout of a TCP probe, which checks the host of a silent daemon. Several connections are attempted within it, so
+   * that one lost packet does not decide. Too short mistakes a lossy path for a dead host; longer detects dead hosts
+   * later.
    */
-  readonly knockTimeout: number
+  readonly tcpProbeTimeout: number
   /**
-   * How long a suspicion of `unreachable` lasts once enough observers hold it (judge.ts), whatever N: the host does not
-   * answer, which it did before. Has to cover one gossip round trip, so that whoever is reached by others can refute.
+   * Timeout of an `unreachable` suspicion (the host has stopped answering TCP probes) once enough observers report it,
+   * at any fleet size. Must cover a gossip round trip, so that a member that others can reach has time to refute.
    */
   readonly unreachableGrace: number
   /**
-   * A suspicion of `silence` (the host answers, or cannot be asked, and its daemon says nothing) lasts mult * max(1, log10 N) *
-   * probeInterval at the shortest. A process that stands still is all that is left to be found by it, so it may be long: larger means
-   * that longer pauses (a suspended machine, a stalled disk) are forgiven, and hung processes found later.
-   * Two confirmations by other observers bring a suspicion down to it.
+   * A `silence` suspicion (the daemon is silent, and its host answers or cannot be checked) lasts at least mult *
+   * max(1, log10 N) * probeInterval; two confirmations bring it down to that. Only stalled processes are detected this
+   * way, so it can be long: a larger value tolerates longer pauses (a suspended machine, a stalled disk) and detects
+   * hung processes later.
    */
   readonly suspicionMult: number
   /**
-   * The longest lasts this many times the shortest: what a lone observer has to wait. Confirmations take it down (Lifeguard §IV-B).
-   * Larger protects those whom one sick observer suspects, and lets a node that only one observer can see be gone for longer.
+   * The timeout of an unconfirmed suspicion, as a multiple of the minimum (Lifeguard §IV-B). A larger value protects
+   * members from one unhealthy observer, and delays detection when only one observer can see the member.
    */
   readonly suspicionMaxMult: number
   /**
-   * How long a suspicion with evidence `refused` lasts, whatever N: the host itself said that nothing listens there. Has to
-   * cover one gossip round trip, and may cover a daemon's restart, which then nobody takes for a failure.
+   * Timeout of a `refused` suspicion (the host reports that nothing listens on the port), at any fleet size. Must cover
+   * a gossip round trip. If it also covers a daemon restart, restarts are not reported as failures.
    */
   readonly refusedGrace: number
   /**
-   * How often a random neighbour is compared with, give or take half. Bounds how long a statement that gossip lost stays lost; each
-   * time costs one frame of about 600 bytes where nothing differs.
+   * Mean interval, ±50%, of anti-entropy with a random neighbour. Bounds how long a statement that gossip dropped stays
+   * missing. Costs one frame of about 600 bytes when nothing differs.
    */
   readonly syncInterval: number
-  /** Waits between attempts to reach a peer: from the first, doubling to the last, each with jitter down to half. The last bounds how long a healed partition stays unnoticed. */
+  /**
+   * Redial backoff: doubles from `redialFirst` to `redialLast`, with jitter down to half. `redialLast` bounds how long
+   * a healed partition goes unnoticed.
+   */
   readonly redialFirst: number
   readonly redialLast: number
   /**
-   * How long a connection that the overlay does not want is kept, so that a passing change of it costs no reconnection. Longer
-   * keeps more sockets open in a fleet whose members come and go.
+   * How long to keep a link that the overlay no longer wants, so that a brief change causes no reconnect. Longer keeps
+   * more sockets open under churn.
    */
   readonly unwantedGrace: number
   /**
-   * Own vitals are gossiped at most this often; the last of a burst always is. Shorter shows progress and health sooner, for one
-   * statement to everybody each time.
+   * Minimum interval between this node's health reports; the last of a burst is always sent. Shorter shows progress and
+   * health sooner, and each report is gossiped to every member.
    */
   readonly vitalsInterval: number
   /**
-   * An intermittent member says that it is here this often, and is away when twice as much has passed in silence. Shorter shows sooner
-   * that it is gone, for one statement to everybody each time, and wakes its radio more often.
+   * How often an intermittent member announces itself. It is `away` after twice this long in silence. Shorter detects
+   * absence sooner, but each announcement goes to every member and wakes the node's radio.
    */
-  readonly beat: number
+  readonly announceInterval: number
 }
 
 /** Members on one network, with round trips of a few milliseconds. */
@@ -75,7 +80,7 @@ export function lan(): Profile {
     probeInterval: 1_000,
     probeTimeout: 300,
     relays: 2,
-    knockTimeout: 500,
+    tcpProbeTimeout: 500,
     unreachableGrace: 500,
     suspicionMult: 10,
     suspicionMaxMult: 3,
@@ -85,17 +90,17 @@ export function lan(): Profile {
     redialLast: 65_000,
     unwantedGrace: 30_000,
     vitalsInterval: 2_000,
-    beat: 60_000,
+    announceInterval: 60_000,
   }
 }
 
-/** Members across the internet: slower probes, longer patience. */
+/** Members across the internet: slower probes and longer timeouts. */
 export function wan(): Profile {
   return {
     ...lan(),
     probeInterval: 5_000,
     probeTimeout: 1_500,
-    knockTimeout: 3_000,
+    tcpProbeTimeout: 3_000,
     unreachableGrace: 2_000,
     suspicionMult: 6,
     refusedGrace: 2_000,
@@ -108,7 +113,7 @@ export function local(): Profile {
   return {
     ...lan(),
     probeTimeout: 200,
-    knockTimeout: 400,
+    tcpProbeTimeout: 400,
     suspicionMult: 5,
     refusedGrace: 500,
     syncInterval: 15_000,

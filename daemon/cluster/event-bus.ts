@@ -1,15 +1,15 @@
 import type { MemberView } from '../../membership/index.ts'
 import type { Millis, NodeId } from '../../protocol/index.ts'
 
-/** What happened to members, in Serf's words; `reap`: gone for so long that nobody is told of it any more. */
+/** Serf's member event types. `reap`: the member has been gone so long that it is no longer listed. */
 export type MembersEvent = 'join' | 'leave' | 'failed' | 'update' | 'reap'
 
-/** A user event as it was delivered on this node. */
+/** A user event as delivered on this node. */
 export interface UserEvent {
-  /** Where it stands in this node's order of events: what comes after it has a greater one. Lasts across restarts. */
+  /** Position in this node's delivery order. It keeps increasing across restarts. */
   readonly cursor: number
   readonly author: NodeId
-  /** Counts the author's events, from 1. With the author it is the event's identity. */
+  /** The author's sequence number, from 1. Author and seq together identify the event. */
   readonly seq: number
   /** Lamport time. */
   readonly ltime: number
@@ -20,46 +20,52 @@ export interface UserEvent {
   readonly at: Millis
 }
 
-/** A query that this node was asked, and that its filters let through. */
+/** A received query whose filters match this node. */
 export interface IncomingQuery {
   readonly id: string
   readonly ltime: number
   readonly asker: NodeId
   readonly name: string
   readonly payload: Uint8Array
-  /** After it nobody waits for the response any more. */
+  /** When the asker stops waiting for responses. */
   readonly deadline: Millis
-  /** One response a node; throws `conflict` for a second, `timeout` after the deadline, `too-large` past LIMITS.queryResponse. */
+  /**
+   * Sends this node's only response. Throws `conflict` for a second one, `timeout` after the deadline, and `too-large`
+   * above LIMITS.queryResponse.
+   */
   respond(payload: Uint8Array): Promise<void>
 }
 
-/** What handlers, Serf's RPC clients and `fleetctl monitor` are told. */
+/** What event handlers, Serf RPC clients and `fleetctl monitor` receive. */
 export type Happening =
   | { readonly type: 'members'; readonly event: MembersEvent; readonly members: readonly MemberView[] }
   | { readonly type: 'event'; readonly event: UserEvent }
   | { readonly type: 'query'; readonly query: IncomingQuery }
 
-/** Tells everybody who listens, in order and at once; who throws is not told of it and hurts nobody else. */
+/**
+ * Calls every listener synchronously and in order. A listener that throws affects neither the publisher nor other
+ * listeners.
+ */
 export interface Happenings {
-  tell(happening: Happening): void
-  /** Gives back what ends it. */
-  listen(listener: (happening: Happening) => void): () => void
+  tell(event: Happening): void
+  /** Returns a function that unsubscribes. */
+  listen(listener: (event: Happening) => void): () => void
 }
 
 export function createHappenings(onError: (error: unknown) => void): Happenings {
-  const listeners = new Set<(happening: Happening) => void>()
+  const listeners = new Set<(event: Happening) => void>()
   return {
-    tell(happening) {
+    tell(event) {
       for (const listener of listeners) {
         try {
-          listener(happening)
+          listener(event)
         } catch (error) {
           onError(error)
         }
       }
     },
     listen(listener) {
-      const mine = (happening: Happening): void => listener(happening)
+      const mine = (event: Happening): void => listener(event)
       listeners.add(mine)
       return () => void listeners.delete(mine)
     },

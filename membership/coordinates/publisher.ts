@@ -1,41 +1,44 @@
 import type { Coordinate, Millis } from '../../protocol/index.ts'
 import { isPlaced } from './vivaldi.ts'
 
-/** The first coordinate is said so long after it was known, milliseconds: by then a few measurements have gone into it. */
-const FIRST = 10_000
-/** Then each is said at least so long after the one before: six times as long every time, up to an hour. A settled fleet is a quiet one. */
-const LONGER = 6
-const LONGEST = 3_600_000
-/** Unless it has jumped, as after a move to another network: then a minute is enough. */
-const AFTER_JUMP = 60_000
+/** Delay before the first coordinate is published, so that it reflects a few measurements. */
+const FIRST_DELAY_MS = 10_000
+/** The minimum interval grows by this factor after each publication, up to an hour, so that a stable fleet is quiet. */
+const BACKOFF_FACTOR = 6
+const MAX_DELAY_MS = 3_600_000
+/** The minimum interval after a jump, such as a move to another network. */
+const JUMP_DELAY_MS = 60_000
 /**
- * How far a place may be from what was said of it without anybody being told. Seconds of round trip: less than what a busy host
- * adds to one, and than what makes a peer near or far.
+ * Movement below this is not published. It is less than a busy host adds to a round trip, and too little to make a peer
+ * near or far.
  */
-const DRIFT = 0.001
-const JUMP = 0.02
+const DRIFT_SECONDS = 0.001
+const JUMP_SECONDS = 0.02
 
 /**
- * When this node tells the whole fleet where it stands. Neighbours hear it in every answer to a probe; the others only need to
- * know it roughly, and one gossiped statement of each node is what makes a large fleet busy.
+ * Decides when to gossip this node's coordinate. Neighbours get it in every probe ack. Other members need it only
+ * roughly, and one statement from every node is a lot of traffic in a large fleet.
  */
-export interface Whereabouts {
+export interface CoordinatePublisher {
   moved(now: Millis, coordinate: Coordinate): void
   due(now: Millis): boolean
-  /** What to say now, since something is said anyway; undefined while nothing is known. */
+  /** The coordinate to put in a health report that is being sent; undefined if there is none yet. */
   say(now: Millis): Coordinate | undefined
 }
 
-export function createWhereabouts(): Whereabouts {
+export function createCoordinatePublisher(): CoordinatePublisher {
   let current: Coordinate | undefined
-  let said: Coordinate | undefined
+  let published: Coordinate | undefined
   let since = 0
-  let wait = FIRST
+  let wait = FIRST_DELAY_MS
   const due = (now: Millis): boolean => {
     if (current === undefined) return false
-    if (said === undefined) return now - since >= wait
-    const moved = change(said, current)
-    return (moved >= DRIFT && now - since >= wait) || (moved >= JUMP && now - since >= Math.min(wait, AFTER_JUMP))
+    if (published === undefined) return now - since >= wait
+    const moved = change(published, current)
+    return (
+      (moved >= DRIFT_SECONDS && now - since >= wait) ||
+      (moved >= JUMP_SECONDS && now - since >= Math.min(wait, JUMP_DELAY_MS))
+    )
   }
   return {
     due,
@@ -46,16 +49,16 @@ export function createWhereabouts(): Whereabouts {
     },
     say(now) {
       if (current === undefined) return undefined
-      // Said along with something else it costs nothing, and need not be said again soon.
-      if (said === undefined || due(now)) wait = Math.min(LONGEST, LONGER * wait)
-      said = current
+      // The coordinate rides along for free and restarts the wait. The wait only grows if it was due.
+      if (published === undefined || due(now)) wait = Math.min(MAX_DELAY_MS, BACKOFF_FACTOR * wait)
+      published = current
       since = now
       return current
     },
   }
 }
 
-/** By how much at most an estimate to anybody has changed, in seconds. */
+/** Upper bound on the change of any estimated round-trip time, in seconds. */
 const change = (a: Coordinate, b: Coordinate): number =>
   Math.sqrt(a.vector.reduce((sum, value, index) => sum + (value - b.vector[index]!) ** 2, 0)) +
   Math.abs(a.height - b.height) +

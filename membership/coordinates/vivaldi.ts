@@ -8,52 +8,54 @@ import {
   type Random,
 } from '../../protocol/index.ts'
 
-// The algorithm is Vivaldi (Dabek et al., SIGCOMM 2004) with what Ledlie, Gardner and Seltzer added for the open internet
-// (NSDI 2007: latency filter, gravity) and the adjustment of Lee et al. (2006); the constants are Serf's.
+// Vivaldi (Dabek et al., SIGCOMM 2004) with the latency filter and gravity of Ledlie, Gardner and Seltzer (NSDI 2007)
+// and the adjustment term of Lee et al. (2006). The constants are Serf's.
 
-/** How far one measurement may move this node, as a share of what it is off by; Vivaldi's c_c and c_e. */
+/** Vivaldi's c_c and c_e: how much one sample may change the position and the error estimate. */
 const CC = 0.25
 const CE = 0.25
-/** Height of a node that is close to the core: the least there is. Seconds. */
-const HEIGHT_MIN = 10e-6
-/** Round trips of one peer of which the median counts: one late answer moves nobody. */
-const FILTER = 3
-/** Measurements over which the adjustment is averaged. */
-const ADJUSTMENTS = 20
-/** Pull towards the origin: (distance / rho)^2 a measurement. Keeps the fleet from drifting away as a whole. Seconds. */
+/** The minimum height, that of a node close to the network core. */
+const MIN_HEIGHT_SECONDS = 10e-6
+/** Samples per peer in the median filter, so that one late ack does not move the coordinate. */
+const FILTER_SAMPLES = 3
+/** Samples over which the adjustment is averaged. */
+const ADJUSTMENT_SAMPLES = 20
+/**
+ * Each sample pulls towards the origin by (distance / rho)^2, so that the fleet as a whole does not drift. In seconds.
+ */
 const GRAVITY_RHO = 150
-/** Below this two places are the same. Seconds. */
-const TINY = 1e-6
-/** A measurement that says "you are much too far away" pulls no harder than if it were off by its own round trip, or by this. Seconds. */
-const SHORTEST_PULL = 0.05
-/** Peers whose last round trips are remembered: those that are observed, and some that were. */
+/** Positions closer than this are treated as equal. */
+const EPSILON_SECONDS = 1e-6
+/** An overestimate counts for at most the sample's round-trip time or this, whichever is larger. */
+const MIN_CLAMP_SECONDS = 0.05
+/** Limit on peers with recent samples: the current subjects and some former ones. */
 const MAX_PEERS = 64
 
-/** Nothing known: where every node starts, after every start. */
+/** The coordinate of every node after a start. */
 export const ORIGIN: Coordinate = {
   vector: Array.from({ length: COORDINATE_DIMENSIONS }, () => 0),
   error: COORDINATE_ERROR_MAX,
   adjustment: 0,
-  height: HEIGHT_MIN,
+  height: MIN_HEIGHT_SECONDS,
 }
 
-/** True once at least one measurement has placed the node. */
+/** True once at least one sample has updated the coordinate. */
 export const isPlaced = (coordinate: Coordinate): boolean => coordinate.error < COORDINATE_ERROR_MAX
 
-/** The estimated round trip between two nodes, milliseconds; never negative. */
+/** The estimated round-trip time between two nodes, in milliseconds. Never negative. */
 export const rttBetween = (a: Coordinate, b: Coordinate): number => 1_000 * estimate(a, b)
 
-/** This node's coordinate, as it learns from round trips. */
+/** This node's network coordinate, learned from round-trip times. */
 export interface Coordinates {
   readonly own: Coordinate
-  /** How many measurements have been taken in. */
+  /** The number of accepted samples. */
   readonly observations: number
-  /** How often the coordinate went out of range and began anew. */
+  /** How often the coordinate went out of range and was reset. */
   readonly resets: number
   /**
-   * Takes in a round trip to `peer`, in milliseconds, and where it says it is. False when it was not believed: not finite,
-   * negative, over 10 s, or a coordinate out of range. What a peer may claim is bounded: one measurement moves this node by at most a
-   * quarter of the round trip (of 50 ms where it is shorter), so a liar can shift it, and neither throw it away nor make it NaN.
+   * Adds a sample: the round-trip time to `peer` and the coordinate that it claims. Returns false if the time is not
+   * finite, negative or over 10 s, or the coordinate is out of range. One sample moves this node by at most a quarter
+   * of the round-trip time (or of 50 ms, if that is more), so a lying peer can shift the coordinate but not wreck it.
    */
   observe(peer: NodeId, theirs: Coordinate, rttMs: number): boolean
 }
@@ -65,9 +67,9 @@ export function createCoordinates(random: Random): Coordinates {
   let observations = 0
   let resets = 0
 
-  /** The median of the last few: what delays one answer is not the network. */
+  /** The median of the peer's last few samples, which filters out one-off delays. */
   const filtered = (peer: NodeId, rtt: number): number => {
-    const samples = [...(recent.get(peer) ?? []), rtt].slice(-FILTER)
+    const samples = [...(recent.get(peer) ?? []), rtt].slice(-FILTER_SAMPLES)
     recent.delete(peer)
     recent.set(peer, samples)
     if (recent.size > MAX_PEERS) recent.delete(recent.keys().next().value!)
@@ -85,13 +87,13 @@ export function createCoordinates(random: Random): Coordinates {
       return resets
     },
     observe(peer, theirs, rttMs) {
-      // Written so that NaN is refused too.
+      // Negated so that NaN is rejected too.
       if (!(rttMs >= 0 && rttMs <= 1_000 * COORDINATE_SPAN) || !isSane(theirs)) return false
-      const rtt = Math.max(TINY, filtered(peer, rttMs / 1_000))
+      const rtt = Math.max(EPSILON_SECONDS, filtered(peer, rttMs / 1_000))
       const moved = spring(own, theirs, rtt, random)
-      adjustments = [...adjustments, bounded(rtt - distance(moved, theirs), rtt)].slice(-ADJUSTMENTS)
-      // Half: the other end makes up for the other half. Over the whole window from the beginning, so that the first few count little.
-      const adjustment = adjustments.reduce((sum, each) => sum + each, 0) / (2 * ADJUSTMENTS)
+      adjustments = [...adjustments, bounded(rtt - distance(moved, theirs), rtt)].slice(-ADJUSTMENT_SAMPLES)
+      // Halved because the peer adjusts for the other half. Always divided by the full window, to damp early samples.
+      const adjustment = adjustments.reduce((sum, each) => sum + each, 0) / (2 * ADJUSTMENT_SAMPLES)
       own = gravitate({ ...moved, adjustment }, random)
       observations += 1
       if (!isSane(own)) {
@@ -104,13 +106,13 @@ export function createCoordinates(random: Random): Coordinates {
   }
 }
 
-/** What `off` may count for: as much as it likes on the side of "too near", where the round trip bounds it, and as much the other way. */
-const bounded = (off: number, rtt: number): number => Math.max(off, -Math.max(rtt, SHORTEST_PULL))
+/** Clamps an overestimate (negative `off`). An underestimate is already bounded by the round-trip time. */
+const bounded = (off: number, rtt: number): number => Math.max(off, -Math.max(rtt, MIN_CLAMP_SECONDS))
 
-/** Vivaldi's step: a spring between the two whose rest length is the round trip, weighed by who is surer of its place. */
+/** Vivaldi's update: a spring whose rest length is the round-trip time, weighted by the two error estimates. */
 function spring(own: Coordinate, theirs: Coordinate, rtt: number, random: Random): Coordinate {
   const off = rtt - estimate(own, theirs)
-  const weight = own.error / Math.max(TINY, own.error + theirs.error)
+  const weight = own.error / Math.max(EPSILON_SECONDS, own.error + theirs.error)
   const wrongness = Math.min(COORDINATE_ERROR_MAX, Math.abs(off) / rtt)
   return push(
     { ...own, error: Math.min(COORDINATE_ERROR_MAX, CE * weight * wrongness + (1 - CE * weight) * own.error) },
@@ -120,18 +122,20 @@ function spring(own: Coordinate, theirs: Coordinate, rtt: number, random: Random
   )
 }
 
-/** Moves a coordinate by `force` seconds away from another one, or towards it where negative; part of the way is height. */
+/**
+ * Moves a coordinate `force` seconds away from another (towards it if negative). Part of the move goes into the height.
+ */
 function push(own: Coordinate, other: Coordinate, force: number, random: Random): Coordinate {
   const away = own.vector.map((value, index) => value - other.vector[index]!)
   const flat = length(away)
-  // In the same place any direction will do, and has to be another one for each node.
-  if (flat <= TINY) return { ...own, vector: shifted(own.vector, anyDirection(random), force) }
+  // Coincident nodes need a random direction, so that they separate.
+  if (flat <= EPSILON_SECONDS) return { ...own, vector: shifted(own.vector, anyDirection(random), force) }
   const heights = own.height + other.height
   const whole = flat + heights
   return {
     ...own,
     vector: shifted(own.vector, away, force / whole),
-    height: Math.max(HEIGHT_MIN, own.height + (force * heights) / whole),
+    height: Math.max(MIN_HEIGHT_SECONDS, own.height + (force * heights) / whole),
   }
 }
 
@@ -145,16 +149,16 @@ const shifted = (vector: readonly number[], direction: readonly number[], by: nu
 function anyDirection(random: Random): readonly number[] {
   const direction = ORIGIN.vector.map(() => random.float() - 0.5)
   const size = length(direction)
-  return size > TINY ? direction.map(value => value / size) : direction
+  return size > EPSILON_SECONDS ? direction.map(value => value / size) : direction
 }
 
-/** Euclid, without overflow: components are within +-10. */
+/** Euclidean length. It cannot overflow, as components are within ±10. */
 const length = (vector: readonly number[]): number => Math.sqrt(vector.reduce((sum, value) => sum + value * value, 0))
 
 const distance = (a: Coordinate, b: Coordinate): number =>
   length(a.vector.map((value, index) => value - b.vector[index]!)) + a.height + b.height
 
-/** In seconds. An adjustment that would make it negative is left out. */
+/** The estimated round-trip time in seconds. The adjustments are ignored if they would make it negative. */
 function estimate(a: Coordinate, b: Coordinate): number {
   const plain = distance(a, b)
   const adjusted = plain + a.adjustment + b.adjustment

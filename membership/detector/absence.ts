@@ -1,27 +1,30 @@
 import type { Millis } from '../../protocol/index.ts'
-import type { Roster } from './roster.ts'
+import type { StatusTracker } from './member-status.ts'
 
-/** After so long an absence others may have forgotten members that this node still lists, and must not be told of them anew. Milliseconds. */
-const AWAY_LONG = 24 * 3_600_000
+/**
+ * After an absence this long, the fleet may have forgotten members that this node still lists. It must not reintroduce
+ * them.
+ */
+const STALE_AFTER_MS = 24 * 3_600_000
 
-/** How long this node has been out of touch, and what becomes of its roster when that ends. */
+/** Tracks how long this node has been out of touch, and resets its member list after a long absence. */
 export interface Absence {
-  /** It could have learned just now who is gone: an intermittent node observes nobody, and has to be told. */
+  /** This node is in touch with the fleet. An intermittent node observes no members, so it needs a link for that. */
   informed(now: Millis): void
-  /** Its table may list members that the fleet has forgotten. */
+  /** The table may list members that the fleet has forgotten. */
   isStale(now: Millis): boolean
-  /** It has a link to a member that is always there. */
+  /** A link to a member that is not intermittent came up. */
   met(now: Millis): void
-  /** The process has not run for so many milliseconds. */
-  stoodStill(now: Millis, time: number): void
+  /** The process was paused for `time` ms. */
+  paused(now: Millis, time: number): void
 }
 
-export function createAbsence(roster: Pick<Roster, 'relearn' | 'postpone'>, start: Millis): Absence {
+export function createAbsence(tracker: Pick<StatusTracker, 'relearn' | 'postpone'>, start: Millis): Absence {
   let informedAt = start
-  const isStale = (now: Millis): boolean => now - informedAt >= AWAY_LONG
+  const isStale = (now: Millis): boolean => now - informedAt >= STALE_AFTER_MS
   const relearn = (now: Millis): void => {
     informedAt = now
-    roster.relearn()
+    tracker.relearn()
   }
   return {
     informed(now) {
@@ -31,6 +34,6 @@ export function createAbsence(roster: Pick<Roster, 'relearn' | 'postpone'>, star
     met(now) {
       if (isStale(now)) relearn(now)
     },
-    stoodStill: (now, time) => (time >= AWAY_LONG ? relearn(now) : roster.postpone(now, time)),
+    paused: (now, time) => (time >= STALE_AFTER_MS ? relearn(now) : tracker.postpone(now, time)),
   }
 }

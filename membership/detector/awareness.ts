@@ -1,35 +1,35 @@
-/** Highest health score. With it, probes take nine times as long (Lifeguard §IV-A, S = 8). */
-const WORST = 8
-/** A node whose event loop was held for so long was not reading its sockets either: one point for each so much. Milliseconds. */
-const LATE_LOOP = 250
+/** The worst health score. At this score probes take nine times as long (Lifeguard §IV-A, S = 8). */
+const MAX_SCORE = 8
+/** One point per this much event loop delay: a blocked loop was not reading its sockets either. */
+const LOOP_DELAY_PER_POINT_MS = 250
 
 /**
- * How well this node itself is: 0 is well. A sick observer takes longer before it calls others sick (Lifeguard's local health
- * multiplier, arXiv 1707.00788, §IV-A). As there: -1 for an answered probe, +1 for one that neither its subject nor all that were
- * asked to relay it answered, +1 for having to refute. Ours: points for an event loop that was held, since a
- * single-threaded process is most often slow for that; and no point where nobody could be asked to relay, for then a dead peer looks the same.
+ * Lifeguard's local health multiplier (arXiv 1707.00788, §IV-A): 0 is healthy, and an unhealthy observer waits longer
+ * before it suspects others. As in the paper: -1 for an acked probe, +1 for a probe with a missed nack, +1 for having
+ * to refute. Two differences: event loop delay adds points, since it is the usual reason for a slow single-threaded
+ * process; and a failed probe adds none if there was no relay to ask, since a dead peer looks the same.
  */
 export interface Awareness {
   readonly score: number
   probeAnswered(): void
-  /** Neither the subject nor those asked to relay answered: the fault may well be ours. */
-  nobodyAnswered(): void
-  /** Somebody suspected us, so we were not heard. */
+  /** The subject and at least one relay did not answer, so the fault may be local. */
+  missedNack(): void
+  /** This node had to refute a suspicion. */
   refuted(): void
-  /** The event loop was held for so long at a stretch, milliseconds. */
+  /** The event loop was blocked for `held` ms. */
   loopDelay(held: number): void
 }
 
 export function createAwareness(): Awareness {
   const move = (by: number): void => {
-    awareness.score = Math.min(WORST, Math.max(0, awareness.score + by))
+    awareness.score = Math.min(MAX_SCORE, Math.max(0, awareness.score + by))
   }
   const awareness = {
     score: 0,
     probeAnswered: () => move(-1),
-    nobodyAnswered: () => move(1),
+    missedNack: () => move(1),
     refuted: () => move(1),
-    loopDelay: (held: number) => move(Math.floor(held / LATE_LOOP)),
+    loopDelay: (held: number) => move(Math.floor(held / LOOP_DELAY_PER_POINT_MS)),
   }
   return awareness
 }

@@ -1,58 +1,58 @@
-import { sized } from '../state/slots.ts'
-import type { Doubts } from './suspicion-set.ts'
+import { grownTo } from '../state/typed-arrays.ts'
+import type { SuspicionSet } from './suspicion-set.ts'
 
 /**
- * The members in question, as three lists of one length in no order. A partition puts half of a fleet in question at once, and
- * they are all looked through many times a second.
+ * The current suspects and their deadlines, as three unordered parallel arrays. A partition makes half of the fleet
+ * suspect at once, and the arrays are scanned many times a second.
  */
-export interface Docket {
-  readonly slots: readonly number[]
-  readonly doubts: Doubts[]
-  /** When each is to be looked at again: it does not count as failed before. */
-  readonly lookAt: number[]
-  /** Its index in the lists, good until the next `close`; -1 for one that is not in question. */
-  indexOf(slot: number): number
-  /** Opens its case, or changes what is held against it. Gives the index. */
-  file(slot: number, doubts: Doubts): number
-  close(slot: number): void
+export interface Deadlines {
+  readonly rows: readonly number[]
+  readonly sets: SuspicionSet[]
+  /** When to check each suspect next. It cannot fail before then. */
+  readonly checkAt: number[]
+  /** The member's index in the arrays, valid until the next `close`; -1 if it is not a suspect. */
+  indexOf(row: number): number
+  /** Adds a suspect or replaces its suspicions. Returns its index. */
+  put(row: number, held: SuspicionSet): number
+  close(row: number): void
 }
 
-export function createDocket(): Docket {
-  const slots: number[] = []
-  const doubts: Doubts[] = []
-  const lookAt: number[] = []
-  /** By slot: its index and one, or 0. There are no more cases than MAX_MEMBERS, which 16 bits hold. */
-  let filed = new Uint16Array(0)
-  const indexOf = (slot: number): number => (slots.length > 0 && slot < filed.length ? filed[slot]! - 1 : -1)
+export function createDeadlines(): Deadlines {
+  const rows: number[] = []
+  const sets: SuspicionSet[] = []
+  const checkAt: number[] = []
+  /** By row: index + 1, or 0 for none. MAX_MEMBERS fits in 16 bits. */
+  let indexByRow = new Uint16Array(0)
+  const indexOf = (row: number): number => (rows.length > 0 && row < indexByRow.length ? indexByRow[row]! - 1 : -1)
 
   return {
-    slots,
-    doubts,
-    lookAt,
+    rows,
+    sets,
+    checkAt,
     indexOf,
-    file(slot, held) {
-      let index = indexOf(slot)
+    put(row, held) {
+      let index = indexOf(row)
       if (index < 0) {
-        index = slots.push(slot) - 1
-        lookAt.push(Number.POSITIVE_INFINITY)
-        filed = sized(filed, slot)
-        filed[slot] = index + 1
+        index = rows.push(row) - 1
+        checkAt.push(Number.POSITIVE_INFINITY)
+        indexByRow = grownTo(indexByRow, row)
+        indexByRow[row] = index + 1
       }
-      doubts[index] = held
+      sets[index] = held
       return index
     },
-    close(slot) {
-      const index = indexOf(slot)
+    close(row) {
+      const index = indexOf(row)
       if (index < 0) return
-      const last = slots.length - 1
-      slots[index] = slots[last]!
-      doubts[index] = doubts[last]!
-      lookAt[index] = lookAt[last]!
-      filed[slots[index]!] = index + 1
-      filed[slot] = 0
-      slots.pop()
-      doubts.pop()
-      lookAt.pop()
+      const last = rows.length - 1
+      rows[index] = rows[last]!
+      sets[index] = sets[last]!
+      checkAt[index] = checkAt[last]!
+      indexByRow[rows[index]!] = index + 1
+      indexByRow[row] = 0
+      rows.pop()
+      sets.pop()
+      checkAt.pop()
     },
   }
 }

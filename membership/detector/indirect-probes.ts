@@ -2,7 +2,7 @@ import { type Millis, millis, type NodeId } from '../../protocol/index.ts'
 import type { Profile } from '../profiles.ts'
 import { MAX_SERIAL } from './detector.ts'
 
-/** Probes for others under way at once; more are refused. Bounds what neighbours can make us keep. */
+/** Limit on concurrent indirect probes, which bounds the state that neighbours can make this node hold. */
 const MAX_RELAYS = 256
 
 interface Relayed {
@@ -12,25 +12,25 @@ interface Relayed {
   readonly until: Millis
 }
 
-/** Probes that this node makes for others. */
-export interface Relays {
-  /** The serial to probe the subject with; undefined when too many are under way. */
+/** Probes that this node makes on behalf of other nodes (SWIM's ping-req). */
+export interface IndirectProbes {
+  /** Returns the serial to probe the subject with; undefined if too many probes are in flight. */
   begin(now: Millis, asker: NodeId, serial: number, subject: NodeId): number | undefined
-  /** Whom the answer is for; undefined when the serial is not of a probe for others. */
+  /** Returns the requester to forward an ack to; undefined if the serial is not of an indirect probe. */
   answered(serial: number, from: NodeId): { asker: NodeId; serial: number } | undefined
-  /** Those that were not answered in time. */
+  /** Removes and returns the probes that timed out. */
   expired(now: Millis): Relayed[]
   nextAt(): number
 }
 
-export function createRelays(profile: Profile): Relays {
+export function createIndirectProbes(profile: Profile): IndirectProbes {
   const relays = new Map<number, Relayed>()
   let last = 0
   return {
     begin(now, asker, serial, subject) {
       if (relays.size >= MAX_RELAYS) return undefined
       last = (last + 1) % MAX_SERIAL
-      // Told early enough for the asker to hear it before it gives up: a bad word in time clears the asker itself.
+      // Time out before the requester does: a timely nack shows it that its own network works (Lifeguard).
       const until = millis(now + 0.8 * profile.probeTimeout)
       relays.set(MAX_SERIAL + last, { asker, serial, subject, until })
       return MAX_SERIAL + last
@@ -43,7 +43,7 @@ export function createRelays(profile: Profile): Relays {
     },
     expired(now) {
       const late: Relayed[] = []
-      // Insertion order is order of time.
+      // Insertion order is deadline order.
       for (const [serial, relay] of relays) {
         if (now < relay.until) break
         relays.delete(serial)

@@ -1,77 +1,80 @@
 import type { Millis, NodeId, Statement, Suspicion } from '../../protocol/index.ts'
-import { counts, type Entry } from '../state/table.ts'
+import type { SuspicionCause } from '../state/suspicion-cause.ts'
+import { counts, type MemberEntry } from '../state/table.ts'
 
-/** One observer's suspicion of the version of a record that is known, as this node came to hold it. */
-export interface Doubt {
-  readonly word: Statement<Suspicion>
-  /** When it was heard here; for a member that was first heard of with it, when its author says. */
+/** One observer's suspicion of a member's current incarnation, with what this node noted on receiving it. */
+export interface HeldSuspicion {
+  readonly statement: Statement<Suspicion>
+  /** When it was received. If it arrived with the member's first record: when it was signed. */
   readonly at: Millis
-  /** How it was taken, which stays so. */
-  readonly evidence: Suspicion['evidence']
-  /** When its author first said this much, which may be later than `at`. */
-  readonly evidentAt: Millis
-  /** The observer is assigned to the subject in our view. */
+  /** The cause as accepted on receipt. It is not re-evaluated later. */
+  readonly cause: SuspicionCause
+  /** When the observer first reported this cause, which may be later than `at`. */
+  readonly causeAt: Millis
+  /** The observer is assigned to the subject in this node's view of the rings. */
   readonly assigned: boolean
 }
 
 /**
- * All that is held against one member, with what its deadline hangs on. A value, so that the machines of a simulated fleet, which hear the
- * same within a few milliseconds, share it: in memory a doubt by everybody of everybody is what costs most.
+ * All suspicions of one member, with the values that its deadline depends on. Immutable, so that the machines of a
+ * simulated fleet can share it: per-node copies would dominate the simulator's memory.
  */
-export interface Doubts {
-  readonly by: ReadonlyMap<NodeId, Doubt>
-  /** When the first was heard, whoever says it. */
+export interface SuspicionSet {
+  readonly by: ReadonlyMap<NodeId, HeldSuspicion>
+  /** When the first suspicion from any observer was received. */
   readonly since: number
-  /** Somebody who is not assigned says it too. */
-  readonly strangers: boolean
-  /** What follows is of assigned observers alone: how many they are. */
+  /** At least one suspicion is from an unassigned observer. */
+  readonly hasUnassigned: boolean
+  /** The number of assigned observers. The fields below count only those. */
   readonly observers: number
-  /** When the first of them missed it. */
+  /** When the first of them reported the subject. */
   readonly silentSince: number
-  /** When the first of them was refused. */
+  /** When the first of them reported a refused connection. */
   readonly refusedAt: number
-  /** When each of them found its host unreachable, or was refused: the earliest first. */
+  /** When each of them reported the host as unreachable or refusing, earliest first. */
   readonly unreachableAt: readonly number[]
 }
 
-export function doubtsOf(by: ReadonlyMap<NodeId, Doubt>): Doubts {
+export function suspicionSetOf(by: ReadonlyMap<NodeId, HeldSuspicion>): SuspicionSet {
   const all = [...by.values()]
-  const assigned = all.filter(doubt => doubt.assigned)
+  const assigned = all.filter(suspicion => suspicion.assigned)
   return {
     by,
     since: Math.min(...all.map(({ at }) => at)),
-    strangers: assigned.length < all.length,
+    hasUnassigned: assigned.length < all.length,
     observers: assigned.length,
     silentSince: Math.min(...assigned.map(({ at }) => at)),
-    refusedAt: Math.min(...assigned.filter(({ evidence }) => evidence === 'refused').map(({ evidentAt }) => evidentAt)),
+    refusedAt: Math.min(...assigned.filter(({ cause }) => cause === 'refused').map(({ causeAt }) => causeAt)),
     unreachableAt: assigned
-      .filter(({ evidence }) => evidence !== 'silence')
-      .map(({ evidentAt }) => evidentAt)
+      .filter(({ cause }) => cause !== 'silence')
+      .map(({ causeAt }) => causeAt)
       .sort((a, b) => a - b),
   }
 }
 
-export const NO_DOUBTS: Doubts = doubtsOf(new Map())
+export const NO_SUSPICIONS: SuspicionSet = suspicionSetOf(new Map())
 
-/** How doubts differ from what the table holds now. */
+/** How a suspicion set differs from the member's current table entry. */
 export interface Review {
-  /** Without those that were refuted or taken back. */
-  readonly kept: Doubts
-  /** Suspicions that count and have not been weighed, each with what its observer held before. */
-  readonly unweighed: readonly {
+  /** The set without refuted and withdrawn suspicions. */
+  readonly kept: SuspicionSet
+  /** Current suspicions that are not in the set yet, each with the same observer's earlier one. */
+  readonly added: readonly {
     readonly observer: NodeId
-    readonly word: Statement<Suspicion>
-    readonly earlier: Doubt | undefined
+    readonly statement: Statement<Suspicion>
+    readonly earlier: HeldSuspicion | undefined
   }[]
 }
 
-export function review(doubts: Doubts, { record, suspicions }: Entry): Review {
-  const words = new Map([...suspicions].filter(([, word]) => counts(record, word)))
-  const by = new Map([...doubts.by].filter(([observer, { word }]) => words.has(observer) && counts(record, word)))
+export function review(held: SuspicionSet, { record, suspicions }: MemberEntry): Review {
+  const statements = new Map([...suspicions].filter(([, statement]) => counts(record, statement)))
+  const by = new Map(
+    [...held.by].filter(([observer, { statement }]) => statements.has(observer) && counts(record, statement)),
+  )
   return {
-    kept: by.size === 0 ? NO_DOUBTS : by.size === doubts.by.size ? doubts : doubtsOf(by),
-    unweighed: [...words]
-      .map(([observer, word]) => ({ observer, word, earlier: by.get(observer) }))
-      .filter(({ word, earlier }) => earlier?.word !== word),
+    kept: by.size === 0 ? NO_SUSPICIONS : by.size === held.by.size ? held : suspicionSetOf(by),
+    added: [...statements]
+      .map(([observer, statement]) => ({ observer, statement, earlier: by.get(observer) }))
+      .filter(({ statement, earlier }) => earlier?.statement !== statement),
   }
 }

@@ -1,29 +1,30 @@
 import type { Profile } from '../profiles.ts'
 
-/** So many observers beyond the first bring the timeout down to its least: three of the five that a member has. */
-export const ENOUGH = 2
+/** Confirmations that bring the timeout down to its minimum: with the first report, three of five observers. */
+export const MAX_CONFIRMATIONS = 2
 
-/** The shortest that a suspicion of silence lasts: `mult * max(1, log10 N) * interval`, milliseconds (SWIM; memberlist's form of it). */
+/** Minimum timeout in ms for a `silence` suspicion: `mult * max(1, log10 N) * interval`, as in memberlist. */
 export const suspicionMin = (profile: Profile, members: number): number =>
   profile.suspicionMult * Math.max(1, Math.log10(Math.max(1, members))) * profile.probeInterval
 
 /**
- * How long a suspicion of silence lasts before its subject counts as failed, in milliseconds from its beginning.
+ * Milliseconds from the start of a `silence` suspicion until the subject is marked failed.
  *
  * `max - (max - min) * ln(confirmations + 1) / ln(k + 1)`, at least min, with max = maxMult * min: Lifeguard
  * (arXiv 1707.00788, §IV-B) with k = 2. `confirmations` counts the observers beyond the first.
- * Where too few others could confirm, min holds at once.
+ * In a fleet too small to supply k confirmations, the timeout is min.
  */
 export function suspicionTimeout(profile: Profile, members: number, confirmations: number): number {
   const min = suspicionMin(profile, members)
-  if (members - 2 < ENOUGH) return min
+  if (members - 2 < MAX_CONFIRMATIONS) return min
   const max = profile.suspicionMaxMult * min
-  return Math.max(min, max - ((max - min) * Math.log(confirmations + 1)) / Math.log(ENOUGH + 1))
+  return Math.max(min, max - ((max - min) * Math.log(confirmations + 1)) / Math.log(MAX_CONFIRMATIONS + 1))
 }
 
 /**
- * How long a suspicion lasts whose author is not assigned to observe the subject in our view. Long enough for any reachable
- * subject to refute it; it is there so that a member that died while its observers changed does not stay alive for those who came later.
+ * Timeout for a suspicion from an observer that is not assigned to the subject in this node's view. It is long enough
+ * for any reachable subject to refute. Without it, a member that died while its observers changed would stay alive for
+ * nodes that joined later.
  */
-export const strangerTimeout = (profile: Profile, members: number): number =>
+export const unassignedTimeout = (profile: Profile, members: number): number =>
   2 * profile.suspicionMaxMult * suspicionMin(profile, members)

@@ -1,27 +1,27 @@
 import type { FleetEvent, NodeId, Statement } from '../../protocol/index.ts'
 import type { Range } from './frames.ts'
 
-/** An event as it is delivered here. */
+/** An event as delivered on this node. */
 export interface Delivered {
-  /** Where it stands in this node's order, from 1, without gaps. */
+  /** Position in this node's delivery order, from 1 and without gaps. */
   readonly cursor: number
   readonly statement: Statement<FleetEvent>
-  /** False for one from before this node was in the fleet: kept for replay, and told to nobody. */
+  /** False for an event from before this node joined, which is kept for replay but not announced. */
   readonly told: boolean
 }
 
-/** What is kept of a delivered event: thousands are, so the envelope alone and no more than it takes to find it. */
-export interface Kept {
+/** A buffered event. There are thousands, so only the envelope and the fields needed to find it are kept. */
+export interface BufferedEvent {
   readonly cursor: number
   readonly node: NodeId
   readonly seq: number
-  /** As of what was delivered. */
+  /** See `Delivered.told`. */
   readonly told: boolean
-  /** The envelope, in memory of its own: as it came it may be a small part of something large. */
+  /** The envelope in its own allocation: a view into a received frame would keep the whole frame alive. */
   readonly bytes: Uint8Array
 }
 
-export const keptOf = ({ cursor, told, statement: { body, bytes } }: Delivered): Kept => ({
+export const toBuffered = ({ cursor, told, statement: { body, bytes } }: Delivered): BufferedEvent => ({
   cursor,
   told,
   node: body.node,
@@ -31,36 +31,36 @@ export const keptOf = ({ cursor, told, statement: { body, bytes } }: Delivered):
 
 export interface BufferBounds {
   readonly count: number
-  /** Of envelopes. */
+  /** Total size of the envelopes. */
   readonly bytes: number
 }
 
 /** Serf keeps 512 events of at most 9 KiB. */
 export const BUFFER: BufferBounds = { count: 4_096, bytes: 16 * 1024 * 1024 }
 
-/** The newest events, for replay and for neighbours that lack them. Bounded; the oldest go first. */
-export interface Buffer {
-  add(kept: Kept): void
-  /** Up to `max` of those behind `cursor`, in order. */
-  after(cursor: number, max: number): readonly Kept[]
-  /** The cursor of the oldest that is kept; one above the newest when nothing is. */
+/** The newest events, for replay and for neighbours that lack them. The oldest are evicted first. */
+export interface EventBuffer {
+  add(kept: BufferedEvent): void
+  /** Up to `max` events after `cursor`, in order. */
+  after(cursor: number, max: number): readonly BufferedEvent[]
+  /** The cursor of the oldest buffered event; `newest() + 1` if the buffer is empty. */
   oldest(): number
   newest(): number
-  /** The least seq of this author's that is kept; one above `upTo` when none is. */
+  /** The author's lowest buffered seq; `upTo + 1` if there is none. */
   from(node: NodeId, upTo: number): number
-  /** The least seq of each author that has any behind `cursor`. */
+  /** Each author's lowest seq among the events after `cursor`. */
   firstSince(cursor: number): Map<NodeId, number>
-  /** What is kept of these ranges, in order, until `bytes` are reached; true when there is more. */
+  /** The buffered events in these ranges, in order, up to `bytes` and `count`. `more`: some did not fit. */
   pick(ranges: readonly Range[], bytes: number, count: number): { items: Uint8Array[]; more: boolean }
   size(): { readonly count: number; readonly bytes: number }
 }
 
-export function createBuffer(bounds: BufferBounds): Buffer {
-  let kept: Kept[] = []
-  /** Those before it are gone; they are cut off now and then, not one by one. */
+export function createBuffer(bounds: BufferBounds): EventBuffer {
+  let kept: BufferedEvent[] = []
+  /** Entries before this index are evicted. The array is trimmed in batches. */
   let head = 0
   let bytes = 0
-  const authors = new Map<NodeId, Kept[]>()
+  const authors = new Map<NodeId, BufferedEvent[]>()
 
   const drop = (): void => {
     const { node, bytes: envelope } = kept[head]!
@@ -103,7 +103,7 @@ export function createBuffer(bounds: BufferBounds): Buffer {
       return first
     },
     pick(ranges, most, count) {
-      const found: Kept[] = []
+      const found: BufferedEvent[] = []
       for (const [node, from, to] of ranges) {
         const own = authors.get(node) ?? []
         for (let at = firstAtLeast(own, from); at < own.length && own[at]!.seq <= to; at++) found.push(own[at]!)
@@ -122,8 +122,8 @@ export function createBuffer(bounds: BufferBounds): Buffer {
   }
 }
 
-/** An author's events are kept in the order of their seq: delivery is in that order. */
-function firstAtLeast(own: readonly Kept[], seq: number): number {
+/** Binary search. An author's events are buffered in seq order, because they are delivered in that order. */
+function firstAtLeast(own: readonly BufferedEvent[], seq: number): number {
   let [low, high] = [0, own.length]
   while (low < high) {
     const middle = (low + high) >> 1

@@ -1,39 +1,42 @@
 import { z } from 'zod'
 import { check, decode, encode, FleetError, LIMITS, type NodeId, objectionText } from '../../protocol/index.ts'
 
-/** What a node has of one author's events: all up to `upTo` were delivered, and those from `from` on are still kept. */
+/** A node's state for one author: events up to `upTo` are done, and those from `from` on are still buffered. */
 export type Have = readonly [node: NodeId, upTo: number, from: number]
-/** Events of one author, both ends included. */
+/** An inclusive range of one author's events. */
 export type Range = readonly [node: NodeId, from: number, to: number]
 
-/** What neighbours say on their link about events. */
+/** The event anti-entropy messages on a link between neighbours. */
 export type EventFrame =
-  /** The digests of all buckets of authors. Answered with a vector, empty where they agree. */
+  /** One digest per bucket of authors. Answered with a `vector`, which is empty if they match. */
   | { readonly type: 'digest'; readonly digests: readonly number[] }
-  /** All that the sender has in these buckets, which differ. `last`: the end of the answer. Answered with what the sender lacks, as `ahead`. */
+  /**
+   * The sender's state for the buckets that differ; `last` ends the answer. Answered with `ahead` if the sender lacks
+   * events.
+   */
   | {
       readonly type: 'vector'
       readonly buckets: readonly number[]
       readonly entries: readonly Have[]
       readonly last: boolean
     }
-  /** Where the sender has more than the other. */
+  /** The authors for which the sender has more events than the receiver. */
   | { readonly type: 'ahead'; readonly entries: readonly Have[] }
   | { readonly type: 'want'; readonly ranges: readonly Range[] }
-  /** In the order in which the sender delivered them. `last`: all of the want has come, as far as there is any; `more`: there is more of it. */
+  /** Events in the sender's delivery order. `last` ends the answer to a `want`; `more` means that not all of it fit. */
   | { readonly type: 'items'; readonly items: readonly Uint8Array[]; readonly last: boolean; readonly more: boolean }
 
 export const BUCKETS = 16
-/** Authors with which a frame is begun at most; the last bucket may add some. */
+/** A `vector` frame is closed once it has this many authors. Its last bucket may exceed that. */
 export const FULL_ENTRIES = 1_000
-/** Authors in one frame at most: about 250 KiB. */
+/** Limit on authors per frame: about 250 KiB. */
 export const MAX_ENTRIES = 4_000
 export const MAX_RANGES = 256
 export const MAX_ITEMS = 512
 
 /**
- * The first byte of every frame about events: the one that msgpack never uses (msgpack spec, "Formats"), so that no frame of the
- * membership machine, which shares the link, can begin with it.
+ * The first byte of every event frame. MessagePack never uses it (spec, "Formats"), so membership frames on the same
+ * link cannot start with it.
  */
 const CHANNEL = 0xc1
 
@@ -96,15 +99,14 @@ function fieldsOf(frame: EventFrame): readonly unknown[] {
   }
 }
 
-/** Throws `corrupt` or `too-large` on anything but a frame about events: then the link is closed. */
+/** Throws `corrupt` or `too-large` for an invalid frame. The caller then closes the link. */
 export function decodeEventFrame(frame: Uint8Array): EventFrame {
-  if (!isEventFrame(frame)) throw new FleetError('corrupt', 'not a frame about events')
+  if (!isEventFrame(frame)) throw new FleetError('corrupt', 'not an event frame')
   const raw = decode(frame.subarray(1), LIMITS.linkFrame)
   const type: unknown = Array.isArray(raw) ? raw[0] : undefined
-  if (typeof type !== 'string' || !Object.hasOwn(SCHEMAS, type))
-    throw new FleetError('corrupt', 'not a frame about events')
+  if (typeof type !== 'string' || !Object.hasOwn(SCHEMAS, type)) throw new FleetError('corrupt', 'not an event frame')
   const parsed = check<EventFrame>(SCHEMAS[type as EventFrame['type']], raw)
   if (!parsed.success)
-    throw new FleetError('corrupt', `malformed ${type} frame about events: ${objectionText(parsed.objection)}`)
+    throw new FleetError('corrupt', `malformed ${type} event frame: ${objectionText(parsed.objection)}`)
   return parsed.data
 }

@@ -1,17 +1,17 @@
 import { type FleetEvent, type Millis, millis, type NodeId, type Statement } from '../../protocol/index.ts'
 import type { Have } from './frames.ts'
-import { compareEvents, PATIENCE } from './order.ts'
+import { compareEvents, GAP_TIMEOUT_MS } from './order.ts'
 
 /**
- * What a node that is new to the fleet learns of the time before it, from the first neighbour that it meets: how far each
- * author's events are over, and those that are still kept, for replay. A neighbour that lies about it can hide events of others
- * from this one node; it is the one that the operator's invite named.
+ * The event history that a new node learns from its first neighbour: each author's floor, and the events still buffered
+ * for replay. A lying neighbour can hide events from this one node, but it is the node that the operator's invite
+ * named.
  */
 export interface History {
   readonly peer: NodeId
   readonly floors: Map<NodeId, number>
   readonly events: Statement<FleetEvent>[]
-  /** All of the neighbour's vector has come. */
+  /** The neighbour's whole vector has arrived. */
   complete: boolean
   readonly until: Millis
 }
@@ -21,7 +21,7 @@ export const beginHistory = (now: Millis, peer: NodeId): History => ({
   floors: new Map(),
   events: [],
   complete: false,
-  until: millis(now + PATIENCE),
+  until: millis(now + GAP_TIMEOUT_MS),
 })
 
 export function learn(history: History, entries: readonly Have[], last: boolean): void {
@@ -29,7 +29,7 @@ export function learn(history: History, entries: readonly Have[], last: boolean)
   history.complete ||= last
 }
 
-/** In a line that causes come before their effects in, and of each author in the order of seq. */
+/** The history's events in causal order, with each author's in seq order. */
 export function inOrder(history: History): Statement<FleetEvent>[] {
   const newest = new Map<NodeId, number>()
   return history.events

@@ -1,18 +1,18 @@
-// User events: delivered once at each node, in order, kept for replay, and passed on to whoever lacks them.
-// One machine, given events that have been verified; its adapter puts on disk what it says before anybody is told.
-// It may import protocol/ and nothing else of ours.
-export { BUFFER, type BufferBounds, type Delivered, type Kept, keptOf } from './buffer.ts'
+// User events: delivered once per node in causal order, buffered for replay, and synced to neighbours that lack them.
+// A pure state machine that takes verified events. Its adapter, daemon/cluster/events, stores them before announcing.
+// It may import only protocol/.
+export { BUFFER, type BufferBounds, type BufferedEvent, type Delivered, toBuffered } from './buffer.ts'
 export { decodeEventFrame, encodeEventFrame, isEventFrame } from './frames.ts'
 export { createEvents, type EventsMachine } from './machine.ts'
 export { compareEvents } from './order.ts'
-export { createPace, type Pace } from './pace.ts'
+export { createEventRateLimiter, type EventRateLimiter } from './rate-limit.ts'
 export { restore } from './restore.ts'
 export {
-  type Effect as EventsEffect,
-  type EventsInit,
+  type EventsEffect,
+  type EventsInput,
+  type EventsMachineInit,
   type EventsState,
-  type Input as EventsInput,
+  type EventVerdict,
+  type JournaledEffect,
   NO_EVENTS,
-  type Remembered,
-  type Worth,
 } from './types.ts'

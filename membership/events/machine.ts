@@ -7,7 +7,7 @@ import {
   type NodeId,
   type Statement,
 } from '../../protocol/index.ts'
-import { BUFFER, type Buffer, createBuffer, type Delivered, keptOf } from './buffer.ts'
+import { BUFFER, createBuffer, type Delivered, type EventBuffer, toBuffered } from './buffer.ts'
 import {
   BUCKETS,
   decodeEventFrame,
@@ -20,76 +20,83 @@ import {
   type Range,
 } from './frames.ts'
 import { beginHistory, type History, inOrder, learn } from './history.ts'
-import { createOrder } from './order.ts'
-import { createPace, type Pace } from './pace.ts'
+import { createCausalOrder } from './order.ts'
 import { createPulls } from './pulls.ts'
-import type { Effect, EventsInit, EventsState, Input, Worth } from './types.ts'
+import { createEventRateLimiter, type EventRateLimiter } from './rate-limit.ts'
+import type { EventsEffect, EventsInput, EventsMachineInit, EventsState, EventVerdict } from './types.ts'
 import { bucketOf } from './vector.ts'
 
-// How soon what is missing is asked for. Gossip brings a burst in any order: what is only on its way is not to be asked for, and what
-// was lost not to be waited for. Milliseconds.
-const ASK_AFTER = 50
-const ASK_EVERY = 1_000
-/** One neighbour is compared with this often, whatever was heard; between half and one and a half of it. Milliseconds. */
-const SYNC_EVERY = 10_000
-/** How soon neighbours are told of what anti-entropy brought, and are asked for what came faster than it is passed on. Milliseconds. */
-const EAGER = 200
-/** How long a node that is new to the fleet looks for a neighbour that is not. Milliseconds. */
-const LONELY = 30_000
-/** Events that one answer holds at most, in bytes; a single larger one is sent alone. Verifying them holds the loop for some 20 ms. */
+// When to request missing events. Gossip delivers a burst in any order, so wait briefly for events that are only
+// delayed, but not long for those that were dropped.
+const REQUEST_DELAY_MS = 50
+const REQUEST_INTERVAL_MS = 1_000
+/** Mean interval, ±50%, of anti-entropy with a random neighbour. */
+const SYNC_INTERVAL_MS = 10_000
+/** Delay before an extra sync: to pass on what anti-entropy brought, or to fetch events that gossip rate-limited. */
+const EAGER_SYNC_MS = 200
+/** How long a new node waits for a neighbour that knows the event history. */
+const HISTORY_WAIT_MS = 30_000
+/** Limit on one answer, unless a single event is larger. Verifying it blocks the loop for about 20 ms. */
 const ANSWER_BYTES = 128 * 1024
 
 export interface EventsMachine {
-  /** Takes one input at time `now`, which never goes back, and returns what is to be done, in order. */
-  step(now: Millis, input: Input): Effect[]
-  /** Whether a gossiped event is to be passed on and given to `step`, or, of one in excess, a `wake`. News counts against its author's pace. */
-  worth(now: Millis, event: FleetEvent, peer: NodeId): Worth
-  readonly buffer: Omit<Buffer, 'add'>
-  /** False while it is still to learn from a neighbour what was before its time, its own events among it: none is to be fired before. */
+  /** Handles one input and returns the effects to perform, in order. `now` must never decrease. */
+  step(now: Millis, input: EventsInput): EventsEffect[]
+  /**
+   * Classifies a gossiped event. For `news`, which counts against the author's rate limit, forward it and pass it to
+   * `step`. For `excess`, pass `step` a `wake`.
+   */
+  classify(now: Millis, event: FleetEvent, peer: NodeId): EventVerdict
+  readonly buffer: Omit<EventBuffer, 'add'>
+  /**
+   * False while a new node is learning the event history, which may include its own events. Do not fire before then.
+   */
   isSettled(): boolean
-  /** What the next event that is fired here is numbered. */
+  /** The seq of the next event fired on this node. */
   nextSeq(): number
-  /** Lamport time: of the newest event that is known here. */
+  /** The Lamport time of the newest known event. */
   ltime(): number
   state(): EventsState
   stats(): { readonly kept: number; readonly keptBytes: number; readonly waiting: number; readonly authors: number }
 }
 
-/** Authors after whom no stranger becomes one. What is known of each is kept for ever, and a key costs nothing. */
+/**
+ * Beyond this many authors, events from non-members are dropped. Per-author state is kept forever, and keys are free.
+ */
 const MAX_AUTHORS = 10_000
 
 /**
- * User events as one machine without clock or socket (docs/events.md): delivers each once, in order, keeps the newest, and compares
- * with neighbours what they have, so that what gossip lost comes all the same.
+ * The state machine for user events (docs/internals/membership.md). It delivers each event once and in causal order,
+ * buffers the newest, and syncs with neighbours to recover what gossip dropped.
  */
-export function createEvents(init: EventsInit): EventsMachine {
+export function createEvents(init: EventsMachineInit): EventsMachine {
   const { self, random } = init
   const buffer = createBuffer(init.bounds ?? BUFFER)
   for (const kept of init.kept) buffer.add(kept)
   const pulls = createPulls()
   const links = new Set<NodeId>()
-  /** Neighbours that have not asked yet what there is, and the cursor at which their link came up. */
+  /** Neighbours that have not sent a digest yet, with the cursor at which their link came up. */
   const metAt = new Map<NodeId, number>()
   const revoked = new Set<NodeId>()
-  const paces = new Map<NodeId, Pace>()
-  let effects: Effect[] = []
+  const paces = new Map<NodeId, EventRateLimiter>()
+  let effects: EventsEffect[] = []
   let { cursor, fresh } = init.state
   let history: History | undefined
   let askAt = Number.POSITIVE_INFINITY
-  let syncAt = init.now + random.int(SYNC_EVERY)
+  let syncAt = init.now + random.int(SYNC_INTERVAL_MS)
   let armedAt: number | undefined
-  /** What neighbours have asked before this node knew what was before its time: that it has nothing would be taken for all that there is. */
+  /** Digests received before this node learned the history. An empty answer would be mistaken for an empty history. */
   const unanswered = new Map<NodeId, readonly number[]>()
-  /** A node that is new, and so are all that it meets, does not wait for longer for somebody who is not. */
+  /** When a new node that meets only other new nodes stops waiting for the history. */
   let aloneUntil = Number.POSITIVE_INFINITY
-  /** Neighbours that are soon sent our digest. */
+  /** Neighbours that are due an extra digest. */
   let eager: { at: number; readonly peers: Set<NodeId> } | undefined
 
-  const order = createOrder(self, init.state, {
+  const order = createCausalOrder(self, init.state, {
     deliver(statement, told) {
       cursor += 1
       const event: Delivered = { cursor, statement, told }
-      buffer.add(keptOf(event))
+      buffer.add(toBuffered(event))
       effects.push({ type: 'deliver', event })
     },
     lost: (node, from, to) => effects.push({ type: 'lost', node, from, to }),
@@ -103,16 +110,17 @@ export function createEvents(init: EventsInit): EventsMachine {
   }
   const sendDigest = (peer: NodeId): void => send(peer, { type: 'digest', digests: vector.digests() })
   const soon = (now: Millis, peers: Iterable<NodeId>): void => {
-    eager ??= { at: now + EAGER, peers: new Set() }
+    eager ??= { at: now + EAGER_SYNC_MS, peers: new Set() }
     for (const peer of peers) eager.peers.add(peer)
   }
   const have = (node: NodeId, floor: number): Have => [node, floor, buffer.from(node, floor)]
 
-  // ---- what is compared ----
+  // ---- anti-entropy ----
 
   /**
-   * A neighbour that is new to the fleet takes the first answer for what was before its time. Whoever fires an event at a fleet in
-   * which the newcomer is already seen has heard of it through this link, so what came since the link is not part of that answer.
+   * The floors to report to a peer. A new node treats the first answer as history and does not announce those events.
+   * So the first answer leaves out events delivered since the link came up, which may have been fired after the peer
+   * joined.
    */
   const floorsFor = (now: Millis, peer: NodeId): [NodeId, number][] => {
     const met = metAt.get(peer)
@@ -150,12 +158,12 @@ export function createEvents(init: EventsInit): EventsMachine {
     if (entries.length > 0) send(peer, { type: 'ahead', entries: entries.slice(0, MAX_ENTRIES) })
   }
 
-  // ---- a node that is new to the fleet ----
+  // ---- learning the history as a new node ----
 
   const studyHistory = (now: Millis, peer: NodeId, entries: readonly Have[], last: boolean): void => {
     history ??= beginHistory(now, peer)
     if (history.peer !== peer || history.complete) return
-    // Its own too: a directory that was lost must not number events anew.
+    // Include this node's own events: after losing its data directory it must not reuse sequence numbers.
     const others = entries.filter(([node]) => !revoked.has(node))
     learn(history, others, last)
     send(
@@ -168,13 +176,13 @@ export function createEvents(init: EventsInit): EventsMachine {
     )
     if (history.complete && !pulls.busy(peer)) settle(now)
   }
-  /** What is known of the time before is all there will be: from now on this node tells of what comes. */
+  /** Accepts the history learned so far as complete. Events delivered from now on are announced. */
   const settle = (now: Millis): void => {
     const known = history
     history = undefined
     fresh = false
     for (const event of known === undefined ? [] : inOrder(known)) order.recall(event)
-    // That was before the time of those, too, who have been linked meanwhile.
+    // The history also predates the neighbours that linked in the meantime.
     for (const peer of metAt.keys()) metAt.set(peer, cursor)
     const floors = [...(known?.floors ?? [])]
     effects.push({ type: 'settled', floors })
@@ -185,29 +193,29 @@ export function createEvents(init: EventsInit): EventsMachine {
     unanswered.clear()
   }
 
-  // ---- what comes ----
+  // ---- incoming events and frames ----
 
   const isStranger = (node: NodeId): boolean => vector.floor(node) === 0 && !init.knows(node)
   const take = (now: Millis, event: Statement<FleetEvent>, peer: NodeId): void => {
     const { node, seq } = event.body
     if (revoked.has(node) || order.known(event.body)) return
     if (isStranger(node) && vector.authors >= MAX_AUTHORS) return
-    // Of a life that this directory, an old copy or a damaged one, does not remember: it must not be said again.
+    // An own event that a restored or damaged data directory has forgotten. Record it, but do not announce it again.
     if (node === self) return order.recall(event)
     if (history?.peer === peer && seq <= (history.floors.get(node) ?? 0)) return void history.events.push(event)
     order.take(now, event, peer)
-    if (order.waiting() > 0) askAt = Math.min(askAt, now + ASK_AFTER)
+    if (order.waiting() > 0) askAt = Math.min(askAt, now + REQUEST_DELAY_MS)
   }
   const takeItems = (now: Millis, peer: NodeId, frame: Extract<EventFrame, { type: 'items' }>): void => {
     const before = cursor
     for (const bytes of frame.items) {
       const event = init.open(bytes)
-      // Only what was asked for: gossip is the way for the rest, with its limits.
+      // Accept only requested events. All others must come through gossip, which is rate-limited.
       if (event === undefined || !pulls.took(peer, event.body.node, event.body.seq)) continue
       const { node } = event.body
       const floor = vector.floor(node)
       take(now, event, peer)
-      // What only comes after the gap fills none.
+      // Only an event that raises the floor counts as progress on the gap.
       if (vector.floor(node) > floor) order.coming(now, node)
     }
     if (frame.last) send(peer, pulls.answered(now, peer, frame.more))
@@ -240,27 +248,27 @@ export function createEvents(init: EventsInit): EventsMachine {
     }
   }
 
-  // ---- time ----
+  // ---- timers ----
 
   const ask = (now: Millis): void => {
     const wanted = new Map<NodeId, Range[]>()
     const other = random.pick([...links])
     for (const { range, peer } of order.missing()) {
-      const whom = peer !== undefined && links.has(peer) ? peer : other
-      if (whom !== undefined) wanted.set(whom, [...(wanted.get(whom) ?? []), range])
+      const source = peer !== undefined && links.has(peer) ? peer : other
+      if (source !== undefined) wanted.set(source, [...(wanted.get(source) ?? []), range])
     }
     for (const [peer, ranges] of wanted) send(peer, pulls.ask(now, peer, ranges))
-    askAt = order.waiting() === 0 ? Number.POSITIVE_INFINITY : now + ASK_EVERY
+    askAt = order.waiting() === 0 ? Number.POSITIVE_INFINITY : now + REQUEST_INTERVAL_MS
   }
   const wake = (now: Millis): void => {
-    // What one did not send in time is looked for at another.
+    // A neighbour timed out, so sync with a random one.
     if (pulls.expire(now)) soon(now, random.shuffle([...links]).slice(0, 1))
     if (history !== undefined && (now >= history.until || (history.complete && !pulls.busy(history.peer)))) settle(now)
     if (fresh && history === undefined && now >= aloneUntil) settle(now)
     order.giveUp(now, (node, upTo) => pulls.isAsked(now, node, upTo))
     if (now >= askAt) ask(now)
     if (now >= syncAt) {
-      syncAt = now + SYNC_EVERY / 2 + random.int(SYNC_EVERY)
+      syncAt = now + SYNC_INTERVAL_MS / 2 + random.int(SYNC_INTERVAL_MS)
       const peer = random.pick([...links])
       if (peer !== undefined) sendDigest(peer)
     }
@@ -285,7 +293,7 @@ export function createEvents(init: EventsInit): EventsMachine {
       ),
     )
 
-  const handle = (now: Millis, input: Input): void => {
+  const handle = (now: Millis, input: EventsInput): void => {
     switch (input.type) {
       case 'wake':
         armedAt = undefined
@@ -297,7 +305,7 @@ export function createEvents(init: EventsInit): EventsMachine {
         const known = links.has(input.peer)
         links.add(input.peer)
         if (known) return
-        if (fresh) aloneUntil = Math.min(aloneUntil, now + LONELY)
+        if (fresh) aloneUntil = Math.min(aloneUntil, now + HISTORY_WAIT_MS)
         metAt.set(input.peer, cursor)
         sendDigest(input.peer)
         return
@@ -309,7 +317,7 @@ export function createEvents(init: EventsInit): EventsMachine {
         if (links.size === 0) aloneUntil = Number.POSITIVE_INFINITY
         if (pulls.drop(input.peer)) soon(now, random.shuffle([...links]).slice(0, 1))
         if (history?.peer !== input.peer) return
-        // What of it came is used; if it was too little to be, the next neighbour is asked.
+        // Use the history if its vector is complete. Otherwise start over with the next neighbour.
         if (history.complete) settle(now)
         else history = undefined
         return
@@ -356,14 +364,14 @@ export function createEvents(init: EventsInit): EventsMachine {
       }
       return effects
     },
-    worth(now, event, peer) {
+    classify(now, event, peer) {
       if (revoked.has(event.node) || order.known(event)) return 'known'
-      // Its record may be on its way. Whoever has it is asked for the event too.
+      // The author's record may still be in flight. Fetch the event later from the peer that forwarded it.
       if (isStranger(event.node)) {
         soon(now, [peer])
         return 'excess'
       }
-      const pace = paces.get(event.node) ?? createPace()
+      const pace = paces.get(event.node) ?? createEventRateLimiter()
       paces.set(event.node, pace)
       if (pace.take(now, event.payload.byteLength)) return 'news'
       soon(now, [peer])

@@ -2,20 +2,20 @@ import { type FleetEvent, LIMITS, type Millis, type NodeId, type Statement } fro
 import type { Range } from './frames.ts'
 import { createVector, type Vector } from './vector.ts'
 
-/** How long an event waits for those before it, and for proof of them, until it is delivered without. Milliseconds. */
-export const PATIENCE = 10_000
-/** And at most, however much a neighbour goes on to bring of what is before it; looked at again so often. Milliseconds. */
-const LONGEST = 60 * 60_000
-const LOOK_AGAIN = 1_000
+/** How long an event waits for its predecessors before it is delivered without them. */
+export const GAP_TIMEOUT_MS = 10_000
+/** The longest wait while a neighbour is still sending predecessors, and how often such a wait is rechecked. */
+const MAX_GAP_WAIT_MS = 60 * 60_000
+const RECHECK_MS = 1_000
 
-// What may wait at once. What comes beyond it is not kept: anti-entropy brings it again.
+// Limits on waiting events. Events beyond them are dropped, and anti-entropy fetches them again.
 const MAX_WAITING = 4_096
 const MAX_WAITING_BYTES = 16 * 1024 * 1024
-const MAX_OF_AUTHOR = 1_024
+const MAX_WAITING_PER_AUTHOR = 1_024
 
 type Event = Statement<FleetEvent>
 
-/** What is remembered of the order across a restart. */
+/** The ordering state that survives a restart. */
 export interface OrderState {
   readonly floors: readonly (readonly [NodeId, number])[]
   readonly frontier: readonly (readonly [node: NodeId, seq: number, ltime: number])[]
@@ -23,72 +23,85 @@ export interface OrderState {
 }
 
 export interface OrderHooks {
-  /** `told` false: it is from before this node's time. */
+  /** `told` is false for an event from before this node joined. */
   deliver(event: Event, told: boolean): void
-  /** These events of this author will never be delivered here. */
+  /** This range of the author's events will never be delivered on this node. */
   lost(node: NodeId, from: number, to: number): void
-  /** The event is delivered although this cause that it names, of which nothing proves that it exists, was to come first. */
+  /** The event is delivered without a cause that it names, because nothing proves that the cause exists. */
   without(event: Event, cause: NodeId, seq: number): void
 }
 
 interface Waiting {
   readonly event: Event
   readonly since: Millis
-  /** The neighbour that it came from. */
+  /** The neighbour that sent the event. */
   readonly peer: NodeId
   asked: number
 }
 
-/**
- * Delivers events once each: of one author in the order of their seq, and each behind those that its `after` names (causal
- * order; Birman, Schiper, Stephenson, TOCS 1991, with named causes in place of whole vectors). `floor` is all that there is to
- * remember of an author: everything up to it was delivered or given up, so nothing comes twice or late.
- */
-export interface Order {
-  readonly vector: Vector
-  /** Takes an event that was not known; false when it could not be kept. */
+/** Accepts events and delivers those whose predecessors have been delivered. */
+export interface EventDelivery {
+  /** Accepts a new event. False if there is no room for it. */
   take(now: Millis, event: Event, peer: NodeId): boolean
   known(event: FleetEvent): boolean
-  /** An event of this node's own, which is before nothing and behind all that was delivered here. */
+  /** Delivers an event of this node, which follows everything delivered so far. */
   fire(event: Event): void
-  /** Takes one from before this node's time into account. */
+  /** Records an event from the history without announcing it. */
   recall(event: Event): void
+  /** The ordering fields for this node's next event. */
   next(): Pick<FleetEvent, 'seq' | 'ltime' | 'after'>
-  /** Everything of this author up to `seq` is over. */
+  /** Treats the author's events up to `seq` as done. */
   skip(node: NodeId, seq: number): void
-  /** Its events are not waited for any more. */
+  /** Stops waiting for a revoked author's events. */
   expel(node: NodeId): void
-  /** Nothing is delivered, asked for or given up until `release`. */
+  /** Suspends delivery, requests and timeouts until `release`. */
   hold(): void
-  /** What has waited meanwhile has all of PATIENCE from now on: nobody was asked for what it lacks. */
+  /** Resumes. Waiting events get a full GAP_TIMEOUT_MS, since their predecessors have not been requested yet. */
   release(now: Millis): void
-  /** What is waited for, and the neighbour to ask first; undefined when that one was asked already. */
+}
+
+/** Tracks the gaps that hold up waiting events. */
+export interface EventGaps {
+  /** The missing ranges, each with the neighbour to ask first (undefined if it was already asked). */
   missing(): { range: Range; peer: NodeId | undefined }[]
-  /** An event of this author came that a neighbour was asked for: what is still to come of him is on its way. */
+  /** Notes that a requested event of this author arrived, so more are probably in flight. */
   coming(now: Millis, node: NodeId): void
-  /** Gives up waiting where it has taken too long, and nothing of what is waited for is on its way. `isAsked`: whether a neighbour is still to answer for an event of this author, up to this one. */
+  /**
+   * Delivers events that have waited too long, unless their predecessors are in flight. `isAsked` tells whether a
+   * request for an author's events up to `upTo` is outstanding.
+   */
   giveUp(now: Millis, isAsked: (node: NodeId, upTo: number) => boolean): void
-  /** When the next wait will have taken too long; Infinity when nothing waits. */
+  /** When the next wait times out; Infinity if no event is waiting. */
   expiresAt(): number
+  /** The number of waiting events. */
   waiting(): number
+}
+
+/**
+ * Delivers each event once: in seq order per author, and after the events that its `after` names (causal order;
+ * Birman, Schiper and Stephenson, TOCS 1991, with named causes in place of whole vectors). The only state per author
+ * is its floor: every event up to it was delivered or given up, so none is delivered twice or late.
+ */
+export interface CausalOrder extends EventDelivery, EventGaps {
+  readonly vector: Vector
   state(): OrderState
 }
 
-export function createOrder(self: NodeId, initial: OrderState, hooks: OrderHooks): Order {
+export function createCausalOrder(self: NodeId, initial: OrderState, hooks: OrderHooks): CausalOrder {
   const vector = createVector(initial.floors)
   const frontier = new Map<NodeId, { seq: number; ltime: number }>(
     initial.frontier.map(([node, seq, ltime]) => [node, { seq, ltime }]),
   )
   let clock = initial.clock
-  /** In the order of arrival. */
+  /** Waiting events in order of arrival. */
   const arrivals = new Set<Waiting>()
   const byAuthor = new Map<NodeId, Map<number, Waiting>>()
-  /** Authors whose next event waits for one of the key's. */
+  /** For each author, the authors whose next event waits for one of its events. */
   const blocked = new Map<NodeId, Set<NodeId>>()
   const expelled = new Set<NodeId>()
-  /** When an event of an author was last brought by anti-entropy. */
+  /** When anti-entropy last brought an event of each author. */
   const cameAt = new Map<NodeId, Millis>()
-  /** What has waited long enough is looked at again then. */
+  /** No wait times out before this time. */
   let postponedTo = 0
   let bytes = 0
   let held = false
@@ -101,7 +114,7 @@ export function createOrder(self: NodeId, initial: OrderState, hooks: OrderHooks
     own.delete(seq)
     if (own.size === 0) byAuthor.delete(node)
   }
-  /** Raises a floor; what waited below it is void. */
+  /** Raises an author's floor and drops its waiting events at or below it. */
   const raise = (node: NodeId, seq: number): void => {
     if (!vector.raise(node, seq)) return
     for (const waiting of byAuthor.get(node)?.values() ?? []) if (waiting.event.body.seq <= seq) remove(waiting)
@@ -120,7 +133,7 @@ export function createOrder(self: NodeId, initial: OrderState, hooks: OrderHooks
   const unmet = ({ body }: Event): (readonly [NodeId, number])[] =>
     body.after.filter(([node, seq]) => node !== body.node && !expelled.has(node) && vector.floor(node) < seq)
 
-  /** Delivers what is ready, beginning with these authors' next events. */
+  /** Delivers every event that is ready, starting with these authors' next events. */
   const settle = (nodes: readonly NodeId[]): void => {
     if (held) return
     const queue = [...nodes]
@@ -144,7 +157,7 @@ export function createOrder(self: NodeId, initial: OrderState, hooks: OrderHooks
     }
   }
 
-  /** The event and all waiting ones that have to come before it. */
+  /** The event and all waiting events that must precede it, in delivery order. */
   const past = (first: Waiting): Waiting[] => {
     const found = new Set([first])
     for (const { event } of found) {
@@ -158,10 +171,11 @@ export function createOrder(self: NodeId, initial: OrderState, hooks: OrderHooks
     const { node, seq } = event.body
     const floor = vector.floor(node)
     if (seq <= floor) return
-    // Its own author's signature proves that there were events before it.
+    // The author's signature on this seq proves that the earlier events exist.
     if (seq > floor + 1) hooks.lost(node, floor + 1, seq - 1)
     for (const [cause, at] of unmet(event)) {
-      // That another's event exists is a claim, until that other has signed one as late: a claim alone must silence nobody.
+      // A named cause is only a claim until its author has signed that seq or a later one. A false claim must not make
+      // this node skip the author's future events.
       const signed = Math.max(0, ...(byAuthor.get(cause)?.keys() ?? []))
       if (signed < at) {
         hooks.without(event, cause, at)
@@ -173,7 +187,7 @@ export function createOrder(self: NodeId, initial: OrderState, hooks: OrderHooks
     deliver(event)
   }
 
-  /** Whether neighbours are bringing something that has to come before one of these: over a slow line that may take minutes. */
+  /** True if a predecessor of any of these events is in flight. On a slow link that can take minutes. */
   const isOnTheWay = (
     now: Millis,
     all: readonly Waiting[],
@@ -184,7 +198,8 @@ export function createOrder(self: NodeId, initial: OrderState, hooks: OrderHooks
       const awaited: (readonly [NodeId, number])[] = unmet(event)
       if (seq > vector.floor(node) + 1) awaited.push([node, seq - 1])
       return awaited.some(
-        ([author, upTo]) => isAsked(author, upTo) || now - (cameAt.get(author) ?? Number.NEGATIVE_INFINITY) < PATIENCE,
+        ([author, upTo]) =>
+          isAsked(author, upTo) || now - (cameAt.get(author) ?? Number.NEGATIVE_INFINITY) < GAP_TIMEOUT_MS,
       )
     })
 
@@ -195,8 +210,8 @@ export function createOrder(self: NodeId, initial: OrderState, hooks: OrderHooks
       const { node, seq } = event.body
       const own = byAuthor.get(node) ?? new Map<number, Waiting>()
       const size = event.bytes.byteLength
-      if (arrivals.size >= MAX_WAITING || bytes + size > MAX_WAITING_BYTES || own.size >= MAX_OF_AUTHOR) {
-        // What all the others wait for is never refused: the last of them makes way, and comes again.
+      if (arrivals.size >= MAX_WAITING || bytes + size > MAX_WAITING_BYTES || own.size >= MAX_WAITING_PER_AUTHOR) {
+        // Never refuse the event that unblocks the rest. Evict the author's newest instead; it will be fetched again.
         if (seq !== vector.floor(node) + 1) return false
         if (own.size > 0) remove(own.get(Math.max(...own.keys()))!)
       }
@@ -235,7 +250,7 @@ export function createOrder(self: NodeId, initial: OrderState, hooks: OrderHooks
     },
     release(now) {
       held = false
-      postponedTo = now + PATIENCE
+      postponedTo = now + GAP_TIMEOUT_MS
       settle([...byAuthor.keys()])
     },
     missing() {
@@ -254,13 +269,13 @@ export function createOrder(self: NodeId, initial: OrderState, hooks: OrderHooks
     coming: (now, node) => void cameAt.set(node, now),
     giveUp(now, isAsked) {
       if (held || now < postponedTo) return
-      for (const [node, at] of cameAt) if (now - at >= PATIENCE) cameAt.delete(node)
+      for (const [node, at] of cameAt) if (now - at >= GAP_TIMEOUT_MS) cameAt.delete(node)
       for (;;) {
         const [oldest] = arrivals
-        if (oldest === undefined || now < oldest.since + PATIENCE) return
+        if (oldest === undefined || now < oldest.since + GAP_TIMEOUT_MS) return
         const before = past(oldest)
-        if (now < oldest.since + LONGEST && isOnTheWay(now, before, isAsked)) {
-          postponedTo = now + LOOK_AGAIN
+        if (now < oldest.since + MAX_GAP_WAIT_MS && isOnTheWay(now, before, isAsked)) {
+          postponedTo = now + RECHECK_MS
           return
         }
         for (const waiting of before) force(waiting)
@@ -270,7 +285,9 @@ export function createOrder(self: NodeId, initial: OrderState, hooks: OrderHooks
     },
     expiresAt() {
       const [oldest] = arrivals
-      return held || oldest === undefined ? Number.POSITIVE_INFINITY : Math.max(oldest.since + PATIENCE, postponedTo)
+      return held || oldest === undefined
+        ? Number.POSITIVE_INFINITY
+        : Math.max(oldest.since + GAP_TIMEOUT_MS, postponedTo)
     },
     waiting: () => arrivals.size,
     state: () => ({
@@ -281,7 +298,7 @@ export function createOrder(self: NodeId, initial: OrderState, hooks: OrderHooks
   }
 }
 
-/** A line that all causes come before their effects in, where authors keep Lamport's rule. */
+/** A total order in which causes precede effects, provided that authors follow Lamport's rule. */
 export function compareEvents(a: FleetEvent, b: FleetEvent): number {
   return a.ltime - b.ltime || (a.node < b.node ? -1 : a.node > b.node ? 1 : a.seq - b.seq)
 }

@@ -1,43 +1,52 @@
 import { type Millis, millis, type NodeId } from '../../protocol/index.ts'
 import { type EventFrame, MAX_RANGES, type Range } from './frames.ts'
 
-/** How long a neighbour may take over an answer before what it was asked for may be asked of others. Milliseconds. */
-const PATIENCE = 2_000
-/** After so long more it has lost the question. Until then its answer counts, and it is asked nothing else: a slow line would carry the same thing over and over. Milliseconds. */
-const ABANDONED = 10 * 60_000
-/** A frame may be lost where a queue is full: whoever has not answered for so long is asked once more, before its answer is counted on no longer. Milliseconds. */
-const ASK_AGAIN = 60_000
-/** How long one answer is counted on by whoever waits for what is in it: longer than 128 KiB take at 20 kbit/s, and than until it is asked for again. Milliseconds. */
-const SLOWEST = 75_000
+/** How long a neighbour has to answer before the same events may be requested from others. */
+const WANT_TIMEOUT_MS = 2_000
+/**
+ * A late request is dropped after this much longer. Until then its answer is accepted and the neighbour gets no new
+ * request, or a slow link would carry the same events repeatedly.
+ */
+const ABANDON_AFTER_MS = 10 * 60_000
+/** A full queue can drop a frame, so an unanswered request is repeated once after this long. */
+const RESEND_AFTER_MS = 60_000
+/**
+ * How long a request counts as in flight for waiting events. Longer than RESEND_AFTER_MS, and than 128 KiB take at 20
+ * kbit/s.
+ */
+const MAX_IN_FLIGHT_MS = 75_000
 
 type Want = Extract<EventFrame, { type: 'want' }>
 interface Pull {
-  /** What it is being asked for, and what it has not sent of that. */
+  /** The requested ranges that have not arrived yet. */
   readonly active: Map<NodeId, readonly [from: number, to: number]>
   readonly queue: Map<NodeId, readonly [from: number, to: number]>
   askedAt: Millis
   until: Millis
   progress: boolean
-  /** It has taken too long: others may be asked for the same. */
+  /** The request timed out, so other peers may be asked for the same events. */
   late: boolean
-  /** It was asked for the same once more. */
+  /** The request has been repeated. */
   again: boolean
 }
 
-/** Asks for each author's events from one neighbour at a time, and each neighbour for a little at a time. */
+/** Requests each author's events from one neighbour at a time, with one bounded `want` in flight per neighbour. */
 export interface Pulls {
-  /** Adds what nobody is asked for yet; gives the want to send, unless this peer is busy with another or nothing is left. */
+  /**
+   * Queues the ranges that are not requested yet. Returns the `want` to send, unless the peer is busy or nothing is
+   * left.
+   */
   ask(now: Millis, peer: NodeId, ranges: readonly Range[]): Want | undefined
-  /** An item came; false when the peer was not asked for it. */
+  /** Records a received event. False if it was not requested from this peer. */
   took(peer: NodeId, node: NodeId, seq: number): boolean
-  /** The answer is complete; `more`: it is not all. Gives the next want; undefined when the peer has nothing left to send. */
+  /** Ends an answer; `more` means that the peer has more to send. Returns the next `want`, if any. */
   answered(now: Millis, peer: NodeId, more: boolean): Want | undefined
-  /** True when it still owed something. */
+  /** Forgets a peer. True if it had an outstanding request. */
   drop(peer: NodeId): boolean
-  /** Those that take too long keep nobody from asking others; true when there are new ones. */
+  /** Marks overdue requests as late, so that other peers can be asked. True if any became late. */
   expire(now: Millis): boolean
   busy(peer: NodeId): boolean
-  /** Whether somebody was asked for an event of this author, up to this one, a short while ago, and has not answered yet. */
+  /** True if a recent request for this author's events up to `upTo` is unanswered. */
   isAsked(now: Millis, node: NodeId, upTo: number): boolean
   nextAt(): number
 }
@@ -61,7 +70,7 @@ export function createPulls(): Pulls {
       return undefined
     }
     pull.askedAt = now
-    pull.until = millis(now + PATIENCE)
+    pull.until = millis(now + WANT_TIMEOUT_MS)
     pull.progress = false
     pull.late = false
     return { type: 'want', ranges: [...pull.active].map(([node, [from, to]]) => [node, from, to] as const) }
@@ -82,7 +91,7 @@ export function createPulls(): Pulls {
       for (const [node, from, to] of ranges)
         if (from <= to && !isAsked(node) && !pull.active.has(node)) pull.queue.set(node, [from, to])
       if (running !== undefined) {
-        if (!running.late || running.again || now - running.askedAt < ASK_AGAIN) return undefined
+        if (!running.late || running.again || now - running.askedAt < RESEND_AFTER_MS) return undefined
         running.again = true
         return next(now, peer, running)
       }
@@ -102,7 +111,7 @@ export function createPulls(): Pulls {
       const pull = pulls.get(peer)
       if (pull === undefined) return undefined
       pull.again = false
-      // Who says that there is more and sends nothing is not asked again.
+      // Do not ask again if the peer claims to have more but sent nothing.
       if (!more || !pull.progress) pull.active.clear()
       return next(now, peer, pull)
     },
@@ -115,7 +124,7 @@ export function createPulls(): Pulls {
         else {
           late = true
           pull.late = true
-          pull.until = millis(now + ABANDONED)
+          pull.until = millis(now + ABANDON_AFTER_MS)
         }
       }
       return late
@@ -123,7 +132,8 @@ export function createPulls(): Pulls {
     busy: peer => pulls.get(peer)?.late === false,
     isAsked: (now, node, upTo) =>
       [...pulls.values()].some(
-        ({ active, askedAt }) => (active.get(node)?.[0] ?? Number.POSITIVE_INFINITY) <= upTo && now - askedAt < SLOWEST,
+        ({ active, askedAt }) =>
+          (active.get(node)?.[0] ?? Number.POSITIVE_INFINITY) <= upTo && now - askedAt < MAX_IN_FLIGHT_MS,
       ),
     nextAt() {
       let at = Number.POSITIVE_INFINITY

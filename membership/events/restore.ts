@@ -1,11 +1,11 @@
 import type { NodeId } from '../../protocol/index.ts'
-import { createOrder } from './order.ts'
-import type { EventsState, Remembered } from './types.ts'
+import { createCausalOrder } from './order.ts'
+import type { EventsState, JournaledEffect } from './types.ts'
 
-/** The state after what was remembered since `state`: what the machine had when it said the last of it. */
-export function restore(self: NodeId, state: EventsState, since: readonly Remembered[]): EventsState {
+/** Rebuilds the machine's state from a snapshot and the journal records written after it. */
+export function restore(self: NodeId, state: EventsState, since: readonly JournaledEffect[]): EventsState {
   const nothing = (): void => undefined
-  const order = createOrder(self, state, { deliver: nothing, lost: nothing, without: nothing })
+  const order = createCausalOrder(self, state, { deliver: nothing, lost: nothing, without: nothing })
   let { cursor, fresh } = state
   for (const item of since) {
     switch (item.type) {

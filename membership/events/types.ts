@@ -1,55 +1,62 @@
 import type { FleetEvent, Millis, NodeId, Random, Statement, StatementKind } from '../../protocol/index.ts'
-import type { BufferBounds, Delivered, Kept } from './buffer.ts'
+import type { BufferBounds, BufferedEvent, Delivered } from './buffer.ts'
 import type { OrderState } from './order.ts'
 
-/** All that a node remembers of events besides those that it keeps. */
+/** The machine's persistent state, apart from the buffered events. */
 export interface EventsState extends OrderState {
   /** The cursor of the newest event. */
   readonly cursor: number
-  /** It has never yet been told by a neighbour what was before its time. */
+  /** The node has not yet learned the event history from a neighbour. */
   readonly fresh: boolean
 }
 
 export const NO_EVENTS: EventsState = { floors: [], frontier: [], clock: 0, cursor: 0, fresh: true }
 
-export interface EventsInit {
+export interface EventsMachineInit {
   readonly self: NodeId
   readonly random: Random
   readonly now: Millis
   readonly state: EventsState
-  /** What was kept, in order. */
-  readonly kept: readonly Kept[]
+  /** The buffered events from the journal, in order. */
+  readonly kept: readonly BufferedEvent[]
   readonly bounds?: BufferBounds
   readonly sign: (kind: StatementKind<FleetEvent>, body: FleetEvent) => Statement<FleetEvent>
-  /** Checks what a neighbour sent; undefined when it is not to be believed. Pure. */
+  /** Verifies an event from a neighbour; undefined if it is invalid. Must be pure. */
   readonly open: (bytes: Uint8Array) => Statement<FleetEvent> | undefined
-  /** Whether somebody is or was a member. */
+  /** True for a current or former member. */
   readonly knows: (node: NodeId) => boolean
 }
 
-export type Input =
+export type EventsInput =
   | { readonly type: 'wake' }
-  /** This node is the first of its fleet: nothing was before its time. */
+  /** This node founded the fleet, so there is no history to learn. */
   | { readonly type: 'founder' }
-  /** May be told twice. */
+  /** May be repeated for the same link. */
   | { readonly type: 'linkUp'; readonly peer: NodeId }
   | { readonly type: 'linkDown'; readonly peer: NodeId }
   | { readonly type: 'frame'; readonly peer: NodeId; readonly frame: Uint8Array }
-  /** An event came by gossip, through `peer`. */
+  /** An event that `peer` forwarded by gossip. */
   | { readonly type: 'gossip'; readonly event: Statement<FleetEvent>; readonly peer: NodeId }
   | { readonly type: 'fire'; readonly name: string; readonly payload: Uint8Array; readonly coalesce: boolean }
   | { readonly type: 'revoked'; readonly node: NodeId }
 
-/** `deliver`, `lost` and `settled` change what has to be remembered: they are to be on disk, in this order, before anybody is told. */
-export type Effect =
-  /** The next `wake` is wanted then, whatever was said before. Not repeated while it holds. */
+/**
+ * `deliver`, `lost` and `settled` change persistent state: write them to disk, in order, before announcing anything.
+ */
+export type EventsEffect =
+  /** Requests the next `wake`, replacing any earlier request. Not repeated while the time is unchanged. */
   | { readonly type: 'wakeAt'; readonly at: Millis }
   | { readonly type: 'send'; readonly peer: NodeId; readonly frame: Uint8Array }
-  /** `event.told` false: for replay alone. An event of this node's own is to be published once it is on disk. */
+  /**
+   * If `event.told` is false, the event is only kept for replay. Publish this node's own events once they are on disk.
+   */
   | { readonly type: 'deliver'; readonly event: Delivered }
-  /** These events, both ends included, will never be delivered here. */
+  /** This inclusive range of events will never be delivered on this node. */
   | { readonly type: 'lost'; readonly node: NodeId; readonly from: number; readonly to: number }
-  /** Event `seq` of `node` is delivered although it names event `at` of `cause` as before it: nobody has that, and it may not exist. */
+  /**
+   * Event `seq` of `node` is delivered without its named cause, event `at` of `cause`, which no neighbour has and which
+   * may not exist.
+   */
   | {
       readonly type: 'without'
       readonly node: NodeId
@@ -57,12 +64,12 @@ export type Effect =
       readonly cause: NodeId
       readonly at: number
     }
-  /** The node is fresh no more; `floors`: what was before its time. */
+  /** The node has learned the history, which ends at `floors`. */
   | { readonly type: 'settled'; readonly floors: readonly (readonly [NodeId, number])[] }
   | { readonly type: 'misbehaved'; readonly peer: NodeId; readonly reason: string }
 
-/** What has to be remembered. */
-export type Remembered = Extract<Effect, { type: 'deliver' | 'lost' | 'settled' }>
+/** The effects that must be written to the journal. */
+export type JournaledEffect = Extract<EventsEffect, { type: 'deliver' | 'lost' | 'settled' }>
 
-/** `excess`: its author fires faster than is passed on; it comes by anti-entropy. */
-export type Worth = 'news' | 'known' | 'excess'
+/** `excess`: the author is over its rate limit or not known yet, so the event is left to anti-entropy. */
+export type EventVerdict = 'news' | 'known' | 'excess'

@@ -1,14 +1,14 @@
 import type { NodeId } from '../../protocol/index.ts'
 import { BUCKETS } from './frames.ts'
 
-/** How far each author's events are over, here. Only grows. */
+/** A version vector: for each author, the seq up to which events were delivered or given up. Floors only rise. */
 export interface Vector {
   floor(node: NodeId): number
-  /** False when it was as high already. */
+  /** False if the floor was already that high. */
   raise(node: NodeId, to: number): boolean
   entries(): IterableIterator<[NodeId, number]>
   readonly authors: number
-  /** One number for each bucket of authors: two vectors that agree have the same, and others hardly ever. */
+  /** One hash per bucket of authors. Equal vectors have equal digests, and different ones almost never do. */
   digests(): readonly number[]
 }
 
@@ -38,14 +38,14 @@ export function createVector(initial: Iterable<readonly [NodeId, number]>): Vect
 
 export const bucketOf = (node: NodeId): number => hashOf(node) % BUCKETS
 
-/** FNV-1a (RFC 9923), 32 bits. An author who makes two vectors collide hides his own events until his next one. */
+/** 32-bit FNV-1a (RFC 9923). An author that forces a collision only hides its own events, until its next one. */
 function hashOf(node: NodeId): number {
   let hash = 0x811c9dc5
   for (let at = 0; at < node.length; at++) hash = Math.imul(hash ^ node.charCodeAt(at), 0x01000193)
   return hash >>> 0
 }
 
-/** Zero for a floor of 0, so that an author without events is as one who is not there. */
+/** Returns 0 for floor 0, so that an author without events hashes like an absent one. */
 function mix(hash: number, floor: number): number {
   if (floor === 0) return 0
   let value = hash ^ Math.imul(floor >>> 0, 0x9e3779b1) ^ Math.imul(Math.floor(floor / 2 ** 32), 0x85ebca77)

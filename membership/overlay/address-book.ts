@@ -1,41 +1,43 @@
 import type { Address, Millis, NodeId } from '../../protocol/index.ts'
 
-/** How many are remembered; the longest unheard go first. */
+/** Limit on remembered peers. The oldest are evicted first. */
 const MAX_KNOWN = 20_000
-/** Changes are written together, after this long and a millisecond for each address: a large fleet writes seldom. */
-const WRITE_AFTER = 1_000
-/** The first is written sooner: a node that has just joined knows nobody else to turn to. */
-const FIRST_AFTER = 50
+/** Changes are saved together after this delay plus 1 ms per peer, so that a large fleet writes rarely. */
+const SAVE_DELAY_MS = 1_000
+/** The first save comes sooner: a node that has just joined has no other way back into the fleet. */
+const FIRST_SAVE_DELAY_MS = 50
 
 export type Peers = readonly (readonly [NodeId, readonly Address[]])[]
 
-/** What the book does not have to keep itself: where the members are, those left out that have said goodbye. */
-export interface Present {
+/** The addresses of the current members, except those that left. The book reads them instead of storing copies. */
+export interface CurrentMembers {
   peers(): Peers
-  /** About how many they are. */
+  /** The approximate number of peers. */
   count(): number
 }
 
 /**
- * Where members were last known to be, in this life and earlier ones. Outlasts failure and reaping, so that whoever was cut
- * off, for however long, is still called. Only a goodbye or a revocation makes it forget.
+ * The last known addresses of members, across restarts. Entries outlive failure and reaping, so that a member is still
+ * redialled after a partition of any length. Only a graceful leave or a revocation removes one.
  */
 export interface AddressBook {
   of(node: NodeId): readonly Address[]
   nodes(): readonly NodeId[]
-  /** Its record has come, and it is with the members from now on. True when the addresses are others than it was `known` by. */
+  /** Notes that the node's record is now in the table. True if its addresses differ from `known`. */
   learn(now: Millis, node: NodeId, addresses: readonly Address[], known: readonly Address[]): boolean
-  /** It is no member any more. Gives the one that is forgotten for it, when there are too many. */
+  /** Keeps the addresses of a node that is dropped from the table. Returns the node evicted to make room, if any. */
   keep(node: NodeId, addresses: readonly Address[]): NodeId | undefined
   forget(now: Millis, node: NodeId): void
-  /** All of it, when a change is due to be written. */
+  /** Returns the whole book if it is due to be saved. */
   due(now: Millis): Peers | undefined
   nextAt(): number
 }
 
-/** Begins with those that were known earlier and are no members; `written`: there is a book on disk already. */
-export function createAddressBook(peers: Peers, written: boolean, present: Present): AddressBook {
-  /** Those that are no members: of an earlier life and not heard of since, or gone for so long that the table has dropped them. */
+/** `peers`: saved peers that are not in the table. `written`: a book already exists on disk. */
+export function createAddressBook(peers: Peers, written: boolean, present: CurrentMembers): AddressBook {
+  /**
+   * Peers that are not in the table: saved by an earlier run and not heard from since, or dropped long after failing.
+   */
   const strays = new Map<NodeId, readonly Address[]>(peers.slice(-MAX_KNOWN))
   let writeAt = Number.POSITIVE_INFINITY
   let isWritten = written
@@ -47,7 +49,7 @@ export function createAddressBook(peers: Peers, written: boolean, present: Prese
   }
   const changed = (now: Millis): void => {
     if (writeAt === Number.POSITIVE_INFINITY)
-      writeAt = now + (isWritten ? WRITE_AFTER + strays.size + present.count() : FIRST_AFTER)
+      writeAt = now + (isWritten ? SAVE_DELAY_MS + strays.size + present.count() : FIRST_SAVE_DELAY_MS)
   }
   return {
     of: node => strays.get(node) ?? [],

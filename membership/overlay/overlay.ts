@@ -1,62 +1,66 @@
 import { type NodeId, sha256 } from '../../protocol/index.ts'
-import type { Atlas, Seat } from '../state/node-index.ts'
-import { createRings, type Direction, type Place, placeOf, RINGS, type Rings, type Role } from './rings.ts'
+import type { IndexedNode, NodeIndex } from '../state/node-index.ts'
+import { type Placement, placementOf, RINGS } from '../state/placement.ts'
+import { createRings, type Direction, type Rings, type Role } from './rings.ts'
 
 /**
- * Views differ for a moment after every change: somebody at most this far before a node on a ring may be its observer
- * in his own view.
+ * Views of the rings differ briefly after every change, so a node up to this many positions before a subject is
+ * accepted as its observer.
  */
 const OBSERVER_TOLERANCE = 2 * RINGS
-/** While the live are no more than this, with ourselves, all are neighbours. */
-const EVERYBODY = 2 * RINGS + 1
-/** How many members a node that is no part of the rings attaches to. */
+/** Up to this many live members, including this node, form a full mesh. */
+const FULL_MESH_SIZE = 2 * RINGS + 1
+/** How many members an intermittent node, which is not on the rings, connects to. */
 const ATTACHMENTS = 3
 const BOTH_WAYS: readonly Direction[] = [-1, 1]
 
-/** Who observes whom and who is connected to whom: K hash rings over the live members (DESIGN §4), as seen by `self`. */
+/** Decides which members observe and connect to each other: K hash rings over the live members, as seen by `self`. */
 export interface Overlay {
-  /** Puts a node on the rings, among the lost, or nowhere. */
+  /** Sets a node's role on the rings: live, lost or none. */
   put(node: NodeId, role: Role): void
   has(node: NodeId): boolean
   isLost(node: NodeId): boolean
-  /** Live members, with ourselves. */
+  /** The number of live members, including this node. */
   readonly size: number
-  /** Grows with every change that concerns this node: of its neighbours, or of the lost that would be. What is derived can be kept until then. */
+  /** Increases whenever this node's neighbours or nearby lost members may have changed. Use it to invalidate caches. */
   readonly version: number
-  /** The next on each ring: whom we observe. */
+  /** The next member on each ring: this node's subjects. */
   successors(): readonly NodeId[]
-  /** The one before on each ring: by whom we are observed. */
+  /** The previous member on each ring: this node's observers. */
   predecessors(): readonly NodeId[]
-  /** Successors and predecessors on all rings; everybody while they are few. Whom to keep a link to. */
+  /** The members to keep links to: successors and predecessors, or all members in a small fleet. */
   neighbours(): readonly NodeId[]
-  /** For a node outside the rings: three members by rendezvous hash (Thaler and Ravishankar, 1998). */
+  /** For a node outside the rings: three members chosen by rendezvous hashing (Thaler and Ravishankar, 1998). */
   attachments(): readonly NodeId[]
   /**
-   * The lost that would be our neighbours if they were back: ours to keep calling. Between them the live members cover every
-   * lost one, and each is called by at most 2K, however large the fleet is. All of them when we are alone.
+   * Lost members that would be neighbours if they came back; this node keeps redialling them. Every lost member is
+   * redialled by at least one and at most 2K live ones, at any fleet size. A node that is alone gets all of them.
    */
   lostNearby(): readonly NodeId[]
-  /** Those before it on each ring: who observes this live member. Where one who `isGone` would be, nobody has taken that place yet. */
-  observersOf(subject: NodeId, isGone?: (lost: Seat) => boolean): readonly Seat[]
-  /** True when `observer` may be assigned to observe `subject`; either may be gone from the rings by now. */
+  /**
+   * The subject's predecessor on each ring. A ring is skipped if a lost member for which `isGone` is true lies in
+   * between.
+   */
+  observersOf(subject: NodeId, isGone?: (lost: IndexedNode) => boolean): readonly IndexedNode[]
+  /** True if `observer` may be assigned to `subject` in its own view. Either may have left the rings since. */
   mayObserve(observer: NodeId, subject: NodeId): boolean
-  /** Who is on the rings, and who is lost. */
+  /** The role of every node. */
   readonly rings: Rings
 }
 
-/** Begins with what `like` has, which shares the atlas. */
-export function createOverlay(self: NodeId, atlas: Atlas, like?: Overlay): Overlay {
-  const rings = like?.rings.clone() ?? createRings(atlas)
+/** With `like`, starts as a copy of an overlay that shares the node index. */
+export function createOverlay(self: NodeId, nodeIndex: NodeIndex, like?: Overlay): Overlay {
+  const rings = like?.rings.clone() ?? createRings(nodeIndex)
   const scores = new Map<NodeId, string>()
-  const here = placeOf(self)
+  const here = placementOf(self)
   let attaching = false
-  /** The positions of the neighbour before us and of the one after us, ring after ring. */
+  /** For each ring, the positions of this node's predecessor and successor. */
   let arcs: readonly number[] | undefined
 
-  const place = (node: NodeId): Place => atlas.seatOf(node) ?? (node === self ? here : placeOf(node))
-  const adjacent = (directions: readonly Direction[], passing?: (lost: Seat) => void): readonly NodeId[] => {
+  const place = (node: NodeId): Placement => nodeIndex.lookup(node) ?? (node === self ? here : placementOf(node))
+  const adjacent = (directions: readonly Direction[], passing?: (lost: IndexedNode) => void): readonly NodeId[] => {
     const from = place(self)
-    const found: Seat[] = []
+    const found: IndexedNode[] = []
     for (let ring = 0; ring < RINGS; ring++)
       for (const direction of directions) {
         const other = rings.nearest(from, ring, direction, passing)
@@ -65,7 +69,7 @@ export function createOverlay(self: NodeId, atlas: Atlas, like?: Overlay): Overl
     return found.map(({ node }) => node)
   }
   const concerns = (node: NodeId): boolean => {
-    if (attaching || overlay.size <= EVERYBODY + 1) return true
+    if (attaching || overlay.size <= FULL_MESH_SIZE + 1) return true
     arcs ??= here.at.flatMap((_, ring) => BOTH_WAYS.map(way => rings.nearest(place(self), ring, way)!.at[ring]!))
     const where = place(node)
     for (let ring = 0; ring < RINGS; ring++) {
@@ -106,7 +110,7 @@ export function createOverlay(self: NodeId, atlas: Atlas, like?: Overlay): Overl
     successors: () => adjacent([1]),
     predecessors: () => adjacent([-1]),
     neighbours: () =>
-      overlay.size <= EVERYBODY ? [...rings.live()].filter(node => node !== self) : adjacent(BOTH_WAYS),
+      overlay.size <= FULL_MESH_SIZE ? [...rings.live()].filter(node => node !== self) : adjacent(BOTH_WAYS),
     attachments() {
       attaching = true
       const best: NodeId[] = []
@@ -126,9 +130,9 @@ export function createOverlay(self: NodeId, atlas: Atlas, like?: Overlay): Overl
     },
     observersOf(subject, isGone) {
       const to = place(subject)
-      const found: Seat[] = []
+      const found: IndexedNode[] = []
       let isVacant = false
-      const passing = (lost: Seat): void => {
+      const passing = (lost: IndexedNode): void => {
         isVacant ||= isGone?.(lost) === true
       }
       for (let ring = 0; ring < RINGS; ring++) {

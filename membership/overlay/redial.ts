@@ -1,30 +1,36 @@
 import { type Address, type Millis, millis, type NodeId, type Random } from '../../protocol/index.ts'
 import type { Profile } from '../profiles.ts'
 
-/** The end with the greater id lets the other begin, so that both do not dial at once; then it dials all the same. Milliseconds. */
-const POLITE = 300
-/** A link that broke sooner than this has not shown that it works, so the next attempt backs off. Milliseconds. */
-const SETTLED = 10_000
-/** Attempts under way at once, and lost peers that are called at a time: those only while there are fewer than this, so that neighbours need not wait for them. */
+/** The peer with the greater id waits at least this long before dialling, to avoid a simultaneous open. */
+const YIELD_MS = 300
+/** A link that breaks sooner than this is flapping, so the next attempt backs off. */
+const STABLE_LINK_MS = 10_000
+/**
+ * Limits on concurrent dials, on lost peers being redialled, and on the dials in flight below which a lost peer may be
+ * dialled, so that neighbours never wait behind lost peers.
+ */
 const MAX_DIALS = 16
 const MAX_LOST = 32
 const MAX_LOST_DIALS = 8
-/** How soon the choice among more lost peers than that is made anew; half as often each time, until somebody is there again. Milliseconds. */
-const CHOOSE_AGAIN = 10_000
-/** An attempt that nobody reported on in this time has failed. Milliseconds. */
-const GIVE_UP = 30_000
-/** Addresses to be sought at once, and how often one is tried that was only seen on the LAN. */
-const MAX_SOUGHT = 64
-const SEEN_TRIES = 5
-/** How long an address that has led to somebody is left alone while others are lost, who may be found by it. Milliseconds. */
-const ANSWERED_FOR = 10 * 60_000
-/** How lately a link must have broken for a refused redial to mean that the process has just died. Milliseconds. */
-const LATELY = 15_000
+/**
+ * With more than MAX_LOST lost peers, a new sample is drawn after this long. The interval doubles until a link comes
+ * up.
+ */
+const RESAMPLE_MS = 10_000
+/** A dial with no reported result after this long counts as failed. */
+const DIAL_TIMEOUT_MS = 30_000
+/** Limits on pending join addresses, and on attempts for one that mDNS discovered. */
+const MAX_JOIN_TARGETS = 64
+const MAX_DISCOVERED_ATTEMPTS = 5
+/** While members are lost, a join address that answered is dialled again after this long, as it may lead to them. */
+const REJOIN_INTERVAL_MS = 10 * 60_000
+/** A refused redial within this long after a link broke means that the peer's process has just died. */
+const RECENT_BREAK_MS = 15_000
 
 interface Attempt {
   failures: number
   nextAt: Millis
-  /** Since when an attempt is under way. */
+  /** When the dial in flight started. */
   dialling: Millis | undefined
 }
 
@@ -33,11 +39,11 @@ interface Link {
   unwantedSince: Millis | undefined
 }
 
-/** An address at which a member should be. */
-interface Sought extends Attempt {
+/** A join address. */
+interface JoinTarget extends Attempt {
   readonly peer: NodeId | undefined
   readonly addresses: readonly Address[]
-  /** Somebody answered, and until then it is tried only when there is no other way to anybody. */
+  /** After a successful dial, the address is not dialled before this time unless this node is cut off. */
   restsUntil: Millis
 }
 
@@ -45,16 +51,16 @@ export interface RedialInit {
   readonly self: NodeId
   readonly profile: Profile
   readonly random: Random
-  /** Peers that the overlay wants a link to. The same set until that changes. */
+  /** Peers that the overlay wants a link to. Returns the same set until that changes. */
   readonly wanted: () => ReadonlySet<NodeId>
-  /** The lost peers that are ours to keep calling. */
+  /** The lost peers that this node is responsible for redialling. */
   readonly lost: () => readonly NodeId[]
-  /** Differs when `wanted` or `lost` may have changed. */
+  /** Changes whenever `wanted` or `lost` may have changed. */
   readonly version: () => number
   readonly addressesOf: (node: NodeId) => readonly Address[]
-  /** A link that the other end may want though we do not. */
+  /** True for a peer that may need its link although this node does not. */
   readonly keep: (node: NodeId) => boolean
-  /** No link leads to the fleet. */
+  /** True if this node has no link to the fleet. */
   readonly cutOff: () => boolean
   connect(peer: NodeId | undefined, addresses: readonly Address[]): void
   release(peer: NodeId): void
@@ -66,32 +72,32 @@ export interface Redial {
   linkUp(now: Millis, peer: NodeId): void
   linkDown(now: Millis, peer: NodeId): void
   failed(now: Millis, peer: NodeId | undefined, addresses: readonly Address[]): void
-  /** Addresses to try until somebody answers there, and again whenever no link leads to the fleet. */
+  /** Dials join addresses until they answer, and again whenever this node is cut off. */
   seek(now: Millis, peer: NodeId | undefined, addresses: readonly Address[]): void
-  /** New addresses, or a sign that it is back: what was learned from failures is void. */
+  /** Resets the backoff for a peer that has new addresses or has come back. */
   retry(now: Millis, peer: NodeId): void
-  /** This host is on another network, or on one again: what was learned from failures is void for all. */
+  /** Resets all backoffs after this host's network changed. */
   retryAll(now: Millis): void
   linked(peer: NodeId): boolean
-  /** True when a link to this peer broke just now. */
-  lostLately(now: Millis, peer: NodeId): boolean
+  /** True if the link to this peer broke recently. */
+  brokeRecently(now: Millis, peer: NodeId): boolean
   links(): ReadonlyMap<NodeId, unknown>
 }
 
 /**
- * Which connections to make and to give up. Wanted neighbours are dialled with backoff, and so are the lost that would be
- * neighbours, for as long as their addresses are known: a partition of any length heals within `redialLast`.
+ * Decides which connections to open and release. Neighbours and nearby lost members are dialled with backoff for as
+ * long as their addresses are known, so a partition of any length heals within `redialLast`.
  */
 export function createRedial(init: RedialInit, start: Millis): Redial {
   const { self, profile, random } = init
   const links = new Map<NodeId, Link>()
   const attempts = new Map<NodeId, Attempt>()
-  const sought = new Map<string, Sought>()
+  const joinTargets = new Map<string, JoinTarget>()
   const brokeAt = new Map<NodeId, Millis>()
   let targets: ReadonlySet<NodeId> = new Set()
   let seenVersion = -1
   let chosenUntil = Number.POSITIVE_INFINITY
-  let chosenFor = CHOOSE_AGAIN
+  let chosenFor = RESAMPLE_MS
   let nextAt: number = start
 
   const backoff = (failures: number): number => {
@@ -103,7 +109,7 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
   }
   const retarget = (now: Millis): void => {
     if (seenVersion === init.version() && now < chosenUntil) return
-    chosenFor = seenVersion === init.version() ? Math.min(profile.redialLast, 2 * chosenFor) : CHOOSE_AGAIN
+    chosenFor = seenVersion === init.version() ? Math.min(profile.redialLast, 2 * chosenFor) : RESAMPLE_MS
     seenVersion = init.version()
     const wanted = init.wanted()
     const lost = init.lost()
@@ -111,7 +117,11 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
     targets = new Set([...wanted, ...random.shuffle(lost).slice(0, MAX_LOST)])
     for (const peer of targets) {
       if (attempts.has(peer) || links.has(peer)) continue
-      const wait = !wanted.has(peer) ? random.int(profile.redialFirst) : self < peer ? 0 : POLITE + random.int(POLITE)
+      const wait = !wanted.has(peer)
+        ? random.int(profile.redialFirst)
+        : self < peer
+          ? 0
+          : YIELD_MS + random.int(YIELD_MS)
       attempts.set(peer, { failures: 0, nextAt: millis(now + wait), dialling: undefined })
     }
     for (const [peer, attempt] of attempts)
@@ -127,22 +137,22 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
     attempt.failures += 1
     soon(attempt.nextAt)
   }
-  /** Until when it is left alone. A name may stand for others than it did when somebody answered, and nobody else may know them. */
-  const restsUntil = ({ peer, restsUntil }: Sought): number => {
+  /** When a join address may be dialled again. A DNS name may by now resolve to nodes that no member knows. */
+  const restsUntil = ({ peer, restsUntil }: JoinTarget): number => {
     if (init.cutOff()) return 0
     if (peer !== undefined && links.has(peer)) return Number.POSITIVE_INFINITY
     return restsUntil > 0 && init.lost().length === 0 ? Number.POSITIVE_INFINITY : restsUntil
   }
 
-  /** Starts the attempts that are due, and says when the next one is. */
+  /** Starts the dials that are due and schedules the next wake. */
   const dial = (now: Millis): void => {
-    let under = 0
-    for (const attempt of [...attempts.values(), ...sought.values()]) {
+    let inFlight = 0
+    for (const attempt of [...attempts.values(), ...joinTargets.values()]) {
       if (attempt.dialling === undefined) continue
-      if (now - attempt.dialling >= GIVE_UP) failedAttempt(now, attempt)
+      if (now - attempt.dialling >= DIAL_TIMEOUT_MS) failedAttempt(now, attempt)
       else {
-        under += 1
-        soon(attempt.dialling + GIVE_UP)
+        inFlight += 1
+        soon(attempt.dialling + DIAL_TIMEOUT_MS)
       }
     }
     const begin = (
@@ -152,12 +162,12 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
       most = MAX_DIALS,
     ): void => {
       if (now < attempt.nextAt) return soon(attempt.nextAt)
-      // It is looked at again when one of them has ended.
-      if (under >= most) return
+      // Retried when a dial in flight ends.
+      if (inFlight >= most) return
       if (addresses.length === 0) return failedAttempt(now, attempt)
       attempt.dialling = now
-      under += 1
-      soon(now + GIVE_UP)
+      inFlight += 1
+      soon(now + DIAL_TIMEOUT_MS)
       init.connect(peer, addresses)
     }
     const wanted = init.wanted()
@@ -165,14 +175,14 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
       if (attempt.dialling !== undefined || !targets.has(peer)) continue
       begin(attempt, peer, init.addressesOf(peer), wanted.has(peer) ? MAX_DIALS : MAX_LOST_DIALS)
     }
-    for (const [name, seek] of sought) {
+    for (const [name, seek] of joinTargets) {
       if (seek.dialling !== undefined) continue
       const rests = restsUntil(seek)
       if (now < rests) {
         soon(rests)
         continue
       }
-      if (seek.peer !== undefined && seek.failures >= SEEN_TRIES) sought.delete(name)
+      if (seek.peer !== undefined && seek.failures >= MAX_DISCOVERED_ATTEMPTS) joinTargets.delete(name)
       else begin(seek, seek.peer, seek.addresses)
     }
   }
@@ -184,10 +194,10 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
         continue
       }
       link.unwantedSince = now
-      soon(now + profile.unwantedGrace) // it may be kept for a channel
+      soon(now + profile.unwantedGrace) // the link may stay up for an open channel
       init.release(peer)
     }
-    for (const [peer, at] of brokeAt) if (now - at > LATELY) brokeAt.delete(peer)
+    for (const [peer, at] of brokeAt) if (now - at > RECENT_BREAK_MS) brokeAt.delete(peer)
   }
 
   const retry = (now: Millis, attempt: Attempt): void => {
@@ -200,7 +210,7 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
   return {
     links: () => links,
     linked: peer => links.has(peer),
-    lostLately: (now, peer) => now - (brokeAt.get(peer) ?? Number.NEGATIVE_INFINITY) <= LATELY,
+    brokeRecently: (now, peer) => now - (brokeAt.get(peer) ?? Number.NEGATIVE_INFINITY) <= RECENT_BREAK_MS,
     wake(now) {
       if (seenVersion !== init.version()) soon(now)
       if (now < nextAt) return
@@ -212,24 +222,24 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
     },
     nextAt: () => (seenVersion === init.version() ? nextAt : 0),
     linkUp(now, peer) {
-      for (const seek of sought.values()) {
-        // Which address answered is not told: one that did not will yet be reported as failed.
+      for (const seek of joinTargets.values()) {
+        // The input does not say which address answered. Those that did not will still be reported as failed.
         if (seek.peer !== undefined || seek.dialling === undefined) continue
         seek.dialling = undefined
-        seek.restsUntil = millis(now + ANSWERED_FOR)
+        seek.restsUntil = millis(now + REJOIN_INTERVAL_MS)
         seek.failures = 0
       }
       soon(now)
       if (links.has(peer)) return
-      chosenFor = CHOOSE_AGAIN
+      chosenFor = RESAMPLE_MS
       const unwanted = !init.wanted().has(peer) && !init.keep(peer)
       links.set(peer, { since: now, unwantedSince: unwanted ? now : undefined })
       if (unwanted) soon(now + profile.unwantedGrace)
       const attempt = attempts.get(peer)
       if (attempt !== undefined) attempt.dialling = undefined
       attempts.delete(peer)
-      // It is found by its record from now on, and others can be sought.
-      for (const [name, seek] of sought) if (seek.peer === peer) sought.delete(name)
+      // The peer's record supplies its addresses from now on, which frees room for other join addresses.
+      for (const [name, seek] of joinTargets) if (seek.peer === peer) joinTargets.delete(name)
     },
     linkDown(now, peer) {
       const link = links.get(peer)
@@ -237,9 +247,9 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
       links.delete(peer)
       brokeAt.set(peer, now)
       if (targets.has(peer)) {
-        // Its process may be gone, and the answer to a redial says so at once. But a link that never holds is not hurried.
-        const flaps = now - link.since < SETTLED
-        const wait = flaps ? backoff(0) / 2 : (self < peer ? 0 : POLITE / 2) + random.int(POLITE / 2)
+        // Redial quickly: a refusal shows at once that the process is gone. A flapping link backs off instead.
+        const flaps = now - link.since < STABLE_LINK_MS
+        const wait = flaps ? backoff(0) / 2 : (self < peer ? 0 : YIELD_MS / 2) + random.int(YIELD_MS / 2)
         attempts.set(peer, { failures: flaps ? 1 : 0, nextAt: millis(now + wait), dialling: undefined })
         soon(now + wait)
       }
@@ -248,13 +258,13 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
     failed(now, peer, addresses) {
       const attempt = peer === undefined ? undefined : attempts.get(peer)
       if (peer !== undefined && attempt !== undefined) {
-        // To the end: those that are there first would take all places in turn.
+        // Move the peer to the back of the queue, or the first peers would use up every dial.
         attempts.delete(peer)
         attempts.set(peer, attempt)
         failedAttempt(now, attempt)
       }
       soon(now)
-      const seek = sought.get(addresses.join(' '))
+      const seek = joinTargets.get(addresses.join(' '))
       if (seek === undefined) return
       seek.restsUntil = millis(0)
       failedAttempt(now, seek)
@@ -262,8 +272,8 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
     seek(now, peer, addresses) {
       const name = addresses.join(' ')
       if (name === '' || (peer !== undefined && links.has(peer))) return
-      if (sought.has(name) || sought.size >= MAX_SOUGHT) return
-      sought.set(name, { peer, addresses, restsUntil: millis(0), failures: 0, nextAt: now, dialling: undefined })
+      if (joinTargets.has(name) || joinTargets.size >= MAX_JOIN_TARGETS) return
+      joinTargets.set(name, { peer, addresses, restsUntil: millis(0), failures: 0, nextAt: now, dialling: undefined })
       soon(now)
     },
     retry(now, peer) {
@@ -271,7 +281,7 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
       if (attempt !== undefined) retry(now, attempt)
     },
     retryAll(now) {
-      for (const attempt of [...attempts.values(), ...sought.values()]) retry(now, attempt)
+      for (const attempt of [...attempts.values(), ...joinTargets.values()]) retry(now, attempt)
     },
   }
 }

@@ -2,8 +2,8 @@ import type { NodeId, Query } from '../../protocol/index.ts'
 
 export type Filters = Pick<Query, 'nodes' | 'tags' | 'groups' | 'zones'>
 
-/** What filters look at. */
-export interface Labels {
+/** The properties of a node that query filters match. */
+export interface FilterTarget {
   readonly id: NodeId
   readonly group: string
   readonly zone: string
@@ -11,10 +11,14 @@ export interface Labels {
 }
 
 /**
- * True when every filter lets this node through; an empty filter lets everybody. A tag that a node does not have is matched as an
- * empty value. `matches`: whether a pattern matches a whole value, on an engine that a hostile pattern cannot stall.
+ * True if the node passes every filter. An empty filter matches all nodes, and a missing tag is matched as an empty
+ * value. `matches` tests a pattern against a whole value, and must use an engine that a hostile pattern cannot stall.
  */
-export function passes(filters: Filters, node: Labels, matches: (pattern: string, value: string) => boolean): boolean {
+export function passes(
+  filters: Filters,
+  node: FilterTarget,
+  matches: (pattern: string, value: string) => boolean,
+): boolean {
   const among = (list: readonly string[], value: string): boolean => list.length === 0 || list.includes(value)
   return (
     among(filters.nodes, node.id) &&

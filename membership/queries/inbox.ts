@@ -7,45 +7,47 @@ import {
   type Query,
   type Statement,
 } from '../../protocol/index.ts'
-import { type Bucket, createBucket } from '../bucket.ts'
+import { type Bucket, createBucket } from '../token-bucket.ts'
 
-/** Queries of one author that are told apart when they come out of order; what is older counts as seen. */
-const WINDOW = 512
-/** Authors that are remembered: as many as there can be members. */
+/** Size of the per-author replay window. Queries older than that count as already seen. */
+const REPLAY_WINDOW = 512
+/** Limit on remembered authors, equal to the member limit. */
 const MAX_AUTHORS = 20_000
-/** Queries that are open at once. The one that ends first makes room. */
+/** Limit on open queries. The one with the earliest deadline is evicted. */
 const MAX_OPEN = 4_096
-/** What one author may ask of everybody: units a second and in one go. A query costs one, and one more for each 8 KiB. */
+/** Per-author rate limit. A query costs one unit, plus one per 8 KiB. */
 const ALLOWANCE = { perSecond: 20, burst: 200 }
 const UNIT_BYTES = 8 * 1024
-/** Answers that are passed along the overlay for one query, because those who gave them could not reach the asker. */
+/** Per-query limits on answers that are gossiped because their senders could not reach the asker. */
 const MAX_RELAYED = 512
 const MAX_RELAYED_BYTES = 1024 * 1024
-/** And for all queries of one author: each is heard by everybody. A second, and in one go. */
+/** Rate limit on gossiped answers across all of one author's queries, since each reaches every member. */
 const RELAYED = { perSecond: 100, burst: 2 * MAX_RELAYED }
 
-/** `take`: it is new and counts. Everything else is dropped: it came before, it is over, or its author asks too much. */
-export type Verdict = 'take' | 'seen' | 'late' | 'too-often'
+/** Only `take` accepts the query. The others drop it as a duplicate, as expired or as over the rate limit. */
+export type QueryVerdict = 'take' | 'seen' | 'late' | 'too-often'
 
-/** Where a query came from, and until when its answers are waited for. */
-export interface Origin {
+/** Where a query came from, and the deadline for its answers. */
+export interface QueryOrigin {
   readonly asker: NodeId
-  /** Who brought it first. From neighbour to neighbour these lead to the asker, and never in a circle. */
+  /**
+   * The neighbour that delivered the query first. Following `via` from node to node reaches the asker without a cycle.
+   */
   readonly via: NodeId
   readonly deadline: Millis
 }
 
-/** What this node was asked. */
+/** Tracks the queries that this node has received. */
 export interface Inbox {
-  /** Takes a query once. `via`: the neighbour that brought it, where that is not its asker. */
-  hear(now: Millis, query: Statement<Query>, via?: NodeId): Verdict
-  /** Undefined for a query that is not known or over. */
-  origin(now: Millis, query: Digest): Origin | undefined
-  /** Whether this node may say this now: one ack and one response, in time. It counts as said. */
+  /** Accepts each query once. `via` is the neighbour that forwarded it, and defaults to the asker. */
+  hear(now: Millis, query: Statement<Query>, via?: NodeId): QueryVerdict
+  /** Undefined if the query is unknown or has expired. */
+  origin(now: Millis, query: Digest): QueryOrigin | undefined
+  /** Claims the right to answer: one ack and one response per query, before its deadline. */
   say(now: Millis, query: Digest, type: Answer['type']): 'go' | 'twice' | 'late'
-  /** Whether somebody else's answer, which came along the overlay, is to be passed on. */
+  /** True if another node's gossiped answer should be forwarded. */
   relay(now: Millis, answer: Statement<Answer>): boolean
-  /** The Lamport time of queries: above that of every query heard. */
+  /** The Lamport clock of queries. */
   ltime(): number
 }
 
@@ -57,19 +59,19 @@ interface Author {
   readonly relays: Bucket
 }
 
-interface Open extends Origin {
+interface Open extends QueryOrigin {
   readonly author: Author
   readonly said: Set<Answer['type']>
   readonly relayed: Set<string>
   relayedBytes: number
 }
 
-/** How much further than ours a stranger's Lamport time may push it in one go: it must not be able to use the numbers up. */
+/** Limit on how far one query advances the Lamport clock, so that a hostile member cannot exhaust it. */
 const MAX_LEAP = 2 ** 20
 
 /**
- * `start`: when this life began. What was asked before may have been answered by the life before, so it is not answered again: an
- * answer is given at most once, also where somebody replays the query after a restart.
+ * `start` is when this run began. Older queries are dropped because the previous run may have answered them. So a query
+ * is answered at most once, even if it is replayed after a restart.
  */
 export function createInbox(start: Millis): Inbox {
   const authors = new Map<NodeId, Author>()
@@ -93,7 +95,7 @@ export function createInbox(start: Millis): Inbox {
   }
   const isNew = (author: Author, { epoch, seq }: Query): boolean => {
     if (epoch !== author.epoch) return epoch > author.epoch
-    return seq > author.top - WINDOW && !author.seen.has(seq)
+    return seq > author.top - REPLAY_WINDOW && !author.seen.has(seq)
   }
   const note = (author: Author, { epoch, seq }: Query): void => {
     if (epoch > author.epoch) {
@@ -104,7 +106,7 @@ export function createInbox(start: Millis): Inbox {
     author.seen.add(seq)
     if (seq <= author.top) return
     author.top = seq
-    for (const each of author.seen) if (each <= seq - WINDOW) author.seen.delete(each)
+    for (const each of author.seen) if (each <= seq - REPLAY_WINDOW) author.seen.delete(each)
   }
   const makeRoom = (now: Millis): void => {
     if (open.size < MAX_OPEN) return

@@ -6,26 +6,26 @@ export interface Totals {
   readonly responses: number
 }
 
-/** What this node has asked. */
+/** Tracks the queries that this node has sent, and their answers. */
 export interface Outbox {
   begin(now: Millis, query: Statement<Query>): void
-  /** True for an answer that counts: to a query that is open, in time, from one whom it was for, and the first of its kind from there. */
+  /** True if the answer counts: it is on time, from a targeted node, and that node's first of its type. */
   take(now: Millis, answer: Statement<Answer>): boolean
-  /** Whether all of these have acknowledged it. */
+  /** True if all of these nodes have acknowledged the query. */
   acknowledged(query: Digest, nodes: readonly NodeId[]): boolean
-  /** Answers that come later do not count. */
+  /** Closes the query. Later answers are ignored. */
   end(query: Digest): Totals
   readonly size: number
 }
 
-interface Question {
+interface OpenQuery {
   readonly query: Query
   readonly deadline: Millis
   readonly from: { readonly ack: Set<NodeId>; readonly response: Set<NodeId> }
 }
 
 export function createOutbox(): Outbox {
-  const questions = new Map<Digest, Question>()
+  const questions = new Map<Digest, OpenQuery>()
   return {
     begin(now, { id, body }) {
       const deadline = (now + body.timeoutMs) as Millis

@@ -1,17 +1,20 @@
 import type { Random } from '../../protocol/index.ts'
 
-/** A decade of members adds so much. Milliseconds. */
-const PER_DECADE = 3_000
-/** Answers of members that are not connected to the asker are spread over so much for each member: each costs it a handshake, some milliseconds of its loop. Milliseconds. */
-const PER_MEMBER = 2
+/** Added to the default timeout for each factor of ten in fleet size. */
+const PER_DECADE_MS = 3_000
+/** Answers from unconnected members are spread over this much per member, as each costs the asker a handshake. */
+const PER_MEMBER_MS = 2
 
 /**
- * How long a query waits for its answers when nobody says: `3 s * ceil(log10(N + 1)) + 2 ms * N`. The first part is Serf's form
- * (a query has to get to everybody, in O(log N) hops, and a handler wants its time); the second is what spreading the answers takes.
+ * The default query timeout: `3 s * ceil(log10(N + 1)) + 2 ms * N`. The first term has Serf's form and covers O(log N)
+ * gossip hops and the handler. The second covers the spreading of answers.
  */
 export const defaultTimeout = (members: number): number =>
-  PER_DECADE * Math.max(1, Math.ceil(Math.log10(members + 1))) + PER_MEMBER * members
+  PER_DECADE_MS * Math.max(1, Math.ceil(Math.log10(members + 1))) + PER_MEMBER_MS * members
 
-/** How long this node waits before it answers: nothing over a connection that is there, otherwise its place in the spread, within a quarter of the query's time. Milliseconds. */
+/**
+ * Milliseconds to wait before answering: none over an existing link, else a random share of the spread, at most a
+ * quarter of the timeout.
+ */
 export const answerDelay = (random: Random, members: number, linked: boolean, timeoutMs: number): number =>
-  linked ? 0 : random.int(1 + Math.floor(Math.min(PER_MEMBER * members, timeoutMs / 4)))
+  linked ? 0 : random.int(1 + Math.floor(Math.min(PER_MEMBER_MS * members, timeoutMs / 4)))

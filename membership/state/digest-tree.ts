@@ -1,32 +1,32 @@
 import type { Digest } from '../../protocol/index.ts'
 
-// How a table is divided for comparing it: a hash tree of two levels (Merkle, CRYPTO 1987; for anti-entropy, Dynamo, SOSP 2007, §4.7).
-// Buckets 0 to 63 divide all that is held, and each is divided into 64 parts, which are buckets too and have the numbers from 64 on.
+// Anti-entropy compares tables through a two-level hash tree (Merkle, CRYPTO 1987; Dynamo, SOSP 2007, §4.7).
+// Buckets 0 to 63 partition the table. Each has 64 parts, which are buckets too and are numbered from 64.
 
-/** Buckets at the top, and parts of each. */
+/** The number of top-level buckets, and of parts in each. */
 export const BUCKETS = 64
-/** Those at the top and all of their parts. */
+/** The number of buckets on both levels. */
 export const ALL_BUCKETS = BUCKETS + BUCKETS * BUCKETS
-/** What the digests of the parts of one bucket take: two 32-bit words for each, big-endian. */
+/** Size of the digests of one bucket's parts: two big-endian 32-bit words each. */
 export const PARTS_BYTES = 8 * BUCKETS
 
-/** Where something is filed: a bucket at the top, and which of its parts, both from 0 to 63. */
+/** A position in the tree: a top-level bucket and one of its parts, both from 0 to 63. */
 export interface Leaf {
   readonly bucket: number
   readonly part: number
 }
 
-/** By the last two bytes of a SHA-256. Part of what nodes must agree on. */
+/** Uses the last two bytes of a SHA-256. Part of the protocol: all nodes must compute the same leaf. */
 export function leafOf(hash: Digest): Leaf {
   const tail = Number.parseInt(hash.slice(-4), 16)
   return { bucket: tail % BUCKETS, part: (tail >> 8) % BUCKETS }
 }
 
-/** The number that a part has as a bucket. */
+/** The bucket number of a part. */
 export const numberOf = ({ bucket, part }: Leaf): number => BUCKETS * (bucket + 1) + part
 
-/** Things by the buckets that they are in, at both levels. */
-export interface Filing<T> {
+/** Items grouped by bucket, on both levels. */
+export interface BucketIndex<T> {
   add(leaf: Leaf, thing: T): void
   delete(leaf: Leaf, thing: T): void
   in(bucket: number): ReadonlySet<T>
@@ -34,7 +34,7 @@ export interface Filing<T> {
 
 const EMPTY: ReadonlySet<never> = new Set()
 
-export function createFiling<T>(): Filing<T> {
+export function createBucketIndex<T>(): BucketIndex<T> {
   const buckets = new Map<number, Set<T>>()
   return {
     add(leaf, thing) {

@@ -1,34 +1,34 @@
 import type { Digest, Dismissal, NodeRecord, Statement } from '../../protocol/index.ts'
 
-/** Dismissals of versions that have not come yet are kept for this many: only a liar dismisses more than it has heard of. */
+/** Dismissals kept per subject. Only a dishonest member dismisses many incarnations that do not exist yet. */
 const MAX_DISMISSALS = 4
 
 type Version = Pick<Dismissal, 'epoch' | 'presence' | 'seq'>
 
-/** Orders versions as records are ordered: by epoch, within one having left is final, then by seq. */
+/** Orders incarnations like records: by epoch, then presence (`left` is final), then seq. */
 const compareVersions = (a: Version, b: Version): number =>
   a.epoch - b.epoch || Number(a.presence === 'left') - Number(b.presence === 'left') || a.seq - b.seq
 
-/** Orders dismissals of one version: pruning goes further; then by id, so that all settle on the same. */
+/** Orders dismissals of one incarnation: `prune` wins, and the id breaks ties so that all members pick the same. */
 const compare = (a: Statement<Dismissal>, b: Statement<Dismissal>): number =>
   Number(a.body.prune) - Number(b.body.prune) || compareIds(a.id, b.id)
 
 const compareIds = (a: Digest, b: Digest): number => (a < b ? -1 : a > b ? 1 : 0)
 
-/** True when the subject said something since. */
+/** True if the record is newer than the dismissed incarnation. */
 export const voids = (record: Statement<NodeRecord>, { body }: Statement<Dismissal>): boolean =>
   compareVersions(body, record.body) < 0
 
-/** The one that is about exactly this version of the record. */
+/** The dismissal (`fleetctl force-leave`) of exactly this record's incarnation, if any. */
 export const dismissalOf = (
   record: Statement<NodeRecord>,
   dismissals: readonly Statement<Dismissal>[],
 ): Statement<Dismissal> | undefined => dismissals.find(({ body }) => compareVersions(body, record.body) === 0)
 
 /**
- * The dismissals of one subject with one more: of each version one, the lowest versions first, because the next record of the subject
- * is the one that they may count for. Whoever said it makes no difference, so a liar can only crowd out versions that do
- * not exist. The same array when nothing changed.
+ * Adds a dismissal, keeping one per incarnation and preferring the lowest, which the subject's next record may match.
+ * The signer is irrelevant, so a dishonest member can only crowd out incarnations that do not exist. Returns the same
+ * array if nothing changes.
  */
 export function withDismissal(
   held: readonly Statement<Dismissal>[],

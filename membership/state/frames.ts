@@ -15,54 +15,63 @@ import {
 } from '../../protocol/index.ts'
 import { ALL_BUCKETS, BUCKETS, PARTS_BYTES } from './digest-tree.ts'
 
-/** The kinds of statement that membership passes on. `document`: plans, revocations and policies, which it spreads and does not read. */
+/**
+ * The kinds of statement that membership gossips. A `document` (plan, revocation, policy) is replicated without being
+ * read.
+ */
 export type GossipKind = 'record' | 'vitals' | 'suspicion' | 'dismissal' | 'document'
 
-/** Orders versions in keys: epoch, whether it left, seq, and the first 32 bits of the statement's id, which tell two of one version apart. */
+/** A statement's version, in sort order. `id` is the first 32 bits of the statement's id and breaks ties. */
 export type Rank = readonly [epoch: number, left: 0 | 1, seq: number, id: number]
 
-/** What a member knows of another, as versions: compared to find out who lacks what. */
+/** The versions of the statements held about one member. Neighbours compare keys to find what each lacks. */
 export interface Key {
   readonly node: NodeId
   readonly record: Rank
   readonly vitals: Rank | null
-  /** What others say of it, suspicions and dismissals: the first 32 bits of their ids. */
+  /** The first 32 bits of the id of each suspicion and dismissal of the member. */
   readonly claims: readonly number[]
 }
 
-/** What neighbours say on their link. */
+/** The membership messages on a link between neighbours. */
 export type Frame =
   | { readonly type: 'probe'; readonly serial: number }
-  /** `coordinate`: where the answerer stands, so that the round trip that this ends can be learned from. 46 bytes. */
+  /** `coordinate` is the sender's (46 bytes), so that the prober can update its own from the round-trip time. */
   | { readonly type: 'ack'; readonly serial: number; readonly coordinate: Coordinate }
-  /** Probe this node for me. */
+  /** Requests an indirect probe of `subject` (SWIM's ping-req). */
   | { readonly type: 'relay'; readonly serial: number; readonly subject: NodeId }
-  /** `alive` false: it did not answer me either. */
+  /** The result of an indirect probe. `alive: false` is a nack. */
   | { readonly type: 'relayed'; readonly serial: number; readonly alive: boolean }
-  /** The digests of the buckets at the top: two 32-bit numbers each. Answered with keys or parts, or by nothing when they agree. */
+  /**
+   * The top-level bucket digests, two 32-bit numbers each. Answered with `keys` or `parts`, or not at all if they
+   * match.
+   */
   | { readonly type: 'digest'; readonly digests: readonly number[] }
-  /** Buckets that differ and are too full to be listed, with the digests of their parts. Answered with the keys of the parts that differ. */
+  /**
+   * The part digests of buckets that differ and are too large to list. Answered with the `keys` of the parts that
+   * differ.
+   */
   | { readonly type: 'parts'; readonly buckets: readonly (readonly [bucket: number, digests: Uint8Array])[] }
-  /** All that the sender has in these buckets. Answered with what it lacks, and a want for what it has more. */
+  /** Everything that the sender has in these buckets. Answered with an `offer` and a `want`. */
   | {
       readonly type: 'keys'
       readonly buckets: readonly number[]
       readonly members: readonly Key[]
       readonly documents: readonly Digest[]
     }
-  /** What the sender has and the other, by its keys, lacks. Answered with a want. */
+  /** What the sender has and the receiver's keys lack. Answered with a `want`. */
   | { readonly type: 'offer'; readonly members: readonly Key[]; readonly documents: readonly Digest[] }
   | { readonly type: 'want'; readonly members: readonly NodeId[]; readonly documents: readonly Digest[] }
-  /** `last`: all that was wanted has come, as far as there is any. */
+  /** `last`: this frame completes the answer to a `want`. */
   | { readonly type: 'items'; readonly items: readonly Item[]; readonly last: boolean }
 export type Item = readonly [kind: GossipKind, bytes: Uint8Array]
 
-/** Keys in one frame at most: those of a bucket of a full table fit twice. */
+/** Limit on keys per frame: twice what one bucket of a full table holds. */
 export const MAX_KEYS = 2_048
-/** What one want names at most, which bounds what is sent at once. */
+/** Limit on names per `want`, which bounds the size of its answer. */
 export const MAX_WANTED = 128
 const MAX_ITEMS = 2_048
-/** The most suspicions and dismissals that a table keeps of one member. */
+/** The table's limits on suspicions and dismissals of one member. */
 const MAX_CLAIMS = 64 + 4
 
 const serial = z.number().int().min(0).max(0xffff_ffff)
@@ -72,8 +81,8 @@ const digest = z
   .string()
   .regex(/^[0-9a-f]{64}$/)
   .transform(text => text as Digest)
-// Checked in one go, and not element by element with a schema each: a frame of keys can hold a hundred thousand numbers, and
-// digests are most of what is decoded where nothing differs.
+// Validated by hand instead of with a schema per element: a `keys` frame can hold 100,000 numbers, and digests are most
+// of what an idle node decodes.
 const within = (value: unknown, min: number, max: number): boolean =>
   Number.isInteger(value) && (value as number) >= min && (value as number) <= max
 const sums = z.custom<number[]>(
@@ -177,7 +186,7 @@ export function encodeFrame(frame: Frame): Uint8Array {
   }
 }
 
-/** Throws `corrupt` or `too-large` on anything but a frame: then the link is closed. */
+/** Throws `corrupt` or `too-large` for an invalid frame. The caller then closes the link. */
 export function decodeFrame(frame: Uint8Array): Frame {
   const raw = decode(frame, LIMITS.linkFrame)
   const type: unknown = Array.isArray(raw) ? raw[0] : undefined

@@ -14,33 +14,36 @@ import {
   type ServiceVitals,
   unpackCoordinate,
 } from '../../protocol/index.ts'
-import type { Atlas, Seat } from './node-index.ts'
-import { sized } from './slots.ts'
-import type { Entry, Table } from './table.ts'
+import type { IndexedNode, NodeIndex } from './node-index.ts'
+import type { MemberEntry, MemberTable } from './table.ts'
+import { grownTo } from './typed-arrays.ts'
 
-/** `away` and `overdue` are for class intermittent alone, which is never `failed`. */
+/** Only intermittent members are `away` or `overdue`, and they are never `failed`. */
 export type Status = 'alive' | 'suspect' | 'failed' | 'left' | 'away' | 'overdue'
 
-/** What this node makes of one member: the entry is what was said, the rest its own conclusions. */
+/** This node's view of one member: `entry` holds the signed statements, and the rest is derived locally. */
 export interface Member {
   readonly id: NodeId
-  readonly slot: number
-  readonly entry: Entry
+  readonly row: number
+  readonly entry: MemberEntry
   status: Status
-  /** When it came into this status. */
+  /** When the member entered its status. */
   since: Millis
-  /** When it was last heard on a link, or said something new. */
+  /** When the member was last heard on a link or signed something new. */
   heardAt: Millis
-  /** Smoothed round trip of probes, milliseconds. */
+  /** Smoothed round-trip time of probes, in milliseconds. */
   rtt: number | undefined
-  /** The newest that it has said, in an answer to a probe (set then) or in its vitals. */
+  /** The member's latest coordinate, from a probe ack or from its health report. */
   coordinate: Coordinate | undefined
-  /** It was failed or overdue by this node's own judgement when it came into this status: what a dismissal of it hangs on. */
+  /** This node itself found the member failed or overdue. A dismissal only takes effect on such a member. */
   missing: boolean
-  /** It has been gone for so long, or was pruned, that nobody is told of it any more. It is still kept, so that no late word of it makes it a new member. */
+  /**
+   * The member was pruned or has been gone for long, and is no longer listed. It is kept so that late gossip does not
+   * reintroduce it.
+   */
   reaped: boolean
-  /** When it was last shown the suspicions against it. */
-  toldAt: number
+  /** When the member was last sent the suspicions against it. */
+  notifiedAt: number
 }
 
 export const STATUSES: readonly Status[] = ['alive', 'suspect', 'failed', 'left', 'away', 'overdue']
@@ -49,43 +52,43 @@ const REAPED = 0x80
 const MISSING = 0x40
 const FLAGS = REAPED | MISSING
 
-/** Asked for with every event of a member, so it is worked out once. */
+/** Cached because every member event needs the coordinate. */
 const unpacked = new WeakMap<Uint8Array, Coordinate | undefined>()
 function unpackedOf(packed: Uint8Array): Coordinate | undefined {
   if (!unpacked.has(packed)) unpacked.set(packed, unpackCoordinate(packed))
   return unpacked.get(packed)
 }
 
-/** What is only known of few members at a time. */
+/** Fields that only a few members have at a time. */
 interface Rare {
   rtt: number | undefined
   coordinate: Coordinate | undefined
-  toldAt: number
+  notifiedAt: number
 }
 
 /**
- * The members. In a fleet of ten thousand nearly all of them are calm, and of those no more is held than 17 bytes by slot. A `Member` is
- * a handle that is made when asked for: two of them are of the same member when their slots are.
+ * Local per-member state, stored in columns so that a typical member takes 17 bytes in a fleet of ten thousand. A
+ * `Member` is a handle created on demand: compare handles by `row`, not by identity.
  */
-export interface Members {
+export interface MemberStore {
   readonly size: number
   has(node: NodeId): boolean
   get(node: NodeId): Member | undefined
-  /** When the one in this slot came to count as failed; undefined unless it does. */
-  failedAt(slot: number): Millis | undefined
+  /** When the member in this row was marked failed; undefined if it is not failed. */
+  failedAt(row: number): Millis | undefined
   add(node: NodeId, now: Millis): Member
   delete(member: Member): void
   values(): IterableIterator<Member>
   having(...statuses: readonly Status[]): IterableIterator<Member>
   count(status: Status): number
-  /** Begins with the members of another that shares the atlas. */
-  copy(other: Members): void
+  /** Copies the members of another store that shares the node index. */
+  copy(other: MemberStore): void
   readonly columns: Pick<Columns, 'marks' | 'since' | 'heardAt'>
 }
 
 interface Columns {
-  readonly table: Table
-  /** 0 for nobody, else 1 and the index of the status, and whether it was reaped or is missing. */
+  readonly table: MemberTable
+  /** 0 for an empty row, else the index in STATUSES + 1, combined with the REAPED and MISSING flags. */
   marks: Uint8Array
   since: Float64Array
   heardAt: Float64Array
@@ -93,86 +96,86 @@ interface Columns {
   readonly counts: number[]
 }
 
-const statusAt = ({ marks }: Columns, slot: number): number => (marks[slot]! & ~FLAGS) - 1
-function rarely({ rare }: Columns, slot: number): Rare {
-  let known = rare.get(slot)
+const statusAt = ({ marks }: Columns, row: number): number => (marks[row]! & ~FLAGS) - 1
+function rarely({ rare }: Columns, row: number): Rare {
+  let known = rare.get(row)
   if (known === undefined) {
-    known = { rtt: undefined, coordinate: undefined, toldAt: 0 }
-    rare.set(slot, known)
+    known = { rtt: undefined, coordinate: undefined, notifiedAt: 0 }
+    rare.set(row, known)
   }
   return known
 }
 
 class Handle implements Member {
   readonly id: NodeId
-  readonly slot: number
+  readonly row: number
   readonly #of: Columns
-  constructor(of: Columns, { node, slot }: Seat) {
+  constructor(of: Columns, { node, row }: IndexedNode) {
     this.#of = of
     this.id = node
-    this.slot = slot
+    this.row = row
   }
-  get entry(): Entry {
-    return this.#of.table.entries.at(this.slot)!
+  get entry(): MemberEntry {
+    return this.#of.table.entries.at(this.row)!
   }
   get status(): Status {
-    return STATUSES[statusAt(this.#of, this.slot)]!
+    return STATUSES[statusAt(this.#of, this.row)]!
   }
   set status(status) {
     const { marks, counts } = this.#of
     const index = STATUSES.indexOf(status)
-    counts[statusAt(this.#of, this.slot)]! -= 1
+    counts[statusAt(this.#of, this.row)]! -= 1
     counts[index]! += 1
-    marks[this.slot] = (marks[this.slot]! & FLAGS) | (index + 1)
+    marks[this.row] = (marks[this.row]! & FLAGS) | (index + 1)
   }
   get since(): Millis {
-    return this.#of.since[this.slot] as Millis
+    return this.#of.since[this.row] as Millis
   }
   set since(at) {
-    this.#of.since[this.slot] = at
+    this.#of.since[this.row] = at
   }
   get heardAt(): Millis {
-    return this.#of.heardAt[this.slot] as Millis
+    return this.#of.heardAt[this.row] as Millis
   }
   set heardAt(at) {
-    this.#of.heardAt[this.slot] = at
+    this.#of.heardAt[this.row] = at
   }
   get reaped(): boolean {
-    return (this.#of.marks[this.slot]! & REAPED) !== 0
+    return (this.#of.marks[this.row]! & REAPED) !== 0
   }
   set reaped(reaped) {
-    if (reaped) this.#of.marks[this.slot]! |= REAPED
-    else this.#of.marks[this.slot]! &= ~REAPED
+    if (reaped) this.#of.marks[this.row]! |= REAPED
+    else this.#of.marks[this.row]! &= ~REAPED
   }
   get missing(): boolean {
-    return (this.#of.marks[this.slot]! & MISSING) !== 0
+    return (this.#of.marks[this.row]! & MISSING) !== 0
   }
   set missing(missing) {
-    if (missing) this.#of.marks[this.slot]! |= MISSING
-    else this.#of.marks[this.slot]! &= ~MISSING
+    if (missing) this.#of.marks[this.row]! |= MISSING
+    else this.#of.marks[this.row]! &= ~MISSING
   }
   get coordinate(): Coordinate | undefined {
     const said = this.entry.vitals?.body.coordinate
-    return this.#of.rare.get(this.slot)?.coordinate ?? (said === undefined ? undefined : unpackedOf(said))
+    return this.#of.rare.get(this.row)?.coordinate ?? (said === undefined ? undefined : unpackedOf(said))
   }
   set coordinate(coordinate) {
-    if (coordinate !== undefined || this.#of.rare.has(this.slot)) rarely(this.#of, this.slot).coordinate = coordinate
+    if (coordinate !== undefined || this.#of.rare.has(this.row)) rarely(this.#of, this.row).coordinate = coordinate
   }
   get rtt(): number | undefined {
-    return this.#of.rare.get(this.slot)?.rtt
+    return this.#of.rare.get(this.row)?.rtt
   }
   set rtt(rtt) {
-    rarely(this.#of, this.slot).rtt = rtt
+    rarely(this.#of, this.row).rtt = rtt
   }
-  get toldAt(): number {
-    return this.#of.rare.get(this.slot)?.toldAt ?? 0
+  get notifiedAt(): number {
+    return this.#of.rare.get(this.row)?.notifiedAt ?? 0
   }
-  set toldAt(at) {
-    rarely(this.#of, this.slot).toldAt = at
+  set notifiedAt(at) {
+    rarely(this.#of, this.row).notifiedAt = at
   }
 }
 
-export function createMembers(atlas: Atlas, table: Table): Members {
+export function createMemberStore(nodeIndex: NodeIndex, table: MemberTable): MemberStore {
   const all: Columns = {
     table,
     marks: new Uint8Array(0),
@@ -183,48 +186,48 @@ export function createMembers(atlas: Atlas, table: Table): Members {
   }
   const { counts } = all
 
-  const handle = (slot: number): Member => new Handle(all, atlas.seats[slot]!)
-  const present = (seat: Seat | undefined): seat is Seat => seat !== undefined && (all.marks[seat.slot] ?? 0) !== 0
-  const members: Members & { size: number } = {
+  const handle = (row: number): Member => new Handle(all, nodeIndex.nodes[row]!)
+  const present = (indexed: IndexedNode | undefined): indexed is IndexedNode =>
+    indexed !== undefined && (all.marks[indexed.row] ?? 0) !== 0
+  const members: MemberStore & { size: number } = {
     size: 0,
     columns: all,
-    has: node => present(atlas.seatOf(node)),
+    has: node => present(nodeIndex.lookup(node)),
     get(node) {
-      const seat = atlas.seatOf(node)
-      return present(seat) ? new Handle(all, seat) : undefined
+      const indexed = nodeIndex.lookup(node)
+      return present(indexed) ? new Handle(all, indexed) : undefined
     },
-    failedAt: slot => (statusAt(all, slot) === FAILED ? millis(all.since[slot]!) : undefined),
+    failedAt: row => (statusAt(all, row) === FAILED ? millis(all.since[row]!) : undefined),
     add(node, now) {
-      const seat = atlas.hold(node)
-      all.marks = sized(all.marks, seat.slot)
-      all.since = sized(all.since, seat.slot)
-      all.heardAt = sized(all.heardAt, seat.slot)
-      all.marks[seat.slot] = 1
-      all.since[seat.slot] = now
-      all.heardAt[seat.slot] = now
+      const indexed = nodeIndex.hold(node)
+      all.marks = grownTo(all.marks, indexed.row)
+      all.since = grownTo(all.since, indexed.row)
+      all.heardAt = grownTo(all.heardAt, indexed.row)
+      all.marks[indexed.row] = 1
+      all.since[indexed.row] = now
+      all.heardAt[indexed.row] = now
       counts[0]! += 1
       members.size += 1
-      return new Handle(all, seat)
+      return new Handle(all, indexed)
     },
-    delete({ id, slot }) {
-      counts[statusAt(all, slot)]! -= 1
-      all.marks[slot] = 0
-      all.rare.delete(slot)
+    delete({ id, row }) {
+      counts[statusAt(all, row)]! -= 1
+      all.marks[row] = 0
+      all.rare.delete(row)
       members.size -= 1
-      atlas.release(atlas.seatOf(id)!)
+      nodeIndex.release(nodeIndex.lookup(id)!)
     },
     *values() {
-      for (let slot = 0; slot < all.marks.length; slot++) if (all.marks[slot] !== 0) yield handle(slot)
+      for (let row = 0; row < all.marks.length; row++) if (all.marks[row] !== 0) yield handle(row)
     },
     *having(...statuses) {
       if (statuses.every(status => counts[STATUSES.indexOf(status)] === 0)) return
       const wanted = statuses.map(status => STATUSES.indexOf(status) + 1)
-      for (let slot = 0; slot < all.marks.length; slot++)
-        if (wanted.includes(all.marks[slot]! & ~FLAGS)) yield handle(slot)
+      for (let row = 0; row < all.marks.length; row++) if (wanted.includes(all.marks[row]! & ~FLAGS)) yield handle(row)
     },
     count: status => counts[STATUSES.indexOf(status)]!,
     copy(other) {
-      const { length } = atlas.seats
+      const { length } = nodeIndex.nodes
       all.marks = other.columns.marks.slice(0, length)
       all.since = other.columns.since.slice(0, length)
       all.heardAt = other.columns.heardAt.slice(0, length)
@@ -235,7 +238,7 @@ export function createMembers(atlas: Atlas, table: Table): Members {
   return members
 }
 
-/** A member as people and programs see it. */
+/** A member as the API and the rest of the daemon see it. */
 export interface MemberView {
   readonly id: NodeId
   readonly name: string
@@ -252,31 +255,31 @@ export interface MemberView {
   readonly health: Health
   readonly reason: string
   readonly taint: readonly string[]
-  /** Why an operator has taken all of it out of service; null while it is in service. */
+  /** The operator's reason for draining the whole node; null while it is in service. */
   readonly drained: string | null
   readonly images: readonly Digest[]
-  /** Of `images`, those that it holds in whole. */
+  /** The subset of `images` that the member holds completely. */
   readonly whole: readonly Digest[]
-  /** What it says of the copies that it keeps, where they are more than `images` names. */
+  /** A summary of the member's replicas, if it has more than `images` lists. */
   readonly inventory: Inventory | null
-  /** It has no room for copies of images. */
+  /** The member has no space for more replicas. */
   readonly full: boolean
   readonly services: readonly ServiceState[]
   readonly promises: readonly PromiseVitals[]
-  /** The node that it was launched in the place of, and the name that it was asked for by; null for one that was not. */
+  /** For a replacement host: the node that it replaces and the host name that it was launched under. Otherwise null. */
   readonly replaces: { readonly node: NodeId; readonly host: string } | null
-  /** Smoothed round trip of probes, milliseconds; null where none was measured. */
+  /** Smoothed round-trip time of probes; null if none was measured. */
   readonly rttMs: number | null
-  /** Where it stands in the space of round trips (`rttBetween`); null until it has said so. */
+  /** The member's network coordinate (see `rttBetween`); null until it has published one. */
   readonly coordinate: Coordinate | null
   readonly since: Millis
 }
 
-/** A service of its record, with what it last said of how that does. */
+/** A service from the member's record, with its last reported health. */
 export type ServiceState = Service & Pick<ServiceVitals, 'health' | 'weight'>
 
 const NONE: readonly never[] = []
-function servicesOf({ record, vitals }: Entry): readonly ServiceState[] {
+function servicesOf({ record, vitals }: MemberEntry): readonly ServiceState[] {
   if (record.body.services === undefined) return NONE
   const states = new Map(vitals?.body.services?.map(state => [state.name, state]))
   return record.body.services.map(service => ({

@@ -1,62 +1,70 @@
 import type { NodeId } from '../../protocol/index.ts'
 import { sha256 } from '../../protocol/index.ts'
-import { type Place, placeOf, RINGS } from '../overlay/rings.ts'
-import { createFiling, type Filing, type Leaf, leafOf } from './digest-tree.ts'
-import { sized } from './slots.ts'
+import { type BucketIndex, createBucketIndex, type Leaf, leafOf } from './digest-tree.ts'
+import { type Placement, placementOf, RINGS } from './placement.ts'
+import { grownTo } from './typed-arrays.ts'
 
-/** What is true of a node whoever looks: a small number to file it under, its places on the rings, its bucket. */
-export interface Seat extends Place, Leaf {
-  readonly slot: number
+/** A node's entry in the index: its row number, its ring positions and its digest bucket. */
+export interface IndexedNode extends Placement, Leaf {
+  readonly row: number
 }
 
 /**
- * The nodes that somebody here has something filed about. What is held of each is then held in arrays by slot, which is a tenth of
- * what a map by id takes; and what can be worked out of an id is worked out once. The machines of a simulated fleet share one.
+ * Assigns each known node a small row number, so that per-node state fits in arrays, at a tenth of the memory of maps
+ * keyed by id. It also caches what is derived from an id. The machines of a simulated fleet share one index.
  */
-export interface Atlas {
-  seatOf(node: NodeId): Seat | undefined
-  /** Its seat, given to it now if it has none, and kept until it has been released as often. Slots are used again. */
-  hold(node: NodeId): Seat
-  release(seat: Seat): void
-  /** By slot; undefined where nobody is. */
-  readonly seats: readonly (Seat | undefined)[]
-  /** Clockwise, with all nodes that have a seat. */
-  readonly rings: readonly (readonly Seat[])[]
-  readonly buckets: Pick<Filing<Seat>, 'in'>
-  /** Index on the ring of the first seat at or after a place. */
-  find(ring: number, place: Place): number
-  /** The value that comes of another by a statement, or at a time. Where many machines share the atlas, all of them get the one that the first has made. */
+export interface NodeIndex {
+  lookup(node: NodeId): IndexedNode | undefined
+  /** Returns the node's entry, creating it if needed. Entries are reference-counted, and freed rows are reused. */
+  hold(node: NodeId): IndexedNode
+  release(indexed: IndexedNode): void
+  /** By row; undefined for a free row. */
+  readonly nodes: readonly (IndexedNode | undefined)[]
+  /** All indexed nodes on each ring, clockwise. */
+  readonly rings: readonly (readonly IndexedNode[])[]
+  readonly buckets: Pick<BucketIndex<IndexedNode>, 'in'>
+  /** The index on the ring of the first node at or after a placement. */
+  find(ring: number, place: Placement): number
+  /**
+   * Memoizes `make` by (`from`, `by`) in a shared index, so that all machines get the same object. Otherwise just calls
+   * it.
+   */
   derived<T extends object>(from: object, by: object | number, make: () => T): T
 }
 
-/** So many derived values are kept, and then all are let go: nearly all are asked for only while one statement goes round. */
+/** The memo is cleared at this size. Most values are only needed while one statement spreads. */
 const MAX_DERIVED = 400_000
 
-/** `shared`: by several machines of one process, as in the simulator. Then seats are kept for ever, and what is derived is made once for all. */
-export function createAtlas({ shared = false } = {}): Atlas {
-  const byNode = new Map<NodeId, Seat>()
+/**
+ * `shared`: several machines in one process use the index, as in the simulator. Entries are then never freed, and
+ * derived values are memoized.
+ */
+export function createNodeIndex({ shared = false } = {}): NodeIndex {
+  const byNode = new Map<NodeId, IndexedNode>()
   const holders: number[] = []
   const free: number[] = []
-  const seats: (Seat | undefined)[] = []
-  const rings: Seat[][] = Array.from({ length: RINGS }, () => [])
-  const buckets = createFiling<Seat>()
+  const nodes: (IndexedNode | undefined)[] = []
+  const rings: IndexedNode[][] = Array.from({ length: RINGS }, () => [])
+  const buckets = createBucketIndex<IndexedNode>()
   const made = new Map<object, Map<object | number, object>>()
   let madeCount = 0
-  /** Where each seat was last found, by slot and ring: asked for again and again, and it only moves when somebody sits down before it. */
+  /**
+   * Each node's last known index on each ring. It is looked up often and only moves when an earlier node comes or goes.
+   */
   let found = new Int32Array(0)
-  /** One statement has its subject looked up a dozen times in a row. */
-  let last: Seat | undefined
+  /** One-entry cache: handling a statement looks up its subject a dozen times in a row. */
+  let last: IndexedNode | undefined
 
-  const seatOf = (node: NodeId): Seat | undefined => {
+  const lookup = (node: NodeId): IndexedNode | undefined => {
     if (last === undefined || last.node !== node) last = byNode.get(node)
     return last
   }
-  const find = (ring: number, place: Place): number => {
+  const find = (ring: number, place: Placement): number => {
     const order = rings[ring]!
     const { at, node } = place
-    const seat = 'slot' in place ? (place as Seat) : byNode.get(node)
-    const before = seat === undefined ? 0 : found[RINGS * seat.slot + ring]!
-    if (seat !== undefined && order[before] === seat) return before
+    const indexed = 'row' in place ? (place as IndexedNode) : byNode.get(node)
+    const before = indexed === undefined ? 0 : found[RINGS * indexed.row + ring]!
+    if (indexed !== undefined && order[before] === indexed) return before
     const position = at[ring]!
     let low = 0
     let high = order.length
@@ -64,45 +72,45 @@ export function createAtlas({ shared = false } = {}): Atlas {
       const middle = (low + high) >> 1
       const other = order[middle]!
       const theirs = other.at[ring]!
-      // Equal positions are told apart by id.
+      // The id breaks ties between equal positions.
       if (theirs < position || (theirs === position && other.node < node)) low = middle + 1
       else high = middle
     }
-    if (seat !== undefined) found[RINGS * seat.slot + ring] = low
+    if (indexed !== undefined) found[RINGS * indexed.row + ring] = low
     return low
   }
-  const sit = (node: NodeId): Seat => {
+  const insert = (node: NodeId): IndexedNode => {
     const { bucket, part } = leafOf(sha256(Buffer.from(node)))
-    const seat: Seat = { node, at: placeOf(node).at, slot: free.pop() ?? seats.length, bucket, part }
-    byNode.set(node, seat)
-    seats[seat.slot] = seat
-    found = sized(found, RINGS * (seat.slot + 1) - 1)
-    holders[seat.slot] = 0
-    buckets.add(seat, seat)
-    for (let ring = 0; ring < RINGS; ring++) rings[ring]!.splice(find(ring, seat), 0, seat)
-    return seat
+    const indexed: IndexedNode = { node, at: placementOf(node).at, row: free.pop() ?? nodes.length, bucket, part }
+    byNode.set(node, indexed)
+    nodes[indexed.row] = indexed
+    found = grownTo(found, RINGS * (indexed.row + 1) - 1)
+    holders[indexed.row] = 0
+    buckets.add(indexed, indexed)
+    for (let ring = 0; ring < RINGS; ring++) rings[ring]!.splice(find(ring, indexed), 0, indexed)
+    return indexed
   }
 
   return {
-    seats,
+    nodes,
     rings,
     buckets,
     find,
-    seatOf,
+    lookup,
     hold(node) {
-      const seat = seatOf(node) ?? sit(node)
-      holders[seat.slot]! += 1
-      return seat
+      const indexed = lookup(node) ?? insert(node)
+      holders[indexed.row]! += 1
+      return indexed
     },
-    release(seat) {
-      holders[seat.slot]! -= 1
-      if (shared || holders[seat.slot]! > 0) return
-      for (let ring = 0; ring < RINGS; ring++) rings[ring]!.splice(find(ring, seat), 1)
-      buckets.delete(seat, seat)
-      byNode.delete(seat.node)
+    release(indexed) {
+      holders[indexed.row]! -= 1
+      if (shared || holders[indexed.row]! > 0) return
+      for (let ring = 0; ring < RINGS; ring++) rings[ring]!.splice(find(ring, indexed), 1)
+      buckets.delete(indexed, indexed)
+      byNode.delete(indexed.node)
       last = undefined
-      seats[seat.slot] = undefined
-      free.push(seat.slot)
+      nodes[indexed.row] = undefined
+      free.push(indexed.row)
     },
     derived<T extends object>(from: object, by: object | number, make: () => T): T {
       if (!shared) return make()

@@ -1,81 +1,98 @@
 import type { Digest, Dismissal, NodeId, NodeRecord, Statement, Suspicion, Vitals } from '../../protocol/index.ts'
-import { BUCKETS, createFiling, leafOf, PARTS_BYTES } from './digest-tree.ts'
+import { BUCKETS, createBucketIndex, leafOf, PARTS_BYTES } from './digest-tree.ts'
 import { voids, withDismissal } from './dismissals.ts'
-import { strength } from './evidence.ts'
 import type { Key, Rank } from './frames.ts'
-import type { Atlas, Seat } from './node-index.ts'
+import type { IndexedNode, NodeIndex } from './node-index.ts'
+import { strength } from './suspicion-cause.ts'
 
-/** What a full table refuses. Bounds what a hostile member can make all others keep. */
+/** Table limits, which bound what a hostile member can make the others store. */
 export const MAX_MEMBERS = 20_000
 export const MAX_DOCUMENTS = 20_000
 const MAX_DOCUMENT_BYTES = 64 * 1024 * 1024
-/** Suspicions kept of one subject: K rings of 2K predecessors, and some. Past it those of the smallest observer ids stay. */
+/** Suspicions kept per subject: K rings of 2K predecessors, plus slack. Beyond it the smallest observer ids win. */
 const MAX_SUSPICIONS = 64
-/** Statements about nodes whose record has not come yet are kept for this many. */
+/** Limit on nodes whose statements are held while their record has not arrived. */
 const MAX_ORPHANS = 1_024
 
-/** Exclusive or of the first two 32-bit words of the ids of some statements: what they add to the digest of their bucket. */
+/** XOR of the first two 32-bit words of some statement ids: their contribution to their bucket's digest. */
 interface Sum {
   readonly high: number
   readonly low: number
 }
 
-/** All that was said of one member. A value: what is said later makes another one. */
-export interface Entry extends Sum {
+/** All statements about one member. Immutable: a merge creates a new entry. */
+export interface MemberEntry extends Sum {
   readonly node: NodeId
   readonly record: Statement<NodeRecord>
   readonly vitals: Statement<Vitals> | undefined
-  /** By observer, none older than the record; those against this very version count. */
+  /** By observer. None is older than the record; only those of the record's incarnation count. */
   readonly suspicions: ReadonlyMap<NodeId, Statement<Suspicion>>
-  /** Somebody's suspicion of the version that is known is among them. */
+  /** At least one suspicion is of the record's incarnation. */
   readonly suspected: boolean
-  /** Of each version one at most, none older than the record; the one of this very version counts. */
+  /** At most one per incarnation, none older than the record. Only the one of the record's incarnation counts. */
   readonly dismissals: readonly Statement<Dismissal>[]
-  /** All of that as versions, for comparing. */
+  /** The versions of these statements, for anti-entropy. */
   readonly key: Key
 }
 
 /** The entries by node. */
 export interface Entries {
   readonly size: number
-  get(node: NodeId): Entry | undefined
-  at(slot: number): Entry | undefined
-  values(): IterableIterator<Entry>
+  get(node: NodeId): MemberEntry | undefined
+  at(row: number): MemberEntry | undefined
+  values(): IterableIterator<MemberEntry>
 }
 
-/**
- * The statements that this node holds, as a join-semilattice: of each node the newest record and vitals, of each
- * observer its newest word on each subject, of each version of a record its dismissal. Merging is commutative, associative and idempotent, so members that
- * have seen the same statements hold the same table, whatever the order. Digests by bucket tell where two differ.
- */
-export interface Table {
+/** The statements about members. Each merge returns true if it changed an entry. */
+export interface MemberTable {
   readonly entries: Entries
-  readonly documents: ReadonlyMap<Digest, Uint8Array>
-  /** Each merge is true when it changed something that is held. */
   mergeRecord(statement: Statement<NodeRecord>): boolean
   mergeVitals(statement: Statement<Vitals>): boolean
   mergeSuspicion(statement: Statement<Suspicion>, observer: NodeId): boolean
   mergeDismissal(statement: Statement<Dismissal>): boolean
-  addDocument(id: Digest, bytes: Uint8Array): boolean
-  removeDocument(id: Digest): void
   remove(node: NodeId): void
-  /** Takes back all that an observer has said of others. Gives the subjects. */
+  /** Withdraws all of an observer's suspicions. Returns their subjects. */
   dropSuspicionsBy(observer: NodeId): NodeId[]
-  /** Two 32-bit numbers a bucket: the exclusive or of the ids of the statements in it. */
-  digests(): readonly number[]
-  /** The digests of the parts of a bucket at the top, PARTS_BYTES in all. */
-  parts(bucket: number): Buffer
-  /** Whether more than so many entries and documents are in a bucket. */
-  exceeds(bucket: number, count: number): boolean
-  /** What is held in a bucket of either level. */
-  keys(bucket: number): { members: Key[]; documents: Digest[] }
-  key(node: NodeId): Key | undefined
-  stats(): { documents: number; documentBytes: number; orphans: number }
-  /** Begins with the entries of another that shares the atlas. */
-  copy(other: Table): void
 }
 
-/** Orders records of one node: by epoch; within one, having left is final; then by seq, and at last by id, so that all settle on the same of two that claim one version. */
+/** The operators' documents, which membership replicates without reading them. */
+export interface DocumentTable {
+  readonly documents: ReadonlyMap<Digest, Uint8Array>
+  /** False if the document is already held or the table is full. */
+  addDocument(id: Digest, bytes: Uint8Array): boolean
+  removeDocument(id: Digest): void
+}
+
+/** The read-only view for anti-entropy: digests by bucket show where two tables differ. */
+export interface TableDigests {
+  readonly entries: Entries
+  readonly documents: ReadonlyMap<Digest, Uint8Array>
+  /** Two 32-bit numbers per top-level bucket: the XOR of the ids of its statements. */
+  digests(): readonly number[]
+  /** The digests of a top-level bucket's parts, PARTS_BYTES in total. */
+  parts(bucket: number): Buffer
+  /** True if the bucket holds more than `count` entries and documents. */
+  exceeds(bucket: number, count: number): boolean
+  /** The contents of a bucket of either level. */
+  keys(bucket: number): { members: Key[]; documents: Digest[] }
+  key(node: NodeId): Key | undefined
+}
+
+/**
+ * The replicated state, a join-semilattice: each node's newest record and health report, each observer's newest
+ * suspicion of each subject, and one dismissal per incarnation. Merging is commutative, associative and idempotent,
+ * so members that have seen the same statements in any order hold the same table.
+ */
+export interface MembershipTable extends MemberTable, DocumentTable, TableDigests {
+  stats(): { documents: number; documentBytes: number; orphans: number }
+  /** Copies the entries of another table that shares the node index. */
+  copy(other: MembershipTable): void
+}
+
+/**
+ * Orders one node's records by epoch, then presence (`left` is final within an epoch), then seq. The id breaks ties, so
+ * that all members pick the same record.
+ */
 export function compareRecords(a: Statement<NodeRecord>, b: Statement<NodeRecord>): number {
   return (
     a.body.epoch - b.body.epoch ||
@@ -89,7 +106,7 @@ export function compareVitals(a: Statement<Vitals>, b: Statement<Vitals>): numbe
   return a.body.epoch - b.body.epoch || a.body.seq - b.body.seq || compareIds(a.id, b.id)
 }
 
-/** Orders what one observer says of one subject: by the subject's version, then by how strong the evidence is. */
+/** Orders one observer's suspicions of one subject by the subject's incarnation, then by the strength of the cause. */
 export function compareSuspicions(a: Statement<Suspicion>, b: Statement<Suspicion>): number {
   return (
     a.body.epoch - b.body.epoch ||
@@ -99,66 +116,66 @@ export function compareSuspicions(a: Statement<Suspicion>, b: Statement<Suspicio
   )
 }
 
-/** True when the record refutes the suspicion: its author said something since. */
+/** True if the record is newer than the incarnation that the suspicion names. */
 export function refutes(record: Statement<NodeRecord>, { body }: Statement<Suspicion>): boolean {
   const { epoch, seq, presence } = record.body
   return body.epoch < epoch || (body.epoch === epoch && (presence === 'left' || body.seq < seq))
 }
 
-/** True for a suspicion of exactly the version that is known; one of a newer version waits for that. */
+/** True if the suspicion names exactly this record's incarnation. One of a newer incarnation waits for its record. */
 export const counts = (record: Statement<NodeRecord>, { body }: Statement<Suspicion>): boolean =>
   body.epoch === record.body.epoch && body.seq === record.body.seq && record.body.presence === 'here'
 
 const compareIds = (a: Digest, b: Digest): number => (a < b ? -1 : a > b ? 1 : 0)
 
-/** What is held of a member, or of one whose record has not come yet, besides the record. */
-type Besides = Pick<Entry, 'vitals' | 'suspicions' | 'dismissals'>
+/** The statements about a node other than its record. */
+type OtherStatements = Pick<MemberEntry, 'vitals' | 'suspicions' | 'dismissals'>
 
-const NOTHING: Besides = { vitals: undefined, suspicions: new Map(), dismissals: [] }
+const NOTHING: OtherStatements = { vitals: undefined, suspicions: new Map(), dismissals: [] }
 
-export function createTable(atlas: Atlas): Table {
-  /** By slot. */
-  let held: (Entry | undefined)[] = []
-  const orphans = new Map<NodeId, Besides>()
+export function createTable(nodeIndex: NodeIndex): MembershipTable {
+  /** By row of the node index. */
+  let held: (MemberEntry | undefined)[] = []
+  const orphans = new Map<NodeId, OtherStatements>()
   const documents = new Map<Digest, Uint8Array>()
   let sums = new Array<number>(2 * BUCKETS).fill(0)
-  const filed = createFiling<Digest>()
+  const filed = createBucketIndex<Digest>()
   let documentBytes = 0
   let digests: readonly number[] | undefined
 
-  const at = (node: NodeId): Entry | undefined => {
-    const seat = atlas.seatOf(node)
-    return seat === undefined ? undefined : held[seat.slot]
+  const at = (node: NodeId): MemberEntry | undefined => {
+    const indexed = nodeIndex.lookup(node)
+    return indexed === undefined ? undefined : held[indexed.row]
   }
   const entries: Entries & { size: number } = {
     size: 0,
     get: at,
-    at: slot => held[slot],
+    at: row => held[row],
     *values() {
       for (const entry of held) if (entry !== undefined) yield entry
     },
   }
-  /** Puts it into the sum of its bucket, or takes it out: that is the same. */
+  /** Adds a sum to its bucket's digest or removes it: XOR is its own inverse. */
   const toggle = (bucket: number, { high, low }: Sum): void => {
     sums[2 * bucket]! ^= high
     sums[2 * bucket + 1]! ^= low
     digests = undefined
   }
-  const put = ({ slot, bucket }: Seat, entry: Entry): void => {
-    const before = held[slot]
+  const put = ({ row, bucket }: IndexedNode, entry: MemberEntry): void => {
+    const before = held[row]
     if (before !== undefined) toggle(bucket, before)
     toggle(bucket, entry)
-    while (held.length < slot) held.push(undefined)
-    held[slot] = entry
+    while (held.length < row) held.push(undefined)
+    held[row] = entry
   }
-  /** Keeps what was said of a node whose record has not come yet. */
-  const orphan = (node: NodeId, change: (known: Besides) => Partial<Besides>): void => {
+  /** Holds a statement about a node whose record has not arrived yet. */
+  const orphan = (node: NodeId, change: (known: OtherStatements) => Partial<OtherStatements>): void => {
     const known = orphans.get(node) ?? NOTHING
     orphans.set(node, { ...known, ...change(known) })
     if (orphans.size > MAX_ORPHANS) orphans.delete(orphans.keys().next().value!)
   }
 
-  const table: Table = {
+  const table: MembershipTable = {
     entries,
     documents,
 
@@ -168,17 +185,17 @@ export function createTable(atlas: Atlas): Table {
       if (known !== undefined) {
         if (compareRecords(statement, known.record) <= 0) return false
         put(
-          atlas.seatOf(node)!,
-          atlas.derived(known, statement, () => entryOf(statement, known)),
+          nodeIndex.lookup(node)!,
+          nodeIndex.derived(known, statement, () => entryOf(statement, known)),
         )
         return true
       }
       if (entries.size >= MAX_MEMBERS) return false
       const orphaned = orphans.get(node)
       if (orphaned !== undefined) orphans.delete(node)
-      const seat = atlas.hold(node)
-      const first = (): Entry => entryOf(statement, orphaned ?? NOTHING)
-      put(seat, orphaned === undefined ? atlas.derived(seat, statement, first) : first())
+      const indexed = nodeIndex.hold(node)
+      const first = (): MemberEntry => entryOf(statement, orphaned ?? NOTHING)
+      put(indexed, orphaned === undefined ? nodeIndex.derived(indexed, statement, first) : first())
       entries.size += 1
       return true
     },
@@ -194,8 +211,8 @@ export function createTable(atlas: Atlas): Table {
       }
       if (known.vitals !== undefined && compareVitals(statement, known.vitals) <= 0) return false
       put(
-        atlas.seatOf(node)!,
-        atlas.derived(known, statement, () => entryOf(known.record, { ...known, vitals: statement })),
+        nodeIndex.lookup(node)!,
+        nodeIndex.derived(known, statement, () => entryOf(known.record, { ...known, vitals: statement })),
       )
       return true
     },
@@ -208,12 +225,12 @@ export function createTable(atlas: Atlas): Table {
         return false
       }
       if (refutes(known.record, statement)) return false
-      const entry = atlas.derived(known, statement, () => {
+      const entry = nodeIndex.derived(known, statement, () => {
         const suspicions = withSuspicion(known.suspicions, observer, statement)
         return suspicions === known.suspicions ? known : entryOf(known.record, { ...known, suspicions })
       })
       if (entry === known) return false
-      put(atlas.seatOf(subject)!, entry)
+      put(nodeIndex.lookup(subject)!, entry)
       return true
     },
 
@@ -225,12 +242,12 @@ export function createTable(atlas: Atlas): Table {
         return false
       }
       if (voids(known.record, statement)) return false
-      const entry = atlas.derived(known, statement, () => {
+      const entry = nodeIndex.derived(known, statement, () => {
         const dismissals = withDismissal(known.dismissals, statement)
         return dismissals === known.dismissals ? known : entryOf(known.record, { ...known, dismissals })
       })
       if (entry === known) return false
-      put(atlas.seatOf(subject)!, entry)
+      put(nodeIndex.lookup(subject)!, entry)
       return true
     },
 
@@ -253,13 +270,13 @@ export function createTable(atlas: Atlas): Table {
     },
     remove(node) {
       orphans.delete(node)
-      const seat = atlas.seatOf(node)
-      const entry = seat === undefined ? undefined : held[seat.slot]
-      if (seat === undefined || entry === undefined) return
-      toggle(seat.bucket, entry)
-      held[seat.slot] = undefined
+      const indexed = nodeIndex.lookup(node)
+      const entry = indexed === undefined ? undefined : held[indexed.row]
+      if (indexed === undefined || entry === undefined) return
+      toggle(indexed.bucket, entry)
+      held[indexed.row] = undefined
       entries.size -= 1
-      atlas.release(seat)
+      nodeIndex.release(indexed)
     },
 
     dropSuspicionsBy(observer) {
@@ -270,7 +287,7 @@ export function createTable(atlas: Atlas): Table {
       for (const known of entries.values()) {
         if (!known.suspicions.has(observer)) continue
         put(
-          atlas.seatOf(known.node)!,
+          nodeIndex.lookup(known.node)!,
           entryOf(known.record, { ...known, suspicions: without(known.suspicions, observer) }),
         )
         subjects.push(known.node)
@@ -290,22 +307,22 @@ export function createTable(atlas: Atlas): Table {
         words.setInt32(8 * part, words.getInt32(8 * part) ^ sum.high)
         words.setInt32(8 * part + 4, words.getInt32(8 * part + 4) ^ sum.low)
       }
-      for (const { part, slot } of atlas.buckets.in(bucket)) add(part, held[slot])
+      for (const { part, row } of nodeIndex.buckets.in(bucket)) add(part, held[row])
       for (const id of filed.in(bucket)) add(leafOf(id).part, sumOf(id))
       return digests
     },
     exceeds(bucket, count) {
       let size = filed.in(bucket).size
-      for (const { slot } of atlas.buckets.in(bucket)) {
+      for (const { row } of nodeIndex.buckets.in(bucket)) {
         if (size > count) break
-        if (held[slot] !== undefined) size += 1
+        if (held[row] !== undefined) size += 1
       }
       return size > count
     },
     keys(bucket) {
       const members: Key[] = []
-      for (const { slot } of atlas.buckets.in(bucket)) {
-        const entry = held[slot]
+      for (const { row } of nodeIndex.buckets.in(bucket)) {
+        const entry = held[row]
         if (entry !== undefined) members.push(entry.key)
       }
       return { members, documents: [...filed.in(bucket)] }
@@ -313,7 +330,7 @@ export function createTable(atlas: Atlas): Table {
     key: node => at(node)?.key,
     stats: () => ({ documents: documents.size, documentBytes, orphans: orphans.size }),
     copy(other) {
-      held = atlas.seats.map((_, slot) => other.entries.at(slot))
+      held = nodeIndex.nodes.map((_, row) => other.entries.at(row))
       entries.size = other.entries.size
       sums = [...other.digests()]
       digests = other.digests()
@@ -322,7 +339,7 @@ export function createTable(atlas: Atlas): Table {
   return table
 }
 
-/** With one more; the same when it says nothing new. */
+/** Adds a suspicion. Returns the same map if nothing changes. */
 function withSuspicion(
   suspicions: ReadonlyMap<NodeId, Statement<Suspicion>>,
   observer: NodeId,
@@ -338,11 +355,11 @@ function withSuspicion(
   return more
 }
 
-const without = (suspicions: Entry['suspicions'], observer: NodeId): Entry['suspicions'] =>
+const without = (suspicions: MemberEntry['suspicions'], observer: NodeId): MemberEntry['suspicions'] =>
   new Map([...suspicions].filter(([by]) => by !== observer))
 
-/** Without the suspicions that the record refutes, and the dismissals that it voids. */
-function entryOf(record: Statement<NodeRecord>, { vitals, ...held }: Besides): Entry {
+/** Builds an entry, dropping the suspicions and dismissals that the record supersedes. */
+function entryOf(record: Statement<NodeRecord>, { vitals, ...held }: OtherStatements): MemberEntry {
   let { suspicions, dismissals } = held
   if (suspicions.size > 0) suspicions = new Map([...suspicions].filter(([, suspicion]) => !refutes(record, suspicion)))
   if (dismissals.length > 0) dismissals = dismissals.filter(dismissal => !voids(record, dismissal))
@@ -367,7 +384,11 @@ function entryOf(record: Statement<NodeRecord>, { vitals, ...held }: Besides): E
 }
 const sumOf = (id: Digest): Sum => ({ high: word(id, 0), low: word(id, 1) })
 
-const keyOf = (record: Entry['record'], vitals: Entry['vitals'], claims: readonly Statement<unknown>[]): Key => ({
+const keyOf = (
+  record: MemberEntry['record'],
+  vitals: MemberEntry['vitals'],
+  claims: readonly Statement<unknown>[],
+): Key => ({
   node: record.body.node,
   record: rankOf(record),
   vitals: vitals === undefined ? null : rankOf(vitals),
@@ -381,5 +402,5 @@ const rankOf = (statement: Statement<NodeRecord | Vitals>): Rank => [
   word(statement.id, 0) >>> 0,
 ]
 
-/** The nth 32-bit word of a SHA-256, signed as bit operations have it. */
+/** The nth 32-bit word of a SHA-256, as a signed integer. */
 const word = (id: Digest, index: number): number => Number.parseInt(id.slice(8 * index, 8 * index + 8), 16) | 0

@@ -1,24 +1,27 @@
 import { type Digest, type Millis, millis, type NodeId } from '../../protocol/index.ts'
 import { BUCKETS, numberOf } from '../state/digest-tree.ts'
 import { type Frame, type Item, type Key, MAX_KEYS, MAX_WANTED, type Rank } from '../state/frames.ts'
-import { type Entry, MAX_DOCUMENTS, MAX_MEMBERS, type Table } from '../state/table.ts'
+import { MAX_DOCUMENTS, MAX_MEMBERS, type MemberEntry, type TableDigests } from '../state/table.ts'
 
-/** What a frame of items carries at most, unless one item alone is larger: verifying it holds the loop for some 20 ms. Well under LIMITS.linkFrame. */
+/**
+ * Limit on an `items` frame, unless a single item is larger. Verifying it blocks the loop for about 20 ms. Well below
+ * LIMITS.linkFrame.
+ */
 const FRAME_BYTES = 64 * 1024
-/** What one want is answered with at most. A link has room for no more (daemon/network/links.ts), and what has not come is wanted again. */
+/** Limit on the answer to one `want`: a link's send queue holds no more. The remainder is requested again. */
 const ANSWER_BYTES = 2 * 1024 * 1024
-/** Keys that a frame is begun with at most; the last bucket may add some. */
+/** A `keys` frame is closed once it has this many keys. Its last bucket may exceed that. */
 const KEYS_PER_FRAME = 1_000
-/** A bucket with more in it is compared part by part: the digests of its parts weigh as much as seven keys, and cost a frame more. */
-const LISTED = 32
-/** What waits to be wanted of one neighbour at most: all that a full table holds. Names cost who offers them nothing. */
+/** A larger bucket is compared by parts, whose digests cost as much as seven keys plus an extra frame. */
+const MAX_LISTED = 32
+/** Limit on names queued per neighbour: one full table. Offering names costs a hostile peer nothing. */
 const MAX_QUEUED = MAX_MEMBERS + MAX_DOCUMENTS
-/** How long a neighbour may take to send what was wanted before it is wanted of another. Milliseconds. */
-const PATIENCE = 5_000
+/** How long a neighbour has to answer a `want` before another is asked. */
+const WANT_TIMEOUT_MS = 5_000
 
-// Anti-entropy (Demers et al., PODC 1987) in four steps: digests by bucket, and by part where buckets are full; keys of the buckets that differ; wants and
-// offers; items. Its cost is in proportion to the difference. Everything is pulled, so that a node that many neighbours offer
-// the same thing asks one of them for it, and verifies it once.
+// Anti-entropy (Demers et al., PODC 1987) in four steps: digests by bucket (and by part for large buckets); keys of the
+// buckets that differ; wants and offers; items. The cost is proportional to the difference. Everything is pulled, so a
+// statement that many neighbours offer is fetched and verified once.
 
 type Keys = Extract<Frame, { type: 'keys' }>
 type Parts = Extract<Frame, { type: 'parts' }>
@@ -28,8 +31,8 @@ interface Names {
   readonly documents: readonly Digest[]
 }
 
-/** The answer to a neighbour's digests: where they differ our keys, or the digests of our parts. None where they agree. */
-export function answerDigests(table: Table, theirs: readonly number[]): (Keys | Parts)[] {
+/** Answers a neighbour's digests with keys or part digests for the buckets that differ. */
+export function answerDigests(table: TableDigests, theirs: readonly number[]): (Keys | Parts)[] {
   const ours = table.digests()
   const listed: number[] = []
   const buckets: [number, Uint8Array][] = []
@@ -37,17 +40,17 @@ export function answerDigests(table: Table, theirs: readonly number[]): (Keys | 
     const high = theirs[2 * bucket]
     const low = theirs[2 * bucket + 1]
     if (ours[2 * bucket] === high && ours[2 * bucket + 1] === low) continue
-    // Who has nothing there lacks all of it.
+    // The neighbour's bucket is empty, so comparing parts would save nothing.
     const isEmpty = high === 0 && low === 0
-    if (!isEmpty && table.exceeds(bucket, LISTED)) buckets.push([bucket, table.parts(bucket)])
+    if (!isEmpty && table.exceeds(bucket, MAX_LISTED)) buckets.push([bucket, table.parts(bucket)])
     else listed.push(bucket)
   }
   const keys = keysIn(table, listed)
   return buckets.length === 0 ? keys : [{ type: 'parts', buckets }, ...keys]
 }
 
-/** The answer to the digests of a neighbour's parts: our keys where they differ. */
-export function answerParts(table: Table, { buckets }: Parts): Keys[] {
+/** Answers a neighbour's part digests with the keys of the parts that differ. */
+export function answerParts(table: TableDigests, { buckets }: Parts): Keys[] {
   const differing = new Set<number>()
   for (const [bucket, theirs] of new Map(buckets)) {
     const ours = table.parts(bucket)
@@ -57,7 +60,7 @@ export function answerParts(table: Table, { buckets }: Parts): Keys[] {
   return keysIn(table, differing)
 }
 
-function keysIn(table: Table, buckets: Iterable<number>): Keys[] {
+function keysIn(table: TableDigests, buckets: Iterable<number>): Keys[] {
   const frames: Keys[] = []
   let frame = { buckets: [] as number[], members: [] as Key[], documents: [] as Digest[] }
   const finish = (): void => {
@@ -76,8 +79,8 @@ function keysIn(table: Table, buckets: Iterable<number>): Keys[] {
   return frames
 }
 
-/** What we have in those buckets and the sender of the keys lacks. */
-export function offerFor(table: Table, theirs: Keys): Offer | undefined {
+/** What this node has in the listed buckets and the sender of the keys lacks. */
+export function offerFor(table: TableDigests, theirs: Keys): Offer | undefined {
   const known = new Map(theirs.members.map(key => [key.node, key]))
   const documentsKnown = new Set(theirs.documents)
   const members: Key[] = []
@@ -91,8 +94,8 @@ export function offerFor(table: Table, theirs: Keys): Offer | undefined {
   return { type: 'offer', members: members.slice(0, MAX_KEYS), documents: documents.slice(0, MAX_KEYS) }
 }
 
-/** What the sender of these keys has and we lack. */
-export function lackedBy(table: Table, theirs: Pick<Keys, 'members' | 'documents'>): Names {
+/** What the sender of the keys has and this node lacks. */
+export function lackedBy(table: TableDigests, theirs: Pick<Keys, 'members' | 'documents'>): Names {
   return {
     members: theirs.members.filter(key => lacks(table.key(key.node), key)).map(key => key.node),
     documents: theirs.documents.filter(id => !table.documents.has(id)),
@@ -102,14 +105,16 @@ export function lackedBy(table: Table, theirs: Pick<Keys, 'members' | 'documents
 const compareRanks = (a: Rank, b: Rank): number => a[0] - b[0] || a[1] - b[1] || a[2] - b[2] || a[3] - b[3]
 const newer = (a: Rank | null, b: Rank | null): boolean => a !== null && (b === null || compareRanks(a, b) > 0)
 
-/** True when `key` has something that whoever has `known` does not. */
+/** True if `key` names a statement that `known` does not cover. */
 function lacks(known: Key | undefined, key: Key): boolean {
   if (known === undefined || newer(key.record, known.record) || newer(key.vitals, known.vitals)) return true
   return compareRanks(known.record, key.record) === 0 && key.claims.some(claim => !known.claims.includes(claim))
 }
 
-/** The statements about these members, and these documents, in frames of bounded size, the last of them marked when that is all. */
-export function itemFrames(table: Table, { members, documents }: Names): Frame[] {
+/**
+ * Packs the requested statements into frames of bounded size. The final frame is marked `last` only if everything fit.
+ */
+export function itemFrames(table: TableDigests, { members, documents }: Names): Frame[] {
   const frames: { type: 'items'; items: Item[]; last: boolean }[] = [{ type: 'items', items: [], last: false }]
   let size = 0
   let total = 0
@@ -123,7 +128,7 @@ export function itemFrames(table: Table, { members, documents }: Names): Frame[]
     frames.at(-1)!.items.push(item)
     size += item[1].byteLength
   }
-  // Documents carry revocations, and those decide whose records count.
+  // Documents go first: they include revocations, which decide whose records are valid.
   for (const id of new Set(documents)) {
     const bytes = table.documents.get(id)
     if (bytes !== undefined) add(['document', bytes])
@@ -136,37 +141,37 @@ export function itemFrames(table: Table, { members, documents }: Names): Frame[]
   return frames
 }
 
-/** The record goes first: the rest hangs on it. */
-function itemsOf(entry: Entry): Item[] {
+/** The record goes first, because the other statements refer to it. */
+function itemsOf(entry: MemberEntry): Item[] {
   const items: Item[] = [['record', entry.record.bytes]]
   if (entry.vitals !== undefined) items.push(['vitals', entry.vitals.bytes])
   return [...items, ...claimItems(entry)]
 }
 
-/** What others say of it. */
-export const claimItems = (entry: Entry): Item[] => [
+/** The suspicions and dismissals of a member. */
+export const claimItems = (entry: MemberEntry): Item[] => [
   ...[...entry.suspicions.values()].map(suspicion => ['suspicion', suspicion.bytes] as const),
   ...entry.dismissals.map(dismissal => ['dismissal', dismissal.bytes] as const),
 ]
 
-/** Asks each thing of one neighbour at a time, and each neighbour for a little at a time. */
+/** Requests each name from one neighbour at a time, with one bounded `want` in flight per neighbour. */
 export interface Puller {
-  /** Adds what nobody is asked for yet; gives the want to send, unless one to this peer is under way. */
+  /** Queues the names that are not requested yet. Returns the `want` to send, unless one to this peer is in flight. */
   ask(now: Millis, peer: NodeId, names: Names): Frame | undefined
-  /** All that was wanted has come: gives the next want. */
+  /** The peer has answered its `want` in full. Returns the next one. */
   answered(now: Millis, peer: NodeId): Frame | undefined
-  /** The link is gone; what it owed may be asked of others. */
+  /** The link is down: its pending names may be requested from other peers. */
   drop(peer: NodeId): void
-  /** Gives up on those that took too long. True when something that was asked for has not come, since the last time. */
+  /** Expires overdue requests. True if any request was abandoned since the last call. */
   missed(now: Millis): boolean
-  /** How many members and documents are still to come. */
+  /** The number of members and documents still to be fetched. */
   backlog(): number
   nextAt(): number
 }
 
 export function createPuller(): Puller {
   const pulls = new Map<NodeId, { queue: (NodeId | Digest)[]; until: Millis; asked: (NodeId | Digest)[] }>()
-  /** What somebody was asked for, or will be. */
+  /** Names that are requested from, or queued for, any peer. */
   const asked = new Set<NodeId | Digest>()
   let missing = false
 
@@ -175,7 +180,7 @@ export function createPuller(): Puller {
     if (pull === undefined) return undefined
     for (const name of pull.asked) asked.delete(name)
     pull.asked = pull.queue.splice(0, MAX_WANTED)
-    pull.until = millis(now + PATIENCE)
+    pull.until = millis(now + WANT_TIMEOUT_MS)
     if (pull.asked.length === 0) {
       pulls.delete(peer)
       return undefined

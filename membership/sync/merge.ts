@@ -1,70 +1,73 @@
 import { type Address, documentId, type Millis, type NodeId } from '../../protocol/index.ts'
 import type { Awareness } from '../detector/awareness.ts'
-import type { Change, Roster } from '../detector/roster.ts'
+import type { EntryChange, StatusTracker } from '../detector/member-status.ts'
 import type { Overlay } from '../overlay/overlay.ts'
 import type { Profile } from '../profiles.ts'
 import { voids } from '../state/dismissals.ts'
-import { subjectOf } from '../state/heard.ts'
-import { compareRecords, compareVitals, refutes, type Table } from '../state/table.ts'
-import type { Heard } from '../state/types.ts'
-import type { Voice } from './local-node.ts'
+import { subjectOf } from '../state/statements.ts'
+import { compareRecords, compareVitals, type MembershipTable, refutes } from '../state/table.ts'
+import type { VerifiedStatement } from '../state/types.ts'
+import type { LocalNode } from './local-node.ts'
 
-/** So many answers in a row to epochs of ours are a twin's: one alone may be chance. */
-const ANSWERS = 2
-const NOWHERE: readonly Address[] = []
+/** Being outbid this many times in a row means a duplicate identity. Once may be chance. */
+const DUPLICATE_AFTER_OUTBIDS = 2
+const NO_ADDRESSES: readonly Address[] = []
 
-/** What was merged of a member and not concluded from yet. `known`: where it was before. */
-interface Pending extends Change {
+/** Merged changes of a member whose status has not been recomputed yet. `known`: its previous addresses. */
+interface Pending extends EntryChange {
   readonly node: NodeId
   readonly known: readonly Address[]
 }
 
-export interface HearingInit {
+export interface MergerInit {
   readonly self: NodeId
-  readonly table: Table
+  readonly table: MembershipTable
   readonly profile: Profile
-  readonly voice: Voice
-  readonly roster: Roster
+  readonly localNode: LocalNode
+  readonly tracker: StatusTracker
   readonly overlay: Overlay
   readonly awareness: Awareness
   readonly revoked: ReadonlySet<NodeId>
   addressesOf(node: NodeId): readonly Address[]
-  /** A record says where its node is to be found; `before`: where it was. */
+  /** Reports the addresses in a new record, and those known `before` it. */
   place(now: Millis, node: NodeId, addresses: readonly Address[], before: readonly Address[]): void
-  /** Another process speaks with this node's key, now. */
+  /** Reports that another running process uses this node's key. */
   twin(addresses: readonly Address[] | undefined): void
-  /** A document that was not known. */
+  /** Reports a new document. */
   document(bytes: Uint8Array): void
 }
 
-export interface Hearing {
-  /** Merges statements that came together, then draws the conclusions. Gives how many were news; `onNews` is told the index of each. */
-  take(now: Millis, items: readonly Heard[], onNews?: (index: number) => void): number
+export interface Merger {
+  /**
+   * Merges a batch of statements and updates statuses. Returns how many were new, and calls `onNews` with the index of
+   * each.
+   */
+  take(now: Millis, items: readonly VerifiedStatement[], onNews?: (index: number) => void): number
 }
 
-/** What comes from others, by gossip or by a comparison: the table learns it, and what is said of this node itself is answered. */
-export function createHearing(init: HearingInit): Hearing {
-  const { self, table, profile, voice, roster, overlay, awareness, revoked, addressesOf } = init
-  let hasOutdone = false
-  /** How often in a row somebody has answered the epoch that we went to. */
-  let answers = 0
+/** Merges statements from gossip and anti-entropy into the table, and refutes those about this node. */
+export function createMerger(init: MergerInit): Merger {
+  const { self, table, profile, localNode, tracker, overlay, awareness, revoked, addressesOf } = init
+  let hasBumped = false
+  /** How many times in a row this node's new epoch was outbid. */
+  let outbids = 0
 
-  const take = (now: Millis, items: readonly Heard[], onNews?: (index: number) => void): number => {
+  const take = (now: Millis, items: readonly VerifiedStatement[], onNews?: (index: number) => void): number => {
     let news = 0
-    // What is said of one member comes in a row, and is concluded from as a whole.
+    // Statements about one member are adjacent, so its status is recomputed once for all of them.
     let pending: Pending | undefined
     for (let index = 0; index < items.length; index++) {
       const item = items[index]!
       const node = subjectOf(item)
       if (node === self) {
-        hearOfSelf(now, item)
+        handleOwn(now, item)
         continue
       }
       if (pending !== undefined && pending.node !== node) {
         conclude(now, pending)
         pending = undefined
       }
-      const known = item.kind === 'record' ? addressesOf(item.statement.body.node) : NOWHERE
+      const known = item.kind === 'record' ? addressesOf(item.statement.body.node) : NO_ADDRESSES
       if (!merge(item)) continue
       news += 1
       onNews?.(index)
@@ -77,22 +80,22 @@ export function createHearing(init: HearingInit): Hearing {
     return news
   }
   const conclude = (now: Millis, change: Pending): void => {
-    roster.reflect(now, change.node, change)
+    tracker.reflect(now, change.node, change)
     if (!change.record) return
     const { presence, addresses } = table.entries.get(change.node)!.record.body
     if (presence === 'here') init.place(now, change.node, addresses, change.known)
   }
-  const merge = (item: Heard): boolean => {
+  const merge = (item: VerifiedStatement): boolean => {
     switch (item.kind) {
       case 'record':
         return !revoked.has(item.statement.body.node) && table.mergeRecord(item.statement)
       case 'vitals': {
         const { node, coordinate } = item.statement.body
         if (revoked.has(node)) return false
-        // Said seldom: vitals without one leave the last that was said in force.
-        const place = coordinate === undefined ? roster.members.get(node)?.coordinate : undefined
+        // A health report without a coordinate leaves the previous one in force.
+        const place = coordinate === undefined ? tracker.members.get(node)?.coordinate : undefined
         if (!table.mergeVitals(item.statement)) return false
-        if (place !== undefined) roster.members.get(node)!.coordinate = place
+        if (place !== undefined) tracker.members.get(node)!.coordinate = place
         return true
       }
       case 'suspicion':
@@ -112,45 +115,49 @@ export function createHearing(init: HearingInit): Hearing {
     }
   }
   /**
-   * Whoever goes on with our key from the very epoch that we went to has heard us, so he lives. No clock tells that: those of hosts are set, and
-   * what an earlier life said may come late.
+   * If this node's new epoch is outbid at once, another live process has its key. Timestamps cannot show that: host
+   * clocks get reset, and statements from an earlier run may arrive late.
    */
-  const outdo = (now: Millis, epoch: number, addresses?: readonly Address[]): void => {
-    if (epoch < voice.epoch) return
-    answers = hasOutdone && epoch <= voice.epoch + 1 ? answers + 1 : 0
-    hasOutdone = true
-    voice.outdo(now, epoch)
-    if (answers >= ANSWERS) init.twin(addresses)
+  const bumpEpoch = (now: Millis, epoch: number, addresses?: readonly Address[]): void => {
+    if (epoch < localNode.epoch) return
+    outbids = hasBumped && epoch <= localNode.epoch + 1 ? outbids + 1 : 0
+    hasBumped = true
+    localNode.bumpEpoch(now, epoch)
+    if (outbids >= DUPLICATE_AFTER_OUTBIDS) init.twin(addresses)
   }
-  const hearOfSelf = (now: Millis, item: Heard): void => {
-    if (voice.leaving) return
+  const handleOwn = (now: Millis, item: VerifiedStatement): void => {
+    if (localNode.leaving) return
     const { record, vitals } = table.entries.get(self)!
     switch (item.kind) {
       case 'record':
         if (compareRecords(item.statement, record) <= 0) return
-        return outdo(now, item.statement.body.epoch, item.statement.body.addresses)
+        return bumpEpoch(now, item.statement.body.epoch, item.statement.body.addresses)
       case 'vitals':
         if (
-          vitals === undefined ? item.statement.body.epoch <= voice.epoch : compareVitals(item.statement, vitals) <= 0
+          vitals === undefined
+            ? item.statement.body.epoch <= localNode.epoch
+            : compareVitals(item.statement, vitals) <= 0
         )
           return
-        return outdo(now, item.statement.body.epoch)
+        return bumpEpoch(now, item.statement.body.epoch)
       case 'suspicion': {
         const { body } = item.statement
         if (refutes(record, item.statement)) return
-        // Of a version that this life never said. If there was one, our own word of it comes too: anybody may doubt what never was, and must not drive us on.
-        if (body.epoch > voice.epoch || body.seq > voice.seq) return
-        // Once for each version: more of the same say nothing new about our health.
-        if (voice.nextAt() > now + profile.probeInterval && overlay.mayObserve(item.observer, self)) awareness.refuted()
-        return voice.refute(now)
+        // Ignore an incarnation that this run never signed. If it exists, its record will arrive too; if not, a forged
+        // suspicion must not drive the epoch up.
+        if (body.epoch > localNode.epoch || body.seq > localNode.seq) return
+        // Count once per incarnation: further suspicions say nothing new about local health.
+        if (localNode.nextAt() > now + profile.probeInterval && overlay.mayObserve(item.observer, self))
+          awareness.refuted()
+        return localNode.refute(now)
       }
       case 'dismissal': {
         const { body } = item.statement
         if (voids(record, item.statement)) return
-        // Likewise; a goodbye of this very life is an earlier one's, whose epoch was lost.
-        if (body.epoch > voice.epoch || body.seq > voice.seq) return
-        if (body.presence === 'left') return voice.outdo(now, body.epoch)
-        return voice.refute(now)
+        // As above. A `left` record of this epoch must come from an earlier run whose epoch was lost.
+        if (body.epoch > localNode.epoch || body.seq > localNode.seq) return
+        if (body.presence === 'left') return localNode.bumpEpoch(now, body.epoch)
+        return localNode.refute(now)
       }
       case 'document':
         return

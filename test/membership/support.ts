@@ -1,4 +1,4 @@
-import type { Heard, MembershipInit } from '../../membership/index.ts'
+import type { MembershipInit, VerifiedStatement } from '../../membership/index.ts'
 import {
   createMembership,
   lan,
@@ -94,7 +94,7 @@ export interface Bench {
   now: number
   /** Gives an input now, and returns the effects. */
   give(input: MembershipInput): MembershipEffect[]
-  hear(heard: Heard): MembershipEffect[]
+  hear(heard: VerifiedStatement): MembershipEffect[]
   /** Lets time pass, waking the machine whenever it asked to. Returns all effects. */
   pass(milliseconds: number): MembershipEffect[]
   status(node: NodeId): string | undefined

@@ -3,7 +3,7 @@ import type { MembershipEffect } from '../../membership/index.ts'
 import type { Address } from '../../protocol/index.ts'
 import { bench, record, T0, vitals } from './support.ts'
 
-const twins = (effects: readonly MembershipEffect[]) => effects.filter(({ type }) => type === 'twin')
+const twins = (effects: readonly MembershipEffect[]) => effects.filter(({ type }) => type === 'duplicateIdentity')
 const ELSEWHERE = ['/ip4/10.0.0.77/tcp/7946' as Address]
 
 test('who goes on from the epoch that we went to, again and again, is a twin; we outdo it all the same', () => {
@@ -14,9 +14,9 @@ test('who goes on from the epoch that we went to, again and again, is a twin; we
   }
   expect(hear(3)).toEqual([])
   expect(hear(5)).toEqual([])
-  expect(hear(7)).toEqual([{ type: 'twin', addresses: ELSEWHERE }])
+  expect(hear(7)).toEqual([{ type: 'duplicateIdentity', addresses: ELSEWHERE }])
   // In step with us, it goes to the same epoch as we do.
-  expect(hear(8, 9)).toEqual([{ type: 'twin', addresses: ELSEWHERE }])
+  expect(hear(8, 9)).toEqual([{ type: 'duplicateIdentity', addresses: ELSEWHERE }])
   at.pass(2_000)
   expect(at.machine.member(at.self)!.epoch).toBe(9)
 })
@@ -29,7 +29,7 @@ test('vitals tell of one too, though not of where it is, and late ones of its la
   }
   expect([hear(9), hear(9), hear(11), hear(11), hear(13)]).toEqual([
     ...[[], [], [], []],
-    [{ type: 'twin', addresses: undefined }],
+    [{ type: 'duplicateIdentity', addresses: undefined }],
   ])
 })
 

@@ -1,15 +1,15 @@
 import {
   type BufferBounds,
+  type BufferedEvent,
   createEvents,
   type Delivered,
   type EventsEffect,
   type EventsMachine,
   type EventsState,
-  type Kept,
-  keptOf,
+  type JournaledEffect,
   NO_EVENTS,
-  type Remembered,
   restore,
+  toBuffered,
 } from '../../membership/index.ts'
 import {
   decode,
@@ -59,17 +59,17 @@ interface Node {
   life: number
   wakeAt: number
   /** In memory, on its way to the disk. */
-  unwritten: Remembered[]
+  unwritten: JournaledEffect[]
   /** What it said that nobody has, and that it goes on without. */
   readonly excused: Set<string>
   /** On the disk. */
-  readonly disk: Remembered[]
+  readonly disk: JournaledEffect[]
 }
 
 /** What happened at one node, in its order: what is on its disk, and so in the end what it told. */
 export interface Log {
   readonly node: NodeId
-  readonly items: readonly Remembered[]
+  readonly items: readonly JournaledEffect[]
   /** What others may be delivered before. */
   readonly excused: ReadonlySet<string>
 }
@@ -102,7 +102,7 @@ export function runEvents(options: Options): { logs: Log[]; fired: number; broke
     const statement = { ...unsigned(EVENT, body, clock), bytes }
     return fault === 'disorder' ? { ...statement, body: { ...body, after: [] } } : statement
   }
-  const build = (id: NodeId, state: EventsState, kept: readonly Kept[]): EventsMachine =>
+  const build = (id: NodeId, state: EventsState, kept: readonly BufferedEvent[]): EventsMachine =>
     createEvents({
       self: id,
       random,
@@ -190,7 +190,7 @@ export function runEvents(options: Options): { logs: Log[]; fired: number; broke
       for (const copy of [0, 1]) {
         if (random.float() < (copy === 0 ? (calm ? 0 : options.loss) : 1 - options.duplication)) continue
         later(1 + random.int(random.int(5) === 0 ? 300 : 30), () => {
-          if (!linked(from, to) || to.machine.worth(millis(now), event.body, from.id) !== 'news') return
+          if (!linked(from, to) || to.machine.classify(millis(now), event.body, from.id) !== 'news') return
           give(to, { type: 'gossip', event, peer: from.id })
           if (random.int(3) === 0) pass(to, event)
         })
@@ -204,7 +204,7 @@ export function runEvents(options: Options): { logs: Log[]; fired: number; broke
     for (const a of nodes) for (const b of nodes) give(a, { type: linked(a, b) ? 'linkUp' : 'linkDown', peer: b.id })
   }
   const start = (node: Node): void => {
-    const kept = node.disk.flatMap(item => (item.type === 'deliver' ? [keptOf(item.event)] : []))
+    const kept = node.disk.flatMap(item => (item.type === 'deliver' ? [toBuffered(item.event)] : []))
     const state = restore(node.id, NO_EVENTS, node.disk)
     const forgotten = { ...NO_EVENTS, cursor: state.cursor, fresh: false }
     node.up = true

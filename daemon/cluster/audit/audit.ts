@@ -11,35 +11,35 @@ import {
   sha256,
   toFleetError,
 } from '../../../protocol/index.ts'
-import { openSegments, type Segments } from './segments.ts'
+import { type AuditSegments, openSegments } from './segments.ts'
 
-/** Entries that wait for the disk: beyond them they are counted instead. A full disk must not become a full memory. */
+/** Limit on unwritten entries; further ones are only counted. A full disk must not exhaust memory too. */
 const MAX_WAITING = 1_000
-/** A disk that refused an entry is tried again after this. Milliseconds. */
-const RETRY = 5_000
+/** Delay before retrying a failed write. */
+const RETRY_MS = 5_000
 /**
- * What others can cause at will (plans that are refused): 60 entries at once, and one every 50 s after that; the rest is counted. At that pace it
- * takes them a year to push what is kept over its limit.
+ * Rate limit on entries that other parties can trigger at will, such as refused plans: a burst of 60, then one per 50
+ * s. The rest are only counted. At that rate, filling the log to its size limit takes a year.
  */
-const OUTSIDERS = { burst: 3_000, rate: 1, each: 50 }
-/** How long entries are kept, and how much of them at most: half a million entries, more than a node has cause to write in that time. */
-const KEEP = { time: 400 * 86_400_000, bytes: 256 * 1024 * 1024 }
-/** How often it is looked whether some are older. Milliseconds. */
-const LOOK_EVERY = 6 * 60 * 60_000
+const OUTSIDER_RATE = { burst: 3_000, rate: 1, each: 50 }
+/** Retention by age and size. The size holds half a million entries, more than a node normally writes in that time. */
+const RETENTION = { time: 400 * 86_400_000, bytes: 256 * 1024 * 1024 }
+/** How often retention is applied. */
+const TRIM_INTERVAL_MS = 6 * 60 * 60_000
 
 export interface Note extends Partial<Omit<AuditWhat, 'kind' | 'text'>>, Pick<AuditWhat, 'kind' | 'text'> {
-  /** Somebody else can have this written as often as they like. */
+  /** Another party can trigger this entry at will, so it is rate-limited. */
   readonly outsider?: true
 }
 
-/** This node's audit log: what it did, refused and was ordered, one entry behind another (docs/audit.md). */
+/** This node's audit log: a hash chain of what it did, refused and was ordered to do. */
 export interface Audit {
-  /** Writes an entry, behind all before it. Returns at once: whoever must not go on before the disk has it awaits `flushed`. */
+  /** Queues an entry and returns at once. Await `flushed` if it must be on disk before continuing. */
   note(note: Note): void
-  /** Resolves when all that was noted is on disk. Rejects with what the disk says. */
+  /** Resolves once all queued entries are on disk. Rejects with the disk error. */
   flushed(): Promise<void>
   tail(): AuditTail
-  read: Segments['read']
+  read: AuditSegments['read']
   stop(): Promise<void>
 }
 
@@ -51,15 +51,15 @@ export interface AuditInit {
   readonly epoch: number
   readonly now: () => Millis
   readonly log: Logger
-  /** The log has grown; called when the disk has it. */
+  /** Called after new entries are on disk. */
   readonly onGrown: () => void
 }
 
-/** Opens the log and says in it how it was found. */
+/** Opens the log, and records this start and any damage found. */
 export async function openAudit(init: AuditInit): Promise<Audit> {
   const { now, log } = init
   const segments = await openSegments(join(init.directory, 'audit'), init.node)
-  const pace = createBucket(OUTSIDERS.rate, OUTSIDERS.burst)
+  const pace = createBucket(OUTSIDER_RATE.rate, OUTSIDER_RATE.burst)
   let waiting: { what: AuditWhat; at: Millis }[] = []
   let overflown = 0
   let held = 0
@@ -81,12 +81,12 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
       try {
         await segments.append(lines, tail)
       } catch (error) {
-        if (refused === undefined) log.error({ err: error }, 'the audit log could not be written; it is tried again')
+        if (refused === undefined) log.error({ err: error }, 'failed to write the audit log; retrying every 5s')
         refused = error
-        if (!stopped) retry ??= setTimeout(pump, RETRY)
+        if (!stopped) retry ??= setTimeout(pump, RETRY_MS)
         return
       }
-      if (refused !== undefined) log.info({}, 'the audit log is written again')
+      if (refused !== undefined) log.info({}, 'audit log writes have resumed')
       refused = undefined
       waiting = waiting.slice(taken.length)
       if (overflown > 0) {
@@ -94,7 +94,7 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
         overflown = 0
         put({
           kind: 'log-overflow',
-          text: `${count} entries were not written, because the disk took none for too long`,
+          text: `dropped ${count} audit entries: the queue filled up while waiting for the disk`,
         })
       }
       init.onGrown()
@@ -113,24 +113,27 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
   }
   const note = (given: Note): void => {
     if (stopped) return
-    if (given.outsider === true && !pace.take(now(), OUTSIDERS.each)) {
+    if (given.outsider === true && !pace.take(now(), OUTSIDER_RATE.each)) {
       held += 1
       return
     }
     if (held > 0) {
       const count = held
       held = 0
-      put({ kind: 'log-overflow', text: `${count} entries about what others sent were not written: too many came` })
+      put({
+        kind: 'log-overflow',
+        text: `dropped ${count} audit entries triggered by other parties: rate limit exceeded`,
+      })
     }
     put(given)
   }
 
   const { torn, damaged } = segments.found
   if (torn !== undefined) {
-    log.warn({ bytes: torn.byteLength }, 'the audit log ended in a torn entry, which is cut off')
+    log.warn({ bytes: torn.byteLength }, 'truncating an incomplete entry at the end of the audit log')
     note({
       kind: 'log-torn',
-      text: `the daemon ended while it wrote an entry: ${torn.byteLength} bytes of it were cut off`,
+      text: `the daemon stopped while writing an audit entry: truncated ${torn.byteLength} bytes`,
       detail: { sha256: sha256(torn), bytes: Buffer.from(torn.subarray(0, 384)).toString('base64') },
     })
   }
@@ -138,7 +141,7 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
     log.error({ entry: damaged }, `entry ${damaged} of the audit log is damaged; see "fleetctl audit verify"`)
     note({
       kind: 'log-damaged',
-      text: `entry ${damaged} was found damaged; it is left as it is`,
+      text: `audit entry ${damaged} is damaged and was left in place`,
       detail: { entry: `${damaged}` },
     })
   }
@@ -149,22 +152,22 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
     detail: { version: init.version, epoch: `${init.epoch}` },
   })
 
-  /** What goes is said before it goes, with the hash that the rest hangs from. */
+  /** Logs a trim before deleting anything, with the hash that the remaining chain starts from. */
   const trim = async (): Promise<void> => {
-    const old = await segments.old(millis(now() - KEEP.time), KEEP.bytes)
+    const old = await segments.old(millis(now() - RETENTION.time), RETENTION.bytes)
     if (old === undefined) return
     note({
       kind: 'log-trimmed',
-      text: `entries ${old.from} to ${old.last.seq} are let go: they are older than ${KEEP.time / 86_400_000} days, or the log is larger than ${KEEP.bytes / 2 ** 20} MiB`,
+      text: `deleted audit entries ${old.from} to ${old.last.seq}: they are older than ${RETENTION.time / 86_400_000} days, or the log is larger than ${RETENTION.bytes / 2 ** 20} MiB`,
       detail: { from: `${old.from}`, to: `${old.last.seq}`, hash: old.last.hash },
     })
     await flushed()
     await old.remove()
   }
-  const looking = setInterval(() => {
-    trim().catch(error => log.warn({ reason: toFleetError(error).message }, 'old audit entries could not be let go'))
-  }, LOOK_EVERY)
-  looking.unref()
+  const trimTimer = setInterval(() => {
+    trim().catch(error => log.warn({ reason: toFleetError(error).message }, 'failed to delete old audit entries'))
+  }, TRIM_INTERVAL_MS)
+  trimTimer.unref()
 
   const flushed = async (): Promise<void> => {
     while (waiting.length > 0) {
@@ -179,7 +182,7 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
     read: segments.read,
     async stop() {
       stopped = true
-      clearInterval(looking)
+      clearInterval(trimTimer)
       clearTimeout(retry)
       await flushed().catch(() => undefined)
       await segments.close()

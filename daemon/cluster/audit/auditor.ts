@@ -31,37 +31,37 @@ import {
 } from './wire.ts'
 import type { Witness } from './witness.ts'
 
-/** Members that are asked for the heads that they keep: a node would have to have them all on its side. */
-const WITNESSES = 8
-/** Logs that are examined at once. */
-const AT_ONCE = 4
-const ASK_TIMEOUT = 5_000
-/** Pages of its log that a node gives out: so many at once, and so many a second after that. */
-const PAGES = { burst: 512, rate: 16 }
+/** How many members are asked for a log's signed heads. To hide a rewrite, a node would need all of them to collude. */
+const MAX_WITNESSES = 8
+/** Limit on logs verified concurrently. */
+const MAX_CONCURRENT = 4
+const REQUEST_TIMEOUT_MS = 5_000
+/** Rate limit, in pages, on serving this node's log. */
+const PAGE_RATE = { burst: 512, rate: 16 }
 
 const BEGINNING: Place = { entry: 1, line: 0 }
-const isBehind = (a: Place, b: Place): boolean => a.entry > b.entry || (a.entry === b.entry && a.line > b.line)
+const isAfter = (a: Place, b: Place): boolean => a.entry > b.entry || (a.entry === b.entry && a.line > b.line)
 
-/** What came of the examination of one log. `error`: it could not be read to its end. */
+/** The result of verifying one log. `error` is set if it could not be read to the end. */
 export interface Examined {
   readonly node: NodeId
   readonly first: number
   readonly last: number
   readonly entries: number
-  /** Signed heads that the log was compared with, and how many members keep any. */
+  /** How many signed heads the log was compared with, and how many members supplied any. */
   readonly heads: number
   readonly witnesses: number
   readonly problems: readonly { readonly entry: number; readonly problem: string }[]
   readonly error: string | null
 }
 
-/** Reads and examines audit logs, this node's and those of others. */
+/** Reads and verifies the audit logs of this node and of other members. */
 export interface Auditor {
-  /** A part of a node's log as it is written there, and where to go on. Throws what the node says, or `unavailable`. */
+  /** One page of a node's log, verbatim, with the next position. Throws the node's error or `unavailable`. */
   page(node: NodeId, from: Place, signal: AbortSignal): Promise<Page>
-  /** All whole entries of a node's log from `from` on. */
+  /** All parsable entries of a node's log, starting at `from`. */
   entries(node: NodeId, from: Place, signal: AbortSignal): AsyncGenerator<AuditEntry & { hash: Digest }>
-  /** The signed heads of a node's log that can be had from members. */
+  /** Collects the signed heads of a node's log from this node and from other members. */
   headsOf(node: NodeId, signal: AbortSignal): Promise<{ witnesses: number; envelopes: readonly Uint8Array[] }>
   examine(nodes: readonly NodeId[], signal: AbortSignal): Promise<Examined[]>
 }
@@ -71,25 +71,25 @@ export interface AuditorInit {
   readonly trust: Pick<Trust, 'demand'>
   readonly audit: Audit
   readonly witness: Witness
-  /** Members that answer, in any order. */
+  /** Live members, in any order. */
   readonly alive: () => readonly NodeId[]
   readonly now: () => Millis
 }
 
 export function createAuditor(init: AuditorInit): Auditor {
   const { network, trust, audit, witness, now } = init
-  const pace = createBucket(PAGES.rate, PAGES.burst)
-  const limit = pLimit(AT_ONCE)
+  const pace = createBucket(PAGE_RATE.rate, PAGE_RATE.burst)
+  const limit = pLimit(MAX_CONCURRENT)
 
   network.serve(SERVICE.log, async (_from, body) => {
     const from = decodeFrom(body)
     if (!pace.take(now(), 1))
-      throw new FleetError('unavailable', 'its audit log is being read by too many; try again in a minute')
+      throw new FleetError('unavailable', 'too many audit log requests to this node; retry in a minute')
     return encodePage(await pageOf(audit.read(from)))
   })
 
   const ask = (node: NodeId, service: string, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array> =>
-    network.request(node, service, body, { signal: timeLimit(ASK_TIMEOUT, signal) })
+    network.request(node, service, body, { signal: timeLimit(REQUEST_TIMEOUT_MS, signal) })
 
   const page: Auditor['page'] = async (node, from, signal) =>
     node === network.self
@@ -100,9 +100,9 @@ export function createAuditor(init: AuditorInit): Auditor {
     for (let next: Place | null = from; next !== null; ) {
       const { lines, next: after } = await page(node, next, signal)
       yield* lines
-      // A node that is not honest about its own log must not keep us reading for ever.
-      if (after !== null && !isBehind(after, next))
-        throw new FleetError('corrupt', 'its audit log goes on where it has been')
+      // A dishonest node must not be able to keep this loop running forever.
+      if (after !== null && !isAfter(after, next))
+        throw new FleetError('corrupt', 'the node returned an audit log page that does not advance')
       next = after
     }
   }
@@ -113,7 +113,7 @@ export function createAuditor(init: AuditorInit): Auditor {
     const others = init.alive().filter(other => other !== network.self && other !== node)
     const answers = await Promise.allSettled(
       others
-        .slice(0, WITNESSES)
+        .slice(0, MAX_WITNESSES)
         .map(async other => decodeHeads(await ask(other, SERVICE.heads, encodeNode(node), signal))),
     )
     const told = answers.flatMap(answer =>
@@ -122,7 +122,7 @@ export function createAuditor(init: AuditorInit): Auditor {
     return { witnesses: told.length + (envelopes.length > 0 ? 1 : 0), envelopes: [...envelopes, ...told.flat()] }
   }
 
-  /** Heads that this node did sign, each once. */
+  /** The distinct heads that carry a valid signature of `node`. */
   const signed = (node: NodeId, envelopes: readonly Uint8Array[]): SignedHead[] => {
     const found = new Map<string, SignedHead>()
     for (const head of allHeads(witness.heads(node))) found.set(`${head.seq} ${head.hash}`, head)
@@ -131,14 +131,14 @@ export function createAuditor(init: AuditorInit): Auditor {
         const { body, clock } = openAuditHead(trust.demand(), bytes, now())
         if (body.node === node) found.set(`${body.seq} ${body.hash}`, { seq: body.seq, hash: body.hash, at: clock })
       } catch {
-        // Whoever sent it cannot make this node have said it.
+        // An invalid head proves nothing about the node, so ignore it.
       }
     }
     return [...found.values()]
   }
 
   const examineOne = async (node: NodeId, signal: AbortSignal): Promise<Examined> => {
-    // First the heads, then the log: what is written in between is no head yet.
+    // Fetch the heads before the log, so that no head is newer than the log that is read.
     const { witnesses, envelopes } = await headsOf(node, signal)
     const check = createAuditCheck(node, signed(node, envelopes))
     try {
@@ -146,7 +146,7 @@ export function createAuditor(init: AuditorInit): Auditor {
       return { node, witnesses, error: null, ...check.end() }
     } catch (error) {
       const { problems, ...report } = check.end()
-      // Where the reading ended is no end of the log.
+      // The read was cut short, so do not report the unread entries as missing.
       return {
         node,
         witnesses,

@@ -10,20 +10,23 @@ import {
 } from '../../../protocol/index.ts'
 import { diskError, syncDirectory } from '../../base/state/index.ts'
 
-/** A segment that has grown so large is followed by a new one. Bytes. */
-export const SEGMENT = 1024 * 1024
+/** A new segment is started once the current one reaches this many bytes. */
+export const SEGMENT_BYTES = 1024 * 1024
 
-/** What was wrong with the end of a log when it was opened. */
-export interface Found {
-  /** Bytes behind the last line's end: an entry that was being written when the daemon ended. They are cut off; nobody was told of it. */
+/** Damage found at the end of the log on opening it. */
+export interface TailDamage {
+  /**
+   * Bytes after the last newline: an entry that was being written when the daemon died. It was never acknowledged, and
+   * is truncated.
+   */
   readonly torn: Uint8Array | undefined
-  /** The last entry that cannot be read, although it was written whole. It stays where it is. */
+  /** The seq of the last entry, if it is a complete line but unreadable. It is left in place. */
   readonly damaged: number | undefined
 }
 
 /**
- * Where to begin to read: so many lines into the segment that begins with this entry. Where no segment begins with it: at the entry itself.
- * Lines are counted and not entries, so that what is damaged is neither left out nor told twice.
+ * A read position: `line` lines into the segment that starts at `entry`, or the entry itself if no segment starts
+ * there. It counts lines and not entries, so that damaged lines are neither skipped nor repeated.
  */
 export interface Place {
   readonly entry: number
@@ -31,18 +34,21 @@ export interface Place {
 }
 
 /**
- * The lines of an audit log in files, `audit/SEQ.log` with the number of its first entry: append-only, nothing is ever changed. It knows how
- * entries hang together only as far as it must to go on behind the last one.
+ * An audit log as append-only files, `audit/SEQ.log`, each named after its first entry. It parses the hash chain only
+ * as far as needed to continue it.
  */
-export interface Segments {
-  readonly found: Found
+export interface AuditSegments {
+  readonly found: TailDamage
   /** The newest entry. */
   tail(): AuditTail
-  /** Resolves once the disk has them. One at a time. After a failure the same may be tried again. */
+  /** Resolves once the lines are on disk. Calls must not overlap, and a failed call may be retried. */
   append(lines: readonly string[], tail: AuditTail): Promise<void>
-  /** The lines from there on, as far as the disk had them when it began, each with where to go on behind it. */
+  /** Yields the lines from a position, each with the position after it, up to the end of the log when reading began. */
   read(from: Place): AsyncGenerator<{ readonly line: string; readonly next: Place }>
-  /** Segments all of whose entries are older than `before`, or beyond `bytes` in all: the newest entry in them, and how to let them go. */
+  /**
+   * Finds the segments that are entirely older than `before` or exceed a total of `bytes`. Returns their range of
+   * entries and a function that deletes them.
+   */
   old(before: Millis, bytes: number): Promise<{ last: AuditTail; from: number; remove(): Promise<void> } | undefined>
   close(): Promise<void>
 }
@@ -50,8 +56,8 @@ export interface Segments {
 const NAME = /^(\d{12})\.log$/
 const nameOf = (seq: number): string => `${String(seq).padStart(12, '0')}.log`
 
-/** Opens the log in `folder`, or makes it. Throws what the disk refused, naming the folder. */
-export async function openSegments(folder: string, node: NodeId): Promise<Segments> {
+/** Opens or creates the log in `folder`. Disk errors name the folder. */
+export async function openSegments(folder: string, node: NodeId): Promise<AuditSegments> {
   try {
     return await openFolder(folder, node)
   } catch (error) {
@@ -59,7 +65,7 @@ export async function openSegments(folder: string, node: NodeId): Promise<Segmen
   }
 }
 
-async function openFolder(folder: string, node: NodeId): Promise<Segments> {
+async function openFolder(folder: string, node: NodeId): Promise<AuditSegments> {
   await mkdir(folder, { recursive: true, mode: 0o700 })
   const starts = (await readdir(folder))
     .flatMap(name => NAME.exec(name)?.[1] ?? [])
@@ -68,7 +74,7 @@ async function openFolder(folder: string, node: NodeId): Promise<Segments> {
   const pathOf = (start: number): string => join(folder, nameOf(start))
 
   let { tail, torn, damaged, length } = { ...NOTHING, tail: { seq: 0, hash: auditGenesis(node) } }
-  // The newest segment with a whole entry says where the chain goes on; one that was just begun may have none.
+  // The chain continues from the newest segment with a complete entry. A segment just created may have none.
   for (const [back, start] of starts.toReversed().entries()) {
     const end = endOf(await readFile(pathOf(start)), start)
     if (back === 0) ({ torn, length } = end)
@@ -79,8 +85,8 @@ async function openFolder(folder: string, node: NodeId): Promise<Segments> {
   }
   let file: FileHandle | undefined
   let path = ''
-  /** A write that failed has left something behind the end. */
-  let soiled = torn !== undefined
+  /** A failed write may have left data after `length`. */
+  let needsTruncate = torn !== undefined
   const newest = starts.at(-1)
   if (newest !== undefined) {
     path = pathOf(newest)
@@ -95,7 +101,7 @@ async function openFolder(folder: string, node: NodeId): Promise<Segments> {
     file = opened
     path = next
     length = 0
-    soiled = false
+    needsTruncate = false
     starts.push(seq)
   }
 
@@ -105,9 +111,9 @@ async function openFolder(folder: string, node: NodeId): Promise<Segments> {
     async append(lines, after) {
       const bytes = Buffer.from(lines.map(line => `${line}\n`).join(''))
       try {
-        if (file === undefined || length >= SEGMENT) await begin(tail.seq + 1)
-        if (soiled) await file!.truncate(length)
-        soiled = true
+        if (file === undefined || length >= SEGMENT_BYTES) await begin(tail.seq + 1)
+        if (needsTruncate) await file!.truncate(length)
+        needsTruncate = true
         let written = 0
         while (written < bytes.byteLength)
           written += (await file!.write(bytes, written, bytes.byteLength - written, length + written)).bytesWritten
@@ -115,7 +121,7 @@ async function openFolder(folder: string, node: NodeId): Promise<Segments> {
       } catch (error) {
         throw diskError(error, path === '' ? folder : path)
       }
-      soiled = false
+      needsTruncate = false
       length += bytes.byteLength
       tail = after
     },
@@ -167,7 +173,7 @@ async function openFolder(folder: string, node: NodeId): Promise<Segments> {
   }
 }
 
-/** A segment that was let go meanwhile has no lines, as the entry about it says. */
+/** A segment that was trimmed meanwhile reads as empty. A `log-trimmed` entry accounts for it. */
 async function contentOf(path: string): Promise<Buffer> {
   try {
     return await readFile(path)
@@ -177,7 +183,7 @@ async function contentOf(path: string): Promise<Buffer> {
   }
 }
 
-/** The first line with this entry or a later one. */
+/** The index of the first line with this entry or a later one. */
 function indexOf(lines: readonly string[], from: Place): number {
   const found = lines.findIndex(line => (readLine(line).entry?.seq ?? 0) >= from.entry)
   return found < 0 ? lines.length : found
@@ -187,12 +193,15 @@ interface End {
   readonly tail: AuditTail | undefined
   readonly torn: Uint8Array | undefined
   readonly damaged: number | undefined
-  /** Up to where the file is lines. */
+  /** The offset after the last complete line. */
   readonly length: number
 }
 const NOTHING: Omit<End, 'tail'> = { torn: undefined, damaged: undefined, length: 0 }
 
-/** Where a segment ends. A line that cannot be read counts as one entry, with the hash that it states: the chain goes on behind it, and it stays as proof. */
+/**
+ * Finds the end of a segment. An unreadable line counts as one entry with the hash that it states, so the chain
+ * continues after it and the damage stays visible.
+ */
 function endOf(content: Buffer, start: number): End {
   const length = content.lastIndexOf(10) + 1
   const torn = length === content.byteLength ? undefined : Uint8Array.from(content.subarray(length))
@@ -205,7 +214,7 @@ function endOf(content: Buffer, start: number): End {
   return { tail: { seq, hash: stated ?? actual }, torn, damaged: seq > before ? seq : undefined, length }
 }
 
-/** The first entry of a segment; undefined where it cannot be read: such a segment and those before it stay. */
+/** A segment's first entry. Undefined if it is unreadable, in which case the preceding segment is not trimmed. */
 async function firstOf(path: string): Promise<{ at: Millis; previous: Digest } | undefined> {
   const content = await readFile(path)
   return readLine(content.subarray(0, content.indexOf(10)).toString()).entry

@@ -9,18 +9,20 @@ import {
   MAX_AUDIT_LINE,
   type NodeId,
 } from '../../../protocol/index.ts'
-import type { Place, Segments } from './segments.ts'
+import type { AuditSegments, Place } from './segments.ts'
 
-/** Network services: a part of the log of whoever is asked, and the heads that it keeps of somebody's log. */
+/**
+ * RPC services: `log` returns a page of the callee's own log, and `heads` the heads that it holds of any node's log.
+ */
 export const SERVICE = { log: 'audit-log', heads: 'audit-heads' } as const
 
-/** Bytes of lines in one answer; one line always fits. */
-export const PAGE = 256 * 1024
+/** Limit on the lines in one page. A single line always fits. */
+export const PAGE_BYTES = 256 * 1024
 
 const place = z.object({ entry: fields.counter, line: fields.counter })
 const page = z.object({
-  lines: z.array(z.string().max(MAX_AUDIT_LINE)).max(PAGE / 65),
-  /** Where to go on; null behind the newest. */
+  lines: z.array(z.string().max(MAX_AUDIT_LINE)).max(PAGE_BYTES / 65),
+  /** The position of the next page; null at the end of the log. */
   next: place.nullable(),
 })
 export type Page = z.infer<typeof page>
@@ -29,7 +31,7 @@ const heads = z.array(fields.bytes(LIMITS.auditHead)).max(2 * LIMITS.auditHeads)
 /** Throws `corrupt` or `too-large`. */
 function opened<T>(schema: z.ZodType<T>, body: Uint8Array, max: number): T {
   const found = check(schema, decode(body, max))
-  if (!found.success) throw new FleetError('corrupt', 'not a message about audit logs')
+  if (!found.success) throw new FleetError('corrupt', 'malformed audit log message')
   return found.data
 }
 
@@ -42,13 +44,13 @@ export const decodeNode = (body: Uint8Array): NodeId => opened(fields.nodeId, bo
 export const encodeHeads = (given: readonly Uint8Array[]): Uint8Array => encode(given)
 export const decodeHeads = (body: Uint8Array): readonly Uint8Array[] => opened(heads, body, LIMITS.rpcMessage)
 
-/** A page of lines that come from a log. */
-export async function pageOf(log: ReturnType<Segments['read']>): Promise<Page> {
+/** Reads one page of lines from a log. */
+export async function pageOf(log: ReturnType<AuditSegments['read']>): Promise<Page> {
   const lines: string[] = []
   let bytes = 0
   let next: Place | null = null
   for await (const { line, next: behind } of log) {
-    if (bytes + line.length > PAGE && next !== null) return { lines, next }
+    if (bytes + line.length > PAGE_BYTES && next !== null) return { lines, next }
     lines.push(line)
     bytes += line.length
     next = behind

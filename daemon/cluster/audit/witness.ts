@@ -15,6 +15,7 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import { type HeadList, type KeptHead, NO_HEADS, takeHead } from '../../../rollout/index.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { Database } from '../../base/state/index.ts'
 import { encodeEvents } from '../../network/events-topic.ts'
 import type { Network, Verdict } from '../../network/index.ts'
@@ -23,25 +24,26 @@ import type { Audit } from './audit.ts'
 import { decodeNode, encodeHeads, SERVICE } from './wire.ts'
 
 /**
- * A node says where its log stands at most this often, and not before the entries of one step of a rollout are together: what each says, all hear. A policy is noted by
- * all in the same moment, so they take their time: so much for each of those who have spoken. Milliseconds.
+ * When to publish this node's head, which reaches every member: at most once per `every`, and `after` a new entry, so
+ * that one rollout step is covered by one head. All nodes log a new policy at the same moment, so each adds a random
+ * delay of up to `each` per known log.
  */
-const SAY = { every: 30_000, after: 2_000, each: 50 }
-/** New neighbours may not have heard: the newest head is said again for their sake, at most this often. Milliseconds. */
-const SAY_AGAIN = 60_000
-/** Heads that came in are written down together. Milliseconds. */
-const WRITE_AFTER = 5_000
-/** Nodes whose heads are kept. Where hosts are replaced by new ones every day, there are so many sooner or later. */
+const PUBLISH_MS = { every: 30_000, after: 2_000, each: 50 }
+/** Minimum interval for republishing the head for new neighbours. */
+const REPUBLISH_MS = 60_000
+/** Received heads are stored in batches after this delay. */
+const WRITE_DELAY_MS = 5_000
+/** Limit on nodes whose heads are kept. A fleet that replaces hosts daily reaches it eventually. */
 const MAX_NODES = 8_192
 const PREFIX = 'audit-heads/'
 
-/** Says where this node's audit log stands, and keeps what others say of theirs. */
+/** Publishes the signed head of this node's audit log, and stores the heads that other nodes publish. */
 export interface Witness {
-  /** The log has grown. */
+  /** Call when this node's log has new entries. */
   grown(): void
   linkUp(): void
   gossip(statement: Uint8Array): Verdict
-  /** The heads that are kept here of a node's log; its own for this node. */
+  /** The stored heads of a node's log, which may be this node's own. */
   heads(node: NodeId): HeadList
   stop(): Promise<void>
 }
@@ -53,7 +55,7 @@ export interface WitnessInit {
   readonly audit: Pick<Audit, 'note' | 'tail'>
   readonly epoch: number
   readonly knows: (node: NodeId) => boolean
-  /** Whether it is among the members that are shown; who is not may be known for ever. */
+  /** True if the node is in the member list. `knows` can stay true forever after it is unlisted. */
   readonly isListed: (node: NodeId) => boolean
   readonly now: () => Millis
   readonly random: Random
@@ -69,13 +71,13 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
   const { network, trust, db, now, random, log } = init
   const known = new Map<NodeId, HeadList>()
   const dirty = new Set<NodeId>()
-  let saying: NodeJS.Timeout | undefined
-  let saidAt = Number.NEGATIVE_INFINITY
-  let saidSeq = 0
+  let publishTimer: NodeJS.Timeout | undefined
+  let publishedAt = Number.NEGATIVE_INFINITY
+  let publishedSeq = 0
   let growing = false
-  let sayAt = 0
+  let publishAt = 0
   let writingSoon: NodeJS.Timeout | undefined
-  let writing: Promise<void> = Promise.resolve()
+  const inTurn = createSerialQueue()
 
   const opened = (bytes: Uint8Array): KeptHead & { node: NodeId } => {
     const { body, clock, bytes: envelope } = openAuditHead(trust.demand(), bytes, now())
@@ -86,20 +88,19 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
     writingSoon = undefined
     const nodes = [...dirty]
     dirty.clear()
-    writing = writing.then(async () => {
+    return inTurn(async () => {
       for (const node of nodes) {
         const list = known.get(node)
         if (list === undefined) continue
         const { heads, conflicts } = list
         await db
           .put(PREFIX + node, encode([heads.map(({ bytes }) => bytes), conflicts.map(({ bytes }) => bytes)]))
-          .catch(error => log.error({ err: error, node }, 'the head of an audit log could not be kept'))
+          .catch(error => log.error({ err: error, node }, 'failed to store audit log heads'))
       }
     })
-    return writing
   }
 
-  /** Full, it forgets whoever is no member any more and was heard last the longest ago. */
+  /** Makes room if needed, by evicting the former member with the oldest head. */
   const hasRoom = (): boolean => {
     if (known.size < MAX_NODES) return true
     const heardAt = (node: NodeId): number => known.get(node)!.heads.at(-1)?.at ?? 0
@@ -107,10 +108,10 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
     if (gone.length === 0) return false
     const oldest = gone.reduce((a, b) => (heardAt(b) < heardAt(a) ? b : a))
     known.delete(oldest)
-    writing = writing.then(() =>
+    void inTurn(() =>
       db
         .del(PREFIX + oldest)
-        .catch(error => log.error({ err: error, node: oldest }, 'the heads of an audit log could not be forgotten')),
+        .catch(error => log.error({ err: error, node: oldest }, 'failed to delete audit log heads')),
     )
     return true
   }
@@ -120,46 +121,46 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
     if (taken === 'known') return taken
     known.set(node, list)
     dirty.add(node)
-    writingSoon ??= setTimeout(write, WRITE_AFTER)
+    writingSoon ??= setTimeout(write, WRITE_DELAY_MS)
     if (taken === 'conflict') {
-      const text = `node ${node} signed an entry ${head.seq} of its audit log that does not fit what it signed before: its log was rewritten, or its disk was restored from an old copy`
+      const text = `node ${node} signed audit log entry ${head.seq}, which conflicts with what it signed earlier: its log was rewritten, or its disk was restored from an old copy`
       log.error({ node, entry: head.seq }, text)
       init.audit.note({ kind: 'log-conflict', subject: node, text, detail: { entry: `${head.seq}` }, outsider: true })
     }
     return taken
   }
 
-  // What was kept is verified again: a database that others can write to proves nothing.
+  // Verify stored heads again, since the database could have been tampered with.
   if (trust.authority() !== undefined)
     for (const [name, bytes] of await db.list(PREFIX)) {
       try {
         const stored = check(storedSchema, decode(bytes, LIMITS.rpcMessage))
-        if (!stored.success) throw new FleetError('corrupt', 'not a list of heads')
+        if (!stored.success) throw new FleetError('corrupt', 'malformed list of audit log heads')
         const [heads, conflicts] = stored.data
         known.set(name as NodeId, { heads: heads.map(opened), conflicts: conflicts.map(opened) })
       } catch (error) {
-        log.warn({ node: name, reason: toFleetError(error).message }, 'kept heads of an audit log cannot be read')
+        log.warn({ node: name, reason: toFleetError(error).message }, 'failed to load stored audit log heads')
       }
     }
 
-  const say = (): void => {
-    saying = undefined
+  const publish = (): void => {
+    publishTimer = undefined
     growing = false
     const tail = init.audit.tail()
     if (tail.seq === 0 || trust.authority() === undefined) return
     const statement = trust.sign(AUDIT_HEAD, { node: network.self, epoch: init.epoch, ...tail })
-    saidAt = now()
-    saidSeq = tail.seq
+    publishedAt = now()
+    publishedSeq = tail.seq
     take(network.self, { ...tail, epoch: init.epoch, at: statement.clock, bytes: statement.bytes })
     network.publish('events', encodeEvents('audit', statement.bytes))
   }
-  /** The earliest time that was asked for holds: growth must not wait for what is said for the sake of neighbours. */
-  const sayAfter = (wait: number): void => {
+  /** The earliest requested time wins, so that new entries do not wait behind a republication for neighbours. */
+  const publishAfter = (wait: number): void => {
     const at = now() + wait
-    if (saying !== undefined && at >= sayAt) return
-    clearTimeout(saying)
-    sayAt = at
-    saying = setTimeout(say, wait)
+    if (publishTimer !== undefined && at >= publishAt) return
+    clearTimeout(publishTimer)
+    publishAt = at
+    publishTimer = setTimeout(publish, wait)
   }
 
   network.serve(SERVICE.heads, (_from, body) => {
@@ -169,13 +170,16 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
 
   return {
     grown() {
-      // What comes while it waits is said with it.
+      // The pending publication will cover these entries too.
       if (growing) return
       growing = true
-      sayAfter(Math.max(SAY.after, saidAt + SAY.every - now()) + random.int(1 + SAY.each * known.size))
+      publishAfter(
+        Math.max(PUBLISH_MS.after, publishedAt + PUBLISH_MS.every - now()) +
+          random.int(1 + PUBLISH_MS.each * known.size),
+      )
     },
     linkUp() {
-      if (saidSeq > 0) sayAfter(Math.max(SAY.after, saidAt + SAY_AGAIN - now()))
+      if (publishedSeq > 0) publishAfter(Math.max(PUBLISH_MS.after, publishedAt + REPUBLISH_MS - now()))
     },
     gossip(statement) {
       try {
@@ -190,7 +194,7 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
     },
     heads: node => known.get(node) ?? NO_HEADS,
     async stop() {
-      clearTimeout(saying)
+      clearTimeout(publishTimer)
       clearTimeout(writingSoon)
       await write()
     },

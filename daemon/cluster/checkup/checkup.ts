@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { userInfo } from 'node:os'
 import {
   type Address,
-  type Checkup as Found,
+  type Checkup as CheckupReport,
   type MemberStatus,
   type Millis,
   type NodeId,
@@ -12,18 +12,18 @@ import {
 } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
-import { answerOf, CHECKUP, clockOf, KNOCK_TIMEOUT, OFTEN, serveCheckup } from './peer.ts'
+import { answerOf, CHECKUP, clockOf, MIN_REQUEST_INTERVAL_MS, serveCheckup, TCP_PROBE_TIMEOUT_MS } from './peer.ts'
 
-/** Members that are asked: so many that should answer, and of those that are gone so many whose hosts are tried. */
-const ASKED = 24
-const GONE = 8
-/** Longer than the other may take to knock at our host. Milliseconds. */
-const ASK_TIMEOUT = 2 * KNOCK_TIMEOUT
+/** How many live members, and how many failed or overdue ones, are checked. */
+const MAX_LIVE_PEERS = 24
+const MAX_FAILED_PEERS = 8
+/** Must exceed the time that the peer takes to probe this host. */
+const REQUEST_TIMEOUT_MS = 2 * TCP_PROBE_TIMEOUT_MS
 /**
- * For so long what was found is given again, in milliseconds: a member that is asked sooner than OFTEN refuses, which would look like silence,
- * and one question may be faster than the one before it.
+ * How long a result is reused. A peer refuses requests less than MIN_REQUEST_INTERVAL_MS apart, which would look like a
+ * failure. The margin covers varying latency.
  */
-const ROUND = OFTEN + 250
+const CACHE_MS = MIN_REQUEST_INTERVAL_MS + 250
 
 interface Peer {
   readonly id: NodeId
@@ -33,23 +33,26 @@ interface Peer {
 }
 
 export interface Checkup {
-  /** What was found a moment ago is given again. Takes some seconds where somebody does not answer. Rejects only with what the signal was aborted with, or when the disk cannot be asked. */
-  run(signal: AbortSignal): Promise<Found>
+  /**
+   * Runs the checks, or reuses a very recent result. Takes a few seconds if a peer does not answer. Rejects only on
+   * abort or if disk usage cannot be read.
+   */
+  run(signal: AbortSignal): Promise<CheckupReport>
 }
 
 export interface CheckupInit {
   readonly network: Pick<Network, 'self' | 'links' | 'knock' | 'request' | 'serve'>
   readonly members: () => readonly Peer[]
-  readonly disk: () => Promise<Found['disk']>
+  readonly disk: () => Promise<CheckupReport['disk']>
   readonly healthScore: () => number
   readonly damagedChunks: () => number
-  readonly twin: () => Found['twin']
+  readonly twin: () => CheckupReport['twin']
   readonly now: () => Millis
   readonly wall: () => number
   readonly random: Random
 }
 
-/** Registers its service with the network: call before that starts. */
+/** Registers an RPC service, so call it before the network starts. */
 export function createCheckup(init: CheckupInit): Checkup {
   const { network, members, now, random } = init
   network.serve(
@@ -67,7 +70,7 @@ export function createCheckup(init: CheckupInit): Checkup {
       const answer = answerOf(
         await network.request(peer.id, CHECKUP, new Uint8Array(), {
           addresses: peer.addresses,
-          signal: timeLimit(ASK_TIMEOUT),
+          signal: timeLimit(REQUEST_TIMEOUT_MS),
         }),
       )
       return { silence: null, clock: clockOf(asked, now(), answer), back: answer[2] }
@@ -75,19 +78,19 @@ export function createCheckup(init: CheckupInit): Checkup {
       return { silence: toFleetError(error).message, clock: null, back: null }
     }
   }
-  const look = async (peer: Peer): Promise<PeerCheck> => {
+  const checkPeer = async (peer: Peer): Promise<PeerCheck> => {
     const { id, name, status, addresses } = peer
-    const [port, answer] = await Promise.all([network.knock(addresses, KNOCK_TIMEOUT), ask(peer)])
+    const [port, answer] = await Promise.all([network.knock(addresses, TCP_PROBE_TIMEOUT_MS), ask(peer)])
     return { node: id, name, status, addresses, port, ...answer }
   }
 
-  const examine = async (): Promise<Found> => {
+  const examine = async (): Promise<CheckupReport> => {
     const others = random.shuffle(members().filter(({ id, status }) => id !== network.self && status !== 'left'))
     const there = others.filter(({ status }) => status === 'alive' || status === 'suspect')
     const gone = others.filter(({ status }) => status === 'failed' || status === 'overdue')
     const [disk, ...peers] = await Promise.all([
       init.disk(),
-      ...[...there.slice(0, ASKED), ...gone.slice(0, GONE)].map(look),
+      ...[...there.slice(0, MAX_LIVE_PEERS), ...gone.slice(0, MAX_FAILED_PEERS)].map(checkPeer),
     ])
     return {
       at: now(),
@@ -102,16 +105,16 @@ export function createCheckup(init: CheckupInit): Checkup {
     }
   }
 
-  let last: { readonly at: Millis; readonly found: Promise<Found> } | undefined
+  let last: { readonly at: Millis; readonly found: Promise<CheckupReport> } | undefined
   return {
     async run(signal) {
-      if (last === undefined || now() - last.at >= ROUND) last = { at: now(), found: examine() }
+      if (last === undefined || now() - last.at >= CACHE_MS) last = { at: now(), found: examine() }
       return await unlessAborted(last.found, signal)
     },
   }
 }
 
-function ownUser(): NonNullable<Found['user']> {
+function ownUser(): NonNullable<CheckupReport['user']> {
   const uid = process.geteuid!()
   try {
     return { uid, name: userInfo().username }
@@ -121,7 +124,7 @@ function ownUser(): NonNullable<Found['user']> {
   }
 }
 
-/** Others may wait for the same: it goes on when one of them does not want it any more. */
+/** Stops waiting on abort without cancelling the work, which other callers may share. */
 async function unlessAborted<T>(found: Promise<T>, signal: AbortSignal): Promise<T> {
   signal.throwIfAborted()
   const over = new AbortController()

@@ -1,4 +1,4 @@
-// What this daemon finds out about its host and the way to other members when somebody asks (`fleetctl doctor`): clocks, ports in both
-// directions, the disk. It does nothing until then, and answers other members that ask the same; what is wrong is for the asker to say.
+// Collects the facts for `fleetctl doctor`: clock offsets, port reachability in both directions, and disk space.
+// It runs only on request, and answers the same checks from other members. The CLI interprets the results.
 export { type Checkup, createCheckup } from './checkup.ts'
 export { CHECKUP, serveCheckup } from './peer.ts'

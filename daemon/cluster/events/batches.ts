@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 
-// A segment of the journal is batches, one behind another. Each says how much of the segment was known to be on disk when it was written.
-// So what does not check out is damage if a whole batch behind it counted on it, and otherwise what a power cut left of the end.
+// A journal segment is a sequence of batches. Each records how much of the segment had been fsynced when it was
+// written. An invalid batch is corruption if a later valid one says that it was synced, and otherwise a torn write.
 
 const MAGIC = Buffer.from([0xf1, 0x45, 0x76, 0x31])
 const LENGTH = MAGIC.length
@@ -9,7 +9,7 @@ const SYNCED = LENGTH + 4
 const CHECKSUM = SYNCED + 4
 const HEADER = CHECKSUM + 32
 
-/** Magic, length of the body, `synced`: bytes of the segment that are on disk, SHA-256 of both and the body, body. */
+/** Layout: magic, body length, `synced` (fsynced bytes of the segment), SHA-256 of those two and the body, body. */
 export function sealBatch(body: Uint8Array, synced: number): Buffer {
   const header = Buffer.alloc(HEADER)
   MAGIC.copy(header)
@@ -19,23 +19,23 @@ export function sealBatch(body: Uint8Array, synced: number): Buffer {
   return Buffer.concat([header, body])
 }
 
-export interface Segment {
+export interface JournalSegment {
   readonly bodies: readonly Uint8Array[]
-  /** Where the last whole batch ends. */
+  /** The offset at which the last valid batch ends. */
   readonly length: number
-  /** What does not check out was on disk once. */
+  /** The invalid data had been fsynced, so it is corruption and not a torn write. */
   readonly damaged: boolean
 }
 
-/** The batches of a segment, as far as they are whole from the beginning on. */
-export function readBatches(content: Buffer): Segment {
+/** Reads a segment's batches up to the first invalid one. */
+export function readBatches(content: Buffer): JournalSegment {
   const bodies: Uint8Array[] = []
   let at = 0
   for (let body = batchAt(content, at); body !== undefined; body = batchAt(content, at)) {
     bodies.push(body)
     at += HEADER + body.byteLength
   }
-  return { bodies, length: at, damaged: isCountedOn(content, at) }
+  return { bodies, length: at, damaged: wasSynced(content, at) }
 }
 
 function batchAt(content: Buffer, at: number): Uint8Array | undefined {
@@ -48,7 +48,7 @@ function batchAt(content: Buffer, at: number): Uint8Array | undefined {
   return checksum(header, body).equals(header.subarray(CHECKSUM)) ? Uint8Array.from(body) : undefined
 }
 
-function isCountedOn(content: Buffer, bad: number): boolean {
+function wasSynced(content: Buffer, bad: number): boolean {
   for (let at = content.indexOf(MAGIC, bad + 1); at >= 0; at = content.indexOf(MAGIC, at + 1))
     if (batchAt(content, at) !== undefined && content.readUInt32BE(at + SYNCED) > bad) return true
   return false

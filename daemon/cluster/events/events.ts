@@ -2,14 +2,14 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import {
+  type BufferedEvent,
+  createEventRateLimiter,
   createEvents as createMachine,
-  createPace,
   type Delivered,
   type EventsEffect,
   type EventsInput,
   type EventsMachine,
-  type Kept,
-  type Remembered,
+  type JournaledEffect,
 } from '../../../membership/index.ts'
 import {
   EVENT,
@@ -25,6 +25,8 @@ import {
   type Statement,
   toFleetError,
 } from '../../../protocol/index.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
+import { createWakeTimer } from '../../base/wake-timer.ts'
 import { encodeEvents } from '../../network/events-topic.ts'
 import type { Network, NetworkEvents, Verdict } from '../../network/index.ts'
 import type { Happenings, UserEvent } from '../event-bus.ts'
@@ -32,18 +34,18 @@ import type { Trust } from '../trust/index.ts'
 import { openJournal } from './journal.ts'
 import { type ReplayOptions, replay } from './replay.ts'
 
-/** What an author keeps to of the pace that others take from it. */
+/** The fraction of the per-author rate limit that this node uses, to stay below what its peers accept. */
 const OWN_SHARE = 0.9
-/** Events that may wait for their turn to be fired. */
+/** Limit on events waiting to be fired. */
 const MAX_QUEUED = 4_096
-/** How often an event that is fired by a node that is new to the fleet looks whether that has heard what was before. Milliseconds. */
-const SETTLES = 20
-/** How long after a failed write the next is tried. Milliseconds. */
-const RETRY = 1_000
-/** How long what came from others may wait for an fsync. After a power cut, events of that time may be delivered again. Milliseconds. */
-const SYNC_WITHIN = 1_000
-/** Bytes that may wait for the disk before nothing more is taken from the network; what is missed comes later by anti-entropy. */
-const MAX_BACKLOG = 16 * 1024 * 1024
+/** How often a pending `fire` on a new node checks whether the event history has been learned. */
+const HISTORY_POLL_MS = 20
+/** Delay before retrying a failed journal write. */
+const RETRY_MS = 1_000
+/** How long other nodes' events may wait for an fsync. After a power cut, those may be delivered again. */
+const FSYNC_DELAY_MS = 1_000
+/** With more unwritten bytes than this, incoming events are dropped. Anti-entropy fetches them later. */
+const MAX_BACKLOG_BYTES = 16 * 1024 * 1024
 
 export interface NewEvent {
   readonly name: string
@@ -54,23 +56,23 @@ export interface NewEvent {
 /** User events on this node. */
 export interface Events {
   /**
-   * Resolves when the event is durable here and on its way. Waits while this node fires faster than one author may. Throws `bad-input`
-   * for a name that none can have, `too-large`, `unavailable` when too many wait already, or what the disk said.
+   * Resolves once the event is durable on this node and published. Waits while this node is over its rate limit. Throws
+   * `bad-input` for an invalid name, `too-large`, `unavailable` if too many events are queued, or a disk error.
    */
   fire(event: NewEvent): Promise<UserEvent>
   /**
-   * The events behind `cursor`, all that are kept where it is undefined, in order; then, with `follow`, those that come. Skips none: throws
-   * `not-found`, naming the cursor, when what follows it is kept no more. Reads as fast as the caller does, and holds nothing back for it.
+   * Yields the events after `cursor` (all buffered events if undefined) in order, then with `follow` new ones. Never
+   * skips: throws `not-found` if the next event has been evicted. Nothing is queued for a slow reader.
    */
   since(cursor: number | undefined, options: ReplayOptions, signal: AbortSignal): AsyncIterable<UserEvent>
-  /** Lamport time of the newest event that is known here. */
+  /** The Lamport time of the newest known event. */
   ltime(): number
   stats(): ReturnType<EventsMachine['stats']>
-  /** An operator put this node out: its events are neither taken nor waited for. */
+  /** Stops accepting and waiting for a revoked node's events. */
   revoked(node: NodeId): void
-  /** Waits for what is being written. */
+  /** Waits for pending journal writes. */
   close(): Promise<void>
-  /** What the network tells; wired by the composition root. */
+  /** Handlers for network events. */
   readonly network: Pick<NetworkEvents, 'linkUp' | 'frame'> & { linkDown(peer: NodeId): void }
   gossip(message: Uint8Array, from: NodeId): Verdict
 }
@@ -79,9 +81,9 @@ export interface EventsInit {
   readonly network: Network
   readonly trust: Trust
   readonly happenings: Happenings
-  /** Whether somebody is or was a member. */
+  /** True for a current or former member. */
   readonly knows: (node: NodeId) => boolean
-  /** This node began the fleet, and has met nobody yet. */
+  /** This node founded the fleet and has not met another member yet. */
   readonly isFounder: boolean
   /** The data directory. */
   readonly directory: string
@@ -91,31 +93,31 @@ export interface EventsInit {
 }
 
 /**
- * Runs the machine on the network and the disk: what it delivers is written before anybody is told, so that no crash repeats or
- * loses it, and what this node fires is safe from a power cut before it goes out.
+ * Runs the events machine on the network and the disk. Events are journaled before they are announced, so that a crash
+ * neither repeats nor loses one. This node's own events are fsynced before they are published.
  */
 export async function createEvents(init: EventsInit): Promise<Events> {
   const { network, trust, now, log } = init
   const stopping = new AbortController()
   const journal = await openJournal(join(init.directory, 'events'), trust.demand().fleet, network.self)
-  const pace = createPace(OWN_SHARE)
+  const pace = createEventRateLimiter(OWN_SHARE)
   const fired = new Map<number, { done: (event: UserEvent) => void; fail: (error: FleetError) => void }>()
   const listeners = new Set<() => void>()
-  let timer: NodeJS.Timeout | undefined
+  const timer = createWakeTimer(now, () => input({ type: 'wake' }))
   let syncing: NodeJS.Timeout | undefined
-  let unwritten: Remembered[] = []
+  let unwritten: JournaledEffect[] = []
   let backlog = 0
   let writing: Promise<void> | undefined
   let failure: FleetError | undefined
   let durable = journal.state.cursor
   let queued = 0
-  let turn: Promise<unknown> = Promise.resolve()
+  const inTurn = createSerialQueue()
 
-  const believe = (bytes: Uint8Array) => {
+  const verify = (bytes: Uint8Array) => {
     try {
       return openEvent(trust.demand(), bytes, now())
     } catch (error) {
-      log.debug({ reason: toFleetError(error).message }, 'an event was not believed')
+      log.debug({ reason: toFleetError(error).message }, 'dropped an event that failed verification')
       return undefined
     }
   }
@@ -126,7 +128,7 @@ export async function createEvents(init: EventsInit): Promise<Events> {
     state: journal.state,
     kept: journal.kept,
     sign: trust.sign,
-    open: believe,
+    open: verify,
     knows: init.knows,
   })
 
@@ -136,26 +138,25 @@ export async function createEvents(init: EventsInit): Promise<Events> {
   const perform = (effect: EventsEffect): void => {
     switch (effect.type) {
       case 'wakeAt':
-        clearTimeout(timer)
-        timer = setTimeout(() => input({ type: 'wake' }), Math.max(0, effect.at - now()))
+        timer.set(effect.at)
         return
       case 'send':
         network.send(effect.peer, effect.frame)
         return
       case 'misbehaved':
-        log.warn({ peer: effect.peer }, `peer ${effect.peer} sent garbage and is disconnected: ${effect.reason}`)
+        log.warn({ peer: effect.peer }, `disconnecting peer ${effect.peer} after an invalid frame: ${effect.reason}`)
         network.disconnect(effect.peer)
         return
       case 'lost':
         log.warn(
           { node: effect.node, from: effect.from, to: effect.to },
-          `events ${effect.from} to ${effect.to} of ${effect.node} could not be had from anybody and are not waited for any more`,
+          `skipping events ${effect.from} to ${effect.to} from node ${effect.node}: no peer could supply them`,
         )
         return remember(effect)
       case 'without':
         log.warn(
           { node: effect.node, seq: effect.seq, cause: effect.cause, at: effect.at },
-          `event ${effect.seq} of ${effect.node} is delivered without event ${effect.at} of ${effect.cause}, which it names as before it and nobody has`,
+          `delivering event ${effect.seq} from node ${effect.node} without its predecessor, event ${effect.at} from node ${effect.cause}: no peer could supply it`,
         )
         return
       case 'deliver':
@@ -166,22 +167,23 @@ export async function createEvents(init: EventsInit): Promise<Events> {
     }
   }
 
-  // ---- the disk ----
+  // ---- journal ----
 
-  const sizeOf = (item: Remembered): number => (item.type === 'deliver' ? item.event.statement.bytes.byteLength : 64)
-  const remember = (item: Remembered): void => {
+  const sizeOf = (item: JournaledEffect): number =>
+    item.type === 'deliver' ? item.event.statement.bytes.byteLength : 64
+  const remember = (item: JournaledEffect): void => {
     unwritten.push(item)
     backlog += sizeOf(item)
     writing ??= write().finally(() => {
       writing = undefined
     })
   }
-  /** Writes until nothing is left; what came in one turn, and while the disk was busy, is one batch. */
+  /** Drains the write queue. Everything queued in one tick, or during the previous write, forms one batch. */
   const write = async (): Promise<void> => {
     await Promise.resolve()
     while (unwritten.length > 0) {
       const batch = unwritten
-      // Taken together with all that is unwritten, so that it is the state after this batch.
+      // Snapshot in the same tick as the batch is taken, so that it is exactly the state after this batch.
       const state = journal.full() ? machine.state() : undefined
       unwritten = []
       try {
@@ -190,9 +192,9 @@ export async function createEvents(init: EventsInit): Promise<Events> {
         failure = undefined
       } catch (error) {
         unwritten = [...batch, ...unwritten]
-        stumble(toFleetError(error))
+        onWriteError(toFleetError(error))
         if (stopping.signal.aborted) return
-        await sleep(RETRY, undefined, { signal: stopping.signal }).catch(() => undefined)
+        await sleep(RETRY_MS, undefined, { signal: stopping.signal }).catch(() => undefined)
         continue
       }
       for (const item of batch) {
@@ -203,29 +205,32 @@ export async function createEvents(init: EventsInit): Promise<Events> {
       if (state !== undefined)
         await journal
           .roll(state, machine.buffer.oldest())
-          .catch(error => log.error({ err: error }, 'the journal of events could not be begun anew'))
+          .catch(error => log.error({ err: error }, 'failed to start a new event journal segment'))
     }
   }
-  /** A number that went out must not be given twice, whatever happens; what others fired comes again from them. */
-  const isOwn = (item: Remembered): boolean =>
+  /**
+   * Records that need an fsync: a published seq must never be reused, while other nodes' events can be fetched again.
+   */
+  const isOwn = (item: JournaledEffect): boolean =>
     item.type === 'settled' || (item.type === 'deliver' && item.event.statement.body.node === network.self)
   const syncSoon = (): void => {
     syncing ??= setTimeout(() => {
       syncing = undefined
       journal.sync().catch(error => {
-        log.error({ err: error }, 'the journal of events is not safe from a power cut')
+        log.error({ err: error }, 'failed to fsync the event journal; retrying')
         if (!stopping.signal.aborted) syncSoon()
       })
-    }, SYNC_WITHIN)
+    }, FSYNC_DELAY_MS)
   }
-  const stumble = (error: FleetError): void => {
-    if (failure === undefined) log.error({ err: error }, 'events wait for the disk')
+  const onWriteError = (error: FleetError): void => {
+    if (failure === undefined)
+      log.error({ err: error }, 'failed to write the event journal; events are delayed until a retry succeeds')
     failure = error
     for (const { fail } of fired.values())
       fail(
         new FleetError(
           error.code,
-          `the event waits for the disk and goes out once that takes it, so do not fire it again: ${error.message}`,
+          `failed to write the event to disk; it is queued and will be sent once the write succeeds, so do not fire it again: ${error.message}`,
           { cause: error },
         ),
       )
@@ -243,34 +248,34 @@ export async function createEvents(init: EventsInit): Promise<Events> {
     if (told) init.happenings.tell({ type: 'event', event })
   }
 
-  const view = ({ cursor, bytes }: Kept): UserEvent => viewOf(cursor, open(EVENT, trust.demand().fleet, bytes))
+  const view = ({ cursor, bytes }: BufferedEvent): UserEvent => viewOf(cursor, open(EVENT, trust.demand().fleet, bytes))
 
-  // ---- what is fired here ----
+  // ---- firing events ----
 
   const assertCanFire = ({ name, payload }: NewEvent): void => {
     if (!eventName.safeParse(name).success)
       throw new FleetError(
         'bad-input',
-        `${JSON.stringify(name.slice(0, 80))} is no name for an event; use 1 to ${LIMITS.eventName} characters, and no control characters`,
+        `invalid event name ${JSON.stringify(name.slice(0, 80))}: use 1 to ${LIMITS.eventName} characters and no control characters`,
       )
     if (payload.byteLength > LIMITS.eventPayload)
       throw new FleetError(
         'too-large',
-        `the payload of event ${name} has ${payload.byteLength} bytes and ${LIMITS.eventPayload} are allowed; send an image, or the place to find it`,
+        `the payload of event ${name} is ${payload.byteLength} bytes, over the limit of ${LIMITS.eventPayload}; publish the data as an image, or send a reference to it`,
       )
     if (queued >= MAX_QUEUED)
       throw new FleetError(
         'unavailable',
-        `${queued} events wait to be fired already: this node fires faster than one node may; fire fewer`,
+        `cannot fire the event: ${queued} events are already queued by this node's rate limit; fire events more slowly`,
       )
   }
-  /** Numbers the event once it is its turn; `written` is for the disk to settle. */
+  /** Waits for the rate limit, then assigns a seq and fires. `written` settles with the journal write. */
   const number = async (event: NewEvent): Promise<{ written: Promise<UserEvent> }> => {
     for (;;) {
       if (stopping.signal.aborted) throw stopped()
       if (failure !== undefined) throw failure
       if (!machine.isSettled()) {
-        await sleep(SETTLES, undefined, { signal: stopping.signal }).catch(() => undefined)
+        await sleep(HISTORY_POLL_MS, undefined, { signal: stopping.signal }).catch(() => undefined)
         continue
       }
       if (pace.take(now(), event.payload.byteLength)) break
@@ -289,8 +294,7 @@ export async function createEvents(init: EventsInit): Promise<Events> {
     async fire(event) {
       assertCanFire(event)
       queued += 1
-      const mine = turn.then(() => number(event))
-      turn = mine.catch(() => undefined)
+      const mine = inTurn(() => number(event))
       try {
         return await (await mine).written
       } finally {
@@ -304,7 +308,7 @@ export async function createEvents(init: EventsInit): Promise<Events> {
     revoked: node => input({ type: 'revoked', node }),
     async close() {
       stopping.abort()
-      clearTimeout(timer)
+      timer.cancel()
       await writing
       clearTimeout(syncing)
       for (const { fail } of fired.values()) fail(stopped())
@@ -315,17 +319,17 @@ export async function createEvents(init: EventsInit): Promise<Events> {
       linkUp: peer => input({ type: 'linkUp', peer }),
       linkDown: peer => input({ type: 'linkDown', peer }),
       frame(peer, frame) {
-        if (backlog <= MAX_BACKLOG) input({ type: 'frame', peer, frame })
+        if (backlog <= MAX_BACKLOG_BYTES) input({ type: 'frame', peer, frame })
       },
     },
     gossip(message, from) {
-      if (backlog > MAX_BACKLOG) return 'ignore'
+      if (backlog > MAX_BACKLOG_BYTES) return 'ignore'
       try {
         const event = openEvent(trust.demand(), message, now())
-        const worth = machine.worth(now(), event.body, from)
-        if (worth === 'news') input({ type: 'gossip', event, peer: from })
-        else if (worth === 'excess') input({ type: 'wake' })
-        return worth === 'news' ? 'accept' : 'ignore'
+        const verdict = machine.classify(now(), event.body, from)
+        if (verdict === 'news') input({ type: 'gossip', event, peer: from })
+        else if (verdict === 'excess') input({ type: 'wake' })
+        return verdict === 'news' ? 'accept' : 'ignore'
       } catch (error) {
         const { code } = toFleetError(error)
         return code === 'corrupt' || code === 'too-large' || code === 'unauthorized' ? 'reject' : 'ignore'
@@ -334,7 +338,7 @@ export async function createEvents(init: EventsInit): Promise<Events> {
   }
 }
 
-const stopped = (): FleetError => new FleetError('unavailable', 'the daemon stops; the event was not fired')
+const stopped = (): FleetError => new FleetError('unavailable', 'the event was not fired: the daemon is shutting down')
 
 function viewOf(cursor: number, statement: Statement<FleetEvent>): UserEvent {
   const { node, seq, ltime, name, payload, coalesce } = statement.body

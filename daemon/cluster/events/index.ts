@@ -1,4 +1,4 @@
-// User events on the network and the disk: the adapter of membership/events.
-// What was delivered is in the journal before anybody is told, so a restart neither repeats nor forgets an event.
-// It decides nothing about order; that is the machine's.
+// Connects the user event machine (membership/events) to the network and the disk.
+// Events are journaled before they are announced, so a restart neither repeats nor loses one.
+// Ordering is decided by the machine, not here.
 export { createEvents, type Events, type NewEvent } from './events.ts'

@@ -1,45 +1,55 @@
 import { writeSync } from 'node:fs'
 import { type FileHandle, mkdir, open, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { type EventsState, type Kept, keptOf, NO_EVENTS, type Remembered, restore } from '../../../membership/index.ts'
+import {
+  type BufferedEvent,
+  type EventsState,
+  type JournaledEffect,
+  NO_EVENTS,
+  restore,
+  toBuffered,
+} from '../../../membership/index.ts'
 import { FleetError, type FleetId, type NodeId } from '../../../protocol/index.ts'
 import { diskError, syncDirectory } from '../../base/state/index.ts'
 import { readBatches, sealBatch } from './batches.ts'
 import { decodeRecords, encodeRecords, type JournalRecord } from './records.ts'
 
-/** A segment that has grown so large is followed by a new one. Bytes. */
-const SEGMENT = 1024 * 1024
-/** After a write that held the event loop for so long, those of the next minute go through the thread pool. Milliseconds. */
-const HELD = 100
-const AVOID_FOR = 60_000
+/** A new segment is started once the current one reaches this size. */
+const SEGMENT_BYTES = 1024 * 1024
+/** After a synchronous write blocks the event loop this long, writes use the thread pool for ASYNC_WRITES_MS. */
+const SLOW_WRITE_MS = 100
+const ASYNC_WRITES_MS = 60_000
 
 /**
- * What this node remembers of events, on disk: segments of batches, each segment beginning with the whole state. A batch is one write
- * however many events it holds, so a storm costs little more than a single event. Why not LevelDB: docs/decisions/0006.
+ * The on-disk state of user events: segments of batches, each segment starting with a snapshot. A batch is one write
+ * however many events it holds, so an event storm costs little more than a single event.
  */
 export interface Journal {
   readonly state: EventsState
-  readonly kept: readonly Kept[]
+  readonly kept: readonly BufferedEvent[]
   /**
-   * Resolves once they outlive the process, and with `sync` a power cut, they and all before them. After a failure the same, and
-   * what came since, may be tried again. One at a time.
+   * Resolves once the records survive a process crash, or with `sync` a power cut. After a failure, retry with the same
+   * records and any newer ones. Calls must not overlap.
    */
-  append(records: readonly Remembered[], options: { sync: boolean }): Promise<void>
-  /** Resolves once a power cut takes away nothing of what was appended before. */
+  append(records: readonly JournaledEffect[], options: { sync: boolean }): Promise<void>
+  /** Resolves once everything appended so far survives a power cut. */
   sync(): Promise<void>
-  /** The segment is large enough; the next `roll` begins another. */
+  /** True if the segment is large enough to `roll`. */
   full(): boolean
-  /** Begins a segment with `state`, which is that after all that was appended, and lets those go whose events are all before `oldest`. */
+  /**
+   * Starts a new segment with `state`, which must reflect everything appended. Deletes segments whose events all
+   * precede `oldest`.
+   */
   roll(state: EventsState, oldest: number): Promise<void>
   close(): Promise<void>
 }
 
-interface Old {
+interface ClosedSegment {
   readonly path: string
   readonly newest: number
 }
 
-/** Opens the journal in `folder`, or makes it. Throws `corrupt` naming the file when it is not what was written. */
+/** Opens or creates the journal in `folder`. Throws `corrupt`, naming the file, if a segment is damaged. */
 export async function openJournal(folder: string, fleet: FleetId, self: NodeId): Promise<Journal> {
   try {
     return await openSegments(folder, fleet, self)
@@ -51,8 +61,8 @@ export async function openJournal(folder: string, fleet: FleetId, self: NodeId):
 async function openSegments(folder: string, fleet: FleetId, self: NodeId): Promise<Journal> {
   await mkdir(folder, { recursive: true, mode: 0o700 })
   const names = (await readdir(folder)).filter(name => /^\d{8}$/.test(name)).sort()
-  const old: Old[] = []
-  const kept: Kept[] = []
+  const old: ClosedSegment[] = []
+  const kept: BufferedEvent[] = []
   let state = NO_EVENTS
   let length = 0
   let number = 0
@@ -62,7 +72,7 @@ async function openSegments(folder: string, fleet: FleetId, self: NodeId): Promi
     const content = await readFile(path)
     const segment = readBatches(content)
     if (segment.damaged || (!last && segment.length < content.length)) throw damaged(path, folder)
-    // A crash before its first batch was on disk: nothing hangs on it.
+    // The daemon crashed before this segment's first batch was written, so nothing depends on it.
     if (segment.bodies.length === 0) {
       await rm(path)
       continue
@@ -70,8 +80,8 @@ async function openSegments(folder: string, fleet: FleetId, self: NodeId): Promi
     const records = readRecords(segment.bodies, fleet, path, folder)
     const [first, ...since] = records
     if (first?.type !== 'state' || since.some(record => record.type === 'state')) throw damaged(path, folder)
-    const changes = since as Remembered[]
-    for (const record of changes) if (record.type === 'deliver') kept.push(keptOf(record.event))
+    const changes = since as JournaledEffect[]
+    for (const record of changes) if (record.type === 'deliver') kept.push(toBuffered(record.event))
     state = restore(self, first.state, changes)
     old.push({ path, newest: kept.at(-1)?.cursor ?? 0 })
     length = segment.length
@@ -81,10 +91,10 @@ async function openSegments(folder: string, fleet: FleetId, self: NodeId): Promi
   let path = ''
   let file: FileHandle | undefined
   let newest = kept.at(-1)?.cursor ?? 0
-  /** Of the length, what a power cut takes nothing of. */
+  /** How many bytes of the segment have been fsynced. */
   let synced = 0
-  /** A write that failed has left something behind the end. */
-  let soiled = true
+  /** A failed write may have left data after `length`. */
+  let needsTruncate = true
 
   const sync = async (): Promise<void> => {
     const [of, end] = [file, length]
@@ -93,13 +103,13 @@ async function openSegments(folder: string, fleet: FleetId, self: NodeId): Promi
     } catch (error) {
       if (file === of) throw diskError(error, path)
     }
-    // Meanwhile the next segment may have been begun, which syncs this one first.
+    // A roll may have switched segments meanwhile. It syncs the old one first.
     if (file === of) synced = Math.max(synced, end)
   }
   let avoidUntil = Number.NEGATIVE_INFINITY
   /**
-   * A few kilobytes into the page cache, at once: through the thread pool they wait for two more turns of a processor, and with
-   * them whoever is to be told of the event.
+   * Writes synchronously: a few kilobytes go straight to the page cache, whereas the thread pool would add two context
+   * switches to every event's latency.
    */
   const put = async (of: FileHandle, bytes: Uint8Array, at: number): Promise<number> => {
     const began = performance.now()
@@ -107,18 +117,18 @@ async function openSegments(folder: string, fleet: FleetId, self: NodeId): Promi
     try {
       return writeSync(of.fd, bytes, 0, bytes.byteLength, at)
     } finally {
-      if (performance.now() - began > HELD) avoidUntil = performance.now() + AVOID_FOR
+      if (performance.now() - began > SLOW_WRITE_MS) avoidUntil = performance.now() + ASYNC_WRITES_MS
     }
   }
-  /** Writes at the end of what is known to be whole: over what an attempt that failed has left there. */
+  /** Appends after the last complete batch, overwriting anything that a failed write left there. */
   const write = async (records: readonly JournalRecord[]): Promise<void> => {
     const batch = sealBatch(encodeRecords(records), synced)
     try {
-      if (soiled) await file!.truncate(length)
-      soiled = true
+      if (needsTruncate) await file!.truncate(length)
+      needsTruncate = true
       let written = 0
       while (written < batch.byteLength) written += await put(file!, batch.subarray(written), length + written)
-      soiled = false
+      needsTruncate = false
     } catch (error) {
       throw diskError(error, path)
     }
@@ -129,7 +139,7 @@ async function openSegments(folder: string, fleet: FleetId, self: NodeId): Promi
     path = join(folder, String(number).padStart(8, '0'))
     length = 0
     synced = 0
-    soiled = false
+    needsTruncate = false
     file = await open(path, 'w+', 0o600)
     await write([{ type: 'state', state: next }])
     await sync()
@@ -154,25 +164,25 @@ async function openSegments(folder: string, fleet: FleetId, self: NodeId): Promi
       try {
         if (options.sync) await sync()
       } catch (error) {
-        // It is written again, whole.
+        // The retry rewrites the whole batch.
         length = before
-        soiled = true
+        needsTruncate = true
         throw error
       }
       for (const record of records) if (record.type === 'deliver') newest = record.event.cursor
     },
     sync,
-    full: () => length >= SEGMENT,
+    full: () => length >= SEGMENT_BYTES,
     async roll(next, oldest) {
       await sync()
-      const before = { path, file, length, number, synced, soiled }
+      const before = { path, file, length, number, synced, needsTruncate }
       try {
         await begin(next)
       } catch (error) {
-        // The old segment goes on. It is still open where the new one never was.
+        // Continue with the old segment, which is still open.
         if (file !== before.file) await file?.close().catch(() => undefined)
         await rm(path, { force: true }).catch(() => undefined)
-        ;({ path, file, length, number, synced, soiled } = before)
+        ;({ path, file, length, number, synced, needsTruncate } = before)
         throw diskError(error, folder)
       }
       await before.file?.close()
@@ -197,7 +207,7 @@ function readRecords(bodies: readonly Uint8Array[], fleet: FleetId, path: string
 function damaged(path: string, folder: string, cause?: unknown): FleetError {
   return new FleetError(
     'corrupt',
-    `${path} is damaged: its content is not what was written; without it this node does not know which user events it has delivered. To go on without that, delete ${folder}: events that the others still keep are then only there to be replayed, and cursors begin anew`,
+    `${path} is damaged, so this node cannot tell which user events it has delivered. To reset the event journal, delete ${folder}: events that peers still hold will be available for replay only, and cursors will restart`,
     { cause, detail: { file: path } },
   )
 }

@@ -1,9 +1,9 @@
 import * as z from 'zod'
-import type { EventsState, Remembered } from '../../../membership/index.ts'
+import type { EventsState, JournaledEffect } from '../../../membership/index.ts'
 import { decode, EVENT, encode, FleetError, type FleetId, type NodeId, open } from '../../../protocol/index.ts'
 
-/** What a batch of the journal holds: the whole state, which each segment begins with, or what changed it. */
-export type JournalRecord = { readonly type: 'state'; readonly state: EventsState } | Remembered
+/** A journal record: the snapshot that starts each segment, or a change to it. */
+export type JournalRecord = { readonly type: 'state'; readonly state: EventsState } | JournaledEffect
 
 const counter = z.number().int().nonnegative()
 const node = z.string().transform(text => text as NodeId)
@@ -37,7 +37,7 @@ function fieldsOf(record: JournalRecord): readonly unknown[] {
 /** Throws `corrupt`. */
 export function decodeRecords(fleet: FleetId, body: Uint8Array): JournalRecord[] {
   const parsed = z.array(recordSchema).safeParse(decode(body, Number.MAX_SAFE_INTEGER))
-  if (!parsed.success) throw new FleetError('corrupt', 'not what a journal of events holds')
+  if (!parsed.success) throw new FleetError('corrupt', 'malformed event journal record')
   return parsed.data.map(fields => {
     switch (fields[0]) {
       case 'state': {

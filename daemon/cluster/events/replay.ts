@@ -1,28 +1,31 @@
-import type { EventsMachine, Kept } from '../../../membership/index.ts'
+import type { BufferedEvent, EventsMachine } from '../../../membership/index.ts'
 import { FleetError } from '../../../protocol/index.ts'
 import type { UserEvent } from '../event-bus.ts'
 
-const AT_ONCE = 64
+const BATCH_EVENTS = 64
 
-export interface Source {
+export interface ReplaySource {
   readonly buffer: EventsMachine['buffer']
-  /** The newest cursor that is on disk: what is not may yet be different after a crash. */
+  /** The newest cursor on disk. Later events may get different cursors after a crash. */
   durable(): number
-  /** Called when there may be more. */
+  /** Called when there may be new events. */
   readonly listeners: Set<() => void>
-  view(kept: Kept): UserEvent
+  view(kept: BufferedEvent): UserEvent
 }
 
 export interface ReplayOptions {
-  /** Waits for more once all was read. */
+  /** Wait for new events after the last one. */
   readonly follow: boolean
-  /** Leaves out those from before this node was in the fleet, or had lost what it knew of events. */
+  /** Skip events from before this node joined or reset its journal. */
   readonly news?: boolean
 }
 
-/** Reads on from a cursor. Keeps no queue: the buffer of events is the queue, and a reader that falls behind it is told so. */
+/**
+ * Yields the events after a cursor, straight from the event buffer. A reader that falls behind the buffer gets an
+ * error.
+ */
 export async function* replay(
-  source: Source,
+  source: ReplaySource,
   cursor: number | undefined,
   { follow, news = false }: ReplayOptions,
   signal: AbortSignal,
@@ -31,13 +34,13 @@ export async function* replay(
   if (cursor !== undefined && cursor > source.durable())
     throw new FleetError(
       'bad-input',
-      `cursor ${cursor} is ahead of the newest event here, ${source.durable()}; each node counts its events by itself, so use a cursor that came from this one`,
+      `cursor ${cursor} is ahead of this node's newest event, ${source.durable()}; cursors differ between nodes, so use one from this node`,
       { detail: { cursor, newest: source.durable() } },
     )
   let at = cursor ?? buffer.oldest() - 1
   while (!signal.aborted) {
     if (at + 1 < buffer.oldest()) throw forgotten(at, buffer.oldest())
-    const next = buffer.after(at, AT_ONCE).filter(kept => kept.cursor <= source.durable())
+    const next = buffer.after(at, BATCH_EVENTS).filter(kept => kept.cursor <= source.durable())
     for (const kept of next) {
       if (signal.aborted) return
       if (kept.told || !news) yield source.view(kept)
@@ -49,7 +52,7 @@ export async function* replay(
   }
 }
 
-function more({ listeners, durable }: Source, at: number, signal: AbortSignal): Promise<void> {
+function more({ listeners, durable }: ReplaySource, at: number, signal: AbortSignal): Promise<void> {
   return new Promise(done => {
     const finish = (): void => {
       listeners.delete(finish)
@@ -65,7 +68,7 @@ function more({ listeners, durable }: Source, at: number, signal: AbortSignal): 
 function forgotten(cursor: number, oldest: number): FleetError {
   return new FleetError(
     'not-found',
-    `the events right behind cursor ${cursor} are kept no more; the oldest that is has cursor ${oldest}: go on with --since ${oldest - 1}, and know that those between were missed`,
+    `the events after cursor ${cursor} are no longer buffered; the oldest available has cursor ${oldest}. To skip the missed events, continue with --since ${oldest - 1}`,
     { detail: { cursor, oldest } },
   )
 }

@@ -10,27 +10,28 @@ import {
 import type { Down } from '../../../rollout/index.ts'
 import type { Members } from './members.ts'
 
-/** The members of the fleet, as far as this node knows them: nobody before it has entered one. */
+/** The fleet's members as this node knows them. Empty until the daemon has joined a fleet. */
 export interface Roster {
   /** Undefined while the daemon belongs to no fleet. */
   members(): Members | undefined
-  /** This daemon belongs to a fleet from now on; undefined: it could not take part after all. */
+  /** Attaches the running membership on joining a fleet; undefined detaches it after a failed join. */
   entered(members: Members | undefined): void
   all(): readonly MemberView[]
   find(node: NodeId): MemberView | undefined
   knows(node: NodeId): boolean
   /** Neighbours that are alive, in random order. */
   alivePeers(): NodeId[]
-  /** Whether this member was launched in the place of one that is still there: nobody relies on it yet, and it may be ended again. */
+  /** True for a replacement host whose predecessor is still up. Nothing relies on it yet, and it may be terminated. */
   isSpare(member: MemberView): boolean
-  /** Members of this group that were not expected to be away and are: they count against its budget, whether a plan names them or not. */
+  /** The group's failed members. They count against its budget whether or not a plan names them. */
   down(group: string): readonly Down[]
   /**
-   * Those who count when a host is to restart or to be drained: who is there and fails its checks counts too, or a bad update of the system would take one
-   * host after another. It does not when a new image is due, which may mend it.
+   * The members that count against the budget for a reboot or drain: the failed ones and those failing their health
+   * checks. Otherwise a bad system update would take down one host after another. Rollouts use `down` instead, since a
+   * new image may repair an unhealthy host.
    */
   outOfService(group: string, asker: NodeId): readonly Down[]
-  /** Passes a document on to all members, and to this node's disk. Throws `unclaimed`. */
+  /** Stores a document and gossips it to all members. Throws `unclaimed`. */
   spread(kind: DocumentKind, statement: Uint8Array): Promise<void>
 }
 
@@ -56,13 +57,15 @@ export function createRoster(random: Random): Roster {
         .slice(0, LIMITS.roster)
         .map(({ id, zone }) => ({ node: id, zone })),
     outOfService(group, asker) {
-      const isIll = ({ health, status }: MemberView): boolean =>
+      const isUnhealthy = ({ health, status }: MemberView): boolean =>
         health === 'failing' && (status === 'alive' || status === 'suspect')
       const self = roster.find(asker)
-      // One that is ill itself takes nobody out of service by going.
-      if (self !== undefined && isIll(self)) return roster.down(group)
-      const ill = roster.all().filter(member => member.group === group && isIll(member) && !roster.isSpare(member))
-      return [...roster.down(group), ...ill.map(({ id, zone }) => ({ node: id, zone }))].slice(0, LIMITS.roster)
+      // A node that is already unhealthy costs no capacity by going down.
+      if (self !== undefined && isUnhealthy(self)) return roster.down(group)
+      const unhealthy = roster
+        .all()
+        .filter(member => member.group === group && isUnhealthy(member) && !roster.isSpare(member))
+      return [...roster.down(group), ...unhealthy.map(({ id, zone }) => ({ node: id, zone }))].slice(0, LIMITS.roster)
     },
     async spread(kind, statement) {
       if (members === undefined) throw new FleetError('unclaimed', 'this daemon belongs to no fleet yet')

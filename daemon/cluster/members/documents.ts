@@ -10,7 +10,10 @@ import {
   withRevocation,
 } from '../../../protocol/index.ts'
 
-/** Throws unless the document is well signed by who may say it, and can be taken now. `isGoneBy`: whether a ledger is known to go by this plan. */
+/**
+ * Throws unless the document is validly signed by an authorized key and acceptable now. `isGoneBy`: whether a ledger is
+ * known to follow this plan.
+ */
 export function checkDocument(
   authority: Authority,
   bytes: Uint8Array,
@@ -22,7 +25,7 @@ export function checkDocument(
       openSentPlan(authority, statement, isGoneBy)
       return
     case 'policy':
-      // One that is in the chain already is no news and no fault.
+      // A policy that is already in the chain is a harmless duplicate.
       if (!authority.chain.some(policy => Buffer.compare(policy.bytes, statement) === 0))
         withPolicy(authority, statement)
       return

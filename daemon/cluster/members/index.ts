@@ -1,6 +1,6 @@
-// The membership machine on the network and the disk.
-// Every statement is verified here, at the border, before the machine sees it.
-// It decides nothing about members, and knows of documents only who may sign them.
+// Connects the membership state machine to the network and the disk.
+// Every statement is verified here before the machine sees it.
+// This folder decides no member's status, and checks documents only for who may sign them.
 
 export type { MemberLookup } from './lookup.ts'
-export { createMembers, type Members } from './members.ts'
+export { createMembers, type DocumentGossip, type LocalMember, type MemberReader, type Members } from './members.ts'

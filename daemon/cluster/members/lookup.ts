@@ -1,6 +1,6 @@
 import type { Health, LayerStatus, NodeId } from '../../../protocol/index.ts'
 
-/** What the rollout side needs to know of the members. */
+/** The view of the members that rollouts need. */
 export interface MemberLookup {
   all(): readonly {
     id: NodeId

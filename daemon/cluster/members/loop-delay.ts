@@ -1,32 +1,32 @@
 import { monitorEventLoopDelay } from 'node:perf_hooks'
 
 /**
- * How often the event loop is looked at, milliseconds. A wake-up of the processor each: 50 cost an idle daemon about 0.07 % of a
- * core, 10 (Node's default) 0.24 %, and what counts as a stall is twice as long as this.
+ * Sampling interval, half of MIN_STALL_MS. Each sample wakes the CPU: 50 ms costs an idle daemon about 0.07% of a core,
+ * and Node's default of 10 ms 0.24%.
  */
-const EVERY = 125
-/** Shorter than this is no stall. Milliseconds. */
-const STALL = 250
+const SAMPLE_MS = 125
+/** Shorter delays are not reported. */
+const MIN_STALL_MS = 250
 
 /**
- * How long the event loop was held. Watched from inside Node (`monitorEventLoopDelay`), so that a stall is seen wherever it falls; the
- * lateness of a timer of our own would only show those that it falls into.
+ * Measures event loop stalls. `monitorEventLoopDelay` sees every stall, whereas the lateness of an ordinary timer would
+ * show only those that overlap its deadline.
  */
 export interface LoopDelay {
-  /** The longest stall since the last one that was told, in milliseconds, each told once; 0 for none of a quarter of a second or more. */
+  /** The longest stall since the last one reported, in milliseconds; 0 if none reached MIN_STALL_MS. */
   worst(): number
   stop(): void
 }
 
 export function watchLoopDelay(): LoopDelay {
-  const histogram = monitorEventLoopDelay({ resolution: EVERY })
+  const histogram = monitorEventLoopDelay({ resolution: SAMPLE_MS })
   histogram.enable()
   return {
     worst() {
-      // What is recorded is the time between two looks, in nanoseconds.
-      const worst = histogram.max / 1e6 - EVERY
-      if (worst < STALL) return 0
-      // Seldom: it is blind from here until it has looked twice.
+      // The histogram records the time between two samples, in nanoseconds.
+      const worst = histogram.max / 1e6 - SAMPLE_MS
+      if (worst < MIN_STALL_MS) return 0
+      // Reset only after a stall: the histogram is blind until it has taken two new samples.
       histogram.reset()
       return worst
     },

@@ -9,7 +9,6 @@ import {
   encodeFrame,
   type Frame,
   type GossipKind,
-  type Heard,
   type MemberEvent,
   type Membership,
   type MembershipEffect,
@@ -18,6 +17,7 @@ import {
   type Profile,
   type SelfRecord,
   type SelfVitals,
+  type VerifiedStatement,
 } from '../../../membership/index.ts'
 import {
   type Address,
@@ -43,38 +43,52 @@ import type { Trust } from '../trust/index.ts'
 import { checkDocument } from './documents.ts'
 import { watchLoopDelay } from './loop-delay.ts'
 
-const LEAVE_GRACE = 500
+const LEAVE_GRACE_MS = 500
 
+/** Another daemon that uses this node's key: when it was last heard, and the addresses in its record. */
 export interface Twin {
   readonly at: Millis
   readonly addresses: readonly Address[]
 }
 
-export interface Members {
+/** Read-only view of the fleet's members. */
+export interface MemberReader {
   members(): readonly MemberView[]
   find(node: NodeId): MemberView | undefined
   links(): readonly NodeId[]
   knows(node: NodeId): boolean
   stats(): ReturnType<Membership['stats']>
-  /** When another daemon was last heard to speak with this node's key, and where it said to be. Null: never in this life. */
+}
+
+/** This node as a member: what it publishes about itself, and joining and leaving. */
+export interface LocalMember {
+  record(): SelfRecord
+  changeRecord(change: Partial<SelfRecord>): void
+  setVitals(vitals: SelfVitals): void
+  /** Null unless a duplicate of this node's identity was detected in this run. */
   twin(): Twin | null
   join(addresses: readonly Address[], peer?: NodeId): void
-  changeRecord(change: Partial<SelfRecord>): void
-  record(): SelfRecord
-  setVitals(vitals: SelfVitals): void
-  /** Keeps a document, and passes it on to everybody. Resolves when it is on disk. */
-  addDocument(document: Uint8Array): Promise<void>
-  /** Forgets a document, here alone, and asks nobody for it. */
-  dropDocument(document: Uint8Array): void
-  /** What was refused is asked for again: another policy is in force, or more is known of the ledgers. */
-  askAgain(): void
-  revoked(node: NodeId): void
-  /** Has done with a node that is failed, overdue or left; with `prune` it is listed no more. Of no effect on others. */
-  dismiss(node: NodeId, prune: boolean): void
-  /** Says goodbye; resolves when the neighbours have had time to hear it. */
+  /** Announces a graceful leave. Resolves once the neighbours have had time to receive it. */
   leave(): Promise<void>
+}
+
+/** Replicates operators' documents to every member. */
+export interface DocumentGossip {
+  /** Stores and gossips a document. Resolves once it is on disk. */
+  addDocument(document: Uint8Array): Promise<void>
+  /** Deletes a document on this node only, and stops requesting it from peers. */
+  dropDocument(document: Uint8Array): void
+  /** Requests rejected documents again. Call it when the policy or the known ledgers have changed. */
+  askAgain(): void
+}
+
+/** The running membership. Consumers should take the narrowest of its roles. */
+export interface Members extends MemberReader, LocalMember, DocumentGossip {
+  revoked(node: NodeId): void
+  /** Marks a failed, overdue or left node as left, and with `prune` unlists it. Ignored for any other node. */
+  dismiss(node: NodeId, prune: boolean): void
   stop(): void
-  /** What the network tells; wired by the composition root. */
+  /** Handlers for network events. */
   readonly events: Pick<NetworkEvents, 'linkUp' | 'linkDown' | 'frame' | 'heard' | 'discovered'>
   gossip(message: Uint8Array): Verdict
 }
@@ -87,50 +101,58 @@ export interface MembersInit {
   readonly epoch: number
   readonly record: SelfRecord
   readonly now: () => Millis
-  /** The same clock with fractions, for round trips. */
+  /** The same clock with sub-millisecond precision, for round-trip times. */
   readonly exactNow: () => Millis
   readonly random: Random
   readonly log: Logger
-  /** Whether a ledger is known to go by this plan. */
+  /** Whether a ledger is known to follow this plan. */
   isGoneBy(plan: Statement<Plan>): boolean
   onEvent(event: MemberEvent, member: MemberView): void
-  /** A document came from another node; it has been checked and is on disk. `before`: it was there when the daemon started. Rejects when it is to be taken again. */
+  /**
+   * Called with a verified, stored document. `before`: it was loaded from disk at startup. A rejection causes a retry.
+   */
   onDocument(document: Uint8Array, before: boolean): Promise<void>
-  /** A document that somebody sent is badly made or badly signed. It is kept nowhere; the same one may come many times. */
+  /**
+   * Called for a malformed or unauthorized document from a peer. It is not stored, so the same one may arrive
+   * repeatedly.
+   */
   onRefused(document: Uint8Array, reason: FleetError): void
 }
 
-/** Records and vitals of one member that gossip brings: a second, and at once. All hear all of them; what is beyond comes by comparison, the newest alone. */
-const TOLD = { perSecond: 5, burst: 50, members: 4_096 }
-/** Lines in the log about documents that were refused: a second, and at once. */
-const REFUSALS = { rate: 1, burst: 10 }
+/**
+ * Rate limit on one member's gossiped records and health reports, which reach every node. Of the excess, anti-entropy
+ * fetches only the newest.
+ */
+const GOSSIP_RATE = { perSecond: 5, burst: 50, members: 4_096 }
+/** Rate limit on log lines about refused documents. */
+const REFUSAL_LOG_RATE = { rate: 1, burst: 10 }
 
-/** Two daemons with one key outdo each other for as long as both live: it is said this often. Milliseconds. */
-const TWIN_EVERY = 60_000
-/** How soon a document is written again that could not be. Milliseconds. */
-const KEEP_AGAIN = 10_000
+/** Minimum interval for logging a duplicate identity: the two daemons outbid each other for as long as both run. */
+const DUPLICATE_LOG_INTERVAL_MS = 60_000
+/** Delay before retrying a document that could not be stored or applied. */
+const STORE_RETRY_MS = 10_000
 
-/** Runs the membership machine on the network: verifies what comes in, carries out what comes back. */
+/** Runs the membership machine on the network: verifies its inputs and performs its effects. */
 export async function createMembers(init: MembersInit): Promise<Members> {
   const { network, trust, store, now, exactNow, log } = init
   const stopping = new AbortController()
-  setMaxListeners(0, stopping.signal) // every connection that is being made listens
+  setMaxListeners(0, stopping.signal) // one listener per dial in flight
   let timer: NodeJS.Timeout | undefined
   let dueAt = exactNow()
   const loop = watchLoopDelay()
   let own = init.record
   let twin: Twin | null = null
-  let twinSaid = Number.NEGATIVE_INFINITY
+  let duplicateLoggedAt = Number.NEGATIVE_INFINITY
 
-  const open = (kind: GossipKind, bytes: Uint8Array): Heard | undefined => {
+  const open = (kind: GossipKind, bytes: Uint8Array): VerifiedStatement | undefined => {
     try {
       return verified(kind, bytes)
     } catch (error) {
-      log.debug({ kind, reason: toFleetError(error).message }, 'a statement was not believed')
+      log.debug({ kind, reason: toFleetError(error).message }, 'dropped a statement that failed verification')
       return undefined
     }
   }
-  const verified = (kind: GossipKind, bytes: Uint8Array): Heard => {
+  const verified = (kind: GossipKind, bytes: Uint8Array): VerifiedStatement => {
     const authority = trust.demand()
     switch (kind) {
       case 'record':
@@ -148,7 +170,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
           checkDocument(authority, bytes, init.isGoneBy)
         } catch (error) {
           const reason = toFleetError(error)
-          sayRefused(reason)
+          logRefused(reason)
           if (reason.code === 'unauthorized' || reason.code === 'corrupt') init.onRefused(bytes, reason)
           throw error
         }
@@ -158,17 +180,17 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     }
   }
 
-  const tellers = new Map<NodeId, Bucket>()
-  const mayTell = (author: NodeId): boolean => {
-    const bucket = tellers.get(author) ?? createBucket(TOLD.perSecond, TOLD.burst)
-    tellers.delete(author)
-    if (tellers.size >= TOLD.members) tellers.delete(tellers.keys().next().value!)
-    tellers.set(author, bucket)
+  const gossipLimits = new Map<NodeId, Bucket>()
+  const withinRateLimit = (author: NodeId): boolean => {
+    const bucket = gossipLimits.get(author) ?? createBucket(GOSSIP_RATE.perSecond, GOSSIP_RATE.burst)
+    gossipLimits.delete(author)
+    if (gossipLimits.size >= GOSSIP_RATE.members) gossipLimits.delete(gossipLimits.keys().next().value!)
+    gossipLimits.set(author, bucket)
     return bucket.take(now(), 1)
   }
-  /** That somebody tried to order what he may not is worth a line, but not as many as he likes. */
-  const refusals = createBucket(REFUSALS.rate, REFUSALS.burst)
-  const sayRefused = ({ code, message }: FleetError): void => {
+  /** Unauthorized documents are worth logging, but their sender must not be able to flood the log. */
+  const refusals = createBucket(REFUSAL_LOG_RATE.rate, REFUSAL_LOG_RATE.burst)
+  const logRefused = ({ code, message }: FleetError): void => {
     if (code === 'unauthorized' && refusals.take(now(), 1))
       log.warn({ event: 'document-refused', reason: message }, `refused: ${message}`)
   }
@@ -186,7 +208,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
   })
 
   let steps = 0
-  /** The step that has set the timer. */
+  /** The step that last set the timer. */
   let wokenBy = 0
   const input = (next: MembershipInput): void => {
     if (stopping.signal.aborted) return
@@ -200,7 +222,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     try {
       frame = decodeFrame(bytes)
     } catch (error) {
-      log.warn({ peer }, `peer ${peer} sent garbage and is disconnected: ${toFleetError(error).message}`)
+      log.warn({ peer }, `disconnecting peer ${peer} after an invalid frame: ${toFleetError(error).message}`)
       return network.disconnect(peer)
     }
     input({ type: 'frame', peer, frame })
@@ -209,7 +231,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
   const perform = (effect: MembershipEffect, step: number): void => {
     switch (effect.type) {
       case 'wakeAt':
-        // What an effect has brought about is a step of its own, and knows better when it is time.
+        // An effect can trigger a nested step, whose wake time is newer than this one.
         if (step < wokenBy) return
         wokenBy = step
         if (timer !== undefined && effect.at === dueAt) return
@@ -226,7 +248,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
       case 'send':
         network.send(effect.peer, encodeFrame(effect.frame))
         return
-      case 'beat':
+      case 'heartbeat':
         network.beat(effect.peer)
         return
       case 'publish':
@@ -240,7 +262,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
             const failure = error instanceof DialError ? error.failure : 'unreachable'
             log.debug(
               { peer: effect.peer, addresses: effect.addresses, failure },
-              `no connection: ${(error as Error).message}`,
+              `failed to connect to peer: ${(error as Error).message}`,
             )
             input({
               type: 'dialFailed',
@@ -251,10 +273,10 @@ export async function createMembers(init: MembersInit): Promise<Members> {
           },
         )
         return
-      case 'knock':
+      case 'tcpProbe':
         network
           .knock(effect.addresses, effect.timeout)
-          .then(answer => input({ type: 'knocked', peer: effect.peer, answer }))
+          .then(answer => input({ type: 'tcpProbed', peer: effect.peer, answer }))
         return
       case 'release':
         network.release(effect.peer)
@@ -263,17 +285,15 @@ export async function createMembers(init: MembersInit): Promise<Members> {
         network.disconnect(effect.peer)
         return
       case 'peers':
-        store.peers
-          .save(effect.peers)
-          .catch(error => log.error({ err: error }, 'cannot remember the addresses of the members'))
+        store.peers.save(effect.peers).catch(error => log.error({ err: error }, 'failed to save peer addresses'))
         return
-      case 'twin':
+      case 'duplicateIdentity':
         twin = { at: now(), addresses: effect.addresses ?? twin?.addresses ?? [] }
-        if (twin.at - twinSaid < TWIN_EVERY) return
-        twinSaid = twin.at
+        if (twin.at - duplicateLoggedAt < DUPLICATE_LOG_INTERVAL_MS) return
+        duplicateLoggedAt = twin.at
         log.error(
           { event: 'twin', addresses: twin.addresses },
-          'another daemon speaks with the key of this one: its data directory was copied; see fleetctl doctor',
+          'duplicate node identity: another daemon uses this node key, so the data directory was copied; run "fleetctl doctor"',
         )
         return
       case 'event':
@@ -287,7 +307,10 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     }
   }
   const keep = (document: Uint8Array): Promise<void> => store.documents.add(documentId(document), document)
-  /** Nobody offers it again, and who was revoked while the disk was full is revoked: what there is no room for is tried until there is. */
+  /**
+   * Stores and applies a document, retrying until that succeeds. Peers will not offer it again, and a revocation must
+   * not be lost to a full disk.
+   */
   const take = async (document: Uint8Array, before: boolean): Promise<void> => {
     for (;;) {
       try {
@@ -295,8 +318,8 @@ export async function createMembers(init: MembersInit): Promise<Members> {
         return await init.onDocument(document, before)
       } catch (error) {
         if (stopping.signal.aborted) return
-        log.error({ err: error }, 'a document cannot be kept, and counts for nothing here yet; it is tried again')
-        await pause(KEEP_AGAIN, stopping.signal)
+        log.error({ err: error }, 'failed to store or apply a document, so it is not in effect yet; retrying in 10s')
+        await pause(STORE_RETRY_MS, stopping.signal)
       }
     }
   }
@@ -317,7 +340,8 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     join: (addresses, peer) => input({ type: 'join', addresses, peer }),
     changeRecord(change) {
       const next = { ...own, ...change }
-      // Others would refuse a record with tags that the invite does not allow, or that is too long, and nothing that this node says would count any more.
+      // Validate first: peers reject an oversized record or tags that the invite forbids, and this node could then no
+      // longer refute.
       if (change.tags !== undefined) {
         const record = { ...next, node: network.self, epoch: init.epoch, seq: 1, presence: 'here' as const }
         openRecord(trust.demand(), trust.sign(RECORD, record).bytes, now())
@@ -334,14 +358,14 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     dropDocument(document) {
       const id = documentId(document)
       input({ type: 'forget', id })
-      store.documents.remove(id).catch(error => log.warn({ err: error }, 'a document could not be deleted'))
+      store.documents.remove(id).catch(error => log.warn({ err: error }, 'failed to delete a stored document'))
     },
     askAgain: () => input({ type: 'policy' }),
     revoked: node => input({ type: 'revoked', node }),
     dismiss: (node, prune) => input({ type: 'dismiss', node, prune }),
     async leave() {
       input({ type: 'leave' })
-      await new Promise(resolve => setTimeout(resolve, LEAVE_GRACE))
+      await new Promise(resolve => setTimeout(resolve, LEAVE_GRACE_MS))
     },
     stop() {
       stopping.abort()
@@ -356,19 +380,19 @@ export async function createMembers(init: MembersInit): Promise<Members> {
       discovered: (peer, addresses) => input({ type: 'join', addresses, peer }),
     },
     gossip(message) {
-      let item: Heard
+      let item: VerifiedStatement
       try {
         item = verified(...decodeGossip(message))
       } catch (error) {
         const { code } = error as FleetError
-        // What is badly made or badly signed costs its sender; what only does not fit our policy chain yet does not.
+        // Penalize the sender for a malformed or badly signed message, but not for one that needs a newer policy.
         return code === 'corrupt' || code === 'too-large' || code === 'unauthorized' ? 'reject' : 'ignore'
       }
       const author =
         item.kind === 'document' ? undefined : 'node' in item.statement.body ? item.statement.body.node : undefined
       const news = machine.news(item)
-      // Of what is no news nothing is passed on: to say it again for another must not use up what that one may say.
-      if (news && author !== undefined && !mayTell(author)) return 'ignore'
+      // Charge only new statements, so that replaying a member's old ones cannot use up its rate limit.
+      if (news && author !== undefined && !withinRateLimit(author)) return 'ignore'
       input({ type: 'gossip', heard: item })
       return news ? 'accept' : 'ignore'
     },

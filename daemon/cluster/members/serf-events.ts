@@ -3,38 +3,39 @@ import type { Millis, NodeId } from '../../../protocol/index.ts'
 import type { MembersEvent } from '../event-bus.ts'
 
 /**
- * Membership's events in Serf's words, each said once. A suspicion is not told: it is a question, and most are refuted. That an intermittent
- * member is away is not told either: it is expected to be; once it is overdue it counts as `failed`, as one that is missing. Whoever comes
- * back from either is told as `join` if its absence was told. An update is told when its labels or addresses are others. Gives undefined for what is not told,
- * such as who had failed before `since`: somebody is called out of bed for what is told.
+ * Translates membership events into Serf's member events, or into undefined where Serf has none to report.
+ *
+ * Suspicions are not reported, since most are refuted. Nor is `away`, which is normal for an intermittent member;
+ * `overdue` is reported as `failed`. A member that returns is a `join` only if its absence was reported. An `update`
+ * needs changed labels or addresses. Failures from before `since` are not reported, because handlers may page people.
  */
 export function createMemberWords(since: Millis): (event: MemberEvent, member: MemberView) => MembersEvent | undefined {
-  /** Those whose presence was told last, and not their absence, with what was told of them. */
+  /** Members last reported as present, with their labels at that time. */
   const present = new Map<NodeId, string>()
-  /** Those whose absence was told last. */
+  /** Members last reported as failed or left. */
   const absent = new Set<NodeId>()
-  /** Those who had failed long before this daemon was started. */
+  /** Members that had already failed when this daemon started. */
   const old = new Set<NodeId>()
-  const wasTold = (id: NodeId): boolean => present.has(id) || absent.has(id)
+  const wasReported = (id: NodeId): boolean => present.has(id) || absent.has(id)
   return (event, member) => {
     const { id } = member
     switch (event) {
       case 'join':
       case 'suspect':
       case 'away':
-        // Somebody may be heard of first when it is doubted or away: a member it is.
+        // A member may already be suspect or away when it is first seen. That is still a join.
         if (present.has(id)) return undefined
         absent.delete(id)
         present.set(id, labelsOf(member))
         return 'join'
       case 'update':
-        // Health, images and coordinates change all the time, and say nothing in these words.
+        // Health, images and coordinates change constantly and are not part of a Serf update.
         if (!present.has(id) || present.get(id) === labelsOf(member)) return undefined
         present.set(id, labelsOf(member))
         return 'update'
       case 'failed':
       case 'overdue':
-        if (!wasTold(id) && member.since < since) {
+        if (!wasReported(id) && member.since < since) {
           old.add(id)
           return undefined
         }
@@ -42,14 +43,14 @@ export function createMemberWords(since: Millis): (event: MemberEvent, member: M
         absent.add(id)
         return 'failed'
       case 'leave':
-        // Who had left before this daemon was started is no news.
-        if (!wasTold(id) && !old.delete(id)) return undefined
+        // Do not report a member that left before this daemon started.
+        if (!wasReported(id) && !old.delete(id)) return undefined
         present.delete(id)
         absent.add(id)
         return 'leave'
       case 'reap':
         old.delete(id)
-        if (!wasTold(id)) return undefined
+        if (!wasReported(id)) return undefined
         present.delete(id)
         absent.delete(id)
         return 'reap'
@@ -59,6 +60,6 @@ export function createMemberWords(since: Millis): (event: MemberEvent, member: M
   }
 }
 
-/** What a member says of itself that a `member-update` is about. */
+/** The fields whose change causes a `member-update`. */
 const labelsOf = ({ name, addresses, class: nodeClass, zone, group, tags, version }: MemberView): string =>
   JSON.stringify([name, addresses, nodeClass, zone, group, tags, version])

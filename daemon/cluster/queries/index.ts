@@ -1,3 +1,3 @@
-// Queries on the network: asks many members at once and collects what they answer, and answers what others ask.
-// Every statement is verified here, at the border; what counts is decided by the machines in membership/queries.
+// Connects queries to the network: sends them, collects their answers, and answers other members' queries.
+// Every statement is verified here. Deduplication, deadlines and rate limits are in membership/queries.
 export { createQueries, type OutgoingQuery, type Queries, type QueryAnswer } from './queries.ts'

@@ -1,26 +1,29 @@
 import { FleetError } from '../../../protocol/index.ts'
 
-/** Instructions that the patterns of one filter may have together: with values of LIMITS.tagValue bytes matching takes some tens of milliseconds at the very worst. */
+/**
+ * Limit on the total RE2 instructions of one filter. With values of LIMITS.tagValue bytes, matching then takes tens of
+ * milliseconds at worst.
+ */
 const MAX_PROGRAM = 500
 
-// What compiling takes, in steps of some 1.5 µs, as measured with re2js 2.10. It can neither be interrupted nor told a limit, and 256
-// characters can make it take a quarter of a second.
+// Estimated compile cost, in units of about 1.5 µs (re2js 2.10). Compiling cannot be interrupted or limited, and a
+// pattern of 256 characters can take a quarter of a second.
 const MAX_EFFORT = 10_000
-const A_PATTERN = 20
-/** `\pL` and its like are hundreds of ranges, which are merged where it stands and copied where it is repeated. */
+const BASE_EFFORT = 20
+/** A class such as `\pL` has hundreds of ranges, which are merged once and copied for every repetition. */
 const UNICODE_CLASS = { once: 200, repeated: 20 } as const
-/** Where case is ignored, each character of a range is looked up. */
+/** A case-insensitive range is folded character by character. */
 const WIDE_RANGE = 3_000
-/** `\x{2019}` is a character, and `\\x{2019}` a count. */
+/** `\x{2019}` is a character, whereas `\\x{2019}` ends in a repeat count. */
 const ESCAPE_OR_COUNT = /\\x\{\d+\}|\\.|\{(\d+)(?:,(\d+))?,?\}/g
 
-/** Tells whether a pattern matches a whole value. */
+/** Tests whether a pattern matches a whole value. */
 export type Matcher = (pattern: string, value: string) => boolean
 
 /**
- * Makes the regular expressions of one filter ready, each of `longest` characters at most. They come from outside, so they run on RE2's algorithm,
- * whose time is linear in the value (Cox, "Regular expression matching can be simple and fast"), and their size is bounded. Throws `bad-input`
- * saying what does not do.
+ * Compiles a filter's patterns, each of at most `longest` characters. They are untrusted, so their size is bounded and
+ * they run on RE2, which takes linear time (Cox, "Regular expression matching can be simple and fast"). Throws
+ * `bad-input` for an invalid or oversized pattern.
  */
 export async function matcherOf(patterns: readonly string[], longest: number): Promise<Matcher> {
   if (patterns.length === 0) return () => true
@@ -28,11 +31,11 @@ export async function matcherOf(patterns: readonly string[], longest: number): P
   let effort = 0
   for (const pattern of distinct) {
     if (pattern.length > longest)
-      throw new FleetError('bad-input', `a pattern has at most ${longest} characters, not ${pattern.length}`)
+      throw new FleetError('bad-input', `pattern is too long: ${pattern.length} characters, at most ${longest} allowed`)
     effort += effortOf(pattern)
   }
   if (effort > MAX_EFFORT) throw tooLarge()
-  // Loaded only where somebody filters.
+  // Loaded lazily, since most daemons never see a pattern.
   const { RE2JS } = await import('re2js')
   const compiled = new Map<string, { matches(value: string): boolean }>()
   let size = 0
@@ -44,7 +47,7 @@ export async function matcherOf(patterns: readonly string[], longest: number): P
     } catch (cause) {
       throw new FleetError(
         'bad-input',
-        `${JSON.stringify(pattern)} is not a regular expression that can be used here (RE2's syntax, without look-around and back-references): ${(cause as Error).message}`,
+        `invalid regular expression ${JSON.stringify(pattern)} (use RE2 syntax, without look-around or back-references): ${(cause as Error).message}`,
         { cause },
       )
     }
@@ -53,7 +56,7 @@ export async function matcherOf(patterns: readonly string[], longest: number): P
   return (pattern, value) => compiled.get(pattern)!.matches(value)
 }
 
-/** From its text alone, and rather too much than too little: a count behind a group is taken to repeat all that stands before it. */
+/** Overestimates the compile cost from the text: a count after a group is assumed to repeat everything before it. */
 function effortOf(pattern: string): number {
   const classes = pattern.match(/\\p/gi)?.length ?? 0
   const fromFirstClass = pattern.replace(/^[^[]*/, '')
@@ -64,17 +67,17 @@ function effortOf(pattern: string): number {
     if (least === undefined) continue
     const times = Math.max(1, Number(most ?? least))
     steps += index - at
-    // An empty quotation, \Q\E, may stand between a group and its count.
+    // An empty quote, \Q\E, may separate a group from its count.
     steps = /(\)|\\E)$/.test(pattern.slice(0, index)) ? steps * times : steps + times
     at = index + text.length
   }
   steps += pattern.length - at
   const repeated = classes > 0 ? steps * UNICODE_CLASS.repeated : steps
-  return A_PATTERN + repeated + classes * UNICODE_CLASS.once + wideRanges * WIDE_RANGE
+  return BASE_EFFORT + repeated + classes * UNICODE_CLASS.once + wideRanges * WIDE_RANGE
 }
 
 const tooLarge = (): FleetError =>
   new FleetError(
     'bad-input',
-    'the patterns are too large together; use fewer and shorter ones, and smaller counts of repetition',
+    'the patterns are too large together; use fewer or shorter patterns, or smaller repeat counts',
   )

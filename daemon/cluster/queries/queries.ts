@@ -20,27 +20,27 @@ import {
 import { encodeEvents } from '../../network/events-topic.ts'
 import type { Network, Verdict } from '../../network/index.ts'
 import type { IncomingQuery } from '../event-bus.ts'
-import type { Members } from '../members/index.ts'
+import type { LocalMember, MemberReader } from '../members/index.ts'
 import type { Trust } from '../trust/index.ts'
 import { matcherOf } from './patterns.ts'
 import { createReplies } from './replies.ts'
 import { ANSWERS, BATCHES, decodeBatch } from './wire.ts'
 
-/** Queries that this daemon asks at once. */
-const MAX_ASKED = 64
+/** Limit on this daemon's concurrent queries. */
+const MAX_RUNNING = 64
 
 export interface OutgoingQuery {
-  /** Names that begin with `_` are the fleet's own: acknowledged, and nothing else; asking ends as soon as everybody alive has done so. */
+  /** Names starting with `_` are internal: they are only acknowledged, and end once every live member has done so. */
   readonly name: string
   readonly payload: Uint8Array
-  /** Names or ids. Empty, as with every filter: everybody. */
+  /** Node names or ids. Like every filter, it matches all nodes if empty. */
   readonly nodes: readonly string[]
-  /** Regular expressions in RE2's syntax over the whole value. */
+  /** RE2 regular expressions, each matched against the whole tag value. */
   readonly tags: Readonly<Record<string, string>>
   readonly groups: readonly string[]
   readonly zones: readonly string[]
   readonly ack: boolean
-  /** 0: a default that grows with the fleet (membership/queries/timing.ts). */
+  /** 0 selects a default that grows with the fleet (membership/queries/timing.ts). */
   readonly timeoutMs: number
 }
 
@@ -53,17 +53,17 @@ export interface QueryAnswer {
 
 export interface Queries {
   /**
-   * Asks, tells every answer as it comes, and resolves with their number when the time is over. Throws `bad-input`, `not-found` (a node),
-   * `too-large`, `unavailable` (too many at once), or what the signal was aborted with.
+   * Sends a query, calls `on` for each answer, and resolves with the totals at the deadline. Throws `bad-input`,
+   * `not-found` (unknown node), `too-large`, `unavailable` (too many queries), or the signal's abort reason.
    */
   ask(
     query: OutgoingQuery,
     on: (answer: QueryAnswer) => void,
     signal: AbortSignal,
   ): Promise<{ acks: number; responses: number }>
-  /** Lamport time of queries. */
+  /** The Lamport clock of queries. */
   ltime(): number
-  /** Takes a gossiped query, or an answer that could not come directly. */
+  /** Handlers for gossiped queries, and for answers that could not be delivered directly. */
   readonly gossip: { query(statement: Uint8Array, from: NodeId): Verdict; answer(statement: Uint8Array): Verdict }
   stop(): void
 }
@@ -73,21 +73,21 @@ export interface QueriesInit {
   readonly trust: Pick<Trust, 'demand' | 'sign'>
   readonly epoch: number
   /** Undefined while the daemon belongs to no fleet. */
-  readonly members: () => Pick<Members, 'members' | 'find' | 'knows' | 'record'> | undefined
+  readonly members: () => (Pick<MemberReader, 'members' | 'find' | 'knows'> & Pick<LocalMember, 'record'>) | undefined
   readonly tell: (query: IncomingQuery) => void
   readonly now: () => Millis
   readonly random: Random
   readonly log: Logger
 }
 
-/** Registers its services with the network: call before that starts. */
+/** Registers RPC services, so call it before the network starts. */
 export function createQueries(init: QueriesInit): Queries {
   const { network, trust, now, log } = init
   const inbox = createInbox(now())
   const outbox = createOutbox()
   const listeners = new Map<Digest, (answer: Statement<Answer>) => void>()
   const stopping = new AbortController()
-  // One listener for each query under way.
+  // One listener per running query.
   setMaxListeners(0, stopping.signal)
   let seq = 0
 
@@ -102,14 +102,14 @@ export function createQueries(init: QueriesInit): Queries {
     count: () => members().members().length,
     addresses: node => members().find(node)?.addresses,
     take: answer => void takeAnswer(answer),
-    believed: bytes => believed(bytes),
+    tryVerify: bytes => tryVerify(bytes),
     now,
     random: init.random,
     stopping: stopping.signal,
     log,
   })
 
-  /** True when this node has asked for it and it counts. */
+  /** True if the answer counts towards one of this node's queries. */
   const takeAnswer = (answer: Statement<Answer>): boolean => {
     if (!outbox.take(now(), answer)) return false
     listeners.get(answer.body.query)?.(answer)
@@ -119,17 +119,20 @@ export function createQueries(init: QueriesInit): Queries {
     const answer = openAnswer(trust.demand(), bytes, now())
     return members().knows(answer.body.node) ? answer : undefined
   }
-  /** Nobody on the way back has looked at it: one that is bad says nothing of the others, nor of who brought them. */
-  const believed = (bytes: Uint8Array): Statement<Answer> | undefined => {
+  /**
+   * Nodes on the return path do not verify answers, so a bad one says nothing about its batch or the node that
+   * forwarded it.
+   */
+  const tryVerify = (bytes: Uint8Array): Statement<Answer> | undefined => {
     try {
       return verifiedAnswer(bytes)
     } catch (error) {
-      log.debug({ reason: toFleetError(error).message }, 'an answer was not believed')
+      log.debug({ reason: toFleetError(error).message }, 'dropped a query answer that failed verification')
       return undefined
     }
   }
 
-  /** A query that is new here: answers it when it is for us. */
+  /** Handles a new query if its filters match this node. */
   const receive = async (query: Statement<Query>): Promise<void> => {
     const { body } = query
     const matches = await matcherOf(Object.values(body.tags), LIMITS.tagPattern)
@@ -152,7 +155,7 @@ export function createQueries(init: QueriesInit): Queries {
     receive(query).catch(error =>
       log.warn(
         { query: query.body.name, asker: query.body.node, reason: toFleetError(error).message },
-        'a query cannot be answered',
+        'failed to handle query',
       ),
     )
   }
@@ -165,7 +168,7 @@ export function createQueries(init: QueriesInit): Queries {
   network.serve(BATCHES, (from, bytes) => {
     const batch = decodeBatch(bytes)
     if (inbox.origin(now(), batch.query)?.asker !== network.self) replies.pass(from, batch)
-    else for (const answer of batch.answers.map(believed)) if (answer !== undefined) takeAnswer(answer)
+    else for (const answer of batch.answers.map(tryVerify)) if (answer !== undefined) takeAnswer(answer)
     return new Uint8Array()
   })
 
@@ -173,7 +176,7 @@ export function createQueries(init: QueriesInit): Queries {
     const found = members()
       .members()
       .filter(member => member.id === reference || member.name === reference)
-    // One that was installed anew has the name of the one before, which does not answer any more.
+    // A reinstalled host shares its name with its dead predecessor, so prefer the live member.
     const here = found.filter(({ status }) => status === 'alive' || status === 'suspect')
     if (here.length === 1) return here[0]!.id
     if (found.length === 0)
@@ -181,7 +184,7 @@ export function createQueries(init: QueriesInit): Queries {
     if (found.length > 1)
       throw new FleetError(
         'conflict',
-        `${JSON.stringify(reference)} may be any of ${found.map(({ name, id }) => `${name} (${id})`).join(', ')}; give the whole id`,
+        `${JSON.stringify(reference)} is ambiguous: it matches ${found.map(({ name, id }) => `${name} (${id})`).join(', ')}; use the full node id`,
       )
     return found[0]!.id
   }
@@ -190,7 +193,7 @@ export function createQueries(init: QueriesInit): Queries {
     if (query.payload.byteLength > LIMITS.queryPayload)
       throw new FleetError(
         'too-large',
-        `the payload of a query has at most ${LIMITS.queryPayload} bytes, not ${query.payload.byteLength}`,
+        `query payload is too large: ${query.payload.byteLength} bytes, at most ${LIMITS.queryPayload} allowed`,
       )
     const parsed = QUERY.schema.safeParse({
       node: network.self,
@@ -208,7 +211,7 @@ export function createQueries(init: QueriesInit): Queries {
     })
     if (!parsed.success) {
       const [issue] = parsed.error.issues
-      throw new FleetError('bad-input', `query ${issue?.path.join('.')}: ${issue?.message ?? 'not what was expected'}`)
+      throw new FleetError('bad-input', `query ${issue?.path.join('.')}: ${issue?.message ?? 'invalid value'}`)
     }
     return trust.sign(QUERY, parsed.data)
   }
@@ -216,12 +219,12 @@ export function createQueries(init: QueriesInit): Queries {
   return {
     async ask(outgoing, on, signal) {
       signal.throwIfAborted()
-      if (outbox.size >= MAX_ASKED)
-        throw new FleetError('unavailable', `this daemon has ${MAX_ASKED} queries running; wait until one has ended`)
+      if (outbox.size >= MAX_RUNNING)
+        throw new FleetError('unavailable', `this daemon has ${MAX_RUNNING} queries running; wait until one has ended`)
       const query = compose(outgoing)
       const matches = await matcherOf(Object.values(query.body.tags), LIMITS.tagPattern)
       signal.throwIfAborted()
-      // Only what the fleet itself answers is over when everybody has: a handler may take all the time that it is given.
+      // Only internal queries end early. A handler may use the whole timeout.
       const awaited = query.body.name.startsWith('_')
         ? members()
             .members()
@@ -230,10 +233,7 @@ export function createQueries(init: QueriesInit): Queries {
             .map(member => member.id)
         : undefined
       if (inbox.hear(now(), query) === 'too-often')
-        throw new FleetError(
-          'unavailable',
-          'this node has asked too much of the fleet in the last seconds; wait a moment',
-        )
+        throw new FleetError('unavailable', 'query rate limit exceeded on this node; retry in a few seconds')
       let totals: Totals = { acks: 0, responses: 0 }
       const over = new AbortController()
       if (awaited?.length === 0) over.abort()
@@ -281,7 +281,7 @@ export function createQueries(init: QueriesInit): Queries {
   }
 }
 
-/** What is badly made or badly signed costs its sender. */
+/** Penalizes the sender only for a malformed or badly signed message. */
 function verdictOf(error: unknown): Verdict {
   const { code } = toFleetError(error)
   return code === 'corrupt' || code === 'too-large' || code === 'unauthorized' ? 'reject' : 'ignore'

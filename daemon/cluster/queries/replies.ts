@@ -18,20 +18,23 @@ import { timeLimit } from '../../base/time-limit.ts'
 import { encodeEvents } from '../../network/events-topic.ts'
 import type { Network } from '../../network/index.ts'
 import type { Trust } from '../trust/index.ts'
-import { createWayBack } from './return-path.ts'
+import { createReturnPath } from './return-path.ts'
 import { ANSWERS, BATCHES, type Batch, encodeBatch } from './wire.ts'
 
-/** How long one way may take, and half of what is left at most: the next needs time as well. Milliseconds. */
-const PATIENCE = 4_000
-/** So many may dial an asker, each for itself: a quarter of the connections that a daemon takes. */
+/** Timeout for one delivery attempt. It is also capped at half the remaining time, to leave room for a fallback. */
+const ATTEMPT_TIMEOUT_MS = 4_000
+/** Up to this many responders dial the asker directly: a quarter of a daemon's connection limit. */
 const MAX_DIRECT = 256
 
 export interface Replies {
-  /** Says it if it may be said. Never rejects. */
+  /** Sends an answer unless it is late or a duplicate. Never rejects. */
   send(query: Statement<Query>, type: Answer['type'], payload: Uint8Array): Promise<void>
-  /** As IncomingQuery.respond: resolves once the response is taken, rejects `too-large`, `conflict` or `timeout`. */
+  /**
+   * Implements IncomingQuery.respond: resolves once the response is queued, or rejects with `too-large`, `conflict` or
+   * `timeout`.
+   */
   respond(query: Statement<Query>, payload: Uint8Array): Promise<void>
-  /** Takes over answers of others on their way back. Throws `not-found` or `unavailable` where it cannot. */
+  /** Forwards other nodes' answers towards the asker. Throws `not-found` or `unavailable` if it cannot. */
   pass(from: NodeId, batch: Batch): void
 }
 
@@ -39,20 +42,20 @@ export interface RepliesInit {
   readonly network: Network
   readonly trust: Pick<Trust, 'sign'>
   readonly inbox: Inbox
-  /** Members, of which all may be about to answer. */
+  /** The number of members, all of which may answer. */
   readonly count: () => number
   readonly addresses: (node: NodeId) => readonly Address[] | undefined
-  /** Takes an answer to a query of our own. */
+  /** Accepts this node's answer to its own query. */
   readonly take: (answer: Statement<Answer>) => void
-  /** Undefined for what is no answer of a member. */
-  readonly believed: (bytes: Uint8Array) => Statement<Answer> | undefined
+  /** Verifies an answer; undefined if it is invalid or not from a member. */
+  readonly tryVerify: (bytes: Uint8Array) => Statement<Answer> | undefined
   readonly now: () => Millis
   readonly random: Random
   readonly stopping: AbortSignal
   readonly log: Logger
 }
 
-/** How this node's answers get to who asked. */
+/** Delivers this node's answers to the asker: directly, along the return path, or by gossip. */
 export function createReplies(init: RepliesInit): Replies {
   const { network, trust, inbox, now, stopping, log } = init
 
@@ -62,26 +65,29 @@ export function createReplies(init: RepliesInit): Replies {
     try {
       const addresses = init.addresses(to)
       await network.request(to, service, body, {
-        signal: timeLimit(Math.ceil(Math.min(PATIENCE, left / 2)), stopping),
+        signal: timeLimit(Math.ceil(Math.min(ATTEMPT_TIMEOUT_MS, left / 2)), stopping),
         ...(addresses === undefined ? {} : { addresses }),
       })
       return true
     } catch (error) {
-      log.debug({ peer: to, reason: toFleetError(error).message }, 'an answer has to find another way')
+      log.debug(
+        { peer: to, reason: toFleetError(error).message },
+        'failed to send query answer to peer; trying another route',
+      )
       return false
     }
   }
-  /** The last resort, which everybody hears. */
+  /** The last resort, since gossip reaches every member. */
   const gossip = (answer: Statement<Answer> | undefined): void => {
     if (answer !== undefined && !stopping.aborted && inbox.relay(now(), answer))
       network.publish('events', encodeEvents('answer', answer.bytes))
   }
-  const wayBack = createWayBack({
+  const returnPath = createReturnPath({
     inbox,
     now,
     handOver: (to, batch, deadline) => handOver(to, BATCHES, encodeBatch(batch), deadline),
     stranded({ answers }) {
-      for (const bytes of answers) gossip(init.believed(bytes))
+      for (const bytes of answers) gossip(init.tryVerify(bytes))
     },
   })
 
@@ -89,42 +95,42 @@ export function createReplies(init: RepliesInit): Replies {
     const { node: asker, nodes, timeoutMs } = query.body
     if (asker === network.self) return init.take(answer)
     const answering = nodes.length || init.count()
-    if (answering > MAX_DIRECT && wayBack.hasRoom([answer.bytes]))
-      return wayBack.pass(network.self, { query: query.id, answers: [answer.bytes] })
+    if (answering > MAX_DIRECT && returnPath.hasRoom([answer.bytes]))
+      return returnPath.pass(network.self, { query: query.id, answers: [answer.bytes] })
     const delay = answerDelay(init.random, answering, network.links().includes(asker), timeoutMs)
     if (delay > 0) await sleep(delay, undefined, { signal: stopping, ref: false })
     if (!(await handOver(asker, ANSWERS, answer.bytes, deadline))) gossip(answer)
   }
-  /** Throws where it may not be said. Resolves once it is on its way or given up. */
-  const say = (query: Statement<Query>, type: Answer['type'], payload: Uint8Array): Promise<void> => {
+  /** Throws synchronously if the answer is late or a duplicate. Resolves once it is sent or abandoned. */
+  const sendAnswer = (query: Statement<Query>, type: Answer['type'], payload: Uint8Array): Promise<void> => {
     const deadline = inbox.origin(now(), query.id)?.deadline
     const may = inbox.say(now(), query.id, type)
     if (deadline === undefined || may === 'late')
-      throw new FleetError('timeout', `the query ${query.body.name} is over; nobody waits for an answer any more`)
+      throw new FleetError('timeout', `cannot answer query ${query.body.name}: its deadline has passed`)
     if (may === 'twice')
-      throw new FleetError('conflict', `this node has given its ${type} to the query ${query.body.name} already`)
+      throw new FleetError('conflict', `this node has already sent its ${type} to query ${query.body.name}`)
     return deliver(query, trust.sign(ANSWER, { node: network.self, query: query.id, type, payload }), deadline)
   }
 
   return {
-    pass: wayBack.pass,
+    pass: returnPath.pass,
     async send(query, type, payload) {
       try {
-        await say(query, type, payload)
+        await sendAnswer(query, type, payload)
       } catch (error) {
         if (!stopping.aborted)
-          log.debug({ query: query.body.name, reason: toFleetError(error).message }, 'not answered')
+          log.debug({ query: query.body.name, reason: toFleetError(error).message }, 'failed to answer query')
       }
     },
     async respond(query, payload) {
       if (payload.byteLength > LIMITS.queryResponse)
         throw new FleetError(
           'too-large',
-          `a response has at most ${LIMITS.queryResponse} bytes, not ${payload.byteLength}`,
+          `query response is too large: ${payload.byteLength} bytes, at most ${LIMITS.queryResponse} allowed`,
         )
-      // On its way it waits for its turn, which is no business of whoever has said it.
-      say(query, 'response', payload).catch(error => {
-        if (!stopping.aborted) log.debug({ query: query.body.name, err: error }, 'a response did not get through')
+      // Not awaited: the caller need not wait for the delivery delay.
+      sendAnswer(query, 'response', payload).catch(error => {
+        if (!stopping.aborted) log.debug({ query: query.body.name, err: error }, 'failed to deliver query response')
       })
     },
   }

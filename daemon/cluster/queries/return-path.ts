@@ -1,49 +1,55 @@
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
-import type { Inbox, Origin } from '../../../membership/index.ts'
+import type { Inbox, QueryOrigin } from '../../../membership/index.ts'
 import { type Digest, FleetError, type Millis, type NodeId } from '../../../protocol/index.ts'
 import { type Batch, MAX_BATCH } from './wire.ts'
 
-/** A batch is closed once it has so much: it shares its connection with probes. */
+/** A batch is closed at this size, because it shares its connection with probes. */
 const BATCH_BYTES = 128 * 1024
-/** What waits here for all queries together, with so much more for each answer than its bytes. The acks of 20,000 members fit. */
-const MAX_HELD = 12 * 1024 * 1024
-const OVERHEAD = 200
-/** And of one sender for one query: who has more than goes through here turns to the asker. */
-const MAX_SHARE = 512 * 1024
-/** How long after a failure the asker is tried once more. Milliseconds. */
-const RETRY_AFTER = 250
+/** Limit on queued answers across all queries, each counted with OVERHEAD_BYTES. The acks of 20,000 members fit. */
+const MAX_QUEUED_BYTES = 12 * 1024 * 1024
+const OVERHEAD_BYTES = 200
+/** Limit per sender and query. A sender that exceeds it falls back to the asker. */
+const MAX_SENDER_BYTES = 512 * 1024
+/** Delay before the second and last attempt to reach the asker. */
+const RETRY_MS = 250
 
-/** What waits for one query, by who handed it in. */
+/** One query's queued answers, by sender. */
 type Queues = Map<NodeId, Uint8Array[]>
 
-/** Answers go back the way that their query came, each node passing on those behind it together (docs/decisions/0059). */
-export interface WayBack {
-  /** Sees to it from now on. Throws `not-found` for a query that is not open here and `unavailable` when too much waits: its sender finds another way. */
+/**
+ * Routes answers back along the path that their query took. Each node forwards in batches, so that the asker is not
+ * dialled by every member of a large fleet.
+ */
+export interface ReturnPath {
+  /**
+   * Queues a batch for forwarding. Throws `not-found` if the query is not open here and `unavailable` if the queue is
+   * full; the sender then tries another route.
+   */
   pass(from: NodeId, batch: Batch): void
   hasRoom(answers: readonly Uint8Array[]): boolean
 }
 
-export interface WayBackInit {
+export interface ReturnPathInit {
   readonly inbox: Pick<Inbox, 'origin'>
   readonly now: () => Millis
-  /** True when that node has taken it. Never rejects. */
+  /** True if the node accepted the batch. Never rejects. */
   handOver(to: NodeId, batch: Batch, deadline: Millis): Promise<boolean>
-  /** Neither the neighbour nor the asker took it. */
+  /** Called when neither the neighbour nor the asker accepted the batch. */
   stranded(batch: Batch): void
 }
 
-export function createWayBack({ inbox, now, handOver, stranded }: WayBackInit): WayBack {
+export function createReturnPath({ inbox, now, handOver, stranded }: ReturnPathInit): ReturnPath {
   const waiting = new Map<Digest, Queues>()
   let held = 0
-  const hasRoom = (answers: readonly Uint8Array[]): boolean => held + weightOf(answers) <= MAX_HELD
+  const hasRoom = (answers: readonly Uint8Array[]): boolean => held + weightOf(answers) <= MAX_QUEUED_BYTES
 
-  /** One batch at a time: what comes while it is on its way makes the next. */
-  const drain = async (query: Digest, queues: Queues, { via, asker, deadline }: Origin): Promise<void> => {
+  /** Sends one batch at a time. Answers that arrive meanwhile form the next. */
+  const drain = async (query: Digest, queues: Queues, { via, asker, deadline }: QueryOrigin): Promise<void> => {
     let isViaGood = via !== asker
     const deliver = async (batch: Batch): Promise<void> => {
       isViaGood &&= await handOver(via, batch, deadline)
       if (isViaGood || (await handOver(asker, batch, deadline))) return
-      await sleep(RETRY_AFTER, undefined, { ref: false })
+      await sleep(RETRY_MS, undefined, { ref: false })
       if (!(await handOver(asker, batch, deadline))) stranded(batch)
     }
     while (queues.size > 0) {
@@ -59,12 +65,13 @@ export function createWayBack({ inbox, now, handOver, stranded }: WayBackInit): 
     hasRoom,
     pass(from, { query, answers }) {
       const origin = inbox.origin(now(), query)
-      if (origin === undefined) throw new FleetError('not-found', 'the query is over, or did not come this way')
+      if (origin === undefined)
+        throw new FleetError('not-found', 'cannot forward answers: the query has expired or is unknown on this node')
       const queues: Queues = waiting.get(query) ?? new Map()
-      // Copies, so that what is counted is all that is kept.
+      // Copy the answers, so that they do not keep a larger, uncounted buffer alive.
       const queue = [...(queues.get(from) ?? []), ...answers.map(answer => new Uint8Array(answer))]
-      if (!hasRoom(answers) || weightOf(queue) > MAX_SHARE)
-        throw new FleetError('unavailable', 'too many answers wait here')
+      if (!hasRoom(answers) || weightOf(queue) > MAX_SENDER_BYTES)
+        throw new FleetError('unavailable', 'cannot forward answers: too many are queued on this node')
       held += weightOf(answers)
       queues.set(from, queue)
       if (waiting.has(query)) return
@@ -75,13 +82,13 @@ export function createWayBack({ inbox, now, handOver, stranded }: WayBackInit): 
 }
 
 const weightOf = (answers: readonly Uint8Array[]): number =>
-  answers.reduce((sum, { byteLength }) => sum + byteLength + OVERHEAD, 0)
+  answers.reduce((sum, { byteLength }) => sum + byteLength + OVERHEAD_BYTES, 0)
 
-/** One of each sender in turn: who hands in rubbish keeps nobody else waiting. */
+/** Takes answers round-robin by sender, so that one flooding sender cannot delay the others. */
 function takeBatch(queues: Queues): Uint8Array[] {
   const answers: Uint8Array[] = []
   let bytes = 0
-  // What is put back comes up again, behind the others.
+  // A reinserted key is visited again, after the others.
   for (const [from, queue] of queues) {
     const answer = queue.shift()!
     queues.delete(from)

@@ -11,14 +11,14 @@ import {
   objectionText,
 } from '../../../protocol/index.ts'
 
-/** The service at which an asker takes one answer from who gave it. */
+/** The RPC service on which an asker receives one answer directly from its author. */
 export const ANSWERS = 'query-answer'
-/** The service at which whoever has passed a query on, or has asked it, takes a batch. */
+/** The RPC service on which the asker, or a node on the return path, receives a batch of answers. */
 export const BATCHES = 'query-answers'
-/** Answers in one batch at most: verifying them holds the asker's loop for some 20 ms. */
+/** Limit on answers per batch. Verifying them blocks the asker's event loop for about 20 ms. */
 export const MAX_BATCH = 64
 
-/** Signed answers to one query, as their authors gave them and not verified. */
+/** Signed answers to one query, not yet verified. */
 export interface Batch {
   readonly query: Digest
   readonly answers: readonly Uint8Array[]

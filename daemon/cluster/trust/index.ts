@@ -1,4 +1,4 @@
-// This node's place in its fleet, and its judgement of who else belongs to it.
-// The one owner of the Authority: policy, revocations and our own certificate are changed nowhere else.
-// It knows no socket and no file; what it keeps goes through a store that it is given.
-export { boundBy, createTrust, type Labels, type Membership, type Trust, type TrustStore } from './trust.ts'
+// This node's fleet credentials, and the admission of peers.
+// It is the only owner of the Authority: the policy, revocations and this node's certificate change nowhere else.
+// It uses no socket or file, and persists through the store that it is given.
+export { boundBy, createTrust, type Labels, type StoredMembership, type Trust, type TrustStore } from './trust.ts'

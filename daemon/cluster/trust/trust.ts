@@ -22,26 +22,27 @@ import {
   withPolicy,
   withRevocation,
 } from '../../../protocol/index.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { Admission } from '../../network/index.ts'
 
-/** What a node keeps of its place in a fleet. */
-export interface Membership {
+/** The stored proof that a node belongs to a fleet: the policy chain and its certificate. */
+export interface StoredMembership {
   readonly chain: readonly Uint8Array[]
   readonly certificate: Uint8Array
 }
 
-/** Where trust is kept. Each promise resolves once the disk has it. */
+/** Persistence for trust state. Each promise resolves once the data is on disk. */
 export interface TrustStore {
-  saveMembership(membership: Membership): Promise<void>
-  /** Adds them to those that were saved before. */
+  saveMembership(membership: StoredMembership): Promise<void>
+  /** Adds to the revocations saved earlier. */
   saveRevocations(revocations: readonly Uint8Array[]): Promise<void>
 }
 
 export type Labels = Pick<NodeRecord, 'class' | 'group' | 'zone' | 'tags'>
 
 /**
- * This node's place in its fleet and its judgement of others: the one owner of the `Authority`. Unclaimed until it is
- * given a token; after that it never changes fleets.
+ * Holds this node's credentials, admits peers, and owns the `Authority`. A node is unclaimed until it is given an
+ * invite token, and never changes fleets after that.
  */
 export interface Trust extends Admission {
   readonly self: NodeId
@@ -50,30 +51,30 @@ export interface Trust extends Admission {
   /** Throws `unclaimed` while the daemon belongs to no fleet. */
   demand(): Authority
   /**
-   * Makes this node a member with an invite. Throws when it is a member of another fleet already. In the same one a good invite takes the place of
-   * one that is over, within which these labels have to be: members that have forgotten this node, or never met it, take it then. True when this node
-   * has another certificate now.
+   * Joins a fleet with an invite. Throws if this node belongs to another fleet. In the same fleet, a valid invite that
+   * allows `labels` replaces an expired one, so that members that forgot or never met this node admit it. True if the
+   * certificate changed.
    */
   enter(token: InviteToken, labels: Labels): Promise<boolean>
-  /** The bounds that this node's invite sets, narrowed onto what its configuration says. Throws when they contradict. */
+  /** Applies the constraints of this node's invite to its configured labels. Throws if they conflict. */
   bound(configured: Labels, defaults: Labels): Labels
-  /** Takes a newer policy. True when it was new. */
+  /** Applies a policy. True if it was new. */
   acceptPolicy(bytes: Uint8Array): Promise<boolean>
-  /** Takes a revocation. Gives the node when it was new. */
+  /** Applies a revocation. Returns the revoked node if it was new. */
   acceptRevocation(bytes: Uint8Array): Promise<NodeId | undefined>
-  /** Signs a statement of this node. */
+  /** Signs a statement as this node. */
   sign<T>(kind: StatementKind<T>, body: T): Statement<T>
 }
 
 export interface TrustInit {
   readonly key: KeyPair
   readonly store: TrustStore
-  readonly membership: Membership | undefined
+  readonly membership: StoredMembership | undefined
   readonly revocations: readonly Uint8Array[]
   readonly now: () => Millis
-  /** True for a node whose certificate members already know: it stays good after its invite has expired. */
+  /** True for a node that was admitted before. Its certificate stays valid after its invite expires. */
   readonly known: (node: NodeId) => boolean
-  /** This node has met no member in this life. */
+  /** True if this node has met no member in this run. */
   readonly alone: () => boolean
   readonly onChange: () => void
 }
@@ -88,13 +89,8 @@ export function createTrust(init: TrustInit): Trust {
     certificate = init.membership.certificate
   }
 
-  // Changes wait for one another: each starts from what the one before has saved.
-  let turn: Promise<unknown> = Promise.resolve()
-  const inTurn = <T>(change: () => Promise<T>): Promise<T> => {
-    const mine = turn.then(change)
-    turn = mine.catch(() => undefined)
-    return mine
-  }
+  // Changes are serialized, so that each starts from what the previous one saved.
+  const inTurn = createSerialQueue()
 
   const demand = (): Authority => {
     if (authority === undefined) {
@@ -118,11 +114,13 @@ export function createTrust(init: TrustInit): Trust {
       if (authority === undefined) return { admitted: false, reason: 'this daemon belongs to no fleet yet' }
       try {
         const admitted = checkCertificate(authority, shown, now())
-        if (admitted.node !== node) return { admitted: false, reason: 'it showed the certificate of another node' }
-        // Whoever has just joined has met nobody: those who were there before it have certificates of old invites. It finds them, and not they it:
-        // somebody else with an old invite may be waiting for a host that takes everybody.
+        if (admitted.node !== node)
+          return { admitted: false, reason: 'the peer presented the certificate of another node' }
+        // A node that has just joined knows no members, and the older ones have expired invites, so it admits the peers
+        // that it dials. It does not admit inbound ones: an attacker with an old invite could be waiting for such a
+        // node.
         if (!admitted.fresh && !known(node) && !(dialled && alone()))
-          return { admitted: false, reason: 'its invite has expired and nobody here has met it before' }
+          return { admitted: false, reason: "the peer's invite has expired and it is not a known member" }
         return { admitted: true }
       } catch (error) {
         return { admitted: false, reason: toFleetError(error).message }
@@ -181,7 +179,7 @@ export function createTrust(init: TrustInit): Trust {
   }
 }
 
-/** The labels of a node that is configured so and has this invite. Throws `unauthorized` when they contradict. */
+/** Combines the configured labels with the invite's. Throws `unauthorized` if they conflict. */
 export function boundBy(invite: Invite, configured: Labels, defaults: Labels): Labels {
   const pick = <K extends 'class' | 'group' | 'zone'>(field: K): Labels[K] =>
     configured[field] === defaults[field]

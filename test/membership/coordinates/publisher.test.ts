@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { createWhereabouts } from '../../../membership/coordinates/publisher.ts'
+import { createCoordinatePublisher } from '../../../membership/coordinates/publisher.ts'
 import { ORIGIN } from '../../../membership/coordinates/vivaldi.ts'
 import { type Coordinate, millis } from '../../../protocol/index.ts'
 import { T0 } from '../support.ts'
@@ -8,14 +8,14 @@ const at = (seconds: number): Coordinate => ({ ...ORIGIN, error: 0.2, vector: [s
 const time = (seconds: number) => millis(T0 + 1_000 * seconds)
 
 test('nothing is said before something is known', () => {
-  const where = createWhereabouts()
+  const where = createCoordinatePublisher()
   where.moved(time(0), ORIGIN)
   expect(where.due(time(3_600))).toBe(false)
   expect(where.say(time(3_600))).toBeUndefined()
 })
 
 test('the first place is said ten seconds after it is known', () => {
-  const where = createWhereabouts()
+  const where = createCoordinatePublisher()
   where.moved(time(0), at(0.001))
   expect(where.due(time(9))).toBe(false)
   expect(where.due(time(10))).toBe(true)
@@ -24,7 +24,7 @@ test('the first place is said ten seconds after it is known', () => {
 })
 
 test('a node that stays where it said it is says nothing more', () => {
-  const where = createWhereabouts()
+  const where = createCoordinatePublisher()
   where.moved(time(0), at(0.001))
   where.say(time(5))
   for (let hour = 1; hour < 48; hour += 1) {
@@ -34,7 +34,7 @@ test('a node that stays where it said it is says nothing more', () => {
 })
 
 test('one that never comes to rest speaks more and more seldom, down to once an hour', () => {
-  const where = createWhereabouts()
+  const where = createCoordinatePublisher()
   const said: number[] = []
   for (let second = 0; second < 24 * 3_600; second += 10) {
     where.moved(time(second), at(second % 20 === 0 ? 0.001 : 0.003))
@@ -50,7 +50,7 @@ test('one that never comes to rest speaks more and more seldom, down to once an 
 })
 
 test('a jump is told after a minute, however long nothing was', () => {
-  const where = createWhereabouts()
+  const where = createCoordinatePublisher()
   for (let second = 0; second < 40_000; second += 10) {
     where.moved(time(second), at(second % 20 === 0 ? 0.001 : 0.003))
     if (where.due(time(second))) where.say(time(second))

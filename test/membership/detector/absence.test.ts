@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { Heard, MembershipEffect, MembershipInit } from '../../../membership/index.ts'
+import type { MembershipEffect, MembershipInit, VerifiedStatement } from '../../../membership/index.ts'
 import { DISMISSAL, type NodeId } from '../../../protocol/index.ts'
 import { bench, dismissal, eventsOf, nodeNumber, record, suspicion, T0, unsigned, vitals } from '../support.ts'
 
@@ -26,7 +26,7 @@ test('one that has left is listed for a day, and an old record does not bring it
 }, 60_000)
 
 test('a newcomer lists one that was dismissed just now, however long ago that one last said something', () => {
-  const heard: Heard[] = [
+  const heard: VerifiedStatement[] = [
     { kind: 'record', statement: record(a, {}, T0 - 10 * DAY) },
     { kind: 'suspicion', statement: suspicion(a, { evidence: 'refused' }, T0 - 2 * HOUR), observer: b },
     { kind: 'dismissal', statement: unsigned(DISMISSAL, dismissal(a).body, T0 - HOUR) },

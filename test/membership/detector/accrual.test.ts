@@ -12,7 +12,7 @@ function after(rounds: number, late: number, accrual = createAccrual()): Accrual
 /** How many probes of an interval each a daemon has to leave unanswered while its host answers. */
 function probesNeeded(accrual: Accrual, members: number): number {
   let probes = 1
-  while (!accrual.isTelling({ intervals: 1 + probes, probes, knocks: 0 }, members)) probes += 1
+  while (!accrual.isSignificant({ intervals: 1 + probes, probes, tcpProbes: 0 }, members)) probes += 1
   return probes
 }
 
@@ -21,7 +21,7 @@ test('a larger fleet is told of a silence later, by the logarithm of its size', 
 })
 
 test('a host that answers no knock is told of at once, in the largest fleet too', () => {
-  expect(createAccrual().isTelling({ intervals: 1.6, probes: 1, knocks: 1 }, 20_000)).toBe(true)
+  expect(createAccrual().isSignificant({ intervals: 1.6, probes: 1, tcpProbes: 1 }, 20_000)).toBe(true)
 })
 
 test('an observer waits longer while it sees loss, and no longer once that is over', () => {

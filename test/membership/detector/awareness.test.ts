@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { type Awareness, createAwareness } from '../../../membership/detector/awareness.ts'
 
 test.each<[string, (awareness: Awareness) => void, number]>([
-  ['a probe that neither subject nor relays answered', each => each.nobodyAnswered(), 1],
+  ['a probe that neither subject nor relays answered', each => each.missedNack(), 1],
   ['having to refute', each => each.refuted(), 1],
   ['an answer', each => each.probeAnswered(), -1],
   ['an event loop that was held for less than a quarter of a second', each => each.loopDelay(249), 0],
@@ -19,7 +19,7 @@ test.each<[string, (awareness: Awareness) => void, number]>([
 
 test('the score is 0 to 8, whatever happens', () => {
   const step = fc.oneof(
-    fc.constantFrom('probeAnswered' as const, 'nobodyAnswered' as const, 'refuted' as const),
+    fc.constantFrom('probeAnswered' as const, 'missedNack' as const, 'refuted' as const),
     fc.double({ min: 0, max: 1e9, noNaN: true }),
   )
   fc.assert(

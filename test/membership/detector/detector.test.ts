@@ -3,7 +3,7 @@ import { ORIGIN } from '../../../membership/coordinates/vivaldi.ts'
 import { createAwareness } from '../../../membership/detector/awareness.ts'
 import { createDetector, type Detector } from '../../../membership/detector/detector.ts'
 import { lan } from '../../../membership/profiles.ts'
-import type { Knock } from '../../../membership/state/evidence.ts'
+import type { TcpProbeResult } from '../../../membership/state/suspicion-cause.ts'
 import { type Millis, millis, type NodeId, seededRandom } from '../../../protocol/index.ts'
 import { nodeNumber, T0 } from '../support.ts'
 
@@ -53,23 +53,29 @@ beforeEach(() => {
       profile,
       awareness,
       random: seededRandom(1),
-      members: () => world.members,
-      subjects: () => world.subjects,
-      attachments: () => world.attachments,
-      observers: () => world.observers,
-      measurements: () => world.measurements,
-      saidAt: () => world.saidAt as Millis,
-      sendBeat: say('beat'),
-      heardAt: () => world.heardAt as Millis,
-      directAt: () => world.heardAt as Millis,
-      relays: () => world.relays,
-      linked: () => world.linked,
-      sendProbe: say('probe'),
-      askRelay: say('relay'),
-      knock: say('knock'),
-      measured: say('measured'),
-      unheard: say('unheard'),
-      deadLink: say('deadLink'),
+      topology: {
+        size: () => world.members,
+        subjects: () => world.subjects,
+        attachments: () => world.attachments,
+        observers: () => world.observers,
+        relays: () => world.relays,
+      },
+      traffic: {
+        linked: () => world.linked,
+        sentAt: () => world.saidAt as Millis,
+        heardAt: () => world.heardAt as Millis,
+        directAt: () => world.heardAt as Millis,
+        measurements: () => world.measurements,
+      },
+      actions: {
+        sendHeartbeat: say('beat'),
+        sendProbe: say('probe'),
+        askRelay: say('relay'),
+        tcpProbe: say('knock'),
+        measured: say('measured'),
+        suspect: say('unheard'),
+        deadLink: say('deadLink'),
+      },
     },
     millis(T0),
   )
@@ -265,11 +271,11 @@ test('one that is only attached measures its members once a minute, and doubts n
 
 describe('the host of a subject', () => {
   /** Its daemon is heard, and its host has been asked once. */
-  const usually = (answer: Knock): void => {
+  const usually = (answer: TcpProbeResult): void => {
     world.heardAt = world.now + profile.probeInterval
     pass(profile.probeInterval)
     expect(of('knock')).toEqual([['knock', SUBJECT]])
-    detector.knocked(millis(world.now), SUBJECT, answer)
+    detector.tcpProbed(millis(world.now), SUBJECT, answer)
     world.said.length = 0
   }
   /** Nothing comes from it any more, until its host has been asked again. */
@@ -285,7 +291,7 @@ describe('the host of a subject', () => {
     silent()
     expect(of('probe')).toHaveLength(1)
     expect(of('relay')).toEqual([])
-    detector.knocked(millis(world.now), SUBJECT, 'none')
+    detector.tcpProbed(millis(world.now), SUBJECT, 'none')
     pass(2 * profile.probeTimeout)
     expect(of('unheard')).toEqual([['unheard', SUBJECT, 'unreachable']])
   })
@@ -294,7 +300,7 @@ describe('the host of a subject', () => {
     usually('open')
     silent()
     const serial = of('probe')[0]![2] as number
-    detector.knocked(millis(world.now), SUBJECT, 'none')
+    detector.tcpProbed(millis(world.now), SUBJECT, 'none')
     pass(2 * profile.probeTimeout - 1)
     expect(of('unheard')).toEqual([])
     detector.relayed(serial, RELAYS[0], true)
@@ -308,14 +314,14 @@ describe('the host of a subject', () => {
     silent()
     pass(profile.probeTimeout)
     expect(of('unheard')).toEqual([])
-    detector.knocked(millis(world.now), SUBJECT, 'none')
+    detector.tcpProbed(millis(world.now), SUBJECT, 'none')
     expect(of('unheard')).toEqual([['unheard', SUBJECT, 'unreachable']])
   })
 
   test('says that the process is gone when it refuses', () => {
     usually('open')
     silent()
-    detector.knocked(millis(world.now), SUBJECT, 'refused')
+    detector.tcpProbed(millis(world.now), SUBJECT, 'refused')
     pass(2 * profile.probeTimeout)
     expect(of('unheard')).toEqual([['unheard', SUBJECT, 'refused']])
   })
@@ -324,9 +330,9 @@ describe('the host of a subject', () => {
     usually('open')
     // Nobody to ask, so that our own health stays out of it.
     world.relays = []
-    const knockedAgain = (answer: Knock): void => {
+    const knockedAgain = (answer: TcpProbeResult): void => {
       silent()
-      detector.knocked(millis(world.now), SUBJECT, answer)
+      detector.tcpProbed(millis(world.now), SUBJECT, answer)
       world.said = world.said.filter(([what]) => what !== 'knock')
       pass(2 * profile.probeTimeout)
     }
@@ -337,7 +343,7 @@ describe('the host of a subject', () => {
   test('is knocked at a single time for each probe that is not answered', () => {
     usually('open')
     silent()
-    detector.knocked(millis(world.now), SUBJECT, 'open')
+    detector.tcpProbed(millis(world.now), SUBJECT, 'open')
     pass(profile.probeInterval - 1)
     expect(of('knock')).toHaveLength(1)
   })
@@ -345,15 +351,15 @@ describe('the host of a subject', () => {
   test('that answers leaves its daemon suspected of silence alone', () => {
     usually('open')
     silent()
-    detector.knocked(millis(world.now), SUBJECT, 'open')
+    detector.tcpProbed(millis(world.now), SUBJECT, 'open')
     pass(profile.probeInterval)
     expect(of('unheard')[0]).toEqual(['unheard', SUBJECT, 'silence'])
   })
 
-  test.each<Knock>(['none', 'refused'])('that never answered but with %s says nothing by it', usual => {
+  test.each<TcpProbeResult>(['none', 'refused'])('that never answered but with %s says nothing by it', usual => {
     usually(usual)
     silent()
-    detector.knocked(millis(world.now), SUBJECT, 'none')
+    detector.tcpProbed(millis(world.now), SUBJECT, 'none')
     expect(of('unheard')).toEqual([])
   })
 
@@ -361,7 +367,7 @@ describe('the host of a subject', () => {
     usually('open')
     detector.moved(SUBJECT)
     silent()
-    detector.knocked(millis(world.now), SUBJECT, 'none')
+    detector.tcpProbed(millis(world.now), SUBJECT, 'none')
     expect(of('unheard')).toEqual([])
   })
 })
@@ -395,10 +401,10 @@ test('whom this node suspects again and again in vain it leaves to others, ever 
 test('a connection over which nothing comes, though its host takes another, is given up', () => {
   world.heardAt = T0
   pass(20_000)
-  detector.knocked(millis(world.now), SUBJECT, 'open')
+  detector.tcpProbed(millis(world.now), SUBJECT, 'open')
   expect(of('deadLink')).toEqual([])
   pass(20_000)
-  detector.knocked(millis(world.now), SUBJECT, 'open')
+  detector.tcpProbed(millis(world.now), SUBJECT, 'open')
   expect(of('deadLink')).toEqual([['deadLink', SUBJECT]])
   // One that had no reason to say anything for long answers its first probe.
   world.heardAt = world.now
@@ -406,6 +412,6 @@ test('a connection over which nothing comes, though its host takes another, is g
   world.said.length = 0
   world.heardAt = world.now
   pass(100)
-  detector.knocked(millis(world.now), SUBJECT, 'open')
+  detector.tcpProbed(millis(world.now), SUBJECT, 'open')
   expect(of('deadLink')).toEqual([])
 })

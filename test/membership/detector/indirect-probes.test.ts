@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { createRelays } from '../../../membership/detector/indirect-probes.ts'
+import { createIndirectProbes } from '../../../membership/detector/indirect-probes.ts'
 import { lan } from '../../../membership/profiles.ts'
 import { millis } from '../../../protocol/index.ts'
 import { nodeNumber, T0 } from '../support.ts'
@@ -8,14 +8,14 @@ const [ASKER, SUBJECT] = [nodeNumber(1), nodeNumber(2)]
 const now = millis(T0)
 
 test('an answer goes to whoever asked, under the serial that it asked with, once', () => {
-  const relays = createRelays(lan())
+  const relays = createIndirectProbes(lan())
   const serial = relays.begin(now, ASKER, 7, SUBJECT)!
   expect(relays.answered(serial, SUBJECT)).toMatchObject({ asker: ASKER, serial: 7 })
   expect(relays.answered(serial, SUBJECT)).toBeUndefined()
 })
 
 test('nobody answers for the subject, and a serial of our own probes is none of theirs', () => {
-  const relays = createRelays(lan())
+  const relays = createIndirectProbes(lan())
   const serial = relays.begin(now, ASKER, 7, SUBJECT)!
   expect(relays.answered(serial, ASKER)).toBeUndefined()
   expect(relays.answered(7, SUBJECT)).toBeUndefined()
@@ -24,7 +24,7 @@ test('nobody answers for the subject, and a serial of our own probes is none of 
 
 test('what is not answered is told early enough for the asker to hear it before it gives up', () => {
   const profile = lan()
-  const relays = createRelays(profile)
+  const relays = createIndirectProbes(profile)
   relays.begin(now, ASKER, 7, SUBJECT)
   const due = relays.nextAt()
   expect(due - now).toBeLessThan(profile.probeTimeout)
@@ -35,7 +35,7 @@ test('what is not answered is told early enough for the asker to hear it before 
 })
 
 test('only so many are under way at once, and there is room again when they are through', () => {
-  const relays = createRelays(lan())
+  const relays = createIndirectProbes(lan())
   const begun = Array.from({ length: 300 }, (_, n) => relays.begin(now, ASKER, n, SUBJECT))
   expect(begun.filter(serial => serial !== undefined)).toHaveLength(256)
   relays.expired(millis(now + 1_000))

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { createOrder, type OrderState } from '../../../membership/events/order.ts'
+import { createCausalOrder, type OrderState } from '../../../membership/events/order.ts'
 import { EVENT, type FleetEvent, millis, type Statement } from '../../../protocol/index.ts'
 import { nodeNumber, T0, unsigned } from '../support.ts'
 
@@ -17,7 +17,7 @@ const event = (seq: number): Statement<FleetEvent> =>
 function ordered() {
   const delivered: number[] = []
   const lost: [number, number][] = []
-  const order = createOrder(self, NOTHING, {
+  const order = createCausalOrder(self, NOTHING, {
     deliver: ({ body }) => void delivered.push(body.seq),
     lost: (_, from, to) => void lost.push([from, to]),
     without: () => undefined,

@@ -1,15 +1,16 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createOverlay } from '../../../membership/overlay/overlay.ts'
-import { createRings, placeOf, RINGS, type Role } from '../../../membership/overlay/rings.ts'
-import { createAtlas } from '../../../membership/state/node-index.ts'
+import { createRings, type Role } from '../../../membership/overlay/rings.ts'
+import { createNodeIndex } from '../../../membership/state/node-index.ts'
+import { placementOf, RINGS } from '../../../membership/state/placement.ts'
 import type { NodeId } from '../../../protocol/index.ts'
 import { nodeNumber } from '../support.ts'
 
 const nodes = (count: number, from = 0): NodeId[] =>
   Array.from({ length: count }, (_, index) => nodeNumber(from + index))
 const overlayOf = (self: NodeId, live: readonly NodeId[], lost: readonly NodeId[] = []) => {
-  const overlay = createOverlay(self, createAtlas())
+  const overlay = createOverlay(self, createNodeIndex())
   for (const node of live) overlay.put(node, 'live')
   for (const node of lost) overlay.put(node, 'lost')
   return overlay
@@ -19,19 +20,19 @@ test('rings answer as a sorted list does, through any change of roles', () => {
   const change = fc.tuple(fc.constantFrom<Role>('live', 'lost', 'none'), fc.nat({ max: 12 }))
   fc.assert(
     fc.property(fc.array(change, { maxLength: 60, size: 'max' }), fc.nat({ max: 14 }), (changes, asked) => {
-      const atlas = createAtlas()
-      const rings = createRings(atlas)
+      const nodeIndex = createNodeIndex()
+      const rings = createRings(nodeIndex)
       const model = new Map<NodeId, Role>()
       for (const [role, index] of changes) {
         rings.put(nodeNumber(index), role)
         model.set(nodeNumber(index), role)
       }
-      for (const [node, role] of model) expect(atlas.seatOf(node) === undefined).toBe(role === 'none')
+      for (const [node, role] of model) expect(nodeIndex.lookup(node) === undefined).toBe(role === 'none')
       const isLive = (node: NodeId): boolean => model.get(node) === 'live'
-      const place = placeOf(nodeNumber(asked))
+      const place = placementOf(nodeNumber(asked))
       const others = nodes(15)
         .filter(node => node !== place.node)
-        .map(placeOf)
+        .map(placementOf)
       const orders = place.at.map((here, ring) => {
         const ahead = ({ at }: typeof place): number => (at[ring]! - here + 2 ** 48) % 2 ** 48
         return others.toSorted((a, b) => ahead(a) - ahead(b)).map(({ node }) => node)
@@ -136,7 +137,7 @@ test('a node outside the rings attaches to three, and keeps two of them when one
 
 test('the version grows whenever the neighbours or the lost nearby change, and seldom else', () => {
   const all = nodes(60)
-  const overlay = createOverlay(all[0]!, createAtlas())
+  const overlay = createOverlay(all[0]!, createNodeIndex())
   const derived = (): string => [...overlay.neighbours(), '|', ...overlay.lostNearby()].sort().join()
   fc.assert(
     fc.property(
@@ -152,7 +153,7 @@ test('the version grows whenever the neighbours or the lost nearby change, and s
   )
   for (const node of all) overlay.put(node, 'live')
   const settled = overlay.version
-  const strangers = nodes(200, 1_000)
-  for (const node of strangers) overlay.put(node, 'live')
-  expect(overlay.version - settled).toBeLessThan(strangers.length / 2)
+  const hasUnassigned = nodes(200, 1_000)
+  for (const node of hasUnassigned) overlay.put(node, 'live')
+  expect(overlay.version - settled).toBeLessThan(hasUnassigned.length / 2)
 })

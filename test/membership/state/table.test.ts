@@ -1,11 +1,11 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { createAtlas } from '../../../membership/state/node-index.ts'
-import { createTable, type Table } from '../../../membership/state/table.ts'
+import { createNodeIndex } from '../../../membership/state/node-index.ts'
+import { createTable, type MembershipTable } from '../../../membership/state/table.ts'
 import type { NodeId } from '../../../protocol/index.ts'
 import { dismissal, nodeNumber, record, suspicion, vitals } from '../support.ts'
 
-type Op = (table: Table) => void
+type Op = (table: MembershipTable) => void
 
 const node = fc.integer({ min: 1, max: 3 }).map(nodeNumber)
 const small = fc.integer({ min: 1, max: 3 })
@@ -39,7 +39,7 @@ const anyDocument = fc.integer({ min: 0, max: 3 }).map((index): Op => {
 })
 const ops = fc.array(fc.oneof(anyRecord, anyVitals, anySuspicion, anyDismissal, anyDocument), { maxLength: 30 })
 
-const held = (table: Table): unknown => ({
+const held = (table: MembershipTable): unknown => ({
   digests: table.digests(),
   documents: [...table.documents.keys()].sort(),
   entries: [...table.entries.values()]
@@ -52,8 +52,8 @@ const held = (table: Table): unknown => ({
     ])
     .sort(),
 })
-const tableOf = (list: readonly Op[]): Table => {
-  const table = createTable(createAtlas())
+const tableOf = (list: readonly Op[]): MembershipTable => {
+  const table = createTable(createNodeIndex())
   for (const op of list) op(table)
   return table
 }
@@ -73,7 +73,7 @@ test('the digests kept while merging are those of a table that was built from wh
   fc.assert(
     fc.property(ops, list => {
       const table = tableOf(list)
-      const again = createTable(createAtlas())
+      const again = createTable(createNodeIndex())
       for (const [id, bytes] of table.documents) again.addDocument(id, bytes)
       for (const entry of table.entries.values()) {
         again.mergeRecord(entry.record)
@@ -91,10 +91,10 @@ test('the digests kept while merging are those of a table that was built from wh
 
 test('of two records that claim one version all settle on the same', () => {
   const [a, b] = [record(nodeNumber(1), { name: 'a' }), record(nodeNumber(1), { name: 'b' })]
-  const one = createTable(createAtlas())
+  const one = createTable(createNodeIndex())
   one.mergeRecord(a)
   one.mergeRecord(b)
-  const other = createTable(createAtlas())
+  const other = createTable(createNodeIndex())
   other.mergeRecord(b)
   other.mergeRecord(a)
   expect(one.entries.get(nodeNumber(1))!.record.id).toBe(other.entries.get(nodeNumber(1))!.record.id)
@@ -102,7 +102,7 @@ test('of two records that claim one version all settle on the same', () => {
 })
 
 test('who left in an epoch does not come back in it, and does in the next', () => {
-  const table = createTable(createAtlas())
+  const table = createTable(createNodeIndex())
   const id: NodeId = nodeNumber(1)
   table.mergeRecord(record(id, { seq: 2, presence: 'left' }))
   expect(table.mergeRecord(record(id, { seq: 9 }))).toBe(false)
@@ -110,7 +110,7 @@ test('who left in an epoch does not come back in it, and does in the next', () =
 })
 
 test('a newer record refutes the suspicions of the older one and keeps those of itself', () => {
-  const table = createTable(createAtlas())
+  const table = createTable(createNodeIndex())
   const id = nodeNumber(1)
   table.mergeRecord(record(id))
   table.mergeSuspicion(suspicion(id), nodeNumber(2))

@@ -1,8 +1,8 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { encodeFrame, type Frame, MAX_WANTED } from '../../../membership/state/frames.ts'
-import { createAtlas } from '../../../membership/state/node-index.ts'
-import { createTable, type Table } from '../../../membership/state/table.ts'
+import { createNodeIndex } from '../../../membership/state/node-index.ts'
+import { createTable, type MembershipTable } from '../../../membership/state/table.ts'
 import {
   answerDigests,
   answerParts,
@@ -27,8 +27,8 @@ const [A, B] = [nodeNumber(1), nodeNumber(2)]
 
 /** Carries frames between two tables until none is left. Counts items and bytes. */
 function exchange(
-  a: Table,
-  b: Table,
+  a: MembershipTable,
+  b: MembershipTable,
   said: ReadonlyMap<string, Statement<NodeRecord>>,
 ): { items: number; bytes: number } {
   const cost = { items: 0, bytes: 0 }
@@ -86,7 +86,7 @@ test('two tables are the same after one exchange, whatever either held', () => {
   fc.assert(
     fc.property(pile, pile, docs, docs, (mine, theirs, myDocs, theirDocs) => {
       const said = new Map<string, Statement<NodeRecord>>()
-      const fill = (table: Table, list: typeof mine, documents: readonly number[]): void => {
+      const fill = (table: MembershipTable, list: typeof mine, documents: readonly number[]): void => {
         for (const { node, seq } of list) {
           const statement = record(nodeNumber(node), { seq })
           said.set(documentId(statement.bytes), statement)
@@ -97,7 +97,7 @@ test('two tables are the same after one exchange, whatever either held', () => {
           table.addDocument(documentId(bytes), bytes)
         }
       }
-      const [a, b] = [createTable(createAtlas()), createTable(createAtlas())]
+      const [a, b] = [createTable(createNodeIndex()), createTable(createNodeIndex())]
       fill(a, mine, myDocs)
       fill(b, theirs, theirDocs)
       exchange(a, b, said)
@@ -111,8 +111,8 @@ test('two tables are the same after one exchange, whatever either held', () => {
 
 test('what goes over the link is in proportion to the difference, not to the fleet', () => {
   const said = new Map<string, Statement<NodeRecord>>()
-  const atlas = createAtlas()
-  const [a, b] = [createTable(atlas), createTable(atlas)]
+  const nodeIndex = createNodeIndex()
+  const [a, b] = [createTable(nodeIndex), createTable(nodeIndex)]
   for (let index = 0; index < 10_000; index++) {
     const statement = record(nodeNumber(index))
     said.set(documentId(statement.bytes), statement)
@@ -134,8 +134,8 @@ test.each([
   ['has other things', 2, 3],
 ])('full buckets are made level, when who begins %s', (_what, mine, theirs) => {
   const said = new Map<string, Statement<NodeRecord>>()
-  const atlas = createAtlas()
-  const [a, b] = [createTable(atlas), createTable(atlas)]
+  const nodeIndex = createNodeIndex()
+  const [a, b] = [createTable(nodeIndex), createTable(nodeIndex)]
   for (let index = 0; index < 4_000; index++) {
     const statement = record(nodeNumber(index))
     const document = Buffer.from(`document ${index}`)
@@ -183,7 +183,7 @@ test('much is asked for in small wants, the next when the last has come', () => 
 })
 
 test('one want is answered with what a link has room for, each thing once, and not as if that were all', () => {
-  const table = createTable(createAtlas())
+  const table = createTable(createNodeIndex())
   const ids = Array.from({ length: 20 }, (_, at) => {
     const bytes = new Uint8Array(256 * 1024).fill(at)
     table.addDocument(documentId(bytes), bytes)

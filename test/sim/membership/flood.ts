@@ -1,4 +1,4 @@
-import { decodeGossip, type Heard, type MembershipInput } from '../../../membership/index.ts'
+import { decodeGossip, type MembershipInput, type VerifiedStatement } from '../../../membership/index.ts'
 import { sha256 } from '../../../protocol/index.ts'
 import type { Statements } from './statements.ts'
 import type { Host, Process, World } from './types.ts'
@@ -14,7 +14,10 @@ type Marks = Int32Array
 
 /** Messages that are carried through the fleet together: what hangs on so many stays in the processor's cache from host to host. */
 interface Convoy {
-  readonly messages: { readonly bytes: number; readonly input: { readonly type: 'gossip'; readonly heard: Heard } }[]
+  readonly messages: {
+    readonly bytes: number
+    readonly input: { readonly type: 'gossip'; readonly heard: VerifiedStatement }
+  }[]
   readonly seen: Marks
   /** The copies that are on their way, by when they are read. */
   readonly due: Map<number, Marks>
@@ -76,7 +79,7 @@ export function createFloods(init: FloodsInit): Floods {
     const copies = Math.max(0, from.peers.length - spared)
     for (let left = bits; left !== 0; left &= left - 1) {
       sent.gossip += copies
-      sent.gossipBytes += copies * convoy.messages[placeOf(word, left)]!.bytes
+      sent.gossipBytes += copies * convoy.messages[placementOf(word, left)]!.bytes
     }
     for (const index of from.peers) {
       // What it has seen would be thrown away on arrival.
@@ -103,7 +106,7 @@ export function createFloods(init: FloodsInit): Floods {
     const { host, machine } = process
     let news = 0
     for (let left = bits; left !== 0; left &= left - 1) {
-      const { input } = convoy.messages[placeOf(word, left)]!
+      const { input } = convoy.messages[placementOf(word, left)]!
       if (!statements.believes(host, input.heard)) continue
       convoy.seen[WORDS * host.index + word]! |= left & -left
       if (machine.news(input.heard)) news |= left & -left
@@ -143,4 +146,4 @@ export function createFloods(init: FloodsInit): Floods {
 }
 
 /** In its convoy, of the message that the lowest of these bits stands for. */
-const placeOf = (word: number, bits: number): number => 32 * word + 31 - Math.clz32(bits & -bits)
+const placementOf = (word: number, bits: number): number => 32 * word + 31 - Math.clz32(bits & -bits)

@@ -1,4 +1,6 @@
-import type { Host } from './types.ts'
+interface Indexed {
+  readonly index: number
+}
 
 /** A set of hosts in a bit for each: ten thousand nodes hold five thousand others each for failed. */
 export class HostSet {
@@ -7,11 +9,11 @@ export class HostSet {
   constructor(hosts: number) {
     this.#words = new Int32Array(Math.ceil(hosts / 32))
   }
-  has({ index }: Host): boolean {
+  has({ index }: Indexed): boolean {
     return (this.#words[index >>> 5]! & (1 << (index & 31))) !== 0
   }
   /** Puts it in or takes it out. */
-  set(host: Host, isIn: boolean): void {
+  set(host: Indexed, isIn: boolean): void {
     if (this.has(host) === isIn) return
     this.#words[host.index >>> 5]! ^= 1 << (host.index & 31)
     this.size += isIn ? 1 : -1

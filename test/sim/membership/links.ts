@@ -24,7 +24,7 @@ export interface Links {
   open(from: Process, to: Process): void
   dial(from: Process, effect: Extract<MembershipEffect, { type: 'connect' }>): void
   /** Of a host that is up the kernel answers, though its process be paused; of several tries one has to get through, both ways. */
-  knock(from: Process, effect: Extract<MembershipEffect, { type: 'knock' }>): void
+  tcpProbe(from: Process, effect: Extract<MembershipEffect, { type: 'tcpProbe' }>): void
   deliver(from: Process, to: NodeId, input: MembershipInput): void
   /** How long something that is sent now is on its way. Milliseconds. */
   delay(): number
@@ -99,13 +99,13 @@ export function createLinks({ random, weather, fault, byAddress, now, later, tel
         open(from, process)
       })
     },
-    knock(from, { peer, addresses, timeout }) {
+    tcpProbe(from, { peer, addresses, timeout }) {
       const target = hostAt(addresses)
       const tries = [0, 1, 2, 3]
       const first = tries.find(() => target !== undefined && !lost(from.host, target) && !lost(target, from.host))
       later(first === undefined ? timeout : (first * timeout) / tries.length + 2 * delay(), () => {
         const answer = first === undefined ? 'none' : target!.process === undefined ? 'refused' : 'open'
-        tell(from, { type: 'knocked', peer, answer })
+        tell(from, { type: 'tcpProbed', peer, answer })
       })
     },
     deliver(from, to, input) {

@@ -1,4 +1,4 @@
-import type { GossipKind, Heard } from '../../../membership/index.ts'
+import type { GossipKind, VerifiedStatement } from '../../../membership/index.ts'
 import {
   type Digest,
   type Dismissal,
@@ -20,9 +20,9 @@ const KINDS = ['record', 'vitals', 'suspicion', 'dismissal'] as const
 export interface Statements {
   signer(host: Host, clock: () => number): <T>(kind: StatementKind<T>, content: T) => Statement<T>
   /** What was said in these bytes. */
-  read(kind: GossipKind, bytes: Uint8Array): Heard
+  read(kind: GossipKind, bytes: Uint8Array): VerifiedStatement
   /** False where a planted fault keeps it from a host. */
-  believes(host: Host, heard: Heard): boolean
+  believes(host: Host, heard: VerifiedStatement): boolean
 }
 
 export function createStatements(
@@ -30,7 +30,7 @@ export function createStatements(
   byId: ReadonlyMap<NodeId, Host>,
 ): Statements {
   /** By the number that their bytes begin with, where a signature would be. */
-  const said: Heard[] = []
+  const said: VerifiedStatement[] = []
   /** The same words by the same host at the same time are the same statement. */
   const byWords = new Map<Digest, Statement<unknown>>()
   const signer =
@@ -57,7 +57,7 @@ export function createStatements(
       }
       const tag = KINDS.find(each => each === kind.domain.split('/')[1])
       byWords.set(id, statement)
-      said.push({ kind: tag, statement, observer: host.id } as unknown as Heard)
+      said.push({ kind: tag, statement, observer: host.id } as unknown as VerifiedStatement)
       if (tag === 'dismissal') notePruning(body as Dismissal)
       if (tag === 'record') host.said = body as NodeRecord
       return statement
@@ -69,9 +69,9 @@ export function createStatements(
     host.pruned ||=
       prune && process === undefined && last?.epoch === epoch && last.seq === seq && last.presence === presence
   }
-  const read = (kind: GossipKind, bytes: Uint8Array): Heard =>
+  const read = (kind: GossipKind, bytes: Uint8Array): VerifiedStatement =>
     kind === 'document' ? { kind, bytes } : said[(bytes[0]! << 16) | (bytes[1]! << 8) | bytes[2]!]!
-  const believes = (host: Host, heard: Heard): boolean => {
+  const believes = (host: Host, heard: VerifiedStatement): boolean => {
     if (options.fault === undefined || heard.kind === 'document') return true
     const { body } = heard.statement
     const ofItself = ('node' in body ? body.node : body.subject) === host.id

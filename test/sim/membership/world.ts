@@ -1,6 +1,6 @@
 import {
-  createAtlas,
   createMembership,
+  createNodeIndex,
   decodeFrame,
   decodeGossip,
   encodeFrame,
@@ -41,7 +41,7 @@ export function createWorld(options: WorldOptions): World {
   const violations: string[] = []
   const sent = { frames: 0, bytes: 0, statements: 0, gossip: 0, gossipBytes: 0 }
   const queue = createWheel(START)
-  const atlas = createAtlas({ shared: true })
+  const nodeIndex = createNodeIndex({ shared: true })
   let now = START
 
   const hosts: Host[] = Array.from({ length: options.nodes }, (_, index) => ({
@@ -117,7 +117,7 @@ export function createWorld(options: WorldOptions): World {
       case 'send':
         sent.frames += 1
         return links.deliver(process, effect.peer, { type: 'frame', peer: host.id, frame: carried(effect.frame) })
-      case 'beat':
+      case 'heartbeat':
         sent.frames += 1
         return links.deliver(process, effect.peer, { type: 'heard', peer: host.id })
       case 'publish':
@@ -125,8 +125,8 @@ export function createWorld(options: WorldOptions): World {
         return floods.begin(process, effect.message)
       case 'connect':
         return links.dial(process, effect)
-      case 'knock':
-        return links.knock(process, effect)
+      case 'tcpProbe':
+        return links.tcpProbe(process, effect)
       case 'release':
       case 'disconnect':
         return links.disconnect(process, effect.peer)
@@ -135,7 +135,7 @@ export function createWorld(options: WorldOptions): World {
         return
       case 'event':
         return watchEvent(process, byId.get(effect.member.id)!, effect.event)
-      case 'twin':
+      case 'duplicateIdentity':
         // Nobody has a copy of another's key here.
         violations.push(`${host.index} took what it had said itself for a twin's`)
         return
@@ -168,7 +168,7 @@ export function createWorld(options: WorldOptions): World {
         return statements.believes(host, heard) ? heard : undefined
       },
       peers: host.disk.peers,
-      atlas,
+      nodeIndex,
     }
     return {
       host,

@@ -2,7 +2,12 @@ import { appendFileSync, mkdtempSync, readdirSync, readFileSync, rmSync, truncat
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { openSegments, type Place, SEGMENT, type Segments } from '../../../../daemon/cluster/audit/segments.ts'
+import {
+  type AuditSegments,
+  openSegments,
+  type Place,
+  SEGMENT_BYTES,
+} from '../../../../daemon/cluster/audit/segments.ts'
 import {
   createAuditCheck,
   generateKeyPair,
@@ -23,7 +28,7 @@ beforeEach(() => {
 afterEach(() => rmSync(dir, { recursive: true, force: true }))
 
 /** One append of so many entries, which all go into one segment. */
-async function write(log: Segments, count: number, text = 'x', at = 1): Promise<void> {
+async function write(log: AuditSegments, count: number, text = 'x', at = 1): Promise<void> {
   const lines: string[] = []
   let after = log.tail()
   for (let index = 0; index < count; index++) {
@@ -33,7 +38,7 @@ async function write(log: Segments, count: number, text = 'x', at = 1): Promise<
   }
   await log.append(lines, after)
 }
-async function lines(log: Segments, from: Place = { entry: 1, line: 0 }): Promise<string[]> {
+async function lines(log: AuditSegments, from: Place = { entry: 1, line: 0 }): Promise<string[]> {
   const found: string[] = []
   for await (const { line } of log.read(from)) found.push(line)
   return found
@@ -90,7 +95,7 @@ describe('the files of an audit log', () => {
   it('begin a new segment when one is full, and let the old ones go by age or by size', async () => {
     const log = await openSegments(folder, node)
     const full = 'y'.repeat(1_000)
-    const each = Math.ceil(SEGMENT / 1_000)
+    const each = Math.ceil(SEGMENT_BYTES / 1_000)
     await write(log, each, full, 1_000)
     await write(log, each, full, 2_000)
     await write(log, each, full, 3_000)
@@ -103,7 +108,7 @@ describe('the files of an audit log', () => {
     await old?.remove()
     const left = await lines(log)
     expect(readLine(left[0]!).entry?.seq).toBe(old!.last.seq + 1)
-    const bySize = await log.old(millis(0), SEGMENT)
+    const bySize = await log.old(millis(0), SEGMENT_BYTES)
     await bySize?.remove()
     expect(readdirSync(folder)).toHaveLength(1)
     await log.close()

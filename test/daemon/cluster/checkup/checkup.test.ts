@@ -55,7 +55,7 @@ test('a member is knocked at where its own record says, at most once a second', 
   const asked = (from: NodeId) => Promise.resolve(answer(from, encode(at('198.51.100.1')), AbortSignal.timeout(1_000)))
   expect(answerOf(await asked(BETA))).toEqual([5_000, 5_000, 'refused'])
   time += 999
-  await expect(asked(BETA)).rejects.toThrow('asked enough')
+  await expect(asked(BETA)).rejects.toThrow('too many checkup requests')
   expect(answerOf(await asked(GAMMA))[2]).toBe('refused')
   time += 1
   await asked(BETA)

@@ -5,7 +5,13 @@ import fc from 'fast-check'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { readBatches, sealBatch } from '../../../../daemon/cluster/events/batches.ts'
 import { type Journal, openJournal } from '../../../../daemon/cluster/events/journal.ts'
-import { type Kept, keptOf, NO_EVENTS, type Remembered, restore } from '../../../../membership/index.ts'
+import {
+  type BufferedEvent,
+  type JournaledEffect,
+  NO_EVENTS,
+  restore,
+  toBuffered,
+} from '../../../../membership/index.ts'
 import { EVENT, generateKeyPair, nodeIdOf, sign } from '../../../../protocol/index.ts'
 import { fleet, NOW } from '../../../protocol/fleet.ts'
 
@@ -21,7 +27,7 @@ beforeEach(async () => {
 })
 afterEach(() => rm(dir, { recursive: true, force: true }))
 
-const delivered = (cursor: number, size = 10): Remembered => ({
+const delivered = (cursor: number, size = 10): JournaledEffect => ({
   type: 'deliver',
   event: {
     cursor,
@@ -45,11 +51,11 @@ const delivered = (cursor: number, size = 10): Remembered => ({
 })
 const SYNC = { sync: true }
 const open = (): Promise<Journal> => openJournal(folder, home.id, self)
-const plainOf = (kept: Kept) => ({ ...kept, bytes: Buffer.from(kept.bytes).toString('hex') })
+const plainOf = (kept: BufferedEvent) => ({ ...kept, bytes: Buffer.from(kept.bytes).toString('hex') })
 const cursorsOf = ({ kept }: Journal): number[] => kept.map(({ cursor }) => cursor)
 
 test('what was appended is there again, as it was and in its order', async () => {
-  const written: Remembered[] = [delivered(1), { type: 'lost', node: self, from: 2, to: 3 }, delivered(4)]
+  const written: JournaledEffect[] = [delivered(1), { type: 'lost', node: self, from: 2, to: 3 }, delivered(4)]
   const first = await open()
   expect(first.state).toEqual(NO_EVENTS)
   await first.append(written.slice(0, 1), SYNC)
@@ -57,7 +63,7 @@ test('what was appended is there again, as it was and in its order', async () =>
   await first.close()
   const second = await open()
   expect(second.kept.map(plainOf)).toEqual(
-    written.flatMap(item => (item.type === 'deliver' ? [plainOf(keptOf(item.event))] : [])),
+    written.flatMap(item => (item.type === 'deliver' ? [plainOf(toBuffered(item.event))] : [])),
   )
   expect(second.state).toEqual(restore(self, NO_EVENTS, written))
   await second.close()

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { UserEvent } from '../../../../daemon/cluster/event-bus.ts'
 import { replay } from '../../../../daemon/cluster/events/replay.ts'
-import { BUFFER, createBuffer, type Kept } from '../../../../membership/events/buffer.ts'
+import { BUFFER, type BufferedEvent, createBuffer } from '../../../../membership/events/buffer.ts'
 import type { NodeId } from '../../../../protocol/index.ts'
 
 test('events from before this node was in the fleet are read by whoever asks for all, and are no news', async () => {
@@ -12,7 +12,7 @@ test('events from before this node was in the fleet are read by whoever asks for
     buffer,
     durable: () => 4,
     listeners: new Set<() => void>(),
-    view: ({ cursor }: Kept) => ({ cursor }) as UserEvent,
+    view: ({ cursor }: BufferedEvent) => ({ cursor }) as UserEvent,
   }
   const read = async (news: boolean): Promise<number[]> => {
     const cursors: number[] = []

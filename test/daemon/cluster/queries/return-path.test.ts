@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { createWayBack } from '../../../../daemon/cluster/queries/return-path.ts'
+import { createReturnPath } from '../../../../daemon/cluster/queries/return-path.ts'
 import { type Batch, MAX_BATCH } from '../../../../daemon/cluster/queries/wire.ts'
 import { LIMITS, millis, type NodeId, sha256 } from '../../../../protocol/index.ts'
 import { nodeNumber } from '../../../membership/support.ts'
@@ -8,10 +8,10 @@ import { eventually } from '../../../support/wait.ts'
 const [via, asker, child] = [nodeNumber(1), nodeNumber(2), nodeNumber(3)]
 const query = sha256(Buffer.from('query'))
 
-function wayBack(...reachable: NodeId[]) {
+function returnPath(...reachable: NodeId[]) {
   const tried: [NodeId | 'stranded', number][] = []
   const sizes: number[] = []
-  const { pass } = createWayBack({
+  const { pass } = createReturnPath({
     inbox: { origin: (_now, id) => (id === query ? { via, asker, deadline: millis(1) } : undefined) },
     now: () => millis(0),
     async handOver(to, { answers }) {
@@ -35,14 +35,14 @@ test.each([
     [asker, asker, 'stranded'],
   ],
 ])('answers go in batches %s', async (_what, reachable, first, second) => {
-  const { pass, tried } = wayBack(...reachable)
+  const { pass, tried } = returnPath(...reachable)
   for (let count = 0; count < MAX_BATCH + 3; count++) pass(child, one(300))
   await eventually('both batches', () => tried.length === first.length + second.length, { everyMs: 1 })
   expect(tried).toEqual([...first.map(to => [to, MAX_BATCH]), ...second.map(to => [to, 3])])
 })
 
 test('what there is no room for is refused, and there is room again once the rest has gone', async () => {
-  const { pass, tried } = wayBack(via)
+  const { pass, tried } = returnPath(via)
   const fill = (): void => {
     for (let count = 0; count < 200; count++) pass(nodeNumber(10 + count), one(LIMITS.queryResponse))
   }
@@ -53,7 +53,7 @@ test('what there is no room for is refused, and there is room again once the res
 })
 
 test('who hands in rubbish is refused beyond its share, and keeps nobody waiting', async () => {
-  const { pass, sizes } = wayBack(via)
+  const { pass, sizes } = returnPath(via)
   const flood = (): void => {
     for (let count = 0; count < 100; count++)
       pass(child, { query, answers: new Array(MAX_BATCH).fill(new Uint8Array()) })
@@ -66,5 +66,5 @@ test('who hands in rubbish is refused beyond its share, and keeps nobody waiting
 
 test('answers to a query that did not come this way are refused', () => {
   const other = { ...one(1), query: sha256(Buffer.from('another')) }
-  expect(() => wayBack(via).pass(child, other)).toThrow(expect.objectContaining({ code: 'not-found' }))
+  expect(() => returnPath(via).pass(child, other)).toThrow(expect.objectContaining({ code: 'not-found' }))
 })

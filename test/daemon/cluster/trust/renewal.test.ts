@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { createTrust, type Membership } from '../../../../daemon/cluster/trust/index.ts'
+import { createTrust, type StoredMembership } from '../../../../daemon/cluster/trust/index.ts'
 import { formatToken, generateKeyPair, parseToken } from '../../../../protocol/index.ts'
 import { at, fleet, HOUR, node } from '../../../protocol/fleet.ts'
 
@@ -14,7 +14,7 @@ const tokenUntil = (hours: number): string => {
 
 test('a good invite takes the place of one that is over, and of no other', async () => {
   let now = at(0)
-  const saved: Membership[] = []
+  const saved: StoredMembership[] = []
   const trust = createTrust({
     key: generateKeyPair(),
     store: { saveMembership: async membership => void saved.push(membership), saveRevocations: async () => undefined },

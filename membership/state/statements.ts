@@ -1,10 +1,10 @@
 import { documentId, type NodeId, type NodeRecord, type Statement } from '../../protocol/index.ts'
 import { voids, withDismissal } from './dismissals.ts'
-import { compareRecords, compareVitals, refutes, type Table } from './table.ts'
-import type { Heard } from './types.ts'
+import { compareRecords, compareVitals, type MembershipTable, refutes } from './table.ts'
+import type { VerifiedStatement } from './types.ts'
 
-/** The member that it is about; undefined for a document. */
-export function subjectOf(item: Heard): NodeId | undefined {
+/** The member that a statement is about; undefined for a document. */
+export function subjectOf(item: VerifiedStatement): NodeId | undefined {
   switch (item.kind) {
     case 'record':
     case 'vitals':
@@ -19,15 +19,15 @@ export function subjectOf(item: Heard): NodeId | undefined {
   }
 }
 
-/** Whether it is said against an older version of this record. */
-export const isOutdated = (record: Statement<NodeRecord>, heard: Heard): boolean =>
+/** True for a suspicion or dismissal of an older incarnation of this record. */
+export const isOutdated = (record: Statement<NodeRecord>, heard: VerifiedStatement): boolean =>
   (heard.kind === 'suspicion' &&
     heard.statement.body.subject === record.body.node &&
     refutes(record, heard.statement)) ||
   (heard.kind === 'dismissal' && heard.statement.body.subject === record.body.node && voids(record, heard.statement))
 
-/** Whether the table would take it, so that it is worth passing on. */
-export function isNews(table: Table, revoked: ReadonlySet<NodeId>, item: Heard): boolean {
+/** True if the table would accept the statement, so that it is worth forwarding. */
+export function isNews(table: MembershipTable, revoked: ReadonlySet<NodeId>, item: VerifiedStatement): boolean {
   if (item.kind === 'document') return !table.documents.has(documentId(item.bytes))
   const subject = subjectOf(item)!
   const known = table.entries.get(subject)

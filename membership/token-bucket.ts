@@ -1,15 +1,15 @@
 import type { Millis } from '../protocol/index.ts'
 
-/** A token bucket: up to `burst` at once, and `rate` more every second. */
+/** A token bucket that holds up to `burst` tokens and gains `rate` per second. */
 export interface Bucket {
-  /** Takes `amount` when there is that much; false, and nothing is taken, otherwise. At most `burst`. */
+  /** Takes `amount` tokens (at most `burst`). Returns false and takes none if there are too few. */
   take(now: Millis, amount: number): boolean
-  /** When there will be `amount`. */
+  /** When `amount` tokens will be available. */
   readyAt(now: Millis, amount: number): number
 }
 
 export function createBucket(rate: number, burst: number): Bucket {
-  // Counted in thousandths, of which each millisecond brings `rate`: whole numbers, so that nothing is lost to rounding.
+  // Count in thousandths of a token, so that each millisecond adds a whole number and nothing is lost to rounding.
   let level = burst * 1_000
   let at = 0
   const fill = (now: Millis): void => {
@@ -26,7 +26,7 @@ export function createBucket(rate: number, burst: number): Bucket {
     readyAt(now, amount) {
       fill(now)
       const lacking = Math.min(amount, burst) * 1_000 - level
-      // The wait is rounded up by itself: beside the time of day a short one would round to none, and never be over.
+      // Round the wait up separately: added to a large timestamp, a tiny wait would vanish and the caller would spin.
       return lacking <= 0 ? now : Math.ceil(now) + Math.ceil(lacking / rate)
     },
   }

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { createBucket } from '../../membership/bucket.ts'
 import type { Frame } from '../../membership/state/frames.ts'
+import { createBucket } from '../../membership/token-bucket.ts'
 import { millis } from '../../protocol/index.ts'
 import { bench, nodeNumber, record, T0 } from './support.ts'
 

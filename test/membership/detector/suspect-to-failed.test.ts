@@ -1,11 +1,11 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { type Awareness, createAwareness } from '../../../membership/detector/awareness.ts'
-import { strangerTimeout, suspicionTimeout } from '../../../membership/detector/suspicion-timeout.ts'
-import { createJudge, type Judge } from '../../../membership/detector/suspicion-timers.ts'
+import { createSuspicionTimers, type SuspicionTimers } from '../../../membership/detector/suspect-to-failed.ts'
+import { suspicionTimeout, unassignedTimeout } from '../../../membership/detector/suspicion-timeout.ts'
 import type { Overlay } from '../../../membership/overlay/overlay.ts'
 import { lan } from '../../../membership/profiles.ts'
 import type { Member } from '../../../membership/state/members.ts'
-import { createAtlas } from '../../../membership/state/node-index.ts'
+import { createNodeIndex } from '../../../membership/state/node-index.ts'
 import { millis, type NodeId, type Suspicion } from '../../../protocol/index.ts'
 import { nodeNumber, record, suspicion, T0 } from '../support.ts'
 
@@ -18,7 +18,7 @@ const lasts = (observers: number): number => Math.round(suspicionTimeout(profile
 
 let assigned: Set<NodeId>
 let awareness: Awareness
-let judge: Judge
+let timers: SuspicionTimers
 let member: Member
 /** B as a member. */
 let observer: Member
@@ -29,13 +29,13 @@ beforeEach(() => {
     size: SIZE,
     mayObserve: (observer: NodeId) => assigned.has(observer),
     isLost: () => false,
-    observersOf: () => [...assigned].map(atlas.hold),
+    observersOf: () => [...assigned].map(nodeIndex.hold),
   }
-  const atlas = createAtlas()
-  judge = createJudge(profile, overlay as unknown as Overlay, awareness, atlas, () => undefined)
+  const nodeIndex = createNodeIndex()
+  timers = createSuspicionTimers(profile, overlay as unknown as Overlay, awareness, nodeIndex, () => undefined)
   const memberOf = (node: NodeId): Member => ({
     id: node,
-    slot: atlas.hold(node).slot,
+    row: nodeIndex.hold(node).row,
     entry: {
       node,
       record: record(node),
@@ -54,7 +54,7 @@ beforeEach(() => {
     coordinate: undefined,
     missing: false,
     reaped: false,
-    toldAt: 0,
+    notifiedAt: 0,
   })
   member = memberOf(SUBJECT)
   observer = memberOf(B)
@@ -68,10 +68,10 @@ const doubt = (
   of: Member = member,
 ): void => {
   ;(of.entry.suspicions as Map<NodeId, unknown>).set(by, suspicion(of.id, change))
-  judge.weigh(millis(T0 + after), of, introduced)
+  timers.update(millis(T0 + after), of, introduced)
 }
 /** When it counts as failed, in milliseconds from the first suspicion. */
-const failsAfter = (): number => Math.round(judge.failsAt(millis(T0), member) - T0)
+const failsAfter = (): number => Math.round(timers.failsAt(millis(T0), member) - T0)
 
 describe('a suspicion of silence', () => {
   test('by a lone observer lasts longest, and each confirmation takes it down to the least', () => {
@@ -95,19 +95,19 @@ describe('a suspicion of silence', () => {
     doubt(A, 0)
     doubt(B, 0)
     doubt(C, 0)
-    expect(judge.suspected(member)).toBe(true)
-    expect(judge.settle(millis(T0 + lasts(3) - 100))).toEqual([])
-    expect(judge.settle(millis(T0 + lasts(3)))).toEqual([SUBJECT])
-    expect(judge.settle(millis(T0 + 2 * lasts(3)))).toEqual([])
+    expect(timers.suspected(member)).toBe(true)
+    expect(timers.expire(millis(T0 + lasts(3) - 100))).toEqual([])
+    expect(timers.expire(millis(T0 + lasts(3)))).toEqual([SUBJECT])
+    expect(timers.expire(millis(T0 + 2 * lasts(3)))).toEqual([])
   })
 
   test('is void when a newer record of its subject is there', () => {
     doubt(A, 0)
     ;(member.entry as { record: unknown }).record = record(SUBJECT, { seq: 2 })
-    judge.weigh(millis(T0 + 100), member, false)
-    expect(judge.suspected(member)).toBe(false)
+    timers.update(millis(T0 + 100), member, false)
+    expect(timers.suspected(member)).toBe(false)
     expect(failsAfter()).toBe(Number.POSITIVE_INFINITY)
-    expect(judge.settle(millis(T0 + 10 * lasts(1)))).toEqual([])
+    expect(timers.expire(millis(T0 + 10 * lasts(1)))).toEqual([])
   })
 
   test.each([
@@ -140,8 +140,8 @@ describe('refused evidence', () => {
 
   test('by one who does not observe the subject is worth no more than any word of a stranger', () => {
     doubt(STRANGER, 0, { evidence: 'refused' })
-    expect(judge.suspected(member)).toBe(false)
-    expect(failsAfter()).toBe(Math.round(strangerTimeout(profile, SIZE)))
+    expect(timers.suspected(member)).toBe(false)
+    expect(failsAfter()).toBe(Math.round(unassignedTimeout(profile, SIZE)))
     expect(failsAfter()).toBeGreaterThan(lasts(1))
   })
 })
@@ -150,29 +150,29 @@ describe('one more word changes nothing', () => {
   test('once two observers were refused: one may be revoked, and all that it said with it', () => {
     doubt(A, 0, { evidence: 'unreachable' })
     doubt(B, 0, { evidence: 'refused' })
-    expect(judge.settled(millis(T0), member, 'refused')).toBe(false)
+    expect(timers.isConfirmed(millis(T0), member, 'refused')).toBe(false)
     doubt(A, 100, { evidence: 'refused' })
-    expect(judge.settled(millis(T0), member, 'refused')).toBe(true)
-    expect(judge.settled(millis(T0), member, 'unreachable')).toBe(false)
+    expect(timers.isConfirmed(millis(T0), member, 'refused')).toBe(true)
+    expect(timers.isConfirmed(millis(T0), member, 'unreachable')).toBe(false)
   })
 
   test.each(['silence', 'unreachable'] as const)('of %s once three say it', evidence => {
     for (const observer of [A, B, C]) {
-      expect(judge.settled(millis(T0), member, evidence)).toBe(false)
+      expect(timers.isConfirmed(millis(T0), member, evidence)).toBe(false)
       doubt(observer, 0, { evidence })
     }
-    expect(judge.settled(millis(T0), member, evidence)).toBe(true)
+    expect(timers.isConfirmed(millis(T0), member, evidence)).toBe(true)
   })
 
   test('but not for what a stranger says, nor when its subject has answered', () => {
     doubt(STRANGER, 0, { evidence: 'refused' })
     doubt(A, 0, { evidence: 'refused' })
-    expect(judge.settled(millis(T0), member, 'refused')).toBe(false)
+    expect(timers.isConfirmed(millis(T0), member, 'refused')).toBe(false)
     doubt(B, 0, { evidence: 'refused' })
-    expect(judge.settled(millis(T0), member, 'refused')).toBe(true)
+    expect(timers.isConfirmed(millis(T0), member, 'refused')).toBe(true)
     ;(member.entry as { record: unknown }).record = record(SUBJECT, { seq: 2 })
-    judge.weigh(millis(T0 + 100), member, false)
-    expect(judge.settled(millis(T0), member, 'refused')).toBe(false)
+    timers.update(millis(T0 + 100), member, false)
+    expect(timers.isConfirmed(millis(T0), member, 'refused')).toBe(false)
   })
 })
 
@@ -187,8 +187,8 @@ test('a node that is well again does not go on waiting as long as one that is no
   for (let n = 0; n < 8; n += 1) awareness.refuted()
   for (const observer of [A, B, C]) doubt(observer, 0)
   for (let n = 0; n < 8; n += 1) awareness.probeAnswered()
-  expect(judge.nextAt()).toBeLessThanOrEqual(T0 + 1_000)
-  judge.settle(millis(T0 + 1_000))
+  expect(timers.nextAt()).toBeLessThanOrEqual(T0 + 1_000)
+  timers.expire(millis(T0 + 1_000))
   expect(failsAfter()).toBe(lasts(3))
 })
 
@@ -197,13 +197,13 @@ test('strangers confirm nothing, and count from the moment that the rings assign
   doubt(STRANGER, 0)
   expect(failsAfter()).toBe(lasts(1))
   assigned.add(STRANGER)
-  judge.settle(millis(T0 + 1_500))
+  timers.expire(millis(T0 + 1_500))
   expect(failsAfter()).toBe(lasts(2))
 })
 
 test('a node that stood still gives every suspect the time back', () => {
   doubt(A, 0)
-  judge.postpone(millis(T0 + 9_000), 8_000)
+  timers.postpone(millis(T0 + 9_000), 8_000)
   expect(failsAfter()).toBe(8_000 + lasts(1))
 })
 

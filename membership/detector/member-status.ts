@@ -3,55 +3,64 @@ import type { AddressBook } from '../overlay/address-book.ts'
 import type { Overlay } from '../overlay/overlay.ts'
 import type { Profile } from '../profiles.ts'
 import { dismissalOf } from '../state/dismissals.ts'
-import { createMembers, type Member, type Members, type MemberView, type Status, viewOf } from '../state/members.ts'
-import type { Atlas } from '../state/node-index.ts'
-import type { Table } from '../state/table.ts'
+import {
+  createMemberStore,
+  type Member,
+  type MemberStore,
+  type MemberView,
+  type Status,
+  viewOf,
+} from '../state/members.ts'
+import type { NodeIndex } from '../state/node-index.ts'
+import type { MembershipTable } from '../state/table.ts'
 import type { MemberEvent } from '../state/types.ts'
-import type { Judge } from './suspicion-timers.ts'
+import type { SuspicionTimers } from './suspect-to-failed.ts'
 
-/** Failed and departed members are shown this long (Serf: 24 h). */
-const REAP_AFTER = 24 * 3_600_000
-/** And are kept this long, unseen, so that what others still say of them is no news. */
-const FORGET_AFTER = 7 * REAP_AFTER
+/** How long failed and left members stay listed (Serf: 24 h). */
+const REAP_AFTER_MS = 24 * 3_600_000
+/** How long they stay in the table, unlisted, so that late gossip does not bring them back. */
+const FORGET_AFTER_MS = 7 * REAP_AFTER_MS
 const MAX_REAPED = 2_000
-/** An intermittent member that is overdue is shown so much longer: it may be in a drawer, or at sea. */
-const OVERDUE_FOR = 90 * REAP_AFTER
-/** How long an intermittent member may be away before it is overdue, unless its record says. */
-const CONTACT_DEADLINE = 24 * 3_600_000
-const SWEEP = 15_000
+/** An overdue intermittent member stays listed this much longer: it may be in storage or at sea. */
+const OVERDUE_LISTED_MS = 90 * REAP_AFTER_MS
+/** How long an intermittent member may be away before it is overdue, unless its record sets a deadline. */
+const CONTACT_DEADLINE_MS = 24 * 3_600_000
+const SWEEP_INTERVAL_MS = 15_000
 
-/** What a merge has changed of a member. */
-export interface Change {
+/** Which of a member's own statements a merge replaced. */
+export interface EntryChange {
   record: boolean
   vitals: boolean
 }
 
-/** The members as this node sees them: draws the conclusions from what the table holds, and tells of changes. */
-export interface Roster {
-  readonly members: Members
-  /** Concludes anew after the table changed in what it holds of this node. */
-  reflect(now: Millis, node: NodeId, change: Change): void
+/** Derives each member's status from the table and the suspicion timers, and emits an event for every change. */
+export interface StatusTracker {
+  readonly members: MemberStore
+  /** Recomputes a member's status after its table entry changed. */
+  reflect(now: Millis, node: NodeId, change: EntryChange): void
   heard(now: Millis, node: NodeId): void
-  /** Takes a member out for good. */
+  /** Removes a revoked member permanently. */
   expel(now: Millis, node: NodeId): void
-  /** This process stood still for so long, and may have missed whoever came by. */
+  /**
+   * This process was paused for `by` ms and may have missed visits of intermittent members: extends their deadlines.
+   */
   postpone(now: Millis, by: number): void
-  /** Forgets who is a member, and not where they were: as after a restart, others say who is there. */
+  /** Forgets all members but keeps their addresses. As after a restart, the list is then learned from peers. */
   relearn(): void
-  /** Suspicions that are through, intermittent members that fell silent, members gone for long. */
+  /** Marks expired suspects as failed and silent intermittent members as away or overdue, and reaps old members. */
   wake(now: Millis): void
   nextAt(): number
-  /** Begins with the members of another that shares the atlas. */
-  copy(other: Roster): void
+  /** Copies the members of another tracker that shares the node index. */
+  copy(other: StatusTracker): void
 }
 
-export interface RosterInit {
+export interface StatusTrackerInit {
   readonly self: NodeId
-  readonly atlas: Atlas
+  readonly nodeIndex: NodeIndex
   readonly profile: Profile
-  readonly table: Table
+  readonly table: MembershipTable
   readonly overlay: Overlay
-  readonly judge: Judge
+  readonly timers: SuspicionTimers
   readonly book: AddressBook
   readonly linked: (node: NodeId) => boolean
   readonly start: Millis
@@ -68,12 +77,12 @@ const EVENT_OF: Readonly<Record<Status, MemberEvent>> = {
   overdue: 'overdue',
 }
 
-export function createRoster(init: RosterInit): Roster {
-  const { self, profile, table, overlay, judge, book } = init
-  const members = createMembers(init.atlas, table)
-  /** Those that are expected to be absent at times. */
+export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
+  const { self, profile, table, overlay, timers, book } = init
+  const members = createMemberStore(init.nodeIndex, table)
+  /** Members that are expected to be away at times. */
   const intermittent = new Set<NodeId>()
-  let sweepAt = init.start + SWEEP
+  let sweepAt = init.start + SWEEP_INTERVAL_MS
 
   const notify = (event: MemberEvent, member: Member): void => {
     if (member.id !== self && !member.reaped) init.notify(event, viewOf(member))
@@ -81,42 +90,42 @@ export function createRoster(init: RosterInit): Roster {
   const place = ({ id, status, entry }: Member): void => {
     if (entry.record.body.class === 'intermittent') overlay.put(id, 'none')
     else if (entry.record.body.presence === 'left') overlay.put(id, 'none')
-    // Who was dismissed is looked for like anybody who failed: it may be a whole site that was given up too early.
+    // Keep redialling a dismissed member like a failed one: a whole site may have been dismissed too early.
     else overlay.put(id, status === 'failed' || status === 'left' ? 'lost' : 'live')
   }
   const presence = (now: Millis, member: Member): Status => {
     const quiet = now - member.heardAt
-    if (quiet > (member.entry.record.body.contactDeadline ?? CONTACT_DEADLINE)) return 'overdue'
-    return quiet > 2 * profile.beat ? 'away' : 'alive'
+    if (quiet > (member.entry.record.body.contactDeadline ?? CONTACT_DEADLINE_MS)) return 'overdue'
+    return quiet > 2 * profile.announceInterval ? 'away' : 'alive'
   }
   const dismissal = ({ entry }: Member) => dismissalOf(entry.record, entry.dismissals)
-  const conclude = (now: Millis, member: Member): Status => {
-    const status = judged(now, member)
+  const statusOf = (now: Millis, member: Member): Status => {
+    const status = detectedStatus(now, member)
     const missing = status === 'failed' || status === 'overdue'
     return missing && dismissal(member) !== undefined ? 'left' : status
   }
-  const judged = (now: Millis, member: Member): Status => {
+  const detectedStatus = (now: Millis, member: Member): Status => {
     const { body } = member.entry.record
     if (body.presence === 'left') return 'left'
     if (member.id === self) return 'alive'
     if (body.class === 'intermittent') return presence(now, member)
     if (!member.entry.suspected) return 'alive'
-    if (member.missing || judge.hasFailed(now, member)) return 'failed'
-    return judge.suspected(member) ? 'suspect' : 'alive'
+    if (member.missing || timers.hasFailed(now, member)) return 'failed'
+    return timers.suspected(member) ? 'suspect' : 'alive'
   }
-  const become = (now: Millis, member: Member, status: Status, since: Millis = now): void => {
+  const setStatus = (now: Millis, member: Member, status: Status, since: Millis = now): void => {
     const goodbye = member.entry.record.body.presence === 'left'
     const known = member.missing
     member.missing = status === 'failed' || status === 'overdue' || (status === 'left' && !goodbye)
     member.status = status
     member.since = since
     member.reaped = false
-    if (isGone(member)) judge.dismiss(member)
+    if (isGone(member)) timers.cancel(member)
     if (status === 'left' && goodbye) book.forget(now, member.id)
-    // Not for one that others have not forgotten yet.
-    if (member.missing && !known && status !== 'overdue' && now - since < REAP_AFTER) init.failed(member.id)
+    // Skip a member that failed long ago and that a peer merely still lists.
+    if (member.missing && !known && status !== 'overdue' && now - since < REAP_AFTER_MS) init.failed(member.id)
   }
-  /** Who was dismissed with `prune` is listed no more from now on; it is kept as one that was reaped is. */
+  /** Unlists a member that was dismissed with `prune`. It stays in the table like a reaped one. */
   const prune = (member: Member): void => {
     if (member.status !== 'left' || member.reaped || dismissal(member)?.body.prune !== true) return
     notify('reap', member)
@@ -126,63 +135,63 @@ export function createRoster(init: RosterInit): Roster {
   const introduce = (now: Millis, node: NodeId): void => {
     const entry = table.entries.get(node)!
     const { record, vitals, suspicions } = entry
-    const saidAt = millis(Math.min(now, Math.max(record.clock, vitals?.clock ?? 0)))
+    const signedAt = millis(Math.min(now, Math.max(record.clock, vitals?.clock ?? 0)))
     const absent = record.body.class === 'intermittent'
     const member = members.add(node, now)
     if (absent) {
-      member.heardAt = saidAt
+      member.heardAt = signedAt
       intermittent.add(node)
     }
-    if (!absent && suspicions.size > 0) judge.weigh(now, member, true)
-    const failsAt = judge.failsAt(now, member)
-    const status = conclude(now, member)
-    // A member that is at rest says nothing for days: who was dismissed has left when that was said.
-    const leftAt = record.body.presence === 'left' ? saidAt : Math.max(saidAt, dismissal(member)?.clock ?? 0)
-    const began = { left: leftAt, overdue: saidAt, failed: failsAt, alive: now, suspect: now, away: now }
+    if (!absent && suspicions.size > 0) timers.update(now, member, true)
+    const failsAt = timers.failsAt(now, member)
+    const status = statusOf(now, member)
+    // An idle member signs nothing for days, so a dismissed member left at the time of the dismissal.
+    const leftAt = record.body.presence === 'left' ? signedAt : Math.max(signedAt, dismissal(member)?.clock ?? 0)
+    const began = { left: leftAt, overdue: signedAt, failed: failsAt, alive: now, suspect: now, away: now }
     const since = millis(Math.min(now, began[status]))
-    become(now, member, status, since)
-    const isOver = now - since - patience(status) >= REAP_AFTER
+    setStatus(now, member, status, since)
+    const isOver = now - since - extraListedMs(status) >= REAP_AFTER_MS
     member.reaped = isGone(member) ? isOver || dismissal(member)?.body.prune === true : status === 'overdue' && isOver
     place(member)
     notify(EVENT_OF[status], member)
   }
 
-  const leaveBehind = (member: Member): void => {
+  const forgetMember = (member: Member): void => {
     const { presence, addresses } = member.entry.record.body
-    // Whoever has not said goodbye is called for ever: it may be a whole site that was cut off, and given up.
+    // Keep redialling a member that did not leave gracefully: it may belong to a partitioned site.
     const isKept = presence === 'here' && dismissal(member)?.body.prune !== true
     const evicted = isKept ? book.keep(member.id, addresses) : undefined
     overlay.put(member.id, isKept && member.entry.record.body.class !== 'intermittent' ? 'lost' : 'none')
     if (evicted !== undefined) overlay.put(evicted, 'none')
-    judge.dismiss(member)
+    timers.cancel(member)
     intermittent.delete(member.id)
     members.delete(member)
     table.remove(member.id)
   }
 
   const sweep = (now: Millis): void => {
-    sweepAt = now + SWEEP
+    sweepAt = now + SWEEP_INTERVAL_MS
     const reaped: Member[] = []
     for (const member of members.having('failed', 'left', 'overdue')) {
-      const absence = now - member.since - patience(member.status)
-      if (!member.reaped && absence >= REAP_AFTER) {
+      const absence = now - member.since - extraListedMs(member.status)
+      if (!member.reaped && absence >= REAP_AFTER_MS) {
         notify('reap', member)
         member.reaped = true
       }
-      if (member.reaped && absence >= FORGET_AFTER) leaveBehind(member)
+      if (member.reaped && absence >= FORGET_AFTER_MS) forgetMember(member)
       else if (member.reaped) reaped.push(member)
     }
     if (reaped.length > MAX_REAPED) {
       reaped.sort((a, b) => b.since - a.since)
-      for (const member of reaped.slice(MAX_REAPED)) leaveBehind(member)
+      for (const member of reaped.slice(MAX_REAPED)) forgetMember(member)
     }
     for (const node of intermittent) {
       const member = members.get(node)!
       if (member.id === self || member.entry.record.body.presence === 'left') continue
       if (init.linked(member.id)) member.heardAt = now
-      const status = conclude(now, member)
+      const status = statusOf(now, member)
       if (status === member.status) continue
-      become(now, member, status)
+      setStatus(now, member, status)
       notify(EVENT_OF[status], member)
       prune(member)
     }
@@ -194,25 +203,26 @@ export function createRoster(init: RosterInit): Roster {
       const known = members.get(node)
       if (known === undefined) return introduce(now, node)
       const { body } = known.entry.record
-      // Vitals of one that was dismissed may be its last words, come late. If it lives, it answers the dismissal with a record.
+      // A health report from a dismissed member may just be late. A live member refutes the dismissal with a record.
       if (change.record || (change.vitals && known.status !== 'left')) known.heardAt = now
       if (change.vitals && known.entry.vitals?.body.coordinate !== undefined) known.coordinate = undefined
       if (body.class === 'intermittent') {
         intermittent.add(node)
-        judge.dismiss(known)
+        timers.cancel(known)
       } else if (node !== self) {
         if (change.record) intermittent.delete(node)
-        judge.weigh(now, known, false)
+        timers.update(now, known, false)
       }
       const before = known.status
-      const status = conclude(now, known)
-      // A newer word of one that was pruned makes it count again, be it a goodbye.
-      const anew = before === 'left' && known.reaped && change.record
-      if (before !== status || anew) become(now, known, status)
-      else if (isGone(known)) judge.dismiss(known)
+      const status = statusOf(now, known)
+      // A newer record lists a pruned member again, even if the record says that it left.
+      const relisted = before === 'left' && known.reaped && change.record
+      if (before !== status || relisted) setStatus(now, known, status)
+      else if (isGone(known)) timers.cancel(known)
       if (before !== status || change.record) place(known)
-      // A suspect that turns out to be alive has neither left nor come.
-      if ((before !== status || anew) && !(before === 'suspect' && status === 'alive')) notify(EVENT_OF[status], known)
+      // A suspect that refutes never left, so it gets no join event.
+      if ((before !== status || relisted) && !(before === 'suspect' && status === 'alive'))
+        notify(EVENT_OF[status], known)
       else if (change.record || change.vitals) notify('update', known)
       prune(known)
     },
@@ -225,7 +235,7 @@ export function createRoster(init: RosterInit): Roster {
       if (member === undefined) table.remove(node)
       else {
         notify('leave', member)
-        leaveBehind(member)
+        forgetMember(member)
       }
       book.forget(now, node)
       overlay.put(node, 'none')
@@ -237,23 +247,23 @@ export function createRoster(init: RosterInit): Roster {
       }
     },
     relearn() {
-      for (const member of [...members.values()]) if (member.id !== self) leaveBehind(member)
+      for (const member of [...members.values()]) if (member.id !== self) forgetMember(member)
     },
     wake(now) {
-      for (const node of judge.settle(now)) {
+      for (const node of timers.expire(now)) {
         const member = members.get(node)!
         const status = dismissal(member) === undefined ? 'failed' : 'left'
-        become(now, member, status)
+        setStatus(now, member, status)
         place(member)
         notify(EVENT_OF[status], member)
         prune(member)
       }
       if (now >= sweepAt) sweep(now)
     },
-    nextAt: () => Math.min(judge.nextAt(), sweepAt),
+    nextAt: () => Math.min(timers.nextAt(), sweepAt),
     copy: other => members.copy(other.members),
   }
 }
 
-const patience = (status: Status): number => (status === 'overdue' ? OVERDUE_FOR : 0)
+const extraListedMs = (status: Status): number => (status === 'overdue' ? OVERDUE_LISTED_MS : 0)
 const isGone = ({ status }: Member): boolean => status === 'failed' || status === 'left'

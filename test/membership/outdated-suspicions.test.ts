@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { Heard, MembershipEffect } from '../../membership/index.ts'
+import type { MembershipEffect, VerifiedStatement } from '../../membership/index.ts'
 import type { Frame } from '../../membership/state/frames.ts'
 import { bench, dismissal, nodeNumber, record, suspicion } from './support.ts'
 
@@ -8,7 +8,7 @@ const [self, peer] = [nodeNumber(0), nodeNumber(1)]
 /** The records of ourselves that a frame of claims of this epoch and seq about us is answered with. */
 function answers(kind: 'suspicion' | 'dismissal', version: { epoch: number; seq: number }): Uint8Array[] {
   const statement = kind === 'suspicion' ? suspicion(self, version) : dismissal(self, version)
-  const heard = (kind === 'suspicion' ? { kind, statement, observer: peer } : { kind, statement }) as Heard
+  const heard = (kind === 'suspicion' ? { kind, statement, observer: peer } : { kind, statement }) as VerifiedStatement
   const at = bench({ epoch: 2, open: () => heard })
   at.hear({ kind: 'record', statement: record(peer) })
   at.give({ type: 'linkUp', peer })

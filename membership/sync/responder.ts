@@ -2,42 +2,45 @@ import type { Millis, NodeId } from '../../protocol/index.ts'
 import type { Coordinates } from '../coordinates/vivaldi.ts'
 import type { Absence } from '../detector/absence.ts'
 import type { Detector } from '../detector/detector.ts'
-import type { Relays } from '../detector/indirect-probes.ts'
-import type { Roster } from '../detector/roster.ts'
+import type { IndirectProbes } from '../detector/indirect-probes.ts'
+import type { StatusTracker } from '../detector/member-status.ts'
 import type { Frame } from '../state/frames.ts'
 import type { Member } from '../state/members.ts'
 import { claimItems } from './anti-entropy.ts'
-import type { Syncing } from './syncing.ts'
+import type { SyncScheduler } from './scheduler.ts'
 
-/** A member that is doubted is shown the suspicions this often at most, so that it can refute what gossip did not bring it. Milliseconds. */
-const TELL_EVERY = 1_000
+/** Minimum interval for sending a suspect the suspicions against it, in case gossip did not deliver them. */
+const NOTIFY_SUSPECT_MS = 1_000
 
-/** What this node says to a peer because that has said something. */
-export interface Answering {
-  /** Answers a frame, or gives it to the part that waits for it. */
+/** Responds to traffic from a peer. */
+export interface Responder {
+  /** Answers a frame or routes it to the component that handles it. */
   frame(now: Millis, peer: NodeId, frame: Frame): void
-  /** Whoever is heard while others doubt it is told, so that it can refute: SWIM's buddy system, for any sign of life. */
-  tellDoubted(now: Millis, peer: NodeId): void
+  /** Sends a suspect the suspicions against it so that it can refute: Lifeguard's buddy system, on any traffic. */
+  notifySuspect(now: Millis, peer: NodeId): void
 }
 
-export interface AnsweringInit {
+export interface ResponderInit {
   readonly self: NodeId
-  readonly roster: Roster
-  readonly relays: Relays
+  readonly tracker: StatusTracker
+  readonly relays: IndirectProbes
   readonly detector: Detector
-  readonly syncing: Syncing
+  readonly sync: SyncScheduler
   readonly coordinates: Coordinates
   readonly absence: Absence
   linked(peer: NodeId): boolean
   send(peer: NodeId, frame: Frame): void
 }
 
-/** Whether anybody suspects it. */
-export const isDoubted = (member: Member | undefined): member is Member => member?.entry.suspected === true
+/** True if the table holds a current suspicion of the member. */
+export const isSuspected = (member: Member | undefined): member is Member => member?.entry.suspected === true
 
-export function createAnswering(init: AnsweringInit): Answering {
-  const { self, roster, relays, detector, syncing, coordinates, absence, linked, send } = init
-  /** A stale table is shown only for these: another intermittent member would carry the rest back to the fleet. */
+export function createResponder(init: ResponderInit): Responder {
+  const { self, tracker, relays, detector, sync, coordinates, absence, linked, send } = init
+  /**
+   * A node with a stale table shares only these entries. Another intermittent member would carry the rest back to the
+   * fleet.
+   */
   const isAtHand = (node: NodeId): boolean => node === self || linked(node)
 
   return {
@@ -62,9 +65,9 @@ export function createAnswering(init: AnsweringInit): Answering {
         case 'keys':
         case 'offer':
         case 'items':
-          return syncing.frame(now, peer, frame)
+          return sync.frame(now, peer, frame)
         case 'want':
-          return syncing.frame(
+          return sync.frame(
             now,
             peer,
             absence.isStale(now) ? { ...frame, members: frame.members.filter(isAtHand) } : frame,
@@ -73,10 +76,10 @@ export function createAnswering(init: AnsweringInit): Answering {
           return frame satisfies never
       }
     },
-    tellDoubted(now, peer) {
-      const member = roster.members.get(peer)
-      if (!isDoubted(member) || now - member.toldAt < TELL_EVERY) return
-      member.toldAt = now
+    notifySuspect(now, peer) {
+      const member = tracker.members.get(peer)
+      if (!isSuspected(member) || now - member.notifiedAt < NOTIFY_SUSPECT_MS) return
+      member.notifiedAt = now
       send(peer, { type: 'items', items: claimItems(member.entry), last: false })
     },
   }

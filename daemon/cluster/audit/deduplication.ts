@@ -1,16 +1,16 @@
 import { decodeDocument, documentId, type FleetError, readLine } from '../../../protocol/index.ts'
 import type { Audit } from './audit.ts'
 
-/** Entries at the end of the log in which it is looked what was told last. */
-const LOOK_BACK = 2_000
-/** Refused documents that are remembered, so that one which comes over and over is told once. */
-const REMEMBERED = 256
+/** How many entries at the end of the log are searched. */
+const SEARCH_ENTRIES = 2_000
+/** How many refused documents are remembered, so that one that keeps arriving is logged once. */
+const MAX_REMEMBERED = 256
 
-/** What the log told last of its group's rollouts, so that a restart does not tell it again. */
+/** The last plan and rollout phase in the audit log, so that a restart does not log them again. */
 export async function lastNoted(audit: Audit): Promise<{ plan: string | undefined; phase: string | undefined }> {
   let plan: string | undefined
   let phase: string | undefined
-  const from = { entry: Math.max(1, audit.tail().seq - LOOK_BACK), line: 0 }
+  const from = { entry: Math.max(1, audit.tail().seq - SEARCH_ENTRIES), line: 0 }
   for await (const { line } of audit.read(from)) {
     const { entry } = readLine(line)
     if (entry?.kind === 'plan-accepted') plan = entry.detail.plan
@@ -26,7 +26,10 @@ const REFUSED = {
   copies: 'copies-refused',
 } as const
 
-/** Tells of documents that somebody sent and that are badly made or badly signed. `onPlan`: who tells of plans, which come by other ways too. */
+/**
+ * Returns a handler that audits malformed or unauthorized documents from peers. Plans go to `onPlan`, since they also
+ * arrive by other routes.
+ */
 export function refusals(
   note: Audit['note'],
   onPlan: (plan: Uint8Array, reason: FleetError) => void,
@@ -35,19 +38,19 @@ export function refusals(
   return (document, reason) => {
     const id = documentId(document)
     if (seen.has(id)) return
-    if (seen.size >= REMEMBERED) seen.delete(seen.values().next().value as string)
+    if (seen.size >= MAX_REMEMBERED) seen.delete(seen.values().next().value as string)
     seen.add(id)
     let read: ReturnType<typeof decodeDocument>
     try {
       read = decodeDocument(document)
     } catch {
-      return // it says of itself to be nothing that could have been refused
+      return // not a document of any known kind, so there is nothing to audit
     }
     const { kind, statement } = read
     if (kind === 'plan') return onPlan(statement, reason)
     note({
       kind: REFUSED[kind],
-      text: `a ${kind} that came from another node was refused: ${reason.message}`,
+      text: `refused a ${kind} document from another node: ${reason.message}`,
       detail: { [kind]: id, code: reason.code },
       outsider: true,
     })

@@ -1,0 +1,236 @@
+import { type Millis, millis, type NodeId } from '../../protocol/index.ts'
+import type { Overlay } from '../overlay/overlay.ts'
+import type { Profile } from '../profiles.ts'
+import type { Member } from '../state/members.ts'
+import type { IndexedNode, NodeIndex } from '../state/node-index.ts'
+import { type SuspicionCause, strength } from '../state/suspicion-cause.ts'
+import type { Awareness } from './awareness.ts'
+import { createDeadlines } from './deadlines.ts'
+import { type HeldSuspicion, NO_SUSPICIONS, review, type SuspicionSet, suspicionSetOf } from './suspicion-set.ts'
+import { MAX_CONFIRMATIONS, suspicionTimeout, unassignedTimeout } from './suspicion-timeout.ts'
+
+/**
+ * Suspects are rechecked at least this often: a change in the rings, in local health or among the observers can bring a
+ * deadline forward without any new suspicion.
+ */
+const RECHECK_MS = 1_000
+/**
+ * Observers that must report a host as unreachable, if it has that many unsuspected ones. Three of five, because two
+ * may be wrong at once on a lossy network. Chosen by judgement; no other value has been simulated.
+ */
+const UNREACHABLE_QUORUM = 3
+/**
+ * A failed observer's ring position counts as vacant for this long: its replacement has no TCP probe baseline yet and
+ * can only report silence. A subject that died with its observers has been marked failed by then.
+ */
+const VACANCY_MS = 10_000
+/** Deadlines this close together expire in one pass, and receipt times are rounded up to it. */
+const GRANULARITY_MS = 20
+/**
+ * Minimum time between recomputations of all deadlines, which depend on the other suspects and on local health. A tenth
+ * of a fleet may die at once.
+ */
+const RECOMPUTE_MS = 100
+/** With many suspects, recomputation slows down to at most this many deadlines per second. */
+const MAX_RECOMPUTED_PER_SECOND = 2_000
+const NO_NODES: readonly NodeId[] = []
+
+/**
+ * Decides when a suspect becomes `failed`. Every member decides this for itself from the suspicions that it holds;
+ * there is no "dead" message. member-status.ts applies the result.
+ */
+export interface SuspicionTimers {
+  /**
+   * Updates a member's timer from the suspicions in the table. `introduced`: they arrived with the member's first
+   * record, so their age is taken from their signed clocks.
+   */
+  update(now: Millis, member: Member, introduced: boolean): void
+  /** Stops the timer of a member that failed, left or was removed. Its suspicions stay in the table. */
+  cancel(member: Member): void
+  /** Removes and returns the suspects whose timers have expired: they are now failed. */
+  expire(now: Millis): readonly NodeId[]
+  /** True if the member's timer has expired. */
+  hasFailed(now: Millis, member: Member): boolean
+  /** When the member fails unless it refutes; Infinity if it is not suspected. */
+  failsAt(now: Millis, member: Member): number
+  /**
+   * True if enough observers have reported a cause this strong that another report would change nothing. A killed
+   * process resets ten connections, and each report costs every member a message. One report is never enough: its
+   * author may be revoked, which withdraws it.
+   */
+  isConfirmed(now: Millis, member: Member, cause: SuspicionCause): boolean
+  /** True if an assigned observer suspects the member. */
+  suspected(member: Member): boolean
+  /** This process was paused for `by` ms and may have missed refutations: postpones all deadlines. */
+  postpone(now: Millis, by: number): void
+  nextAt(): number
+}
+
+/** `failedAt` returns when a member was marked failed, or undefined if it is not failed. */
+export function createSuspicionTimers(
+  profile: Profile,
+  overlay: Overlay,
+  awareness: Awareness,
+  nodeIndex: NodeIndex,
+  failedAt: (row: number) => Millis | undefined,
+): SuspicionTimers {
+  const deadlines = createDeadlines()
+  let expireAt = Number.POSITIVE_INFINITY
+  /** When all deadlines were last recomputed. */
+  let recomputedAt = 0
+  let timeouts = timeoutsFor(profile, 0)
+
+  const nodeAt = (index: number): NodeId => nodeIndex.nodes[deadlines.rows[index]!]!.node
+  const suspicionsOf = ({ row }: Member): SuspicionSet => {
+    const index = deadlines.indexOf(row)
+    return index < 0 ? NO_SUSPICIONS : deadlines.sets[index]!
+  }
+  /** Unreachable reports needed to fail a member: one per unsuspected observer, at most UNREACHABLE_QUORUM. */
+  const reportsNeeded = (now: Millis, node: NodeId): number => {
+    const isGone = ({ row }: IndexedNode): boolean => now - (failedAt(row) ?? Number.NEGATIVE_INFINITY) < VACANCY_MS
+    let able = 0
+    for (const { row } of overlay.observersOf(node, isGone)) if (deadlines.indexOf(row) < 0) able += 1
+    return Math.max(1, Math.min(UNREACHABLE_QUORUM, able))
+  }
+  /**
+   * When the suspect fails. Counting observers is expensive and is skipped if it cannot matter before `horizon`, so a
+   * result beyond `horizon` may be too early.
+   */
+  const deadline = (now: Millis, index: number, horizon = Number.POSITIVE_INFINITY): number => {
+    const { since, observers, silentSince, refusedAt, unreachableAt } = deadlines.sets[index]!
+    if (timeouts.members !== overlay.size) timeouts = timeoutsFor(profile, overlay.size)
+    // A node that is unhealthy itself gives suspects more time (Lifeguard §IV-A).
+    const stretch = 1 + awareness.score / 4
+    const byUnassigned = since + timeouts.unassigned * stretch
+    if (observers === 0) return byUnassigned
+    const timeout = timeouts.silence[Math.min(MAX_CONFIRMATIONS, observers - 1)]!
+    const alone = Math.min(
+      silentSince + timeout * stretch,
+      refusedAt + Math.min(profile.refusedGrace, timeout) * stretch,
+      byUnassigned,
+    )
+    if (unreachableAt.length === 0) return alone
+    const together = unreachableAt[0]! + Math.min(profile.unreachableGrace, timeout) * stretch
+    const isAgreed = unreachableAt.length >= UNREACHABLE_QUORUM && unreachableAt[UNREACHABLE_QUORUM - 1]! <= together
+    if (together >= alone || together > horizon || isAgreed) return Math.min(alone, together)
+    const needed = reportsNeeded(now, nodeAt(index))
+    return needed > unreachableAt.length ? alone : Math.min(alone, Math.max(unreachableAt[needed - 1]!, together))
+  }
+  /** Schedules the suspect's next check, no later than its deadline. */
+  const schedule = (now: Millis, index: number): void => {
+    const checkAt = deadline(now, index, now + GRANULARITY_MS)
+    deadlines.checkAt[index] = checkAt
+    expireAt = Math.min(expireAt, checkAt, now + RECHECK_MS)
+  }
+  const withSuspicion = (held: SuspicionSet, observer: NodeId, suspicion: HeldSuspicion): SuspicionSet =>
+    nodeIndex.derived(suspicion, held, () => suspicionSetOf(new Map(held.by).set(observer, suspicion)))
+  /** Promotes unassigned observers that the rings have since assigned to the suspect. */
+  const assign = (index: number): void => {
+    for (const [observer, suspicion] of deadlines.sets[index]!.by)
+      if (!suspicion.assigned && overlay.mayObserve(observer, nodeAt(index))) {
+        const assigned = nodeIndex.derived(suspicion, suspicion, () => ({ ...suspicion, assigned: true }))
+        deadlines.sets[index] = withSuspicion(deadlines.sets[index]!, observer, assigned)
+      }
+  }
+  /** Returns the set with the table's new suspicions added and the refuted ones removed. */
+  const updated = (now: Millis, { id, entry }: Member, known: SuspicionSet, introduced: boolean): SuspicionSet => {
+    const { kept, added } = nodeIndex.derived(entry, known, () => review(known, entry))
+    let held = kept
+    for (const each of added) {
+      const { observer, statement, earlier } = each
+      // A failed observer may be across a partition, where it cannot reach anything on this side. Downgrade its report
+      // to silence, so that the subject has time to refute.
+      const observerLost = overlay.isLost(observer)
+      const cause = observerLost ? 'silence' : statement.body.evidence
+      if (earlier !== undefined && strength(earlier.cause) >= strength(cause)) continue
+      const causeAt = millis(
+        GRANULARITY_MS * Math.ceil((introduced ? Math.min(now, statement.clock) : now) / GRANULARITY_MS),
+      )
+      const assigned = overlay.mayObserve(observer, id)
+      // Cache key: everything that can differ between simulated members that receive the same statement.
+      const taken = 4 * (causeAt - statement.clock) + (observerLost ? 2 : 0) + (assigned ? 1 : 0)
+      const make = (): HeldSuspicion => ({ statement, at: earlier?.at ?? causeAt, causeAt, cause, assigned })
+      held = withSuspicion(held, observer, nodeIndex.derived(each, taken, make))
+    }
+    return held
+  }
+
+  return {
+    update(now, member, introduced) {
+      const held = member.entry.suspected ? updated(now, member, suspicionsOf(member), introduced) : NO_SUSPICIONS
+      if (held === NO_SUSPICIONS) deadlines.close(member.row)
+      else schedule(now, deadlines.put(member.row, held))
+    },
+    cancel: member => deadlines.close(member.row),
+    expire(now) {
+      if (now < expireAt) return NO_NODES
+      const { rows, sets, checkAt } = deadlines
+      const failed: number[] = []
+      const recompute =
+        now - recomputedAt >=
+        Math.min(RECHECK_MS, Math.max(RECOMPUTE_MS, (1_000 * rows.length) / MAX_RECOMPUTED_PER_SECOND))
+      if (recompute) recomputedAt = now
+      let next = recomputedAt + RECHECK_MS
+      for (let index = 0; index < rows.length; index++) {
+        if (recompute || checkAt[index]! <= now + GRANULARITY_MS) {
+          if (sets[index]!.hasUnassigned) assign(index)
+          checkAt[index] = deadline(now, index, now + GRANULARITY_MS)
+          if (checkAt[index]! <= now + GRANULARITY_MS) failed.push(rows[index]!)
+        }
+        if (checkAt[index]! < next) next = checkAt[index]!
+      }
+      // Close only after the scan, so that suspects failing together do not count as observers of each other.
+      for (const row of failed) deadlines.close(row)
+      expireAt = rows.length === 0 ? Number.POSITIVE_INFINITY : Math.max(next, now + GRANULARITY_MS)
+      return failed.map(row => nodeIndex.nodes[row]!.node)
+    },
+    hasFailed(now, { row }) {
+      const index = deadlines.indexOf(row)
+      return index >= 0 && deadlines.checkAt[index]! <= now && deadline(now, index) <= now
+    },
+    failsAt(now, { row }) {
+      const index = deadlines.indexOf(row)
+      return index < 0 ? Number.POSITIVE_INFINITY : deadline(now, index)
+    },
+    isConfirmed(now, member, cause) {
+      const { by } = suspicionsOf(member)
+      let agreeing = 0
+      // Count only its exact observers: one that is merely tolerated here may be unassigned in a newcomer's view.
+      for (const observer of overlay.observersOf(member.id)) {
+        const suspicion = by.get(observer.node)
+        if (suspicion !== undefined && strength(suspicion.cause) >= strength(cause)) agreeing += 1
+      }
+      const enough = {
+        refused: 2,
+        unreachable: Math.max(2, reportsNeeded(now, member.id)),
+        silence: 1 + MAX_CONFIRMATIONS,
+      }
+      return agreeing >= enough[cause]
+    },
+    suspected: member => suspicionsOf(member).observers > 0,
+    postpone(now, by) {
+      expireAt = Number.POSITIVE_INFINITY
+      const later = (at: Millis): Millis => millis(Math.min(now, at + by))
+      for (const [index, held] of deadlines.sets.entries()) {
+        deadlines.sets[index] = suspicionSetOf(
+          new Map(
+            [...held.by].map(([observer, suspicion]) => [
+              observer,
+              { ...suspicion, at: later(suspicion.at), causeAt: later(suspicion.causeAt) },
+            ]),
+          ),
+        )
+        schedule(now, index)
+      }
+    },
+    nextAt: () => expireAt,
+  }
+}
+
+/** Suspicion timeouts for a fleet size. `silence` is indexed by the number of confirmations. */
+const timeoutsFor = (profile: Profile, members: number) => ({
+  members,
+  silence: CONFIRMATIONS.map(confirmations => suspicionTimeout(profile, members, confirmations)),
+  unassigned: unassignedTimeout(profile, members),
+})
+const CONFIRMATIONS = Array.from({ length: MAX_CONFIRMATIONS + 1 }, (_, count) => count)

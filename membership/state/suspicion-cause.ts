@@ -1,0 +1,16 @@
+import type { Suspicion } from '../../protocol/index.ts'
+
+/** Why an observer suspects a subject. On the wire this is a suspicion's `evidence` field. */
+export type SuspicionCause = Suspicion['evidence']
+
+/** Weakest first. */
+const STRENGTH: readonly SuspicionCause[] = ['silence', 'unreachable', 'refused']
+
+/** Higher for a stronger cause. An observer's stronger suspicion replaces its weaker one, never the reverse. */
+export const strength = (cause: SuspicionCause): number => STRENGTH.indexOf(cause)
+
+/**
+ * The result of a TCP probe, which the host's kernel answers whatever its processes do. `open`: a process listens,
+ * though it may be stalled. `refused`: nothing listens. `none`: the probe timed out.
+ */
+export type TcpProbeResult = 'open' | 'refused' | 'none'

@@ -1,0 +1,233 @@
+import { type Digest, documentId, type Millis, type NodeId, type Random } from '../../protocol/index.ts'
+import type { Profile } from '../profiles.ts'
+import { type Frame, type Item, MAX_WANTED } from '../state/frames.ts'
+import { isOutdated, subjectOf } from '../state/statements.ts'
+import type { MembershipTable } from '../state/table.ts'
+import type { MembershipInit, VerifiedStatement } from '../state/types.ts'
+import { type Bucket, createBucket } from '../token-bucket.ts'
+import { answerDigests, answerParts, createPuller, itemFrames, lackedBy, offerFor } from './anti-entropy.ts'
+
+/** Up to this many new statements from a sync are gossiped on. More spread through further syncs. */
+const MAX_REGOSSIPED = 16
+/** After a sync brought many new statements, the other neighbours are synced with after one to two times this delay. */
+const EAGER_SYNC_MS = 400
+/**
+ * This many new statements within EAGER_SYNC_MS are a burst. Tables then differ by everything in flight, so a sync
+ * would be wasted.
+ */
+const BURST_STATEMENTS = 128
+/** A rejected document is not requested from the same peer for this long. What it depends on may arrive meanwhile. */
+const DECLINED_MS = 5 * 60_000
+const FORGOTTEN_MS = 24 * 3_600_000
+const MAX_DECLINED = 4_096
+/**
+ * Rate limit on one neighbour's digests. An honest one sends one per new link, one every 30 s and a few after bursts.
+ */
+const DIGEST_RATE = { perSecond: 4, burst: 16 }
+const NEVER = Number.POSITIVE_INFINITY
+
+export type SyncFrame = Extract<Frame, { type: 'digest' | 'parts' | 'keys' | 'offer' | 'want' | 'items' }>
+
+/** Schedules anti-entropy: which neighbour to sync with, when, and what to request from it. */
+export interface SyncScheduler {
+  /** Sends a peer this node's digests. During a burst it waits for the end, but at most a third of `unwantedGrace`. */
+  compare(now: Millis, peer: NodeId): void
+  /** Counts new statements, to detect bursts. */
+  learned(now: Millis, count: number): void
+  frame(now: Millis, peer: NodeId, frame: SyncFrame): void
+  /** Stops requesting a superseded document for a day. */
+  forget(now: Millis, document: Digest): void
+  /** The policy changed: requests rejected documents again soon. */
+  reconsider(now: Millis): void
+  /** Syncs with a random neighbour soon, or after the current burst. */
+  syncSoon(now: Millis): void
+  drop(peer: NodeId): void
+  wake(now: Millis): void
+  nextAt(): number
+}
+
+export interface SyncSchedulerInit {
+  readonly self: NodeId
+  readonly table: MembershipTable
+  readonly profile: Profile
+  readonly random: Random
+  readonly start: Millis
+  readonly revoked: ReadonlySet<NodeId>
+  readonly open: MembershipInit['open']
+  readonly links: () => ReadonlyMap<NodeId, unknown>
+  send(peer: NodeId, frame: Frame): void
+  /** Like `send`, but the frame does not replace a heartbeat. */
+  sendAside(peer: NodeId, frame: Frame): void
+  publish(kind: Item[0], bytes: Uint8Array): void
+  /** True for a member that is only kept so that late gossip does not reintroduce it. */
+  isReaped(node: NodeId): boolean
+  /** Merges verified statements, and calls `onNews` with the index of each new one. */
+  take(now: Millis, items: readonly VerifiedStatement[], onNews: (index: number) => void): void
+}
+
+export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
+  const { self, table, profile, random, revoked, send } = init
+  const puller = createPuller()
+  /** Superseded documents, and until when not to request them from any peer. */
+  const forgotten = new Map<string, number>()
+  /** By peer and id: documents that failed verification, and until when not to request them from that peer. */
+  const declined = new Map<string, number>()
+  const digestsOf = new Map<NodeId, Bucket>()
+  let roundAt: number = init.start + random.int(profile.syncInterval)
+  /**
+   * Deferred syncs: with `peers`; with all neighbours except a sole entry in `sources`; with a random one if
+   * `randomPeer`.
+   */
+  const deferred = { at: NEVER, latest: NEVER, peers: new Set<NodeId>(), sources: new Set<NodeId>(), randomPeer: false }
+  const recent = { since: 0, news: 0, calmAt: 0 }
+
+  const sendDigests = (peer: NodeId): void => init.sendAside(peer, { type: 'digest', digests: table.digests() })
+  const learned = (now: Millis, count: number): void => {
+    if (now - recent.since > EAGER_SYNC_MS) {
+      recent.since = now
+      recent.news = 0
+    }
+    recent.news += count
+    if (recent.news >= BURST_STATEMENTS) recent.calmAt = now + 2 * EAGER_SYNC_MS
+  }
+  const isCatchingUp = (): boolean => puller.backlog() > MAX_WANTED
+  const isCalm = (now: Millis): boolean => now >= recent.calmAt && !isCatchingUp()
+  const defer = (now: Millis, wait: number): void => {
+    deferred.at = Math.min(deferred.at, now + wait)
+    // Cap the delay: any member can sustain a burst, and an unwanted link may be the only one between two partitions.
+    deferred.latest = Math.min(deferred.latest, now + profile.unwantedGrace / 3)
+  }
+  const compare = (now: Millis, peer: NodeId): void => {
+    if (isCalm(now)) return sendDigests(peer)
+    deferred.peers.add(peer)
+    defer(now, EAGER_SYNC_MS)
+  }
+  const syncSoon = (now: Millis): void => {
+    if (!deferred.randomPeer) defer(now, random.int(EAGER_SYNC_MS))
+    deferred.randomPeer = true
+  }
+  const compareDeferred = (): void => {
+    const { peers, sources } = deferred
+    const links = [...init.links().keys()]
+    const randomPeer = deferred.randomPeer ? random.pick(links) : undefined
+    for (const peer of links)
+      if (peer === randomPeer || peers.has(peer) || sources.size > (sources.has(peer) ? 1 : 0)) sendDigests(peer)
+    deferred.at = NEVER
+    deferred.latest = NEVER
+    deferred.randomPeer = false
+    peers.clear()
+    sources.clear()
+  }
+  const putOff = (documents: Map<string, number>, id: string, until: number): void => {
+    documents.set(id, until)
+    if (documents.size > MAX_DECLINED) documents.delete(documents.keys().next().value!)
+  }
+  const isDeclined = (now: Millis, peer: NodeId, id: Digest): boolean =>
+    (forgotten.get(id) ?? 0) > now || (declined.get(`${peer} ${id}`) ?? 0) > now
+  /** Rate-limits digests: a frame of a few hundred bytes can trigger a listing of the whole table. */
+  const mayCompare = (now: Millis, peer: NodeId): boolean => {
+    const bucket = digestsOf.get(peer) ?? createBucket(DIGEST_RATE.perSecond, DIGEST_RATE.burst)
+    digestsOf.set(peer, bucket)
+    return bucket.take(now, 1)
+  }
+  const pull = (now: Millis, peer: NodeId, theirs: Parameters<typeof lackedBy>[1]): void => {
+    const lacked = lackedBy(table, theirs)
+    const want = puller.ask(now, peer, {
+      members: lacked.members.filter(node => !revoked.has(node)),
+      documents: lacked.documents.filter(id => !isDeclined(now, peer, id)),
+    })
+    if (want !== undefined) send(peer, want)
+  }
+  const takeItems = (now: Millis, peer: NodeId, items: readonly Item[]): void => {
+    const verified: VerifiedStatement[] = []
+    const raw: Item[] = []
+    for (const item of items) {
+      const heard = init.open(...item)
+      if (heard !== undefined) {
+        verified.push(heard)
+        raw.push(item)
+      } else if (item[0] === 'document') putOff(declined, `${peer} ${documentId(item[1])}`, now + DECLINED_MS)
+    }
+    const news: number[] = []
+    init.take(now, verified, index => news.push(index))
+    learned(now, news.length)
+    // Do not gossip about reaped members: that would reintroduce them to nodes that have already forgotten them.
+    const isOver = (heard: VerifiedStatement): boolean => {
+      const subject = subjectOf(heard)
+      return subject !== undefined && init.isReaped(subject)
+    }
+    const fresh = news.filter(index => !isOver(verified[index]!)).map(index => raw[index]!)
+    // A peer that still suspects an old incarnation of this node has missed the refutation.
+    const { record } = table.entries.get(self)!
+    if (verified.some(heard => isOutdated(record, heard)))
+      send(peer, { type: 'items', items: [['record', record.bytes]], last: false })
+    // What was new here may also be new to this node's other neighbours.
+    if (fresh.length <= MAX_REGOSSIPED) for (const item of fresh) init.publish(...item)
+    else {
+      defer(now, EAGER_SYNC_MS + random.int(EAGER_SYNC_MS))
+      deferred.sources.add(peer)
+    }
+  }
+
+  return {
+    compare,
+    learned,
+    syncSoon,
+    forget: (now, document) => putOff(forgotten, document, now + FORGOTTEN_MS),
+    reconsider(now) {
+      declined.clear()
+      syncSoon(now)
+    },
+    drop(peer) {
+      puller.drop(peer)
+      digestsOf.delete(peer)
+    },
+    frame(now, peer, frame) {
+      switch (frame.type) {
+        case 'digest': {
+          const isFirst = !digestsOf.has(peer)
+          if (!mayCompare(now, peer)) return
+          // Answering now would list what another peer is already sending. Defer only once per link: a hostile peer can
+          // offer much and send nothing.
+          if (isFirst && isCatchingUp()) return compare(now, peer)
+          for (const answer of answerDigests(table, frame.digests)) send(peer, answer)
+          return
+        }
+        case 'parts':
+          if (mayCompare(now, peer)) for (const answer of answerParts(table, frame)) send(peer, answer)
+          return
+        case 'keys': {
+          pull(now, peer, frame)
+          const offer = offerFor(table, frame)
+          if (offer !== undefined) send(peer, offer)
+          return
+        }
+        case 'offer':
+          return pull(now, peer, frame)
+        case 'want':
+          for (const answer of itemFrames(table, frame)) send(peer, answer)
+          return
+        case 'items': {
+          takeItems(now, peer, frame.items)
+          const want = frame.last ? puller.answered(now, peer) : undefined
+          if (want !== undefined) send(peer, want)
+          return
+        }
+        default:
+          return frame satisfies never
+      }
+    },
+    wake(now) {
+      // Resume an abandoned pull with any neighbour.
+      if (puller.missed(now)) syncSoon(now)
+      if (now >= roundAt) {
+        roundAt = now + profile.syncInterval / 2 + random.int(profile.syncInterval)
+        syncSoon(now)
+      }
+      if (now < deferred.at) return
+      if (isCalm(now) || now >= deferred.latest) compareDeferred()
+      else deferred.at = now + EAGER_SYNC_MS
+    },
+    nextAt: () => Math.min(roundAt, deferred.at, puller.nextAt()),
+  }
+}
