@@ -10,7 +10,7 @@ export interface CommandLine {
   readonly checkOnly: boolean
 }
 
-/** Throws `bad-input` naming the flag. Undefined after --help or --version was printed. */
+/** Parses the flags. Throws `bad-input` naming the flag. Returns undefined after printing --help or --version. */
 export function fromCommandLine(argv: readonly string[], version: string): CommandLine | undefined {
   const program = command(version)
   try {
@@ -19,7 +19,7 @@ export function fromCommandLine(argv: readonly string[], version: string): Comma
     if (!(error instanceof CommanderError)) throw error
     if (error.exitCode === 0) return undefined
     const message = error.message.replace(/^error: /, '').replace(/\s*\n\s*/g, ' ')
-    throw new FleetError('bad-input', `${message}; "fleetd --help" lists what there is`)
+    throw new FleetError('bad-input', `${message}; see "fleetd --help"`)
   }
   const { config, checkConfig, ...flags } = program.opts<Record<string, unknown>>()
   const values: Record<string, unknown> = { ...flags }
@@ -37,8 +37,8 @@ export function fromCommandLine(argv: readonly string[], version: string): Comma
 function command(version: string): Command {
   const program = new Command('fleetd')
     .description(
-      'The daemon of a fleet that looks after itself: it keeps track of who is in the fleet and how they are, passes\n' +
-        'images from host to host, and replaces what this host runs, a few hosts at a time, with no server.',
+      'Run a node of a peer-to-peer fleet. fleetd tracks members and their health, distributes images between\n' +
+        'hosts, and rolls them out a few hosts at a time. It needs no central server.',
     )
     .usage('[--config FILE]... [FLAGS]')
     .allowExcessArguments(false)
@@ -46,14 +46,10 @@ function command(version: string): Command {
     .configureOutput({ writeErr: () => undefined })
     .exitOverride()
     .optionsGroup('Configuration:')
-    .option(
-      '--config <file>',
-      'YAML file with any of these settings and `layers`; later ones win (repeatable)',
-      collect,
-    )
-    .option('--check-config', 'check the configuration, say what is wrong with it, and exit')
-    .version(version, '--version', 'print the version and exit')
-    .helpOption('--help', 'print this and exit')
+    .option('--config <file>', 'Read settings and `layers` from this YAML file; later files win (repeatable)', collect)
+    .option('--check-config', 'Validate the configuration and exit')
+    .version(version, '--version', 'Print the version and exit')
+    .helpOption('--help', 'Print this help and exit')
   for (const [heading, options] of Object.entries(OPTIONS)) {
     program.optionsGroup(`${heading}:`)
     for (const { flags, help, kind } of options) {
@@ -68,19 +64,20 @@ function collect(value: string, previous: string[] | undefined): string[] {
   return [...(previous ?? []), value]
 }
 
-/** Stands below the flags in --help, and in the man page. */
+/** Printed after the flags in --help and in the man page. */
 export const EXAMPLES = `
 Examples:
-  fleetd --init                               make a fleet of one; then, for a second host: fleetctl invite
-  fleetd --join fleet1.hKRp... --group web    become a member with an invite
-  fleetd --config /etc/fleetd.yaml            settings and layers from a file
-  fleetd --config site.yaml --check-config    see whether it is good
+  fleetd --init                               Create a fleet; add hosts with "fleetctl invite"
+  fleetd --join fleet1.hKRp... --group web    Join a fleet with an invite
+  fleetd --config /etc/fleetd.yaml            Read settings and layers from a file
+  fleetd --config site.yaml --check-config    Validate a configuration
   fleetd --event-handler user:deploy=/usr/local/bin/deploy --event-handler 'query:uptime=uptime'
-                                              run a script for each such event, answer each such query
+                                              Run a script for an event, and answer a query
 
-Every flag is also a key of the file (--data-dir is dataDir) and a variable (FLEETD_DATA_DIR; lists with commas, event handlers on lines of their own).
-A flag wins over a variable, a variable over a file, a later file over an earlier one; a list is replaced whole.
-What runs on this host stands in the file alone:
+Every flag is also a file key (--data-dir is dataDir) and an environment variable (FLEETD_DATA_DIR).
+In a variable, separate list items with commas and event handlers with newlines.
+Flags override variables, variables override files, and later files override earlier ones. Lists are not merged.
+Layers can only be set in a file:
 
   layers:
     app:
@@ -88,6 +85,6 @@ What runs on this host stands in the file alone:
       command: ["node", "server.js"]
       checks: [{ name: http, http: "http://127.0.0.1:8080/healthz" }]
 
-SIGINT leaves the fleet and stops; SIGTERM stops without leaving; a second signal stops at once.
-SIGHUP reads the files again: event handlers, tags, --quota, --min-free, the limits of chunks on the network and the log level change at once, all else at the next start.
-SIGUSR2 has the garbage collected; /metrics says what was left.`
+SIGINT leaves the fleet and stops. SIGTERM stops without leaving. A second signal stops immediately.
+SIGHUP reloads event handlers, tags, --quota, --min-free, transfer limits and the log level; the rest needs a restart.
+SIGUSR2 runs the garbage collector; /metrics then shows the remaining heap.`

@@ -2,7 +2,7 @@ import { FleetError } from '../../protocol/index.ts'
 import { ALL_OPTIONS, type Option, variableOf } from './options.ts'
 import type { Source } from './source.ts'
 
-/** The settings among the variables. Others that begin with FLEETD_ are let be: orchestrators set some of their own. */
+/** Reads settings from the environment. Unknown FLEETD_ variables are ignored, because orchestrators set their own. */
 export function fromEnvironment(env: NodeJS.ProcessEnv): Source {
   const values: Record<string, unknown> = {}
   for (const option of ALL_OPTIONS) {
@@ -12,7 +12,7 @@ export function fromEnvironment(env: NodeJS.ProcessEnv): Source {
   return { values, named: true, where: (path, key) => variableOf(key ?? String(path[0])) }
 }
 
-/** FLEETD_CONFIG: files, with commas between them. */
+/** The comma-separated files in FLEETD_CONFIG. */
 export const filesOf = (env: NodeJS.ProcessEnv): string[] => split(env.FLEETD_CONFIG ?? '')
 
 export const checkOnlyOf = (env: NodeJS.ProcessEnv): boolean =>
@@ -43,7 +43,7 @@ function parseSwitch(text: string, from: string): boolean {
   throw new FleetError('bad-input', `${from}: expected true or false, found ${JSON.stringify(text.slice(0, 80))}`)
 }
 
-/** Throws `bad-input` on what is no whole number. */
+/** Throws `bad-input` unless the text is a whole number. */
 export function parseNumber(text: string, from: string): number {
   if (/^\d{1,15}$/.test(text)) return Number(text)
   throw new FleetError('bad-input', `${from}: expected a whole number, found ${JSON.stringify(text.slice(0, 80))}`)
@@ -55,7 +55,7 @@ const split = (text: string, by = ','): string[] =>
     .map(part => part.trim())
     .filter(part => part !== '')
 
-/** Throws `bad-input` on what is no `key=value`. */
+/** Throws `bad-input` unless every pair is `key=value`. */
 export function parseTags(pairs: readonly string[], from: string): Record<string, string> {
   return Object.fromEntries(
     pairs.map(pair => {

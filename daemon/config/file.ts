@@ -4,9 +4,9 @@ import type { Document, LineCounter, Node, Pair } from 'yaml'
 import { FleetError } from '../../protocol/index.ts'
 import type { Source } from './source.ts'
 
-/** The settings of a YAML file. Throws `bad-input` with file and line on what is no YAML or no settings. */
+/** Reads settings from a YAML file. Throws `bad-input` with file and line if it is not a YAML mapping. */
 export async function fromFile(path: string): Promise<Source> {
-  // Loaded only where there is a file: a daemon on flags alone starts sooner.
+  // Loaded lazily, so that a daemon without a configuration file starts faster.
   const { isMap, isPair, isScalar, LineCounter, parseDocument, visit } = await import('yaml')
   const lines = new LineCounter()
   const document = parseDocument(read(path), { lineCounter: lines, prettyErrors: false })
@@ -18,7 +18,7 @@ export async function fromFile(path: string): Promise<Source> {
       if (alias.resolve(document) === undefined)
         throw new FleetError(
           'bad-input',
-          `${path}:${lineAt(lines, alias.range?.[0] ?? 0)}: *${alias.source} stands for nothing: there is no &${alias.source} above it`,
+          `${path}:${lineAt(lines, alias.range?.[0] ?? 0)}: unknown alias *${alias.source}: there is no anchor &${alias.source} above it`,
         )
     },
   })
@@ -36,7 +36,7 @@ export async function fromFile(path: string): Promise<Source> {
     named: false,
     where(steps, key) {
       const all = key === undefined ? steps : [...steps, key]
-      // The line of the innermost thing on the way that has one; a key that is missing stands where it should have been.
+      // Use the line of the deepest node on the path that exists, so a missing key is reported at its parent.
       let at: unknown = contents
       let offset = 0
       for (const step of all) {
@@ -68,5 +68,5 @@ function valuesOf(path: string, document: Document): Record<string, unknown> {
   }
 }
 
-// An empty document has no line starts at all.
+// An empty document reports line 0.
 const lineAt = (lines: LineCounter, offset: number): number => Math.max(1, lines.linePos(offset).line)

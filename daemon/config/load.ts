@@ -7,14 +7,14 @@ import { check, type Source } from './source.ts'
 
 export interface Loaded {
   readonly config: Config
-  /** `--check-config`: say that it is good, and do no more. */
+  /** `--check-config`: validate the configuration and exit. */
   readonly checkOnly: boolean
 }
 
 /**
- * The configuration from `argv` (without node and script), the environment and the files that they name. Each source is
- * checked by itself, so that a mistake is found even where a stronger source hides it. Throws `bad-input` naming the flag,
- * the variable, or file and line. Resolves with undefined after --help or --version was printed.
+ * Loads the configuration from `argv` (without node and script), the environment and the files that they name. Each
+ * source is validated separately, so a mistake is reported even if it is overridden. Throws `bad-input` naming the
+ * flag, the variable, or the file and line. Returns undefined after printing --help or --version.
  */
 export async function loadConfig(
   argv: readonly string[],
@@ -34,13 +34,16 @@ export async function loadConfig(
   }
 }
 
-/** The unit of the package says it in a variable, which is stronger than the file: the host would come up in an empty directory, as another node. Throws `bad-input`. */
+/**
+ * Rejects conflicting data directories. The packaged systemd unit sets FLEETD_DATA_DIR, which would silently override
+ * the file and start the host in an empty directory, as a new node.
+ */
 function assertOneDataDir(sources: readonly Source[]): void {
-  const said = sources.flatMap(({ values }) => (typeof values.dataDir === 'string' ? [values.dataDir] : []))
-  const [first, last] = [said[0], said.at(-1)]
+  const directories = sources.flatMap(({ values }) => (typeof values.dataDir === 'string' ? [values.dataDir] : []))
+  const [first, last] = [directories[0], directories.at(-1)]
   if (first === last) return
   throw new FleetError(
     'bad-input',
-    `dataDir is ${first} in one place and ${last} in another; a host in another directory is another node, so say the same in all (for a unit: systemctl edit fleetd, Environment=FLEETD_DATA_DIR=...)`,
+    `dataDir is ${first} in one place and ${last} in another; the directory holds the node's identity, so set the same one everywhere (for systemd: systemctl edit fleetd, Environment=FLEETD_DATA_DIR=...)`,
   )
 }

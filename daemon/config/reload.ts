@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Config } from './schema.ts'
 
-/** The settings that a running daemon takes up; every other one takes effect at the next start. */
+/** The settings that a reload applies. All others need a restart. */
 export const RELOADABLE: readonly (keyof Config)[] = [
   'downloadLimit',
   'eventHandler',
@@ -20,13 +20,16 @@ export const RELOADABLE: readonly (keyof Config)[] = [
 /** The names of the settings that a reload changes. */
 export interface Changes {
   readonly now: readonly string[]
-  /** Changed in the file, and in the daemon only once it is started again. */
+  /** Changed settings that take effect only after a restart. */
   readonly atRestart: readonly string[]
 }
 
-/** What is different in `after`. `running`: the configuration of the start, which all but the reloadable settings still have. */
+/**
+ * Compares `after` with the last loaded configuration, `before`. Settings that need a restart are compared with
+ * `running`, the configuration that the daemon started with.
+ */
 export function changesBetween(before: Config, after: Config, running: Config): Changes {
-  // A setting that is taken out of the file is in the one before alone.
+  // A removed setting is missing from `after`, so take the keys of all three.
   const keys = [...new Set([before, after, running].flatMap(each => Object.keys(each)))] as (keyof Config)[]
   const differ = (key: keyof Config, from: Config): boolean => !isDeepStrictEqual(from[key], after[key])
   return {
@@ -35,7 +38,7 @@ export function changesBetween(before: Config, after: Config, running: Config): 
   }
 }
 
-/** The tags that a node has now, with what the configuration says differently; those that `fleetctl tags` has set stay. */
+/** Applies the difference between two configurations to the current tags. Tags set by `fleetctl tags` are kept. */
 export function changedTags(
   before: Readonly<Record<string, string>>,
   after: Readonly<Record<string, string>>,

@@ -16,12 +16,12 @@ import { layerSchema } from '../host/drivers/index.ts'
 import { type HandlerSpec, parseHandlerSpec } from '../host/handlers/spec.ts'
 import { promisesSchema } from '../host/promises/config.ts'
 import { servicesSchema } from '../host/services/config.ts'
-// Not through the folder's index: --help and --check-config need no libp2p.
+// Imported directly, not through the folder's index, so that --help and --check-config do not load libp2p.
 import { endpointOf, parseAddress } from '../network/address.ts'
 
 const { duration } = settings
 
-/** `text` as host and port, or undefined. */
+/** Parses an address into host and port. Undefined if it is invalid. */
 function endpoint(text: string): { host: string; port: number } | undefined {
   try {
     return endpointOf(parseAddress(text))
@@ -67,12 +67,14 @@ const apiAddress = z
     'expected unix:PATH or HOST:PORT',
   )
 
-/** Each has a token bucket of its own. */
+/** Each limited zone needs its own token bucket. */
 const MAX_ZONE_LIMITS = 256
-/** What is used of a budget is written down every so often, and a window has to be long beside that. Milliseconds. */
-const SHORTEST_BUDGET = 60_000
+/** Budget usage is saved to disk periodically, so the window must be much longer than that interval. */
+const MIN_BUDGET_WINDOW_MS = 60_000
 
-/** Many handlers share few places to run in; who has more than this wants one script that looks at its environment. */
+/**
+ * Handlers share a few execution slots. Instead of more handlers, use one script that dispatches on its environment.
+ */
 const MAX_HANDLERS = 64
 
 const handlerSpec = z.string().transform((text, context): HandlerSpec => {
@@ -96,30 +98,30 @@ const ociAddress = z
   .string()
   .refine(
     isLoopback,
-    'expected HOST:PORT on loopback: whoever reaches the registry may push, and this version has neither TLS nor passwords for it',
+    'expected HOST:PORT on loopback: the registry has no TLS or authentication, so any client that reaches it can push',
   )
 
 const fleetlockAddress = z
   .string()
-  .refine(isLoopback, 'expected HOST:PORT on loopback: it speaks for this host alone, and asks for no password')
+  .refine(isLoopback, 'expected HOST:PORT on loopback: FleetLock has no authentication and serves only this host')
 
 const webAddress = z
   .string()
   .refine(
     text => text === 'off' || isLoopback(text),
-    'expected HOST:PORT on loopback, or off: the page asks for no password; from another host, reach it through ssh -L',
+    'expected HOST:PORT on loopback, or off: the web page has no authentication; from another host, use ssh -L',
   )
 
 const { name, class: nodeClass, zone, group, tags } = recordSchema.shape
 
-/** What a node is labelled with when nobody says otherwise; an invite may then decide. */
+/** The labels of a node that configures none. An invite may override them. */
 export const DEFAULT_LABELS = { class: 'cloud', zone: 'default', group: 'default', tags: {} } as const
 
-/** Where a daemon keeps its things when nobody says otherwise; `fleetctl` looks for it there. */
+/** The default data directory. `fleetctl` looks for the daemon's socket there. */
 export const defaultDataDir = (): string =>
   process.getuid?.() === 0 ? '/var/lib/fleetd' : join(homedir(), '.local/share/fleetd')
 
-/** The host's name, made to fit the schema of names. */
+/** Turns a host name into a valid node name. */
 export function nameFromHost(host: string): string {
   const fit = host
     .replace(/[^A-Za-z0-9._-]+/g, '-')
@@ -129,7 +131,7 @@ export function nameFromHost(host: string): string {
   return fit === '' ? 'node' : fit
 }
 
-/** Bytes as `10GiB`, or a part of the disk as `20%`. */
+/** A size such as `10GiB`, or a percentage of the disk such as `20%`. */
 const amount = (otherwise: string) =>
   z
     .string()
@@ -139,10 +141,13 @@ const amount = (otherwise: string) =>
       if (share !== null && Number(share[1]) <= 100) return { share: Number(share[1]) / 100 }
       const bytes = bytesIn(text)
       if (bytes !== undefined) return { bytes }
-      context.addIssue({ code: 'custom', message: 'expected a size such as 10GiB, or a part of the disk such as 20%' })
+      context.addIssue({
+        code: 'custom',
+        message: 'expected a size such as 10GiB, or a percentage of the disk such as 20%',
+      })
       return z.NEVER
     })
-/** `10GiB` in bytes; undefined where it is no size. */
+/** Parses a size such as `10GiB` into bytes. Undefined if it is invalid. */
 function bytesIn(text: string): number | undefined {
   const [, digits = '', unit = ''] = /^(\d{1,12}(?:\.\d{1,6})?)\s*([A-Za-z]*)$/.exec(text) ?? []
   const value = Math.round(Number(digits) * (BYTES[unit.toLowerCase()] ?? Number.NaN))
@@ -161,13 +166,13 @@ const BYTES: Readonly<Record<string, number>> = {
   tb: 1e12,
 }
 
-/** Bytes a second as `4MiB` or `4MiB/s`. */
+/** Bytes per second, as `4MiB` or `4MiB/s`. */
 const rate = z.string().transform((text, context): number => {
   const bytes = bytesIn(text.replace(/\/s$/, ''))
   if (bytes !== undefined && bytes >= LIMITS.lowestRate) return bytes
   context.addIssue({
     code: 'custom',
-    message: `expected a size such as 4MiB for each second, at least ${LIMITS.lowestRate} bytes`,
+    message: `expected bytes per second, such as 4MiB, at least ${LIMITS.lowestRate} bytes`,
   })
   return z.NEVER
 })
@@ -180,12 +185,13 @@ const budget = z.string().transform((text, context): ByteBudget => {
   const [size = '', time = ''] = text.split('/')
   const bytes = bytesIn(size)
   const window = duration.safeParse(time)
-  if (bytes !== undefined && window.success && window.data >= SHORTEST_BUDGET) return { bytes, window: window.data }
+  if (bytes !== undefined && window.success && window.data >= MIN_BUDGET_WINDOW_MS)
+    return { bytes, window: window.data }
   context.addIssue({ code: 'custom', message: 'expected a size and a time of at least a minute, such as 500MiB/24h' })
   return z.NEVER
 })
 
-/** Every setting, with its default. Lengths of time are milliseconds once parsed. */
+/** Every setting, with its default. Durations are parsed into milliseconds. */
 export const configSchema = z.strictObject({
   dataDir: z
     .string()
@@ -218,7 +224,7 @@ export const configSchema = z.strictObject({
     .max(MAX_HANDLERS)
     .refine(
       specs => new Set(specs.map(({ text }) => text)).size === specs.length,
-      'expected no event handler twice: its script would run twice for each event',
+      'the same event handler is listed twice, so its script would run twice for each event',
     )
     .default([]),
   handlerTimeout: duration.default(60_000),
@@ -250,38 +256,43 @@ export const configSchema = z.strictObject({
   promises: promisesSchema.default({}),
 })
 
-/** The whole configuration, as it is after flags, environment and files have been put together. */
+/** The configuration after flags, environment variables and files have been merged. */
 export type Config = Omit<z.infer<typeof configSchema>, 'api'> & {
-  /** `unix:PATH` or `HOST:PORT`; never empty. With `apiTokenFile` the latter speak TLS; without it they are on loopback. */
+  /**
+   * `unix:PATH` or `HOST:PORT`; never empty. TCP addresses use TLS if `apiTokenFile` is set, and are loopback
+   * otherwise.
+   */
   readonly api: readonly string[]
 }
 
-/** Turns checked settings into the configuration. Throws a ZodError on what is wrong with them, and `bad-input` on what does not go together. */
+/**
+ * Applies defaults to merged settings. Throws ZodError for an invalid setting, and `bad-input` for conflicting ones.
+ */
 export function complete(given: Readonly<Record<string, unknown>>): Config {
   const { api, ...config } = configSchema.parse(given)
   const open = config.apiTokenFile === undefined && api?.find(address => !isUnix(address) && !isLoopback(address))
   if (open)
     throw new FleetError(
       'bad-input',
-      `api: ${open} can be reached from other hosts, and whoever reaches it commands this daemon; give a token with --api-token-file FILE (made by: (umask 077; openssl rand -hex 32 > FILE)), which brings TLS with it, or use loopback or unix:PATH`,
+      `api: ${open} can be reached from other hosts, which would give them full control of this daemon; use loopback or unix:PATH, or enable token authentication and TLS with --api-token-file FILE (create it with: (umask 077; openssl rand -hex 32 > FILE))`,
     )
   if ((config.apiCertFile === undefined) !== (config.apiKeyFile === undefined))
     throw new FleetError(
       'bad-input',
-      'apiCertFile and apiKeyFile belong together: give both, or neither to have them made',
+      'apiCertFile and apiKeyFile must be set together; set neither to have them generated',
     )
   if (config.apiCertFile !== undefined && config.apiTokenFile === undefined)
-    throw new FleetError('bad-input', 'apiCertFile is for addresses with a token; give one with --api-token-file')
+    throw new FleetError('bad-input', 'apiCertFile requires a token; set one with --api-token-file')
   if (config.serfRpc !== undefined && config.serfRpcAuthFile === undefined && !isLoopback(config.serfRpc))
     throw new FleetError(
       'bad-input',
-      `serfRpc: ${config.serfRpc} can be reached from other hosts, and whoever reaches it commands this daemon; give a token with --serf-rpc-auth-file, or use loopback`,
+      `serfRpc: ${config.serfRpc} can be reached from other hosts, which would give them full control of this daemon; set a token with --serf-rpc-auth-file, or use loopback`,
     )
   const surging = Object.entries(config.layers).find(([, { driver }]) => driver === 'instance')
   if (config.stateful && surging !== undefined)
     throw new FleetError(
       'bad-input',
-      `layers.${surging[0]}: this host is stateful, and driver instance ends a host with all that is on its disks; use exec, service or process, which leave them alone`,
+      `layers.${surging[0]}: this host is stateful, and the instance driver destroys a host along with its disks; use the exec, service or process driver`,
     )
   const named = [
     ...Object.entries(config.services).map(([name, { layer }]) => ({ setting: `services.${name}.layer`, layer })),

@@ -7,13 +7,16 @@ type Path = readonly PropertyKey[]
 /** Settings from one place: a file, the environment or the command line. */
 export interface Source {
   readonly values: Readonly<Record<string, unknown>>
-  /** Where a setting stands, for messages: `fleetd.yaml:3`, `FLEETD_NAME`, `--name`. `key`: the key itself and not its value is meant. */
+  /**
+   * Locates a setting for messages: `fleetd.yaml:3`, `FLEETD_NAME` or `--name`. Pass `key` to locate an unknown key
+   * under `path`.
+   */
   where(path: Path, key?: string): string
   /** True when `where` names the setting already. */
   readonly named: boolean
 }
 
-/** Throws `bad-input` saying where the first mistake stands, what was found and what was expected. */
+/** Throws `bad-input` for the first invalid setting, with its location and the expected and actual values. */
 export function check(source: Source): void {
   const result = configSchema.safeParse(source.values)
   if (!result.success) throw new FleetError('bad-input', explain(source, result.error.issues[0]!))
@@ -65,7 +68,7 @@ const UNITS: Readonly<Record<string, string>> = {
   array: ' entries',
 }
 
-/** What stands at `path`, in short. An invite is a secret, and so are the values of a program's environment. */
+/** Describes the value at `path`. Invite tokens and environment values are secrets, and are not quoted. */
 function found(values: unknown, { code, path }: z.core.$ZodIssue): string {
   if (code === 'invalid_key') return `, found ${JSON.stringify(path.at(-1))}`
   let value = values
@@ -85,22 +88,22 @@ function found(values: unknown, { code, path }: z.core.$ZodIssue): string {
 
 const dotted = (path: Path): string => path.map(String).join('.')
 
-/** The keys that the schema knows at `path`; of alternatives, those of the one that `values` is meant to be. */
+/** The valid keys at `path`. For a union, those of the variant that `values` selects. */
 function keysAt(schema: z.core.$ZodType, path: Path, values: unknown): string[] {
-  let at = chosen(schema, values)
+  let at = variantOf(schema, values)
   let value = values
   for (const step of path) {
     value = (value as Record<PropertyKey, unknown> | undefined)?.[step]
-    if (at instanceof z.ZodObject) at = chosen(at.shape[String(step)], value)
-    else if (at instanceof z.ZodRecord) at = chosen(at.valueType, value)
-    else if (at instanceof z.ZodArray) at = chosen(at.element, value)
+    if (at instanceof z.ZodObject) at = variantOf(at.shape[String(step)], value)
+    else if (at instanceof z.ZodRecord) at = variantOf(at.valueType, value)
+    else if (at instanceof z.ZodArray) at = variantOf(at.element, value)
   }
   return at instanceof z.ZodObject ? Object.keys(at.shape) : []
 }
 
-/** The schema itself, without what is wrapped around it, and of a union the alternative whose discriminator `value` has. */
-function chosen(schema: unknown, value: unknown): unknown {
-  const at = bare(schema)
+/** Unwraps a schema and, for a discriminated union, picks the variant that `value` selects. */
+function variantOf(schema: unknown, value: unknown): unknown {
+  const at = unwrapped(schema)
   if (!(at instanceof z.ZodDiscriminatedUnion)) return at
   const { discriminator } = at.def
   const named = (value as Record<string, unknown> | undefined)?.[discriminator]
@@ -109,9 +112,9 @@ function chosen(schema: unknown, value: unknown): unknown {
   )
 }
 
-function bare(schema: unknown): unknown {
-  if (schema instanceof z.ZodPipe) return bare(schema.in)
+function unwrapped(schema: unknown): unknown {
+  if (schema instanceof z.ZodPipe) return unwrapped(schema.in)
   return schema instanceof z.ZodDefault || schema instanceof z.ZodPrefault || schema instanceof z.ZodOptional
-    ? bare(schema.unwrap())
+    ? unwrapped(schema.unwrap())
     : schema
 }

@@ -68,7 +68,7 @@ const appSchema = z.object({
 })
 export type AppView = z.infer<typeof appSchema>
 
-/** What would stand in the way of a release on one host. */
+/** The result of a release's preflight check on one host. */
 export const hostVerdictSchema = z.object({
   problem: reason.nullable(),
   /** It has the layer, if only as what an undeploy left behind. */
@@ -91,7 +91,7 @@ const group = z.strictObject({ group: label })
 
 export const APP_ROUTES = {
   'GET /v1/apps': {
-    summary: 'For each app and group: the target, and how each host is doing',
+    summary: 'List apps by group, with the target and the state of each host',
     query: z.strictObject({
       app: label.optional(),
       group: label.optional(),
@@ -101,12 +101,12 @@ export const APP_ROUTES = {
     result: z.object({ apps: list(appSchema), unknown: list(label) }),
   },
   'GET /v1/manifests/:digest': {
-    summary: "An image's manifest, from this daemon or from a member that has the image",
+    summary: "Get an image's manifest from this daemon or from a member that has the image",
     params: z.strictObject({ digest }),
     result: manifestSchema,
   },
   'POST /v1/rollouts/:group/preflight': {
-    summary: 'Asks each host of a group whether it could run a release. Nothing is started or stopped',
+    summary: 'Check whether each host of a group could run a release, without starting or stopping anything',
     params: group,
     body: preflightSchema,
     maxBody: 2 * LIMITS.manifest,
@@ -114,7 +114,7 @@ export const APP_ROUTES = {
     result: z.object({ hosts: list(hostVerdictSchema.extend({ node: nodeId, name: z.string() })) }),
   },
   'GET /v1/rollouts/:group/hosts': {
-    summary: "Each host's stage in a group's newest rollout, and the output of programs that failed",
+    summary: "Get each host's stage in a group's newest rollout, and the output of failed programs",
     params: group,
     result: z.object({ generation: counter, hosts: list(rolloutHostSchema) }),
   },

@@ -8,7 +8,7 @@ const number = z
   .regex(/^\d{1,15}$/, 'expected a whole number')
   .transform(Number)
 
-/** `node`: whose log; this daemon's own unless given. The newest `limit` entries, or with `since` the first behind that one. */
+/** `node` defaults to this daemon. Selects the newest `limit` entries or, with `since`, the first `limit` after it. */
 export const auditQuerySchema = z.strictObject({
   node: nodeRef.optional(),
   since: number.optional(),
@@ -30,40 +30,40 @@ export const auditVerifiedSchema = z.object({
     z.object({
       node: nodeId,
       name: z.string(),
-      /** The oldest and the newest entry that is there, and how many are whole. */
+      /** The oldest and newest entry present, and the number of intact entries. */
       first: counter,
       last: counter,
       entries: counter,
-      /** Heads that the node signed and that its log was compared with, and how many members keep any. */
+      /** How many signed heads the log was checked against, and how many members store one. */
       heads: counter,
       witnesses: counter,
       problems: list(z.object({ entry: counter, problem: z.string() })),
-      /** Why the log could not be read to its end; null when it could. */
+      /** Why the log could not be read completely; null if it could. */
       error: z.string().nullable(),
     }),
   ),
 })
 export type AuditVerified = z.infer<typeof auditVerifiedSchema>
 
-/** `entry` and `line`: the `next` of the page before. */
+/** `entry` and `line` are the `next` of the previous page. */
 export const auditExportQuerySchema = z.strictObject({
   node: nodeRef.optional(),
   entry: number.optional(),
   line: number.optional(),
 })
-/** A part of a log as its node wrote it. */
+/** One page of a raw audit log. */
 export const auditPageSchema = z.object({
   node: nodeId,
   name: z.string(),
   fleet: fleetId,
   lines: list(z.string()),
   next: z.object({ entry: counter, line: counter }).nullable(),
-  /** Heads that the node signed, in base64url; on the first page alone. */
+  /** The heads that the node signed, in base64url. Only on the first page. */
   heads: list(z.string()),
 })
 export type AuditPage = z.infer<typeof auditPageSchema>
 
-/** What led to what a node runs and to what marks it: the effect first. */
+/** The chain of audit entries behind each of a node's layers and taints, newest first. */
 export const whySchema = z.object({
   node: nodeId,
   name: z.string(),

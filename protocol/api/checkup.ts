@@ -3,44 +3,44 @@ import { address, counter, label, nodeId, time } from '../statements/fields.ts'
 import { list } from './fields.ts'
 import { memberStatus } from './fleet.ts'
 
-/** What a host answers a connection that is begun to it: that it is taken, that nothing listens there, or nothing at all. */
-const knock = z.enum(['open', 'refused', 'none'])
+/** The result of a TCP probe: accepted, refused, or no response. */
+const tcpProbe = z.enum(['open', 'refused', 'none'])
 
-/** The way to one member, and back. */
+/** Connectivity to one member, in both directions. */
 export const peerCheckSchema = z.object({
   node: nodeId,
   name: label,
   status: memberStatus,
-  /** Where this node looks for it. */
+  /** The addresses that this node dials. */
   addresses: list(address),
-  port: knock,
-  /** Why its daemon did not say anything; null when it did. */
+  port: tcpProbe,
+  /** Why the member's daemon did not respond; null if it did. */
   silence: z.string().nullable(),
-  /** How far its clock is ahead of this daemon's, in milliseconds, and how wrong that may be either way; null when it did not say. */
+  /** How far the member's clock is ahead of this daemon's, and the margin of error. Null if it did not respond. */
   clock: z.object({ aheadMs: z.number(), errorMs: z.number().nonnegative() }).nullable(),
-  /** What this host answers it at the addresses that this node gives out; null when it did not say. */
-  back: knock.nullable(),
+  /** The member's TCP probe of this node's advertised addresses. Null if it did not respond. */
+  back: tcpProbe.nullable(),
 })
 export type PeerCheck = z.infer<typeof peerCheckSchema>
 
-/** What a daemon finds out about its host and the way to other members when it is asked to. */
+/** The daemon's diagnostics of its host and its connectivity, as used by `fleetctl doctor`. */
 export const checkupSchema = z.object({
-  /** The clock that this daemon lives by, which never goes back, and the clock of its host. */
+  /** The daemon's own clock, which never goes back, and the host's wall clock. */
   at: time,
   wall: time,
-  /** Bytes: what all chunks take and may take, what the file system has left and images leave of it. */
+  /** In bytes: the image store's usage and quota, the disk's free space, and `--min-free`. */
   disk: z.object({ path: z.string(), used: counter, quota: counter, free: counter, minFree: counter }),
-  /** Local health score of the failure detector: 0 is well, 8 is worst. */
+  /** The failure detector's local health score, from 0 (healthy) to 8 (worst). */
   healthScore: counter,
-  /** Stored chunks that do not match their digests, and that no peer has given back yet. */
+  /** Corrupt chunks that have not been repaired from a peer yet. */
   damagedChunks: counter,
   /** Neighbours with an open link. */
   links: counter,
-  /** When another daemon was last heard to speak with this node's key, and where it said to be: the data directory was copied. */
+  /** When and where another daemon was last seen using this node's key, which means a copied data directory. */
   twin: z.object({ at: time, addresses: list(address) }).nullable(),
-  /** The user that the daemon runs as. An older daemon does not say. */
+  /** The user that the daemon runs as. Older daemons omit it. */
   user: z.object({ uid: counter, name: z.string() }).optional(),
-  /** Some of the members, chosen anew each time: of a small fleet all of them. */
+  /** A new sample of members each time; all of them in a small fleet. */
   peers: list(peerCheckSchema),
 })
 export type Checkup = z.infer<typeof checkupSchema>

@@ -3,7 +3,7 @@ import { LIMITS } from '../limits.ts'
 import { eventName } from '../statements/event.ts'
 import { counter, nodeId, time } from '../statements/fields.ts'
 
-/** Bytes in JSON that may be none: unpadded base64url. */
+/** Unpadded base64url, possibly empty. */
 const payload = z
   .string()
   .max(Math.ceil((LIMITS.eventPayload * 4) / 3))
@@ -12,21 +12,21 @@ const payload = z
 export const fireSchema = z.strictObject({
   name: eventName,
   payload: payload.default('').transform(text => Uint8Array.from(Buffer.from(text, 'base64url'))),
-  /** Consumers that coalesce may skip it when another of its name comes soon. */
+  /** Consumers may skip this event if another with the same name follows soon. */
   coalesce: z.boolean().default(false),
 })
 export const firedSchema = z.object({
   author: nodeId,
-  /** Counts the author's events from 1; with the author, the event's identity everywhere. */
+  /** Numbers the author's events from 1. Together with `author`, it identifies the event across the fleet. */
   seq: counter,
   ltime: counter,
-  /** Where it stands among the events of this node: what `since` takes. */
+  /** The event's position in this node's event log. Pass it as `since` to resume. */
   cursor: counter,
 })
 export type Fired = z.infer<typeof firedSchema>
 
 export const eventsQuerySchema = z.strictObject({
-  /** Only events behind this cursor. Absent: all that are kept. */
+  /** Return only events after this cursor. Defaults to all retained events. */
   since: z
     .string()
     .regex(/^\d{1,15}$/, 'expected a cursor')
@@ -38,7 +38,7 @@ export const eventsQuerySchema = z.strictObject({
     .transform(text => text === 'true'),
 })
 export const eventViewSchema = firedSchema.extend({
-  /** The author's name, or its id where it is no member any more. */
+  /** The author's name, or its id if it is no longer a member. */
   authorName: z.string(),
   name: eventName,
   /** base64url. */
@@ -48,8 +48,8 @@ export const eventViewSchema = firedSchema.extend({
   at: time,
 })
 export type EventView = z.infer<typeof eventViewSchema>
-/** The same with the payload as bytes. */
+/** An `EventView` with the payload as bytes. */
 export type EventRecord = Omit<EventView, 'payload'> & { readonly payload: Uint8Array }
 
-/** The last cursor that was told; the one that was asked for when there was nothing behind it. */
+/** The cursor of the last event sent, or the requested cursor if there was none. */
 export const eventsEndSchema = z.object({ cursor: counter })

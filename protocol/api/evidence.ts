@@ -16,15 +16,15 @@ export const evidenceListSchema = z.object({
       cause: z.enum(['marked', 'failed', 'replaced']),
       reason: z.string(),
       bytes: counter,
-      /** Who keeps it, by name. */
+      /** The names of the members that store it. */
       holders: list(z.string()),
     }),
   ),
 })
 export type EvidenceList = z.infer<typeof evidenceListSchema>
-/** `digest`: the beginning of one is enough where no other begins so. */
+/** `digest` may be an unambiguous prefix. */
 export const evidenceRef = z.strictObject({
-  digest: z.string().regex(/^[0-9a-f]{4,64}$/, 'expected a digest or its beginning'),
+  digest: z.string().regex(/^[0-9a-f]{4,64}$/, 'expected a digest or a digest prefix'),
 })
 export const evidenceViewSchema = z.object({ digest, evidence: evidenceSchema })
 export type EvidenceView = z.infer<typeof evidenceViewSchema>

@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import type { FleetId } from '../ids.ts'
 
-/** A signed document in JSON: unpadded base64url of at most `max` bytes. The daemon gets the bytes. */
+/** A signed document in JSON: unpadded base64url of at most `max` bytes. Parses to bytes. */
 export const document = (max: number) =>
   z
     .string()
@@ -14,13 +14,13 @@ export const toDocument = (bytes: Uint8Array): string => Buffer.from(bytes).toSt
 /** A body that holds one signed statement. */
 export const statementOf = (max: number) => z.strictObject({ statement: document(max) })
 
-/** How people name an image: `name:version`, a digest, or the first digits of one. */
+/** An image reference: `name:version`, a digest, or a digest prefix. */
 export const imageRef = z.string().regex(/^[A-Za-z0-9._:/-]{1,257}$/, 'expected name:version or a digest')
 
-/** How a person names a node: a name, an id, or the beginning of one. */
+/** A node reference: a name, an id, or a prefix of either. */
 export const nodeRef = z.string().regex(/^[A-Za-z0-9._-]{1,128}$/, 'expected the name or the id of a node')
 
-/** A list that its reader does not change. */
+/** A read-only array. */
 export const list = <T extends z.ZodType>(item: T) => z.array(item).readonly()
 
 export const fleetId = z

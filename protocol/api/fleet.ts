@@ -8,9 +8,9 @@ import { document, fleetId, list, nodeRef } from './fields.ts'
 export const versionSchema = z.object({
   /** fleetd's version. */
   version: z.string(),
-  /** The version of this interface. */
+  /** The API version. */
   api: z.literal(1),
-  /** The version of Node that runs it. */
+  /** The Node.js version. */
   node: z.string(),
 })
 export type VersionInfo = z.infer<typeof versionSchema>
@@ -18,12 +18,12 @@ export type VersionInfo = z.infer<typeof versionSchema>
 export const serviceStateSchema = z.object({
   ...serviceSchema.shape,
   health,
-  /** 0: nobody is to be sent there; it is about to stop. */
+  /** 0 means that the instance is about to stop and must get no traffic. */
   weight,
 })
 export type ServiceStateView = z.infer<typeof serviceStateSchema>
 
-/** What a daemon says of itself. `fleet` is null while it is unclaimed. */
+/** Describes a daemon. `fleet` is null until it has joined one. */
 export const infoSchema = z.object({
   id: nodeId,
   name: label,
@@ -35,13 +35,13 @@ export const infoSchema = z.object({
   tags,
   epoch: counter,
   services: list(serviceStateSchema),
-  /** Where peers reach it; what an invite names as the way in. */
+  /** The advertised addresses. Invites use them for bootstrapping. */
   addresses: list(address),
-  /** Where this interface is served. */
+  /** The addresses of this API. */
   api: list(z.string()),
-  /** SHA-256 of the certificate that it shows at `https` addresses; missing where it has none. */
+  /** SHA-256 of the API's TLS certificate. Absent without TLS. */
   apiFingerprint: z.string().optional(),
-  /** Marks of what it runs: `manual`, `drift`, `hotfix`, `age`, `promise`. */
+  /** The taints of its layers: `manual`, `drift`, `hotfix`, `age` or `promise`. */
   taint: list(z.string()),
   dataDir: z.string(),
   pid: z.number().int(),
@@ -66,21 +66,21 @@ export const memberSchema = z.object({
   layers: list(layerStatusSchema),
   services: list(serviceStateSchema),
   health,
-  /** Why, when not passing. */
+  /** The reason, if `health` is not passing. */
   reason,
   taint: list(z.string()),
-  /** Why an operator has taken all of it out of service; null while it is in service. */
+  /** The operator's reason for draining the node; null while it is in service. */
   drained: reason.nullable(),
-  /** Round trip in milliseconds; null for this node itself and where none was measured. */
+  /** The measured round-trip time. Null for this node, and if it has not been measured. */
   rttMs: z.number().nullable(),
-  /** The node that it was launched in the place of. */
+  /** The node that this one was launched to replace. */
   replaces: nodeId.optional(),
-  /** Round trip in milliseconds as network coordinates estimate it; null for this node itself and where a coordinate is missing. */
+  /** The round-trip time estimated from network coordinates. Null for this node, and without coordinates. */
   estimatedRttMs: z.number().nullable(),
   version: z.string(),
-  /** What its fleetd can do, such as `releases`. */
+  /** The features that its fleetd supports, such as `releases`. */
   features: list(z.string()).optional(),
-  /** Since when this daemon sees it in this status, by its own clock. */
+  /** When this daemon saw it enter this status, by the daemon's own clock. */
   since: time,
 })
 export type MemberView = z.infer<typeof memberSchema>
@@ -88,28 +88,28 @@ export const membersSchema = z.object({ members: list(memberSchema) })
 export type Members = z.infer<typeof membersSchema>
 
 /**
- * What changed among the members since the update before; in the first of a stream nothing was known before, so that it lists all. Round
- * trips alone are no change. A large change comes in several updates, and is whole with the first that has no `more`.
+ * The member changes since the previous update. The first change of a stream lists all members. Changed round-trip
+ * times alone are not reported. A large change is split into several updates, of which the last has `more: false`.
  */
 export const membersChangeSchema = z.object({
   members: list(memberSchema),
-  /** Those that are listed no more. */
+  /** Members that were removed from the list. */
   gone: list(nodeId),
-  /** Another update that belongs to this change follows at once. */
+  /** True if the next update continues this change. */
   more: z.boolean(),
 })
 export type MembersChange = z.infer<typeof membersChangeSchema>
 
-/** `to` is this daemon's own node where it is not given. */
+/** `to` defaults to this node. */
 export const rttQuerySchema = z.strictObject({ from: nodeRef, to: nodeRef.optional() })
 const rttEnd = z.object({ node: nodeId, name: label })
 export const rttSchema = z.object({
   from: rttEnd,
   to: rttEnd,
-  /** In milliseconds: measured where this daemon is one of the two and has measured it, otherwise estimated. */
+  /** Measured if this node is one of the two and has a measurement, otherwise estimated. */
   rttMs: z.number(),
   measured: z.boolean(),
-  /** As network coordinates estimate it; null where a coordinate is missing. */
+  /** Estimated from network coordinates; null if one is missing. */
   estimatedRttMs: z.number().nullable(),
 })
 export type Rtt = z.infer<typeof rttSchema>
@@ -117,11 +117,11 @@ export type Rtt = z.infer<typeof rttSchema>
 const TOKEN_CHARACTERS = 400 * 1024
 const token = z.string().min(1).max(TOKEN_CHARACTERS)
 
-/** Makes an unclaimed daemon the first of a fleet: policy 1, and an invite for itself. */
+/** Makes a daemon the first member of a new fleet, given the first policy and an invite for the daemon. */
 export const claimSchema = z.strictObject({ chain: z.array(document(LIMITS.policy)).min(1).max(16), token })
 export type Claim = z.output<typeof claimSchema>
 
-/** Either an invite's token, or addresses (multiaddrs or HOST:PORT) of members of the fleet it belongs to already. */
+/** Either an invite token, or addresses (multiaddrs or HOST:PORT) of members of the daemon's current fleet. */
 export const joinSchema = z.union([
   z.strictObject({ token }),
   z.strictObject({ addresses: z.array(z.string().min(1).max(256)).min(1).max(LIMITS.addresses) }),
@@ -131,7 +131,7 @@ export const joinedSchema = z.object({
   fleet: fleetId,
   /** The addresses at which a member answered. */
   reached: list(z.string()),
-  /** Those at which none did, and why. They are tried again for as long as the daemon runs. */
+  /** The addresses that did not answer, and why. The daemon keeps retrying them. */
   failed: list(z.object({ address: z.string(), reason: z.string() })),
 })
 export type Joined = z.infer<typeof joinedSchema>
@@ -148,17 +148,19 @@ export const policyViewSchema = z.object({
   fleet: fleetId,
   /** The signed policies, from policy 1 on, in base64url. */
   chain: list(z.string()),
-  /** The newest, opened. */
+  /** The newest policy, decoded. */
   policy: policySchema,
 })
 export type PolicyView = z.infer<typeof policyViewSchema>
 
 export const revocationsSchema = z.object({
-  /** Nodes that were put out for good, and the operators who signed that. */
+  /** Permanently revoked nodes, and the operators who signed each revocation. */
   revocations: list(z.object({ node: nodeId, reason, by: list(publicKey) })),
 })
 export type Revocations = z.infer<typeof revocationsSchema>
 
-/** `ready`: it takes part in its fleet, or waits to be claimed. `reason` says what is missing otherwise. */
+/**
+ * `ready` is true if the daemon is in a fleet or is waiting to join one. `reason` says what is missing, if anything.
+ */
 export const readinessSchema = z.object({ ready: z.boolean(), reason: z.string() })
 export type Readiness = z.infer<typeof readinessSchema>

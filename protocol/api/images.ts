@@ -11,7 +11,7 @@ export const buildSchema = z.strictObject({
   path: z.string().max(4096).startsWith('/', 'expected an absolute path'),
   name: label,
   version: label,
-  /** Kind `oci` is not built but pushed to the registry (`--oci`). */
+  /** Images of kind `oci` are not built; they are pushed to the registry (`--oci`). */
   kind: imageKind.exclude(['oci']),
   labels: manifestSchema.shape.labels.default({}),
   provenance: provenanceSchema.default({}),
@@ -21,7 +21,7 @@ export const buildSchema = z.strictObject({
 })
 export type Build = z.output<typeof buildSchema>
 
-/** Bytes. `total` is null where nobody knows it yet. */
+/** In bytes. `total` is null while it is unknown. */
 export const progressSchema = z.object({ done: counter, total: counter.nullable() })
 export type Progress = z.infer<typeof progressSchema>
 
@@ -32,25 +32,25 @@ export const builtSchema = z.object({
   /** Bytes. */
   size: counter,
   chunks: counter,
-  /** Those that the store did not have yet. */
+  /** Chunks that were not in the store yet. */
   newChunks: counter,
-  /** What the image cannot keep, and what will not work on a host. Absent if there is nothing to say. */
+  /** What the image could not preserve, or what will not work on a host. Absent if there is nothing to report. */
   warnings: list(z.string()).optional(),
 })
 export type Built = z.infer<typeof builtSchema>
 
 /**
- * Why an image stays on a node. `busy`: it is being fetched, unpacked, verified or exported; `copy`: this node is one of those that
- * keep it for the fleet, or these do not have it yet.
+ * Why an image is protected from garbage collection. `busy`: it is being fetched, unpacked, verified or exported.
+ * `copy`: this node holds a replica, or the nodes that should hold one do not have it yet.
  */
 export const keptFor = z.enum(['running', 'previous', 'staged', 'wanted', 'pinned', 'busy', 'copy'])
 export type KeptFor = z.infer<typeof keptFor>
 
-/** Which members are to keep an image, however many others have it too. */
+/** The replicas of an image. Other members may have the image too. */
 export const copiesSchema = z.object({
-  /** How many are to. */
+  /** The requested number of replicas. */
   wanted: counter,
-  /** Those who do; fewer than wanted where there are no more members that stay and have room. `whole`: all of it is there. */
+  /** The members chosen to hold one; fewer than `wanted` if too few are eligible. `whole`: the replica is complete. */
   keepers: list(z.object({ node: nodeId, name: label, zone: label, whole: z.boolean() })),
 })
 export type Copies = z.infer<typeof copiesSchema>
@@ -63,15 +63,15 @@ export const imageSchema = z.object({
   /** Bytes. */
   size: counter,
   chunks: counter,
-  /** The chunks of it that this node holds, verified. All of them: the image is complete. */
+  /** How many verified chunks this node has. The image is complete when this equals `chunks`. */
   held: counter,
   /** True when a publisher of the policy signed its digest. */
   endorsed: z.boolean(),
-  /** It stays on this node until it is unpinned. */
+  /** A pinned image is never garbage collected on this node. */
   pinned: z.boolean(),
-  /** Why it is not collected on this node; empty: it goes when its space is needed. */
+  /** Why it is protected on this node. If empty, it is removed when space is needed. */
   kept: list(keptFor),
-  /** Null: it is not wanted that members keep it. */
+  /** Null if no replicas were requested. */
   copies: copiesSchema.nullable(),
 })
 export type ImageView = z.infer<typeof imageSchema>
@@ -80,7 +80,7 @@ export type Images = z.infer<typeof imagesSchema>
 
 export const imageDetailSchema = imageSchema.extend({
   manifest: manifestSchema,
-  /** Who signed its digest. */
+  /** The publishers that signed it. */
   endorsers: list(publicKey),
 })
 export type ImageDetail = z.infer<typeof imageDetailSchema>
@@ -93,7 +93,7 @@ export const imageCopiesSchema = z.object({
   name: imageName,
   version: imageVersion,
   copies: copiesSchema.nullable(),
-  /** When the newest word on it was signed, by its signer's clock; 0: never. The next has to be later. */
+  /** When the newest replica order was signed, by its signer's clock, or 0. The next order must be later. */
   orderedAt: counter,
 })
 export type ImageCopies = z.infer<typeof imageCopiesSchema>
@@ -102,25 +102,25 @@ export const removedSchema = z.object({
   digest,
   name: imageName,
   version: imageVersion,
-  /** Bytes that came free: chunks that other images have too stay. */
+  /** Bytes freed. Chunks shared with other images are kept. */
   bytes: counter,
 })
 export type Removed = z.infer<typeof removedSchema>
 
 export const collectSchema = z.strictObject({
-  /** Every image that is not kept for something goes, whether or not space is needed. */
+  /** Remove every unprotected image, even if no space is needed. */
   all: z.boolean().default(false),
-  /** Only tells what would go. */
+  /** Only report what would be removed. */
   dryRun: z.boolean().default(false),
 })
 export type Collect = z.output<typeof collectSchema>
 export const collectedSchema = z.object({
   images: list(z.object({ digest, name: imageName, version: imageVersion })),
   chunks: counter,
-  /** Bytes that came free, or would. */
+  /** Bytes freed, or that a dry run would free. */
   bytes: counter,
   dryRun: z.boolean(),
-  /** Bytes: what all chunks take now and may take, what the file system has left and has to be left with. */
+  /** In bytes: the image store's usage and quota, the disk's free space, and `--min-free`. */
   used: counter,
   quota: counter,
   free: counter,
@@ -129,12 +129,12 @@ export const collectedSchema = z.object({
 export type Collected = z.infer<typeof collectedSchema>
 
 export const fetchProgressSchema = z.object({
-  /** Bytes that are here and verified, of `total`. */
+  /** Verified bytes on this node, out of `total`. */
   done: counter,
   total: counter,
-  /** Bytes that were here before, from this image or another. */
+  /** Bytes that were already here, from this image or another. */
   reused: counter,
-  /** Bytes a second. */
+  /** Bytes per second. */
   rate: z.number().nonnegative(),
   etaSeconds: z.number().nonnegative().nullable(),
   /** How many peers it is being fetched from. */
@@ -143,25 +143,25 @@ export const fetchProgressSchema = z.object({
 export type FetchProgress = z.infer<typeof fetchProgressSchema>
 
 export const diffQuerySchema = z.strictObject({
-  /** The image that it is compared with: the one before. */
+  /** The earlier image to compare with. */
   since: imageRef,
 })
 const nameAndDigest = z.object({ digest, name: imageName, version: imageVersion })
 export const imageDiffSchema = z.object({
   from: nameAndDigest,
   to: nameAndDigest,
-  /** The first thousand, in order of their paths. `mode`: may be executed in one of them alone. */
+  /** The first 1,000 changes, sorted by path. `mode` means that the executable bit differs. */
   changes: list(z.object({ path: z.string(), what: z.enum(['added', 'removed', 'content', 'type', 'link', 'mode']) })),
   total: counter,
-  /** What a host that has the first lacks of the second, in chunks and bytes. */
+  /** What a host that has `from` must fetch to get `to`. */
   lacking: z.object({ chunks: counter, bytes: counter }),
 })
 export type ImageDiff = z.infer<typeof imageDiffSchema>
 
 export const exportQuerySchema = z.strictObject({
-  /** An image that whoever imports has: what it has too is left out. */
+  /** An image that the importing host already has. Chunks shared with it are left out. */
   since: imageRef.optional(),
-  /** `true`: the newest plans that bring the image come along. */
+  /** `true` includes the newest plans that roll out this image. */
   plan: z.enum(['true', 'false']).default('false'),
 })
 
@@ -176,7 +176,7 @@ export const importedSchema = z.object({
   /** Bytes. */
   size: counter,
   chunks: counter,
-  /** Those that were read: the others were here before. */
+  /** Chunks read from the bundle. The others were already here. */
   newChunks: counter,
   /** Policies that this daemon did not know yet. */
   policies: counter,
@@ -184,7 +184,7 @@ export const importedSchema = z.object({
     z.object({
       group: label,
       generation: counter,
-      /** Its group is that of this node, and its ledger took it. Otherwise it is passed on to whoever it is for. */
+      /** True if this node's ledger accepted the plan. A plan for another group is only forwarded. */
       started: z.boolean(),
       /** Why it was not started. */
       reason: z.string(),
@@ -204,7 +204,7 @@ export const verifiedSchema = z.object({
   missing: counter,
   /** Chunks whose bytes do not match their digest. */
   damaged: list(digest),
-  /** Of those, and of the missing ones, how many have come anew from peers. */
+  /** How many damaged or missing chunks were fetched again from peers. */
   repaired: counter,
 })
 export type Verified = z.infer<typeof verifiedSchema>
@@ -215,13 +215,13 @@ export const imagePeersSchema = z.object({
     z.object({
       node: nodeId,
       name: label,
-      /** Bytes of this image that came from it. */
+      /** Bytes of this image received from the peer. */
       bytes: counter,
-      /** Bytes of this image that went to it. */
+      /** Bytes of this image sent to the peer. */
       sent: counter,
-      /** It says that it has the image, or is fetching it. */
+      /** The peer announces that it has the image or is fetching it. */
       offers: z.boolean(),
-      /** It sent bytes that did not match their digest, and is asked for nothing more. */
+      /** The peer sent corrupt data, so nothing more is requested from it. */
       banned: z.boolean(),
     }),
   ),

@@ -1,5 +1,5 @@
-// The local API under /v1: what can be asked, what goes in and what comes out, in one table of routes.
-// The daemon checks requests with these schemas; fleetctl takes only their types, because it must start fast.
+// The HTTP API under /v1: one table of routes, with the schemas of their requests and responses. The daemon validates
+// requests with these schemas. fleetctl imports only their types, so that it starts fast.
 
 export * from './apps.ts'
 export type * from './audit.ts'

@@ -12,7 +12,7 @@ export const markSchema = z.object({
   reason: text,
   by: text,
   at: time,
-  /** When the slot is to be replaced for it. */
+  /** When this taint causes the slot to be reinstalled. */
   due: time,
 })
 export type MarkView = z.infer<typeof markSchema>
@@ -22,9 +22,9 @@ export const keptLayerSchema = z.object({
   layer: label,
   image: digest.nullable(),
   version: z.string().max(512).nullable(),
-  /** When the slot became current; null where that is not known. */
+  /** When the slot became current; null if unknown. */
   since: time.nullable(),
-  /** When it has outlived its image; null where its layer has no maximum age. */
+  /** When the slot reaches its layer's maximum age; null if there is none. */
   until: time.nullable(),
   marks: list(markSchema),
   /** The last comparison with its image; null before the first. */
@@ -33,10 +33,10 @@ export const keptLayerSchema = z.object({
       at: time,
       files: counter,
       bytes: counter,
-      /** The first differences, and how many there are. */
+      /** The first differences; `total` counts all of them. */
       differences: z.array(z.object({ path: z.string().max(4096), what: z.string().max(32) })).max(64),
       total: counter,
-      /** Why it could not be compared; null when it was. */
+      /** Why the comparison failed; null if it succeeded. */
       error: text.nullable(),
     })
     .nullable(),
@@ -45,23 +45,26 @@ export type KeptLayer = z.infer<typeof keptLayerSchema>
 
 /** A host that an operator has taken out of service. */
 export const drainSchema = z.object({
-  /** `leave`: its drain hooks run; `stay`: it is out; `return`: on its way back; `release`: back, and its permit is given back. */
+  /**
+   * `leave`: drain hooks are running. `stay`: out of service. `return`: going back into service. `release`: back in
+   * service, and releasing its permit.
+   */
   act: z.enum(['leave', 'stay', 'return', 'release']),
   token: counter,
   since: time,
   reason: text,
-  /** The operators who said so. */
+  /** The operators who signed the order. */
   by: text,
-  /** What went wrong: why it goes back into service though nobody has said so, or that it is back and not well. '' where nothing did. */
+  /** Why the host is returning without an order, or that it came back unhealthy. '' if nothing failed. */
   failure: text,
-  /** What keeps it from going on, in a sentence; '' where nothing does. */
+  /** What the drain is waiting for, as a sentence; '' if nothing. */
   waitingFor: text,
 })
 export type DrainView = z.infer<typeof drainSchema>
 
 export const consentSchema = z.object({
   until: time,
-  /** The plan that it was used for, and is good for alone; null: for the next one. */
+  /** The plan that used this consent, and the only one it is valid for. Null: valid for the next plan. */
   plan: digest.nullable(),
   reason: text,
   /** The operators who gave it. */
@@ -73,9 +76,9 @@ export const keptSchema = z.object({
   layers: z.array(keptLayerSchema).max(LIMITS.layers),
   /** Null: in service. */
   drain: drainSchema.nullable().default(null),
-  /** What went wrong with the last drain: why the host stayed in service, or that it came back and was not well. '' where nothing did. */
+  /** Why the last drain left the host in service, or that it came back unhealthy. '' if nothing failed. */
   drainFailure: z.string().default(''),
-  /** The operators' leave for a rollout to replace it; null: there is none, or its time is over. */
+  /** An operator's approval for a rollout to replace this host. Null if there is none or it has expired. */
   consent: consentSchema.nullable().default(null),
 })
 export type Kept = z.infer<typeof keptSchema>
@@ -87,13 +90,13 @@ export const scanSchema = z.strictObject({ node: nodeRef.optional() })
 
 export const hotfixesSchema = z.object({
   hotfixes: list(z.object({ node: nodeId, name: z.string(), layer: label, mark: markSchema })),
-  /** Members that have one and did not answer. */
+  /** Members that report a hotfix but did not answer. */
   silent: list(z.object({ node: nodeId, name: z.string() })),
 })
 export type Hotfixes = z.infer<typeof hotfixesSchema>
 
 const ran = { digest: digest.nullable(), version: z.string().nullable() }
-/** What members run beside what their groups' ledgers want. */
+/** What members run, compared with the targets in their groups' ledgers. */
 export const divergenceSchema = z.object({
   layers: list(
     z.object({
@@ -104,7 +107,7 @@ export const divergenceSchema = z.object({
         z.object({
           ...ran,
           nodes: counter,
-          /** When a rollout brought it to the group last; null where the ledger does not remember. */
+          /** When it was last rolled out to the group; null if that is no longer in the ledger's history. */
           since: time.nullable(),
         }),
       ),
@@ -113,21 +116,21 @@ export const divergenceSchema = z.object({
           node: nodeId,
           name: z.string(),
           ...ran,
-          /** Since when it should run something else; null where the ledger does not remember. */
+          /** Since when the node has been off target; null if that is no longer in the ledger's history. */
           since: time.nullable(),
           reason: z.string(),
         }),
       ),
     }),
   ),
-  /** Groups whose ledger could not be read, and nothing is known of. */
+  /** Groups whose ledger could not be read and is not cached. */
   unknown: list(label),
 })
 export type Divergence = z.infer<typeof divergenceSchema>
 
-/** What a node says of what it runs. Throws `corrupt`. */
+/** Parses a peer's report of what it runs. Throws `corrupt`. */
 export function keptOf(value: unknown): Kept {
   const found = check(keptSchema, value)
-  if (!found.success) throw new FleetError('corrupt', 'not a report of what a node runs')
+  if (!found.success) throw new FleetError('corrupt', 'the node sent a malformed drift report')
   return found.data
 }

@@ -5,10 +5,10 @@ import type { PublicKey } from '../ids.ts'
 import { type KeyPair, keyPairFromSeed } from '../keys.ts'
 import { publicKey } from '../statements/fields.ts'
 
-/** scrypt (RFC 7914) with the first of OWASP's recommended parameters: 128 MiB and about half a second for each guess. */
+/** OWASP's first recommended scrypt (RFC 7914) parameters: 128 MiB and about half a second per guess. */
 const SCRYPT = { N: 2 ** 17, r: 8, p: 1 } as const
-/** Bounds what a file that somebody else wrote can make us spend. */
-const MAX_MEMORY = 512 * 1024 * 1024
+/** Limits the memory that the scrypt parameters of an untrusted file can demand. */
+const MAX_MEMORY_BYTES = 512 * 1024 * 1024
 
 const base64url = z.string().regex(/^[A-Za-z0-9_-]+$/)
 const sealedSchema = z.object({
@@ -28,7 +28,7 @@ const keyFileSchema = z.union([
 ])
 type KeyFile = z.infer<typeof keyFileSchema>
 
-/** The text of an operator's or publisher's key file; the seed is encrypted where a passphrase is given. Takes about half a second then. */
+/** Formats an operator's or publisher's key file. With a passphrase the seed is encrypted, which takes about 0.5 s. */
 export function formatKeyFile(key: KeyPair, passphrase?: string): string {
   const file: KeyFile =
     passphrase === undefined
@@ -37,7 +37,7 @@ export function formatKeyFile(key: KeyPair, passphrase?: string): string {
   return JSON.stringify(file, null, 2) + '\n'
 }
 
-/** What can be read off a key file without its passphrase. Throws `corrupt`. */
+/** Reads what a key file reveals without its passphrase. Throws `corrupt`. */
 export function describeKeyFile(content: string): { publicKey: PublicKey; encrypted: boolean } {
   if (isPem(content)) return { publicKey: fromPem(content).publicKey, encrypted: false }
   const file = parse(content)
@@ -45,17 +45,17 @@ export function describeKeyFile(content: string): { publicKey: PublicKey; encryp
 }
 
 /**
- * The key in a key file: one of ours, or PKCS #8 PEM as `openssl genpkey -algorithm ed25519` writes it. Throws `corrupt`,
- * and `unauthorized` when the passphrase is missing or wrong.
+ * Parses a fleetctl key file, or PKCS #8 PEM as written by `openssl genpkey -algorithm ed25519`. Throws `corrupt`, or
+ * `unauthorized` if the passphrase is missing or wrong.
  */
 export function parseKeyFile(content: string, passphrase?: string): KeyPair {
   if (isPem(content)) return fromPem(content)
   const file = parse(content)
   const seed = 'seed' in file ? bytes(file.seed) : unseal(file, passphrase)
-  if (seed.byteLength !== 32) throw new FleetError('corrupt', 'the key file is damaged: a seed has 32 bytes')
+  if (seed.byteLength !== 32) throw new FleetError('corrupt', 'the key file is damaged: its seed is not 32 bytes long')
   const key = keyPairFromSeed(seed)
   if (key.publicKey !== file.publicKey)
-    throw new FleetError('corrupt', 'the key file is damaged: its two halves do not belong together')
+    throw new FleetError('corrupt', 'the key file is damaged: its public key does not match its private key')
   return key
 }
 
@@ -86,7 +86,7 @@ function unseal(file: Extract<KeyFile, { sealed: unknown }>, passphrase: string 
 
 function derive(passphrase: string, { N, r, p, salt }: z.infer<typeof sealedSchema>['scrypt']): Buffer {
   try {
-    return scryptSync(passphrase.normalize('NFKC'), bytes(salt), 32, { N, r, p, maxmem: MAX_MEMORY })
+    return scryptSync(passphrase.normalize('NFKC'), bytes(salt), 32, { N, r, p, maxmem: MAX_MEMORY_BYTES })
   } catch (cause) {
     throw new FleetError(
       'corrupt',

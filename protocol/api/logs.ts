@@ -35,14 +35,14 @@ export type LogTotals = z.infer<typeof logTotalsSchema>
 
 export const LOG_ROUTES = {
   'GET /v1/logs/:group/:app': {
-    summary: "An app's output from every host of a group, merged by time",
+    summary: "Stream an app's output from every host of a group, merged by time",
     params: z.strictObject({ group: label, app: label }),
     query: z.strictObject({
       node: nodeRef.optional(),
       /** Keeps the stream open for new lines. It then has no result. */
       follow: z.enum(['true', 'false']).optional(),
       since: wholeNumber('milliseconds since 1970').optional(),
-      /** The last so many lines of each host. Absent: all that are kept. */
+      /** How many recent lines to return per host. Defaults to all retained lines. */
       tail: wholeNumber('a number of lines').optional(),
     }),
     events: logUpdateSchema,

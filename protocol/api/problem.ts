@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { type ErrorCode, type FleetError, HTTP_STATUS } from '../errors.ts'
 
-/** What an error looks like on the wire: a problem document (RFC 9457), with our code and particulars as extension members. */
+/** An error response: a problem document (RFC 9457) with the extension members `code` and `particulars`. */
 export const problemSchema = z.object({
   /** Always `about:blank`: the code, not a URL, says what happened. */
   type: z.literal('about:blank'),

@@ -4,17 +4,17 @@ import { promiseState, serviceName } from '../statements/member.ts'
 import { list, nodeRef } from './fields.ts'
 import { memberStatus } from './fleet.ts'
 
-/** How one node does with one of its promises. */
+/** The state of one host promise on one node. */
 export const keptPromiseSchema = z.object({
   promise: serviceName,
   node: nodeId,
   nodeName: label,
   status: memberStatus,
-  /** `unknown` also where its node is not there. */
+  /** Also `unknown` if the node is unreachable. */
   state: promiseState,
-  /** Why, when it is not kept. */
+  /** The reason, if the promise is not kept. */
   reason: z.string(),
-  /** The share of the last 24 hours in which it was kept, 0 to 1; null while nothing is known. */
+  /** The fraction of the last 24 hours in which it was kept, from 0 to 1; null if there is no data yet. */
   kept: z.number().min(0).max(1).nullable(),
   /** When it was last broken, and when a repair last began. */
   brokenAt: time.nullable(),
@@ -27,5 +27,5 @@ export const promisesViewSchema = z.object({ promises: list(keptPromiseSchema) }
 export type PromisesView = z.infer<typeof promisesViewSchema>
 
 export const promiseRef = z.strictObject({ name: serviceName })
-/** What is wrong; missing: all is well. */
+/** `problem` describes a failure. Omit it to report success. */
 export const reportSchema = z.strictObject({ problem: z.string().min(1).max(512).optional() })

@@ -5,7 +5,7 @@ import { queryName, tagPatterns } from '../statements/query.ts'
 import { list, nodeRef } from './fields.ts'
 import { memberStatus } from './fleet.ts'
 
-/** Bytes of at most `max` in unpadded base64url, which may be none. The daemon gets the bytes. */
+/** Unpadded base64url of at most `max` bytes, possibly empty. Parses to bytes. */
 const payloadOf = (max: number) =>
   z
     .string()
@@ -13,7 +13,7 @@ const payloadOf = (max: number) =>
     .regex(/^[A-Za-z0-9_-]*$/, 'expected base64url')
     .transform(text => Uint8Array.from(Buffer.from(text, 'base64url')))
 
-/** A question to all that every filter lets through. `timeoutMs` 0: a default that grows with the fleet. */
+/** A query to the nodes that match every filter. A `timeoutMs` of 0 selects a default that grows with the fleet. */
 export const askSchema = z.strictObject({
   name: queryName,
   payload: payloadOf(LIMITS.queryPayload).default(new Uint8Array()),
@@ -46,7 +46,7 @@ export const logLevel = z.enum(['fatal', 'error', 'warn', 'info', 'debug', 'trac
 export type LogLevel = z.infer<typeof logLevel>
 export const monitorQuerySchema = z.strictObject({ level: logLevel.default('info') })
 
-/** What somebody who monitors a daemon is told: its log, and what happens. */
+/** One item of the monitor stream: a log line, a member event, a user event or a query. */
 export const monitoredSchema = z.discriminatedUnion('type', [
   z.object({
     type: z.literal('log'),

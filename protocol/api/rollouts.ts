@@ -24,7 +24,7 @@ export const waveSchema = z.object({
   ok: counter,
   failed: counter,
   state: z.enum(['waiting', 'going', 'soaking', 'over']),
-  /** While it soaks: until when. */
+  /** When the soak ends, while the wave is soaking. */
   until: time.nullable(),
 })
 export type WaveView = z.infer<typeof waveSchema>
@@ -34,17 +34,19 @@ export const rolloutStatusSchema = z.object({
   generation: counter,
   phase,
   image: z.object({ digest, version }).nullable(),
-  /** The image that the layer is meant to run by the last generation that was done. */
+  /** The layer's target image, set by the last completed generation. */
   target: digest.nullable(),
-  /** Nodes in the roster, and how many of them are on the image, failed, or have not gone yet. */
+  /** The size of the roster. Its nodes are counted as `ok` (on the image), `failed` or `pending`. */
   total: counter,
   ok: counter,
   failed: counter,
   pending: counter,
   permits: list(permitSchema),
-  /** With `surge` whoever holds a permit serves until another host has taken over. Absent where the plan is not known here. */
+  /**
+   * With `surge`, a permit holder keeps serving until its replacement takes over. Absent if the plan is unknown here.
+   */
   strategy: strategy.optional(),
-  /** The canaries and the rest, or the waves, in order; none where all may go at once. */
+  /** The canaries and the rest, or the waves, in order. Empty if the rollout has no stages. */
   waves: list(waveSchema),
   /** Why it is in this phase. */
   reason: z.string(),
@@ -74,44 +76,47 @@ export const historySchema = z.object({
 })
 export type RolloutHistory = z.infer<typeof historySchema>
 
-/** What a plan would be, if it were signed now. */
+/** The inputs for a plan, if it were signed now. */
 export const draftSchema = z.object({
   group: label,
   layer: label,
   image: z.object({ digest, version, reversible: z.boolean() }),
-  /** The number that the plan must have. */
+  /** The generation that the plan must have. */
   generation: counter,
-  /** What the layer goes back to when the plan is undone. */
+  /** The image that a rollback restores. */
   previous: digest.nullable(),
-  /** Where the newest generation stands: while it is under way, no other starts. */
+  /** The phase of the newest generation. No plan can start until it has finished. */
   phase,
   /** Images that failed in this group before. */
   denied: list(digest),
-  /** What the layer has run in this group, oldest first, and what of it may not be skipped. `reversible` null: what it says of itself is not known here. */
+  /**
+   * The images that the layer has run in this group, oldest first. A `barrier` image may not be skipped. `reversible`
+   * is null if the manifest is not known here.
+   */
   lineage: list(
     z.object({ image: digest, version: z.string(), barrier: z.boolean(), reversible: z.boolean().nullable() }),
   ),
-  /** Nodes of the roster whose other layers are not what the image requires: they wait until they are. */
+  /** Roster nodes whose other layers do not meet the image's requirements. They wait until they do. */
   lacking: list(z.object({ node: nodeId, name: label, layer: label, requires: digest, runs: digest.nullable() })),
   roster: list(
     z.object({
       node: nodeId,
       name: label,
       zone: label,
-      /** Why what it runs is not to be trusted: such nodes go first. */
+      /** The node's taints. Tainted nodes are replaced first. */
       taint: list(z.string()),
-      /** Out of service by an operator's order: the rollout passes it over, and it goes when it is back. */
+      /** A drained node is skipped, and is replaced when it returns to service. */
       drained: z.boolean(),
-      /** What it runs now. */
+      /** The image that the node runs now. */
       digest: digest.nullable(),
       version: version.nullable(),
-      /** It can be replaced by a host that is made beside it. */
+      /** The node can be replaced by launching a new host next to it. */
       surges: z.boolean().default(false),
     }),
   ),
   /** Members of the group that the plan leaves out, and why. */
   excluded: list(z.object({ node: nodeId, name: label, reason: z.string() })),
-  /** How many members of the group have the layer and not the tags that were asked for. */
+  /** How many members of the group have the layer but do not match `select`. */
   unselected: z.int().min(0).default(0),
   /** Members of the group that are down, and so count against the budget. */
   down: list(z.object({ node: nodeId, name: label })),
@@ -133,7 +138,7 @@ const pattern = z.string().refine(text => {
 export const draftQuerySchema = z.strictObject({
   layer: label,
   image: imageRef,
-  /** `local`: members that are away are named as well. */
+  /** With `local`, the roster includes members that are away. */
   coordination: coordination.default('group'),
   select: z
     .union([pattern, z.array(pattern).max(LIMITS.tags)])
@@ -154,9 +159,9 @@ const nodeAndName = z.object({ node: nodeId, name: z.string() })
 /** A group's ledger, as its voters hold it. */
 export const ledgerSchema = z.object({
   group: label,
-  /** Counts the writes since the group began. */
+  /** The number of writes to this ledger. */
   version: counter,
-  /** Which set of voters this is. */
+  /** Numbers the current set of voters. */
   epoch: counter,
   voters: list(nodeAndName),
   generation: counter,
@@ -165,7 +170,7 @@ export const ledgerSchema = z.object({
   reason: z.string(),
   nextToken: counter,
   permits: list(permitSchema),
-  /** What each layer of the group is meant to run. */
+  /** The target image of each layer. */
   targets: z.record(z.string(), digest),
   denied: list(digest),
   /** Nodes that were written off. */
@@ -175,7 +180,10 @@ export const ledgerSchema = z.object({
 })
 export type LedgerView = z.infer<typeof ledgerSchema>
 
-/** What an operator may sign, since a majority of a ledger's voters does not answer: `lost` are those that do not, `silent` says why. */
+/**
+ * A recovery for an operator to sign after a ledger has lost its quorum. `silent` says why each lost voter is
+ * unreachable.
+ */
 export const recoveryDraftSchema = z.object({
   recovery: recoverySchema,
   silent: list(z.object({ node: nodeId, reason: z.string() })),

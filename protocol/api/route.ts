@@ -2,8 +2,8 @@ import type * as z from 'zod'
 import { statementOf } from './fields.ts'
 
 /**
- * One thing that the daemon can be asked. `events` makes it a stream of Server-Sent Events: `update` carries
- * `events`, `result` (for what ends by itself) carries `result` and is the last, and `problem` is a problem document and is the last.
+ * One API route. With `events` it is a stream of Server-Sent Events: each `update` carries an `events` value, and the
+ * last event is either `result` (if the stream ends by itself) or `problem`.
  */
 export interface Route {
   readonly summary: string
@@ -12,20 +12,22 @@ export interface Route {
   readonly body?: z.ZodType
   readonly result?: z.ZodType
   readonly events?: z.ZodType
-  /** No update may be left out: a caller that falls too far behind is cut off. Otherwise it gets the newest. */
+  /**
+   * Every update is delivered, and a caller that falls too far behind is disconnected. Otherwise it gets the newest.
+   */
   readonly lossless?: true
   /**
-   * The query parameter that says where to go on. Each update carries a `cursor`, which is also its SSE id, and a caller that
-   * reconnects with `Last-Event-ID` goes on behind it.
+   * The query parameter that holds the position to resume from. Each update's `cursor` is also its SSE id, so a caller
+   * that reconnects with `Last-Event-ID` continues after it.
    */
   readonly resume?: string
-  /** The answer is bytes and no JSON: all of them, of a length that is said beforehand, or the connection is cut. */
+  /** The response is binary, with a Content-Length. On an error the connection is closed early. */
   readonly download?: true
-  /** The body is bytes (application/octet-stream) and no JSON. */
+  /** The request body is binary (application/octet-stream). */
   readonly upload?: true
-  /** Largest body, in bytes. Default 16 KiB. */
+  /** The maximum body size in bytes. Defaults to 16 KiB. */
   readonly maxBody?: number
 }
 
-/** A statement of at most `max` bytes in base64url, with the JSON around it. */
+/** A JSON body with one base64url statement of at most `max` bytes. */
 export const sized = (max: number) => ({ body: statementOf(max), maxBody: Math.ceil((max * 4) / 3) + 1024 })

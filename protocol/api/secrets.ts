@@ -42,18 +42,18 @@ const group = z.strictObject({ group: label })
 
 export const SECRET_ROUTES = {
   'GET /v1/secrets/:group': {
-    summary: "The name and current version of each of a group's secrets. No route returns a value",
+    summary: "List the names and current versions of a group's secrets. No route returns a value",
     params: group,
     /** `unreachable`: members of the group that did not answer, and may know of others. */
     result: z.object({ secrets: list(secretViewSchema), unreachable: list(z.string()) }),
   },
   'GET /v1/secrets/:group/:name/draft': {
-    summary: 'What the next statement about a secret has to carry over',
+    summary: 'Get the fields that the next statement about a secret must carry over',
     params: z.strictObject({ group: label, name: secretName }),
     result: secretDraftSchema,
   },
   'POST /v1/secrets/:group': {
-    summary: 'Sets or removes a secret by a signed statement. Fails unless at least one host has stored it',
+    summary: 'Set or remove a secret with a signed statement. Fails unless at least one host stores it',
     params: group,
     body: z.strictObject({ statement: document(LIMITS.secret), payload: document(MAX_SECRET_PAYLOAD).optional() }),
     maxBody: 2 * (LIMITS.secret + MAX_SECRET_PAYLOAD),

@@ -4,11 +4,11 @@ import { serviceName } from '../statements/member.ts'
 import { list } from './fields.ts'
 import { memberStatus, serviceStateSchema } from './fleet.ts'
 
-/** One node's part in a service. */
+/** One node's instance of a service. */
 export const serviceInstanceSchema = z.object({
   ...serviceStateSchema.omit({ name: true }).shape,
   service: serviceName,
-  /** IP addresses: the first IPv4 and the first IPv6 of its record. */
+  /** The first IPv4 and the first IPv6 address in the node's record. */
   addresses: list(z.string()),
   node: nodeId,
   nodeName: label,
@@ -17,7 +17,7 @@ export const serviceInstanceSchema = z.object({
   group: label,
   tags,
   taint: list(z.string()),
-  /** DNS names it: its node is there, it is well, and it is not about to stop. */
+  /** True if DNS returns it: its node is up, it is healthy, and it is not about to stop. */
   available: z.boolean(),
 })
 export type ServiceInstance = z.infer<typeof serviceInstanceSchema>

@@ -35,21 +35,21 @@ const manifest = document(LIMITS.manifest)
 // Routes that carry bytes or read a whole image answer with a stream, so that clients apply no answer timeout to them.
 export const UPLOAD_ROUTES = {
   'POST /v1/uploads/missing': {
-    summary: 'Which chunks of a part of a chunk index this daemon lacks. Nothing is stored',
+    summary: 'List which chunks of a partial chunk index this daemon lacks, without storing anything',
     ...indexPart,
   },
   'POST /v1/uploads/open': {
-    summary: 'Starts the upload of an image with this many chunks',
+    summary: 'Start uploading an image with the given number of chunks',
     body: z.strictObject({ chunks: counter }),
     result: upload,
   },
   'POST /v1/uploads/:id/index': {
-    summary: "Appends entries to an upload's chunk index, and says which of their chunks this daemon lacks",
+    summary: "Append entries to an upload's chunk index, and list the chunks that this daemon lacks",
     params: upload,
     ...indexPart,
   },
   'POST /v1/uploads/:id/chunks': {
-    summary: "Stores chunks of an upload. Each follows its position in the upload's index (4 bytes, big-endian)",
+    summary: 'Store chunks of an upload, each prefixed by its position in the index (4 bytes, big-endian)',
     params: upload,
     upload: true,
     body: bytes,
@@ -58,22 +58,22 @@ export const UPLOAD_ROUTES = {
     result: z.object({}),
   },
   'POST /v1/uploads/:id/commit': {
-    summary: 'Ends an upload with its manifest, and adds the image, unsigned',
+    summary: 'Finish an upload with its manifest, and add the image unsigned',
     params: upload,
     body: z.strictObject({ manifest }),
     maxBody: 2 * LIMITS.manifest,
     events: progressSchema,
     result: builtSchema,
   },
-  'POST /v1/uploads/:id/cancel': { summary: 'Drops an upload', params: upload, result: z.object({}) },
+  'POST /v1/uploads/:id/cancel': { summary: 'Cancel an upload', params: upload, result: z.object({}) },
   'GET /v1/uploads/source': {
-    summary: 'Finds an image that is on this daemon or was pushed to any member, to reuse or sign it',
+    summary: "Find an image on this daemon or in any member's registry, to reuse or sign it",
     query: z.strictObject({ image: imageRef }),
     events: progressSchema,
     result: z.object({ digest, manifest: manifestSchema }),
   },
   'POST /v1/uploads/reuse': {
-    summary: 'Adds an unsigned image that has the content of another one, which is fetched first if need be',
+    summary: 'Add an unsigned image with the content of another, fetching that one first if necessary',
     body: z.strictObject({ source: digest, manifest }),
     maxBody: 2 * LIMITS.manifest,
     events: progressSchema,

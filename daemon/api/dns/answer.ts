@@ -4,23 +4,23 @@ import type { Random } from '../../../protocol/index.ts'
 import { hostsOf, instancesOf } from '../../host/services/index.ts'
 
 export const ZONE = 'fleet'
-/** Seconds: who asks again gets what is so now. */
+/** Zero seconds: answers change with health, so resolvers must not cache them. */
 const TTL = 0
-/** More would fit in no packet that is worth sending. */
+/** Keeps responses to a reasonable packet size. */
 const MAX_ANSWERS = 64
 
 /** Response codes of RFC 1035, 4.1.1. */
 export const RCODE = { ok: 0, malformed: 1, failed: 2, unknown: 3, notImplemented: 4, refused: 5 } as const
 
-export interface Found {
+export interface DnsResult {
   readonly rcode: number
   readonly answers: readonly Answer[]
   readonly additionals: readonly Answer[]
-  /** The SOA, where there is no such name or no such record of it (RFC 2308). */
+  /** Holds the SOA record in a negative answer (RFC 2308). */
   readonly authorities: readonly Answer[]
 }
 
-/** The zone's SOA. Its minimum is how long an absence is remembered: not at all. */
+/** The zone's SOA record. Its `minimum` of 0 disables negative caching. */
 const SOA: Answer = {
   type: 'SOA',
   name: ZONE,
@@ -35,10 +35,10 @@ const SOA: Answer = {
     minimum: TTL,
   },
 }
-const none = (rcode: number): Found => ({ rcode, answers: [], additionals: [], authorities: [SOA] })
+const none = (rcode: number): DnsResult => ({ rcode, answers: [], additionals: [], authorities: [SOA] })
 
-/** What the zone says to one question. Names are compared without regard to case (RFC 4343). */
-export function answer({ name: asked, type }: Question, members: readonly MemberView[], random: Random): Found {
+/** Answers one question. Names are case-insensitive (RFC 4343). */
+export function answer({ name: asked, type }: Question, members: readonly MemberView[], random: Random): DnsResult {
   const name = asked.toLowerCase().replace(/\.$/, '')
   if (name !== ZONE && !name.endsWith(`.${ZONE}`))
     return { rcode: RCODE.refused, answers: [], additionals: [], authorities: [] }
@@ -53,7 +53,7 @@ export function answer({ name: asked, type }: Question, members: readonly Member
   return service === undefined ? none(RCODE.unknown) : ofService(service, protocol, asked, type, members, random)
 }
 
-function ofNode(node: string, asked: string, type: Question['type'], members: readonly MemberView[]): Found {
+function ofNode(node: string, asked: string, type: Question['type'], members: readonly MemberView[]): DnsResult {
   const found = members.filter(
     ({ name, id, status }) =>
       (status === 'alive' || status === 'suspect') && (name.toLowerCase() === node || id.toLowerCase() === node),
@@ -74,19 +74,19 @@ function ofService(
   type: Question['type'],
   members: readonly MemberView[],
   random: Random,
-): Found {
+): DnsResult {
   const all = instancesOf(members).filter(
     instance => instance.service === service && (protocol === undefined || instance.protocol === protocol),
   )
   const available = random.shuffle(all.filter(instance => instance.available)).slice(0, MAX_ANSWERS)
-  // A service of which nobody is well has a name and no address.
+  // A service without a healthy instance still exists, so it gets an empty answer and not NXDOMAIN.
   if (available.length === 0) return none(all.length === 0 ? RCODE.unknown : RCODE.ok)
   const hosts = ({ addresses }: { addresses: readonly string[] }) => ({
     v4: addresses.find(host => !host.includes(':')),
     v6: addresses.find(host => host.includes(':')),
   })
   if (type !== 'SRV') return some(available.flatMap(instance => addressesOf(asked, type, hosts(instance))))
-  // Ids are unique, and names need not be.
+  // Targets use node ids, because names need not be unique.
   const targetOf = ({ node }: { node: string }): string => `${node}.node.${ZONE}`
   const answers = available.map((instance): Answer => {
     const { port, weight } = instance
@@ -98,7 +98,7 @@ function ofService(
   return { ...some(answers), additionals }
 }
 
-function some(answers: readonly Answer[]): Found {
+function some(answers: readonly Answer[]): DnsResult {
   return answers.length === 0
     ? none(RCODE.ok)
     : { rcode: RCODE.ok, answers: answers.slice(0, MAX_ANSWERS), additionals: [], authorities: [] }
@@ -113,7 +113,7 @@ function addressesOf(
   return host === undefined ? [] : [{ type: type as 'A' | 'AAAA', name, ttl: TTL, data: host }]
 }
 
-/** `key=value` strings (RFC 1464), none longer than the 255 bytes that one may have. */
+/** The TXT record of a member: `key=value` strings (RFC 1464), each cut to the limit of 255 bytes. */
 function textOf({ id, status, class: nodeClass, zone, group, health, taint, drained, layers }: MemberView): string[] {
   const pairs = { id, status, class: nodeClass, zone, group, health, taint: taint.join(','), drained: drained ?? '' }
   const versions = layers.map(({ layer, version }) => [`layer.${layer}`, version ?? ''] as const)

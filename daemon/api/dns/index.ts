@@ -1,4 +1,3 @@
-// Answers questions of DNS about members and services, over UDP and TCP (--dns).
-// What is answered is decided by pure functions over the list of members; server.ts only carries packets.
-// It resolves nothing of anybody else's: what is not under `fleet.` is refused.
+// The DNS server (--dns): answers queries about members and services over UDP and TCP. Pure functions compute the
+// answers from the member list, and server.ts only moves packets. It refuses names outside `fleet.`.
 export { createDns, type Dns } from './server.ts'

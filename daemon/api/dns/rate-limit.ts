@@ -3,35 +3,37 @@ import type { Millis } from '../../../protocol/index.ts'
 import { askerOf } from '../../base/client-key.ts'
 import { isLoopback } from '../../network/address.ts'
 
-export interface AskersInit {
-  /** Questions a second of one asker, and at once. */
+export interface RateLimits {
+  /** The rate and burst of queries for each client. */
   readonly each: { readonly perSecond: number; readonly burst: number }
-  /** The same of all together. */
+  /** The rate and burst for all clients together. */
   readonly all: { readonly perSecond: number; readonly burst: number }
-  /** How many askers are told apart. Beyond that the one that has been silent for the longest is forgotten, and begins anew. */
-  readonly most: number
+  /** How many clients are tracked. Beyond that, the least recently seen one is evicted. */
+  readonly maxClients: number
 }
 
 /**
- * Who may ask how often: no asker has more than its share, so that one that asks without end is not what keeps the others from an answer. Loopback has a share like all together:
- * the resolver that asks there asks for a whole host, and who is on the host can take more from this daemon than answers.
+ * Limits queries per client and in total, so that one client cannot starve the others. Loopback has only the total
+ * limit: a local resolver queries for the whole host, and local users are trusted with more than DNS anyway.
  */
-export function createAskers({ each, all, most }: AskersInit): { take(now: Millis, address: string): boolean } {
+export function createRateLimiter({ each, all, maxClients }: RateLimits): {
+  take(now: Millis, address: string): boolean
+} {
   const total = createBucket(all.perSecond, all.burst)
   const buckets = new Map<string, Bucket>()
 
-  const bucketOf = (asker: string): Bucket => {
-    const found = buckets.get(asker) ?? createBucket(each.perSecond, each.burst)
-    // A Map keeps the order in which its keys came: what is put in anew is the youngest, so the first is the one to forget.
-    buckets.delete(asker)
-    buckets.set(asker, found)
-    if (buckets.size > most) buckets.delete(buckets.keys().next().value!)
+  const bucketOf = (client: string): Bucket => {
+    const found = buckets.get(client) ?? createBucket(each.perSecond, each.burst)
+    // A Map iterates in insertion order, so reinserting makes its first key the least recently used.
+    buckets.delete(client)
+    buckets.set(client, found)
+    if (buckets.size > maxClients) buckets.delete(buckets.keys().next().value!)
     return found
   }
 
   return {
     take(now, address) {
-      // Who is over its own share takes nothing from that of all.
+      // A client over its own limit must not use up the total.
       if (!isLoopback(address) && !bucketOf(askerOf(address)).take(now, 1)) return false
       return total.take(now, 1)
     },

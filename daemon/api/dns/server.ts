@@ -6,17 +6,17 @@ import { FleetError, type Millis, type Random } from '../../../protocol/index.ts
 import { endpointOf, isLocalHost, parseAddress } from '../../network/index.ts'
 import { answer } from './answer.ts'
 import { MAX_QUESTION, respond } from './packets.ts'
-import { createAskers } from './rate-limit.ts'
+import { createRateLimiter } from './rate-limit.ts'
 
-/** What is over that is not answered: resolvers ask again. */
-const RATES = { each: { perSecond: 100, burst: 200 }, all: { perSecond: 1_000, burst: 2_000 }, most: 1_024 }
-/** How long the members are taken for what they were: to list a large fleet for each question would take up the daemon. Milliseconds. */
-const FRESH = 100
-/** Connections at once, and how long one may be idle. Milliseconds. */
+/** Queries over these limits are dropped; resolvers retry. */
+const RATES = { each: { perSecond: 100, burst: 200 }, all: { perSecond: 1_000, burst: 2_000 }, maxClients: 1_024 }
+/** How long the member list is cached. Listing a large fleet for every query would be too slow. */
+const MEMBERS_CACHE_MS = 100
+/** The maximum number of TCP connections, and their idle timeout in milliseconds. */
 const TCP = { connections: 64, idle: 10_000 }
 
 export interface Dns {
-  /** `HOST:PORT`, with the port that was picked. */
+  /** `HOST:PORT`, with the bound port. */
   readonly address: string
   close(): Promise<void>
 }
@@ -30,23 +30,23 @@ export interface DnsInit {
   readonly log: Logger
 }
 
-/** `--dns`: serves UDP and TCP on one port. Throws `unavailable` when it cannot listen there. */
+/** Serves DNS over UDP and TCP on one port. Throws `unavailable` if it cannot listen there. */
 export async function createDns({ address, members, now, random, log }: DnsInit): Promise<Dns> {
   const { host, port } = endpointOf(parseAddress(address))
-  const askers = createAskers(RATES)
+  const limiter = createRateLimiter(RATES)
   let known: { readonly at: Millis; readonly members: readonly MemberView[] } | undefined
   const recent = (): readonly MemberView[] => {
-    if (known === undefined || now() - known.at >= FRESH) known = { at: now(), members: members() }
+    if (known === undefined || now() - known.at >= MEMBERS_CACHE_MS) known = { at: now(), members: members() }
     return known.members
   }
   const reply = (packet: Uint8Array, transport: 'udp' | 'tcp', from: string | undefined): Uint8Array | undefined => {
-    // A sender from outside may be forged, and what it is sent hits somebody else; and members are nobody's business there.
-    const asker = from?.replace(/%.*$/, '').replace(/^::ffff:/, '')
-    if (asker === undefined || !isLocalHost(asker) || !askers.take(now(), asker)) return undefined
+    // Ignore public source addresses: they may be spoofed for a reflection attack, and the member list is private.
+    const client = from?.replace(/%.*$/, '').replace(/^::ffff:/, '')
+    if (client === undefined || !isLocalHost(client) || !limiter.take(now(), client)) return undefined
     try {
       return respond(packet, transport, question => answer(question, recent(), random))
     } catch (error) {
-      log.error({ err: error }, 'a question of DNS could not be answered')
+      log.error({ err: error }, 'failed to answer a DNS query')
       return undefined
     }
   }
@@ -59,13 +59,13 @@ export async function createDns({ address, members, now, random, log }: DnsInit)
   })
   server.maxConnections = TCP.connections
   await listening(address, server, done => server.listen({ host, port }, done))
-  server.on('error', error => log.error({ err: error }, 'listening for DNS over TCP failed'))
+  server.on('error', error => log.error({ err: error }, 'DNS server (TCP) failed'))
   const bound = (server.address() as AddressInfo).port
 
   const udp = createSocket({ type: isIPv6(host) ? 'udp6' : 'udp4' })
   udp.on('message', (packet: Uint8Array, { address: to, port: toPort }: RemoteInfo) => {
     const made = reply(packet, 'udp', to)
-    // Nobody waits for what could not be sent.
+    // Send errors are ignored; the resolver retries.
     if (made !== undefined) udp.send(made, toPort, to, () => undefined)
   })
   try {
@@ -74,7 +74,7 @@ export async function createDns({ address, members, now, random, log }: DnsInit)
     server.close()
     throw error
   }
-  udp.on('error', error => log.error({ err: error }, 'listening for DNS over UDP failed'))
+  udp.on('error', error => log.error({ err: error }, 'DNS server (UDP) failed'))
   return {
     address: `${isIPv6(host) ? `[${host}]` : host}:${bound}`,
     async close() {
@@ -111,7 +111,7 @@ function listening(address: string, listener: Listener, start: (done: () => void
   })
 }
 
-/** Questions on one connection, each with its length in two bytes before it (RFC 1035, 4.2.2), answered in turn. */
+/** Answers the queries on one TCP connection in order. Each has a two-byte length prefix (RFC 1035, 4.2.2). */
 function serve(socket: Socket, reply: (packet: Uint8Array) => Uint8Array | undefined): void {
   let held = Buffer.alloc(0)
   socket.setTimeout(TCP.idle, () => socket.destroy())
@@ -128,7 +128,7 @@ function serve(socket: Socket, reply: (packet: Uint8Array) => Uint8Array | undef
       if (made === undefined) return void socket.destroy()
       const head = Buffer.alloc(2)
       head.writeUInt16BE(made.byteLength)
-      // Who does not read is asked nothing more until it has.
+      // Backpressure: stop reading queries until the client has read the responses.
       if (!socket.write(Buffer.concat([head, made]))) socket.pause()
     }
   })

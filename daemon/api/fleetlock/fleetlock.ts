@@ -6,9 +6,9 @@ import { timeLimit } from '../../base/time-limit.ts'
 import type { Reboots } from '../../rollout/index.ts'
 import { assertNotFromAPage } from '../http/index.ts'
 
-const MAX_BODY = 4 * 1024
-/** Shorter than any client waits: it is told what is the matter, and asks again. Milliseconds. */
-const PATIENCE = 10_000
+const MAX_BODY_BYTES = 4 * 1024
+/** Shorter than clients' timeouts, so that they get an error with a reason and retry. */
+const REQUEST_TIMEOUT_MS = 10_000
 
 const bodySchema = z.object({
   client_params: z.object({
@@ -19,23 +19,23 @@ const bodySchema = z.object({
 
 export interface FleetLockInit {
   readonly reboots: Reboots
-  /** The group that this host is of. */
+  /** This host's group. */
   readonly group: () => string
   readonly log: Logger
 }
 
 export interface FleetLock {
-  /** For tests: answers requests that did not come over a connection. */
+  /** Exposed so that tests can inject requests. */
   readonly app: FastifyInstance
-  /** HOST:PORT on loopback. Gives it with the port that was picked. Throws `unavailable` when it cannot be had. */
+  /** Listens on a loopback `HOST:PORT` and returns it with the bound port. Throws `unavailable` on failure. */
   listen(address: string): Promise<string>
   close(): Promise<void>
 }
 
-/** The server of https://coreos.github.io/zincati/development/fleetlock/protocol for the clients of this host. */
+/** Implements https://coreos.github.io/zincati/development/fleetlock/protocol for clients on this host. */
 export async function createFleetLock({ reboots, group, log }: FleetLockInit): Promise<FleetLock> {
-  const app = fastify({ logger: false, exposeHeadRoutes: false, bodyLimit: MAX_BODY })
-  // Zincati names no type of what it sends, and `curl -d`, as in the protocol's examples, that of a form.
+  const app = fastify({ logger: false, exposeHeadRoutes: false, bodyLimit: MAX_BODY_BYTES })
+  // Parse every body as JSON: Zincati sends no content type, and the protocol's `curl -d` examples send a form's.
   app.removeAllContentTypeParsers()
   app.addContentTypeParser('*', { parseAs: 'string' }, app.getDefaultJsonParser('error', 'error'))
   app.addHook('onRequest', async request => {
@@ -48,23 +48,25 @@ export async function createFleetLock({ reboots, group, log }: FleetLockInit): P
     refuse(reply, new FleetError('not-found', `there is no ${request.method} ${request.url.slice(0, 200)} here`), log),
   )
 
-  /** The client that asks. Throws `bad-input`, also for a client that believes the host to be of another group: it would count against another budget. */
+  /**
+   * Returns the client's id. Throws `bad-input` if the client names another group, whose budget does not apply here.
+   */
   const holderOf = (body: unknown): string => {
     const checked = check(bodySchema, body)
     if (!checked.success)
       throw new FleetError('bad-input', `${checked.objection.path.join('.')}: ${checked.objection.message}`)
-    const { client_params: asker } = checked.data
-    if (asker.group !== group())
+    const { client_params: client } = checked.data
+    if (client.group !== group())
       throw new FleetError(
         'bad-input',
-        `this host is of group ${group()}, not ${asker.group}; set the group of the client to it (Zincati: [identity] group)`,
+        `this host is in group ${group()}, not ${client.group}; set the client's group to match (Zincati: [identity] group)`,
       )
-    return asker.id
+    return client.id
   }
 
   const serve = (path: string, ask: (holder: string, signal: AbortSignal) => Promise<void>): void => {
     app.post(path, async (request, reply) => {
-      await ask(holderOf(request.body), timeLimit(PATIENCE))
+      await ask(holderOf(request.body), timeLimit(REQUEST_TIMEOUT_MS))
       return reply.code(200).send()
     })
   }
@@ -89,14 +91,14 @@ export async function createFleetLock({ reboots, group, log }: FleetLockInit): P
   }
 }
 
-/** Errors as the protocol has them. */
+/** Sends an error in FleetLock's format. */
 function refuse(reply: FastifyReply, thrown: unknown, log: Logger): FastifyReply {
   const error = fromFastify(thrown)
-  if (error.code === 'internal') log.error({ err: error.cause ?? error }, 'a request of FleetLock failed')
+  if (error.code === 'internal') log.error({ err: error.cause ?? error }, 'FleetLock request failed')
   return reply.code(HTTP_STATUS[error.code]).send({ kind: error.code.replaceAll('-', '_'), value: error.message })
 }
 
-/** Fastify's own refusals (a body too large, no JSON) are the client's mistakes. */
+/** Fastify's own errors (body too large, invalid JSON) are client errors. */
 function fromFastify(thrown: unknown): FleetError {
   const status = (thrown as { statusCode?: unknown }).statusCode
   if (!(thrown instanceof FleetError) && typeof status === 'number' && status >= 400 && status < 500)

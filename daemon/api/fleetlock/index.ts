@@ -1,4 +1,4 @@
-// FleetLock, the protocol in which Zincati and its like ask for leave to restart a host: two questions over HTTP on loopback, answered by the
-// permits of the group's ledger. It decides nothing and keeps nothing.
+// The FleetLock server (--fleetlock), which reboot managers such as Zincati ask before they restart a host. It maps
+// two HTTP requests on loopback to permits in the group's ledger, and keeps no state of its own.
 
 export { createFleetLock, type FleetLock } from './fleetlock.ts'

@@ -1,35 +1,35 @@
 import { hostname } from 'node:os'
 import { bearerIn, type Millis } from '../../../protocol/index.ts'
 import { readTokenFile } from '../../base/token-file.ts'
-import { givenIdentity, type Identity, ownIdentity } from './identity.ts'
+import { givenIdentity, ownIdentity, type TlsIdentity } from './identity.ts'
 
-/** What clients over TCP are let in by: the daemon shows who it is, and they show the token. */
+/** The credentials for TCP clients: the server's certificate, and the token that clients must present. */
 export interface Access {
   readonly token: string
-  /** The newest that was read. */
-  readonly identity: Identity
-  /** Reads it again; true when it is another one. Throws what is wrong with its files, and it stays as it was. */
+  /** The most recently loaded certificate and key. */
+  readonly identity: TlsIdentity
+  /** Reloads `identity`, and returns true if it changed. If the files are invalid, throws and keeps the old one. */
   renew(): Promise<boolean>
   now(): Millis
 }
 
 export interface AccessInit {
   readonly tokenFile: string
-  /** Given together, or made and kept in `directory`. */
+  /** Set both or neither. If unset, a certificate and key are generated in `directory`. */
   readonly certFile: string | undefined
   readonly keyFile: string | undefined
   readonly directory: string
-  /** What a certificate that is made is for, beside the host's own name and loopback: hosts without ports. */
+  /** Host names and IP addresses for a generated certificate, besides loopback and the system's host name. */
   readonly names: readonly string[]
   now(): Millis
 }
 
 const CLIENTS = 'clients of the API'
 
-/** Reads the token and has a certificate. Throws what is wrong with the file that is not good. */
+/** Reads the token, and loads or generates the certificate. Errors name the invalid file. */
 export async function openAccess({ tokenFile, certFile, keyFile, directory, names, now }: AccessInit): Promise<Access> {
   const token = bearerIn(await readTokenFile(tokenFile, CLIENTS), CLIENTS)
-  const read = (): Promise<Identity> =>
+  const read = (): Promise<TlsIdentity> =>
     certFile !== undefined && keyFile !== undefined
       ? givenIdentity({ certFile, keyFile })
       : ownIdentity(directory, [...new Set([...LOOPBACK, hostname(), ...names])], now())

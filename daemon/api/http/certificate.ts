@@ -1,4 +1,4 @@
-// Bundled apart from the daemon (build.mjs): it is needed once in a daemon's life, and only by those that serve the API to other hosts.
+// Bundled separately (see build.mjs): only daemons that serve the API over TLS need it, and only once.
 import { generateKeyPairSync, randomBytes, sign } from 'node:crypto'
 import { isIP } from 'node:net'
 import { AsnConvert, OctetString } from '@peculiar/asn1-schema'
@@ -25,11 +25,11 @@ import {
 const COMMON_NAME = '2.5.4.3'
 /** RFC 5758, 3.2. */
 const ECDSA_WITH_SHA256 = '1.2.840.10045.4.3.2'
-const DAY = 86_400_000
-/** Who trusts it does so by its fingerprint, and would have to be told of another one. */
-const VALID_FOR = 20 * 365 * DAY
+const DAY_MS = 86_400_000
+/** Effectively forever: clients pin the fingerprint, so a new certificate would lock them out. */
+const VALIDITY_MS = 20 * 365 * DAY_MS
 
-/** A key and a certificate for `names`, DNS names and IP addresses, that it signs itself (RFC 5280); both in PEM. */
+/** Generates a key and a self-signed certificate (RFC 5280), in PEM, for these DNS names and IP addresses. */
 export function makeCertificate(names: readonly string[], now: number): { key: string; cert: string } {
   const { privateKey, publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' })
   const algorithm = new AlgorithmIdentifier({ algorithm: ECDSA_WITH_SHA256 })
@@ -44,8 +44,8 @@ export function makeCertificate(names: readonly string[], now: number): { key: s
     signature: algorithm,
     issuer: subject,
     subject,
-    // From the day before: the clock of whoever connects may be behind.
-    validity: new Validity({ notBefore: new Date(now - DAY), notAfter: new Date(now + VALID_FOR) }),
+    // Backdated by a day, in case a client's clock is behind.
+    validity: new Validity({ notBefore: new Date(now - DAY_MS), notAfter: new Date(now + VALIDITY_MS) }),
     subjectPublicKeyInfo: AsnConvert.parse(publicKey.export({ type: 'spki', format: 'der' }), SubjectPublicKeyInfo),
     extensions: new Extensions([
       extension(id_ce_basicConstraints, new BasicConstraints({ cA: false }), true),
@@ -64,7 +64,7 @@ export function makeCertificate(names: readonly string[], now: number): { key: s
   }
 }
 
-/** Positive and of at most 20 bytes, whatever the first byte is (RFC 5280, 4.1.2.2). */
+/** A serial number must be positive and at most 20 bytes long (RFC 5280, 4.1.2.2). */
 function serial(): ArrayBuffer {
   const bytes = Uint8Array.from(randomBytes(16))
   bytes[0] = (bytes[0]! & 0x7f) | 0x40

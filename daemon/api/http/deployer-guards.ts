@@ -14,24 +14,24 @@ import type { Deployers } from './deployer.ts'
 import type { DeployerScope } from './deployer-scope.ts'
 import type { Handler, Handlers } from './handlers.ts'
 
-/** What a route is answered from: the unrestricted handlers, and the caller's scope. */
+/** What a deployer route is built from: the unrestricted handlers, and the caller's scope. */
 export interface Delegation {
   readonly all: Handlers<RouteName>
   readonly scope: DeployerScope
   readonly deployers: Deployers
 }
 
-export type Table = { readonly [N in RouteName]?: (delegation: Delegation) => Handler<N> }
+export type DeployerRoutes = { readonly [N in RouteName]?: (delegation: Delegation) => Handler<N> }
 
 /** Routes that name no app and no group. */
-export const unscoped = (...names: readonly RouteName[]): Table =>
+export const unscoped = (...names: readonly RouteName[]): DeployerRoutes =>
   Object.fromEntries(names.map(name => [name, ({ all }: Delegation) => all[name]]))
 
 /** A route that is answered as usual once `check` has not thrown. The signal is the last argument of every handler. */
 export function guarded<N extends RouteName>(
   name: N,
   check: (delegation: Delegation, received: Received<N>, signal: AbortSignal) => void | Promise<void>,
-): Table {
+): DeployerRoutes {
   const handlerOf =
     (delegation: Delegation) =>
     async (received: Received<N>, ...rest: unknown[]) => {
@@ -64,7 +64,7 @@ export function assertOwnRelease(scope: DeployerScope, bytes: Uint8Array): void 
 export const assertOwnSource = (scope: DeployerScope, manifest: Manifest): void =>
   scope.demandImage({ ...manifest, name: manifest.name.split('/').at(-1)! })
 
-/** The daemon checks what the signer may do. This keeps a deployer from submitting a statement of somebody else. */
+/** Stops a deployer from submitting a statement signed by another key. The handler checks what the signer may do. */
 export async function assertSigner<T>(
   { all, scope }: Delegation,
   kind: StatementKind<T>,

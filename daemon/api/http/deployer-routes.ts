@@ -3,15 +3,15 @@ import {
   assertOwnRelease,
   assertOwnSource,
   assertSigner,
+  type DeployerRoutes,
   guarded,
   ownImage,
   ownSentences,
-  type Table,
   unscoped,
   whileAllowed,
 } from './deployer-guards.ts'
 
-const FLEET: Table = {
+const FLEET: DeployerRoutes = {
   ...unscoped('GET /v1/info', 'GET /v1/version', 'GET /v1/policy'),
   'GET /v1/members':
     ({ all, scope }) =>
@@ -20,7 +20,7 @@ const FLEET: Table = {
     }),
 }
 
-const IMAGES: Table = {
+const IMAGES: DeployerRoutes = {
   'GET /v1/images':
     ({ all, scope }) =>
     async (received, signal) => ({
@@ -54,7 +54,7 @@ const IMAGES: Table = {
     },
 }
 
-const DEPLOYING: Table = {
+const DEPLOYING: DeployerRoutes = {
   'GET /v1/rollouts/:group/draft':
     delegation =>
     async ({ params, query }, signal) => {
@@ -73,7 +73,7 @@ const DEPLOYING: Table = {
   ),
 }
 
-const UPLOADS: Table = {
+const UPLOADS: DeployerRoutes = {
   // An upload has no name until it is committed, and only its owner knows its id.
   ...unscoped('POST /v1/uploads/missing', 'POST /v1/uploads/open', 'POST /v1/uploads/:id/index'),
   ...unscoped('POST /v1/uploads/:id/chunks', 'POST /v1/uploads/:id/cancel'),
@@ -92,7 +92,7 @@ const UPLOADS: Table = {
   }),
 }
 
-const ROLLOUTS: Table = {
+const ROLLOUTS: DeployerRoutes = {
   'GET /v1/rollouts':
     ({ all, scope }) =>
     async (received, signal) => {
@@ -153,7 +153,7 @@ const ROLLOUTS: Table = {
     },
 }
 
-const APPS: Table = {
+const APPS: DeployerRoutes = {
   'GET /v1/apps':
     ({ all, scope }) =>
     async (received, signal) => {
@@ -181,4 +181,4 @@ const APPS: Table = {
 }
 
 /** The routes that a deployer key may call, each limited to its grants. Any other route is refused. */
-export const DEPLOYER_ROUTES: Table = { ...FLEET, ...IMAGES, ...UPLOADS, ...DEPLOYING, ...ROLLOUTS, ...APPS }
+export const DEPLOYER_ROUTES: DeployerRoutes = { ...FLEET, ...IMAGES, ...UPLOADS, ...DEPLOYING, ...ROLLOUTS, ...APPS }

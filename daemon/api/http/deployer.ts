@@ -11,7 +11,7 @@ import {
 
 /** What the API needs to know to serve clients that prove a deployer key. */
 export interface Deployers {
-  /** By the policy in force. Empty for a key that is not a deployer's. */
+  /** The key's grants in the current policy. Empty if it is not a deployer's key. */
   grantsOf(key: PublicKey): readonly Deployer[]
   /** The layer that a recent generation of a group is for. */
   layerOf(group: string, generation: number): string | undefined

@@ -5,8 +5,8 @@ import { toFleetError } from '../../../protocol/index.ts'
 import type { Download } from './handlers.ts'
 
 /**
- * Sends bytes no faster than they are read. What goes wrong on the way cannot be said any more: the connection is cut, and whoever reads sees that
- * it has fewer bytes than it was promised. Resolves when it is over; never rejects.
+ * Streams a download with backpressure. An error after the headers cannot be reported, so it closes the connection and
+ * the client sees a short body. Never rejects.
  */
 export async function sendDownload(
   response: ServerResponse,
@@ -27,7 +27,7 @@ export async function sendDownload(
     }, signal)
     response.end()
   } catch (error) {
-    if (!signal.aborted) log.error({ err: toFleetError(error) }, `${download.name} could not be sent to its end`)
+    if (!signal.aborted) log.error({ err: toFleetError(error) }, `failed to send ${download.name}`)
     response.destroy()
   }
 }

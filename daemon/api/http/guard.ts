@@ -4,41 +4,41 @@ import { FleetError } from '../../../protocol/index.ts'
 
 const LOOPBACK = /^(localhost|127\.\d{1,3}\.\d{1,3}\.\d{1,3}|\[::1\])(:\d{1,5})?$/
 
-/** How a port is served: by which scheme, and which other names its host is known by. */
-export interface Door {
+/** The scheme of a listener, and the host names that it accepts. */
+export interface HostRule {
   readonly scheme: 'http' | 'https'
-  /** True for a name, without its port, that a request may have in `Host` beside those of loopback. */
+  /** True for a non-loopback name, without port, that is allowed in the `Host` header. */
   names(host: string): boolean
 }
-const ON_LOOPBACK: Door = { scheme: 'http', names: () => false }
+const ON_LOOPBACK: HostRule = { scheme: 'http', names: () => false }
 
 /**
- * Keeps web pages out of a port. A page whose own name was rebound to this host still sends that name as `Host`; a page
- * of another site that posts or fetches here sends its `Origin`; and for what a page merely embeds, as a script or a picture, browsers
- * send `Sec-Fetch-Site` (W3C Fetch Metadata). Programs send none of them. A link that somebody follows is let through: who made it
- * cannot read the answer. Throws `unauthorized`.
+ * Blocks requests made by other sites' pages in a browser, and throws `unauthorized`. `Host` exposes DNS rebinding,
+ * `Origin` exposes cross-site posts and fetches, and `Sec-Fetch-Site` (W3C Fetch Metadata) exposes embedded scripts and
+ * images. Other clients send neither of the last two. A followed link is allowed, because the linking page cannot read
+ * the response.
  */
-export function assertNotFromAPage(request: IncomingMessage, { scheme, names }: Door = ON_LOOPBACK): void {
+export function assertNotFromAPage(request: IncomingMessage, { scheme, names }: HostRule = ON_LOOPBACK): void {
   const { host = '', origin, 'sec-fetch-site': site, 'sec-fetch-mode': mode } = request.headers
   if (!LOOPBACK.test(host) && !names(host.replace(/:\d*$/, ''))) {
     throw new FleetError(
       'unauthorized',
-      `requests for host ${JSON.stringify(host.slice(0, 80))} are not answered here; use localhost, 127.0.0.1 or [::1]${scheme === 'https' ? ', an IP address, or a name that the certificate is for' : ''}`,
+      `requests for host ${JSON.stringify(host.slice(0, 80))} are not allowed; use localhost, 127.0.0.1 or [::1]${scheme === 'https' ? ', an IP address, or a name in the certificate' : ''}`,
     )
   }
   if (origin !== undefined && origin !== `${scheme}://${host}`) {
     throw new FleetError(
       'unauthorized',
-      `requests from the web page ${JSON.stringify(origin.slice(0, 80))} are not answered here`,
+      `cross-origin requests from ${JSON.stringify(origin.slice(0, 80))} are not allowed`,
     )
   }
   const followed = mode === 'navigate' && request.method === 'GET'
   if (site !== undefined && site !== 'same-origin' && site !== 'none' && !followed)
-    throw new FleetError('unauthorized', 'requests from the web page of another site are not answered here')
+    throw new FleetError('unauthorized', 'cross-site requests are not allowed')
 }
 
-/** What a request for a port that is served over TLS may name: an IP address, which nobody can rebind, or what its certificate is for. */
-export const certified = (names: (host: string) => boolean): Door => ({
+/** The rule for TLS listeners: allows IP addresses, which cannot be rebound, and the names in the certificate. */
+export const certified = (names: (host: string) => boolean): HostRule => ({
   scheme: 'https',
   names: host => isIP(host.replace(/^\[|\]$/g, '')) !== 0 || names(host),
 })

@@ -3,27 +3,24 @@ import { type AddressInfo, connect, type Server } from 'node:net'
 import { FleetError } from '../../../protocol/index.ts'
 import { isLoopback } from './guard.ts'
 
-/** sockaddr_un holds 108 bytes on Linux and 104 on macOS and the BSDs, the closing zero included. */
-const MAX_SOCKET_PATH = process.platform === 'linux' ? 107 : 103
+/** sockaddr_un holds 108 bytes on Linux and 104 on macOS and the BSDs, including the terminating zero. */
+const MAX_SOCKET_PATH_BYTES = process.platform === 'linux' ? 107 : 103
 
-/** An address as INTERFACE writes it: `unix:PATH` or `HOST:PORT`. */
+/** An API address is either `unix:PATH` or `HOST:PORT`. */
 export const isUnix = (address: string): boolean => address.startsWith('unix:')
 
-export interface Listen {
-  /** What the address was given with. */
+export interface ListenOptions {
+  /** The flag that set the address, for error messages. */
   readonly flag?: string
-  /** Other hosts may reach it: whoever connects has to prove who they are. */
+  /** Clients must authenticate, so non-loopback addresses are allowed. */
   readonly guarded?: boolean
 }
 
-/**
- * Starts listening. Gives the address in the same form, with the port that was picked. Throws a `FleetError` that names the address, and
- * `flag` where another address would help.
- */
+/** Starts listening and returns the address with the bound port. Errors name the address and, if useful, `flag`. */
 export function listen(
   server: Server,
   address: string,
-  { flag = '--api', guarded = false }: Listen = {},
+  { flag = '--api', guarded = false }: ListenOptions = {},
 ): Promise<string> {
   return isUnix(address) ? listenUnix(server, address.slice('unix:'.length)) : listenTcp(server, address, flag, guarded)
 }
@@ -43,16 +40,16 @@ async function listenTcp(server: Server, address: string, flag: string, guarded:
 }
 
 async function listenUnix(server: Server, path: string): Promise<string> {
-  if (Buffer.byteLength(path) > MAX_SOCKET_PATH) {
+  if (Buffer.byteLength(path) > MAX_SOCKET_PATH_BYTES) {
     throw new FleetError(
       'bad-input',
-      `the socket path ${path} has ${Buffer.byteLength(path)} bytes and the system allows ${MAX_SOCKET_PATH}; name a shorter one with --api unix:PATH`,
+      `the socket path ${path} is ${Buffer.byteLength(path)} bytes long and the system allows ${MAX_SOCKET_PATH_BYTES}; set a shorter one with --api unix:PATH`,
     )
   }
   await removeStale(path)
-  // The socket is bound before listen() returns: it is never open to others, not even for a moment.
+  // listen() binds synchronously, so with this umask the socket is never open to other users.
   await started(server, `unix:${path}`, '--api', () => {
-    // Not narrower: it holds for the whole process, and an image that is being unpacked must keep its execute bits.
+    // No stricter than 077: the umask is process-wide, and an image being unpacked must keep its execute bits.
     const mask = process.umask(0o077)
     try {
       server.listen(path)
@@ -64,11 +61,11 @@ async function listenUnix(server: Server, path: string): Promise<string> {
   return `unix:${path}`
 }
 
-/** Removes a socket that a daemon which was killed left behind. Throws `conflict` when somebody answers on it, or when it is no socket. */
+/** Removes a socket left by a killed daemon. Throws `conflict` if the path is in use or is not a socket. */
 async function removeStale(path: string): Promise<void> {
   const found = await lstat(path).catch(() => undefined)
   if (found === undefined) return
-  if (!found.isSocket()) throw new FleetError('conflict', `${path} is in the way: it exists and is not a socket`)
+  if (!found.isSocket()) throw new FleetError('conflict', `cannot listen on ${path}: it exists and is not a socket`)
   if (await answers(path)) {
     throw new FleetError('conflict', `another daemon listens on ${path}; stop it, or give this one another --api`)
   }
@@ -83,7 +80,7 @@ function answers(path: string): Promise<boolean> {
       done(true)
     })
     socket.once('error', (error: NodeJS.ErrnoException) => {
-      // Refused: nobody has it open. Anything else (no permission, a full backlog) may well be a living daemon's.
+      // Only these two prove that the socket is unused. A live daemon may cause others, such as EACCES or EAGAIN.
       if (error.code === 'ECONNREFUSED' || error.code === 'ENOENT') done(false)
       else if (error.code === 'EAGAIN') done(true)
       else

@@ -3,20 +3,22 @@ import { PROBLEM_TYPE, problemSchema, ROUTES, type Route, readinessSchema } from
 
 type Json = Record<string, unknown>
 
-/** What is answered beside the table of routes: how it is summed up, and what comes back. */
+/** The routes that are not in ROUTES. */
 const OTHERS: Readonly<Record<string, Json>> = {
-  '/healthz': plain('That the daemon runs', { 200: json('It does', z.object({ ok: z.literal(true) })) }),
-  '/readyz': plain('Whether the daemon takes part in its fleet, or waits to be claimed', {
-    200: json('It is ready', readinessSchema),
-    503: json('It is not, and why', readinessSchema),
+  '/healthz': plain('Check that the daemon is running', { 200: json('Running', z.object({ ok: z.literal(true) })) }),
+  '/readyz': plain('Check that the daemon is in a fleet or ready to join one', {
+    200: json('Ready', readinessSchema),
+    503: json('Not ready, with the reason', readinessSchema),
   }),
-  '/metrics': plain('Figures in the text format of Prometheus', {
-    200: { description: 'The figures', content: { 'text/plain': { schema: { type: 'string' } } } },
+  '/metrics': plain('Get metrics in the Prometheus text format', {
+    200: { description: 'Metrics', content: { 'text/plain': { schema: { type: 'string' } } } },
   }),
-  '/v1/openapi.json': plain('This description', { 200: json('OpenAPI 3.1', z.record(z.string(), z.unknown())) }),
+  '/v1/openapi.json': plain('Get this OpenAPI description', {
+    200: json('OpenAPI 3.1', z.record(z.string(), z.unknown())),
+  }),
 }
 
-/** The description of the API in OpenAPI 3.1, made from the table of routes when it is asked for. */
+/** Generates the OpenAPI 3.1 description from ROUTES. */
 export function openapi(version: string): Json {
   const paths: Record<string, Json> = { ...OTHERS }
   for (const [name, route] of Object.entries<Route>(ROUTES)) {
@@ -33,7 +35,7 @@ export function openapi(version: string): Json {
       license: { name: 'Apache-2.0', identifier: 'Apache-2.0' },
     },
     servers: [{ url: '/' }],
-    // A socket asks for nothing: who may open it is up to its permissions. A TCP address may ask for a token.
+    // A Unix socket relies on file permissions and needs no credentials. A TCP address may require a token.
     security: [{}, { token: [] }],
     paths,
     components: {
@@ -89,7 +91,7 @@ const PROBLEM = {
   content: { [PROBLEM_TYPE]: { schema: { $ref: '#/components/schemas/Problem' } } },
 }
 
-/** `GET /v1/images/:ref/peers` as `getImagesRefPeers`. */
+/** Turns `GET /v1/images/:ref/peers` into `getImagesRefPeers`. */
 function operationId(name: string): string {
   const [method = '', ...words] = name.replace(' /v1', '').match(/[A-Za-z]+/g) ?? []
   return method.toLowerCase() + words.map(word => word.charAt(0).toUpperCase() + word.slice(1)).join('')

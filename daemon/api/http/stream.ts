@@ -1,28 +1,29 @@
 import type { ServerResponse } from 'node:http'
 import { FleetError, HTTP_STATUS, PROBLEM_TYPE, toFleetError, toProblem } from '../../../protocol/index.ts'
 
-/** How long the first word may take before the stream is opened without it: until then an error is still a plain status. */
-const FIRST_WORD = 1_000
-/** At most so many updates a second reach a caller; the newest always does. */
-const UPDATE_EVERY = 100
-/** A comment in a quiet stream, so that both ends notice a caller that is gone (HTML standard, 9.2.7: about every 15 seconds). */
-const HEARTBEAT = 15_000
-/** How far a caller may fall behind in a stream of which it gets every update. Bytes. */
-const MAX_BEHIND = 4 * 1024 * 1024
-/** How long one that was cut off may take to read what was written before. Milliseconds. */
-const LAST_WORDS = 10_000
+/** How long to wait for a first event before sending the headers. Until then, an error is a plain HTTP status. */
+const HEADERS_DELAY_MS = 1_000
+/** The minimum time between updates of a lossy stream. The newest update is always delivered. */
+const UPDATE_INTERVAL_MS = 100
+/** An idle stream sends a comment this often, so both ends notice a dead peer (HTML standard, 9.2.7). */
+const HEARTBEAT_MS = 15_000
+/** How far the reader of a lossless stream may fall behind before it is disconnected. */
+const MAX_BACKLOG_BYTES = 4 * 1024 * 1024
+/** How long a reader that fell behind gets to drain the buffer before its socket is destroyed. */
+const DRAIN_TIMEOUT_MS = 10_000
 
 export interface StreamOptions {
   /** Every update is written, none skipped. */
   readonly lossless?: boolean
-  /** The id of an update or the result, for callers that resume; a plain count where it gives none. */
+  /** The event id of an update or result, for callers that resume. Defaults to a counter. */
   readonly idOf?: (data: unknown) => number | undefined
 }
 
 /**
- * Serves one stream of Server-Sent Events: `update`s on the way, then `result` or `problem`. Of updates that the caller
- * cannot take in time only the newest is kept; a lossless stream writes each, and its `update` resolves when the caller
- * has taken what came before. Who cannot wait for that tells on, until the caller is too far behind and is cut off. Resolves when the stream has ended, for whatever reason; never rejects.
+ * Serves one stream of Server-Sent Events: any number of `update`s, then `result` or `problem`. A lossy stream sends a
+ * slow reader only the newest update. A lossless stream sends them all, and its `update` resolves once the reader has
+ * caught up; if the producer does not wait, a reader that falls too far behind is disconnected. Resolves when the
+ * stream ends, and never rejects.
  */
 export async function serveStream<U>(
   response: ServerResponse,
@@ -58,16 +59,16 @@ export async function serveStream<U>(
   const cutOff = (): void => {
     const error = new FleetError(
       'unavailable',
-      `what was to be told is ${MAX_BEHIND} bytes ahead of what was read, and goes no further; read faster, or ask for less`,
+      `the stream was closed because the client fell ${MAX_BACKLOG_BYTES} bytes behind; read faster, or request less`,
     )
     write('problem', toProblem(error))
     response.end()
-    setTimeout(() => response.destroy(), LAST_WORDS).unref()
+    setTimeout(() => response.destroy(), DRAIN_TIMEOUT_MS).unref()
   }
   const update = async (next: U): Promise<void> => {
     if (response.writableEnded) return
     waiting = { update: next }
-    timer ??= setTimeout(flush, Math.max(0, lastUpdate + UPDATE_EVERY - performance.now()))
+    timer ??= setTimeout(flush, Math.max(0, lastUpdate + UPDATE_INTERVAL_MS - performance.now()))
   }
   const waiters = new Set<() => void>()
   const release = (): void => {
@@ -77,7 +78,7 @@ export async function serveStream<U>(
   const updateEach = async (next: U): Promise<void> => {
     if (response.writableEnded || signal.aborted) return
     write('update', next)
-    if (response.writableLength > MAX_BEHIND) return cutOff()
+    if (response.writableLength > MAX_BACKLOG_BYTES) return cutOff()
     if (blocked) await new Promise<void>(done => void waiters.add(done))
   }
   const onDrain = (): void => {
@@ -88,10 +89,10 @@ export async function serveStream<U>(
 
   response.on('drain', onDrain)
   response.on('close', release)
-  const opening = setTimeout(open, FIRST_WORD)
+  const opening = setTimeout(open, HEADERS_DELAY_MS)
   const heartbeat = setInterval(() => {
     if (response.headersSent && !blocked) blocked = !response.write(':\n\n')
-  }, HEARTBEAT)
+  }, HEARTBEAT_MS)
   try {
     const result = await run(lossless ? updateEach : update)
     if (signal.aborted || response.writableEnded) return

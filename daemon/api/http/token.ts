@@ -6,14 +6,14 @@ import { FleetError } from '../../../protocol/index.ts'
 import { askerOf } from '../../base/client-key.ts'
 import type { Access } from './access.ts'
 
-/** Wrong tokens of one asker: so many at once, and one more every eight seconds. */
-const WRONG = { perSecond: 1 / 8, burst: 10 }
-/** Askers that are told apart. Beyond that the one whose last wrong token is the longest ago is forgotten. */
-const MOST_ASKERS = 1_024
+/** Each client may send a burst of 10 wrong tokens, then one every 8 seconds. */
+const WRONG_TOKEN_RATE = { perSecond: 1 / 8, burst: 10 }
+/** How many clients are tracked. Beyond that, the one whose last wrong token is oldest is evicted. */
+const MAX_CLIENTS = 1_024
 
 /**
- * Lets through who shows the token (RFC 6750). Throws `unauthenticated` where it is missing or wrong, and `too-many` for who has shown too many wrong
- * ones: such an asker is not told whether the next one is right, or the limit would be none.
+ * Checks the bearer token (RFC 6750). Throws `unauthenticated` if it is missing or wrong. A client that has sent too
+ * many wrong tokens gets `too-many` even for the right one; otherwise it could keep guessing.
  */
 export function createTokenCheck(
   { token, now }: Omit<Access, 'identity'>,
@@ -22,19 +22,19 @@ export function createTokenCheck(
   const expected = hash(token)
   const wrong = new Map<string, Bucket>()
 
-  const noteWrong = (asker: string, bucket: Bucket): void => {
+  const recordWrongToken = (asker: string, bucket: Bucket): void => {
     bucket.take(now(), 1)
     if (bucket.readyAt(now(), 1) > now())
-      log.warn({ asker }, `wrong tokens for the API came from ${asker}; it is not answered for a while`)
-    // A Map keeps the order in which its keys came: what is put in anew is the youngest, so the first is the one to forget.
+      log.warn({ asker }, `too many wrong API tokens from ${asker}; rate limiting this client`)
+    // A Map iterates in insertion order, so reinserting makes its first key the least recently used.
     wrong.delete(asker)
     wrong.set(asker, bucket)
-    if (wrong.size > MOST_ASKERS) wrong.delete(wrong.keys().next().value!)
+    if (wrong.size > MAX_CLIENTS) wrong.delete(wrong.keys().next().value!)
   }
 
   return request => {
     const asker = askerOf(request.socket.remoteAddress ?? '')
-    const bucket = wrong.get(asker) ?? createBucket(WRONG.perSecond, WRONG.burst)
+    const bucket = wrong.get(asker) ?? createBucket(WRONG_TOKEN_RATE.perSecond, WRONG_TOKEN_RATE.burst)
     const wait = bucket.readyAt(now(), 1) - now()
     if (wait > 0) {
       const seconds = Math.ceil(wait / 1_000)
@@ -48,13 +48,10 @@ export function createTokenCheck(
         'unauthenticated',
         'this address asks for a token: send it as "Authorization: Bearer TOKEN"; fleetctl takes it from --api-token-file FILE',
       )
-    // Of their hashes, which are of one length: the time says nothing about the token.
+    // Compare hashes, which have equal length, so that timing reveals nothing about the token.
     if (timingSafeEqual(hash(shown), expected)) return
-    noteWrong(asker, bucket)
-    throw new FleetError(
-      'unauthenticated',
-      'the token is wrong; show the one in the file that the daemon was given with --api-token-file',
-    )
+    recordWrongToken(asker, bucket)
+    throw new FleetError('unauthenticated', "the token is wrong; use the one in the daemon's --api-token-file")
   }
 }
 

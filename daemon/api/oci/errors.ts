@@ -1,6 +1,6 @@
 import { type FleetError, HTTP_STATUS, toFleetError } from '../../../protocol/index.ts'
 
-/** The codes of the distribution-spec ("Error Codes"), and two of our own for what it has none for. */
+/** The error codes of the distribution-spec, plus UNAVAILABLE and UNKNOWN, for which it has none. */
 export type OciCode =
   | 'BLOB_UNKNOWN'
   | 'BLOB_UPLOAD_INVALID'
@@ -15,11 +15,11 @@ export type OciCode =
   | 'DENIED'
   | 'UNSUPPORTED'
   | 'TOOMANYREQUESTS'
-  /** It is known, and cannot be had now. */
+  /** The content exists but cannot be served now. */
   | 'UNAVAILABLE'
   | 'UNKNOWN'
 
-/** A refusal as a client of a registry understands it. */
+/** An error in the form that registry clients expect. */
 export class OciError extends Error {
   override readonly name = 'OciError'
   readonly status: number
@@ -45,13 +45,13 @@ export class OciError extends Error {
 export const bodyOf = ({ code, message, detail }: OciError): string =>
   JSON.stringify({ errors: [{ code, message, ...(detail === undefined ? {} : { detail }) }] })
 
-/** Anything thrown, as a refusal. */
+/** Converts any thrown value to an OciError. */
 export function toOciError(error: unknown): OciError {
   if (error instanceof OciError) return error
-  // What the server itself objects to, such as a Content-Type that is none.
+  // Fastify's own client errors, such as a malformed Content-Type.
   const { statusCode, message } = error as { statusCode?: number; message?: string }
   if (statusCode !== undefined && statusCode >= 400 && statusCode < 500)
-    return new OciError(statusCode, 'UNSUPPORTED', message ?? 'not a request that can be answered', { cause: error })
+    return new OciError(statusCode, 'UNSUPPORTED', message ?? 'invalid request', { cause: error })
   const found = toFleetError(error)
   return new OciError(HTTP_STATUS[found.code], codeOf(found), found.message, { cause: error })
 }

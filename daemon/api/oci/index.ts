@@ -1,3 +1,3 @@
-// A registry of the OCI distribution-spec, for podman, containerd, skopeo and their like. What is pushed to it becomes an image of the
-// fleet; what is pulled comes from whoever has it, chunk by chunk, to the byte. It is loaded by daemons with --oci alone.
+// An OCI distribution-spec registry (--oci), for podman, containerd and skopeo. A push becomes a fleet image, and a
+// pull fetches missing chunks from peers and returns the exact bytes that were pushed. Loaded only with --oci.
 export { createRegistry, type Registry, type RegistryInit } from './registry.ts'

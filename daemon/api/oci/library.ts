@@ -15,43 +15,43 @@ import type { Images } from '../../images/index.ts'
 import type { LivePush, Pushes } from '../../images/tags/index.ts'
 import { segmentOf } from './segments.ts'
 
-/** How long those who should have an image are asked what it is. Milliseconds. */
-const LEARN_TIMEOUT = 15_000
-/** Where a blob is looked for among images that this node has not heard of yet: the newest of the repository. */
-const LOOK_THROUGH = 16
-const LOOK_TIMEOUT = 5_000
+/** The timeout for fetching an image's manifest from peers. */
+const MANIFEST_TIMEOUT_MS = 15_000
+/** A blob that is in no known image is searched for in this many of the repository's newest unknown images. */
+const MAX_SEARCHED_IMAGES = 16
+const SEARCH_TIMEOUT_MS = 5_000
 /** Chunks that are read from the disk ahead of the client. */
-const READ_AHEAD = 4
+const READ_AHEAD_CHUNKS = 4
 
-/** A blob in an image of the fleet; its chunks may be elsewhere. */
-export interface Held {
+/** The location of a blob in a fleet image. Its chunks may be on other nodes. */
+export interface BlobLocation {
   readonly image: StoredImage
   readonly span: Span
 }
 
-/** A manifest or an index, to the byte. */
-export interface Document {
+/** An OCI manifest or index, with its exact bytes. */
+export interface StoredManifest {
   readonly digest: Digest
   readonly bytes: Uint8Array
   readonly document: OciDocument
 }
 
-/** All that was pushed to any node of the fleet. What is not on this disk is fetched from others as it is read. */
+/** Reads content that was pushed to any node of the fleet. Missing chunks are fetched from peers on demand. */
 export interface Library {
-  /** The manifest of a tag or a digest; undefined when nothing of that name is in the repository. Throws `unavailable` when nobody who has it answers. */
-  manifest(repository: string, reference: string): Promise<Document | undefined>
-  /** A blob, wherever it is; `repository` says where to look when it is in no image that is known here. */
-  find(repository: string, blob: Digest): Promise<Held | undefined>
-  /** A blob of an image that is known here. */
-  findHere(blob: Digest): Held | undefined
-  /** Whether it can be had now: it is all on this disk, or another member that can be reached has its image. */
-  isAtHand(held: Held): boolean
-  /** The bytes from `start` up to, but without, `end`, as they are there. When that is all of the blob, its end comes only if the whole has its digest. */
-  read(held: Held, start: number, end: number, signal: AbortSignal): AsyncGenerator<Uint8Array>
-  /** Brings in what is missing here of a blob. */
-  bring(held: Held, signal: AbortSignal): Promise<void>
-  /** The whole of a small blob, verified. */
-  bytesOf(held: Held): Promise<Uint8Array>
+  /** The manifest for a tag or digest, if the repository has it. Throws `unavailable` if no holder is reachable. */
+  manifest(repository: string, reference: string): Promise<StoredManifest | undefined>
+  /** Finds a blob. If no image known here contains it, searches the newest pushes to `repository`. */
+  find(repository: string, blob: Digest): Promise<BlobLocation | undefined>
+  /** Finds a blob in the images that are known here. */
+  findHere(blob: Digest): BlobLocation | undefined
+  /** True if the blob is complete on this disk, or a reachable member has its image. */
+  isAvailable(blobAt: BlobLocation): boolean
+  /** Streams the bytes from `start` up to, excluding, `end`. A full read verifies the digest before the last chunk. */
+  read(blobAt: BlobLocation, start: number, end: number, signal: AbortSignal): AsyncGenerator<Uint8Array>
+  /** Fetches the blob's missing chunks. */
+  fetch(blobAt: BlobLocation, signal: AbortSignal): Promise<void>
+  /** Reads and verifies a small blob. */
+  bytesOf(blobAt: BlobLocation): Promise<Uint8Array>
 }
 
 export interface LibraryInit {
@@ -76,14 +76,14 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
     }
     return known
   }
-  const isHere = ({ image, span }: Held): boolean => {
+  const isHere = ({ image, span }: BlobLocation): boolean => {
     for (let at = span.from; at < span.to; at++) if (!store.has(image.index[at]!.digest)) return false
     return true
   }
 
-  /** The blob in one of the images that `among` lets through: in one that has all of it here where there is one. */
-  const findHere = (blob: Digest, among: (image: Digest) => boolean = () => true): Held | undefined => {
-    let fetchable: Held | undefined
+  /** Finds the blob in the images that `among` accepts, preferring one whose chunks are all on this disk. */
+  const findHere = (blob: Digest, among: (image: Digest) => boolean = () => true): BlobLocation | undefined => {
+    let fetchable: BlobLocation | undefined
     for (const image of images.list()) {
       if (image.manifest.kind !== 'oci' || !among(image.digest)) continue
       const span = spansIn(image).get(blob)
@@ -97,33 +97,34 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
     repository: string,
     blob: Digest,
     among?: (image: Digest) => boolean,
-  ): Promise<Held | undefined> => {
+  ): Promise<BlobLocation | undefined> => {
     const here = findHere(blob, among)
     if (here !== undefined) return here
-    const unheard = [...new Set(newest(pushes.of(repository)).map(push => push.body.pushed.image))]
+    const unknown = [...new Set(newest(pushes.of(repository)).map(push => push.body.pushed.image))]
       .filter(image => images.get(image) === undefined)
-      .slice(0, LOOK_THROUGH)
-    if (unheard.length === 0) return undefined
-    await Promise.allSettled(unheard.map(image => images.learn(image, timeLimit(LOOK_TIMEOUT))))
+      .slice(0, MAX_SEARCHED_IMAGES)
+    if (unknown.length === 0) return undefined
+    await Promise.allSettled(unknown.map(image => images.learn(image, timeLimit(SEARCH_TIMEOUT_MS))))
     return findHere(blob, among)
   }
 
-  /** Brings in the part of the blob that a chunk belongs to, unless it is all here. */
-  const bringSegment = async ({ image, span }: Held, chunk: number, signal: AbortSignal): Promise<void> => {
+  /** Fetches the segment of the blob that contains a chunk, unless it is complete here. */
+  const fetchSegment = async ({ image, span }: BlobLocation, chunk: number, signal: AbortSignal): Promise<void> => {
     const part = segmentOf(span, chunk)
     if (isHere({ image, span: { ...span, ...part } })) return
     await images.fetchPart(image, part, signal)
   }
-  const chunkAt = async (held: Held, at: number, signal: AbortSignal): Promise<Uint8Array> => {
-    const { digest } = held.image.index[at]!
+  const chunkAt = async (blobAt: BlobLocation, at: number, signal: AbortSignal): Promise<Uint8Array> => {
+    const { digest } = blobAt.image.index[at]!
     const found = await local(digest)
     if (found !== undefined) return found
-    await bringSegment(held, at, signal)
-    const { to } = segmentOf(held.span, at)
-    // While the client takes this part the next one is on its way.
-    if (to < held.span.to) bringSegment(held, to, signal).catch(() => undefined)
+    await fetchSegment(blobAt, at, signal)
+    const { to } = segmentOf(blobAt.span, at)
+    // Prefetch the next segment while the client reads this one.
+    if (to < blobAt.span.to) fetchSegment(blobAt, to, signal).catch(() => undefined)
     const fetched = await local(digest)
-    if (fetched === undefined) throw new FleetError('unavailable', `chunk ${digest.slice(0, 12)} was taken away again`)
+    if (fetched === undefined)
+      throw new FleetError('unavailable', `chunk ${digest.slice(0, 12)} was removed right after it was fetched`)
     return fetched
   }
   const local = async (chunk: Digest): Promise<Uint8Array | undefined> => {
@@ -131,13 +132,18 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
       return (await store.get(chunk))?.bytes
     } catch (error) {
       if (toFleetError(error).code !== 'corrupt') throw error
-      log.error({ err: error }, 'a chunk of a pushed image was damaged on this disk, and is fetched again')
+      log.error({ err: error }, 'a stored chunk of a pushed image is corrupt; fetching it again')
       return undefined
     }
   }
 
-  async function* read(held: Held, start: number, end: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const { image, span } = held
+  async function* read(
+    blobAt: BlobLocation,
+    start: number,
+    end: number,
+    signal: AbortSignal,
+  ): AsyncGenerator<Uint8Array> {
+    const { image, span } = blobAt
     const hash = start === 0 && end === span.size ? createHash('sha256') : undefined
     const ahead: Promise<Uint8Array | undefined>[] = []
     let at = 0
@@ -149,43 +155,43 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
       next = Math.max(next, chunk)
       if (from >= to) continue
       signal.throwIfAborted()
-      while (next < Math.min(span.to, chunk + READ_AHEAD)) {
+      while (next < Math.min(span.to, chunk + READ_AHEAD_CHUNKS)) {
         const reading = local(image.index[next++]!.digest)
         reading.catch(() => undefined)
         ahead.push(reading)
       }
-      const bytes = (await ahead.shift()) ?? (await chunkAt(held, chunk, signal))
+      const bytes = (await ahead.shift()) ?? (await chunkAt(blobAt, chunk, signal))
       hash?.update(bytes)
-      if (hash !== undefined && chunk === span.to - 1) assertIs(held, hash.digest('hex'))
+      if (hash !== undefined && chunk === span.to - 1) assertDigest(blobAt, hash.digest('hex'))
       yield bytes.subarray(from, to)
     }
   }
-  const assertIs = ({ image, span }: Held, actual: string): void => {
+  const assertDigest = ({ image, span }: BlobLocation, actual: string): void => {
     if (actual === span.digest) return
     const by = pushes.naming(image.digest).map(push => push.body.node)
     log.error(
       { image: image.digest, blob: span.digest, nodes: by },
-      `blob ${span.digest} of image ${image.digest} is not what its push says; it was pushed at ${by.join(' and ')}`,
+      `blob ${span.digest} of image ${image.digest} does not match its digest; it was pushed to ${by.join(' and ')}`,
     )
-    throw new FleetError('corrupt', `blob ${span.digest.slice(0, 12)} is not what its push says`)
+    throw new FleetError('corrupt', `blob ${span.digest.slice(0, 12)} does not match its digest`)
   }
-  const bytesOf = async (held: Held): Promise<Uint8Array> => {
-    if (held.span.size > MAX_DOCUMENT)
-      throw new FleetError('too-large', `a manifest of ${held.span.size} bytes is over the limit of ${MAX_DOCUMENT}`)
+  const bytesOf = async (blobAt: BlobLocation): Promise<Uint8Array> => {
+    if (blobAt.span.size > MAX_DOCUMENT)
+      throw new FleetError('too-large', `a manifest of ${blobAt.span.size} bytes is over the limit of ${MAX_DOCUMENT}`)
     const pieces: Uint8Array[] = []
-    for await (const piece of read(held, 0, held.span.size, timeLimit(LEARN_TIMEOUT))) pieces.push(piece)
+    for await (const piece of read(blobAt, 0, blobAt.span.size, timeLimit(MANIFEST_TIMEOUT_MS))) pieces.push(piece)
     const bytes = Buffer.concat(pieces)
-    assertIs(held, sha256(bytes))
+    assertDigest(blobAt, sha256(bytes))
     return bytes
   }
 
-  const documentOf = async (held: Held): Promise<Document> => {
-    const bytes = await bytesOf(held)
-    return { digest: held.span.digest, bytes, document: parseDocument(bytes) }
+  const documentOf = async (blobAt: BlobLocation): Promise<StoredManifest> => {
+    const bytes = await bytesOf(blobAt)
+    return { digest: blobAt.span.digest, bytes, document: parseDocument(bytes) }
   }
-  const pushed = async ({ body }: LivePush): Promise<Document> => {
+  const pushed = async ({ body }: LivePush): Promise<StoredManifest> => {
     const { image: digest, manifest } = body.pushed
-    const image = images.get(digest) ?? (await images.learn(digest, timeLimit(LEARN_TIMEOUT)).catch(nobody))
+    const image = images.get(digest) ?? (await images.learn(digest, timeLimit(MANIFEST_TIMEOUT_MS)).catch(unreachable))
     const span = spansIn(image).get(manifest)
     if (span === undefined)
       throw new FleetError(
@@ -194,8 +200,10 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
       )
     return documentOf({ image, span })
   }
-  const nobody = (error: unknown): never => {
-    throw new FleetError('unavailable', 'it was pushed, and no member that has it can be reached now', { cause: error })
+  const unreachable = (error: unknown): never => {
+    throw new FleetError('unavailable', 'the image was pushed, but no member that has it is reachable', {
+      cause: error,
+    })
   }
 
   return {
@@ -203,23 +211,23 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
       const push = pushes.resolve(repository, reference)
       if (push !== undefined) return pushed(push)
       if (!reference.startsWith('sha256:')) return undefined
-      // It may be one of those that an index of this repository names.
+      // The digest may be a manifest listed by one of this repository's indexes.
       const own = new Set(pushes.of(repository).map(({ body }) => body.pushed.image))
-      const held = await find(repository, reference.slice('sha256:'.length) as Digest, image => own.has(image))
-      if (held === undefined) return undefined
-      if (held.span.size > MAX_DOCUMENT) return undefined
-      return documentOf(held).catch(error => {
+      const blobAt = await find(repository, reference.slice('sha256:'.length) as Digest, image => own.has(image))
+      if (blobAt === undefined) return undefined
+      if (blobAt.span.size > MAX_DOCUMENT) return undefined
+      return documentOf(blobAt).catch(error => {
         if (toFleetError(error).code === 'bad-input') return undefined // a layer, or a config
         throw error
       })
     },
     find: (repository, blob) => find(repository, blob),
     findHere: blob => findHere(blob),
-    isAtHand: held => isHere(held) || images.isOffered(held.image.digest),
+    isAvailable: blobAt => isHere(blobAt) || images.isOffered(blobAt.image.digest),
     read,
-    async bring(held, signal) {
-      for (let at = held.span.from; at < held.span.to; at = segmentOf(held.span, at).to)
-        await bringSegment(held, at, signal)
+    async fetch(blobAt, signal) {
+      for (let at = blobAt.span.from; at < blobAt.span.to; at = segmentOf(blobAt.span, at).to)
+        await fetchSegment(blobAt, at, signal)
     },
     bytesOf,
   }

@@ -1,7 +1,7 @@
 import { type Digest, fields } from '../../../protocol/index.ts'
 import { OciError } from './errors.ts'
 
-/** What the path of a request names. */
+/** The resource that a request path names. */
 export type Place =
   | { readonly type: 'base' }
   | { readonly type: 'manifest'; readonly repository: string; readonly reference: string }
@@ -11,17 +11,17 @@ export type Place =
   | { readonly type: 'tags'; readonly repository: string }
   | { readonly type: 'referrers'; readonly repository: string; readonly digest: string }
 
-/** Far beyond what any of them needs. */
+/** Far longer than any valid path. */
 const MAX_PATH = 1024
 
 /**
- * Reads a path of the distribution-spec ("Endpoints"). Names have slashes and may have parts that are words of the API, so it is read from
- * its end. `ns` is the registry that containerd asks this one in the place of: `docker.io` makes of `library/nginx` the
- * repository `docker.io/library/nginx`. Throws OciError.
+ * Parses a path of the distribution-spec ("Endpoints"). It is read from the end, because repository names contain
+ * slashes and may contain words such as `blobs`. `ns` is the upstream registry when containerd uses this one as a
+ * mirror: `docker.io` turns `library/nginx` into `docker.io/library/nginx`. Throws OciError.
  */
 export function placeOf(path: string, ns?: string): Place {
   if (path === '/v2/' || path === '/v2') return { type: 'base' }
-  if (!path.startsWith('/v2/') || path.length > MAX_PATH) throw nowhere(path)
+  if (!path.startsWith('/v2/') || path.length > MAX_PATH) throw unknownEndpoint(path)
   const parts = path.slice('/v2/'.length).split('/').map(decoded)
   const repositoryOf = (rest: number): string => repository(parts.slice(0, -rest), ns)
   const [before = '', second = '', last = ''] = parts.slice(-3)
@@ -32,10 +32,12 @@ export function placeOf(path: string, ns?: string): Place {
   if (second === 'manifests') return { type: 'manifest', repository: repositoryOf(2), reference: last }
   if (second === 'blobs') return { type: 'blob', repository: repositoryOf(2), digest: last }
   if (second === 'referrers') return { type: 'referrers', repository: repositoryOf(2), digest: last }
-  throw nowhere(path)
+  throw unknownEndpoint(path)
 }
 
-/** `sha256:HEX` as a digest; undefined for another algorithm, which is one that nothing here has. Throws `DIGEST_INVALID` on what is none. */
+/**
+ * Parses `sha256:HEX`. Undefined for other algorithms, which are never stored. Throws `DIGEST_INVALID` if malformed.
+ */
 export function sha256Of(text: string): Digest | undefined {
   const [, algorithm, encoded] = /^([a-z0-9]+(?:[+._-][a-z0-9]+)*):([a-zA-Z0-9=_-]+)$/.exec(text) ?? []
   if (algorithm === undefined || (algorithm === 'sha256' && !/^[0-9a-f]{64}$/.test(encoded!)))
@@ -43,12 +45,12 @@ export function sha256Of(text: string): Digest | undefined {
   return algorithm === 'sha256' ? (encoded as Digest) : undefined
 }
 
-/** A tag, or a digest of sha256. */
+/** True for a tag or a sha256 digest. */
 export const isReference = (text: string): boolean => fields.reference.safeParse(text).success
 
 /** Throws `NAME_INVALID`. */
 export function repository(parts: readonly string[], ns?: string): string {
-  // A registry's port is written with an underscore, which is how clients that know no `ns` can write it too.
+  // A registry's port is written with an underscore, so clients without `ns` support can use the same name.
   const name = [...(ns === undefined || ns === '' ? [] : [ns.toLowerCase().replace(':', '_')]), ...parts].join('/')
   const found = fields.repository.safeParse(name)
   if (!found.success)
@@ -60,10 +62,10 @@ function decoded(part: string): string {
   try {
     return decodeURIComponent(part)
   } catch {
-    throw new OciError(400, 'NAME_INVALID', `${quoted(part)} in the path is not well encoded`)
+    throw new OciError(400, 'NAME_INVALID', `${quoted(part)} in the path has invalid percent-encoding`)
   }
 }
 
 const quoted = (text: string): string => JSON.stringify(text.slice(0, 200))
-const nowhere = (path: string): OciError =>
-  new OciError(404, 'UNSUPPORTED', `there is no ${quoted(path)} in a registry`)
+const unknownEndpoint = (path: string): OciError =>
+  new OciError(404, 'UNSUPPORTED', `${quoted(path)} is not a registry endpoint`)

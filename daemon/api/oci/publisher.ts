@@ -11,15 +11,16 @@ import {
   parseDocument,
   storeContent,
 } from '../../../rollout/index.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { Pushes } from '../../images/tags/index.ts'
 import { OciError } from './errors.ts'
 import type { Library } from './library.ts'
 import { sha256Of } from './names.ts'
 import type { Staging } from './staging.ts'
 
-/** How deep indexes may lie in one another. */
+/** The maximum nesting depth of indexes. */
 const MAX_DEPTH = 4
-/** Layers that a registry need not have: their licence forbids to pass them on, and clients fetch them from their `urls`. */
+/** Layers that need not be pushed: their licence forbids redistribution, so clients fetch them from their `urls`. */
 const FOREIGN = /nondistributable|foreign/
 
 export interface PublisherInit {
@@ -32,27 +33,22 @@ export interface PublisherInit {
   readonly signal: AbortSignal
 }
 
-/** Makes images of the fleet out of manifests and the blobs that they name. */
+/** Turns pushed manifests and their blobs into fleet images. */
 export interface Publisher {
-  /** Takes a manifest or an index under a tag or its digest. Once it resolves, the image is on this disk and the fleet is told. Throws OciError. */
+  /** Stores a manifest or index under a tag or its digest, and announces it to the fleet. Throws OciError. */
   put(request: { repository: string; reference: string; contentType: string | undefined; bytes: Uint8Array }): Promise<{
     digest: Digest
     subject: string | undefined
   }>
-  /** Forgets a tag, or a digest with all tags that stand for it. False when there is no such thing. */
+  /** Removes a tag, or a digest with all its tags. Returns false if there was none. */
   remove(repository: string, reference: string): Promise<boolean>
 }
 
 export function createPublisher({ node, store, staging, library, pushes, signal }: PublisherInit): Publisher {
-  let turn: Promise<unknown> = Promise.resolve()
-  /** One after another: a blob of two manifests is put into the store once, and its file goes after that. */
-  const inTurn = <T>(work: () => Promise<T>): Promise<T> => {
-    const mine = turn.then(work)
-    turn = mine.catch(() => undefined)
-    return mine
-  }
+  // Manifests are stored one at a time, so a blob that two of them share is stored once before its staged file goes.
+  const inTurn = createSerialQueue()
 
-  /** A blob with its chunks on this disk; undefined when it is neither staged here nor in any image. */
+  /** Puts a blob's chunks into the store. Returns undefined if the blob is neither staged nor in any image. */
   const collect = async (repository: string, digest: Digest, hold: Hold): Promise<Blob | undefined> => {
     if (staging.sizeOf(digest) !== undefined) {
       const hash = createHash('sha256')
@@ -60,20 +56,20 @@ export function createPublisher({ node, store, staging, library, pushes, signal 
       if (hash.digest('hex') === digest) return { digest, refs }
       await staging.remove(digest)
     }
-    const held = await library.find(repository, digest)
-    if (held === undefined) return undefined
-    const refs = held.image.index.slice(held.span.from, held.span.to)
+    const blobAt = await library.find(repository, digest)
+    if (blobAt === undefined) return undefined
+    const refs = blobAt.image.index.slice(blobAt.span.from, blobAt.span.to)
     for (const ref of refs) hold.keep(ref.digest)
-    await library.bring(held, signal)
+    await library.fetch(blobAt, signal)
     return { digest, refs }
   }
 
-  /** All that a manifest refers to, itself first; what an index names and is not there is left out. */
+  /** The manifest and every blob that it refers to, recursively. Missing manifests of an index are skipped. */
   const closure = async (repository: string, root: Uint8Array, hold: Hold): Promise<Blob[]> => {
     const blobs = new Map<Digest, Blob>()
     const missing: string[] = []
     const enter = async (bytes: Uint8Array, depth: number): Promise<void> => {
-      if (depth > MAX_DEPTH) throw invalid(`indexes lie deeper in one another than ${MAX_DEPTH}`)
+      if (depth > MAX_DEPTH) throw invalid(`indexes are nested more than ${MAX_DEPTH} deep`)
       const { blobs: needed, manifests } = parseDocument(bytes)
       for (const descriptor of needed) {
         const digest = sha256Of(descriptor.digest)
@@ -91,8 +87,8 @@ export function createPublisher({ node, store, staging, library, pushes, signal 
         if (blob === undefined) continue
         assertSize(descriptor, blob)
         blobs.set(digest, blob)
-        const held = library.findHere(digest)
-        if (isDocument(descriptor) && held !== undefined) await enter(await library.bytesOf(held), depth + 1)
+        const blobAt = library.findHere(digest)
+        if (isDocument(descriptor) && blobAt !== undefined) await enter(await library.bytesOf(blobAt), depth + 1)
       }
     }
     const { refs } = await storeContent(store, once(root), hold, { signal })
@@ -103,7 +99,7 @@ export function createPublisher({ node, store, staging, library, pushes, signal 
       throw new OciError(
         404,
         'MANIFEST_BLOB_UNKNOWN',
-        `the manifest names ${missing.join(', ')}, which is not here; push it first`,
+        `the manifest refers to ${missing.join(', ')}, which is not in this registry; push it first`,
         {
           detail: missing.map(name => ({ digest: name })),
         },
@@ -111,8 +107,10 @@ export function createPublisher({ node, store, staging, library, pushes, signal 
     return [...blobs.values()]
   }
 
-  /** Makes an image of a manifest, whose chunks no collection takes before it names them. */
-  const take = async (repository: string, version: string, bytes: Uint8Array) => {
+  /**
+   * Builds an image from a manifest. The hold protects its chunks from garbage collection until the image is stored.
+   */
+  const storeImage = async (repository: string, version: string, bytes: Uint8Array) => {
     const hold = store.hold()
     try {
       const blobs = await closure(repository, bytes, hold)
@@ -127,11 +125,14 @@ export function createPublisher({ node, store, staging, library, pushes, signal 
 
   const isWhole = (image: Digest): boolean => store.image(image)?.index.every(ref => store.has(ref.digest)) === true
 
-  /** What another node took counts for as long as that one is a member: who pushes it again here wants it to outlast that. */
+  /**
+   * Publishes a tag unless this node already has. A push lasts only while its node is a member, so one that another
+   * node published is published again.
+   */
   const publish = async (repository: string, reference: string, pushed: Pushed): Promise<void> => {
     const known = pushes.resolve(repository, reference)?.body
-    const isSaid = known?.pushed.manifest === pushed.manifest && known.pushed.image === pushed.image
-    if (!isSaid || known.node !== node) await pushes.publish({ repository, reference, pushed })
+    const isPublished = known?.pushed.manifest === pushed.manifest && known.pushed.image === pushed.image
+    if (!isPublished || known.node !== node) await pushes.publish({ repository, reference, pushed })
   }
 
   return {
@@ -146,7 +147,7 @@ export function createPublisher({ node, store, staging, library, pushes, signal 
         let staged: readonly Blob[] = []
         if (pushed === undefined || !isWhole(pushed.image)) {
           const version = reference === own ? `sha256-${digest}` : reference
-          const { blobs, image } = await take(repository, version, bytes)
+          const { blobs, image } = await storeImage(repository, version, bytes)
           pushed = {
             manifest: digest,
             image: image.digest,
@@ -170,13 +171,13 @@ export function createPublisher({ node, store, staging, library, pushes, signal 
   }
 }
 
-/** Its subject, where it has one. Throws `MANIFEST_INVALID` on what is no manifest, or is of another type than it is sent as. */
+/** Validates a manifest and returns its subject, if any. Throws `MANIFEST_INVALID`, also for a wrong Content-Type. */
 function checked(bytes: Uint8Array, contentType: string | undefined): string | undefined {
   try {
     const { mediaType, subject } = parseDocument(bytes)
     const stated = contentType?.split(';')[0]?.trim()
     if (stated !== undefined && stated !== '' && stated !== mediaType)
-      throw invalid(`it is sent as ${stated} and is of type ${mediaType}`)
+      throw invalid(`Content-Type is ${stated}, but its mediaType is ${mediaType}`)
     return subject?.digest
   } catch (error) {
     if (!(error instanceof FleetError)) throw error
@@ -186,12 +187,12 @@ function checked(bytes: Uint8Array, contentType: string | undefined): string | u
 
 function assertSize({ digest, size }: Descriptor, { refs }: Blob): void {
   const actual = refs.reduce((sum, { length }) => sum + length, 0)
-  if (size !== actual) throw invalid(`it says that ${digest} has ${size} bytes, and it has ${actual}`)
+  if (size !== actual) throw invalid(`it gives the size of ${digest} as ${size} bytes, but the blob has ${actual}`)
 }
 
 const DOCUMENTS: readonly string[] = Object.values(MEDIA_TYPE)
 const isDocument = ({ mediaType }: Descriptor): boolean => DOCUMENTS.includes(mediaType)
-const invalid = (why: string): OciError => new OciError(400, 'MANIFEST_INVALID', `the manifest cannot be taken: ${why}`)
+const invalid = (why: string): OciError => new OciError(400, 'MANIFEST_INVALID', `invalid manifest: ${why}`)
 
 async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   yield bytes

@@ -10,10 +10,10 @@ import { page } from './pages.ts'
 import { parseRange } from './ranges.ts'
 import type { Staging } from './staging.ts'
 
-/** Referrers in one answer: each of them is a manifest that is looked at, and may have to be fetched. */
+/** The page size for referrers. Each one is a manifest that may have to be fetched from a peer. */
 const MAX_REFERRERS = 100
-/** Content that is named by its digest never changes. Seconds: a year, the most that RFC 9111 caches are asked for. */
-const FOR_EVER = 'max-age=31536000, immutable'
+/** Content addressed by digest never changes, so it may be cached for a year. */
+const CACHE_FOREVER = 'max-age=31536000, immutable'
 
 export interface PullInit {
   readonly library: Library
@@ -30,26 +30,26 @@ export interface Pull {
 }
 
 export function createPull({ library, staging, pushes }: PullInit): Pull {
-  /** Where a blob's bytes come from: an upload that no manifest names yet, or an image. */
+  /** Finds a blob in the staging area or in an image. */
   const source = async (
     repository: string,
     digest: Digest,
   ): Promise<
-    { size: number; isAtHand: boolean; open(start: number, end: number, signal: AbortSignal): Readable } | undefined
+    { size: number; isAvailable: boolean; open(start: number, end: number, signal: AbortSignal): Readable } | undefined
   > => {
     const staged = staging.sizeOf(digest)
     if (staged !== undefined)
       return {
         size: staged,
-        isAtHand: true,
+        isAvailable: true,
         open: (start, end) => (end === start ? Readable.from([]) : staging.read(digest, { start, end: end - 1 })),
       }
-    const held = await library.find(repository, digest)
-    if (held === undefined) return undefined
+    const blobAt = await library.find(repository, digest)
+    if (blobAt === undefined) return undefined
     return {
-      size: held.span.size,
-      isAtHand: library.isAtHand(held),
-      open: (start, end, signal) => Readable.from(library.read(held, start, end, signal), { objectMode: false }),
+      size: blobAt.span.size,
+      isAvailable: library.isAvailable(blobAt),
+      open: (start, end, signal) => Readable.from(library.read(blobAt, start, end, signal), { objectMode: false }),
     }
   }
 
@@ -57,14 +57,18 @@ export function createPull({ library, staging, pushes }: PullInit): Pull {
     async manifest(request, reply, repository, reference) {
       const found = isReference(reference) ? await library.manifest(repository, reference) : undefined
       if (found === undefined)
-        throw new OciError(404, 'MANIFEST_UNKNOWN', `${repository} has no ${JSON.stringify(reference.slice(0, 200))}`)
+        throw new OciError(
+          404,
+          'MANIFEST_UNKNOWN',
+          `${repository} has no manifest ${JSON.stringify(reference.slice(0, 200))}`,
+        )
       const { digest, bytes, document } = found
       reply.headers({
         'content-type': document.mediaType,
         'content-length': bytes.byteLength,
         'docker-content-digest': `sha256:${digest}`,
         etag: `"sha256:${digest}"`,
-        'cache-control': reference.includes(':') ? FOR_EVER : 'no-cache',
+        'cache-control': reference.includes(':') ? CACHE_FOREVER : 'no-cache',
       })
       if (isFresh(request, digest)) return reply.code(304).removeHeader('content-length').send()
       return reply.send(request.method === 'HEAD' ? undefined : bytes)
@@ -73,15 +77,15 @@ export function createPull({ library, staging, pushes }: PullInit): Pull {
     async blob(request, reply, repository, name) {
       const digest = sha256Of(name)
       const found = digest === undefined ? undefined : await source(repository, digest)
-      // Who asks for nothing but whether it is here is about to push, and leaves out what is.
-      const isLost = request.method === 'HEAD' && found?.isAtHand === false
+      // A client sends HEAD before a push and skips blobs that exist, so report an unreachable blob as missing.
+      const isLost = request.method === 'HEAD' && found?.isAvailable === false
       if (digest === undefined || found === undefined || isLost)
         throw new OciError(404, 'BLOB_UNKNOWN', `${repository} has no blob ${name}`, { detail: { digest: name } })
       reply.headers({
         'content-type': 'application/octet-stream',
         'docker-content-digest': name,
         etag: `"${name}"`,
-        'cache-control': FOR_EVER,
+        'cache-control': CACHE_FOREVER,
         'accept-ranges': 'bytes',
       })
       if (isFresh(request, digest)) return reply.code(304).send()
@@ -90,7 +94,7 @@ export function createPull({ library, staging, pushes }: PullInit): Pull {
       const asked = condition === undefined || condition === `"${name}"` ? request.headers.range : undefined
       const range = request.method === 'GET' ? parseRange(asked, size) : 'whole'
       if (range === 'none')
-        throw new OciError(416, 'SIZE_INVALID', `the blob has ${size} bytes`, {
+        throw new OciError(416, 'SIZE_INVALID', `the range is outside the blob, which has ${size} bytes`, {
           headers: { 'content-range': `bytes */${size}` },
         })
       const { start, end } = range === 'whole' ? { start: 0, end: size } : { start: range.start, end: range.end + 1 }
@@ -138,7 +142,7 @@ export function createPull({ library, staging, pushes }: PullInit): Pull {
     },
   }
 
-  /** A manifest as a list of referrers has it; undefined when nobody who has it can be reached. */
+  /** The descriptor of a manifest for a referrers list. Undefined if no member that has it is reachable. */
   async function describe(repository: string, digest: Digest) {
     const found = await library.manifest(repository, `sha256:${digest}`).catch(error => {
       if (toFleetError(error).code === 'internal') throw error

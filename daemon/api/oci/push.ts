@@ -8,14 +8,14 @@ import { isReference, sha256Of } from './names.ts'
 import type { Publisher } from './publisher.ts'
 import { uploadRange } from './ranges.ts'
 import type { Staging } from './staging.ts'
-import type { Incoming, Upload, Uploads } from './uploads.ts'
+import type { BlobUpload, BlobUploads, UploadBody } from './uploads.ts'
 
 export interface PushInit {
-  readonly uploads: Uploads
+  readonly uploads: BlobUploads
   readonly staging: Staging
   readonly library: Library
   readonly publisher: Publisher
-  /** Throws where this node may take no pushes. */
+  /** Throws if this node is not allowed to accept pushes. */
   readonly assertMayPush: () => void
 }
 
@@ -30,10 +30,10 @@ export interface PushRoutes {
   remove(reply: FastifyReply, repository: string, reference: string): Promise<FastifyReply>
 }
 
-export const locationOf = ({ repository, id }: Upload): string => `/v2/${repository}/blobs/uploads/${id}`
+export const locationOf = ({ repository, id }: BlobUpload): string => `/v2/${repository}/blobs/uploads/${id}`
 
 export function createPush({ uploads, staging, library, publisher, assertMayPush }: PushInit): PushRoutes {
-  const under = (reply: FastifyReply, upload: Upload): FastifyReply =>
+  const withUploadHeaders = (reply: FastifyReply, upload: BlobUpload): FastifyReply =>
     reply.headers({
       location: locationOf(upload),
       range: uploadRange(upload.bytes),
@@ -47,8 +47,8 @@ export function createPush({ uploads, staging, library, publisher, assertMayPush
 
   const isHere = async (repository: string, blob: Digest): Promise<boolean> => {
     if (staging.sizeOf(blob) !== undefined) return true
-    const held = await library.find(repository, blob)
-    return held !== undefined && library.isAtHand(held)
+    const blobAt = await library.find(repository, blob)
+    return blobAt !== undefined && library.isAvailable(blobAt)
   }
 
   return {
@@ -56,30 +56,30 @@ export function createPush({ uploads, staging, library, publisher, assertMayPush
       assertMayPush()
       const { digest, mount, from } = request.query as { digest?: string; mount?: string; from?: string }
       if (mount !== undefined) {
-        // It is the same blob in every repository: all that a mount has to find out is whether there is one.
+        // Blobs are shared by all repositories, so a mount only checks that the blob exists.
         const blob = sha256Of(mount)
         if (blob !== undefined && (await isHere(from ?? repository, blob))) return created(reply, repository, blob)
       }
-      const expected = digest === undefined ? undefined : demanded(digest)
+      const expected = digest === undefined ? undefined : expectedDigest(digest)
       const upload = await uploads.begin(repository)
-      if (expected === undefined) return under(reply, upload).code(202).send()
+      if (expected === undefined) return withUploadHeaders(reply, upload).code(202).send()
       await uploads.finish(upload, expected, incoming(request)).catch(async error => {
-        await uploads.cancel(upload).catch(() => undefined) // nobody knows its id
+        await uploads.cancel(upload).catch(() => undefined) // The client never got its id, so it cannot resume.
         throw error
       })
       return created(reply, repository, expected)
     },
-    status: (reply, repository, id) => under(reply, uploads.find(repository, id)).code(204).send(),
+    status: (reply, repository, id) => withUploadHeaders(reply, uploads.find(repository, id)).code(204).send(),
     async append(request, reply, repository, id) {
       assertMayPush()
       const upload = uploads.find(repository, id)
       await uploads.append(upload, incoming(request))
-      return under(reply, upload).code(202).send()
+      return withUploadHeaders(reply, upload).code(202).send()
     },
     async finish(request, reply, repository, id) {
       assertMayPush()
       const upload = uploads.find(repository, id)
-      const digest = demanded((request.query as { digest?: string }).digest ?? '')
+      const digest = expectedDigest((request.query as { digest?: string }).digest ?? '')
       await uploads.finish(upload, digest, incoming(request))
       return created(reply, repository, digest)
     },
@@ -93,11 +93,11 @@ export function createPush({ uploads, staging, library, publisher, assertMayPush
         throw new OciError(
           400,
           'MANIFEST_INVALID',
-          `${JSON.stringify(reference.slice(0, 200))} is no tag and no digest`,
+          `${JSON.stringify(reference.slice(0, 200))} is not a valid tag or digest`,
         )
-      const bytes = await whole(request)
+      const bytes = await readManifest(request)
       const contentType = request.headers['content-type']
-      // What other members have of it may have to come over a slow line first, and nothing is said meanwhile.
+      // Disable the idle timeout: blobs may first have to be fetched from peers over a slow link.
       reply.raw.setTimeout(0, () => undefined)
       const { digest, subject } = await publisher.put({ repository, reference, contentType, bytes })
       if (subject !== undefined) reply.header('oci-subject', subject)
@@ -112,29 +112,33 @@ export function createPush({ uploads, staging, library, publisher, assertMayPush
     async remove(reply, repository, reference) {
       assertMayPush()
       if (!isReference(reference) || !(await publisher.remove(repository, reference)))
-        throw new OciError(404, 'MANIFEST_UNKNOWN', `${repository} has no ${JSON.stringify(reference.slice(0, 200))}`)
+        throw new OciError(
+          404,
+          'MANIFEST_UNKNOWN',
+          `${repository} has no manifest ${JSON.stringify(reference.slice(0, 200))}`,
+        )
       return reply.code(202).send()
     },
   }
 }
 
-/** A digest that content is to be checked against. */
-function demanded(text: string): Digest {
+/** Parses the digest that an upload must match. */
+function expectedDigest(text: string): Digest {
   const digest = sha256Of(text)
   if (digest === undefined)
-    throw new OciError(400, 'DIGEST_INVALID', `${text.slice(0, 40)}: this registry takes digests of sha256 alone`)
+    throw new OciError(400, 'DIGEST_INVALID', `${text.slice(0, 40)}: this registry supports only sha256 digests`)
   return digest
 }
 
-const incoming = ({ body, headers }: FastifyRequest): Incoming => ({
+const incoming = ({ body, headers }: FastifyRequest): UploadBody => ({
   body: body as Readable | undefined,
   contentRange: headers['content-range'],
   contentLength: headers['content-length'],
 })
 
-async function whole({ body, headers }: FastifyRequest): Promise<Uint8Array> {
+async function readManifest({ body, headers }: FastifyRequest): Promise<Uint8Array> {
   const tooLarge = (): OciError =>
-    new OciError(413, 'MANIFEST_INVALID', `a manifest may have ${MAX_DOCUMENT} bytes`, {
+    new OciError(413, 'MANIFEST_INVALID', `the manifest is over the limit of ${MAX_DOCUMENT} bytes`, {
       headers: { connection: 'close' },
     })
   if (Number(headers['content-length'] ?? 0) > MAX_DOCUMENT) throw tooLarge()

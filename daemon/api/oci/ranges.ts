@@ -1,12 +1,12 @@
-/** Bytes of a content, both ends included, as HTTP counts them. */
+/** A byte range that includes both ends, as in HTTP. */
 export interface ByteRange {
   readonly start: number
   readonly end: number
 }
 
 /**
- * What a `Range` header asks of a content of `size` bytes (RFC 9110, section 14). `whole`: no header, or one that may be ignored because it
- * is of another unit, malformed or asks for several ranges. `none`: nothing of it is there, which is status 416.
+ * Parses a `Range` header for content of `size` bytes (RFC 9110, section 14). Returns `whole` if the header is absent,
+ * malformed, in another unit or has several ranges, and `none` if it cannot be satisfied (status 416).
  */
 export function parseRange(header: string | undefined, size: number): ByteRange | 'whole' | 'none' {
   const [, first, last] = /^bytes=\s*(\d{0,15})-(\d{0,15})\s*$/i.exec(header ?? '') ?? []
@@ -21,12 +21,14 @@ export function parseRange(header: string | undefined, size: number): ByteRange 
   return { start, end: last === '' ? size - 1 : Math.min(Number(last), size - 1) }
 }
 
-/** The `Content-Range` of a chunk that is pushed, which the distribution-spec writes without a unit: `0-99`. Undefined when it is none. */
+/**
+ * Parses the `Content-Range` of an upload, which has no unit in the distribution-spec: `0-99`. Undefined if invalid.
+ */
 export function parseContentRange(header: string): ByteRange | undefined {
   const [, first, last] = /^(\d{1,15})-(\d{1,15})$/.exec(header) ?? []
   if (first === undefined || Number(last) < Number(first)) return undefined
   return { start: Number(first), end: Number(last) }
 }
 
-/** The `Range` header of an upload that has `bytes` bytes. Of none it says `0-0` all the same, as the spec has it. */
+/** The `Range` header for an upload of `bytes` bytes so far. The spec requires `0-0` for an empty upload. */
 export const uploadRange = (bytes: number): string => `0-${Math.max(0, bytes - 1)}`

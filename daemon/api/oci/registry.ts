@@ -16,11 +16,13 @@ import { createPush, locationOf } from './push.ts'
 import { openStaging } from './staging.ts'
 import { createUploads, UPLOAD_LIMITS, type UploadLimits } from './uploads.ts'
 
-/** Clients open a handful each. */
+/** Each client opens a handful of connections. */
 const MAX_CONNECTIONS = 256
-/** A connection on which nothing has moved for this long is cut; a manifest of large layers takes a while to answer. Milliseconds. */
-const SILENCE = 600_000
-const SWEEP_EVERY = 60_000
+/**
+ * Idle connections are closed after this long. It is generous, because storing a manifest with large layers is slow.
+ */
+const IDLE_TIMEOUT_MS = 600_000
+const SWEEP_INTERVAL_MS = 60_000
 
 export interface RegistryInit {
   /** Where uploads are kept until a manifest names them. */
@@ -30,21 +32,21 @@ export interface RegistryInit {
   readonly pushes: Pushes
   readonly node: NodeId
   readonly assertMayPush: () => void
-  /** Whether the disk has room for so many bytes more. */
+  /** Frees space for this many bytes if necessary. Returns false if they do not fit. */
   readonly makeRoom: (bytes: number) => Promise<boolean>
   readonly limits?: UploadLimits
   readonly log: Logger
 }
 
 export interface Registry {
-  /** For tests: answers requests that did not come over a connection. */
+  /** Exposed so that tests can inject requests. */
   readonly app: FastifyInstance
-  /** HOST:PORT on loopback. Gives it with the port that was picked. */
+  /** Listens on a loopback `HOST:PORT` and returns it with the bound port. */
   listen(address: string): Promise<string>
   close(): Promise<void>
 }
 
-/** A registry of the OCI distribution-spec over the images of the fleet (docs/oci.md says what of it is here). */
+/** An OCI distribution-spec registry backed by the fleet's images. */
 export async function createRegistry(init: RegistryInit): Promise<Registry> {
   const { store, images, pushes, log } = init
   const stopping = new AbortController()
@@ -59,11 +61,11 @@ export async function createRegistry(init: RegistryInit): Promise<Registry> {
     logger: false,
     exposeHeadRoutes: false,
     routerOptions: { maxParamLength: 2048 },
-    // A path that cannot be decoded does not get as far as a route.
+    // A path that cannot be decoded fails before routing.
     frameworkErrors: (error, request, reply) =>
       void refuse(reply, request, new OciError(400, 'NAME_INVALID', error.message), log),
   })
-  // Bodies are streams, whatever they say they are: nothing is read before it is known where to put it.
+  // Pass every body on as a stream, whatever its content type, so that nothing is buffered.
   app.removeAllContentTypeParsers()
   app.addContentTypeParser('*', (_request, payload, done) => done(null, payload))
   app.addHook('onRequest', async (request, reply) => {
@@ -72,7 +74,7 @@ export async function createRegistry(init: RegistryInit): Promise<Registry> {
   })
   app.setErrorHandler((error, request, reply) => refuse(reply, request, toOciError(error), log))
   app.setNotFoundHandler((request, reply) =>
-    refuse(reply, request, new OciError(404, 'UNSUPPORTED', 'this is a registry: all of it is below /v2/'), log),
+    refuse(reply, request, new OciError(404, 'UNSUPPORTED', 'unknown endpoint; the registry API is under /v2/'), log),
   )
   app.route({
     method: ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'],
@@ -83,59 +85,59 @@ export async function createRegistry(init: RegistryInit): Promise<Registry> {
 
   const answer = async (request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> => {
     const [path = '', query] = request.url.split('?', 2)
-    const place = placeOf(path, new URLSearchParams(query).get('ns') ?? undefined)
+    const resource = placeOf(path, new URLSearchParams(query).get('ns') ?? undefined)
     const { method } = request
     const reads = method === 'GET' || method === 'HEAD'
-    switch (place.type) {
+    switch (resource.type) {
       case 'base':
         if (reads) return reply.send({})
         break
       case 'manifest':
-        if (reads) return pull.manifest(request, reply, place.repository, place.reference)
-        if (method === 'PUT') return push.manifest(request, reply, place.repository, place.reference)
-        if (method === 'DELETE') return push.remove(reply, place.repository, place.reference)
+        if (reads) return pull.manifest(request, reply, resource.repository, resource.reference)
+        if (method === 'PUT') return push.manifest(request, reply, resource.repository, resource.reference)
+        if (method === 'DELETE') return push.remove(reply, resource.repository, resource.reference)
         break
       case 'blob':
-        if (reads) return pull.blob(request, reply, place.repository, place.digest)
+        if (reads) return pull.blob(request, reply, resource.repository, resource.digest)
         break
       case 'uploads':
-        if (method === 'POST') return push.begin(request, reply, place.repository)
+        if (method === 'POST') return push.begin(request, reply, resource.repository)
         break
       case 'upload':
-        if (method === 'GET') return push.status(reply, place.repository, place.id)
-        if (method === 'PATCH') return push.append(request, reply, place.repository, place.id)
-        if (method === 'PUT') return push.finish(request, reply, place.repository, place.id)
-        if (method === 'DELETE') return push.cancel(reply, place.repository, place.id)
+        if (method === 'GET') return push.status(reply, resource.repository, resource.id)
+        if (method === 'PATCH') return push.append(request, reply, resource.repository, resource.id)
+        if (method === 'PUT') return push.finish(request, reply, resource.repository, resource.id)
+        if (method === 'DELETE') return push.cancel(reply, resource.repository, resource.id)
         break
       case 'tags':
-        if (method === 'GET') return pull.tags(request, reply, place.repository)
+        if (method === 'GET') return pull.tags(request, reply, resource.repository)
         break
       case 'referrers':
-        if (method === 'GET') return pull.referrers(request, reply, place.repository, place.digest)
+        if (method === 'GET') return pull.referrers(request, reply, resource.repository, resource.digest)
         break
       default:
-        return place satisfies never
+        return resource satisfies never
     }
-    throw new OciError(405, 'UNSUPPORTED', `${method} is not offered for a ${place.type}`)
+    throw new OciError(405, 'UNSUPPORTED', `${method} is not supported on the ${resource.type} endpoint`)
   }
 
   await app.ready()
   const sweeping = setInterval(() => {
     Promise.all([uploads.sweep(Date.now()), staging.sweep(Date.now())]).catch(error =>
-      log.error({ err: error }, 'what was left behind by uploads could not be cleared away'),
+      log.error({ err: error }, 'failed to clean up expired registry uploads'),
     )
-  }, SWEEP_EVERY)
+  }, SWEEP_INTERVAL_MS)
   let server: Server | undefined
 
   return {
     app,
     async listen(address) {
-      // Uploads take as long as they take; silence is what ends them (UPLOAD_LIMITS).
+      // No request timeout: an upload may take any time, and ends only if it stalls (see UPLOAD_LIMITS).
       server = createServer({ requestTimeout: 0, headersTimeout: 10_000, keepAliveTimeout: 60_000 }, app.routing)
       server.maxConnections = MAX_CONNECTIONS
-      server.timeout = SILENCE
+      server.timeout = IDLE_TIMEOUT_MS
       const bound = await listen(server, address)
-      server.on('error', error => log.error({ err: error }, `the registry on ${bound} failed`))
+      server.on('error', error => log.error({ err: error }, `registry server on ${bound} failed`))
       return bound
     },
     async close() {
@@ -154,7 +156,7 @@ function refuse(reply: FastifyReply, request: FastifyRequest, error: OciError, l
   if (error.status >= 500)
     log.error(
       { err: error.cause ?? error, url: request.url.slice(0, 200) },
-      `a request to the registry failed: ${error.message}`,
+      `registry request failed: ${error.message}`,
     )
   return reply
     .code(error.status)

@@ -5,24 +5,24 @@ import type { Readable } from 'node:stream'
 import type { Digest } from '../../../protocol/index.ts'
 import { syncDirectory } from '../../base/state/index.ts'
 
-/** How long a blob is kept that no manifest has named. Milliseconds. */
-const KEEP = 24 * 3_600_000
+/** How long a blob is kept if no manifest refers to it. */
+const RETENTION_MS = 24 * 3_600_000
 
-/** Blobs that were uploaded whole and await the manifest that names them, a file each. They outlive a restart, but not a day. */
+/** Uploaded blobs that are waiting for their manifest, one file each. They survive a restart and expire after a day. */
 export interface Staging {
-  /** Where uploads write to; it is empty at each start. */
+  /** The directory for uploads in progress. It is emptied at each start. */
   readonly uploads: string
   /** The size of a blob; undefined when it is not here. */
   sizeOf(blob: Digest): number | undefined
-  /** Takes over a file of `uploads` that is on disk and has this digest. On disk under its new name when it resolves. */
+  /** Durably moves a synced file with this digest out of `uploads` and into the staging area. */
   add(blob: Digest, file: string, size: number): Promise<void>
-  /** Both ends included. */
+  /** `range` includes both ends. */
   read(blob: Digest, range?: { start: number; end: number }): Readable
   remove(blob: Digest): Promise<void>
-  /** Bytes of all blobs, and how many they are. */
+  /** The total size of all staged blobs. */
   bytes(): number
   count(): number
-  /** Removes what has been here for too long. */
+  /** Removes expired blobs. */
   sweep(now: number): Promise<void>
 }
 
@@ -55,7 +55,7 @@ export async function openStaging(directory: string): Promise<Staging> {
     bytes: () => [...known.values()].reduce((sum, { size }) => sum + size, 0),
     count: () => known.size,
     async sweep(now) {
-      for (const [blob, { since }] of known) if (now - since > KEEP) await remove(blob)
+      for (const [blob, { since }] of known) if (now - since > RETENTION_MS) await remove(blob)
     },
   }
 }

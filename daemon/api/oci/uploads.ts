@@ -8,7 +8,7 @@ import { parseContentRange, uploadRange } from './ranges.ts'
 import type { Staging } from './staging.ts'
 
 export interface UploadLimits {
-  /** Uploads under way at once. */
+  /** Concurrent uploads. */
   readonly sessions: number
   /** Blobs that no manifest has named yet. */
   readonly staged: number
@@ -16,9 +16,9 @@ export interface UploadLimits {
   readonly blob: number
   /** Bytes of all uploads and of the blobs that no manifest has named yet. */
   readonly total: number
-  /** How long an upload may rest, milliseconds. */
+  /** How long an upload may go without a request, in milliseconds. */
   readonly idle: number
-  /** How long a request may send nothing, milliseconds. */
+  /** How long a request body may stall, in milliseconds. */
   readonly stall: number
 }
 export const UPLOAD_LIMITS: UploadLimits = {
@@ -30,40 +30,42 @@ export const UPLOAD_LIMITS: UploadLimits = {
   stall: 60_000,
 }
 
-/** So many bytes at a time are asked for of the disk. */
-const ROOM = 16 * 2 ** 20
+/** Disk space is reserved in steps of this size. */
+const RESERVE_BYTES = 16 * 2 ** 20
 
-/** One blob on its way in. What it has is on disk, but not yet down to it: a restart ends it. */
-export interface Upload {
+/** A blob upload in progress. Its file is not synced, and it does not survive a restart. */
+export interface BlobUpload {
   readonly id: string
   readonly repository: string
-  /** Bytes that have come. */
+  /** Bytes received so far. */
   readonly bytes: number
 }
 
-/** What a request says of its body. */
-export interface Incoming {
+/** A request's body and the headers that describe it. */
+export interface UploadBody {
   readonly body: Readable | undefined
   readonly contentRange?: string | undefined
   readonly contentLength?: string | undefined
 }
 
-/** Uploads go straight to files, and are hashed on the way: none of them takes more memory than the piece in hand. */
-export interface Uploads {
-  begin(repository: string): Promise<Upload>
+/** Uploads are streamed to files and hashed on the way, so they take almost no memory. */
+export interface BlobUploads {
+  begin(repository: string): Promise<BlobUpload>
   /** Throws `BLOB_UPLOAD_UNKNOWN`. */
-  find(repository: string, id: string): Upload
-  /** Adds a body, which must begin where the upload ends. When the client goes away in the middle, what came counts. Throws OciError. */
-  append(upload: Upload, incoming: Incoming): Promise<void>
-  /** Adds the last of it and stages the blob, down to the disk. Throws `DIGEST_INVALID`, and has done with the upload. */
-  finish(upload: Upload, digest: Digest, incoming: Incoming): Promise<void>
-  cancel(upload: Upload): Promise<void>
-  /** Cancels what has rested for too long. */
+  find(repository: string, id: string): BlobUpload
+  /** Appends a body, which must start at the upload's end. If the client disconnects, the received part is kept. */
+  append(upload: BlobUpload, incoming: UploadBody): Promise<void>
+  /**
+   * Appends the final body and durably stages the blob. On a mismatch, drops the upload and throws `DIGEST_INVALID`.
+   */
+  finish(upload: BlobUpload, digest: Digest, incoming: UploadBody): Promise<void>
+  cancel(upload: BlobUpload): Promise<void>
+  /** Cancels uploads that have been idle for too long. */
   sweep(now: number): Promise<void>
   close(): Promise<void>
 }
 
-interface Session extends Upload {
+interface Session extends BlobUpload {
   bytes: number
   hash: Hash
   readonly file: FileHandle
@@ -74,11 +76,11 @@ interface Session extends Upload {
 
 export function createUploads(
   staging: Staging,
-  locationOf: (upload: Upload) => string,
-  /** Whether the disk has room for so many bytes more, and is left with what it has to keep free. */
+  locationOf: (upload: BlobUpload) => string,
+  /** Frees space for this many bytes if necessary. Returns false if they do not fit above `--min-free`. */
   makeRoom: (bytes: number) => Promise<boolean>,
   limits: UploadLimits = UPLOAD_LIMITS,
-): Uploads {
+): BlobUploads {
   const sessions = new Map<string, Session>()
 
   const end = async (session: Session): Promise<void> => {
@@ -86,16 +88,16 @@ export function createUploads(
     await session.file.close().catch(() => undefined)
     await rm(session.path, { force: true })
   }
-  const sessionOf = ({ id }: Upload): Session => {
+  const sessionOf = ({ id }: BlobUpload): Session => {
     const session = sessions.get(id)
     if (session === undefined) throw unknown(id)
     return session
   }
-  /** One request at a time: two that write at once would be one blob made of both. */
-  const alone = async (upload: Upload, work: (session: Session) => Promise<void>): Promise<void> => {
+  /** Allows one request per upload at a time, because concurrent writes would be interleaved. */
+  const exclusively = async (upload: BlobUpload, work: (session: Session) => Promise<void>): Promise<void> => {
     const session = sessionOf(upload)
     if (session.busy)
-      throw new OciError(409, 'BLOB_UPLOAD_INVALID', 'another request writes to this upload; wait until that has ended')
+      throw new OciError(409, 'BLOB_UPLOAD_INVALID', 'another request is writing to this upload; wait for it to finish')
     session.busy = true
     try {
       await work(session)
@@ -111,7 +113,7 @@ export function createUploads(
   const outOfRange = (session: Session, message: string): OciError =>
     new OciError(416, 'BLOB_UPLOAD_INVALID', message, { headers: status(session) })
 
-  const write = async (session: Session, { body, contentRange, contentLength }: Incoming): Promise<void> => {
+  const write = async (session: Session, { body, contentRange, contentLength }: UploadBody): Promise<void> => {
     const range = contentRange === undefined ? undefined : parseContentRange(contentRange)
     if (contentRange !== undefined && range === undefined)
       throw outOfRange(
@@ -119,29 +121,32 @@ export function createUploads(
         `Content-Range ${JSON.stringify(contentRange.slice(0, 80))} is not of the form FIRST-LAST`,
       )
     if (range !== undefined && range.start !== session.bytes)
-      throw outOfRange(session, `this chunk begins at ${range.start}, and the upload goes on at ${session.bytes}`)
+      throw outOfRange(
+        session,
+        `this chunk starts at offset ${range.start}, but the upload continues at ${session.bytes}`,
+      )
     const stated = range === undefined ? undefined : range.end - range.start + 1
     if (stated !== undefined && contentLength !== undefined && Number(contentLength) !== stated)
       throw outOfRange(session, `Content-Range says ${stated} bytes, Content-Length ${contentLength.slice(0, 20)}`)
     if (body === undefined) return
     const before = { bytes: session.bytes, hash: session.hash.copy() }
-    await pour(session, body, limits)
+    await writeBody(session, body, limits)
     if (range !== undefined && session.bytes !== range.end + 1) {
-      const came = session.bytes - before.bytes
+      const received = session.bytes - before.bytes
       Object.assign(session, before)
-      throw outOfRange(session, `Content-Range says ${stated} bytes, and ${came} came`)
+      throw outOfRange(session, `Content-Range says ${stated} bytes, but ${received} were received`)
     }
   }
-  const pour = async (session: Session, body: Readable, { stall }: UploadLimits): Promise<void> => {
-    const timer = setTimeout(() => body.destroy(new Error(`nothing has come for ${stall / 1000} s`)), stall)
+  const writeBody = async (session: Session, body: Readable, { stall }: UploadLimits): Promise<void> => {
+    const timer = setTimeout(() => body.destroy(new Error(`no data received for ${stall / 1000} s`)), stall)
     let room = 0
     try {
       for await (const piece of body as AsyncIterable<Buffer>) {
         timer.refresh()
         assertRoom(session, piece.byteLength)
         if (room < piece.byteLength) {
-          if (!(await makeRoom(ROOM))) throw full()
-          room = ROOM
+          if (!(await makeRoom(RESERVE_BYTES))) throw full()
+          room = RESERVE_BYTES
         }
         room -= piece.byteLength
         await session.file.write(piece, 0, piece.byteLength, session.bytes)
@@ -157,7 +162,7 @@ export function createUploads(
         await end(session)
         throw full()
       }
-      throw new OciError(400, 'BLOB_UPLOAD_INVALID', `the body broke off: ${(error as Error).message}`, {
+      throw new OciError(400, 'BLOB_UPLOAD_INVALID', `the request body was interrupted: ${(error as Error).message}`, {
         cause: error,
       })
     } finally {
@@ -167,12 +172,12 @@ export function createUploads(
   const assertRoom = (session: Session, more: number): void => {
     const headers = { connection: 'close' }
     if (session.bytes + more > limits.blob)
-      throw new OciError(413, 'SIZE_INVALID', `a blob may have ${limits.blob} bytes, and this one has more`, {
+      throw new OciError(413, 'SIZE_INVALID', `the blob is over the limit of ${limits.blob} bytes`, {
         headers,
       })
     const all = [...sessions.values()].reduce((sum, { bytes }) => sum + bytes, staging.bytes())
     if (all + more > limits.total)
-      throw new OciError(413, 'SIZE_INVALID', `uploads may take ${limits.total} bytes together, and that is used up`, {
+      throw new OciError(413, 'SIZE_INVALID', `pending uploads are over their total limit of ${limits.total} bytes`, {
         headers,
       })
   }
@@ -180,18 +185,23 @@ export function createUploads(
   return {
     async begin(repository) {
       if (sessions.size >= limits.sessions)
-        throw new OciError(429, 'TOOMANYREQUESTS', `${sessions.size} uploads are under way already; try again later`, {
-          headers: { 'retry-after': '5' },
-        })
+        throw new OciError(
+          429,
+          'TOOMANYREQUESTS',
+          `${sessions.size} uploads are already in progress; try again later`,
+          {
+            headers: { 'retry-after': '5' },
+          },
+        )
       if (staging.count() >= limits.staged)
         throw new OciError(
           429,
           'TOOMANYREQUESTS',
-          `${staging.count()} blobs wait for a manifest that names them; push that`,
+          `${staging.count()} uploaded blobs are waiting for a manifest; push it before uploading more`,
         )
       const id = randomUUID()
       const path = join(staging.uploads, id)
-      // Counted before the file is there: many that come at once are no more than the limit.
+      // Register the session before opening its file, so that concurrent requests cannot exceed the limit.
       const session = { id, repository, bytes: 0, hash: createHash('sha256'), path, touched: Date.now(), busy: true }
       sessions.set(id, session as unknown as Session)
       try {
@@ -207,9 +217,9 @@ export function createUploads(
       if (session === undefined || session.repository !== repository) throw unknown(id)
       return session
     },
-    append: (upload, incoming) => alone(upload, session => write(session, incoming)),
+    append: (upload, incoming) => exclusively(upload, session => write(session, incoming)),
     finish: (upload, digest, incoming) =>
-      alone(upload, async session => {
+      exclusively(upload, async session => {
         await write(session, incoming)
         const actual = session.hash.copy().digest('hex')
         if (actual !== digest) {
@@ -221,7 +231,7 @@ export function createUploads(
         await staging.add(digest, session.path, session.bytes)
         await end(session)
       }),
-    cancel: upload => alone(upload, end),
+    cancel: upload => exclusively(upload, end),
     async sweep(now) {
       for (const session of sessions.values())
         if (!session.busy && now - session.touched > limits.idle) await end(session)
@@ -236,15 +246,11 @@ const full = (): OciError =>
   new OciError(
     507,
     'UNAVAILABLE',
-    'the disk of this node has no room for it: push to another, or see "fleetctl image gc"',
+    'not enough disk space on this node; push to another node, or run "fleetctl image gc"',
     {
       headers: { connection: 'close' },
     },
   )
 
 const unknown = (id: string): OciError =>
-  new OciError(
-    404,
-    'BLOB_UPLOAD_UNKNOWN',
-    `no upload ${JSON.stringify(id.slice(0, 80))} is under way here; begin it anew`,
-  )
+  new OciError(404, 'BLOB_UPLOAD_UNKNOWN', `unknown upload ${JSON.stringify(id.slice(0, 80))}; start the upload again`)

@@ -10,7 +10,7 @@ interface Deps {
   readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members' | 'auditor'>
 }
 
-/** Routes that read and verify audit logs. Without a node they read this daemon's log, and verify every live member's. */
+/** Routes for audit logs. Without a node, they read the local log and verify the logs of all live members. */
 export function auditHandlers({ cluster }: Deps) {
   const { auditor } = cluster
   const { self } = cluster.network

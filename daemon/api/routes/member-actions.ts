@@ -60,7 +60,7 @@ export async function joinFleet({ node, cluster }: MemberActionDeps, join: Join,
   return { fleet: cluster.trust.demand().fleet, reached, failed }
 }
 
-/** Marks a failed or overdue node as left; `prune` also removes it from the member list. Throws `refused` for others. */
+/** Marks a failed or overdue node as left; `prune` also unlists it. Throws `refused` if it is alive or away. */
 export function forceLeave({ cluster }: MemberActionDeps, reference: string, prune: boolean): void {
   const { members, find } = memberFinder(cluster)
   // A reinstalled host reuses its name, so prefer the member of that name that is gone.

@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { MembersChange, MemberView, NodeId } from '../../../protocol/index.ts'
 
-/** How often it is looked whether anything changed, while somebody watches. Milliseconds. */
-const LOOK_EVERY = 1_000
-/** A caller takes so many at once: about 200 KB. */
-const AT_ONCE = 400
+/** How often a watch polls the member list. */
+const POLL_INTERVAL_MS = 1_000
+/** About 200 KB per update. */
+const MEMBERS_PER_UPDATE = 400
 
-/** Everybody first, then every change until the signal aborts. What changes while the caller is busy is one change. */
+/** Yields all members, then every change until the signal aborts. Changes are merged while the caller is busy. */
 export async function* watchMembers(
   list: () => Promise<readonly MemberView[]>,
   signal: AbortSignal,
@@ -14,7 +14,7 @@ export async function* watchMembers(
   const changes = createMemberChanges()
   for (let first = true; !signal.aborted; first = false) {
     yield* inParts(changes(await list()), first)
-    await sleep(LOOK_EVERY, undefined, { signal }).catch(() => undefined)
+    await sleep(POLL_INTERVAL_MS, undefined, { signal }).catch(() => undefined)
   }
 }
 
@@ -23,7 +23,10 @@ interface Change {
   readonly gone: readonly NodeId[]
 }
 
-/** Tells what is new in each list against the one before. Round trips alone are no change: they move with every probe. */
+/**
+ * Returns a function that diffs each member list against the previous one. Round-trip times are ignored, because they
+ * change with every probe.
+ */
 export function createMemberChanges(): (members: readonly MemberView[]) => Change {
   let before = new Map<NodeId, string>()
   return members => {
@@ -39,12 +42,12 @@ export function createMemberChanges(): (members: readonly MemberView[]) => Chang
 
 const textOf = ({ rttMs, estimatedRttMs, ...rest }: MemberView): string => JSON.stringify(rest)
 
-/** In updates of bounded size; none for no change, but for the first: whoever watches an empty fleet is told so. */
+/** Splits a change into bounded updates. An empty change yields nothing, unless it is the first of a stream. */
 export function* inParts({ members, gone }: Change, first: boolean): Generator<MembersChange> {
-  const parts = Math.max(Math.ceil(members.length / AT_ONCE), first || gone.length > 0 ? 1 : 0)
+  const parts = Math.max(Math.ceil(members.length / MEMBERS_PER_UPDATE), first || gone.length > 0 ? 1 : 0)
   for (let part = 0; part < parts; part++)
     yield {
-      members: members.slice(part * AT_ONCE, (part + 1) * AT_ONCE),
+      members: members.slice(part * MEMBERS_PER_UPDATE, (part + 1) * MEMBERS_PER_UPDATE),
       gone: part === 0 ? gone : [],
       more: part < parts - 1,
     }

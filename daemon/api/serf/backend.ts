@@ -2,7 +2,7 @@ import type { MemberView } from '../../../membership/index.ts'
 import type { Millis } from '../../../protocol/index.ts'
 import type { Happening } from '../../cluster/event-bus.ts'
 
-/** Where a node stands in the coordinates of Vivaldi. Seconds. */
+/** A Vivaldi network coordinate, in seconds. */
 export interface SerfCoordinate {
   readonly vector: readonly number[]
   readonly error: number
@@ -18,49 +18,49 @@ export interface SerfQuery {
   /** Regular expressions over the whole value. */
   readonly tags: Readonly<Record<string, string>>
   readonly ack: boolean
-  /** 0: one that grows with the fleet. */
+  /** 0 selects a default that grows with the fleet's size. */
   readonly timeoutMs: number
 }
 
 export interface SerfAnswer {
   readonly type: 'ack' | 'response'
-  /** The name of the node that it comes from. */
+  /** The name of the answering node. */
   readonly name: string
   readonly payload: Uint8Array
 }
 
-export type LogLevel = 'trace' | 'debug' | 'info' | 'warn' | 'error'
+export type SerfLogLevel = 'trace' | 'debug' | 'info' | 'warn' | 'error'
 
-export interface LogLine {
+export interface SerfLogLine {
   readonly at: Millis
-  readonly level: LogLevel | 'fatal'
+  readonly level: SerfLogLevel | 'fatal'
   readonly message: string
 }
 
 /**
- * All that the protocol needs of the daemon. It throws `FleetError`; the message is what the client shows. What listens is told at
- * once and in order, and gives back what ends it.
+ * What the RPC server needs from the daemon. Methods throw `FleetError`, whose message the client displays. Listeners
+ * are called synchronously and in order; subscribing returns the function that unsubscribes.
  */
 export interface SerfBackend {
   now(): Millis
   members(): readonly MemberView[]
-  /** `HOST:PORT` of members, or invites. Gives how many were reached; throws when none was. */
+  /** Takes members' addresses or invite tokens. Returns how many members were reached, and throws if none was. */
   join(addresses: readonly string[], signal: AbortSignal): Promise<number>
-  /** Says goodbye to the fleet. */
+  /** Leaves the fleet gracefully. */
   leave(): Promise<void>
-  /** Ends the daemon. What has been sent to clients still reaches them. */
+  /** Stops the daemon. Responses that were already sent still reach their clients. */
   stop(): void
   forceLeave(node: string, prune: boolean): Promise<void>
-  /** What is both set and deleted is set. */
+  /** A tag that is both set and removed ends up set. */
   changeTags(set: Readonly<Record<string, string>>, remove: readonly string[]): Promise<void>
   fire(event: { name: string; payload: Uint8Array; coalesce: boolean }): Promise<void>
-  /** Resolves when the query is over. Refuses what it does not take before the turn of the event loop ends. */
+  /** Resolves when the query ends. An invalid query must be rejected within the current turn of the event loop. */
   query(query: SerfQuery, on: (answer: SerfAnswer) => void, signal: AbortSignal): Promise<void>
-  /** Of a node by name or id; undefined for one that is not known, or has none yet. */
+  /** Looks up a node by name or id. Undefined if it is unknown or has no coordinate yet. */
   coordinate(node: string): SerfCoordinate | undefined
   listen(listener: (happening: Happening) => void): () => void
-  /** Lines of the daemon's log of this level and above. */
-  logs(level: LogLevel, listener: (line: LogLine) => void): () => void
-  /** What `serf info` shows, under its headings. */
+  /** Subscribes to the daemon's log at this level and above. */
+  logs(level: SerfLogLevel, listener: (line: SerfLogLine) => void): () => void
+  /** The output of `serf info`, by section. */
   stats(): Readonly<Record<string, Readonly<Record<string, string>>>>
 }

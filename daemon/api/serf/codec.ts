@@ -2,7 +2,7 @@ import * as msgpack from '@msgpack/msgpack'
 import * as z from 'zod'
 import { check, FleetError } from '../../../protocol/index.ts'
 
-/** Numbers a request; what answers it carries the same. Serf's is an unsigned 64-bit number: a bigint where it is past what a number holds. */
+/** A request's sequence number, repeated in its responses. It is a uint64, so large values are bigints. */
 export type Seq = number | bigint
 
 export interface RequestHeader {
@@ -11,8 +11,8 @@ export interface RequestHeader {
 }
 
 /**
- * One header or body from a client; each is a map. Text comes as bytes, because which of the two it is depends on the
- * client's msgpack: those of before 2013 have one type for both. The schemas say which it has to be. Throws `corrupt`.
+ * Decodes one header or body, which must be a map. Strings are returned as bytes, because msgpack before 2013 has one
+ * type for both; the schemas convert them. Throws `corrupt`.
  */
 export function decodeMap(bytes: Uint8Array): object {
   let value: unknown
@@ -26,7 +26,7 @@ export function decodeMap(bytes: Uint8Array): object {
   return value
 }
 
-/** A response header and, where there is one, its body, as they go on the wire. */
+/** Encodes a response header and its optional body. */
 export function encodeResponse(seq: Seq, error: string, body?: unknown): Uint8Array {
   const header = msgpack.encode({ Seq: seq, Error: error }, { useBigInt64: typeof seq === 'bigint' })
   return body === undefined ? header : Buffer.concat([header, msgpack.encode(body)])
@@ -36,14 +36,14 @@ const utf8 = new TextDecoder()
 const EMPTY = new Uint8Array()
 const raw = z.custom<Uint8Array>(value => value instanceof Uint8Array, 'expected text or bytes')
 
-/** Bytes; Go's clients send nil for none. */
+/** Bytes. Go clients send nil for an empty slice. */
 export const payload = raw.nullish().transform(bytes => bytes ?? EMPTY)
 export const text = payload.transform(bytes => utf8.decode(bytes))
 export const flag = z
   .boolean()
   .nullish()
   .transform(value => value ?? false)
-/** A whole number from nought; a bigint only where a number cannot hold it. */
+/** A non-negative integer. It is a bigint only if it is too large for a number. */
 export const counter = z
   .union([z.number().int().nonnegative(), z.bigint().nonnegative()])
   .transform((value): Seq => (typeof value === 'bigint' && value <= Number.MAX_SAFE_INTEGER ? Number(value) : value))
@@ -58,7 +58,7 @@ export const textMap = z
 
 export const headerSchema = z.object({ Command: text, Seq: counter.default(0) })
 
-/** `value` as `schema` has it. Throws `corrupt` naming the field. */
+/** Validates `value` against `schema`. Throws `corrupt` naming the field. */
 export function shaped<T>(schema: z.ZodType<T>, value: object): T {
   const checked = check(schema, value)
   if (checked.success) return checked.data

@@ -2,19 +2,19 @@ import { FleetError } from '../../../protocol/index.ts'
 import { SERF_LIMITS } from './limits.ts'
 
 /**
- * Cuts a stream of bytes into msgpack values (msgpack spec, "Formats"), which follow one another with nothing between them. It
- * looks at the tags alone, each of them once, however small the pieces come, and builds nothing. `limit` is asked for
- * the size that the value at hand may have. Throws `too-large` as soon as a value says that it will be larger, and `corrupt` on an
- * extension type, an unused tag or nesting past SERF_LIMITS.depth; after that the stream cannot be made sense of any more.
+ * Splits a byte stream into msgpack values (msgpack spec, "Formats"). It reads each tag once, however the input is
+ * fragmented, and decodes nothing. `limit` gives the maximum size of the current value. Throws `too-large` as soon as a
+ * value declares more, and `corrupt` for an extension type, an unused tag or nesting beyond SERF_LIMITS.depth. The
+ * stream is unusable after an error.
  */
 export function createFramer(limit: () => number): (chunk: Uint8Array) => Generator<Uint8Array, void> {
-  /** What has come and was not given out: the value at hand begins at `start`, has been looked at up to `at`, and bytes are there up to `end`. */
+  /** Buffered input. The current value starts at `start` and has been scanned up to `at`; the data ends at `end`. */
   let buffer = new Uint8Array(256)
   let start = 0
   let at = 0
   let end = 0
-  /** How many values each open array or map still lacks, the outermost first. Empty: between two values. */
-  const lacking: number[] = []
+  /** How many elements each open array or map still needs, outermost first. Empty between values. */
+  const remaining: number[] = []
 
   const append = (chunk: Uint8Array): void => {
     const kept = buffer.subarray(start, end)
@@ -28,29 +28,29 @@ export function createFramer(limit: () => number): (chunk: Uint8Array) => Genera
     start = 0
   }
 
-  /** Steps over one tag and what belongs to it. False while it is not all there. */
+  /** Skips one tag and its data. Returns false if more input is needed. */
   const step = (max: number): boolean => {
     const token = tokenAt(buffer, at, end)
     if (token === undefined) return false
-    // Each value is a byte at least: a short message cannot claim to be a long one.
+    // Every element takes at least one byte, so an oversized count is rejected before the elements arrive.
     if (at - start + token.bytes + token.values > max)
       throw new FleetError('too-large', `a message is over the limit of ${max} bytes`)
     if (at + token.bytes > end) return false
     at += token.bytes
-    if (lacking.length > 0) lacking[lacking.length - 1]! -= 1
+    if (remaining.length > 0) remaining[remaining.length - 1]! -= 1
     if (token.values > 0) {
-      if (lacking.length >= SERF_LIMITS.depth)
+      if (remaining.length >= SERF_LIMITS.depth)
         throw new FleetError('corrupt', `a message is nested deeper than ${SERF_LIMITS.depth}`)
-      lacking.push(token.values)
+      remaining.push(token.values)
     }
-    while (lacking.at(-1) === 0) lacking.pop()
+    while (remaining.at(-1) === 0) remaining.pop()
     return true
   }
 
   return function* (chunk) {
     append(chunk)
     while (at < end && step(limit())) {
-      if (lacking.length > 0) continue
+      if (remaining.length > 0) continue
       const value = buffer.slice(start, at)
       start = at
       yield value
@@ -58,7 +58,7 @@ export function createFramer(limit: () => number): (chunk: Uint8Array) => Genera
   }
 }
 
-/** A tag with what directly follows it, and how many values it holds. Undefined when not even that can be told yet. */
+/** The size of a tag with its inline data, and how many nested values follow it. */
 interface Token {
   readonly bytes: number
   readonly values: number
@@ -108,7 +108,7 @@ function tokenAt(buffer: Uint8Array, at: number, end: number): Token | undefined
   }
 }
 
-/** A tag with a length of `size` bytes behind it, which counts bytes, or values. */
+/** Reads a tag with a `size`-byte length field, which counts bytes or values. Undefined if the field is incomplete. */
 function counted(
   buffer: Uint8Array,
   at: number,

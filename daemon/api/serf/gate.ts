@@ -1,44 +1,45 @@
 import { createHash, timingSafeEqual } from 'node:crypto'
-import { TEXTS } from './texts.ts'
+import { TEXTS } from './error-texts.ts'
 
-/** Who a client has shown to be: it greets first, then shows the token where one is asked for. */
+/** Tracks a client's handshake and authentication, which must come first and in that order. */
 export interface Gate {
-  /** Why a command is refused, and whether the connection ends with it; undefined when it may run. */
+  /** Why a command is refused, and whether the connection closes (`last`). Undefined if it may run. */
   refusal(command: string): { readonly text: string; readonly last: boolean } | undefined
-  /** What is wrong with a greeting; empty when it is good. */
-  greet(version: number | bigint): string
-  /** What is wrong with a token; empty when it is good. */
-  show(token: string): string
-  /** Greeted, and with the token where one is asked for. */
+  /** Handles `handshake`. Returns the error text, or '' on success. */
+  handshake(version: number | bigint): string
+  /** Handles `auth`. Returns the error text, or '' on success. */
+  authenticate(token: string): string
+  /** True after the handshake and, if a token is required, authentication. */
   open(): boolean
 }
 
-/** `token`: what clients have to show; undefined: nothing. */
+/** Without a `token`, clients need not authenticate. */
 export function createGate(token: string | undefined): Gate {
-  let greeted = false
-  let shown = token === undefined
+  let hasHandshake = false
+  let isAuthenticated = token === undefined
   return {
     refusal(command) {
-      if (command !== 'handshake' && !greeted) return { text: TEXTS.handshakeRequired, last: true }
-      if (command !== 'handshake' && command !== 'auth' && !shown) return { text: TEXTS.authRequired, last: false }
+      if (command !== 'handshake' && !hasHandshake) return { text: TEXTS.handshakeRequired, last: true }
+      if (command !== 'handshake' && command !== 'auth' && !isAuthenticated)
+        return { text: TEXTS.authRequired, last: false }
       return undefined
     },
-    greet(version) {
+    handshake(version) {
       if (version !== 1) return TEXTS.unsupportedVersion
-      if (greeted) return TEXTS.duplicateHandshake
-      greeted = true
+      if (hasHandshake) return TEXTS.duplicateHandshake
+      hasHandshake = true
       return ''
     },
-    show(offered) {
+    authenticate(offered) {
       if (!same(offered, token ?? '')) return TEXTS.invalidToken
-      shown = true
+      isAuthenticated = true
       return ''
     },
-    open: () => greeted && shown,
+    open: () => hasHandshake && isAuthenticated,
   }
 }
 
-/** Compares in a time that says nothing of where two texts differ. */
+/** Compares two strings in constant time. */
 function same(a: string, b: string): boolean {
   const digest = (text: string): Buffer => createHash('sha256').update(text).digest()
   return timingSafeEqual(digest(a), digest(b))

@@ -1,34 +1,35 @@
-/** What one client, and all of them together, may cost this daemon. Sizes are bytes, times milliseconds. */
+/** Resource limits for Serf clients. Sizes are in bytes and times in milliseconds. */
 export const SERF_LIMITS = {
-  /** Connections at once. */
+  /** Concurrent connections. */
   clients: 256,
-  /** How long a connection may take to greet and, where a token is asked for, to show it. */
-  greeting: 5_000,
-  /** One header or body before that: the longest is an `auth`. */
-  greetingMessage: 2 * 1024,
-  /** One header or body afterwards: a payload of 64 KiB and what is around it. */
+  /** The time allowed for the handshake and authentication. */
+  handshakeTimeoutMs: 5_000,
+  /** The size of a header or body before authentication. The longest is `auth`. */
+  handshakeMessageBytes: 2 * 1024,
+  /** The size of a header or body after authentication: a 64 KiB payload plus its envelope. */
   message: 128 * 1024,
-  /** Nesting of arrays and maps. Nothing of the protocol goes past 2. */
+  /** The nesting depth of arrays and maps. The protocol needs only 2. */
   depth: 4,
-  /** What may wait to be taken by a client; it is cut off when more does. */
+  /** Unread output per client. A client with more is disconnected. */
   queued: 4 * 1024 * 1024,
-  /** Event streams of one client. */
+  /** Event streams per client. */
   streams: 64,
-  /** Queries of one client that are still being answered. */
+  /** Running queries per client. */
   queries: 32,
   /**
-   * Between a query's last answer and the word that it is over. The `serf` program reads acks and responses from two queues, and stops at the
-   * first that it finds both empty and closed: what is in the other one then is lost. Serf's agent never ends a query before its time is up.
+   * The delay between a query's last answer and its `done` record. The `serf` CLI reads acks and responses from two
+   * channels and stops when either is closed and empty, losing what is left in the other. Serf's own agent avoids this
+   * by never ending a query before its timeout.
    */
-  lastWord: 100,
-  /** Queries that one client was told of and may still respond to. The oldest is given up for a new one. */
+  doneDelayMs: 100,
+  /** Incoming queries that one client may still respond to. Beyond that, the oldest is dropped. */
   pending: 1024,
   /** Event types in one `stream` command. */
   filters: 64,
-  /** A regular expression in a filter of members. */
+  /** The length of a regular expression in a member filter. */
   pattern: 512,
-  /** Members that are filtered and put into records in one go: about 10 ms at the very worst. */
+  /** Members that are filtered and encoded per turn of the event loop: about 10 ms at worst. */
   batch: 200,
-  /** How long a client may take to receive what was sent to it before the daemon stops. */
-  farewell: 1_000,
+  /** How long a client gets to read pending output when its connection is closing. */
+  drainTimeoutMs: 1_000,
 } as const

@@ -6,8 +6,8 @@ import { addressOf, whereabouts } from '../../network/index.ts'
 import { SERF_LIMITS } from './limits.ts'
 
 /**
- * Our states in Serf's words, so that they agree with the events that clients are told: who is suspected is not yet given up; an intermittent
- * node that is away as expected has neither left nor failed; one that is overdue is to be looked for, like a failed one.
+ * Maps member statuses to Serf's, consistently with the events that clients receive. A suspect node and an intermittent
+ * node that is away are still `alive`; an overdue one needs attention, so it is `failed`.
  */
 export const SERF_STATUS: Readonly<Record<Status, 'alive' | 'left' | 'failed'>> = {
   alive: 'alive',
@@ -18,15 +18,15 @@ export const SERF_STATUS: Readonly<Record<Status, 'alive' | 'left' | 'failed'>> 
   failed: 'failed',
 }
 
-// multiformats, table.csv
+// Protocol codes from multiformats' table.csv.
 const IP4 = 4
 const IP6 = 41
 const UNSPECIFIED = new Uint8Array(16)
 
 /** A member on the wire: Go's struct `Member`, field by field. */
-export interface MemberRecord {
+export interface SerfMember {
   readonly Name: string
-  /** 4 or 16 bytes, as in Go's net.IP; `::` when the member is known by DNS name alone: some clients take nothing else but an address. */
+  /** 4 or 16 bytes, as in Go's net.IP. `::` for a member with only a DNS name, as some clients require an address. */
   readonly Addr: Uint8Array
   readonly Port: number
   readonly Tags: Readonly<Record<string, string>>
@@ -39,7 +39,7 @@ export interface MemberRecord {
   readonly DelegateCur: number
 }
 
-// What Serf 0.8 says of itself (memberlist's protocol and its own): tools compare these to see whether a cluster is up to date.
+// The memberlist and Serf protocol versions of Serf 0.8. Tools compare them to check that a cluster is up to date.
 const VERSIONS = {
   ProtocolMin: 1,
   ProtocolMax: 5,
@@ -49,7 +49,7 @@ const VERSIONS = {
   DelegateCur: 5,
 } as const
 
-export function memberRecord(member: MemberView): MemberRecord {
+export function memberRecord(member: MemberView): SerfMember {
   const endpoint = whereabouts(member.addresses)
   const [family, host] = endpoint === undefined ? [] : multiaddr(addressOf(endpoint)).tuples()[0]!
   return {
@@ -69,8 +69,8 @@ export interface MemberFilter {
 }
 
 /**
- * Whether a member passes a filter. Each of its parts is a regular expression of Go's (RE2) over the whole text; an empty name or
- * status lets all through, and a tag that a member does not have is empty text. Throws `bad-input` on one that is none.
+ * Compiles a member filter. Each part is an RE2 expression that must match the whole value. An empty name or status
+ * matches every member, and a missing tag counts as ''. Throws `bad-input` for an invalid expression.
  */
 export async function filterOf({ tags, status, name }: MemberFilter): Promise<(member: MemberView) => boolean> {
   const matches = await matcherOf([...Object.values(tags), status, name], SERF_LIMITS.pattern)
@@ -81,12 +81,12 @@ export async function filterOf({ tags, status, name }: MemberFilter): Promise<(m
     (name === '' || matches(name, member.name))
 }
 
-/** The records of those that pass, in order. A large fleet is gone through in pieces, so that no probe waits for it. */
+/** Encodes the members that pass the filter. It yields between batches, so a large fleet does not delay probes. */
 export async function recordsOf(
   members: readonly MemberView[],
   passes: (member: MemberView) => boolean = () => true,
-): Promise<MemberRecord[]> {
-  const records: MemberRecord[] = []
+): Promise<SerfMember[]> {
+  const records: SerfMember[] = []
   for (const [i, member] of members.entries()) {
     if (i % SERF_LIMITS.batch === SERF_LIMITS.batch - 1) await nextTurn()
     if (passes(member)) records.push(memberRecord(member))

@@ -2,10 +2,10 @@ import type { Millis } from '../../../protocol/index.ts'
 import type { IncomingQuery } from '../../cluster/event-bus.ts'
 import { SERF_LIMITS } from './limits.ts'
 
-/** The queries that a client was told of, under the numbers that it knows them by. */
+/** The incoming queries that were streamed to a client, by the id that it responds with. */
 export interface PendingQueries {
   add(query: IncomingQuery, now: Millis): number
-  /** Undefined once nobody waits for the response any more. */
+  /** Undefined for an unknown query, or after its deadline. */
   find(id: number, now: Millis): IncomingQuery | undefined
 }
 

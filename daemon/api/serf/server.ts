@@ -7,16 +7,16 @@ import { SERF_LIMITS } from './limits.ts'
 import { serve } from './session.ts'
 
 export interface SerfRpc {
-  /** `HOST:PORT`, with the port that was picked. */
+  /** `HOST:PORT`, with the bound port. */
   readonly address: string
-  /** Stops listening and ends every connection, after what has been sent was taken or SERF_LIMITS.farewell has passed. */
+  /** Stops listening and closes every connection once its output is read, or after a timeout. */
   close(): Promise<void>
 }
 
 export interface SerfRpcInit {
   readonly host: string
   readonly port: number
-  /** What clients have to show; undefined: nothing. */
+  /** The token that clients must present, if any. */
   readonly token: string | undefined
   readonly backend: SerfBackend
   readonly log: Logger
@@ -28,7 +28,7 @@ export async function createSerfRpc({ host, port, token, backend, log }: SerfRpc
   const stopping = new AbortController()
   setMaxListeners(SERF_LIMITS.clients, stopping.signal)
   const server = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 }, socket => {
-    // A broken connection ends the reading of it, which is where it is dealt with.
+    // Socket errors are handled in the session's read loop.
     socket.on('error', () => undefined)
     const served = serve({ socket, backend, token, log, stopping: stopping.signal }).finally(() =>
       clients.delete(served),
@@ -36,7 +36,9 @@ export async function createSerfRpc({ host, port, token, backend, log }: SerfRpc
     clients.add(served)
   })
   server.maxConnections = SERF_LIMITS.clients
-  server.on('drop', () => log.debug(`more than ${SERF_LIMITS.clients} Serf clients at once: one was turned away`))
+  server.on('drop', () =>
+    log.debug(`rejected a Serf client: the limit of ${SERF_LIMITS.clients} connections is reached`),
+  )
   await new Promise<void>((done, fail) => {
     server.once('error', error =>
       fail(
@@ -49,7 +51,7 @@ export async function createSerfRpc({ host, port, token, backend, log }: SerfRpc
     )
     server.listen({ host, port }, () => done())
   })
-  server.on('error', error => log.error({ err: error }, 'listening for Serf clients failed'))
+  server.on('error', error => log.error({ err: error }, 'Serf RPC server failed'))
   const bound = server.address() as AddressInfo
   return {
     address: `${bound.family === 'IPv6' ? `[${bound.address}]` : bound.address}:${bound.port}`,

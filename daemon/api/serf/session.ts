@@ -5,24 +5,24 @@ import type { SerfBackend } from './backend.ts'
 import type { SerfClient } from './client.ts'
 import { decodeMap, encodeResponse, headerSchema, type RequestHeader, type Seq, shaped } from './codec.ts'
 import { COMMANDS, type Command, type Reply } from './commands/index.ts'
+import { TEXTS } from './error-texts.ts'
 import { createFramer } from './framer.ts'
 import { createGate } from './gate.ts'
 import { SERF_LIMITS } from './limits.ts'
 import { createPendingQueries } from './pending.ts'
-import { TEXTS } from './texts.ts'
 
 export interface SessionInit {
   readonly socket: Socket
   readonly backend: SerfBackend
   readonly token: string | undefined
   readonly log: Logger
-  /** Aborts when the daemon stops: the client still gets what has been sent to it. */
+  /** Aborts when the daemon stops. The client still receives pending output. */
   readonly stopping: AbortSignal
 }
 
 /**
- * Serves one client until it goes; resolves when its connection is closed. Commands are carried out one after another, in the order that they came; while one is, nothing more is read.
- * The first message that makes no sense ends the connection: there is no telling where the next would begin.
+ * Serves one client, and resolves when its connection closes. Commands run one at a time, in order. A malformed message
+ * closes the connection, because the start of the next one is unknown.
  */
 export async function serve({ socket, backend, token, log, stopping }: SessionInit): Promise<void> {
   const gone = new AbortController()
@@ -43,7 +43,7 @@ export async function serve({ socket, backend, token, log, stopping }: SessionIn
     if (socket.writableLength > SERF_LIMITS.queued) {
       log.warn(
         { client: nameOf(socket), queued: socket.writableLength },
-        `Serf client ${nameOf(socket)} does not take what it asked for and is cut off`,
+        `disconnecting Serf client ${nameOf(socket)}: it reads too slowly`,
       )
       socket.destroy()
       return true
@@ -51,42 +51,44 @@ export async function serve({ socket, backend, token, log, stopping }: SessionIn
     return socket.write(bytes)
   }
 
-  const greeting = setTimeout(() => {
-    log.debug(`Serf client ${nameOf(socket)} did not introduce itself within ${SERF_LIMITS.greeting} ms`)
+  const handshakeTimer = setTimeout(() => {
+    log.debug(
+      `Serf client ${nameOf(socket)} did not complete the handshake within ${SERF_LIMITS.handshakeTimeoutMs} ms`,
+    )
     socket.destroy()
-  }, SERF_LIMITS.greeting)
+  }, SERF_LIMITS.handshakeTimeoutMs)
   const closed = new Promise<void>(done => {
     socket.once('close', () => done())
   })
   const end = (): void => {
     gone.abort()
     socket.end()
-    const patience = setTimeout(() => socket.destroy(), SERF_LIMITS.farewell)
-    void closed.then(() => clearTimeout(patience))
+    const timeout = setTimeout(() => socket.destroy(), SERF_LIMITS.drainTimeoutMs)
+    void closed.then(() => clearTimeout(timeout))
   }
   stopping.addEventListener('abort', end)
   void closed.then(() => gone.abort())
-  const framer = createFramer(() => (gate.open() ? SERF_LIMITS.message : SERF_LIMITS.greetingMessage))
+  const framer = createFramer(() => (gate.open() ? SERF_LIMITS.message : SERF_LIMITS.handshakeMessageBytes))
   const conversation = createConversation(client, async (seq, { error = '', body, after, last }) => {
     const taken = write(encodeResponse(seq, error, body))
     after?.()
-    if (gate.open()) clearTimeout(greeting)
+    if (gate.open()) clearTimeout(handshakeTimer)
     if (!taken && last !== true) await drained(socket)
     return last !== true && !gone.signal.aborted
   })
   try {
-    // What is left unread when it ends is read past below: a connection that is closed over it loses the last reply.
+    // Unread input is discarded below: closing a socket with unread input would lose the last reply.
     read: for await (const chunk of socket.iterator({ destroyOnReturn: false })) {
       for (const value of framer(chunk as Uint8Array)) if (!(await conversation(value))) break read
     }
   } catch (error) {
     const { code, message } = toFleetError(error)
     if (code !== 'internal') log.debug(`Serf client ${nameOf(socket)} is disconnected: ${message}`)
-    // A connection that broke is nothing to tell of; anything else that was not foreseen is.
+    // Socket errors are routine and not logged. Anything else is unexpected.
     else if ((error as NodeJS.ErrnoException).code === undefined)
       log.error({ err: error }, 'serving a Serf client failed')
   } finally {
-    clearTimeout(greeting)
+    clearTimeout(handshakeTimer)
     stopping.removeEventListener('abort', end)
     end()
     for (const endStream of client.streams.values()) endStream()
@@ -97,21 +99,21 @@ export async function serve({ socket, backend, token, log, stopping }: SessionIn
 }
 
 /**
- * Puts values together to requests and answers each. Resolves with false when the connection ends with it. Throws `corrupt` on a
- * value that is no request.
+ * Pairs headers with bodies and runs each request. The returned function resolves to false when the connection should
+ * close, and throws `corrupt` for a malformed request.
  */
 function createConversation(
   client: SerfClient,
   reply: (seq: Seq, reply: Reply) => Promise<boolean>,
 ): (value: Uint8Array) => Promise<boolean> {
-  /** A request whose body is still to come. `refused`: it has its answer, and the body is only to be read past. */
+  /** A request whose body has not arrived yet. If `refused`, it is already answered and its body is skipped. */
   let waiting: { header: RequestHeader; command: Command; refused: boolean } | undefined
 
   const begin = async (header: RequestHeader): Promise<boolean> => {
     const command = COMMANDS.get(header.Command)
     const refusal = client.gate.refusal(header.Command)
     if (refusal !== undefined || command === undefined) {
-      // Whether a body follows an unknown command is not known either.
+      // An unknown command may or may not have a body, so the stream cannot be parsed any further.
       const last = refusal?.last === true || command === undefined
       if (command?.body !== undefined) waiting = { header, command, refused: true }
       return reply(header.Seq, { error: refusal?.text ?? TEXTS.unsupportedCommand, last })
@@ -127,7 +129,7 @@ function createConversation(
       result = await command.run(body, client, Seq)
     } catch (error) {
       const failure = toFleetError(error)
-      if (failure.code === 'internal') client.log.error({ err: error }, 'a command of a Serf client failed')
+      if (failure.code === 'internal') client.log.error({ err: error }, 'Serf command failed')
       result = { error: failure.message, body: command.empty }
     }
     return reply(Seq, result)
@@ -142,7 +144,7 @@ function createConversation(
   }
 }
 
-/** Resolves when what was written has been taken, or the connection has ended. */
+/** Resolves when the socket's write buffer has drained or the socket has closed. */
 function drained(socket: Socket): Promise<void> {
   return new Promise(done => {
     const over = (): void => {

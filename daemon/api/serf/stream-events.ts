@@ -5,13 +5,13 @@ import { memberRecord } from './members.ts'
 /** One of the types of a `stream` command: `member-join`, `user`, `user:deploy`, `query:load`, `*`. */
 export interface EventFilter {
   readonly type: string
-  /** Of the user event or query; undefined: whichever. */
+  /** The name of the user event or query. Undefined matches any. */
   readonly name: string | undefined
 }
 
 const TYPES = ['member-join', 'member-leave', 'member-failed', 'member-update', 'member-reap', 'user', 'query', '*']
 
-/** The filters of a `stream` command, with commas between them; none means all. Undefined when one of them is no filter. */
+/** Parses the comma-separated filters of a `stream` command; '' matches everything. Undefined if any is invalid. */
 export function parseFilters(text: string): readonly EventFilter[] | undefined {
   const parts = (text === '' ? '*' : text).split(',')
   if (parts.length > SERF_LIMITS.filters) return undefined
@@ -22,46 +22,46 @@ export function parseFilters(text: string): readonly EventFilter[] | undefined {
   return filters.every(({ type }) => TYPES.includes(type)) ? filters : undefined
 }
 
-/** Names that Serf keeps for what agents ask each other. No client is told of them. */
+/** Serf reserves this prefix for internal queries, which are not streamed to clients. */
 export const INTERNAL_PREFIX = '_serf_'
 
-/** Whether a stream with these filters tells of it. */
-export function lets(filters: readonly EventFilter[], happening: Happening): boolean {
-  const [type, name] = nameOf(happening)
+/** True if a stream with these filters should send the event. */
+export function matchesFilters(filters: readonly EventFilter[], notice: Happening): boolean {
+  const [type, name] = nameOf(notice)
   if (type === 'query' && name?.startsWith(INTERNAL_PREFIX)) return false
   return filters.some(filter => filter.type === '*' || (filter.type === type && (filter.name ?? name) === name))
 }
 
-function nameOf(happening: Happening): [type: string, name: string | undefined] {
-  switch (happening.type) {
+function nameOf(notice: Happening): [type: string, name: string | undefined] {
+  switch (notice.type) {
     case 'members':
-      return [`member-${happening.event}`, undefined]
+      return [`member-${notice.event}`, undefined]
     case 'event':
-      return ['user', happening.event.name]
+      return ['user', notice.event.name]
     case 'query':
-      return ['query', happening.query.name]
+      return ['query', notice.query.name]
     default:
-      return happening satisfies never
+      return notice satisfies never
   }
 }
 
 /** The record that a stream sends. `idOf` numbers a query, so that the client can respond to it. */
 export function recordOf(
-  happening: Happening,
+  notice: Happening,
   idOf: (query: Extract<Happening, { type: 'query' }>['query']) => number,
 ): unknown {
-  switch (happening.type) {
+  switch (notice.type) {
     case 'members':
-      return { Event: `member-${happening.event}`, Members: happening.members.map(memberRecord) }
+      return { Event: `member-${notice.event}`, Members: notice.members.map(memberRecord) }
     case 'event': {
-      const { ltime, name, payload, coalesce } = happening.event
+      const { ltime, name, payload, coalesce } = notice.event
       return { Event: 'user', LTime: ltime, Name: name, Payload: payload, Coalesce: coalesce }
     }
     case 'query': {
-      const { ltime, name, payload } = happening.query
-      return { Event: 'query', ID: idOf(happening.query), LTime: ltime, Name: name, Payload: payload }
+      const { ltime, name, payload } = notice.query
+      return { Event: 'query', ID: idOf(notice.query), LTime: ltime, Name: name, Payload: payload }
     }
     default:
-      return happening satisfies never
+      return notice satisfies never
   }
 }

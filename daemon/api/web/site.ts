@@ -6,11 +6,11 @@ import { type Api, assertNotFromAPage } from '../http/index.ts'
 
 export interface Site {
   readonly api: Pick<Api, 'answer'>
-  /** Where the built page lies. */
+  /** The directory of the built page. */
   readonly directory: string
 }
 
-/** What the page reads. Nothing of it changes anything, and the log is not among it: it may name what others should not see. */
+/** The read-only routes that the page may call. The daemon's log is left out, because it may be sensitive. */
 export const READABLE: readonly RouteName[] = [
   'GET /v1/info',
   'GET /v1/members',
@@ -39,8 +39,8 @@ export const READABLE: readonly RouteName[] = [
   'GET /v1/rollouts/:group/hosts',
 ]
 
-/** What the page may hand in: documents that are worth what their signatures are, whoever brings them. */
-export const SUPPLIED: readonly RouteName[] = ['POST /v1/rollouts', 'POST /v1/orders', 'POST /v1/policy']
+/** The routes that the page may post to. They take signed statements, so the sender needs no authority. */
+export const SUBMITTABLE: readonly RouteName[] = ['POST /v1/rollouts', 'POST /v1/orders', 'POST /v1/policy']
 
 const FILES: Readonly<Record<string, { file: string; type: string }>> = {
   '/': { file: 'index.html', type: 'text/html; charset=utf-8' },
@@ -49,13 +49,13 @@ const FILES: Readonly<Record<string, { file: string; type: string }>> = {
   '/icon.svg': { file: 'icon.svg', type: 'image/svg+xml' },
 }
 
-/** Parameters as the API takes them, and nothing that a router might read as more than one segment. */
+/** One path parameter. Excludes anything that a router might read as several segments. */
 const SEGMENT = '[A-Za-z0-9._:-]+'
 const READABLE_PATH = new RegExp(
   `^(?:${READABLE.map(name => name.slice('GET '.length).replaceAll(/:\w+/g, SEGMENT)).join('|')})$`,
 )
 
-/** What holds for everything that is served here: it runs and loads nothing from elsewhere, and nobody else embeds it. */
+/** Sent with every response: the page loads nothing from other origins, and cannot be embedded. */
 const HEADERS = {
   'content-security-policy':
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
@@ -65,20 +65,23 @@ const HEADERS = {
   'x-content-type-options': 'nosniff',
 } as const
 
-/** Answers one request. Never rejects for what was asked. */
+/** Handles one request. A bad request gets an error response and does not reject. */
 export async function serve(request: IncomingMessage, response: ServerResponse, site: Site): Promise<void> {
   for (const [name, value] of Object.entries(HEADERS)) response.setHeader(name, value)
   try {
     assertNotFromAPage(request)
     const { pathname } = new URL(request.url ?? '/', 'http://localhost')
     const isRead = request.method === 'GET' && READABLE_PATH.test(pathname) && request.url!.startsWith(pathname)
-    if (isRead || SUPPLIED.some(name => name === `${request.method} ${request.url}`)) {
+    if (isRead || SUBMITTABLE.some(name => name === `${request.method} ${request.url}`)) {
       site.api.answer(request, response)
       return
     }
     const found = Object.hasOwn(FILES, pathname) ? FILES[pathname] : undefined
     if (found === undefined || (request.method !== 'GET' && request.method !== 'HEAD'))
-      throw new FleetError('not-found', 'the page has no such part; it reads, and takes signed documents')
+      throw new FleetError(
+        'not-found',
+        'no such route; the web server offers only the page, read-only API routes and submission of signed statements',
+      )
     const content = await readFile(join(site.directory, found.file)).catch(error => {
       throw new FleetError('unavailable', 'this build has no web page; build it with "npm run build"', { cause: error })
     })

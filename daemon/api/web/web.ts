@@ -4,29 +4,28 @@ import type { Logger } from 'pino'
 import { toFleetError } from '../../../protocol/index.ts'
 import { type Api, listen } from '../http/index.ts'
 
-/** Where the page is when nobody says otherwise. */
 export const DEFAULT_WEB = '127.0.0.1:7980'
-/** A browser opens six connections to a server, and few people look at one daemon at a time. */
+/** A browser opens six connections per server, and a daemon has few viewers at a time. */
 const MAX_CONNECTIONS = 128
 
 export interface Web {
-  /** `HOST:PORT`, with the port that was picked. */
+  /** `HOST:PORT`, with the bound port. */
   readonly address: string
   close(): Promise<void>
 }
 
 export interface WebInit {
-  /** `HOST:PORT` on loopback, `off`, or undefined for the usual place. */
+  /** `HOST:PORT` on loopback, `off`, or undefined for DEFAULT_WEB. */
   readonly address: string | undefined
   readonly api: Pick<Api, 'answer'>
-  /** Where the built page lies; beside the program where it is not given. */
+  /** The directory of the built page. Defaults to `page` next to the program. */
   readonly directory?: string
   readonly log: Logger
 }
 
 /**
- * `--web`: serves the page. Undefined when it is off, and when the usual place is taken and nobody asked for the page: a second
- * daemon on a host is no mistake. Throws `unavailable` when the address that was asked for is taken.
+ * Serves the web page. Returns undefined if it is off, or if the default address is in use, since a host may run
+ * several daemons. Throws `unavailable` if an explicitly configured address is in use.
  */
 export async function serveWeb({ address, api, directory, log }: WebInit): Promise<Web | undefined> {
   if (address === 'off') return undefined
@@ -37,7 +36,7 @@ export async function serveWeb({ address, api, directory, log }: WebInit): Promi
     site
       .then(({ serve }) => serve(request, response, { api, directory: directory ?? join(import.meta.dirname, 'page') }))
       .catch(error => {
-        log.error({ err: error }, 'a request for the page failed')
+        log.error({ err: error }, 'web page request failed')
         response.destroy()
       })
   })
@@ -49,7 +48,7 @@ export async function serveWeb({ address, api, directory, log }: WebInit): Promi
     log.info(`the web page is not served: ${toFleetError(error).message}`)
     return undefined
   }
-  server.on('error', error => log.error({ err: error }, `the web page on ${bound} failed`))
+  server.on('error', error => log.error({ err: error }, `web server on ${bound} failed`))
   return {
     address: bound,
     close() {

@@ -43,7 +43,7 @@ describe("Serf's clients", () => {
       serfRpc: '0.0.0.0:7373',
       serfRpcAuthFile: 'token',
     })
-    expect(await refusal(['--serf-rpc', '0.0.0.0:7373'])).toContain('give a token with --serf-rpc-auth-file')
+    expect(await refusal(['--serf-rpc', '0.0.0.0:7373'])).toContain('set a token with --serf-rpc-auth-file')
     expect(await refusal(['--serf-rpc', '7373'])).toBe('--serf-rpc: expected HOST:PORT or [IPV6]:PORT, found "7373"')
   })
 })
@@ -310,7 +310,7 @@ describe('what is refused', () => {
     const yaml = 'layers:\n  host: { driver: instance, launch: ./launch, terminate: ./terminate }\n'
     expect(Object.keys((await load(['--config', file('g.yaml', yaml)])).layers)).toEqual(['host'])
     expect(await refusalOf(`stateful: true\n${yaml}`)).toMatch(
-      /^layers\.host: this host is stateful, and driver instance/,
+      /^layers\.host: this host is stateful, and the instance driver/,
     )
   })
 
@@ -380,7 +380,7 @@ describe('what is refused', () => {
 
   it('takes no limit that is too low to hold, no budget without a time, and no rate that is none', async () => {
     expect(await refusal(['--upload-limit', '9999'])).toMatch(/--upload-limit: .*at least 10000 bytes/)
-    expect(await refusal(['--download-limit', 'fast'])).toMatch(/expected a size such as 4MiB for each second/)
+    expect(await refusal(['--download-limit', 'fast'])).toMatch(/expected bytes per second, such as 4MiB/)
     expect(await refusal(['--zone-upload-limit', 'ship=1'])).toMatch(/at least 10000 bytes/)
     for (const wrong of ['500MiB', '500MiB/1s', '/24h', '1MiB/day'])
       expect(await refusal(['--zone-budget', wrong])).toMatch(/expected a size and a time of at least a minute/)
@@ -388,7 +388,7 @@ describe('what is refused', () => {
 
   it('takes a TCP address that others can reach with a token, no certificate without its key, and none where there is no token', async () => {
     expect((await load(['--api', '0.0.0.0:7981', '--api-token-file', 't'])).api).toEqual(['0.0.0.0:7981'])
-    expect(await refusal(['--api-token-file', 't', '--api-key-file', 'k'])).toMatch(/belong together/)
+    expect(await refusal(['--api-token-file', 't', '--api-key-file', 'k'])).toMatch(/must be set together/)
     expect(await refusal(['--api-cert-file', 'c', '--api-key-file', 'k'])).toMatch(/--api-token-file/)
   })
 })

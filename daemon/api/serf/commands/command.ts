@@ -2,21 +2,21 @@ import type * as z from 'zod'
 import type { SerfClient } from '../client.ts'
 import type { Seq } from '../codec.ts'
 
-/** What a command comes to. */
+/** The result of a command. */
 export interface Reply {
-  /** Empty: it went well. */
+  /** Empty or absent on success. */
   readonly error?: string
   readonly body?: unknown
-  /** Once the reply is on its way. */
+  /** Called after the reply has been written. */
   readonly after?: () => void
-  /** The connection ends with it. */
+  /** Close the connection after this reply. */
   readonly last?: boolean
 }
 
 export interface Command {
-  /** Undefined: a header alone. */
+  /** Undefined for a command without a body. */
   readonly body: z.ZodType | undefined
-  /** What follows the header of an error: clients that expect a body read one even then. */
+  /** The body to send with an error: clients that expect a body read one even then. */
   readonly empty: unknown
   run(body: unknown, client: SerfClient, seq: Seq): Reply | Promise<Reply>
 }
@@ -30,7 +30,7 @@ export function command<B>(
   return { body, empty, run: (value, client, seq) => run(value as B, client, seq) }
 }
 
-/** A command that is a header alone. */
+/** A command without a body. */
 export function bare(run: (client: SerfClient, seq: Seq) => Reply | Promise<Reply>, empty?: unknown): Command {
   return { body: undefined, empty, run: (_, client, seq) => run(client, seq) }
 }

@@ -1,9 +1,9 @@
 import * as z from 'zod'
-import type { LogLevel, LogLine } from '../backend.ts'
+import type { SerfLogLevel, SerfLogLine } from '../backend.ts'
 import { counter, flag, payload, text } from '../codec.ts'
+import { TEXTS } from '../error-texts.ts'
 import { SERF_LIMITS } from '../limits.ts'
-import { lets, parseFilters, recordOf } from '../stream-events.ts'
-import { TEXTS } from '../texts.ts'
+import { matchesFilters, parseFilters, recordOf } from '../stream-events.ts'
 import { type Command, command } from './command.ts'
 
 export const event: Command = command(
@@ -21,14 +21,14 @@ export const stream: Command = command(z.object({ Type: text }), ({ Type }, clie
   if (client.streams.size >= SERF_LIMITS.streams)
     return { error: `a client may have ${SERF_LIMITS.streams} streams; stop one first` }
   const { backend, pending } = client
-  client.streams.set(seq, () => undefined) // taken, until the reply is on its way
+  client.streams.set(seq, () => undefined) // Reserves the sequence number until the reply is written.
   return {
     after() {
-      const end = backend.listen(happening => {
-        if (lets(filters, happening))
+      const end = backend.listen(notice => {
+        if (matchesFilters(filters, notice))
           client.send(
             seq,
-            recordOf(happening, query => pending.add(query, backend.now())),
+            recordOf(notice, query => pending.add(query, backend.now())),
           )
       })
       client.streams.set(seq, end)
@@ -36,8 +36,8 @@ export const stream: Command = command(z.object({ Type: text }), ({ Type }, clie
   }
 })
 
-/** Serf's names of levels, in our words. */
-const LEVELS: ReadonlyMap<string, LogLevel> = new Map([
+/** Maps Serf's log levels to fleetd's. */
+const LEVELS: ReadonlyMap<string, SerfLogLevel> = new Map([
   ['TRACE', 'trace'],
   ['DEBUG', 'debug'],
   ['INFO', 'info'],
@@ -60,8 +60,8 @@ export const monitor: Command = command(z.object({ LogLevel: text }), (body, cli
   }
 })
 
-/** As Go's log package writes it: `2006/01/02 15:04:05 [INFO] fleetd: ...`. */
-export function lineOf({ at, level, message }: LogLine): string {
+/** Formats a line like Go's log package: `2006/01/02 15:04:05 [INFO] fleetd: ...`. */
+export function lineOf({ at, level, message }: SerfLogLine): string {
   const when = new Date(at)
   const two = (value: number): string => String(value).padStart(2, '0')
   const day = `${when.getFullYear()}/${two(when.getMonth() + 1)}/${two(when.getDate())}`
@@ -69,7 +69,7 @@ export function lineOf({ at, level, message }: LogLine): string {
   return `${day} ${time} [${NAMES.get(level) ?? 'ERR'}] fleetd: ${message}`
 }
 
-/** Ends a stream or the monitor. It always succeeds, as Serf's does: the client has stopped listening already. */
+/** Ends a stream or the monitor. Like Serf's, it always succeeds, because the client has already stopped listening. */
 export const stop: Command = command(z.object({ Stop: counter }), ({ Stop }, client) => {
   client.streams.get(Stop)?.()
   client.streams.delete(Stop)

@@ -17,7 +17,7 @@ export const membersFiltered: Command = command(
   { Members: [] },
 )
 
-/** `Replay` is read past: who joins always learns all that the fleet still keeps, and a handler is told of an event once. */
+/** `Replay` is ignored: a joining node always receives all retained events, and handlers see each event once. */
 export const join: Command = command(
   z.object({ Existing: texts }),
   async ({ Existing }, { backend, signal }) => ({ body: { Num: await backend.join(Existing, signal) } }),
@@ -51,19 +51,19 @@ export const getCoordinate: Command = command(
   z.object({ Node: text }),
   ({ Node }, { backend }) => {
     const found = backend.coordinate(Node)
-    if (found === undefined) return { body: NOWHERE }
+    if (found === undefined) return { body: NO_COORDINATE }
     const { vector, error, adjustment, height } = found
     return { body: { Coord: { Vec: vector, Error: error, Adjustment: adjustment, Height: height }, Ok: true } }
   },
   { Coord: { Vec: null, Error: 0, Adjustment: 0, Height: 0 }, Ok: false },
 )
-const NOWHERE = getCoordinate.empty
+const NO_COORDINATE = getCoordinate.empty
 
 const NO_KEYS = { Messages: {}, Keys: {}, NumNodes: 0, NumErr: 0, NumResp: 0 }
 const refuseKeys = (): never => {
   throw new FleetError(
     'refused',
-    'this fleet has no symmetric keys: each connection is encrypted with keys of its own (noise), and who may connect is decided by certificates; see "fleetctl invite" and "fleetctl revoke"',
+    'this fleet has no symmetric keys: each connection negotiates its own keys (Noise), and certificates control access; see "fleetctl invite" and "fleetctl revoke"',
   )
 }
 

@@ -1,5 +1,5 @@
-// The commands of Serf's RPC protocol, version 1 (Serf, docs/agent/rpc), under their names on the wire.
-// Each has a schema for its body and one function; what it can see and change is the client it was sent by and the backend.
+// The commands of Serf's RPC protocol, version 1 (Serf's docs/agent/rpc), by their wire names. Each has a schema for
+// its body and one function, which can reach only its own client and the backend.
 import type { Command } from './command.ts'
 import { event, monitor, stop, stream } from './events.ts'
 import {

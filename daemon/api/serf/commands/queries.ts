@@ -3,14 +3,14 @@ import * as z from 'zod'
 import type { SerfAnswer } from '../backend.ts'
 import type { SerfClient } from '../client.ts'
 import { counter, flag, payload, type Seq, text, textMap, texts } from '../codec.ts'
+import { TEXTS } from '../error-texts.ts'
 import { SERF_LIMITS } from '../limits.ts'
 import { INTERNAL_PREFIX } from '../stream-events.ts'
-import { TEXTS } from '../texts.ts'
 import { type Command, command } from './command.ts'
 
-const NANOSECONDS = 1_000_000
+const NS_PER_MS = 1_000_000
 
-/** `RelayFactor` is read past: an answer comes back by a connection, over other members where there is no direct one. */
+/** `RelayFactor` is ignored: answers return over a connection, through other members if there is no direct one. */
 export const query: Command = command(
   z.object({
     FilterNodes: texts,
@@ -21,7 +21,7 @@ export const query: Command = command(
     Payload: payload,
   }),
   async (body, client, seq) => {
-    // What agents ask each other is not for clients, but for the one question that `serf reachability` asks.
+    // Internal queries are forbidden, except for the ping that `serf reachability` sends.
     const ping = body.Name === `${INTERNAL_PREFIX}ping` && body.Payload.byteLength === 0
     if (body.Name.startsWith(INTERNAL_PREFIX) && !ping) return { error: TEXTS.internalPrefix }
     if (client.queries >= SERF_LIMITS.queries)
@@ -34,9 +34,9 @@ export const query: Command = command(
           name: body.Name,
           payload: body.Payload,
           nodes: body.FilterNodes,
-          tags: Object.fromEntries(Object.entries(body.FilterTags).map(([tag, found]) => [tag, somewhere(found)])),
+          tags: Object.fromEntries(Object.entries(body.FilterTags).map(([tag, found]) => [tag, unanchored(found)])),
           ack: body.RequestAck,
-          timeoutMs: Math.ceil(Number(body.Timeout ?? 0) / NANOSECONDS),
+          timeoutMs: Math.ceil(Number(body.Timeout ?? 0) / NS_PER_MS),
         },
         answers.on,
         client.signal,
@@ -50,17 +50,17 @@ export const query: Command = command(
         answers.begin()
         over
           .catch(error => client.log.debug({ err: error }, `query ${JSON.stringify(body.Name)} ended early`))
-          .then(() => sleep(SERF_LIMITS.lastWord))
+          .then(() => sleep(SERF_LIMITS.doneDelayMs))
           .then(() => client.send(seq, { Type: 'done', From: '', Payload: null }))
       },
     }
   },
 )
 
-/** In a query, unlike in `members`, Serf looks for the expression anywhere in the value. */
-const somewhere = (expression: string): string => `[\\s\\S]*(?:${expression})[\\s\\S]*`
+/** Unanchors an expression: in a query, unlike in `members`, Serf matches it anywhere in the value. */
+const unanchored = (expression: string): string => `[\\s\\S]*(?:${expression})[\\s\\S]*`
 
-/** Answers may be there before the reply to the command is: they wait for it. */
+/** Buffers answers until the reply to the `query` command has been written. */
 function inOrder(client: SerfClient, seq: Seq): { on(answer: SerfAnswer): void; begin(): void } {
   const send = ({ type, name, payload }: SerfAnswer): void =>
     client.send(seq, { Type: type, From: name, Payload: type === 'ack' ? null : payload })
@@ -77,7 +77,7 @@ function inOrder(client: SerfClient, seq: Seq): { on(answer: SerfAnswer): void; 
   }
 }
 
-/** Throws what `work` is refused with in this turn of the event loop. */
+/** Rethrows if `work` rejects within this turn of the event loop. Does not wait for it otherwise. */
 async function notRefused(work: Promise<void>): Promise<void> {
   let turn: NodeJS.Immediate | undefined
   const next = new Promise<void>(done => {

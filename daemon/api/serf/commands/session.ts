@@ -3,12 +3,12 @@ import { counter, text } from '../codec.ts'
 import { type Command, command } from './command.ts'
 
 export const handshake: Command = command(z.object({ Version: counter }), ({ Version }, { gate }) => {
-  const error = gate.greet(Version)
+  const error = gate.handshake(Version)
   return { error }
 })
 
-/** A wrong token ends the connection: who guesses pays for each guess with a new one. */
+/** A wrong token closes the connection, so every guess costs a new one. */
 export const auth: Command = command(z.object({ AuthKey: text }), ({ AuthKey }, { gate }) => {
-  const error = gate.show(AuthKey)
+  const error = gate.authenticate(AuthKey)
   return { error, last: error !== '' }
 })

@@ -76,7 +76,7 @@ test('a file in the place of the socket is never removed', async () => {
 })
 
 test('a path that is too long for a socket is refused by name', async () => {
-  await expect(api.listen(`unix:${join(dir, 'x'.repeat(120))}`)).rejects.toThrow(/bytes and the system allows/)
+  await expect(api.listen(`unix:${join(dir, 'x'.repeat(120))}`)).rejects.toThrow(/bytes long and the system allows/)
 })
 
 test('a taken port and an address that is not loopback are refused by name', async () => {

@@ -1,9 +1,9 @@
 import type {
-  LogLevel,
-  LogLine,
   SerfAnswer,
   SerfBackend,
   SerfCoordinate,
+  SerfLogLevel,
+  SerfLogLine,
   SerfQuery,
 } from '../../../../daemon/api/serf/index.ts'
 import { createHappenings, type Happenings, type IncomingQuery } from '../../../../daemon/cluster/event-bus.ts'
@@ -19,7 +19,7 @@ export interface Fake {
   readonly coordinates: Map<string, SerfCoordinate>
   /** What it was asked to do, in order. */
   readonly calls: unknown[][]
-  log(level: LogLevel, message: string): void
+  log(level: SerfLogLevel, message: string): void
   /** How queries are answered. */
   answer(query: SerfQuery, on: (answer: SerfAnswer) => void, signal: AbortSignal): Promise<void>
   logListeners(): number
@@ -29,7 +29,7 @@ export function fakeBackend(members: MemberView[] = [memberView('alpha')]): Fake
   const happenings = createHappenings(error => {
     throw error
   })
-  const listeners = new Set<(line: LogLine) => void>()
+  const listeners = new Set<(line: SerfLogLine) => void>()
   const calls: unknown[][] = []
   const fake: Fake = {
     happenings,

@@ -122,7 +122,7 @@ describe('what makes no sense', () => {
 
   test('before the handshake a message may be short alone', async () => {
     const one = await client(rawClient(rpc.address))
-    one.send('handshake', 1, { Version: 1, Padding: 'x'.repeat(SERF_LIMITS.greetingMessage) })
+    one.send('handshake', 1, { Version: 1, Padding: 'x'.repeat(SERF_LIMITS.handshakeMessageBytes) })
     expect(await one.next()).toBeUndefined()
   })
 

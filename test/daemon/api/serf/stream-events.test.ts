@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { lets, parseFilters } from '../../../../daemon/api/serf/stream-events.ts'
+import { matchesFilters, parseFilters } from '../../../../daemon/api/serf/stream-events.ts'
 import type { Happening } from '../../../../daemon/cluster/event-bus.ts'
 import { type Millis, millis, type NodeId } from '../../../../protocol/index.ts'
 import { memberView } from '../../../support/members.ts'
@@ -14,7 +14,7 @@ const event = (name: string): Happening => ({
   },
 })
 const query = (name: string): Happening => ({ type: 'query', query: incoming(name, new Uint8Array(), []) })
-const told = (filter: string, happening: Happening): boolean => lets(parseFilters(filter)!, happening)
+const told = (filter: string, happening: Happening): boolean => matchesFilters(parseFilters(filter)!, happening)
 
 test('a stream tells of the types that were asked for, and of all when none was named', () => {
   for (const filter of ['', '*', 'member-join', 'user,member-join']) expect(told(filter, joined)).toBe(true)

@@ -7,7 +7,7 @@ import pino from 'pino'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { bundlePage } from '../../../../build.mjs'
 import { serveWeb } from '../../../../daemon/api/web/index.ts'
-import { READABLE, SUPPLIED } from '../../../../daemon/api/web/site.ts'
+import { READABLE, SUBMITTABLE } from '../../../../daemon/api/web/site.ts'
 import { ROUTES } from '../../../../protocol/index.ts'
 import { type Served, servePage } from './support.ts'
 
@@ -67,7 +67,7 @@ test('nothing is reached from the page but what it reads and signed documents, u
       continue
     }
     const { status } = await ask(path.replaceAll(/:\w+/g, 'x'), { method })
-    if (SUPPLIED.some(each => each === name)) {
+    if (SUBMITTABLE.some(each => each === name)) {
       expect(status, `${name} without a document`).toBe(400)
       const from = { method, headers: { origin: 'http://elsewhere.example' } }
       expect((await ask(path, from)).status, `${name} from another page`).toBe(403)

@@ -1,5 +1,4 @@
-// What Serf's own agent says in these cases, word for word: clients compare some of them.
-// Serf, docs/agent/rpc, and agent/ipc.go.
+// The exact error texts of Serf's agent (agent/ipc.go). Some clients compare them, so they must not change.
 export const TEXTS = {
   handshakeRequired: 'Handshake required',
   duplicateHandshake: 'Handshake already performed',
