@@ -32,7 +32,7 @@ afterEach(async () => {
 const socket = (): string => `unix:${join(dir, 'api.sock')}`
 
 test('whoever says how long it waits is told before that what is lacking, though garbage is collected meanwhile', async () => {
-  fake.service.ledger = (_group, signal) =>
+  fake.service['GET /v1/ledger/:group'] = (_request, signal) =>
     new Promise((_, fail) =>
       signal.addEventListener('abort', () => fail(new FleetError('no-quorum', 'too few voters answer')), {
         once: true,
@@ -157,9 +157,9 @@ test('a stream that fails before its first word answers with a plain status, and
   const address = await api.listen(socket())
   const early = await post(address, '/v1/images/nothing/fetch', {})
   expect(early.status).toBe(404)
-  await fake.service.buildImage(
-    { path: '/x', name: 'a', version: '1', kind: 'tree', labels: {}, provenance: {} },
-    () => undefined,
+  await fake.service['POST /v1/images/build'](
+    { body: { path: '/x', name: 'a', version: '1', kind: 'tree', labels: {}, provenance: {} } },
+    async () => undefined,
     AbortSignal.timeout(1_000),
   )
   const whole = await post(address, '/v1/images/a:1/fetch', {})

@@ -164,7 +164,11 @@ const CASES = {
   'POST /v1/images/:ref/unpin': { works: { params: SHOP }, refuses: { params: NONE, code: 'not-found' } },
   'POST /v1/images/:ref/remove': {
     works: { params: SHOP },
-    refuses: { params: SHOP, before: fake => void fake.service.pinImage('shop:v1', true), code: 'refused' },
+    refuses: {
+      params: SHOP,
+      before: fake => void fake.service['POST /v1/images/:ref/pin']({ params: SHOP }, AbortSignal.timeout(1_000)),
+      code: 'refused',
+    },
   },
   'POST /v1/images/gc': {
     works: { body: { dryRun: true } },
@@ -266,7 +270,7 @@ beforeEach(async () => {
   fake.authority = { ...AUTHORITY, policy: { ...AUTHORITY.policy, publishers: [OPERATOR.publicKey] } }
   fake.members.push(member('delta', { id: NODE }))
   const build = { path: '/srv', name: 'shop', version: 'v1', kind: 'tree', labels: {}, provenance: {} } as const
-  await fake.service.buildImage(build, () => undefined, AbortSignal.timeout(1_000))
+  await fake.service['POST /v1/images/build']({ body: build }, async () => undefined, AbortSignal.timeout(1_000))
   const tail = { seq: 0, hash: auditGenesis(fake.id) }
   const what = { kind: 'activated', text: 'shop:v1 runs', subject: 'web', by: '', detail: {} } as const
   fake.log.push(nextEntry(tail, 1_700_000_000_000 as Millis, what).line)

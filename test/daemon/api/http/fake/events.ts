@@ -1,25 +1,26 @@
+import type { ApiHandlers } from '../../../../../daemon/api/http/index.ts'
+import { toDocument } from '../../../../../protocol/index.ts'
 import type { Ground } from './fake.ts'
-import type { FleetService } from './service.ts'
 
 /** Events, queries and the log. */
 export const eventCalls = ({ fake, trip, listeners }: Ground) =>
   ({
-    async fireEvent({ name, payload, coalesce }) {
+    async 'POST /v1/events'({ body: { name, payload, coalesce } }) {
       trip()
       const { author, seq, ltime, cursor } = fake.deliver(name, payload, coalesce)
       return { author, seq, ltime, cursor }
     },
-    async *events({ since = 0, follow }, signal) {
+    async 'GET /v1/events'({ query: { since = 0, follow } }, update, signal) {
       trip()
       let at = since
       while (!signal.aborted) {
         const next = fake.events.find(event => event.cursor > at)
         if (next !== undefined) {
           at = next.cursor
-          yield next
+          await update({ ...next, payload: toDocument(next.payload) })
           continue
         }
-        if (!follow) return
+        if (!follow) return { cursor: at }
         await new Promise<void>(done => {
           const wake = (): void => {
             listeners.delete(wake)
@@ -30,18 +31,20 @@ export const eventCalls = ({ fake, trip, listeners }: Ground) =>
         })
       }
       fake.aborted += 1
+      return { cursor: at }
     },
-    async query(query, answer) {
+    async 'POST /v1/queries'({ body: query }, answer) {
       trip()
       fake.asked.push(query)
-      for (const each of fake.answers) answer(each)
+      for (const each of fake.answers) void answer(each)
       const count = (type: string): number => fake.answers.filter(each => each.type === type).length
       return { acks: count('ack'), responses: count('response') }
     },
-    async monitor(_level, seen, signal) {
+    async 'GET /v1/monitor'(_request, seen, signal) {
       trip()
-      for (const each of fake.happened) seen(each)
+      for (const each of fake.happened) void seen(each)
       await new Promise(done => signal.addEventListener('abort', done))
       fake.aborted += 1
+      return undefined
     },
-  }) satisfies Partial<FleetService>
+  }) satisfies Partial<ApiHandlers>

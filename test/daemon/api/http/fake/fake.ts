@@ -26,11 +26,11 @@ import type {
   ServiceInstance,
   Statement,
 } from '../../../../../protocol/index.ts'
-import type { FleetService } from './service.ts'
 
 /** A daemon's state without a daemon: signatures are really checked, everything else is set by the test. */
 export interface Fake {
-  readonly service: FleetService & ApiHandlers
+  /** A test may replace any handler. */
+  readonly service: { -readonly [N in keyof ApiHandlers]: ApiHandlers[N] }
   readonly id: NodeId
   authority: Authority | undefined
   members: MemberView[]

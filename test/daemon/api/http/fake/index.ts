@@ -1,3 +1,4 @@
+import type { ApiHandlers } from '../../../../../daemon/api/http/index.ts'
 import {
   type Address,
   type Authority,
@@ -9,14 +10,12 @@ import {
 } from '../../../../../protocol/index.ts'
 import { eventCalls } from './events.ts'
 import type { Fake, Ground, State } from './fake.ts'
-import { handlersOf } from './forwarding.ts'
 import { imageCalls } from './images.ts'
 import { keepingCalls } from './keeping.ts'
 import { memberCalls } from './members.ts'
 import { nodeCalls } from './node.ts'
 import { rolloutCalls } from './rollouts.ts'
 import { CHECKUP, IDLE, member, nodeId } from './samples.ts'
-import type { FleetService } from './service.ts'
 import { UNFAKED_ROUTES } from './unfaked.ts'
 
 export type { Fake } from './fake.ts'
@@ -128,9 +127,12 @@ export function fakeService(): Fake {
     aborted: 0,
   }
   const ground: Ground = { fake, tags, listeners, trip, demand, find, info }
-  const service: FleetService = {
+  const service: ApiHandlers = {
     // These routes are tested against real daemons. Here they only have to exist.
-    handlers: Object.fromEntries(Object.keys(UNFAKED_ROUTES).map(name => [name, notFaked(name)])) as never,
+    ...(Object.fromEntries(Object.keys(UNFAKED_ROUTES).map(name => [name, notFaked(name)])) as Record<
+      keyof typeof UNFAKED_ROUTES,
+      () => never
+    >),
     ...nodeCalls(ground),
     ...memberCalls(ground),
     ...eventCalls(ground),
@@ -138,6 +140,5 @@ export function fakeService(): Fake {
     ...rolloutCalls(ground),
     ...keepingCalls(ground),
   }
-  const keyed = Object.assign(service, handlersOf(service), { 'GET /readyz': () => service.readiness() as never })
-  return Object.assign(fake, { service: Object.assign(keyed, { handlers: keyed }) })
+  return Object.assign(fake, { service })
 }

@@ -1,12 +1,12 @@
+import type { ApiHandlers } from '../../../../../daemon/api/http/index.ts'
 import { createAuditCheck, FleetError, type Millis, openMarkOrder, readLine } from '../../../../../protocol/index.ts'
 import type { Ground } from './fake.ts'
 import { divergenceFrom, EVIDENCE, KEPT } from './samples.ts'
-import type { FleetService } from './service.ts'
 
 /** What nodes run beside what they should, with evidence and the audit log. */
 export const keepingCalls = ({ fake, trip, demand }: Ground) =>
   ({
-    async mark(statement) {
+    async 'POST /v1/marks'({ body: { statement } }) {
       trip()
       const { body } = openMarkOrder(demand(), statement, Date.now() as Millis)
       if (fake.refuseMark !== undefined) throw fake.refuseMark
@@ -26,11 +26,11 @@ export const keepingCalls = ({ fake, trip, demand }: Ground) =>
         drainFailure: '',
       }
     },
-    async kept() {
+    async 'GET /v1/drift'() {
       trip()
       return { node: fake.id, name: 'alpha', layers: [KEPT], drain: fake.drain, consent: null, drainFailure: '' }
     },
-    async compare() {
+    async 'POST /v1/drift'() {
       trip()
       return {
         node: fake.id,
@@ -41,26 +41,26 @@ export const keepingCalls = ({ fake, trip, demand }: Ground) =>
         layers: [{ ...KEPT, marks: [], compared: { ...KEPT.compared!, differences: [], total: 0 } }],
       }
     },
-    async evidence() {
+    async 'GET /v1/evidence'() {
       trip()
       const { format, image, slot, program, health, log, drift, ...summary } = EVIDENCE
       return { evidence: [{ digest: KEPT.image!, bytes: 900, holders: ['alpha', 'beta', 'gamma'], ...summary }] }
     },
-    async oneEvidence(digest) {
+    async 'GET /v1/evidence/:digest'({ params: { digest } }) {
       trip()
       if (!KEPT.image!.startsWith(digest)) throw new FleetError('not-found', `no evidence ${digest}`)
       return { digest: KEPT.image!, evidence: EVIDENCE }
     },
-    async divergence() {
+    async 'GET /v1/divergence'() {
       trip()
       return fake.divergence ?? divergenceFrom(fake.id)
     },
-    async hotfixes() {
+    async 'GET /v1/hotfixes'() {
       trip()
       const hotfixes = KEPT.marks.map(mark => ({ node: fake.id, name: 'alpha', layer: 'app', mark }))
       return { hotfixes, silent: [{ node: fake.id, name: 'beta' }] }
     },
-    async audit({ since = 0, limit = 50, kind }) {
+    async 'GET /v1/audit'({ query: { since = 0, limit = 50, kind } }) {
       trip()
       const entries = fake.log
         .flatMap(line => {
@@ -70,22 +70,23 @@ export const keepingCalls = ({ fake, trip, demand }: Ground) =>
         .filter(entry => entry.seq > since && (kind === undefined || entry.kind === kind))
       return { node: fake.id, name: 'alpha', entries: entries.slice(-limit) }
     },
-    async verifyAudit() {
+    async 'GET /v1/audit/verify'() {
       trip()
       const check = createAuditCheck(fake.id, [])
       for (const line of fake.log) check.take(line)
       return { logs: [{ node: fake.id, name: 'alpha', witnesses: 0, error: null, ...check.end() }] }
     },
-    async exportAudit(_node, from) {
+    async 'GET /v1/audit/export'({ query }) {
+      const from = { entry: query.entry ?? 1, line: query.line ?? 0 }
       trip()
       const [line] = fake.log.slice(from.line)
       const next = from.line + 1 < fake.log.length ? { entry: from.entry, line: from.line + 1 } : null
       const { fleet } = demand()
       return { node: fake.id, name: 'alpha', fleet, heads: [], lines: line === undefined ? [] : [line], next }
     },
-    async why() {
+    async 'GET /v1/why/:node'() {
       trip()
       const entries = fake.log.flatMap(line => readLine(line).entry ?? [])
       return { node: fake.id, name: 'alpha', causes: [{ layer: 'app', steps: entries.toReversed() }] }
     },
-  }) satisfies Partial<FleetService>
+  }) satisfies Partial<ApiHandlers>

@@ -1,18 +1,18 @@
+import type { ApiHandlers } from '../../../../../daemon/api/http/index.ts'
 import { createMemberChanges, inParts } from '../../../../../daemon/api/routes/member-changes.ts'
 import { scrapeTargets } from '../../../../../daemon/host/services/index.ts'
 import { FleetError, type MemberView } from '../../../../../protocol/index.ts'
 import type { Ground } from './fake.ts'
-import type { FleetService } from './service.ts'
 
 /** Members, and what runs on them. */
 export const memberCalls = ({ fake, trip, listeners }: Ground) =>
   ({
-    async members() {
+    async 'GET /v1/members'() {
       trip()
       await fake.hang
       return { members: fake.members }
     },
-    async *watchMembers(signal) {
+    async 'GET /v1/members/watch'(_request, update, signal) {
       trip()
       let wake = (): void => undefined
       const onPush = (): void => wake()
@@ -24,15 +24,16 @@ export const memberCalls = ({ fake, trip, listeners }: Ground) =>
           const woken = new Promise<void>(done => {
             wake = done
           })
-          yield* inParts(changes(fake.members), first)
+          for (const part of inParts(changes(fake.members), first)) await update(part)
           if (!signal.aborted) await woken
         }
       } finally {
         listeners.delete(onPush)
         fake.aborted += 1
       }
+      return undefined
     },
-    rtt(from, to) {
+    'GET /v1/rtt'({ query: { from, to } }) {
       const view = (name: string): MemberView => {
         const found = fake.members.find(each => each.name === name || each.id === name)
         if (found === undefined) throw new FleetError('not-found', `no member ${name}`)
@@ -50,23 +51,24 @@ export const memberCalls = ({ fake, trip, listeners }: Ground) =>
         estimatedRttMs: near.estimatedRttMs,
       }
     },
-    services(name) {
+    'GET /v1/services'({ query: { service: name } }) {
       trip()
       return { services: fake.services.filter(({ service }) => name === undefined || service === name) }
     },
-    scrapeTargets(name) {
+    'GET /v1/sd/prometheus'({ query: { service: name } }) {
       trip()
       return scrapeTargets(fake.services.filter(({ service }) => name === undefined || service === name))
     },
-    promises(node) {
+    'GET /v1/promises'({ query: { node } }) {
       trip()
       return {
         promises: fake.promises.filter(each => node === undefined || each.nodeName === node || each.node === node),
       }
     },
-    async report(name, problem) {
+    async 'POST /v1/promises/:name/report'({ params: { name }, body: { problem } }) {
       if (!fake.promises.some(({ promise }) => promise === name))
         throw new FleetError('not-found', `no promise ${name}`)
       fake.reports.push(problem === undefined ? name : `${name}: ${problem}`)
+      return {}
     },
-  }) satisfies Partial<FleetService>
+  }) satisfies Partial<ApiHandlers>

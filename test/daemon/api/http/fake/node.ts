@@ -1,34 +1,45 @@
+import type { ApiHandlers } from '../../../../../daemon/api/http/index.ts'
 import {
+  type Authority,
   authorityFrom,
   FleetError,
   type Millis,
   parseToken,
+  toDocument,
   withPolicy,
   withRevocation,
 } from '../../../../../protocol/index.ts'
 import type { Ground } from './fake.ts'
-import type { FleetService } from './service.ts'
+
+const policyView = ({ fleet, chain, policy }: Authority) => ({
+  fleet,
+  policy,
+  chain: chain.map(link => toDocument(link.bytes)),
+})
 
 /** What a daemon says of itself, and what makes it part of a fleet. */
 export const nodeCalls = ({ fake, trip, demand, info, tags }: Ground) =>
   ({
-    info: () => {
+    'GET /v1/info': () => {
       trip()
       return info()
     },
-    version: () => ({ version: '0.1.0', api: 1, node: process.version }),
-    async checkup() {
+    'GET /v1/version': () => ({ version: '0.1.0', api: 1, node: process.version }),
+    async 'GET /v1/checkup'() {
       trip()
       return fake.checkup
     },
-    readiness: () => ({ ready: fake.authority !== undefined, reason: fake.authority === undefined ? 'unclaimed' : '' }),
-    async claim({ chain, token }) {
+    'GET /readyz': () => ({
+      ready: fake.authority !== undefined,
+      reason: fake.authority === undefined ? 'unclaimed' : '',
+    }),
+    async 'POST /v1/claim'({ body: { chain, token } }) {
       if (fake.authority !== undefined) throw new FleetError('refused', 'this daemon belongs to a fleet already')
       fake.token = parseToken(token, Date.now() as Millis)
       fake.authority = authorityFrom(chain)
       return info()
     },
-    async join(join) {
+    async 'POST /v1/join'({ body: join }) {
       trip()
       if ('token' in join) {
         const token = parseToken(join.token, Date.now() as Millis)
@@ -42,31 +53,32 @@ export const nodeCalls = ({ fake, trip, demand, info, tags }: Ground) =>
         .map(address => ({ address, reason: 'refused' }))
       return { fleet, reached, failed }
     },
-    async leave() {
+    async 'POST /v1/leave'() {
       trip()
       fake.left = true
+      return {}
     },
-    async forceLeave(node, prune) {
+    async 'POST /v1/force-leave'({ body: { node, prune } }) {
       trip()
       fake.dismissed.push(prune ? `${node} pruned` : node)
+      return {}
     },
-    async changeTags(change) {
+    async 'POST /v1/tags'({ body: change }) {
       Object.assign(tags, change.set)
       for (const key of change.delete) delete tags[key]
       return { tags }
     },
-    policy() {
-      const { fleet, chain, policy } = demand()
-      return { fleet, policy, chain: chain.map(link => link.bytes) }
-    },
-    async acceptPolicy(statement) {
+    'GET /v1/policy': () => policyView(demand()),
+    async 'POST /v1/policy'({ body: { statement } }) {
       fake.authority = withPolicy(demand(), statement)
+      return policyView(fake.authority)
     },
-    revocations: () => ({
+    'GET /v1/revocations': () => ({
       revocations: [...demand().revoked.values()].map(({ body, signers }) => ({ ...body, by: signers })),
     }),
-    async revoke(statement) {
+    async 'POST /v1/revocations'({ body: { statement } }) {
       fake.authority = withRevocation(demand(), statement)
       fake.revoked = [...fake.authority.revoked.keys()]
+      return {}
     },
-  }) satisfies Partial<FleetService>
+  }) satisfies Partial<ApiHandlers>

@@ -1,3 +1,4 @@
+import type { ApiHandlers } from '../../../../../daemon/api/http/index.ts'
 import {
   FleetError,
   type MemberView,
@@ -9,12 +10,11 @@ import {
 } from '../../../../../protocol/index.ts'
 import type { Ground } from './fake.ts'
 import { RECOVERED } from './samples.ts'
-import type { FleetService } from './service.ts'
 
 /** Plans, orders and the ledger. */
 export const rolloutCalls = ({ fake, trip, demand, find, listeners }: Ground) =>
   ({
-    async draft(group, { layer, image, select }) {
+    async 'GET /v1/rollouts/:group/draft'({ params: { group }, query: { layer, image, select } }) {
       const { digest, name, version } = find(image)
       const fits = (candidate: MemberView): boolean =>
         Object.entries(select).every(([key, pattern]) => new RegExp(pattern).test(candidate.tags[key] ?? ''))
@@ -46,7 +46,7 @@ export const rolloutCalls = ({ fake, trip, demand, find, listeners }: Ground) =>
         down: fake.members.filter(({ status }) => status === 'failed').map(({ id: node, name }) => ({ node, name })),
       }
     },
-    async submitPlan(statement) {
+    async 'POST /v1/rollouts'({ body: { statement } }) {
       trip()
       const { body } = openPlan(demand(), statement)
       fake.plans.push(body)
@@ -59,20 +59,20 @@ export const rolloutCalls = ({ fake, trip, demand, find, listeners }: Ground) =>
       })
       return fake.status
     },
-    async order(statement) {
+    async 'POST /v1/orders'({ body: { statement } }) {
       trip()
       const { body } = openOrder(demand(), statement)
       fake.orders.push(body)
       fake.push({ phase: body.verb === 'pause' ? 'paused' : fake.status.phase, reason: body.reason })
       return fake.status
     },
-    rollouts: async () => ({ rollouts: fake.status.phase === 'idle' ? [] : [fake.status] }),
-    history: async group => ({ group, generations: fake.history }),
-    async rollout() {
+    'GET /v1/rollouts': async () => ({ rollouts: fake.status.phase === 'idle' ? [] : [fake.status] }),
+    'GET /v1/rollouts/:group/history': async ({ params: { group } }) => ({ group, generations: fake.history }),
+    async 'GET /v1/rollouts/:group'() {
       trip()
       return fake.status
     },
-    async *watchRollout(_group, signal) {
+    async 'GET /v1/rollouts/:group/watch'(_request, update, signal) {
       trip()
       let wake = (): void => undefined
       const onPush = (): void => wake()
@@ -82,7 +82,7 @@ export const rolloutCalls = ({ fake, trip, demand, find, listeners }: Ground) =>
         for (let told: RolloutStatusView | undefined; !signal.aborted; ) {
           if (told !== fake.status) {
             told = fake.status
-            yield told
+            void update(told)
             continue
           }
           await new Promise<void>(done => {
@@ -93,13 +93,14 @@ export const rolloutCalls = ({ fake, trip, demand, find, listeners }: Ground) =>
         listeners.delete(onPush)
         fake.aborted += 1
       }
+      return undefined
     },
-    async explain(group, node) {
+    async 'GET /v1/rollouts/:group/explain/:node'({ params: { group, node } }) {
       const found = fake.members.find(candidate => candidate.id === node)
       if (found === undefined) throw new FleetError('not-found', `no member ${node}`)
       return { node: found.id, name: found.name, group, reason: 'app: waiting for the canary to be healthy' }
     },
-    async ledger(group) {
+    async 'GET /v1/ledger/:group'({ params: { group } }) {
       trip()
       return {
         group,
@@ -118,14 +119,15 @@ export const rolloutCalls = ({ fake, trip, demand, find, listeners }: Ground) =>
         progressAt: 1_700_000_000_000 as Millis,
       }
     },
-    async draftRecovery(group) {
+    async 'GET /v1/ledger/:group/recovery'({ params: { group } }) {
       trip()
       return {
         recovery: { ...RECOVERED, group },
         silent: RECOVERED.lost.map(node => ({ node, reason: 'connection refused' })),
       }
     },
-    async recover(statement) {
+    async 'POST /v1/recoveries'({ body: { statement } }) {
       fake.recovery = openRecovery(demand(), statement).body
+      return {}
     },
-  }) satisfies Partial<FleetService>
+  }) satisfies Partial<ApiHandlers>

@@ -2,4 +2,3 @@ import { APP_ROUTES, LOG_ROUTES, SECRET_ROUTES, UPLOAD_ROUTES } from '../../../.
 
 /** Routes that are tested against real daemons. The fake answers them with `not-found`. */
 export const UNFAKED_ROUTES = { ...APP_ROUTES, ...LOG_ROUTES, ...SECRET_ROUTES, ...UPLOAD_ROUTES } as const
-export type KeyedName = keyof typeof UNFAKED_ROUTES
