@@ -246,7 +246,7 @@ const full = (): OciError =>
   new OciError(
     507,
     'UNAVAILABLE',
-    'not enough disk space on this node; push to another node, or run "fleetctl image gc"',
+    'no room for the upload on the disk of this node; push to another node, or run "fleetctl image gc"',
     {
       headers: { connection: 'close' },
     },
