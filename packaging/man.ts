@@ -1,5 +1,5 @@
 import { EXIT_CODES } from '../cli/program.ts'
-import { EXAMPLES } from '../daemon/config/command-line.ts'
+import { DESCRIPTION, EXAMPLES } from '../daemon/config/command-line.ts'
 import { OPTIONS } from '../daemon/config/options.ts'
 import { commands, globalFlags } from './commands.ts'
 import { MANIFEST, sourceDate } from './project.ts'
@@ -13,24 +13,19 @@ interface Flag {
 
 /** fleetd(8). */
 export function fleetd(): string {
-  return page('fleetd', 8, 'the daemon of a fleet that replaces itself', [
+  return page('fleetd', 8, 'peer-to-peer fleet daemon', [
     section('SYNOPSIS', '.B fleetd', text('[--config FILE]... [FLAGS]')),
-    section(
-      'DESCRIPTION',
-      text(
-        'The daemon of a fleet that looks after itself: it keeps track of who is in the fleet and how they are, passes images from host to host, and replaces what this host runs, a few hosts at a time, with no server.',
-      ),
-    ),
+    section('DESCRIPTION', text(DESCRIPTION)),
     section(
       'OPTIONS',
       ...listOf([
         {
           flags: '--config <file>',
-          help: 'YAML file with any of these settings and layers; later ones win (repeatable)',
+          help: 'Read settings and layers from this YAML file; later files win (repeatable)',
         },
-        { flags: '--check-config', help: 'check the configuration, say what is wrong with it, and exit' },
-        { flags: '--version', help: 'print the version and exit' },
-        { flags: '--help', help: 'print what there is and exit' },
+        { flags: '--check-config', help: 'Validate the configuration and exit' },
+        { flags: '--version', help: 'Print the version and exit' },
+        { flags: '--help', help: 'Print help and exit' },
       ]),
       ...Object.entries(OPTIONS).flatMap(([heading, options]) => [`.SS ${quoted(heading)}`, ...listOf(options)]),
     ),
@@ -41,7 +36,7 @@ export function fleetd(): string {
         { flags: '/etc/fleetd/fleetd.yaml', help: 'the configuration of the Debian package' },
         {
           flags: '/var/lib/fleetd',
-          help: 'all that the daemon keeps: its identity, what it promised, images. Never restore it from a copy: the node would forget what it promised since',
+          help: 'the data directory: node key, ledger votes and images. Never restore it from a copy, because the node would forget its later votes',
         },
       ]),
     ),
@@ -55,9 +50,9 @@ export function fleetd(): string {
 
 /** fleetctl(1), with all its commands. */
 export function fleetctl(): string {
-  return page('fleetctl', 1, 'ask and command the fleetd on this host', [
+  return page('fleetctl', 1, 'control a fleetd fleet', [
     section('SYNOPSIS', '.B fleetctl', text('COMMAND [ARGUMENTS] [FLAGS]')),
-    section('DESCRIPTION', text('Asks and commands the fleetd on this host, and through it the fleet.')),
+    section('DESCRIPTION', text('Control a fleet through one of its fleetd daemons.')),
     section('OPTIONS', ...listOf(globalFlags())),
     section(
       'COMMANDS',

@@ -36,10 +36,7 @@ export function fromCommandLine(argv: readonly string[], version: string): Comma
 
 function command(version: string): Command {
   const program = new Command('fleetd')
-    .description(
-      'Run a node of a peer-to-peer fleet. fleetd tracks members and their health, distributes images between\n' +
-        'hosts, and rolls them out a few hosts at a time. It needs no central server.',
-    )
+    .description(DESCRIPTION)
     .usage('[--config FILE]... [FLAGS]')
     .allowExcessArguments(false)
     .configureHelp({ helpWidth: 110 })
@@ -63,6 +60,11 @@ function command(version: string): Command {
 function collect(value: string, previous: string[] | undefined): string[] {
   return [...(previous ?? []), value]
 }
+
+/** Printed before the flags in --help and in the man page. */
+export const DESCRIPTION = `\
+Run a node of a peer-to-peer fleet. fleetd tracks members and their health, distributes images between
+hosts, and rolls them out a few hosts at a time. It needs no central server.`
 
 /** Printed after the flags in --help and in the man page. */
 export const EXAMPLES = `

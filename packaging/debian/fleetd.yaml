@@ -6,7 +6,7 @@
 # zone: rack-1
 # tag: { role: shop }
 
-logFormat: pretty # lines for people in the journal; json for what collects logs
+logFormat: pretty # readable lines in the journal; use json for a log collector
 
 # layers:
 #   app:
