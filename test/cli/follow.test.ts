@@ -9,7 +9,7 @@ afterEach(() => vi.restoreAllMocks())
 function contextOf(connections: readonly (() => AsyncGenerator<unknown>)[]): Context {
   let next = 0
   return {
-    client: { updates: () => connections[next++]!() },
+    client: { updates: () => connections[next++]!(), call: async () => undefined },
     json: true,
     emit: () => undefined,
     show: () => undefined,
