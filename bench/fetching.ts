@@ -12,7 +12,7 @@ export type Fetcher = (image: string) => Promise<unknown>
  */
 export async function fetcherOf({ socket }: Daemon): Promise<Fetcher> {
   const client = () =>
-    createClient({ door: { address: `unix:${socket}` }, timeout: LONGEST, signal: AbortSignal.timeout(LONGEST) })
+    createClient({ endpoint: { address: `unix:${socket}` }, timeout: LONGEST, signal: AbortSignal.timeout(LONGEST) })
   await client().call('GET /v1/info')
   return ref => client().stream('POST /v1/images/:ref/fetch', { params: { ref } }, () => undefined)
 }

@@ -63,9 +63,9 @@ describe('real shells', () => {
     ctl = await bench()
     const fake = await ctl.claimed()
     fake.members = [member('gamma-1'), member('gamma-2'), member('$(reboot)')]
-    await fake.service.buildImage(
-      { path: '/srv/shop', name: 'shop', version: 'v1', kind: 'tree', labels: {}, provenance: {} } as never,
-      () => undefined,
+    await fake.service['POST /v1/images/build'](
+      { body: { path: '/srv/shop', name: 'shop', version: 'v1', kind: 'tree', labels: {}, provenance: {} } },
+      async () => undefined,
       AbortSignal.timeout(1_000),
     )
     const bin = join(ctl.dir, 'path')

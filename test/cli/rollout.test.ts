@@ -123,7 +123,7 @@ const REFUSALS: readonly [string, (of: Fake) => void, number, RegExp][] = [
   [
     'too few voters answer',
     of => {
-      of.service.submitPlan = () => Promise.reject(new FleetError('no-quorum', 'too few'))
+      of.service['POST /v1/rollouts'] = () => Promise.reject(new FleetError('no-quorum', 'too few'))
     },
     7,
     /too few/,
@@ -182,14 +182,14 @@ test('a followed rollout is one JSON object a line', async () => {
 })
 
 test('a follower outlives a daemon that goes away for a moment', async () => {
-  const watch = fake.service.watchRollout
+  const watch = fake.service['GET /v1/rollouts/:group/watch']
   let cut = 0
-  fake.service.watchRollout = async function* (group, signal) {
+  fake.service['GET /v1/rollouts/:group/watch'] = async (request, update, signal) => {
     if (cut++ === 0) {
-      yield fake.status
-      return // the stream ends, as when the daemon restarts
+      await update(fake.status)
+      return undefined // the stream ends, as when the daemon restarts
     }
-    yield* watch(group, signal)
+    return watch(request, update, signal)
   }
   const { code } = await followed({ phase: 'done', ok: 3, pending: 0 })
   expect(code).toBe(0)
@@ -239,7 +239,7 @@ test.each(['pause', 'undo'])('%s --sign keeps the order in a file that the API t
   expect((await ctl.run(order)).stdout).toContain(`holds the order to ${verb} generation 1 of group web`)
   expect(fake.orders).toEqual([])
   const statement = Buffer.from((await readFile(file, 'utf8')).trim(), 'base64url')
-  await fake.service.order(statement, AbortSignal.timeout(1_000))
+  await fake.service['POST /v1/orders']({ body: { statement } }, AbortSignal.timeout(1_000))
   expect(fake.orders).toMatchObject([{ verb, generation: 1 }])
   expect(await ctl.run(order)).toMatchObject({ code: 6, stderr: expect.stringContaining('exists already') })
 })
@@ -247,7 +247,7 @@ test.each(['pause', 'undo'])('%s --sign keeps the order in a file that the API t
 test('an order where there was no rollout, or that the ledger refuses, is a conflict', async () => {
   expect((await ctl.run(['rollout', 'pause'])).code).toBe(6)
   await ctl.json(...start('--detach'))
-  fake.service.order = async () => {
+  fake.service['POST /v1/orders'] = async () => {
     throw new FleetError('conflict', 'it is paused already')
   }
   expect(await ctl.run(['rollout', 'pause'])).toMatchObject({

@@ -125,8 +125,8 @@ describe.skipIf(skipped('doctor.long.ts'))('the doctor of three hosts', () => {
     writeFileSync(ballast, Buffer.alloc(bavail * bsize - 1024 * 1024))
     expect(await one(n2, 'disk')).toMatchObject({
       severity: 'problem',
-      what: expect.stringMatching(/^the disk of \S+n2 has .* left, .*no image is fetched any more$/),
-      mend: expect.stringContaining('Make room on that disk'),
+      what: expect.stringMatching(/^the disk of \S+n2 has .* left, .*images can no longer be fetched$/),
+      mend: expect.stringContaining('Free space on that disk'),
       on: 'n2',
       run: 'fleetctl image gc --all',
     })
@@ -138,15 +138,15 @@ describe.skipIf(skipped('doctor.long.ts'))('the doctor of three hosts', () => {
     hosts[2]!.drop(`tcp dport ${PORT} tcp flags & (syn | ack) == syn`)
     expect(await one(n0, 'ports')).toMatchObject({
       severity: 'problem',
-      what: `nothing answers where n2 says to be (10.77.0.3:${PORT}), though it is alive`,
-      mend: expect.stringContaining('Open that port (TCP) in the firewalls'),
+      what: `nothing answers at the advertised address of n2 (10.77.0.3:${PORT}), though it is alive`,
+      mend: expect.stringContaining('Open that TCP port in the firewalls'),
       on: 'n2',
       run: 'ss -ltn',
     })
     expect(await one(n2, 'reachable')).toMatchObject({
       severity: 'problem',
-      what: expect.stringContaining('nobody who was asked can connect to this node at 10.77.0.3'),
-      mend: expect.stringContaining('Open that port (TCP) for what comes in'),
+      what: expect.stringContaining('no tested member can connect to this node at 10.77.0.3'),
+      mend: expect.stringContaining('Open that TCP port for incoming connections'),
       on: 'n2',
       run: 'ss -ltn',
     })
@@ -162,7 +162,7 @@ describe.skipIf(skipped('doctor.long.ts'))('the doctor of three hosts', () => {
     })
     await eventually(
       'it to be failed',
-      async () => (await found(n0, 'members')).of[0]?.what === 'n2 is failed: the host does not answer',
+      async () => (await found(n0, 'members')).of[0]?.what === 'n2 has failed: the host does not answer',
       {
         seconds: 60,
       },
@@ -179,7 +179,7 @@ describe.skipIf(skipped('doctor.long.ts'))('the doctor of three hosts', () => {
     await eventually(
       'it to be missed',
       async () =>
-        (await found(n0, 'members')).of[0]?.what === 'n2 is failed: the host answers, and fleetd does not run there',
+        (await found(n0, 'members')).of[0]?.what === 'n2 has failed: the host is up, but fleetd is not running',
       { seconds: 60 },
     )
   }, 240_000)
@@ -187,7 +187,7 @@ describe.skipIf(skipped('doctor.long.ts'))('the doctor of three hosts', () => {
   test('two of three voters that are down are a lost quorum, one is a warning, none is all well', async () => {
     expect(await one(n0, 'quorum')).toMatchObject({
       severity: 'warning',
-      what: 'n2, of the 3 voters of group default, is down; when one more fails, no host there may be replaced',
+      what: 'n2, of the 3 voters of group default, is down; one more failure loses the quorum and blocks rollouts',
     })
     n1.kill('SIGKILL')
     const lost = await eventually(
@@ -201,7 +201,7 @@ describe.skipIf(skipped('doctor.long.ts'))('the doctor of three hosts', () => {
     )
     expect(lost).toMatchObject({
       what: expect.stringMatching(
-        /^the ledger of group default cannot be read from a majority of its voters, and no host there may be replaced/,
+        /^the ledger of group default cannot be read from a majority of its voters, so none of its hosts can be replaced/,
       ),
       mend: expect.stringMatching(/^Bring back the hosts of the group that are down \(n1, n2\)/),
       on: 'n1',
@@ -221,7 +221,7 @@ describe.skipIf(skipped('doctor.long.ts'))('the doctor of three hosts', () => {
       expect(await one(daemon, 'identity')).toMatchObject({
         severity: 'problem',
         what: expect.stringMatching(
-          /^another daemon.* speaks with this node's key: its data directory \(.*\) was copied/,
+          /^another daemon.* uses this node's key: the data directory \(.*\) was copied/,
         ),
         mend: expect.stringMatching(/^Stop the copy/),
         run: 'fleetctl invite',

@@ -60,7 +60,7 @@ test(`a daemon that is asked ${CALLS} things out of its own description, right a
     expect(statuses.get('400')).toBeGreaterThan(CALLS / 10)
     expect((await ask(address, '/healthz')).status).toBe(200)
     expect(daemon!.process.exitCode).toBeNull()
-    expect(daemon!.log()).not.toMatch(/a request failed|nhandled/)
+    expect(daemon!.log()).not.toMatch(/request failed|nhandled/)
   } finally {
     await box.close()
   }

@@ -64,9 +64,9 @@ const whole = (daemon: Daemon): Promise<unknown> =>
 test('a byte that flipped on the disk is named, and comes anew from a peer; where none has it, it is told and comes from the file', async () => {
   rotChunk(site.dir)
   const mended = await site.ctl('image', 'verify', '--repair', 'disk:v1')
-  expect(mended.stdout, mended.stderr).toContain('1 that were damaged or missing came anew from peers')
+  expect(mended.stdout, mended.stderr).toContain('repaired 1 from peers')
   await whole(site)
-  expect(site.log()).toContain('was damaged on this disk and is not offered any more; it is of disk:v1')
+  expect(site.log()).toContain('is corrupt on disk and is no longer served; it belongs to disk:v1')
 
   rotChunk(site.dir)
   await neighbour.json('image', 'rm', 'disk:v1')
@@ -77,7 +77,7 @@ test('a byte that flipped on the disk is named, and comes anew from a peer; wher
   const alone = await site.ctl('image', 'verify', '--repair', 'disk:v1')
   expect(alone).toMatchObject({
     code: 1,
-    stderr: expect.stringMatching(/1 are damaged \(.+\) and 0 are missing; 0 came anew/),
+    stderr: expect.stringMatching(/1 are damaged \(.+\) and 0 are missing; repaired 0,/),
   })
   expect((await site.json<Imported>('image', 'import', bundle('v1'))).newChunks).toBe(1)
   await whole(site)
@@ -91,8 +91,8 @@ test('a bundle that was cut, changed or is none is refused in a sentence', async
   truncateSync(bundle('cut'), SIZE / 2)
   for (const [file, why] of [
     [bundle('changed'), /^fleetctl: image import: .+\n$/],
-    [bundle('cut'), /the bundle is cut short: it ends after \d+ bytes of \d+ bytes/],
-    [join(box.dir, 'v1'), /no bundle that this version of fleetd understands/],
+    [bundle('cut'), /the bundle is truncated: it ends after \d+ bytes of \d+ bytes/],
+    [join(box.dir, 'v1'), /not a bundle that this version of fleetd can read/],
     [join(box.dir, 'nothing'), /there is no such file on the daemon's host/],
   ] as const) {
     const { code, stderr } = await site.ctl('image', 'import', file)

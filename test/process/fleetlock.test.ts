@@ -76,7 +76,7 @@ test('a host restarts under a permit of its group, one at a time while no plan s
   expect(await ask(1, 'pre-reboot')).toMatchObject({
     status: 409,
     kind: 'conflict',
-    value: expect.stringContaining('the budget is 1'),
+    value: expect.stringContaining('budget is 1'),
   })
   expect(await ask(0, 'pre-reboot', 'another')).toMatchObject({ status: 409, value: expect.stringMatching(/reboot/) })
   hosts[0] = await hosts[0]!.restart()
@@ -92,7 +92,7 @@ test('a host restarts under a permit of its group, one at a time while no plan s
 test('an operator drains a host under the same budget, from another one; nothing restarts it by itself meanwhile', async () => {
   expect((await hosts[0]!.ctl('node', 'drain', 'n1', '--reason', 'new disk', '--timeout', '60s')).code).toBe(0)
   expect(await held()).toEqual(['n1 drain'])
-  expect(await ask(2, 'pre-reboot')).toMatchObject({ status: 409, value: expect.stringContaining('the budget is 1') })
+  expect(await ask(2, 'pre-reboot')).toMatchObject({ status: 409, value: expect.stringContaining('budget is 1') })
   expect(await ask(1, 'pre-reboot')).toMatchObject({ status: 409, value: expect.stringMatching(/\(drain\)/) })
   expect((await hosts[0]!.ctl('node', 'undrain', 'n1', '--timeout', '60s')).code).toBe(0)
   expect(await held()).toEqual([])
@@ -101,7 +101,7 @@ test('an operator drains a host under the same budget, from another one; nothing
 test('a rollout and a restart share the budget: nobody is replaced beside a host that restarts, and none restarts under a rollout', async () => {
   expect((await start('v1', '--strategy', 'at-once')).code).toBe(0)
   expect(await ask(1, 'pre-reboot')).toEqual({ status: 200 })
-  expect(await ask(2, 'pre-reboot')).toMatchObject({ status: 409, value: expect.stringContaining('the budget is 1') })
+  expect(await ask(2, 'pre-reboot')).toMatchObject({ status: 409, value: expect.stringContaining('budget is 1') })
   const watched = disruptions(hosts)
   watched.forget()
   expect((await start('v2', '--detach')).code).toBe(0)
@@ -119,7 +119,7 @@ test('a rollout and a restart share the budget: nobody is replaced beside a host
   })
   expect(await ask(1, 'steady-state')).toMatchObject({
     status: 503,
-    value: expect.stringMatching(/layer app .* not well/),
+    value: expect.stringMatching(/layer app .* not healthy/),
   })
   expect(await held()).toEqual(['n1 reboot'])
   rmSync(sick(1))
@@ -138,7 +138,7 @@ test('nobody restarts beside a host that a bad update has made ill, but that hos
     const { members } = await hosts[0]!.json<{ members: { name: string; health: string }[] }>('members')
     return members.some(({ name, health }) => name === 'n1' && health === 'failing')
   })
-  expect(await ask(0, 'pre-reboot')).toMatchObject({ status: 409, value: expect.stringContaining('the budget is 1') })
+  expect(await ask(0, 'pre-reboot')).toMatchObject({ status: 409, value: expect.stringContaining('budget is 1') })
   expect(await ask(1, 'pre-reboot')).toEqual({ status: 200 })
   rmSync(sick(1))
   await eventually('it to be well', async () => (await ask(1, 'steady-state')).status === 200)

@@ -77,8 +77,8 @@ test('a promise that no repair mends has the slot put in place afresh, under a p
   )
   expect(await reaches(other, 'orders', 'kept')).toMatchObject({ nodeName: host.name, kept: expect.any(Number) })
   expect((await entries('repair')).map(({ text }) => text)).toEqual([
-    expect.stringMatching(/^repair 1 of 1 of promise orders begins \(check exec: .*\): echo no use; exit 1$/),
-    'repair 1 of 1 of promise orders has ended: exit 1: no use',
+    expect.stringMatching(/^repair 1 of 1 of promise orders started \(check exec: .*\): echo no use; exit 1$/),
+    'repair 1 of 1 of promise orders finished: exit 1: no use',
   ])
 }, 120_000)
 

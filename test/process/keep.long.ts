@@ -87,8 +87,8 @@ describe('the audit log', () => {
       })
     const { causes } = await daemons[0]!.json<Why>('why', 'n3')
     const told = causes[0]!.steps.map(({ kind, text }) => `${kind}: ${text}`)
-    expect(told.at(-1)).toMatch(/^plan-accepted: plan 2 brings layer app of 4 nodes to shop:v2: new prices$/)
-    expect(told.some(text => /^activated: shop:v2 runs in the place of shop:v1$/.test(text))).toBe(true)
+    expect(told.at(-1)).toMatch(/^plan-accepted: plan 2 updates layer app of 4 nodes to shop:v2: new prices$/)
+    expect(told.some(text => /^activated: replaced shop:v1 with shop:v2$/.test(text))).toBe(true)
     const { stdout } = await daemons[0]!.ctl('why', 'n3')
     expect(stdout).toMatch(/n3, layer app\n.*\n(.*\n)*.*because plan 2 .*new prices \(by [0-9a-f]{12}\)/)
   }, 120_000)
@@ -111,7 +111,7 @@ describe('the audit log', () => {
       [
         'of another group',
         made({ group: 'db', generation: 1, previous: null }, operator),
-        /n\d, which is of group web/,
+        /n\d, which is in group web/,
       ],
       ['outdated', made({ generation: 1 }, operator), /generation 1 is not newer than generation 2/],
     ]
@@ -186,11 +186,11 @@ describe('the audit log', () => {
     daemons[3] = await n3.restart()
     await eventually('n0 to be linked with it again', async () => {
       const { logs } = await verify('n3')
-      return logs[0]?.problems.some(({ problem }) => /its end was cut off|was rewritten/.test(problem))
+      return logs[0]?.problems.some(({ problem }) => /the log was truncated|was rewritten/.test(problem))
     })
     await eventually('another to tell that it goes on where it was not', async () => {
       const { entries } = await audit(daemons[1]!, '--kind', 'log-conflict')
-      return entries.some(({ text }) => /does not fit what it signed before/.test(text))
+      return entries.some(({ text }) => /conflicts with what it signed earlier/.test(text))
     })
   }, 90_000)
 })
@@ -213,14 +213,14 @@ describe('what runs', () => {
   test('is compared with its image: what was changed by hand taints the node, which puts its image in place afresh', async () => {
     const n1 = daemons[1]!
     const slot = slotOf(n1)
-    expect((await daemons[0]!.ctl('drift', 'n1', '--scan')).stdout).toMatch(/is its image: 1 file/)
+    expect((await daemons[0]!.ctl('drift', 'n1', '--scan')).stdout).toMatch(/matches its image: 1 file/)
     shop.forget()
     chmodSync(join(slot, 'version'), 0o644)
     writeFileSync(join(slot, 'version'), 'by hand')
     const { code, stdout } = await daemons[0]!.ctl('drift', 'n1', '--scan')
     expect({ code, stdout }).toMatchObject({
       code: 1,
-      stdout: expect.stringMatching(/content +version\n.*marked \(drift\)/),
+      stdout: expect.stringMatching(/content +version\n.*tainted \(drift\)/),
     })
     await eventually(
       'its image to be in place afresh',
@@ -241,7 +241,7 @@ describe('what runs', () => {
     const forged = await daemons[0]!.ctl('--key', other, 'taint', 'n2', '--reason', 'x')
     expect({ code: forged.code, stderr: forged.stderr }).toMatchObject({
       code: 5,
-      stderr: expect.stringMatching(/no operator/),
+      stderr: expect.stringMatching(/not an operator/),
     })
     expect((await daemons[0]!.ctl('taint', 'n2', '--reason', 'logged in during the incident')).code).toBe(0)
     await eventually(
@@ -267,7 +267,7 @@ describe('what runs', () => {
     writeFileSync(join(slot, 'version'), 'by hand')
     await eventually('it to be tainted', async () => (await taintOf('n3')).join() === 'hotfix')
     expect((await daemons[0]!.ctl('drift', 'n3', '--scan')).stdout).toMatch(
-      /marked \(hotfix\).*ticket 812; to be replaced at/,
+      /tainted \(hotfix\).*ticket 812; to be replaced at/,
     )
     expect((await fix('list')).stdout).toMatch(/n3 +app .*ticket 812/)
     expect((await daemons[0]!.ctl('members')).stdout).toMatch(/TAINT/)
@@ -368,7 +368,7 @@ describe('what runs', () => {
     const { code, stdout } = await daemons[0]!.ctl('divergence')
     expect({ code, stdout }).toMatchObject({
       code: 1,
-      stdout: expect.stringMatching(/n3 runs shop:v\d for .*: it is failed/),
+      stdout: expect.stringMatching(/n3 runs shop:v\d, out of date for .*: it is failed/),
     })
     daemons[3] = await daemons[3]!.restart()
   }, 120_000)

@@ -11,7 +11,7 @@ test('a stop that comes while a host leaves does not cut that short, and fleetct
     // What systemctl stop sends.
     second!.kill('SIGTERM')
     expect(await second!.exited()).toBe(0)
-    expect(await asked).toMatchObject({ code: 0, stdout: 'this node has left the fleet; its daemon stops\n' })
+    expect(await asked).toMatchObject({ code: 0, stdout: 'this node has left the fleet; its daemon is stopping\n' })
     const { members } = await first!.json<{ members: { name: string; status: string }[] }>(
       'members',
       '--status',

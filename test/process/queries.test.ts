@@ -80,7 +80,7 @@ test('a payload of 64 KiB goes there and back', async () => {
 test('a pattern that cannot be evaluated in linear time is refused at once, and says why', async () => {
   const { code, stderr } = await daemons[0]!.ctl('query', 'echo', '--tag', 'role=(a)\\1')
   expect(code).toBe(2)
-  expect(stderr).toContain('is not a regular expression that can be used here')
+  expect(stderr).toContain('invalid regular expression')
 })
 
 test('text names each ack and response, and ends with the totals', async () => {
@@ -126,14 +126,14 @@ test('a node that lives is not dismissed; one that was killed is, by any member 
   const others = daemons.slice(0, 4)
   const alive = await asked.ctl('force-leave', 'n4')
   expect(alive.code).toBe(5)
-  expect(alive.stderr).toContain('n4 is alive; ask it to leave')
+  expect(alive.stderr).toContain('n4 is alive; run "fleetctl leave" on it')
 
   expect((await asked.ctl('reachability')).code).toBe(0)
   // Stopped, it is alive by the list for a moment still: that is what reachability is for.
   victim.kill('SIGSTOP')
   const missing = await asked.ctl('reachability', '--timeout', '1500ms')
   expect(missing.code).toBe(1)
-  expect(missing.stderr).toMatch(/4 of 5 live members answered; not: n4[\s\S]*What to check/)
+  expect(missing.stderr).toMatch(/4 of 5 live members answered; missing: n4[\s\S]*What to check/)
   victim.kill('SIGKILL')
   await victim.exited()
 

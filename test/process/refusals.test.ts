@@ -138,7 +138,7 @@ test('an invite for another group admits nobody, and another one still does', as
   const bound = await box.start({ name: 'bound', join: [web.token] })
   expect(await bound.ctl('tags', '--set', 'role=db')).toMatchObject({
     code: 5,
-    stderr: expect.stringContaining('the invite demands the tag role=web'),
+    stderr: expect.stringContaining('the invite requires the tag role=web'),
   })
   const long = Object.entries({ a: 'x', b: 'y' }).flatMap(([key, value]) => ['--set', `${key}=${value}`])
   expect(await bound.ctl('tags', ...long)).toMatchObject({ code: 0 })
@@ -172,7 +172,7 @@ test('a plan that an operator did not sign, one that was changed and one of an o
 
   expect(await post('/v1/rollouts', signed(plan(2), operator, Date.now() + 10_800_000))).toMatchObject({
     status: 422,
-    detail: expect.stringMatching(/signed 10\d{3} s in the future; set the clocks/),
+    detail: expect.stringMatching(/signed 10\d{3} s in the future; synchronize the clocks/),
   })
   expect(await post('/v1/rollouts', signed(plan(2), generateKeyPair()))).toMatchObject({
     status: 403,

@@ -39,7 +39,7 @@ it('takes up handlers and tags on SIGHUP, names what waits for a restart, and ke
   expect(await daemon.json('info')).toMatchObject({ tags: { role: 'db', by: 'hand' } })
 
   expect(await reload(daemon, stringify({ ...settings, tag: {}, eventHandler: ['member-joined=./x'] }))).toMatch(
-    /stays as it was: .*n0\.yaml:\d+: eventHandler\.0: event handler .*"member-joined" is no type of event; expected member-join/,
+    /stays as it was: .*n0\.yaml:\d+: eventHandler\.0: event handler .*"member-joined" is not an event type; expected member-join/,
   )
   expect(await daemon.json('info')).toMatchObject({ tags: { role: 'db', by: 'hand' } })
 

@@ -234,7 +234,7 @@ test('an impostor with another certificate is not sent a single byte, and is nam
     ...['--api-fingerprint', info.apiFingerprint, 'info'],
   ])
   await new Promise(done => void impostor.close(done))
-  expect(fooled).toMatchObject({ code: 5, stderr: expect.stringContaining('shows another certificate') })
+  expect(fooled).toMatchObject({ code: 5, stderr: expect.stringContaining('does not match --api-fingerprint') })
   expect({ connections, received }).toEqual({ connections: 1, received: 0 })
 
   const noneAtAll = await fleetctl(['--api', address, '--api-fingerprint', 'AB:CD', 'info'])
@@ -276,7 +276,7 @@ test('a certificate that is given is shown, and one with the key of another is r
   const cert = secret('given-cert.pem', given.cert)
   const flags = ['--api', '127.0.0.1:0', '--api-token-file', tokenFile, '--api-cert-file', cert, '--api-key-file']
   const other = await refusedStart(...flags, secret('other-key.pem', makeCertificate(['x'], Date.now()).key))
-  expect(other).toMatchObject({ code: 2, stderr: expect.stringContaining('is not that of the certificate') })
+  expect(other).toMatchObject({ code: 2, stderr: expect.stringContaining('does not match the certificate') })
   const second = await box.start({ name: 'given', flags: [...flags, secret('given-key.pem', given.key)] })
   const said = await second.json<Info>('info')
   expect(said.apiFingerprint).toBe(new X509Certificate(given.cert).fingerprint256)
@@ -300,7 +300,7 @@ test('a certificate that was renewed is shown after a reload, and one that is da
   expect((await remote('info')).code).toBe(0)
   writeFileSync(certFile(), 'none')
   daemon.kill('SIGHUP')
-  await eventually('the log to say so', () => /the API keeps its certificate/.test(daemon.log()))
+  await eventually('the log to say so', () => /failed to reload the API certificate; keeping the old one/.test(daemon.log()))
   expect((await remote('info')).code).toBe(0)
   writeFileSync(certFile(), cert)
 })
@@ -314,7 +314,7 @@ test('who guesses is not answered any more for a while, with the right token nei
   const right = await ask('/v1/info', bearer(TOKEN))
   expect(right).toMatchObject({ status: 429, problem: { code: 'too-many' } })
   expect(Number(right.headers['retry-after'])).toBeGreaterThan(0)
-  expect(daemon.log()).toContain('wrong tokens for the API came from 127.0.0.1')
+  expect(daemon.log()).toContain('too many wrong API tokens from 127.0.0.1')
   expect((await daemon.ctl('info')).code).toBe(0)
   rmSync(join(box.dir, 'refused'), { recursive: true, force: true })
 })

@@ -60,10 +60,10 @@ const available = async (): Promise<string[]> =>
     .filter(each => each.available)
     .map(each => each.nodeName)
 
-test('a host is drained under the budget until it is undrained, whatever restarts; a rollout passes it over, and it follows', async () => {
+test('a host is drained under the budget until it is undrained, whatever restarts; rollouts skip it, and it follows', async () => {
   expect(await node('drain', 'n2', '--reason', 'new disk')).toMatchObject({
     code: 0,
-    stdout: expect.stringMatching(/n2 is drained, and stays so/),
+    stdout: expect.stringMatching(/n2 is drained; put it back into service/),
   })
   expect(existsSync(out('n2'))).toBe(true)
   expect(await held()).toEqual(['n2 drain'])
@@ -73,7 +73,7 @@ test('a host is drained under the budget until it is undrained, whatever restart
   expect((await node('drain', 'n1', '--reason', 'a closer look', '--detach')).code).toBe(0)
   expect(await node('drain', 'n0', '--reason', 'one too many')).toMatchObject({
     code: 5,
-    stderr: expect.stringMatching(/2 of the group's members are down or may be, and the budget is 2/),
+    stderr: expect.stringMatching(/2 of the group's members unavailable, budget is 2/),
   })
   expect((await node('undrain', 'n1')).code).toBe(0)
   expect(existsSync(out('n1'))).toBe(false)
@@ -88,7 +88,7 @@ test('a host is drained under the budget until it is undrained, whatever restart
 
   expect((await rollout('v3', '--max-unavailable', '2')).code).toBe(0)
   expect(await status()).toMatchObject({ phase: 'done', ok: 2, pending: 1 })
-  expect(await explain('n2')).toMatch(/it is drained: new disk .*a rollout passes it over/)
+  expect(await explain('n2')).toMatch(/it is drained: new disk .*rollouts skip it/)
   expect((await member('n2')).layers[0]!.version).toBe('shop:v2')
 
   expect(await node('undrain', 'n2')).toMatchObject({
@@ -118,7 +118,7 @@ test('a host is replaced by the images that it runs, afresh, and followed until 
   const before = await since()
   expect(await node('replace', 'n1', '--reason', 'it answers late')).toMatchObject({
     code: 0,
-    stdout: expect.stringMatching(/n1 runs its images afresh, and is well/),
+    stdout: expect.stringMatching(/n1 was reinstalled and is healthy/),
   })
   expect(await since()).toBeGreaterThan(before!)
   expect(await held()).toEqual([])

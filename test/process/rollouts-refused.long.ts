@@ -133,7 +133,7 @@ const CASES: readonly [string, () => Uint8Array, number, RegExp, boolean][] = [
     'for another group',
     () => signed({ roster: [...good.roster, ids.get('n3')!] }),
     422,
-    /names n3, which is of group db/,
+    /names n3, which is in group db/,
     true,
   ],
 ]
@@ -159,9 +159,9 @@ test('a plan that was carried out is refused when it is given again, everywhere'
   for (const daemon of honest) {
     expect(await submit(daemon, carriedOut)).toMatchObject({
       status: 409,
-      detail: expect.stringMatching(/good for once/),
+      detail: expect.stringMatching(/can be used only once/),
     })
-    await eventually('an audit entry', () => refusals(daemon).some(text => /good for once/.test(text)))
+    await eventually('an audit entry', () => refusals(daemon).some(text => /can be used only once/.test(text)))
   }
   expect(await standing()).toEqual(before)
 }, 60_000)
@@ -200,7 +200,7 @@ test('two operators are demanded from now on, and a plan that one has signed is 
     return views.every(view => view.chain.length === 2)
   })
   const before = await standing()
-  const reason = /has 1 of the 2 operators' signatures that policy 2 demands/
+  const reason = /has 1 of the 2 operators' signatures that policy 2 requires/
   const given = signed({})
   for (const daemon of honest) {
     expect(await submit(daemon, given)).toMatchObject({ status: 403, detail: expect.stringMatching(reason) })

@@ -58,7 +58,7 @@ test('a plan is read from a file, flags win, and what is no strategy is refused 
   expect(soaking.waves[0]).toMatchObject({ nodes: 2, state: 'soaking' })
   await shop.verb('abort')
   writeFileSync(file, 'layer: app\nimage: shop:v2\nstrategy: surge\n')
-  expect(await start()).toMatchObject({ code: 5, stderr: expect.stringMatching(/driver instance.*n0.*use rolling/) })
+  expect(await start()).toMatchObject({ code: 5, stderr: expect.stringMatching(/instance driver.*n0.*use --strategy rolling/) })
   writeFileSync(file, 'layer: app\nimage: shop:v2\nstrategy: blue-green\n')
   expect(await start()).toMatchObject({ code: 2, stderr: expect.stringMatching(/plan\.yaml:3: .*rolling, canary/) })
 }, 60_000)
@@ -92,8 +92,8 @@ test('a host that was away while a barrier went by goes to the barrier first, an
   expect((await shop.start('v5')).code).toBe(0)
   const { entries } = await daemons[3]!.json<AuditList>('audit', 'list', '--kind', 'activated', '--limit', '2')
   expect(entries.map(({ text }) => text)).toEqual([
-    expect.stringMatching(/^shop:v4 runs in the place of /),
-    'shop:v5 runs in the place of shop:v4',
+    expect.stringMatching(/^(started|replaced .* with) shop:v4/),
+    'replaced shop:v4 with shop:v5',
   ])
   expect(await shop.status()).toMatchObject({ phase: 'done', ok: 4 })
 }, 120_000)
@@ -102,7 +102,7 @@ test('there is no way back past an image that says so, but by a plan that insist
   await build('v6', '--irreversible')
   expect((await shop.start('v6')).code).toBe(0)
   const undo = await shop.first.ctl('rollout', 'undo', ...GROUP)
-  expect(undo).toMatchObject({ code: 5, stderr: expect.stringMatching(/no way back past shop:v6/) })
+  expect(undo).toMatchObject({ code: 5, stderr: expect.stringMatching(/shop:v6 is marked irreversible/) })
   expect(await shop.start('v5')).toMatchObject({ code: 5, stderr: expect.stringContaining('--force') })
   expect((await shop.start('v5', '--force', '--detach')).code).toBe(0)
   await shop.reaches('done')

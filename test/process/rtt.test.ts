@@ -56,7 +56,7 @@ async function examined(first: Daemon, second: Daemon, third: Daemon): Promise<v
   const said = Object.fromEntries(well.good.map(({ check, text }) => [check, text]))
   expect(said).toMatchObject({
     clock: 'within a second of 2 other members',
-    ports: '2 other members can be connected to',
+    ports: '2 other members reachable from this node',
     reachable: '2 other members can connect to this node',
     answers: '2 other members answered',
     quorum: 'the ledgers of 1 group can be read from a majority',
@@ -64,13 +64,13 @@ async function examined(first: Daemon, second: Daemon, third: Daemon): Promise<v
   third.kill('SIGKILL')
   const ill = await eventually('the third to be missed', async () => {
     const found = await doctor(second)
-    return found.findings.some(({ check, what }) => check === 'members' && what.includes('is failed')) && found
+    return found.findings.some(({ check, what }) => check === 'members' && what.includes('has failed')) && found
   })
   expect(ill.code).toBe(1)
   expect(ill.findings).toContainEqual({
     check: 'members',
     severity: 'problem',
-    what: `${third.name} is failed: the host answers, and fleetd does not run there`,
+    what: `${third.name} has failed: the host is up, but fleetd is not running`,
     mend: expect.stringContaining(`fleetctl force-leave ${third.name}`),
     on: third.name,
     run: 'systemctl start fleetd',

@@ -1,4 +1,4 @@
-const COMPLAINT = /MaxListenersExceededWarning|a failure that nobody took care of|a network event was not handled/
+const COMPLAINT = /MaxListenersExceededWarning|unhandled promise rejection|network event handler failed/
 /** Of a warning's stack, which Node prints behind it. */
 const FRAME = /^\s+at /
 const MAX_LINES = 12

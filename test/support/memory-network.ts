@@ -195,7 +195,7 @@ function memoryNetwork(hub: Hub, self: NodeId, address: Address, admission: Admi
       ours.fleet === theirs.fleet &&
       other.admission.judge(self, ours.certificate, false).admitted &&
       admission.judge(peer, theirs.certificate, true).admitted
-    if (!mutual) throw new DialError('stranger', `${addresses.join(', ')} is not of our fleet`)
+    if (!mutual) throw new DialError('stranger', `${addresses.join(', ')} is not a member of this fleet`)
     if (state !== 'running' || other.events() === undefined)
       throw new DialError('refused', `${addresses.join(', ')} refused the connection`)
     node.admitted.set(peer, theirs.certificate)
@@ -212,7 +212,7 @@ function memoryNetwork(hub: Hub, self: NodeId, address: Address, admission: Admi
     } catch (error) {
       if (!(error instanceof DialError)) throw error
       const late = error.failure === 'timeout' || error.failure === 'aborted'
-      throw new FleetError(late ? 'timeout' : 'unavailable', `${wanted} cannot be asked: ${error.message}`)
+      throw new FleetError(late ? 'timeout' : 'unavailable', `cannot reach ${wanted}: ${error.message}`)
     }
   }
 

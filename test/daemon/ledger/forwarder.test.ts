@@ -172,7 +172,7 @@ test('orders of operators are proposed by whoever they were given to, and by no 
     signal: soon(),
     addresses: peers[0]!.network.addresses(),
   })
-  await expect(handed).rejects.toThrow(/not a ledger message/)
+  await expect(handed).rejects.toThrow(/invalid ledger message/)
   expect(counts()).toEqual([0, 0, 0, 0])
 })
 

@@ -53,7 +53,7 @@ let billing: Digest
 
 const clientOf = (address: string, prover?: Prover): Client =>
   createClient({
-    door: { address, fingerprint: fleet.fingerprint },
+    endpoint: { address, fingerprint: fleet.fingerprint },
     prover: async () => prover,
     timeout: 30_000,
     signal: new AbortController().signal,

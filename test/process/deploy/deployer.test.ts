@@ -80,8 +80,8 @@ describe.skipIf(!canUnshare)('a CI runner with its own file system and only a de
   }, 120_000)
 
   test.each([
-    [['invite'], /is no operator/],
-    [['revoke', 'n1', '--reason', 'test'], /is no operator/],
+    [['invite'], /is not an operator/],
+    [['revoke', 'n1', '--reason', 'test'], /is not an operator/],
     [['policy', 'edit', '--add-deployer', 'ab'.repeat(32), '--apps', 'a', '--groups', 'b'], /operator neither/],
     [['leave'], /may not call POST \/v1\/leave/],
   ])('cannot run %j', async (args, message) => {

@@ -142,8 +142,8 @@ test('and a newer one in the place of that', async () => {
 }, 240_000)
 
 test.each([
-  ['ends at once', '1.0.3', /it ended 3 times/],
-  ['hangs', '1.0.4', /did not prove itself within/],
+  ['ends at once', '1.0.3', /it exited 3 times/],
+  ['hangs', '1.0.4', /did not become healthy within/],
 ])(
   'a build that %s is flipped back by the launcher, and the rollout with it',
   async (_, version, why) => {

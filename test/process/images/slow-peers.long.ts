@@ -45,7 +45,7 @@ describe.skipIf(skipped('slow-peers.long.ts'))('an image on its way to four rece
     site.heal()
     expect(await waiting).toMatchObject({ code: 0 })
     expect(await verify(slow, image)).toBe(0)
-    expect(mute.log()).not.toContain('a chunk that is asked for is damaged')
+    expect(mute.log()).not.toContain('failed to read a chunk that a peer requested')
   }, 600_000)
 
   test('is with the fast ones while one of 10 KB/s has hardly begun, and comes to that one without being sent in vain', async () => {
@@ -73,6 +73,6 @@ describe.skipIf(skipped('slow-peers.long.ts'))('an image on its way to four rece
     // Probes and gossip of six daemons, and headers, go over it as well.
     expect(seconds).toBeLessThanOrEqual((2 * SMALL) / RATE)
     const logs = [slow.log().slice(before), ...[site.daemons[0]!, ...fast].map(daemon => daemon.log())]
-    for (const log of logs) expect(log).not.toContain('is given up')
+    for (const log of logs) expect(log).not.toContain('stopped downloading from peer')
   }, 600_000)
 })

@@ -64,7 +64,7 @@ describeInBrowser('the page of a daemon whose group runs a release', () => {
       .waitFor()
     expect(await deployed).toMatchObject({ code: 3 })
     await page.locator('.hosts pre', { hasText: 'cannot reach the database' }).first().waitFor()
-    await page.getByRole('heading', { name: 'Before' }).waitFor()
+    await page.getByRole('heading', { name: 'Earlier rollouts' }).waitFor()
     await expectUsable()
   }, 90_000)
 

@@ -36,7 +36,7 @@ describeInBrowser('the page of a daemon whose group rolls', () => {
   const holds = (name: string): Promise<void> =>
     page.getByRole('row', { name: new RegExp(`^${name} replace`) }).waitFor()
   const reason = (text: RegExp): Promise<void> => page.locator('.whys dd', { hasText: text }).first().waitFor()
-  const nobodyHolds = (): Promise<void> => page.getByText('Nobody holds one').waitFor()
+  const nobodyHolds = (): Promise<void> => page.getByText('No host holds one').waitFor()
 
   test('it shows waves, who holds a permit, and what the others wait for, as it happens', async () => {
     await phase('done')
@@ -49,7 +49,7 @@ describeInBrowser('the page of a daemon whose group rolls', () => {
     await bar('Progress', / 1 being replaced, 3 to go$/)
     await bar('Wave 1', / 1 to go$/)
     await bar('Wave 3', / 2 to go$/)
-    await reason(/wave 1 is under way/)
+    await reason(/wave 1 is in progress/)
     rmSync(shop.sickness('n3'))
     await phase('soaking')
     await nobodyHolds()

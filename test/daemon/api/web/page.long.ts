@@ -29,7 +29,7 @@ describeInBrowser('every part of the page, with 5 and with 600 members', () => {
     browser = await startBrowser()
     const { service } = served.fake
     const build = { path: '/srv/shop', name: 'shop', version: 'v2', kind: 'tree', labels: {}, provenance: {} } as const
-    await service.buildImage(build, () => undefined, AbortSignal.timeout(1_000))
+    await service['POST /v1/images/build']({ body: build }, async () => undefined, AbortSignal.timeout(1_000))
     served.fake.deliver('deploy', Buffer.from('v2'))
   })
   afterAll(async () => {

@@ -106,7 +106,7 @@ describeInBrowser('the page in a browser', () => {
       await push({ ok: ok + 1, failed: 2, phase: 'paused', permits: [], reason: '2 of 2 failures that are allowed' })
       await page.getByText('2 of 2 failures that are allowed').waitFor()
       expect(await bar.getAttribute('aria-label')).toMatch(new RegExp(`${ok - 2} on it, 3 unhealthy now, 2 failed`))
-      await page.getByText('Nobody holds one').waitFor()
+      await page.getByText('No host holds a permit').waitFor()
       const failed = page.locator('.hosts li', { hasText: 'check http: 500 from /healthz' }).first()
       expect(await failed.locator('pre').textContent()).toBe(`connecting to db\n${HOSTILE_LINE_SHOWN}`)
       await push({ phase: 'reversing', reason: 'undone: it failed on web-21' })
@@ -180,7 +180,7 @@ describeInBrowser('the page in a browser', () => {
 
   test('who strays from what the last rollout brought is told with since when and why', () =>
     visit('#/divergence', async page => {
-      await page.getByText('1 member runs something else than the last rollout brought.').waitFor()
+      await page.getByText('1 member runs an image other than the target.').waitFor()
       await page.getByRole('row', { name: /shop:v1 .* 1 d ago/ }).waitFor()
       await page.getByRole('row', { name: /web-\d+ shop:v0 1 d it is failed/ }).waitFor()
       await page.getByRole('row', { name: /alpha app ticket 812/ }).waitFor()
@@ -192,7 +192,7 @@ describeInBrowser('the page in a browser', () => {
       await page.getByLabel('Find').fill('C0FFEE')
       await page.getByRole('row', { name: /permit-taken/ }).waitFor({ state: 'detached' })
       await page.getByRole('row', { name: /plan-accepted/ }).waitFor()
-      const check = page.getByRole('button', { name: 'Check that nobody changed it' })
+      const check = page.getByRole('button', { name: 'Verify the log' })
       await check.click()
       await page.getByText(/^6 entries, all as /).waitFor()
       served.fake.log = served.fake.log.with(2, served.fake.log[2]!.replace('permit 41', 'permit 42'))
@@ -216,15 +216,15 @@ describeInBrowser('the page in a browser', () => {
     await visit('#/rollouts', async page => {
       const file = page.getByLabel('Signed document')
       await file.setInputFiles({ name: 'x', mimeType: 'text/plain', buffer: Buffer.from('none') })
-      await page.getByText('That is no plan, order or policy').waitFor()
+      await page.getByText('This file is not a plan, order or policy').waitFor()
       await file.setInputFiles(signedBy(operator))
       await page.getByText(`pause generation ${generation} of group web: too many errors`).waitFor()
       expect(served.fake.orders).toEqual([])
-      await page.getByRole('button', { name: 'Hand it in' }).click()
-      await page.getByText('The daemon has taken it.').waitFor()
+      await page.getByRole('button', { name: 'Submit' }).click()
+      await page.getByText('The daemon accepted the document.').waitFor()
       expect(served.fake.orders).toEqual([order])
       await file.setInputFiles(signedBy(generateKeyPair()))
-      await page.getByRole('button', { name: 'Hand it in' }).click()
+      await page.getByRole('button', { name: 'Submit' }).click()
       await page.locator('.problem', { hasText: 'operator' }).waitFor()
       expect(served.fake.orders).toEqual([order])
       // A browser tells of every refusal.

@@ -76,7 +76,7 @@ export async function servePage(): Promise<Served> {
   const log = pino({ level: 'silent' })
   const fake = fakeService()
   fake.authority = authorityFrom(foundFleet(generateKeyPair(), fake.id, Date.now() as Millis).chain)
-  Object.assign(fake.service.handlers, simulatedAppHandlers(fake))
+  Object.assign(fake.service, simulatedAppHandlers(fake))
   const api: Api = createApi({ service: fake.service, log })
   const web: Web = (await serveWeb({ address: '127.0.0.1:0', api, directory, log }))!
   return {
