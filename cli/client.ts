@@ -9,7 +9,7 @@ import type { TlsTarget } from './tls.ts'
 import { readToken } from './token-file.ts'
 
 /** The daemon's API. Every failure is a `FleetError`: the daemon's own, `unavailable` or `timeout`. */
-export interface Client {
+export interface ApiClient {
   readonly address: string
   call<N extends PlainName>(name: N, ...input: CallArgs<N>): Promise<Result<N>>
   /** Resolves with the stream's result. Throws `unavailable` if the daemon stops first. */
@@ -60,7 +60,7 @@ const MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 /** Idle time before TCP keep-alive probes start. Ten unanswered probes, a second apart, close the connection. */
 const KEEP_ALIVE_MS = 15_000
 
-export function createClient({ endpoint, prover, timeout, signal }: ClientInit): Client {
+export function createClient({ endpoint, prover, timeout, signal }: ClientInit): ApiClient {
   const { address } = endpoint
   const where = target(endpoint)
   let credential: Promise<Prover | undefined> | undefined

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { FleetError } from '../protocol/errors.ts'
-import { type ApiEndpoint, type Client, createClient, type Prover } from './client.ts'
+import { type ApiEndpoint, type ApiClient, createClient, type Prover } from './client.ts'
 import { fitted } from './fit.ts'
 import { keyFileOf } from './key-source.ts'
 import { createPaint, type Paint } from './paint.ts'
@@ -28,7 +28,7 @@ export interface Terminal {
 
 /** What every action receives: the API client, the output helpers and the abort signal. */
 export interface Context {
-  readonly client: Client
+  readonly client: ApiClient
   readonly terminal: Terminal
   readonly json: boolean
   readonly paint: Paint

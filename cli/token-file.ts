@@ -1,7 +1,7 @@
 import { open } from 'node:fs/promises'
 import { FleetError } from '../protocol/errors.ts'
 import { mayBeToken, notAFile } from '../protocol/key-material.ts'
-import { bearerIn, MAX_TOKEN_FILE } from '../protocol/token-file.ts'
+import { bearerIn, MAX_TOKEN_FILE_BYTES } from '../protocol/token-file.ts'
 
 const API = 'the API'
 
@@ -15,7 +15,7 @@ export async function readToken(path: string): Promise<string> {
   const handle = await open(path).catch(failed)
   try {
     const { mode, size } = await handle.stat()
-    return bearerIn({ path, mode, text: size > MAX_TOKEN_FILE ? '' : await handle.readFile('utf8').catch(failed) }, API)
+    return bearerIn({ path, mode, text: size > MAX_TOKEN_FILE_BYTES ? '' : await handle.readFile('utf8').catch(failed) }, API)
   } finally {
     await handle.close()
   }

@@ -30,7 +30,7 @@ export {
   type Totals,
 } from './queries/index.ts'
 export { decodeFrame, decodeGossip, encodeFrame, encodeGossip, type Frame, type GossipKind } from './state/frames.ts'
-export type { MemberView, Status } from './state/members.ts'
+export type { MemberSnapshot, Status } from './state/members.ts'
 export { createNodeIndex, type NodeIndex } from './state/node-index.ts'
 export type { TcpProbeResult } from './state/suspicion-cause.ts'
 export type {
@@ -43,4 +43,4 @@ export type {
   SelfVitals,
   VerifiedStatement,
 } from './state/types.ts'
-export { type Bucket, createBucket } from './token-bucket.ts'
+export { type TokenBucket, createTokenBucket } from './token-bucket.ts'

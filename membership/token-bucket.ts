@@ -1,14 +1,14 @@
 import type { Millis } from '../protocol/index.ts'
 
 /** A token bucket that holds up to `burst` tokens and gains `rate` per second. */
-export interface Bucket {
+export interface TokenBucket {
   /** Takes `amount` tokens (at most `burst`). Returns false and takes none if there are too few. */
   take(now: Millis, amount: number): boolean
   /** When `amount` tokens will be available. */
   readyAt(now: Millis, amount: number): number
 }
 
-export function createBucket(rate: number, burst: number): Bucket {
+export function createTokenBucket(rate: number, burst: number): TokenBucket {
   // Count in thousandths of a token, so that each millisecond adds a whole number and nothing is lost to rounding.
   let level = burst * 1_000
   let at = 0

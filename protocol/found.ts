@@ -12,7 +12,7 @@ const FIRST_INVITE_TTL_MS = 10 * 60_000
 /**
  * Creates a fleet: policy 1, with `first` as every group's initial voter, and the invite with which that node joins.
  */
-export function foundFleet(operator: KeyPair, first: NodeId, now: Millis): InviteToken {
+export function createFleetGenesis(operator: KeyPair, first: NodeId, now: Millis): InviteToken {
   const policy = sign(
     POLICY,
     '',

@@ -158,14 +158,14 @@ export interface ChunkRef {
 }
 
 /** Bytes of one chunk in an index. */
-export const INDEX_ENTRY = 36
+export const INDEX_ENTRY_BYTES = 36
 
 /** The chunk index as an object: 32 bytes of digest and 4 of length (big-endian) for each chunk. Named by its SHA-256. */
 export function encodeIndex(refs: readonly ChunkRef[]): Uint8Array {
-  const bytes = Buffer.alloc(refs.length * INDEX_ENTRY)
+  const bytes = Buffer.alloc(refs.length * INDEX_ENTRY_BYTES)
   for (const [at, ref] of refs.entries()) {
-    bytes.write(ref.digest, at * INDEX_ENTRY, 'hex')
-    bytes.writeUInt32BE(ref.length, at * INDEX_ENTRY + 32)
+    bytes.write(ref.digest, at * INDEX_ENTRY_BYTES, 'hex')
+    bytes.writeUInt32BE(ref.length, at * INDEX_ENTRY_BYTES + 32)
   }
   return bytes
 }
@@ -173,17 +173,17 @@ export function encodeIndex(refs: readonly ChunkRef[]): Uint8Array {
 /** Decodes index entries without verifying them. A partial entry at the end is ignored. */
 export function decodeEntries(bytes: Uint8Array): ChunkRef[] {
   const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-  return Array.from({ length: Math.floor(view.byteLength / INDEX_ENTRY) }, (_, at) => ({
-    digest: view.toString('hex', at * INDEX_ENTRY, at * INDEX_ENTRY + 32) as Digest,
-    length: view.readUInt32BE(at * INDEX_ENTRY + 32),
+  return Array.from({ length: Math.floor(view.byteLength / INDEX_ENTRY_BYTES) }, (_, at) => ({
+    digest: view.toString('hex', at * INDEX_ENTRY_BYTES, at * INDEX_ENTRY_BYTES + 32) as Digest,
+    length: view.readUInt32BE(at * INDEX_ENTRY_BYTES + 32),
   }))
 }
 
 /** Encodes only the byte range [from, to) of an index. The result is shorter at the end of the index. */
 export function indexPart(refs: readonly ChunkRef[], from: number, to: number): Uint8Array {
-  const first = Math.floor(from / INDEX_ENTRY)
-  const some = encodeIndex(refs.slice(first, Math.ceil(to / INDEX_ENTRY)))
-  return some.subarray(from - first * INDEX_ENTRY, to - first * INDEX_ENTRY)
+  const first = Math.floor(from / INDEX_ENTRY_BYTES)
+  const some = encodeIndex(refs.slice(first, Math.ceil(to / INDEX_ENTRY_BYTES)))
+  return some.subarray(from - first * INDEX_ENTRY_BYTES, to - first * INDEX_ENTRY_BYTES)
 }
 
 /** The size of a manifest's index. Throws `too-large` past the limit, or `corrupt` if the chunk count is impossible. */
@@ -195,7 +195,7 @@ export function indexBytes(manifest: Manifest): number {
       'corrupt',
       `image ${manifest.name}:${manifest.version} has ${manifest.chunks} chunks for ${manifest.size} bytes, but at most ${most} are possible`,
     )
-  const bytes = manifest.chunks * INDEX_ENTRY
+  const bytes = manifest.chunks * INDEX_ENTRY_BYTES
   if (bytes > LIMITS.chunkIndex)
     throw new FleetError(
       'too-large',
@@ -209,13 +209,13 @@ export function assertIndex(bytes: Uint8Array, manifest: Manifest): void {
   if (sha256(bytes) !== manifest.index)
     throw new FleetError('corrupt', `the chunk index of ${manifest.name}:${manifest.version} does not match its digest`)
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-  if (view.byteLength !== manifest.chunks * INDEX_ENTRY)
+  if (view.byteLength !== manifest.chunks * INDEX_ENTRY_BYTES)
     throw new FleetError(
       'corrupt',
       `the chunk index of ${manifest.name}:${manifest.version} does not have the length given in its manifest`,
     )
   let size = 0
-  for (let at = 0; at < view.byteLength; at += INDEX_ENTRY) {
+  for (let at = 0; at < view.byteLength; at += INDEX_ENTRY_BYTES) {
     const length = view.getUint32(at + 32)
     if (length < 1 || length > CHUNK.max)
       throw new FleetError(

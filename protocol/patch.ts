@@ -15,9 +15,9 @@ export const PIECE = { min: 256, max: 4096 } as const
 /** Ten bits, once in 1 KiB. */
 const MASK = 0xffc0_0000 | 0
 /** Bytes of a piece's name. */
-export const PIECE_NAME = 8
+export const PIECE_NAME_BYTES = 8
 /** Bytes of a salt. */
-export const SALT = 8
+export const SALT_BYTES = 8
 
 /** Cuts bytes into pieces, which are views of them. */
 export function piecesOf(bytes: Uint8Array): Uint8Array[] {
@@ -40,8 +40,8 @@ const nameOf = (salt: Uint8Array, piece: Uint8Array): bigint =>
 
 /** The concatenated names of the pieces. */
 export function namesOf(salt: Uint8Array, pieces: readonly Uint8Array[]): Uint8Array {
-  const names = Buffer.alloc(pieces.length * PIECE_NAME)
-  for (const [at, piece] of pieces.entries()) names.writeBigUInt64BE(nameOf(salt, piece), at * PIECE_NAME)
+  const names = Buffer.alloc(pieces.length * PIECE_NAME_BYTES)
+  for (const [at, piece] of pieces.entries()) names.writeBigUInt64BE(nameOf(salt, piece), at * PIECE_NAME_BYTES)
   return names
 }
 
@@ -49,8 +49,8 @@ export function namesOf(salt: Uint8Array, pieces: readonly Uint8Array[]): Uint8A
 export function makePatch(chunk: Uint8Array, salt: Uint8Array, names: Uint8Array): Uint8Array | undefined {
   const view = Buffer.from(names.buffer, names.byteOffset, names.byteLength)
   const numbers = new Map<bigint, number>()
-  for (let at = 0; at + PIECE_NAME <= view.byteLength; at += PIECE_NAME)
-    numbers.set(view.readBigUInt64BE(at), at / PIECE_NAME)
+  for (let at = 0; at + PIECE_NAME_BYTES <= view.byteLength; at += PIECE_NAME_BYTES)
+    numbers.set(view.readBigUInt64BE(at), at / PIECE_NAME_BYTES)
   /** Each step is a piece's index or, if negative, a number of literal bytes. */
   const steps: number[] = []
   const rest: Uint8Array[] = []

@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { FleetError } from './errors.ts'
 import { LIMITS } from './limits.ts'
-import { check, objectionText } from './schema.ts'
+import { check, issueText } from './schema.ts'
 import { type RunSettings, runSchema } from './settings/index.ts'
 import { digest, label, recordOf } from './statements/fields.ts'
 import { secretName } from './statements/secret.ts'
@@ -32,7 +32,7 @@ export function runSettingsOf({ run }: Release): RunSettings {
   if (parsed.success) return parsed.data
   throw new FleetError(
     'refused',
-    `this version of fleetd cannot apply the release's run settings (${objectionText(parsed.objection)}); upgrade fleetd on this host`,
+    `this version of fleetd cannot apply the release's run settings (${issueText(parsed.objection)}); upgrade fleetd on this host`,
   )
 }
 

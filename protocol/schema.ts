@@ -1,20 +1,20 @@
 import * as z from 'zod'
 
 /** The first validation error. Untrusted input can cause thousands, so the rest are dropped. */
-export interface Objection {
+export interface ValidationIssue {
   readonly path: readonly PropertyKey[]
   readonly message: string
 }
 
-export type Checked<T> =
+export type CheckedValue<T> =
   | { readonly success: true; readonly data: T }
-  | { readonly success: false; readonly objection: Objection }
+  | { readonly success: false; readonly objection: ValidationIssue }
 
 /**
  * Validates an untrusted value. Never throws, though zod can: it compares the `length` of a map given in place of a
  * list, and `{ length: { toString: 1 } }` is not comparable.
  */
-export function check<T>(schema: z.ZodType<T>, value: unknown): Checked<T> {
+export function check<T>(schema: z.ZodType<T>, value: unknown): CheckedValue<T> {
   try {
     const parsed = schema.safeParse(value)
     if (parsed.success) return parsed
@@ -29,5 +29,5 @@ export function check<T>(schema: z.ZodType<T>, value: unknown): Checked<T> {
 }
 
 /** Formats a validation error as one short line with its path. */
-export const objectionText = ({ path, message }: Objection): string =>
+export const issueText = ({ path, message }: ValidationIssue): string =>
   (path.length === 0 ? message : `${message} at ${z.core.toDotPath([...path])}`).replaceAll('\n', ' ').slice(0, 512)

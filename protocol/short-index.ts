@@ -7,25 +7,25 @@ import type { ChunkRef } from './manifest.ts'
  */
 
 /** Bytes per digest prefix. With ten million known chunks, one lookup in 28 million collides. */
-export const SHORT_NAME = 6
+export const SHORT_NAME_BYTES = 6
 
 /** The concatenated digest prefixes of the chunks in [from, to). */
 export function shortNames(refs: readonly ChunkRef[], from = 0, to = refs.length): Uint8Array {
   const some = refs.slice(from, to)
-  const names = Buffer.alloc(some.length * SHORT_NAME)
-  for (const [at, { digest }] of some.entries()) names.write(digest.slice(0, 2 * SHORT_NAME), at * SHORT_NAME, 'hex')
+  const names = Buffer.alloc(some.length * SHORT_NAME_BYTES)
+  for (const [at, { digest }] of some.entries()) names.write(digest.slice(0, 2 * SHORT_NAME_BYTES), at * SHORT_NAME_BYTES, 'hex')
   return names
 }
 
 /** Resolves each prefix to a known chunk, or undefined. Memory use depends on `names`, not on `known`. */
 export function chunksNamed(names: Uint8Array, known: Iterable<ChunkRef>): (ChunkRef | undefined)[] {
   const view = Buffer.from(names.buffer, names.byteOffset, names.byteLength)
-  const keys = Array.from({ length: Math.floor(names.byteLength / SHORT_NAME) }, (_, at) =>
-    view.readUIntBE(at * SHORT_NAME, SHORT_NAME),
+  const keys = Array.from({ length: Math.floor(names.byteLength / SHORT_NAME_BYTES) }, (_, at) =>
+    view.readUIntBE(at * SHORT_NAME_BYTES, SHORT_NAME_BYTES),
   )
   const found = new Map<number, ChunkRef | undefined>(keys.map(key => [key, undefined]))
   for (const ref of known) {
-    const key = Number.parseInt(ref.digest.slice(0, 2 * SHORT_NAME), 16)
+    const key = Number.parseInt(ref.digest.slice(0, 2 * SHORT_NAME_BYTES), 16)
     if (found.has(key)) found.set(key, ref)
   }
   return keys.map(key => found.get(key))

@@ -5,7 +5,7 @@ import type { Digest, FleetId, Millis, NodeId, PublicKey } from './ids.ts'
 import { nodeIdOf } from './ids.ts'
 import { type KeyPair, sha256, verifySignature } from './keys.ts'
 import { LIMITS } from './limits.ts'
-import { check, objectionText } from './schema.ts'
+import { check, issueText } from './schema.ts'
 
 /** A type of signed statement. The domain tag keeps a signature on one type from being valid for another. */
 export interface StatementKind<T> {
@@ -127,7 +127,7 @@ export function open<T>(kind: StatementKind<T>, fleet: FleetId | '', bytes: Uint
     throw new FleetError('corrupt', `expected a statement of kind ${kind.domain}, got ${JSON.stringify(domain)}`)
   if (statedFleet !== fleet) throw new FleetError('unauthorized', `${kind.domain}: belongs to another fleet`)
   const body = check(kind.schema, rawBody)
-  if (!body.success) throw new FleetError('corrupt', `${kind.domain}: ${objectionText(body.objection)}`)
+  if (!body.success) throw new FleetError('corrupt', `${kind.domain}: ${issueText(body.objection)}`)
   const signers: PublicKey[] = []
   for (const [signer, signature] of signatures) {
     const key = Buffer.from(signer).toString('hex') as PublicKey

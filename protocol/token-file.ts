@@ -1,7 +1,7 @@
 import { FleetError } from './errors.ts'
 
 /** A larger file cannot be a token file. */
-export const MAX_TOKEN_FILE = 1_024
+export const MAX_TOKEN_FILE_BYTES = 1_024
 const MAX_TOKEN_BYTES = 512
 
 /** The syntax of a bearer token (RFC 6750, 2.1). Sixteen random characters are too many to guess. */

@@ -1,5 +1,5 @@
 // Read-only commands for drift, hotfixes and evidence.
-import type { Divergence, EvidenceList, Hotfixes, KeptLayer, KeptView } from '../../protocol/api/index.ts'
+import type { Divergence, EvidenceList, Hotfixes, LayerDrift, DriftReportView } from '../../protocol/api/index.ts'
 import type { Context } from '../context.ts'
 import { fields, type TableColumn, table } from '../table.ts'
 import { plain, plural, short, size, span, stamp } from '../text.ts'
@@ -11,7 +11,7 @@ export async function drift(
   node: string | undefined,
   { scan = false }: { readonly scan?: boolean },
 ): Promise<number> {
-  const kept: KeptView = scan
+  const kept: DriftReportView = scan
     ? await context.client.call('POST /v1/drift', { body: node === undefined ? {} : { node } })
     : await context.client.call('GET /v1/drift', { query: { node } })
   context.show(kept, () =>
@@ -25,7 +25,7 @@ export async function drift(
   return kept.layers.every(({ marks, compared }) => marks.length === 0 && (compared?.error ?? null) === null) ? 0 : 1
 }
 
-function driftLines(name: string, { layer, version, image, compared, marks, since, until }: KeptLayer): string[] {
+function driftLines(name: string, { layer, version, image, compared, marks, since, until }: LayerDrift): string[] {
   const what = `${name}, layer ${layer}`
   if (image === null) return [`${what}: nothing is installed`]
   const age = since === null ? '' : `, for ${span(Date.now() - since)}`

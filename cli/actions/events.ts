@@ -1,6 +1,6 @@
 // Commands for user events, queries and the daemon's live log.
 import { addAbortSignal } from 'node:stream'
-import type { EventView, LogLevel, MemberView, Monitored } from '../../protocol/api/index.ts'
+import type { EventView, LogLevel, MemberView, MonitorItem } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import { LIMITS } from '../../protocol/limits.ts'
 import type { Context } from '../context.ts'
@@ -246,7 +246,7 @@ const LEVEL_TINTS: Readonly<Record<LogLevel, Tint>> = {
   trace: 'dim',
 }
 
-function monitorLine(seen: Monitored, { paint }: Context): string {
+function monitorLine(seen: MonitorItem, { paint }: Context): string {
   switch (seen.type) {
     case 'log': {
       const fields = Object.entries(seen.fields).map(([key, value]) => `${key}=${fieldText(value)}`)

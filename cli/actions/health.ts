@@ -1,5 +1,5 @@
 // Commands that show services and host promises.
-import type { KeptPromise, ServiceInstance } from '../../protocol/api/index.ts'
+import type { HostPromiseView, ServiceInstance } from '../../protocol/api/index.ts'
 import type { Context } from '../context.ts'
 import type { Tint } from '../paint.ts'
 import { type TableColumn, table } from '../table.ts'
@@ -35,7 +35,7 @@ export async function services(context: Context, name: string | undefined): Prom
   return
 }
 
-const PROMISE_TINTS: Readonly<Record<KeptPromise['state'], Tint>> = {
+const PROMISE_TINTS: Readonly<Record<HostPromiseView['state'], Tint>> = {
   kept: 'green',
   broken: 'red',
   repairing: 'yellow',
@@ -43,7 +43,7 @@ const PROMISE_TINTS: Readonly<Record<KeptPromise['state'], Tint>> = {
   unknown: 'dim',
 }
 
-const PROMISES_COLUMNS: readonly TableColumn<KeptPromise>[] = [
+const PROMISES_COLUMNS: readonly TableColumn<HostPromiseView>[] = [
   { head: 'PROMISE', cell: ({ promise }) => promise },
   { head: 'NODE', cell: ({ nodeName }) => nodeName },
   { head: 'STATE', cell: ({ state }) => ({ text: state, tint: PROMISE_TINTS[state] }) },

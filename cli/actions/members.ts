@@ -2,7 +2,7 @@
 
 import { readFileSync } from 'node:fs'
 import { setTimeout as wait } from 'node:timers/promises'
-import type { Members, MemberView } from '../../protocol/api/index.ts'
+import type { MembersResult, MemberView } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 import type { Tint } from '../paint.ts'
@@ -23,7 +23,7 @@ interface MembersOptions {
 const WATCH_INTERVAL_MS = 1_000
 
 export async function members(context: Context, options: MembersOptions): Promise<undefined> {
-  const read = async (): Promise<Members> => {
+  const read = async (): Promise<MembersResult> => {
     const { members } = await context.client.call('GET /v1/members')
     return { members: members.filter(filter(options)).sort(ORDER[options.sort ?? 'name']) }
   }
@@ -118,7 +118,7 @@ const TAINT_COLUMN: TableColumn<MemberView> = {
 }
 
 /** The TAINT column appears only if a member is tainted. */
-function membersTable({ members }: Members, { paint, width }: Context): string {
+function membersTable({ members }: MembersResult, { paint, width }: Context): string {
   const tainted = members.some(member => member.taint.length > 0)
   const columns = tainted ? MEMBERS_COLUMNS.toSpliced(MEMBERS_COLUMNS.length - 2, 0, TAINT_COLUMN) : MEMBERS_COLUMNS
   return table(columns, members, paint, width)

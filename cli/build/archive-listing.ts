@@ -1,4 +1,4 @@
-import { assertPath, type Entry, MAX_ENTRIES, quote, type Selection } from '../../protocol/tree/index.ts'
+import { assertPath, type SourceEntry, MAX_ENTRIES, quote, type PathSelection } from '../../protocol/tree/index.ts'
 
 /** A member that an image cannot hold. The message is complete but for the name of the archive. */
 export class MemberError extends Error {
@@ -23,10 +23,10 @@ function parentsOf(path: string): string[] {
 
 /** The members of an archive, as they would be after extraction: of two with one name, the later one counts. */
 export class Listing {
-  readonly #members = new Map<string, Entry>()
-  readonly #select: Selection
+  readonly #members = new Map<string, SourceEntry>()
+  readonly #select: PathSelection
 
-  constructor(select: Selection) {
+  constructor(select: PathSelection) {
     this.#select = select
   }
 
@@ -34,7 +34,7 @@ export class Listing {
     return this.#select(pathOf(name), false) === 'keep'
   }
 
-  add(name: string, member: Unnamed<Entry>): void {
+  add(name: string, member: Unnamed<SourceEntry>): void {
     const path = pathOf(name)
     if (path === '' && member.type === 'directory') return
     if (path === '') throw new MemberError(name, 'is not a name that a file can have')
@@ -55,8 +55,8 @@ export class Listing {
   }
 
   /** The members that are selected, and every directory above them. */
-  entries(): Entry[] {
-    const kept = new Map<string, Entry>()
+  entries(): SourceEntry[] {
+    const kept = new Map<string, SourceEntry>()
     for (const [path, member] of this.#members) {
       if (this.#select(path, member.type === 'directory') !== 'keep') continue
       assertPath(path, path)

@@ -1,5 +1,5 @@
 import { FleetError } from '../../protocol/index.ts'
-import { type FileEntry, headOf, openTree, quote, type Selection, Warnings } from '../../protocol/tree/index.ts'
+import { type FileEntry, headOf, openTree, quote, type PathSelection, Warnings } from '../../protocol/tree/index.ts'
 import { Listing, MemberError } from './archive-listing.ts'
 import { isTar, readTar, type Unpacking } from './archive-tar.ts'
 import { isZip, readZip } from './archive-zip.ts'
@@ -15,7 +15,7 @@ const UNSUPPORTED: Readonly<Record<string, RegExp>> = { bzip2: /^BZh[1-9]/, '7z'
 export async function openArchive(
   location: string,
   file: FileEntry,
-  select: Selection,
+  select: PathSelection,
   signal: AbortSignal,
 ): Promise<Content | undefined> {
   const read = readerOf(location, await headOf(file, HEAD_BYTES))

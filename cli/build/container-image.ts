@@ -1,6 +1,6 @@
 import pLimit from 'p-limit'
 import * as z from 'zod'
-import { check, FleetError, LIMITS, objectionText } from '../../protocol/index.ts'
+import { check, FleetError, LIMITS, issueText } from '../../protocol/index.ts'
 import type { BlobStore } from './container-blobs.ts'
 import type { ContentBlob } from './content.ts'
 
@@ -55,7 +55,7 @@ interface Image {
 
 export function parseAs<T>(schema: z.ZodType<T>, raw: unknown, what: string): T {
   const parsed = check(schema, raw)
-  if (!parsed.success) throw new FleetError('corrupt', `${what} is malformed: ${objectionText(parsed.objection)}`)
+  if (!parsed.success) throw new FleetError('corrupt', `${what} is malformed: ${issueText(parsed.objection)}`)
   return parsed.data
 }
 

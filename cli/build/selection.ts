@@ -1,8 +1,8 @@
 import ignore from 'ignore'
-import type { Selection } from '../../protocol/tree/index.ts'
+import type { PathSelection } from '../../protocol/tree/index.ts'
 
 /** Applies gitignore-style patterns. `include` wins over `exclude`, also below a directory that is excluded. */
-export function selectionOf(exclude: readonly string[] = [], include: readonly string[] = []): Selection {
+export function selectionOf(exclude: readonly string[] = [], include: readonly string[] = []): PathSelection {
   const isExcluded = matcherOf(exclude)
   const isIncluded = matcherOf(include)
   return (path, isDirectory) => {

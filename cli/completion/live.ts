@@ -1,10 +1,10 @@
 import type { MemberView } from '../../protocol/api/index.ts'
-import type { Client } from '../client.ts'
+import type { ApiClient } from '../client.ts'
 import { short, size } from '../text.ts'
 import type { Completion, Live } from './wanted.ts'
 
 /** Fetches completion candidates from the daemon. `group` is the --group already on the command line. */
-export async function liveNames(client: Client, what: Live, group: string | undefined): Promise<Completion[]> {
+export async function liveNames(client: ApiClient, what: Live, group: string | undefined): Promise<Completion[]> {
   switch (what) {
     case 'node':
       return nodes(await members(client))
@@ -37,7 +37,7 @@ export async function liveNames(client: Client, what: Live, group: string | unde
   }
 }
 
-const members = async (client: Client): Promise<readonly MemberView[]> => (await client.call('GET /v1/members')).members
+const members = async (client: ApiClient): Promise<readonly MemberView[]> => (await client.call('GET /v1/members')).members
 
 /** Completes nodes by name, or by id if the name is not unique. */
 function nodes(all: readonly MemberView[]): Completion[] {

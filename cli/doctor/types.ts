@@ -1,4 +1,4 @@
-import type { Checkup, Info, KeptPromise, LedgerView, MemberView, RolloutStatusView } from '../../protocol/api/index.ts'
+import type { CheckupResult, Info, HostPromiseView, LedgerView, MemberView, RolloutStatusView } from '../../protocol/api/index.ts'
 
 /** The input of all checks, as fetched from the daemon. */
 export interface Facts {
@@ -6,12 +6,12 @@ export interface Facts {
   readonly fleetctl: string
   readonly info: Info
   /** The daemon's own measurements of its host and its connectivity. */
-  readonly checkup: Checkup
+  readonly checkup: CheckupResult
   /** This and the following lists are empty if the daemon belongs to no fleet. */
   readonly members: readonly MemberView[]
   readonly rollouts: readonly RolloutStatusView[]
   readonly ledgers: readonly LedgerFact[]
-  readonly promises: readonly KeptPromise[]
+  readonly promises: readonly HostPromiseView[]
   /** Empty with an older daemon. */
   readonly releases: readonly ReleaseFact[]
   /** Why `releases` could not be read. */

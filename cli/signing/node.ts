@@ -1,5 +1,5 @@
 import { setTimeout as wait } from 'node:timers/promises'
-import { FleetError, type KeptView, type MarkOrder, type MemberView } from '../../protocol/index.ts'
+import { FleetError, type DriftReportView, type MarkOrder, type MemberView } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { findNode } from '../nodes.ts'
 import { plain, stamp } from '../text.ts'
@@ -21,7 +21,7 @@ interface Options {
 interface Verb {
   readonly act: MarkOrder['act']
   /** Throws if the order has failed. */
-  isOver(context: Context, kept: KeptView, member: MemberView): boolean | Promise<boolean>
+  isOver(context: Context, kept: DriftReportView, member: MemberView): boolean | Promise<boolean>
   /** Messages printed after the node's name, with --detach and on completion. */
   readonly begun: string
   readonly over: string
@@ -61,7 +61,7 @@ const command =
   }
 
 /** Returns a function that prints what the node is waiting for, whenever that changes. */
-function progressReporter(context: Context, { id, name, group }: MemberView): (kept: KeptView) => Promise<void> {
+function progressReporter(context: Context, { id, name, group }: MemberView): (kept: DriftReportView) => Promise<void> {
   let last = ''
   return async kept => {
     const { reason } = await context.client

@@ -1,5 +1,5 @@
 import {
-  type KeptView,
+  type DriftReportView,
   MARK_ORDER,
   type MarkOrder,
   type MemberView,
@@ -22,7 +22,7 @@ export async function sendNodeOrder(
   context: Context,
   member: Pick<MemberView, 'id'>,
   { act, layer, reason, ttl = 0 }: Request,
-): Promise<KeptView> {
+): Promise<DriftReportView> {
   const operator = await loadKey(context)
   const authority = await readAuthority(context)
   assertOperator(authority, operator.publicKey, context.keyFile)

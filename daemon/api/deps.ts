@@ -4,26 +4,26 @@ import type { ImageStore } from '../../rollout/index.ts'
 import type { LogTap } from '../base/log.ts'
 import type { DataDir } from '../base/state/index.ts'
 import type { Audit, Auditor } from '../cluster/audit/index.ts'
-import type { Checkup } from '../cluster/checkup/index.ts'
-import type { Happenings } from '../cluster/event-bus.ts'
+import type { CheckupRunner } from '../cluster/checkup/index.ts'
+import type { EventBus } from '../cluster/event-bus.ts'
 import type { Events } from '../cluster/events/index.ts'
 import type { Members } from '../cluster/members/index.ts'
 import type { Queries } from '../cluster/queries/index.ts'
-import type { Labels, Trust } from '../cluster/trust/index.ts'
+import type { NodeLabels, Trust } from '../cluster/trust/index.ts'
 import type { Config } from '../config/index.ts'
-import type { Keeping } from '../host/drift/index.ts'
-import type { EvidenceKeeper } from '../host/evidence/index.ts'
-import type { Handlers } from '../host/handlers/index.ts'
+import type { DriftMonitor } from '../host/drift/index.ts'
+import type { EvidenceStore } from '../host/evidence/index.ts'
+import type { EventHandlers } from '../host/handlers/index.ts'
 import type { Logs } from '../host/logs/index.ts'
-import type { Promises } from '../host/promises/index.ts'
+import type { HostPromises } from '../host/promises/index.ts'
 import type { Secrets } from '../host/secrets/index.ts'
 import type { Images, Retention, Scrub } from '../images/index.ts'
-import type { Keeper, Orders } from '../images/replicas/index.ts'
+import type { Replicator, ReplicaOrders } from '../images/replicas/index.ts'
 import type { Pushes } from '../images/tags/index.ts'
-import type { Groups, Plans } from '../ledger/index.ts'
+import type { GroupLedgers, Plans } from '../ledger/index.ts'
 import type { Network } from '../network/index.ts'
 import type { AppPeers } from '../rollout/apps/index.ts'
-import type { KeepOrders, Reboots, Rollouts } from '../rollout/index.ts'
+import type { NodeOrders, Reboots, Rollouts } from '../rollout/index.ts'
 
 export interface NodeDeps {
   readonly config: Config
@@ -31,7 +31,7 @@ export interface NodeDeps {
   readonly startedAt: Millis
   readonly dataDir: DataDir
   readonly logTap: LogTap
-  labels(): Labels
+  labels(): NodeLabels
   now(): Millis
   /** The addresses that the API listens on. */
   api(): readonly string[]
@@ -45,8 +45,8 @@ export interface ClusterDeps {
   readonly trust: Trust
   readonly network: Network
   readonly queries: Queries
-  readonly checkup: Checkup
-  readonly happenings: Happenings
+  readonly checkup: CheckupRunner
+  readonly happenings: EventBus
   readonly audit: Audit
   readonly auditor: Auditor
   /** Undefined until the daemon has joined a fleet. */
@@ -66,27 +66,27 @@ export interface ImageDeps {
   readonly store: ImageStore
   readonly images: Images
   readonly pushes: Pushes
-  readonly keeper: Keeper
-  readonly copyOrders: Orders
+  readonly keeper: Replicator
+  readonly copyOrders: ReplicaOrders
   readonly retention: Retention
   readonly scrub: Scrub
 }
 
 export interface HostDeps {
-  readonly handlers: Handlers
-  readonly keeping: Keeping
-  readonly evidence: EvidenceKeeper
-  readonly promises: Promises
+  readonly handlers: EventHandlers
+  readonly keeping: DriftMonitor
+  readonly evidence: EvidenceStore
+  readonly promises: HostPromises
   readonly secrets: Secrets
   readonly logs: Logs
 }
 
 export interface RolloutDeps {
-  readonly groups: Groups
+  readonly groups: GroupLedgers
   readonly plans: Plans
   readonly rollouts: Rollouts
   readonly reboots: Reboots
-  readonly keepOrders: KeepOrders
+  readonly keepOrders: NodeOrders
   readonly appPeers: AppPeers
   acceptRecovery(statement: Statement<Recovery>): void
   /** Drafts the recovery of a ledger that has lost its quorum. Throws `refused` while a majority of voters answers. */

@@ -12,7 +12,7 @@ type Deps = Pick<NodeDeps, 'config' | 'dataDir'>
  * join and start its layers on every attempt. Throws `unavailable` for a port in use and `not-found` for a missing
  * token or certificate file. Neither is `bad-input`, which would stop systemd from retrying.
  */
-export async function assertOpenable(node: Deps): Promise<void> {
+export async function assertCanListen(node: Deps): Promise<void> {
   await assertCredentialFiles(node)
   const { web, serfRpc, oci, fleetlock, dns } = node.config
   const optional = { web, 'serf-rpc': serfRpc, oci, fleetlock, dns }

@@ -1,7 +1,7 @@
 import { readdir } from 'node:fs/promises'
 import { Counter, Gauge, Registry } from 'prom-client'
 import { health, type MemberStatus, type PromiseVitals, type RolloutStatusView } from '../../protocol/index.ts'
-import type { Tidy } from '../base/periodic-gc.ts'
+import type { PeriodicGc } from '../base/periodic-gc.ts'
 import type { ClusterDeps, HostDeps, ImageDeps, NodeDeps, RolloutDeps } from './deps.ts'
 
 const STATUSES: readonly MemberStatus[] = ['alive', 'suspect', 'failed', 'left', 'away', 'overdue']
@@ -15,7 +15,7 @@ interface Deps {
 }
 
 /** The Prometheus metrics at `/metrics`. Values are collected on each scrape. */
-export function createMetrics(deps: Deps, gc: Pick<Tidy, 'collections' | 'heapAfter'>): Registry {
+export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | 'heapAfter'>): Registry {
   const { node, cluster, host } = deps
   const { images, retention, keeper, copyOrders, scrub } = deps.images
   const { rollouts } = deps.rollouts

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import type { NodeDeps } from '../api/deps.ts'
-import { assertOpenable } from '../api/listen-check.ts'
+import { assertCanListen } from '../api/listen-check.ts'
 import type { LogTap } from '../base/log.ts'
 import type { DataDir } from '../base/state/index.ts'
 import { bootstrap } from '../cluster/bootstrap.ts'
@@ -67,7 +67,7 @@ export async function startFleetd(
   }
 
   await network.start(node.subscriptions.dispatcher)
-  await assertOpenable(nodeDeps)
+  await assertCanListen(nodeDeps)
   await bootstrap(node, cluster.lifecycle, config)
   host.start()
   ledger.voters.start()

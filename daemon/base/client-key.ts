@@ -1,7 +1,7 @@
 import { isIPv6 } from 'node:net'
 
 /** The key under which a client is rate limited: its IPv4 address, or its IPv6 /64, which one host may own entirely. */
-export function askerOf(address: string): string {
+export function clientKeyOf(address: string): string {
   // A dual-stack socket reports IPv4 clients as IPv4-mapped addresses (RFC 4291, 2.5.5.2).
   const [, mapped] = /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(address) ?? []
   if (mapped !== undefined) return mapped

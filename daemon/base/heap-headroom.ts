@@ -11,7 +11,7 @@ let timer: NodeJS.Timeout | undefined
  * Makes V8 collect less often for a while. The daemon's V8 flags keep the heap small, so the buffers that a transfer
  * allocates at its start would trigger a series of full collections that free nothing.
  */
-export function giveHeapRoom(): void {
+export function allowHeapGrowth(): void {
   setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`)
   clearTimeout(timer)
   // 0 restores V8's default.

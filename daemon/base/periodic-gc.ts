@@ -6,7 +6,7 @@ const INTERVAL_MS = 300_000
 /** The first collection comes sooner: starting and joining leave more garbage than hours of idling. */
 const FIRST_DELAY_MS = INTERVAL_MS / 5
 
-export interface Tidy {
+export interface PeriodicGc {
   /** Collections so far. */
   collections(): number
   /** Heap bytes in use right after the last collection. Undefined before the first. */
@@ -15,7 +15,7 @@ export interface Tidy {
 }
 
 /** Collects garbage periodically and on SIGUSR2, and records the remaining heap size, which is what reveals a leak. */
-export function startTidying(gc = collectGarbage): Tidy {
+export function startPeriodicGc(gc = collectGarbage): PeriodicGc {
   let collections = 0
   let heapAfter: number | undefined
   const collect = (): void => {

@@ -17,7 +17,7 @@ const schema = z.tuple([fields.time, fields.time])
  * clock that was set back or lost its battery. Known times are those of fully signed policies and plans, and past
  * readings of the host's clock. Use it only for expiry: what this node signs and records uses the normal clock.
  */
-export interface Latest {
+export interface TrustedClock {
   (): Millis
   /** Records the time of a statement that has enough operator signatures. */
   signed(at: Millis): void
@@ -33,12 +33,12 @@ export interface TrustedClockStore {
 }
 
 /** `clock` never goes back while the process runs (./clock.ts). Throws `corrupt`. */
-export async function createLatest(
+export async function createTrustedClock(
   store: TrustedClockStore,
   clock: () => Millis,
   log: Pick<Logger, 'warn'>,
   monotonic: () => number = () => performance.now(),
-): Promise<Latest> {
+): Promise<TrustedClock> {
   const bytes = await store.readFile(FILE)
   const parsed = bytes === undefined ? undefined : check(schema, decode(bytes, 64))
   const [signedBefore, ownBefore] = parsed?.success === true ? parsed.data : [0, 0]

@@ -1,4 +1,4 @@
-import { foundFleet, isToken, millis, parseToken, toFleetError } from '../../protocol/index.ts'
+import { createFleetGenesis, isToken, millis, parseToken, toFleetError } from '../../protocol/index.ts'
 import { parseAddress } from '../network/index.ts'
 import type { JoinLifecycle } from './join.ts'
 import type { NodeContext } from './node-context.ts'
@@ -23,7 +23,7 @@ export async function bootstrap(
   if (trust.authority() !== undefined) await lifecycle.resume()
   // An invite overrides `init`, which may come from a configuration file that all hosts share.
   else if (settings.init && !settings.join.some(isToken)) {
-    await lifecycle.enter(foundFleet(await loadOrCreateOperatorKey(operatorKey), network.self, now()))
+    await lifecycle.enter(createFleetGenesis(await loadOrCreateOperatorKey(operatorKey), network.self, now()))
     log.info(
       { fleet: trust.demand().fleet, operatorKey },
       'created a new fleet; only its operator key can change it, so keep the key safe',

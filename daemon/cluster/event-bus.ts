@@ -1,4 +1,4 @@
-import type { MemberView } from '../../membership/index.ts'
+import type { MemberSnapshot } from '../../membership/index.ts'
 import type { Millis, NodeId } from '../../protocol/index.ts'
 
 /** Serf's member event types. `reap`: the member has been gone so long that it is no longer listed. */
@@ -37,8 +37,8 @@ export interface IncomingQuery {
 }
 
 /** What event handlers, Serf RPC clients and `fleetctl monitor` receive. */
-export type Happening =
-  | { readonly type: 'members'; readonly event: MembersEvent; readonly members: readonly MemberView[] }
+export type BusEvent =
+  | { readonly type: 'members'; readonly event: MembersEvent; readonly members: readonly MemberSnapshot[] }
   | { readonly type: 'event'; readonly event: UserEvent }
   | { readonly type: 'query'; readonly query: IncomingQuery }
 
@@ -46,16 +46,16 @@ export type Happening =
  * Calls every listener synchronously and in order. A listener that throws affects neither the publisher nor other
  * listeners.
  */
-export interface Happenings {
-  tell(event: Happening): void
+export interface EventBus {
+  publish(event: BusEvent): void
   /** Returns a function that unsubscribes. */
-  listen(listener: (event: Happening) => void): () => void
+  subscribe(listener: (event: BusEvent) => void): () => void
 }
 
-export function createHappenings(onError: (error: unknown) => void): Happenings {
-  const listeners = new Set<(event: Happening) => void>()
+export function createEventBus(onError: (error: unknown) => void): EventBus {
+  const listeners = new Set<(event: BusEvent) => void>()
   return {
-    tell(event) {
+    publish(event) {
       for (const listener of listeners) {
         try {
           listener(event)
@@ -64,8 +64,8 @@ export function createHappenings(onError: (error: unknown) => void): Happenings 
         }
       }
     },
-    listen(listener) {
-      const mine = (event: Happening): void => listener(event)
+    subscribe(listener) {
+      const mine = (event: BusEvent): void => listener(event)
       listeners.add(mine)
       return () => void listeners.delete(mine)
     },

@@ -1,9 +1,9 @@
 import type { Logger } from 'pino'
 import { type DocumentKind, decodeDocument, type NodeId, toFleetError } from '../../protocol/index.ts'
 import { createListeners } from '../base/listeners.ts'
-import type { Latest } from '../base/trusted-clock.ts'
+import type { TrustedClock } from '../base/trusted-clock.ts'
 import type { Audit } from './audit/index.ts'
-import type { Roster } from './members/directory.ts'
+import type { MemberDirectory } from './members/directory.ts'
 import type { Trust } from './trust/index.ts'
 
 /** `fromDisk`: the document was stored before this daemon started. */
@@ -25,9 +25,9 @@ export interface FleetDocuments {
 
 export function createFleetDocuments(init: {
   readonly trust: Trust
-  readonly directory: Roster
+  readonly directory: MemberDirectory
   readonly audit: Pick<Audit, 'note'>
-  readonly latest: Latest
+  readonly latest: TrustedClock
   readonly log: Logger
 }): FleetDocuments {
   const { trust, directory, audit, latest, log } = init
@@ -36,7 +36,7 @@ export function createFleetDocuments(init: {
 
   async function acceptPolicy(statement: Uint8Array): Promise<void> {
     if (!(await trust.acceptPolicy(statement))) return
-    directory.members()?.askAgain()
+    directory.members()?.retryRejected()
     policyChanges.emit()
     const { chain, policy } = trust.demand()
     const { clock, signers, id } = chain.at(-1)!

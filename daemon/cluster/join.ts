@@ -1,7 +1,7 @@
 import {
   isEventFrame,
   type MemberEvent,
-  type MemberView,
+  type MemberSnapshot,
   type Profile,
   type SelfRecord,
 } from '../../membership/index.ts'
@@ -18,13 +18,13 @@ import {
   type Plan,
   type Statement,
 } from '../../protocol/index.ts'
-import { refusals } from './audit/index.ts'
-import type { Happenings } from './event-bus.ts'
+import { auditRefusals } from './audit/index.ts'
+import type { EventBus } from './event-bus.ts'
 import { createEvents, type Events } from './events/index.ts'
 import { createMembers, type Members } from './members/index.ts'
-import { createMemberWords } from './members/serf-events.ts'
+import { createSerfEventMapper } from './members/serf-events.ts'
 import type { NodeContext } from './node-context.ts'
-import type { Labels } from './trust/index.ts'
+import type { NodeLabels } from './trust/index.ts'
 
 /**
  * The assumed downtime of this daemon. A member that failed within it is reported to handlers, perhaps a second time,
@@ -48,7 +48,7 @@ export interface LabelBinder {
   /** Throws `unauthorized` if the invite has another value for a configured tag. */
   assertAllowedBy(token: InviteToken): void
   /** Combines the configuration, the tags set at run time and the invite. `check` may veto the result. */
-  bind(check: (labels: Labels) => Promise<void>): Promise<Labels>
+  bind(check: (labels: NodeLabels) => Promise<void>): Promise<NodeLabels>
 }
 
 /** What the rest of the daemon contributes to a join, in the order of the calls. */
@@ -70,7 +70,7 @@ export interface JoinInit {
   /** `now` with fractions of a millisecond, for round-trip times. */
   readonly exactNow: () => Millis
   readonly labels: LabelBinder
-  readonly eventBus: Happenings
+  readonly eventBus: EventBus
   readonly plans: {
     isCurrent(plan: Statement<Plan>): boolean
     auditForged(plan: Uint8Array, reason: FleetError): void
@@ -85,13 +85,13 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
   let starting: Promise<void> | undefined
   subscribe(node, () => events)
 
-  const toSerfEvent = createMemberWords(millis(now() - ASSUMED_DOWNTIME_MS))
-  const publishMemberEvent = (event: MemberEvent, member: MemberView): void => {
+  const toSerfEvent = createSerfEventMapper(millis(now() - ASSUMED_DOWNTIME_MS))
+  const publishMemberEvent = (event: MemberEvent, member: MemberSnapshot): void => {
     const serfEvent = toSerfEvent(event, member)
-    if (serfEvent !== undefined) eventBus.tell({ type: 'members', event: serfEvent, members: [member] })
+    if (serfEvent !== undefined) eventBus.publish({ type: 'members', event: serfEvent, members: [member] })
   }
 
-  function recordOf(labels: Labels): SelfRecord {
+  function recordOf(labels: NodeLabels): SelfRecord {
     const services = hooks.services()
     return {
       name: init.name,
@@ -116,7 +116,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
       (await dataDir.peers.load()).length === 0
     events = await createEvents({
       ...{ network, trust, isFounder, directory: dataDir.path, now, random, log },
-      happenings: eventBus,
+      bus: eventBus,
       knows: members.knows,
     })
     hooks.followEvents(events)
@@ -151,7 +151,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
         publishMemberEvent(event, member)
       },
       onDocument: documents.apply,
-      onRefused: refusals(node.audit.note, init.plans.auditForged),
+      onRefused: auditRefusals(node.audit.note, init.plans.auditForged),
     })
     directory.entered(members)
     try {

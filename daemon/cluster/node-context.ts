@@ -1,13 +1,13 @@
 import type { Logger } from 'pino'
 import type { Millis, Random } from '../../protocol/index.ts'
 import type { DataDir } from '../base/state/index.ts'
-import type { Latest } from '../base/trusted-clock.ts'
+import type { TrustedClock } from '../base/trusted-clock.ts'
 import type { Network } from '../network/index.ts'
 import type { Subscriptions } from '../network/subscriptions.ts'
 import type { Audit } from './audit/index.ts'
 import type { FleetDocuments } from './fleet-documents.ts'
-import type { Roster } from './members/directory.ts'
-import type { Labels, Trust } from './trust/index.ts'
+import type { MemberDirectory } from './members/directory.ts'
+import type { NodeLabels, Trust } from './trust/index.ts'
 
 /** The basic services of a node, which most parts of the daemon need. */
 export interface NodeContext {
@@ -15,14 +15,14 @@ export interface NodeContext {
   readonly network: Network
   readonly subscriptions: Subscriptions
   readonly trust: Trust
-  readonly directory: Roster
+  readonly directory: MemberDirectory
   readonly documents: FleetDocuments
   readonly audit: Audit
   /** This node's current class, group, zone and tags. */
-  readonly labels: () => Labels
+  readonly labels: () => NodeLabels
   readonly now: () => Millis
   /** The trusted clock, which never goes back. It decides whether a plan has expired. */
-  readonly latest: Latest
+  readonly latest: TrustedClock
   readonly random: Random
   readonly log: Logger
 }

@@ -2,10 +2,10 @@ import { Command, CommanderError, Option } from 'commander'
 import { FleetError } from '../../protocol/index.ts'
 import { parseNumber, parseTags } from './environment.ts'
 import { ALL_OPTIONS, flagOf, OPTIONS } from './options.ts'
-import type { Source } from './source.ts'
+import type { ConfigSource } from './source.ts'
 
 export interface CommandLine {
-  readonly source: Source
+  readonly source: ConfigSource
   readonly files: readonly string[]
   readonly checkOnly: boolean
 }

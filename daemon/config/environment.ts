@@ -1,9 +1,9 @@
 import { FleetError } from '../../protocol/index.ts'
 import { ALL_OPTIONS, type Option, variableOf } from './options.ts'
-import type { Source } from './source.ts'
+import type { ConfigSource } from './source.ts'
 
 /** Reads settings from the environment. Unknown FLEETD_ variables are ignored, because orchestrators set their own. */
-export function fromEnvironment(env: NodeJS.ProcessEnv): Source {
+export function fromEnvironment(env: NodeJS.ProcessEnv): ConfigSource {
   const values: Record<string, unknown> = {}
   for (const option of ALL_OPTIONS) {
     const text = env[variableOf(option.key)]

@@ -2,10 +2,10 @@ import { readFileSync } from 'node:fs'
 import { isAbsolute, join } from 'node:path'
 import type { Document, LineCounter, Node, Pair } from 'yaml'
 import { FleetError } from '../../protocol/index.ts'
-import type { Source } from './source.ts'
+import type { ConfigSource } from './source.ts'
 
 /** Reads settings from a YAML file. Throws `bad-input` with file and line if it is not a YAML mapping. */
-export async function fromFile(path: string): Promise<Source> {
+export async function fromFile(path: string): Promise<ConfigSource> {
   // Loaded lazily, so that a daemon without a configuration file starts faster.
   const { isMap, isPair, isScalar, LineCounter, parseDocument, visit } = await import('yaml')
   const lines = new LineCounter()

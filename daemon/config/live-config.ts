@@ -5,8 +5,8 @@ import { decode, encode, FleetError, recordSchema } from '../../protocol/index.t
 import { createListeners } from '../base/listeners.ts'
 import type { DataDir } from '../base/state/index.ts'
 import type { LabelBinder } from '../cluster/join.ts'
-import type { Roster } from '../cluster/members/directory.ts'
-import { boundBy, type Labels, type Trust } from '../cluster/trust/index.ts'
+import type { MemberDirectory } from '../cluster/members/directory.ts'
+import { applyInviteLabels, type NodeLabels, type Trust } from '../cluster/trust/index.ts'
 import { changedTags } from './reload.ts'
 import { type Config, DEFAULT_LABELS } from './schema.ts'
 
@@ -21,9 +21,9 @@ const tagsFileSchema = z.tuple([recordSchema.shape.tags, recordSchema.shape.tags
 export interface LiveConfig extends LabelBinder {
   /** The configuration as last reloaded. */
   settings(): Config
-  labels(): Labels
+  labels(): NodeLabels
   /** Like `labels`, but before the node has rejoined its fleet it gives the labels that it will have then. */
-  expectedLabels(): Promise<Labels>
+  expectedLabels(): Promise<NodeLabels>
   /** Applies the RELOADABLE settings. Throws `unauthorized` if the invite forbids a tag. */
   reload(next: Config): void
   onReload(listener: (next: Config) => void): void
@@ -33,13 +33,13 @@ export interface LiveConfig extends LabelBinder {
 
 export function createLiveConfig(
   config: Config,
-  init: { readonly store: TagStore; readonly trust: Trust; readonly directory: Roster; readonly log: Logger },
+  init: { readonly store: TagStore; readonly trust: Trust; readonly directory: MemberDirectory; readonly log: Logger },
 ): LiveConfig {
   const { store, trust, directory, log } = init
   const reloads = createListeners<[Config]>()
   let settings = config
-  let labels: Labels = { class: config.class, group: config.group, zone: config.zone, tags: config.tag }
-  const boundWith = (tags: Tags): Labels => trust.bound({ ...labels, tags }, DEFAULT_LABELS)
+  let labels: NodeLabels = { class: config.class, group: config.group, zone: config.zone, tags: config.tag }
+  const boundWith = (tags: Tags): NodeLabels => trust.bound({ ...labels, tags }, DEFAULT_LABELS)
 
   return {
     settings: () => settings,
@@ -48,7 +48,7 @@ export function createLiveConfig(
       if (directory.members() !== undefined || trust.authority() === undefined) return labels
       return boundWith(await loadTags(store, labels.tags))
     },
-    assertAllowedBy: token => assertNoConflict(labels.tags, boundBy(token.invite.body, labels, DEFAULT_LABELS).tags),
+    assertAllowedBy: token => assertNoConflict(labels.tags, applyInviteLabels(token.invite.body, labels, DEFAULT_LABELS).tags),
     async bind(check) {
       const tags = await loadTags(store, labels.tags)
       const bound = boundWith(tags)

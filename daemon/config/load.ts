@@ -3,9 +3,9 @@ import { fromCommandLine } from './command-line.ts'
 import { checkOnlyOf, filesOf, fromEnvironment } from './environment.ts'
 import { fromFile } from './file.ts'
 import { type Config, complete } from './schema.ts'
-import { check, type Source } from './source.ts'
+import { check, type ConfigSource } from './source.ts'
 
-export interface Loaded {
+export interface LoadedConfig {
   readonly config: Config
   /** `--check-config`: validate the configuration and exit. */
   readonly checkOnly: boolean
@@ -20,10 +20,10 @@ export async function loadConfig(
   argv: readonly string[],
   env: NodeJS.ProcessEnv,
   version: string,
-): Promise<Loaded | undefined> {
+): Promise<LoadedConfig | undefined> {
   const commandLine = fromCommandLine(argv, version)
   if (commandLine === undefined) return undefined
-  const sources: Source[] = []
+  const sources: ConfigSource[] = []
   for (const file of commandLine.files.length > 0 ? commandLine.files : filesOf(env)) sources.push(await fromFile(file))
   sources.push(fromEnvironment(env), commandLine.source)
   for (const source of sources) check(source)
@@ -38,7 +38,7 @@ export async function loadConfig(
  * Rejects conflicting data directories. The packaged systemd unit sets FLEETD_DATA_DIR, which would silently override
  * the file and start the host in an empty directory, as a new node.
  */
-function assertOneDataDir(sources: readonly Source[]): void {
+function assertOneDataDir(sources: readonly ConfigSource[]): void {
   const directories = sources.flatMap(({ values }) => (typeof values.dataDir === 'string' ? [values.dataDir] : []))
   const [first, last] = [directories[0], directories.at(-1)]
   if (first === last) return

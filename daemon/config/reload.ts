@@ -18,7 +18,7 @@ export const RELOADABLE: readonly (keyof Config)[] = [
 ]
 
 /** The names of the settings that a reload changes. */
-export interface Changes {
+export interface ConfigChanges {
   readonly now: readonly string[]
   /** Changed settings that take effect only after a restart. */
   readonly atRestart: readonly string[]
@@ -28,7 +28,7 @@ export interface Changes {
  * Compares `after` with the last loaded configuration, `before`. Settings that need a restart are compared with
  * `running`, the configuration that the daemon started with.
  */
-export function changesBetween(before: Config, after: Config, running: Config): Changes {
+export function changesBetween(before: Config, after: Config, running: Config): ConfigChanges {
   // A removed setting is missing from `after`, so take the keys of all three.
   const keys = [...new Set([before, after, running].flatMap(each => Object.keys(each)))] as (keyof Config)[]
   const differ = (key: keyof Config, from: Config): boolean => !isDeepStrictEqual(from[key], after[key])

@@ -5,7 +5,7 @@ import { configSchema } from './schema.ts'
 type Path = readonly PropertyKey[]
 
 /** Settings from one place: a file, the environment or the command line. */
-export interface Source {
+export interface ConfigSource {
   readonly values: Readonly<Record<string, unknown>>
   /**
    * Locates a setting for messages: `fleetd.yaml:3`, `FLEETD_NAME` or `--name`. Pass `key` to locate an unknown key
@@ -17,12 +17,12 @@ export interface Source {
 }
 
 /** Throws `bad-input` for the first invalid setting, with its location and the expected and actual values. */
-export function check(source: Source): void {
+export function check(source: ConfigSource): void {
   const result = configSchema.safeParse(source.values)
   if (!result.success) throw new FleetError('bad-input', explain(source, result.error.issues[0]!))
 }
 
-function explain(source: Source, issue: z.core.$ZodIssue): string {
+function explain(source: ConfigSource, issue: z.core.$ZodIssue): string {
   if (issue.code === 'unrecognized_keys') {
     const key = issue.keys[0]!
     const known = keysAt(configSchema, issue.path, source.values)

@@ -1,10 +1,10 @@
 import type { Digest } from '../../protocol/index.ts'
 import type { StoredImage } from '../../rollout/index.ts'
-import type { Noting } from '../cluster/audit/index.ts'
+import type { AuditWriter } from '../cluster/audit/index.ts'
 
 /** `how` is a past participle, such as "fetched". */
 export function auditImageAdded(
-  note: Noting,
+  note: AuditWriter,
   { digest, manifest }: Pick<StoredImage, 'digest' | 'manifest'>,
   how: string,
 ): void {
@@ -17,7 +17,7 @@ export function auditImageAdded(
   })
 }
 
-export function auditImageRemoved(note: Noting, image: Digest): void {
+export function auditImageRemoved(note: AuditWriter, image: Digest): void {
   note({
     kind: 'image-removed',
     subject: image,

@@ -1,10 +1,10 @@
 import type { Digest } from '../../protocol/index.ts'
 import type { ImageStore, WantedCopies } from '../../rollout/index.ts'
-import type { Orders } from './replicas/index.ts'
-import type { KeptFor } from './retention.ts'
-import { COPIES, type Pushes } from './tags/index.ts'
+import type { ReplicaOrders } from './replicas/index.ts'
+import type { RetentionReason } from './retention.ts'
+import { PUSH_REPLICAS, type Pushes } from './tags/index.ts'
 
-type Needed = Iterable<readonly [Digest, KeptFor]>
+type Needed = Iterable<readonly [Digest, RetentionReason]>
 
 /** What layers and rollouts need from the image store. */
 export interface ImageDemand {
@@ -29,9 +29,9 @@ export function neededImages(
 }
 
 /** The replicas that the fleet should hold. Explicit orders come first, since a node advertises only so many images. */
-export const wantedReplicas = (orders: Orders, pushes: Pushes): WantedCopies[] => [
+export const wantedReplicas = (orders: ReplicaOrders, pushes: Pushes): WantedCopies[] => [
   ...orders.all().flatMap(({ body }) => (body.copies === 0 ? [] : [body])),
   ...pushes
     .live()
-    .map(({ body }) => ({ image: body.pushed.image, name: body.repository, copies: COPIES, origin: body.node })),
+    .map(({ body }) => ({ image: body.pushed.image, name: body.repository, copies: PUSH_REPLICAS, origin: body.node })),
 ]

@@ -12,12 +12,12 @@ import {
 } from '../../protocol/index.ts'
 import {
   type BuildRequest,
-  type Built,
+  type BuiltImage,
   buildImage,
   type ChunkReader,
   type ChunkWriter,
   contentOf,
-  createHandouts,
+  createSuperSeeder,
   type ImageCatalog,
   imageNotFound,
   type StoredImage,
@@ -25,7 +25,7 @@ import {
   unpackLayout,
   unpackTree,
 } from '../../rollout/index.ts'
-import { giveHeapRoom } from '../base/heap-headroom.ts'
+import { allowHeapGrowth } from '../base/heap-headroom.ts'
 import type { Network } from '../network/index.ts'
 import type { Retention } from './retention.ts'
 import { download } from './transfer/download.ts'
@@ -38,13 +38,13 @@ import { createSingleFlight } from './transfer/single-flight.ts'
 import type { Throttle } from './transfer/throttle.ts'
 import { createTraffic, type PeerTraffic } from './transfer/traffic.ts'
 import { type PeerUpload, serve } from './transfer/upload.ts'
-import { decodeQuestion, encodeDescription, SERVICE } from './transfer/wire.ts'
+import { decodeManifestRequest, encodeManifestResponse, SERVICE } from './transfer/wire.ts'
 import { createWriteWindow } from './transfer/write-window.ts'
 
 /** A partial fetch fails after this long without progress. */
 const PART_STALL_MS = 30_000
 
-export interface FetchProgress {
+export interface ImageFetchProgress {
   /** Bytes that are verified and on disk. */
   readonly done: number
   readonly total: number
@@ -58,7 +58,7 @@ export interface FetchProgress {
 
 /** Adds images from local sources: builds, uploads and bundles. */
 export interface ImageIntake {
-  build(request: BuildRequest, options: { signal: AbortSignal; onProgress?: (bytes: number) => void }): Promise<Built>
+  build(request: BuildRequest, options: { signal: AbortSignal; onProgress?: (bytes: number) => void }): Promise<BuiltImage>
   /** Adds an unsigned image whose chunks are all in the store. */
   add(manifest: Uint8Array, index: Uint8Array): Promise<StoredImage>
   endorse(image: Digest, endorsement: Uint8Array): Promise<void>
@@ -94,7 +94,7 @@ export interface ImageFetcher {
   /** Downloads and verifies an image. `withAll`: the whole group is fetching it now, so stagger the start. */
   fetch(
     image: Digest,
-    options: { signal: AbortSignal; withAll?: boolean; onProgress?: (progress: FetchProgress) => void },
+    options: { signal: AbortSignal; withAll?: boolean; onProgress?: (progress: ImageFetchProgress) => void },
   ): Promise<StoredImage>
   /** Fetches an image's manifest and index, but none of its chunks. */
   learn: FetchManifest
@@ -180,15 +180,15 @@ export function createImages(init: ImagesInit): Images {
   const hints = createReceivedHints(init.now)
   const uploads = new Set<PeerUpload>()
   const stopping = new AbortController()
-  const { share, settled } = createSingleFlight<StoredImage, FetchProgress>(stopping.signal)
+  const { share, settled } = createSingleFlight<StoredImage, ImageFetchProgress>(stopping.signal)
 
   network.serve(SERVICE.describe, async (_from, body) => {
-    const request = decodeQuestion(body)
+    const request = decodeManifestRequest(body)
     const image = store.image(request.image)
     const isTrusted = image !== undefined && (image.endorsement !== undefined || init.vouched(image.digest))
     const manifest = isTrusted ? await store.manifestBytes(image.digest) : undefined
     if (manifest === undefined) throw new FleetError('not-found', 'this node does not have that image')
-    return encodeDescription({
+    return encodeManifestResponse({
       manifest,
       endorsement: image!.endorsement ?? new Uint8Array(),
       ...indexResponse(image!.index, request),
@@ -202,7 +202,7 @@ export function createImages(init: ImagesInit): Images {
       hints,
       log,
       superSeederOf: ({ digest, index }) =>
-        [...uploads].find(({ image }) => image === digest)?.superSeeder ?? createHandouts(index.length),
+        [...uploads].find(({ image }) => image === digest)?.superSeeder ?? createSuperSeeder(index.length),
       opened(upload) {
         uploads.add(upload)
         return () => uploads.delete(upload)
@@ -248,10 +248,10 @@ export function createImages(init: ImagesInit): Images {
 
   const transfer = async (
     digest: Digest,
-    onProgress: (progress: FetchProgress) => void,
+    onProgress: (progress: ImageFetchProgress) => void,
     signal: AbortSignal,
   ): Promise<StoredImage> => {
-    giveHeapRoom()
+    allowHeapGrowth()
     const image = await learn(digest, signal)
     const reused = storedBytes(store, image.index)
     const rate = rateMeter(init.now)

@@ -4,7 +4,7 @@
 
 export {
   createImages,
-  type FetchProgress,
+  type ImageFetchProgress,
   type ImageContent,
   type ImageFetcher,
   type ImageIntake,
@@ -13,7 +13,7 @@ export {
   type TransferStats,
 } from './images.ts'
 export { openPins, type Pins } from './pins.ts'
-export { createRetention, type KeptFor, type Retention } from './retention.ts'
+export { createRetention, type RetentionReason, type Retention } from './retention.ts'
 export { createScrub, type Scrub } from './scrub.ts'
 export { createThrottles, type Throttles } from './transfer/limits.ts'
 export type { PeerTraffic } from './transfer/traffic.ts'

@@ -21,7 +21,7 @@ const ROLLOUT_RESERVE = 1 / 4
  * Why an image may not be collected. `busy`: it is being fetched, unpacked, verified or exported. `copy`: this node is
  * a replica holder, or the assigned holders do not have the image yet.
  */
-export type KeptFor = 'running' | 'previous' | 'staged' | 'wanted' | 'pinned' | 'busy' | 'copy'
+export type RetentionReason = 'running' | 'previous' | 'staged' | 'wanted' | 'pinned' | 'busy' | 'copy'
 
 export interface CollectionReport extends Collection {
   readonly space: SpaceUse
@@ -30,7 +30,7 @@ export interface CollectionReport extends Collection {
 /** Decides which images stay in the store, and garbage-collects the rest. */
 export interface Retention {
   /** The reasons to keep an image. Empty if it may be collected when space is needed. */
-  why(image: Digest): readonly KeptFor[]
+  why(image: Digest): readonly RetentionReason[]
   isPinned(image: Digest): boolean
   pin(image: Digest, pinned: boolean): Promise<void>
   /** Removes an image and returns the bytes freed. Throws `refused`, with the reasons, if it is in use. */
@@ -57,7 +57,7 @@ export interface RetentionInit {
   readonly pins: Pins
   readonly limits: () => SpaceLimits
   /** The images in use. Undefined during startup, until that is known. */
-  readonly needed: () => Iterable<readonly [Digest, KeptFor]> | undefined
+  readonly needed: () => Iterable<readonly [Digest, RetentionReason]> | undefined
   readonly now: () => Millis
   readonly log: Logger
   readonly onRemoved: (images: readonly Digest[]) => void
@@ -67,11 +67,11 @@ export function createRetention(init: RetentionInit): Retention {
   const { store, pins, log } = init
   const busy = new Map<Digest, number>()
 
-  const reasons = (): Map<Digest, Set<KeptFor>> | undefined => {
+  const reasons = (): Map<Digest, Set<RetentionReason>> | undefined => {
     const needed = init.needed()
     if (needed === undefined) return undefined
-    const all = new Map<Digest, Set<KeptFor>>()
-    const add = (image: Digest, why: KeptFor): void => {
+    const all = new Map<Digest, Set<RetentionReason>>()
+    const add = (image: Digest, why: RetentionReason): void => {
       const known = all.get(image)
       if (known === undefined) all.set(image, new Set([why]))
       else known.add(why)
@@ -95,7 +95,7 @@ export function createRetention(init: RetentionInit): Retention {
       if (images.length > 0) init.onRemoved(images)
     },
   })
-  const why = (image: Digest): readonly KeptFor[] => [...(reasons()?.get(image) ?? [])]
+  const why = (image: Digest): readonly RetentionReason[] => [...(reasons()?.get(image) ?? [])]
   const collectInBackground = (): void => {
     space
       .collect({})
@@ -178,7 +178,7 @@ export function createRetention(init: RetentionInit): Retention {
   }
 }
 
-const REASON: Readonly<Record<KeptFor, string>> = {
+const REASON: Readonly<Record<RetentionReason, string>> = {
   running: 'a layer runs it',
   previous: 'a layer keeps it for rollback',
   staged: 'it is unpacked in a slot',

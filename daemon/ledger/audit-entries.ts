@@ -9,7 +9,7 @@ import {
   toFleetError,
 } from '../../protocol/index.ts'
 import type { LedgerValue } from '../../rollout/index.ts'
-import type { Noting } from '../cluster/audit/index.ts'
+import type { AuditWriter } from '../cluster/audit/index.ts'
 
 /** Errors that mean the request was never judged, so it may be submitted again. */
 const NOT_DECIDED: readonly ErrorCode[] = ['no-quorum', 'timeout', 'unavailable', 'unclaimed', 'internal']
@@ -24,7 +24,7 @@ const detailOf = (plan: Statement<Plan>): Record<string, string> => ({
 const because = (reason: string): string => (reason === '' ? '' : `: ${reason}`)
 
 /** Audits a plan that the ledger has started. */
-export function planAccepted(note: Noting, plan: Statement<Plan>): void {
+export function planAccepted(note: AuditWriter, plan: Statement<Plan>): void {
   const { group, generation, layer, version, roster, reason } = plan.body
   note({
     kind: 'plan-accepted',
@@ -36,7 +36,7 @@ export function planAccepted(note: Noting, plan: Statement<Plan>): void {
 }
 
 /** `plan` is undefined if it failed verification. Then only its digest is recorded. */
-export function planRefused(note: Noting, bytes: Uint8Array, plan: Statement<Plan> | undefined, error: unknown): void {
+export function planRefused(note: AuditWriter, bytes: Uint8Array, plan: Statement<Plan> | undefined, error: unknown): void {
   const { code, message } = toFleetError(error)
   note({
     kind: 'plan-refused',
@@ -53,7 +53,7 @@ const MAX_REMEMBERED = 256
 
 /** Like `planRefused`, for plans that come from peers: audits each plan once for each reason. */
 export function createRefusalAuditor(
-  note: Noting,
+  note: AuditWriter,
 ): (bytes: Uint8Array, plan: Statement<Plan> | undefined, error: unknown) => void {
   const audited = new Set<string>()
   return (bytes, plan, error) => {
@@ -65,7 +65,7 @@ export function createRefusalAuditor(
   }
 }
 
-export function orderAccepted(note: Noting, order: Statement<Order>, phase: string): void {
+export function orderAccepted(note: AuditWriter, order: Statement<Order>, phase: string): void {
   const { group, generation, verb, node, reason } = order.body
   note({
     kind: 'order-accepted',
@@ -77,7 +77,7 @@ export function orderAccepted(note: Noting, order: Statement<Order>, phase: stri
 }
 
 export function orderRefused(
-  note: Noting,
+  note: AuditWriter,
   bytes: Uint8Array,
   order: Statement<Order> | undefined,
   error: unknown,
@@ -93,7 +93,7 @@ export function orderRefused(
   })
 }
 
-export function phaseChanged(note: Noting, value: LedgerValue): void {
+export function phaseChanged(note: AuditWriter, value: LedgerValue): void {
   note({
     kind: 'rollout-phase',
     subject: value.group,

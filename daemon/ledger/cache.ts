@@ -18,7 +18,7 @@ import {
   type Statement,
 } from '../../protocol/index.ts'
 import {
-  type Action,
+  type LedgerAction,
   decodeValue,
   encodeValue,
   isOver,
@@ -27,7 +27,7 @@ import {
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { Trust } from '../cluster/trust/index.ts'
-import type { Network, Verdict } from '../network/index.ts'
+import type { Network, GossipVerdict } from '../network/index.ts'
 import type { LedgerMembers } from './members.ts'
 import { alreadyRecoveredError } from './refusal-error.ts'
 import { isNewer, type Registers } from './registers.ts'
@@ -55,8 +55,8 @@ const SERVICE = 'ledger-news'
 const requestSchema = z.tuple([fields.label, fields.counter, fields.counter])
 
 /** Reads and writes the ledger of any group, and remembers the last value of each. */
-export interface Groups {
-  propose(group: string, action: Action, signal: AbortSignal): Promise<ProposerOutcome>
+export interface GroupLedgers {
+  propose(group: string, action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome>
   /** A quorum read; null if no majority answers within a minute. Asks neighbours for the voters if they are unknown. */
   read(group: string, signal: AbortSignal): Promise<LedgerValue | null>
   /** The last known value, which may be stale. Undefined until one is known. */
@@ -67,9 +67,9 @@ export interface Groups {
   follow(group: string): boolean
 }
 
-export interface LedgerCache extends Groups {
+export interface LedgerCache extends GroupLedgers {
   /** Handles a gossiped notice of a new value. */
-  gossip(message: Uint8Array): Verdict
+  gossip(message: Uint8Array): GossipVerdict
   /**
    * The newest value that this node or any live member has. It is not cached. Throws `refused` if a member has applied
    * a recovery that this node lacks.
@@ -150,7 +150,7 @@ export function createLedgerCache(init: LedgerCacheInit): LedgerCache {
   /** Verifies a notice. Returns a gossip verdict if it is unusable. */
   const openNotice = (
     message: Uint8Array,
-  ): { readonly value: LedgerValue; readonly by: readonly NodeId[] } | Verdict => {
+  ): { readonly value: LedgerValue; readonly by: readonly NodeId[] } | GossipVerdict => {
     let notice: Statement<Notice>
     let value: LedgerValue
     try {
@@ -167,7 +167,7 @@ export function createLedgerCache(init: LedgerCacheInit): LedgerCache {
     return notice.clock > now() + LIMITS.clockSkew ? 'ignore' : { value, by: notice.signers.map(nodeIdOf) }
   }
 
-  const handleNotice = (message: Uint8Array): Verdict => {
+  const handleNotice = (message: Uint8Array): GossipVerdict => {
     const reported = openNotice(message)
     return typeof reported === 'string' ? reported : learn(reported.value, reported.by) ? 'accept' : 'ignore'
   }

@@ -1,7 +1,7 @@
 import pLimit from 'p-limit'
 import { type Address, FleetError, type Millis, type NodeId, type Plan, toFleetError } from '../../protocol/index.ts'
 import {
-  type Action,
+  type LedgerAction,
   decodeOutcome,
   decodeProposal,
   encodeOutcome,
@@ -9,7 +9,7 @@ import {
   isDelegated,
   type LedgerValue,
   type ProposerOutcome,
-  refusedInVain,
+  fastReject,
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { Network } from '../network/index.ts'
@@ -35,7 +35,7 @@ const ALIVE_POLL_MS = 1_000
  */
 export interface Forwarder {
   /** Forwards to the first voter that is alive. Undefined if this node must propose by itself. */
-  propose(value: LedgerValue, action: Action, signal: AbortSignal): Promise<ProposerOutcome | undefined>
+  propose(value: LedgerValue, action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome | undefined>
 }
 
 export function createForwarder(init: {
@@ -45,7 +45,7 @@ export function createForwarder(init: {
   /** Whether this node votes for the group. */
   readonly votesFor: (group: string) => Promise<boolean>
   /** Proposes from this node, without forwarding. */
-  readonly propose: (group: string, action: Action, signal: AbortSignal) => Promise<ProposerOutcome>
+  readonly propose: (group: string, action: LedgerAction, signal: AbortSignal) => Promise<ProposerOutcome>
   /** The value's current plan, if this node has it. */
   readonly planOf: (value: LedgerValue) => Plan | undefined
   readonly now: () => Millis
@@ -57,8 +57,8 @@ export function createForwarder(init: {
   /** By group, the last value that a forwarded proposal returned. */
   const committed = new Map<string, { readonly value: LedgerValue; readonly at: Millis }>()
 
-  const proposeFor = async (group: string, action: Action, since: Millis, signal: AbortSignal): Promise<Uint8Array> => {
-    const rejection = refusedInVain(committed.get(group), action, init.planOf, now())
+  const proposeFor = async (group: string, action: LedgerAction, since: Millis, signal: AbortSignal): Promise<Uint8Array> => {
+    const rejection = fastReject(committed.get(group), action, init.planOf, now())
     if (rejection !== undefined) return encodeOutcome(rejection)
     if (now() - since > QUEUE_TIMEOUT_MS) return encodeOutcome(BUSY)
     const began = now()

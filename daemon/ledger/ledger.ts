@@ -2,7 +2,7 @@ import { encodeDocument } from '../../protocol/index.ts'
 import type { LedgerValue } from '../../rollout/index.ts'
 import { createListeners } from '../base/listeners.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
-import { createLedgerCache, type Groups, type LedgerCache } from './cache.ts'
+import { createLedgerCache, type GroupLedgers, type LedgerCache } from './cache.ts'
 import { createHostLedger, type HostLedger } from './local.ts'
 import { ledgerMembersOf } from './members.ts'
 import { createPlanValidator, type PlanValidator } from './plan-validator.ts'
@@ -12,7 +12,7 @@ import { createRegisters } from './registers.ts'
 import { createVoterUpkeep, type VoterUpkeep } from './voters.ts'
 
 /** This node's access to the ledgers of all groups. */
-export interface Ledger extends Groups {
+export interface Ledger extends GroupLedgers {
   /**
    * The listener gets each newer value of any group. The last value is repeated periodically and when its plan arrives.
    */

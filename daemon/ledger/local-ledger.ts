@@ -1,6 +1,6 @@
 import { type FleetId, type NodeId, open, PLAN, toFleetError } from '../../protocol/index.ts'
 import {
-  type Action,
+  type LedgerAction,
   applyLocally,
   decodeLocal,
   encodeLocal,
@@ -18,7 +18,7 @@ export interface LocalLedgerStore {
   /** Undefined until it is loaded. */
   known(): LocalLedger | undefined
   /** Resolves when the result is on disk. The disk is the only voter, so a failed write gives `no-quorum`. */
-  propose(action: Action): Promise<ProposerOutcome>
+  propose(action: LedgerAction): Promise<ProposerOutcome>
 }
 
 export function createLocalLedgerStore(init: {
@@ -48,7 +48,7 @@ export function createLocalLedgerStore(init: {
     return ledger
   }
 
-  const write = async (action: Action): Promise<ProposerOutcome> => {
+  const write = async (action: LedgerAction): Promise<ProposerOutcome> => {
     const before = await load()
     const result = applyLocally(before, action, node)
     if (isRefusal(result)) return { type: 'refused', refusal: result, value: before.value }

@@ -1,22 +1,22 @@
 import type { Digest, Plan, Statement } from '../../protocol/index.ts'
 import {
-  type Action,
-  type Course,
-  inForce,
+  type LedgerAction,
+  type ReconcileStep,
+  effectiveLedger,
   isLocalToken,
   type LedgerValue,
   type LocalLedger,
-  nextCourse,
+  nextReconcileStep,
   type ProposerOutcome,
-  partOf,
+  singleNodePlan,
   refusalOf,
   refuse,
-  type Situation,
+  type ReconcileInput,
 } from '../../rollout/index.ts'
 import { createListeners } from '../base/listeners.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
-import type { Groups } from './cache.ts'
+import type { GroupLedgers } from './cache.ts'
 import { createLocalLedgerStore } from './local-ledger.ts'
 import type { PlanValidator } from './plan-validator.ts'
 import type { Plans } from './plans.ts'
@@ -37,7 +37,7 @@ export interface EffectiveLedger {
  * It starts such plans and reconciles the two ledgers.
  */
 export interface HostLedger {
-  propose(action: Action, signal: AbortSignal): Promise<ProposerOutcome>
+  propose(action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome>
   /** Reads the ledger that granted the permit `token`, or the effective one for null. Null if there is no quorum. */
   read(token: number | null, signal: AbortSignal): Promise<LedgerValue | null>
   /** The listener is called when the local ledger has been loaded or has changed. */
@@ -58,7 +58,7 @@ export interface HostLedger {
 export function createHostLedger(
   context: NodeContext,
   init: {
-    readonly groups: Pick<Groups, 'known' | 'propose' | 'read'>
+    readonly groups: Pick<GroupLedgers, 'known' | 'propose' | 'read'>
     readonly plans: Plans
     readonly validator: Pick<PlanValidator, 'checkStart'>
     /** Whether a layer of this host holds a permit. That replacement is finished before a local plan starts. */
@@ -86,7 +86,7 @@ export function createHostLedger(
   let again = false
   let tries = 0
 
-  const situation = (ledger: LocalLedger, group: LedgerValue | undefined, certain: boolean): Situation => ({
+  const situation = (ledger: LocalLedger, group: LedgerValue | undefined, certain: boolean): ReconcileInput => ({
     node,
     own: ledger,
     group,
@@ -102,8 +102,8 @@ export function createHostLedger(
     // After a restart the group's ledger is unknown, but a stored plan can show that the local one is outdated.
     if (group === undefined && isSuperseded(ledger.value.generation)) return undefined
     const newest = group === undefined || group.plan === null ? undefined : plans.get(group.plan)
-    if (inForce(ledger.value, group, newest?.body) === 'group') return undefined
-    return { value: ledger.value, plan: ledger.plan === null ? undefined : partOf(ledger.plan, node) }
+    if (effectiveLedger(ledger.value, group, newest?.body) === 'group') return undefined
+    return { value: ledger.value, plan: ledger.plan === null ? undefined : singleNodePlan(ledger.plan, node) }
   }
 
   /** Whether a later, group-coordinated plan names this node. */
@@ -130,7 +130,7 @@ export function createHostLedger(
   }
 
   /** Takes one step to reconcile the two ledgers. Returns whether it made progress. */
-  const performStep = async (course: Course): Promise<boolean> => {
+  const performStep = async (course: ReconcileStep): Promise<boolean> => {
     switch (course.type) {
       case 'begin': {
         const refusal = init.validator.checkStart(course.plan)
@@ -163,7 +163,7 @@ export function createHostLedger(
   const reconcileOnce = async (): Promise<void> => {
     const ledger = await own.load()
     const heard = groups.known(ownGroup())
-    const wanted = nextCourse(situation(ledger, heard, true)) ?? nextCourse(situation(ledger, heard, false))
+    const wanted = nextReconcileStep(situation(ledger, heard, true)) ?? nextReconcileStep(situation(ledger, heard, false))
     // The voters have not learned of the local plan, or this node's copy of their value is stale.
     const ahead = ledger.plan !== null && (heard?.generation ?? 0) < ledger.value.generation
     const known = situation(ledger, heard, false)
@@ -175,7 +175,7 @@ export function createHostLedger(
     if (wanted?.type === 'begin' && init.holdsPermit()) return retryLater()
     const read = await groups.read(ownGroup(), timeLimit(VOTER_TIMEOUT_MS, stopping.signal)).catch(() => null)
     if (stopping.signal.aborted) return
-    const course = nextCourse(situation(await own.load(), read ?? groups.known(ownGroup()), read !== null))
+    const course = nextReconcileStep(situation(await own.load(), read ?? groups.known(ownGroup()), read !== null))
     if (course !== undefined && (await performStep(course))) again = true
     else retryLater()
   }

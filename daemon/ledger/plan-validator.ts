@@ -1,17 +1,17 @@
 import { FleetError, type Plan, type Statement } from '../../protocol/index.ts'
-import { type LedgerValue, type Objection, objectionTo } from '../../rollout/index.ts'
+import { type LedgerValue, type PlanRejection, validatePlan } from '../../rollout/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { createRefusalAuditor } from './audit-entries.ts'
 
 /** Checks plans against the policy, the member list and the trusted clock. */
 export interface PlanValidator {
   /** Why the plan may not start. `value`: its group's ledger, if known. `isFresh`: that value is from a quorum read. */
-  check(plan: Statement<Plan>, value: LedgerValue | undefined, isFresh?: boolean): Objection | undefined
+  check(plan: Statement<Plan>, value: LedgerValue | undefined, isFresh?: boolean): PlanRejection | undefined
   /** `check` without a ledger value, for a plan that is about to start. A refusal is logged and audited. */
-  checkStart(plan: Statement<Plan>): Objection | undefined
-  logRefusal(plan: Statement<Plan>, objection: Objection): void
+  checkStart(plan: Statement<Plan>): PlanRejection | undefined
+  logRefusal(plan: Statement<Plan>, objection: PlanRejection): void
   /** Audits the refusal of a plan that came from a peer, once for each plan and reason. */
-  auditRefusal(plan: Statement<Plan>, objection: Objection): void
+  auditRefusal(plan: Statement<Plan>, objection: PlanRejection): void
   /** Audits bytes that a peer sent or proposed as a plan, and that too few operators have signed. */
   auditForged(plan: Uint8Array, reason: FleetError): void
   /** Whether this node is to run the plan by itself (`coordination: local`). */
@@ -24,7 +24,7 @@ export function createPlanValidator(node: NodeContext): PlanValidator {
   const validator: PlanValidator = {
     check(plan, value, isFresh = false) {
       latest.signed(plan.clock)
-      const objection = objectionTo(plan, {
+      const objection = validatePlan(plan, {
         now: latest(),
         policy: trust.demand().policy,
         members: directory.all().filter(({ status }) => status !== 'left'),

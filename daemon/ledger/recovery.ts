@@ -3,7 +3,7 @@ import {
   LIMITS,
   type Millis,
   type NodeId,
-  openKeptRecovery,
+  openStoredRecovery,
   openRecovery,
   type Random,
   type Recovery,
@@ -51,7 +51,7 @@ export function createRecoveries(
     })
   }
   documents.subscribe('recovery', (statement, fromDisk) =>
-    accept((fromDisk ? openKeptRecovery : openRecovery)(trust.demand(), statement)),
+    accept((fromDisk ? openStoredRecovery : openRecovery)(trust.demand(), statement)),
   )
 
   return {

@@ -17,7 +17,7 @@ import {
   toFleetError,
 } from '../../protocol/index.ts'
 import {
-  type Action,
+  type LedgerAction,
   createLedgerClient,
   createVoter,
   decodeReply,
@@ -28,8 +28,8 @@ import {
   type LedgerClient,
   type LedgerValue,
   type ProposerOutcome,
-  type Reply,
-  type Request,
+  type VoterReply,
+  type VoterRequest,
   recovered,
   type VoterStore,
 } from '../../rollout/index.ts'
@@ -46,7 +46,7 @@ const REQUEST_TIMEOUT_MS = 2_000
 
 /** The CASPaxos register of each group: this node's voter, and a client that reaches a majority of the voters. */
 export interface Registers {
-  propose(group: string, action: Action, signal: AbortSignal): Promise<ProposerOutcome>
+  propose(group: string, action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome>
   /** A quorum read. Null if too few voters answer. */
   read(group: string, signal: AbortSignal): Promise<LedgerValue | null>
   /** Sends future requests to the voters that this value names, if its epoch is newer. */
@@ -113,7 +113,7 @@ export function createRegisters(init: RegistersInit): Registers {
       self: network.self,
       plan: plans.get,
       genesisVoters: votersOf,
-      objection: plan => validator.checkStart(plan)?.reason,
+      planRejection: plan => validator.checkStart(plan)?.reason,
       now: init.latest,
       recovered: group => recoveries.get(group),
     },
@@ -153,13 +153,13 @@ export function createRegisters(init: RegistersInit): Registers {
     return encodeReply(await voter.answer(request))
   })
 
-  const askAnyEra = async (to: NodeId, request: Request, signal: AbortSignal): Promise<Reply> => {
+  const askAnyEra = async (to: NodeId, request: VoterRequest, signal: AbortSignal): Promise<VoterReply> => {
     if (to === network.self) return voter.answer(request)
     const bounded = timeLimit(REQUEST_TIMEOUT_MS, signal)
     const body = encodeRequest(request)
     return decodeReply(await network.request(to, SERVICE, body, { signal: bounded, addresses: members.addresses(to) }))
   }
-  const ask = async (to: NodeId, request: Request, signal: AbortSignal): Promise<Reply> => {
+  const ask = async (to: NodeId, request: VoterRequest, signal: AbortSignal): Promise<VoterReply> => {
     const reply = await askAnyEra(to, request, signal)
     if (reply.type === 'moved' && !isKnownEra(reply.first))
       throw new FleetError('unavailable', 'the voter has applied a ledger recovery that this node has not received yet')
@@ -194,7 +194,7 @@ export function createRegisters(init: RegistersInit): Registers {
     now,
   })
   /** Undefined if this node must propose by itself, which includes an answer from an era that it does not know. */
-  const forward = async (group: string, action: Action, signal: AbortSignal): Promise<ProposerOutcome | undefined> => {
+  const forward = async (group: string, action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome | undefined> => {
     const outcome = await forwarder.propose(client(group).believed(), action, signal)
     return outcome === undefined || outcome.type === 'no-quorum' || isKnownEra(outcome.value) ? outcome : undefined
   }

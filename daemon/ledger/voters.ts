@@ -1,10 +1,10 @@
-import type { MemberView } from '../../membership/index.ts'
+import type { MemberSnapshot } from '../../membership/index.ts'
 import { FleetError, type Millis, type NodeId } from '../../protocol/index.ts'
-import { type Candidate, fillVoters, type LedgerValue, nextVoters } from '../../rollout/index.ts'
+import { type VoterCandidate, fillVoters, type LedgerValue, nextVoters } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
-import type { Roster } from '../cluster/members/directory.ts'
+import type { MemberDirectory } from '../cluster/members/directory.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
-import type { Groups } from './cache.ts'
+import type { GroupLedgers } from './cache.ts'
 import type { Registers } from './registers.ts'
 
 const RECONCILE_INTERVAL_MS = 2_000
@@ -28,13 +28,13 @@ export interface VoterUpkeep {
 
 interface VotersInit extends Pick<NodeContext, 'now' | 'log'> {
   readonly self: NodeId
-  readonly directory: Roster
+  readonly directory: MemberDirectory
   readonly registers: Registers
-  readonly groups: Groups
+  readonly groups: GroupLedgers
   readonly isRevoked: (node: NodeId) => boolean
 }
 
-export function createVoterUpkeep(node: NodeContext, registers: Registers, groups: Groups): VoterUpkeep {
+export function createVoterUpkeep(node: NodeContext, registers: Registers, groups: GroupLedgers): VoterUpkeep {
   const { network, trust, directory, now, log } = node
   const isRevoked = (id: NodeId): boolean => trust.authority()?.revoked.has(id) === true
   const init: VotersInit = { self: network.self, directory, registers, groups, isRevoked, now, log }
@@ -53,7 +53,7 @@ export interface VoterStatus {
   /** An operator wrote the voter off or revoked it. */
   readonly removed: boolean
   /** Undefined if it is not in the member list. */
-  readonly member: Pick<MemberView, 'status' | 'since'> | undefined
+  readonly member: Pick<MemberSnapshot, 'status' | 'since'> | undefined
   /** When this daemon began to watch the voters. */
   readonly startedAt: Millis
 }
@@ -72,7 +72,7 @@ export function isGivenUp({ removed, member, startedAt }: VoterStatus, now: Mill
 function votersToPropose(
   self: NodeId,
   value: LedgerValue,
-  candidates: readonly Candidate[],
+  candidates: readonly VoterCandidate[],
   isGone: (node: NodeId) => boolean,
 ): readonly NodeId[] | undefined {
   const alive = new Set(candidates.filter(({ node, here }) => here && !isGone(node)).map(({ node }) => node))
@@ -83,7 +83,7 @@ function votersToPropose(
 /**
  * A host that is being replaced may not become a voter. Nor may its replacement, except `successor`, which took over.
  */
-function candidatesOf({ self, directory, now }: VotersInit, successor?: NodeId): Candidate[] {
+function candidatesOf({ self, directory, now }: VotersInit, successor?: NodeId): VoterCandidate[] {
   const all = directory.all()
   const replaced = new Set(all.flatMap(member => (directory.isSpare(member) ? [member.replaces!.node] : [])))
   return all.map(member => ({

@@ -42,7 +42,7 @@ export function endpointOf(address: Address): Endpoint {
  * A member's primary endpoint among the addresses it advertises, preferring an IP address to a name. Relayed addresses
  * and unknown address kinds are skipped.
  */
-export function whereabouts(addresses: readonly Address[]): Endpoint | undefined {
+export function primaryEndpoint(addresses: readonly Address[]): Endpoint | undefined {
   const own = addresses.flatMap(address => fromMultiaddr(address) ?? [])
   return own.find(({ host }) => isIPv4(host) || isIPv6(host)) ?? own[0]
 }

@@ -2,7 +2,7 @@ import type { Address, NodeId } from '../../protocol/index.ts'
 import type { Network } from './network.ts'
 
 /** Wraps a network so that requests and channels need only a node id; `addressesOf` supplies the addresses. */
-export function addressed(network: Network, addressesOf: (node: NodeId) => readonly Address[]): Network {
+export function withAddressLookup(network: Network, addressesOf: (node: NodeId) => readonly Address[]): Network {
   return {
     ...network,
     request: (node, service, body, given) =>

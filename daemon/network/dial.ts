@@ -7,7 +7,7 @@ import { addressOf, type Endpoint, endpointOf, isLocalHost, resolveEndpoint } fr
 import { DialError, type DialFailure } from './network.ts'
 import { parseRelayed, type RelayedAddress } from './relay/index.ts'
 import type { Session, Sessions } from './sessions.ts'
-import { knockAt } from './tcp-probe.ts'
+import { tcpProbe } from './tcp-probe.ts'
 
 /** Timeout of a TCP probe. A host that does not answer it is still dialled. */
 const TCP_PROBE_TIMEOUT_MS = 1_500
@@ -147,7 +147,7 @@ async function attempt(
  * Checks whether `node` can be dialled at one of `addresses`, ignoring existing connections. A TCP probe is enough for
  * the address it connects from (`observed`); others are dialled to check the key. Never rejects.
  */
-export async function answersAt(
+export async function canDialBack(
   dialer: Pick<Dialer, 'libp2p' | 'lanOnly'>,
   node: NodeId,
   addresses: readonly Address[],
@@ -156,7 +156,7 @@ export async function answersAt(
 ): Promise<boolean> {
   const endpoints = await usableEndpoints(addresses.slice(0, LIMITS.addresses), dialer.lanOnly)
   const own = endpoints.filter(({ host }) => host === observed)
-  if (own.length > 0 && (await knockAt(own, TCP_PROBE_TIMEOUT_MS)) === 'open') return true
+  if (own.length > 0 && (await tcpProbe(own, TCP_PROBE_TIMEOUT_MS)) === 'open') return true
   const found = endpoints.map(async endpoint => {
     const connection = await directly(dialer, endpoint).connect(signal)
     connection.abort(new Error('reachability check finished'))

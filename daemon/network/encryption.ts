@@ -30,7 +30,7 @@ const wires = new WeakMap<object, Wire>()
  * A connection protector that exposes the raw socket so that Noise can take it over. This bypasses libp2p's wrappers,
  * each of which adds queues and promises to every read and write.
  */
-export const directly = () => ({
+export const rawSocketProtector = () => ({
   async protect(connection: MultiaddrConnection): Promise<MultiaddrConnection> {
     const { source } = connection as { source: unknown }
     if (source instanceof Socket) {

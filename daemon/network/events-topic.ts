@@ -1,10 +1,10 @@
 import * as z from 'zod'
 import { decode, encode, LIMITS } from '../../protocol/index.ts'
-import type { Verdict } from './network.ts'
+import type { GossipVerdict } from './network.ts'
 
 /** The kinds of signed statement that are published on the `events` topic. */
 export type EventsKind = 'event' | 'query' | 'answer' | 'push' | 'audit'
-export type EventsTakers = { readonly [K in EventsKind]?: ((statement: Uint8Array) => Verdict) | undefined }
+export type EventsHandlers = { readonly [K in EventsKind]?: ((statement: Uint8Array) => GossipVerdict) | undefined }
 
 const schema = z.tuple([
   z.enum(['event', 'query', 'answer', 'push', 'audit']),
@@ -14,7 +14,7 @@ const schema = z.tuple([
 export const encodeEvents = (kind: EventsKind, statement: Uint8Array): Uint8Array => encode([kind, statement])
 
 /** Dispatches a gossiped message by kind. A malformed one lowers its sender's score; an unhandled kind does not. */
-export function dispatchEvents(message: Uint8Array, takers: EventsTakers): Verdict {
+export function dispatchEvents(message: Uint8Array, takers: EventsHandlers): GossipVerdict {
   let kind: EventsKind
   let statement: Uint8Array
   try {

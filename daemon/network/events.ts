@@ -3,7 +3,7 @@ import type { Address, NodeId } from '../../protocol/index.ts'
 import type { NetworkEvents } from './network.ts'
 
 /** Wraps event handlers so that their exceptions never reach libp2p, and drops events while `live` is false. */
-export function contained(events: NetworkEvents, log: Logger, live: () => boolean): NetworkEvents {
+export function guardEvents(events: NetworkEvents, log: Logger, live: () => boolean): NetworkEvents {
   const guard =
     <Args extends unknown[], Result>(name: keyof NetworkEvents, call: (...args: Args) => Result, otherwise: Result) =>
     (...args: Args): Result => {

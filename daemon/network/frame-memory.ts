@@ -13,7 +13,7 @@ const MAX_IDLE_BYTES = 16 * 1024 * 1024
 const IDLE_MS = 3_000
 
 /** An allocator without a pool. */
-export const ordinaryMemory: FrameMemory = { take: bytes => Buffer.allocUnsafeSlow(bytes), giveBack: () => undefined }
+export const unpooledMemory: FrameMemory = { take: bytes => Buffer.allocUnsafeSlow(bytes), giveBack: () => undefined }
 
 /**
  * A buffer pool for large frames. Allocating per chunk costs a fifth of a transfer's CPU time, in page clearing and

@@ -4,12 +4,12 @@ import { decode, encode } from 'it-length-prefixed'
 import { pipe } from 'it-pipe'
 import type { Uint8ArrayList } from 'uint8arraylist'
 import { FleetError } from '../../protocol/index.ts'
-import { ordinaryMemory } from './frame-memory.ts'
+import { unpooledMemory } from './frame-memory.ts'
 import { onStreamEnd } from './muxer.ts'
 import type { FrameMemory } from './network.ts'
 
 /** Frames read from one stream before yielding to the event loop: a few milliseconds of work. */
-export const FRAMES_A_TURN = 64
+export const FRAMES_PER_TURN = 64
 
 /**
  * Limits how finely a frame may be fragmented, to about 64 bytes a piece. Each buffered piece costs about 150 bytes, so
@@ -62,7 +62,7 @@ export function frames(stream: Stream, maxFrame: number): Frames {
       return outbox.queuedBytes
     },
     // The muxer holds sent buffers for an unknown time, so they cannot be pooled.
-    memory: ordinaryMemory,
+    memory: unpooledMemory,
     send: frame => outbox.push(encode.single(frame)),
     end() {
       outbox.end()
@@ -102,7 +102,7 @@ export function framesIn(
           pieces = 0
           yield frame.subarray()
           // Yield regularly: a buffered mebibyte of tiny frames would block the event loop for a second.
-          if (++taken % FRAMES_A_TURN === 0) await nextTurn()
+          if (++taken % FRAMES_PER_TURN === 0) await nextTurn()
         }
       } catch (error) {
         throw isMalformed(error) ? new FleetError('corrupt', `malformed frame: ${error.message}`) : error

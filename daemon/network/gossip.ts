@@ -5,9 +5,9 @@ import { createTopicScoreParams } from '@chainsafe/libp2p-gossipsub/score'
 import { type StreamHandler, StrictNoSign, TopicValidatorResult, type Topology } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import { FleetError, LIMITS, type NodeId } from '../../protocol/index.ts'
-import { tellLatecomers } from './latecomers.ts'
-import type { Topic, Verdict } from './network.ts'
-import type { Node, NodeComponents } from './node.ts'
+import { announceToNewSubscribers } from './latecomers.ts'
+import type { Topic, GossipVerdict } from './network.ts'
+import type { Libp2pNode, NodeComponents } from './node.ts'
 import type { Session, SessionHandler, Sessions } from './sessions.ts'
 import { silentLogger } from './silent-logger.ts'
 
@@ -69,10 +69,10 @@ const TOPIC_SCORE = createTopicScoreParams({
 })
 
 export async function createGossip(
-  { components }: Node,
+  { components }: Libp2pNode,
   sessions: Sessions,
   fleet: string,
-  deliver: (topic: Topic, message: Uint8Array, from: NodeId) => Verdict,
+  deliver: (topic: Topic, message: Uint8Array, from: NodeId) => GossipVerdict,
   log: Logger,
 ): Promise<Gossip> {
   const names = new Map(TOPICS.map(topic => [topicName(fleet, topic), topic]))
@@ -120,7 +120,7 @@ export async function createGossip(
     logger: silentLogger,
   }) as GossipSub
 
-  tellLatecomers(pubsub, topicName(fleet, 'events'))
+  announceToNewSubscribers(pubsub, topicName(fleet, 'events'))
   await pubsub.start()
   for (const [name, topic] of names) {
     pubsub.topicValidators.set(name, (from, { data }) => {
@@ -147,7 +147,7 @@ export async function createGossip(
   }
 }
 
-function resultOf(verdict: Verdict): TopicValidatorResult {
+function resultOf(verdict: GossipVerdict): TopicValidatorResult {
   switch (verdict) {
     case 'accept':
       return TopicValidatorResult.Accept

@@ -19,7 +19,7 @@ export const ADMISSION_PROTOCOL = '/fleetd/admit/1'
 export const ADMISSION_FRAME = LIMITS.certificate + 256
 
 /** This node's credentials for the admission exchange. */
-export interface Introduction {
+export interface LocalCredentials {
   readonly self: NodeId
   readonly fleet: string
   readonly certificate: Uint8Array
@@ -28,7 +28,7 @@ export interface Introduction {
 }
 
 /** The credentials that an admitted peer presented. */
-export interface Shown {
+export interface PeerCredentials {
   readonly certificate: Uint8Array
   readonly boot: string
 }
@@ -39,11 +39,11 @@ type Judge = (certificate: Uint8Array) => void
 /** The dialer's part. Resolves when both sides have admitted each other. */
 export async function introduceAsDialer(
   over: Frames,
-  us: Introduction,
+  us: LocalCredentials,
   peer: NodeId,
   judge: Judge,
   signal: AbortSignal,
-): Promise<Shown> {
+): Promise<PeerCredentials> {
   const nonce = randomBytes(32)
   await over.send(encode([nonce, proof(us.fleet, ['dialer', us.self, peer, nonce])]))
   const [theirNonce, theirProof] = twoBinaries(await read(over, signal))
@@ -58,11 +58,11 @@ export async function introduceAsDialer(
 /** The listener's part. Resolves when both sides have admitted each other. */
 export async function introduceAsListener(
   over: Frames,
-  us: Introduction,
+  us: LocalCredentials,
   peer: NodeId,
   judge: Judge,
   signal: AbortSignal,
-): Promise<Shown> {
+): Promise<PeerCredentials> {
   const [nonce, theirProof] = twoBinaries(await read(over, signal))
   assertProof(theirProof, proof(us.fleet, ['dialer', peer, us.self, nonce]))
   const ours = randomBytes(32)
@@ -98,7 +98,7 @@ function twoBinaries(frame: Uint8Array): readonly [Uint8Array, Uint8Array] {
   return [nonce, mac]
 }
 
-function parseShown(frame: Uint8Array): Shown {
+function parseShown(frame: Uint8Array): PeerCredentials {
   const value = decode(frame, ADMISSION_FRAME)
   const [certificate, boot] = Array.isArray(value) ? (value as unknown[]) : []
   if (!(certificate instanceof Uint8Array) || typeof boot !== 'string' || boot.length > 64)

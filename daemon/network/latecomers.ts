@@ -20,7 +20,7 @@ const MAX_ANNOUNCED = 512
  * mesh, and a new neighbour joins the mesh at once. It would miss recent messages that have no anti-entropy, such as
  * queries.
  */
-export function tellLatecomers(pubsub: GossipSub, topic: string): void {
+export function announceToNewSubscribers(pubsub: GossipSub, topic: string): void {
   const internals = pubsub as unknown as GossipSubInternals
   const late = new Set<string>()
 

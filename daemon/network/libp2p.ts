@@ -5,20 +5,20 @@ import { type Address, FleetError, type KeyPair, LIMITS, type NodeId, nodeIdOf }
 import type { Endpoint } from './address.ts'
 import { type Bulk, createBulk } from './bulk/index.ts'
 import { acceptFrom, carriesChannel, openOver } from './channels.ts'
-import { answersAt, dial, untilAborted, usableEndpoints } from './dial.ts'
-import { contained, throttled } from './events.ts'
+import { canDialBack, dial, untilAborted, usableEndpoints } from './dial.ts'
+import { guardEvents, throttled } from './events.ts'
 import { createGossip, type Gossip } from './gossip.ts'
 import { interfaceAddresses, watchInterfaces } from './interfaces.ts'
 import { createLinks, type Links } from './links.ts'
 import { announce } from './mdns.ts'
 import type { Admission, Channel, Network, NetworkEvents } from './network.ts'
 import { DialError } from './network.ts'
-import { createNode, listen, type Node, reachableAt } from './node.ts'
+import { createNode, listen, type Libp2pNode, reachableAt } from './node.ts'
 import { isRelayed, type RelayedAddress, type Relaying, startRelaying } from './relay/index.ts'
 import { ask, type SessionRequestHandler, serveRequests } from './rpc.ts'
 import { createSessions, type Session, type Sessions } from './sessions.ts'
 import { followSockets } from './sockets.ts'
-import { knockAt } from './tcp-probe.ts'
+import { tcpProbe } from './tcp-probe.ts'
 
 export interface Libp2pNetworkOptions {
   readonly key: KeyPair
@@ -47,7 +47,7 @@ const HEARD_INTERVAL_MS = 200
 
 /** Everything that exists between `start` and `stop`. */
 interface Running {
-  readonly node: Node
+  readonly node: Libp2pNode
   bound: readonly Endpoint[]
   /** The direct addresses that were last advertised. */
   direct: readonly Address[]
@@ -89,7 +89,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
   async function start(given: NetworkEvents): Promise<void> {
     if (state !== 'new') throw new FleetError('internal', 'the network was already started')
     state = 'running'
-    const events = contained(given, log, () => running !== undefined)
+    const events = guardEvents(given, log, () => running !== undefined)
     const sockets = followSockets(log)
     const node = await createNode(options, socket =>
       running === undefined ? socket.destroy() : running.bulk.take(socket),
@@ -162,7 +162,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
     }
   }
 
-  function relayingOver(node: Node, sessions: Sessions, events: NetworkEvents): Promise<Relaying> {
+  function relayingOver(node: Libp2pNode, sessions: Sessions, events: NetworkEvents): Promise<Relaying> {
     return startRelaying({
       self,
       node,
@@ -173,7 +173,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
         ask(await sessionForCall(peer, { signal }), service, body, signal),
       serve: (service, handler) => void requestHandlers.set(service, handler),
       dialBack: (peer, at, signal) =>
-        answersAt({ libp2p: node.libp2p, lanOnly }, peer, at, remoteIpOf(linked.get(peer)), signal),
+        canDialBack({ libp2p: node.libp2p, lanOnly }, peer, at, remoteIpOf(linked.get(peer)), signal),
       changed: () => events.moved?.(addresses()),
       log,
     })
@@ -348,9 +348,9 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
       void changePresence(running)
     },
     connect,
-    async knock(at, timeout) {
+    async tcpProbe(at, timeout) {
       const endpoints = await usableEndpoints(at.slice(0, LIMITS.addresses), lanOnly)
-      return endpoints.length === 0 || running === undefined ? 'none' : knockAt(endpoints, timeout)
+      return endpoints.length === 0 || running === undefined ? 'none' : tcpProbe(endpoints, timeout)
     },
     disconnect: node => void (running !== undefined && disconnect(node)),
     release(node) {
@@ -360,7 +360,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
     },
     links: () => running?.links.peers() ?? [],
     send: (node, frame) => running?.links.send(node, frame) ?? false,
-    beat: node => linked.get(node)?.beat(),
+    heartbeat: node => linked.get(node)?.beat(),
     publish: (topic, message) => running?.presence?.gossip.publish(topic, message),
     async request(node, service, body, given) {
       const session = await sessionForCall(node, given)

@@ -10,8 +10,8 @@ import type { Logger } from 'pino'
 import { type Address, type NodeId, parseNodeId } from '../../protocol/index.ts'
 import { endpointOf, isLocalHost, parseAddress } from './address.ts'
 import { watchInterfaces } from './interfaces.ts'
-import { speakEverywhere } from './multicast.ts'
-import type { Node } from './node.ts'
+import { multicastOnAllInterfaces } from './multicast.ts'
+import type { Libp2pNode } from './node.ts'
 import { silentLogger } from './silent-logger.ts'
 
 /** A new daemon queries at once, so this interval only matters after packet loss. */
@@ -31,7 +31,7 @@ export function serviceTag(fleet: string): string {
 
 /** Creates the mDNS discovery service without starting it. */
 export function createDiscovery(
-  { components }: { components: Pick<Node['components'], 'peerId' | 'addressManager'> },
+  { components }: { components: Pick<Libp2pNode['components'], 'peerId' | 'addressManager'> },
   fleet: string,
   addresses: () => readonly Address[],
   discovered: (peer: NodeId, addresses: readonly Address[]) => void,
@@ -63,7 +63,7 @@ export function createDiscovery(
 }
 
 /** Rate-limits mDNS queries and answers according to the number of hosts seen. */
-export function createManners(random: () => number, linked: () => boolean) {
+export function createMdnsLimiter(random: () => number, linked: () => boolean) {
   const seen = new Set<NodeId>()
   let askedAt = Number.NEGATIVE_INFINITY
   return {
@@ -81,7 +81,7 @@ export function createManners(random: () => number, linked: () => boolean) {
 }
 
 export interface Announcement {
-  readonly node: Node
+  readonly node: Libp2pNode
   /** Whether this node has any link to the fleet. */
   readonly linked: () => boolean
   readonly fleet: string
@@ -98,7 +98,7 @@ export interface Announcement {
  */
 export async function announce(init: Announcement): Promise<() => Promise<void>> {
   const { node, fleet, lanOnly, addresses, log } = init
-  let limiter = createManners(Math.random, init.linked)
+  let limiter = createMdnsLimiter(Math.random, init.linked)
   const discovery = createDiscovery(node, fleet, addresses, (peer, found) => {
     limiter.saw(peer)
     init.discovered(peer, found)
@@ -110,12 +110,12 @@ export async function announce(init: Announcement): Promise<() => Promise<void>>
     get: () => socket,
     set(made: MulticastDNS | undefined) {
       socket = made
-      if (made !== undefined) closeSockets = speakEverywhere(made, limiter, lanOnly, log)
+      if (made !== undefined) closeSockets = multicastOnAllInterfaces(made, limiter, lanOnly, log)
     },
   })
   const startDiscovery = async (): Promise<void> => {
     // Reset the host count, since this may be a different LAN.
-    limiter = createManners(Math.random, init.linked)
+    limiter = createMdnsLimiter(Math.random, init.linked)
     try {
       await start(discovery)
     } catch (error) {

@@ -12,7 +12,7 @@ const GROUP = { IPv4: '224.0.0.251', IPv6: 'ff02::fb' } as const
  * multicast-dns uses only IPv4 on the default route, which a LAN may not have. `lanOnly` skips interfaces with a public
  * address. Returns a stop function.
  */
-export function speakEverywhere(
+export function multicastOnAllInterfaces(
   main: MulticastDNS,
   limiter: { mayAsk(now: number): boolean; mayAnswer(): boolean },
   lanOnly: boolean,

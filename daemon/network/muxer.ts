@@ -4,7 +4,7 @@ import type { Pushable } from 'it-pushable'
 import type { Uint8ArrayList } from 'uint8arraylist'
 
 /** Controls one connection's muxer. */
-export interface Guard {
+export interface MuxerGuard {
   /** Lifts the pre-admission stream limit, and from now on calls `onBytes` whenever data arrives. */
   admit(onBytes: () => void): void
   /** Sends a heartbeat, which only triggers the peer's `onBytes`. */
@@ -23,11 +23,11 @@ const MEMBER_STREAMS = 512
 /** The most that fits one noise message (65 535 bytes) beside its tag: a byte more would cost a second message. */
 const NOISE_MESSAGE = 65_535 - 16
 
-const guards = new WeakMap<Stream, Guard>()
+const guards = new WeakMap<Stream, MuxerGuard>()
 const endings = new WeakMap<Stream, () => void>()
 
 /** Returns the guard of the connection that carries this stream. */
-export function guardOf(stream: Stream): Guard | undefined {
+export function guardOf(stream: Stream): MuxerGuard | undefined {
   return guards.get(stream)
 }
 
@@ -59,7 +59,7 @@ export function guardedYamux(): (components: { logger: ComponentLogger }) => Str
         let onBytes = () => {}
         let opened = 0
         const grants = coalescedGrants()
-        const guard: Guard = {
+        const guard: MuxerGuard = {
           admit(listener) {
             admitted = true
             onBytes = listener
@@ -93,7 +93,7 @@ type Source = StreamMuxer['source']
 
 function guarded(
   muxer: StreamMuxer,
-  guard: Guard,
+  guard: MuxerGuard,
   onBytes: () => void,
   filter: (source: Source) => Source,
 ): StreamMuxer {

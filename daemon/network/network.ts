@@ -6,7 +6,7 @@ export type Topic = 'members' | 'events' | 'rollouts'
 /**
  * A gossip validation result: forward the message, drop it (stale or duplicate), or drop it and penalize the sender.
  */
-export type Verdict = 'accept' | 'ignore' | 'reject'
+export type GossipVerdict = 'accept' | 'ignore' | 'reject'
 
 /**
  * Why a dial failed. `refused` means that the port is closed, which is strong evidence that the process is gone.
@@ -65,7 +65,7 @@ export interface NetworkEvents {
   /** A frame came over a link. */
   frame(peer: NodeId, frame: Uint8Array): void
   /** Validates a gossiped message. `from` is the neighbour that forwarded it, not its author. */
-  gossip(topic: Topic, message: Uint8Array, from: NodeId): Verdict
+  gossip(topic: Topic, message: Uint8Array, from: NodeId): GossipVerdict
   /** Data arrived from this peer on any stream, which shows that it is alive. */
   heard(peer: NodeId): void
   /** mDNS saw a node that announces our fleet on this LAN. */
@@ -88,7 +88,7 @@ export interface LinkTransport {
    * Sends a TCP probe, which the peer's kernel answers even if its daemon is busy. Returns `refused` only if every
    * usable address refused, and `none` after `timeout` milliseconds. Never rejects.
    */
-  knock(addresses: readonly Address[], timeout: number): Promise<'open' | 'refused' | 'none'>
+  tcpProbe(addresses: readonly Address[], timeout: number): Promise<'open' | 'refused' | 'none'>
   /** Closes all connections to a peer, with their streams. */
   disconnect(node: NodeId): void
   /** Like `disconnect`, but does nothing while a channel to that peer is open. */
@@ -99,7 +99,7 @@ export interface LinkTransport {
   /** Sends a frame of 1 to LIMITS.linkFrame bytes. Drops it and returns false if the link is missing or backed up. */
   send(node: NodeId, frame: Uint8Array): boolean
   /** Sends a heartbeat, which raises `heard` on the peer at half the cost of a frame. Does nothing without a link. */
-  beat(node: NodeId): void
+  heartbeat(node: NodeId): void
 }
 
 /** Requests and bulk channels between any two members, which need no link. */

@@ -10,7 +10,7 @@ import type { Logger } from 'pino'
 import { type Address, FleetError, type KeyPair, LIMITS } from '../../protocol/index.ts'
 import { addressOf, type Endpoint, endpointOf, expandWildcard, isLocalHost, parseAddress } from './address.ts'
 import { sharedPort } from './bulk/port-multiplexer.ts'
-import { directly, directNoise } from './encryption.ts'
+import { rawSocketProtector, directNoise } from './encryption.ts'
 import { guardedYamux } from './muxer.ts'
 import { silentLogger } from './silent-logger.ts'
 
@@ -22,7 +22,7 @@ export interface NodeOptions {
 /** The components that libp2p passes to its transports and services. */
 export type NodeComponents = Parameters<NonNullable<Libp2pInit['transports']>[number]>[0]
 
-export interface Node {
+export interface Libp2pNode {
   readonly libp2p: Libp2p
   readonly components: NodeComponents
 }
@@ -31,7 +31,7 @@ export interface Node {
  * Starts a passive libp2p node (no identify, pings, automatic dials or peer store) that is not yet listening.
  * Connections that start with a TLS handshake go to `onTls`.
  */
-export async function createNode({ key, lanOnly }: NodeOptions, onTls: (socket: Socket) => void): Promise<Node> {
+export async function createNode({ key, lanOnly }: NodeOptions, onTls: (socket: Socket) => void): Promise<Libp2pNode> {
   const denied = (address: Multiaddr) => lanOnly && !isLocalHost(address.nodeAddress().address)
   let components: NodeComponents | undefined
   const libp2p = await createLibp2p({
@@ -44,7 +44,7 @@ export async function createNode({ key, lanOnly }: NodeOptions, onTls: (socket: 
         return sharedPort(withConnectTimeout(tcp()(given)), onTls)
       },
     ],
-    connectionProtector: directly,
+    connectionProtector: rawSocketProtector,
     connectionEncrypters: [directNoise()],
     streamMuxers: [guardedYamux()],
     connectionMonitor: { enabled: false },
@@ -103,7 +103,7 @@ function withConnectTimeout(transport: Transport): Transport {
  * Listens on each address and returns the bound endpoints. Rejects with `unavailable` if one fails, except for a
  * missing IPv6 address when another address works.
  */
-export async function listen(node: Node, addresses: readonly string[], log: Logger): Promise<readonly Endpoint[]> {
+export async function listen(node: Libp2pNode, addresses: readonly string[], log: Logger): Promise<readonly Endpoint[]> {
   let failure: FleetError | undefined
   const bound: Endpoint[] = []
   for (const address of addresses.map(parseAddress)) {
@@ -124,7 +124,7 @@ export async function listen(node: Node, addresses: readonly string[], log: Logg
 }
 
 /** The port that the newest listener was given. */
-function boundPort(node: Node): number {
+function boundPort(node: Libp2pNode): number {
   const [address] = node.components.transportManager.getListeners().at(-1)?.getAddrs() ?? []
   if (address === undefined) throw new FleetError('unavailable', 'this host has no network interface to listen on')
   return address.nodeAddress().port

@@ -7,16 +7,16 @@ import { frames } from './frames.ts'
 import {
   ADMISSION_FRAME,
   ADMISSION_PROTOCOL,
-  type Introduction,
+  type LocalCredentials,
   introduceAsDialer,
   introduceAsListener,
-  type Shown,
+  type PeerCredentials,
 } from './handshake.ts'
-import { type Guard, guardOf } from './muxer.ts'
+import { type MuxerGuard, guardOf } from './muxer.ts'
 import type { Admission } from './network.ts'
 
 /** A connection whose peer has been admitted. All other protocols run over one. */
-export interface Session extends Shown {
+export interface Session extends PeerCredentials {
   readonly peer: NodeId
   readonly connection: Connection
   /** Aborted when the connection is gone. */
@@ -134,7 +134,7 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
     else byPeer.delete(session.peer)
   }
 
-  function introduction(): Introduction | undefined {
+  function introduction(): LocalCredentials | undefined {
     const credentials = admission.credentials()
     return credentials && { self, boot, ...credentials }
   }
@@ -175,7 +175,7 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
   async function settle(
     entry: Entry,
     stream: Stream,
-    us: Introduction,
+    us: LocalCredentials,
     exchange: typeof introduceAsDialer,
   ): Promise<void> {
     const peer = entry.peer!
@@ -195,7 +195,7 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
     admit(entry, peer, shown, guard, () => heardAt)
   }
 
-  function admit(entry: Entry, peer: NodeId, shown: Shown, guard: Guard | undefined, heardAt: () => number): void {
+  function admit(entry: Entry, peer: NodeId, shown: PeerCredentials, guard: MuxerGuard | undefined, heardAt: () => number): void {
     const { connection } = entry
     let endedByUs = false
     const session: Session = {

@@ -1,7 +1,7 @@
 import type { NodeId } from '../../protocol/index.ts'
 
 /** A peer's request to open a link. */
-export interface Open {
+export interface LinkOpenRequest {
   readonly self: NodeId
   readonly peer: NodeId
   /** The peer's boot id, from admission. */
@@ -18,7 +18,7 @@ export interface Open {
  *   predates the existing link.
  */
 export function answerOpen(
-  open: Open,
+  open: LinkOpenRequest,
   current: { readonly id: string; readonly boot: string } | undefined,
   opening: { readonly boot: string } | undefined,
 ): 'accept' | 'refuse' {

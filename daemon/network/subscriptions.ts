@@ -1,11 +1,11 @@
 import type { NodeId } from '../../protocol/index.ts'
 import { dispatchEvents, type EventsKind } from './events-topic.ts'
-import type { NetworkEvents, Topic, Verdict } from './network.ts'
+import type { NetworkEvents, Topic, GossipVerdict } from './network.ts'
 
 export type LinkListener = Partial<Omit<NetworkEvents, 'gossip'>>
 
 /** Validates and handles one gossiped message. `from` is the neighbour that relayed it, not its author. */
-export type GossipHandler = (message: Uint8Array, from: NodeId) => Verdict
+export type GossipHandler = (message: Uint8Array, from: NodeId) => GossipVerdict
 
 /** Routes network events to the parts that subscribed to them. Subscribe before the network starts. */
 export interface Subscriptions {

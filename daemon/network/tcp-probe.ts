@@ -11,7 +11,7 @@ const TRIES = 4
  * Probes endpoints with TCP connections that send no data. Resolves `open` if any accepts, `refused` if all refuse, and
  * `none` after `timeout` milliseconds.
  */
-export function knockAt(endpoints: readonly Endpoint[], timeout: number): Promise<'open' | 'refused' | 'none'> {
+export function tcpProbe(endpoints: readonly Endpoint[], timeout: number): Promise<'open' | 'refused' | 'none'> {
   return new Promise(resolve => {
     const refusals = new Set<Endpoint>()
     const pending = new Set<() => void>()

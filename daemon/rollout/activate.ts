@@ -74,7 +74,7 @@ export function createActivation(
       }
     },
     async confirm() {
-      const seen = driver.surge === undefined ? node : driver.surge.heir()?.node
+      const seen = driver.surge === undefined ? node : driver.surge.successor()?.node
       if (seen === undefined) return { type: 'confirmed', enough: false, reason: 'the new host is gone' }
       return { type: 'confirmed', ...(await init.members.confirm(seen, signal)) }
     },
@@ -86,7 +86,7 @@ export function createActivation(
           timeLimit(EVIDENCE_TIMEOUT_MS, signal),
         )
         await init.evidence.replicated()
-        await init.members.leave(driver.surge!.heir()?.node, signal)
+        await init.members.leave(driver.surge!.successor()?.node, signal)
         log.info({ layer, event: 'retired' }, `layer ${layer}: this host has left the fleet and is being terminated`)
         await driver.surge!.retire(signal)
         init.host.onRetired()

@@ -14,7 +14,7 @@ import {
 } from '../../protocol/index.ts'
 import type { Consent } from '../../rollout/index.ts'
 import type { DataDir } from '../base/state/index.ts'
-import type { Noting } from '../cluster/audit/index.ts'
+import type { AuditWriter } from '../cluster/audit/index.ts'
 
 const FILE = 'consent'
 const MAX_CONSENT_MS = 31 * 86_400_000
@@ -49,7 +49,7 @@ export async function createConsents(init: {
   readonly store: Pick<DataDir, 'readFile' | 'writeDurably'>
   /** Called when the result of `current` has changed. */
   readonly onChange: () => void
-  readonly note: Noting
+  readonly note: AuditWriter
   readonly now: () => Millis
 }): Promise<Consents> {
   const { store, now } = init

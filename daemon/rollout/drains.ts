@@ -23,10 +23,10 @@ import { createSerialQueue } from '../base/serial-queue.ts'
 import type { DataDir } from '../base/state/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import { createWakeTimer } from '../base/wake-timer.ts'
-import type { Noting } from '../cluster/audit/index.ts'
+import type { AuditWriter } from '../cluster/audit/index.ts'
 import type { HookAnswer } from '../host/drivers/index.ts'
 import { refusalError } from '../ledger/refusal-error.ts'
-import { HOST, type Turns } from './host-lock.ts'
+import { HOST, type HostLock } from './host-lock.ts'
 import { type HostPermits, unhealthyLayer } from './host-permits.ts'
 import type { Layer } from './layer.ts'
 
@@ -68,13 +68,13 @@ export interface DrainsInit {
   readonly node: NodeId
   readonly store: Pick<DataDir, 'readFile' | 'writeDurably'>
   readonly permits: HostPermits
-  readonly hostLock: Turns
+  readonly hostLock: HostLock
   readonly layers: readonly Layer[]
   /** Resolves when no client is directed to the host's services any more. */
   readonly quiesce: (signal: AbortSignal) => Promise<void>
   /** Called when the result of `report` or `isQuiet` has changed. */
   readonly onChange: () => void
-  readonly note: Noting
+  readonly note: AuditWriter
   readonly now: () => Millis
   readonly random: Random
   readonly log: Logger

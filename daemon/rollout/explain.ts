@@ -1,7 +1,7 @@
 import { decode, encode, FleetError, LIMITS, type NodeId } from '../../protocol/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { MemberLookup } from '../cluster/members/lookup.ts'
-import type { Groups } from '../ledger/cache.ts'
+import type { GroupLedgers } from '../ledger/cache.ts'
 import type { Network } from '../network/index.ts'
 import { type Drains, drainText } from './drains.ts'
 import type { LayerView } from './layer.ts'
@@ -15,7 +15,7 @@ const REQUEST_TIMEOUT_MS = 3_000
  */
 export function createExplanations(init: {
   readonly network: Network
-  readonly groups: Groups
+  readonly groups: GroupLedgers
   readonly members: MemberLookup
   readonly layers: readonly LayerView[]
   readonly drains: Pick<Drains, 'report'>

@@ -1,12 +1,12 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { SelfVitals } from '../../membership/index.ts'
 import { type Digest, type Health, LIMITS } from '../../protocol/index.ts'
-import type { Roster } from '../cluster/members/directory.ts'
-import type { Keeping } from '../host/drift/index.ts'
-import type { Promises } from '../host/promises/index.ts'
+import type { MemberDirectory } from '../cluster/members/directory.ts'
+import type { DriftMonitor } from '../host/drift/index.ts'
+import type { HostPromises } from '../host/promises/index.ts'
 import type { Services } from '../host/services/index.ts'
 import type { Images } from '../images/index.ts'
-import type { Keeper } from '../images/replicas/index.ts'
+import type { Replicator } from '../images/replicas/index.ts'
 import type { Drains } from './drains.ts'
 import type { LayerView } from './layer.ts'
 
@@ -14,10 +14,10 @@ import type { LayerView } from './layer.ts'
 export interface HealthSources {
   readonly layers: readonly LayerView[]
   readonly images: Pick<Images, 'get' | 'holdings'>
-  readonly replicator: Pick<Keeper, 'kept' | 'inventory' | 'isWhole' | 'isFull'>
+  readonly replicator: Pick<Replicator, 'kept' | 'inventory' | 'isWhole' | 'isFull'>
   readonly services: Pick<Services, 'states' | 'offered'>
-  readonly promises: Pick<Promises, 'states'>
-  readonly drift: Pick<Keeping, 'taints'>
+  readonly promises: Pick<HostPromises, 'states'>
+  readonly drift: Pick<DriftMonitor, 'taints'>
   readonly drains: Pick<Drains, 'report'>
 }
 
@@ -36,7 +36,7 @@ export interface HealthReporter {
 const DELAYED_STATES: ReadonlySet<string> = new Set(['running', 'fetching', 'staged', 'waiting'])
 const DELAY_MS = { min: 3_000, perMember: 50 }
 
-export function createHealthReporter(directory: Roster): HealthReporter {
+export function createHealthReporter(directory: MemberDirectory): HealthReporter {
   let sources: HealthSources | undefined
   let reported: SelfVitals | undefined
   let isScheduled = false

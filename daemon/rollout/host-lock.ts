@@ -12,7 +12,7 @@ const REASONS = new Map([
  * A permit names a host, not a layer, so only one layer at a time may request or use it. If two shared it, the first
  * could release it while the second was still out of service.
  */
-export interface Turns {
+export interface HostLock {
   /** Takes the lock until `end`. If another holder has it, returns a description of that holder instead. */
   take(layer: string): string | undefined
   /** Takes the lock unconditionally, for a holder that already has a permit, as after a restart. */
@@ -22,7 +22,7 @@ export interface Turns {
   reason(): string | undefined
 }
 
-export function createTurns(): Turns {
+export function createHostLock(): HostLock {
   const held = new Set<string>()
   const reasonOf = (holder: string): string => REASONS.get(holder) ?? `layer ${holder} of this host is replaced first`
   return {

@@ -1,8 +1,8 @@
 import type { Logger } from 'pino'
 import type { Millis, NodeId } from '../../protocol/index.ts'
-import type { Down, LedgerValue, Permit, ProposerOutcome } from '../../rollout/index.ts'
-import type { Noting } from '../cluster/audit/index.ts'
-import type { Groups } from '../ledger/cache.ts'
+import type { UnavailableMember, LedgerValue, Permit, ProposerOutcome } from '../../rollout/index.ts'
+import type { AuditWriter } from '../cluster/audit/index.ts'
+import type { GroupLedgers } from '../ledger/cache.ts'
 import type { LayerView } from './layer.ts'
 
 /** Why the whole host goes out of service: a reboot, or a drain. `renew`: the drain began before a ledger recovery. */
@@ -23,10 +23,10 @@ export interface HostPermitsInit {
   readonly node: NodeId
   readonly zone: string
   readonly group: () => string
-  readonly groups: Pick<Groups, 'propose'>
+  readonly groups: Pick<GroupLedgers, 'propose'>
   /** The members that count against the group's budget. */
-  readonly down: () => readonly Down[]
-  readonly note: Noting
+  readonly down: () => readonly UnavailableMember[]
+  readonly note: AuditWriter
   readonly now: () => Millis
   readonly log: Logger
 }

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { LAYERS, share, shareWithPrograms } from '../base/state/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
-import { endForgotten, isRoot, type LayerConfig } from '../host/drivers/index.ts'
+import { stopOrphanedPrograms, isRoot, type LayerConfig } from '../host/drivers/index.ts'
 import { storedReleaseLayers } from './apps/release-layers.ts'
 
 /** The layers' directories in the data directory. */
@@ -31,7 +31,7 @@ export async function prepareLayerDirectories(
   const supervised = Object.entries(configured).flatMap(([name, { driver }]) =>
     driver === 'process' || driver === 'container' ? [name] : [],
   )
-  await endForgotten(root, new Set([...supervised, ...released]), { random, log })
+  await stopOrphanedPrograms(root, new Set([...supervised, ...released]), { random, log })
 
   return {
     initial: [...Object.entries(configured), ...released.map(name => [name, undefined] as const)],

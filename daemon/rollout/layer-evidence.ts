@@ -1,5 +1,5 @@
-import type { Keeping } from '../host/drift/index.ts'
-import type { EvidenceKeeper } from '../host/evidence/index.ts'
+import type { DriftMonitor } from '../host/drift/index.ts'
+import type { EvidenceStore } from '../host/evidence/index.ts'
 import { type Secrets, withoutSecrets } from '../host/secrets/index.ts'
 
 /** How long overwriting a slot waits for peers to copy its evidence. A node without peers continues after this. */
@@ -14,7 +14,7 @@ export interface LayerEvidence {
 }
 
 export function createLayerEvidence(
-  { drift, evidence, secrets }: { drift: Keeping; evidence: EvidenceKeeper; secrets: Pick<Secrets, 'redact'> },
+  { drift, evidence, secrets }: { drift: DriftMonitor; evidence: EvidenceStore; secrets: Pick<Secrets, 'redact'> },
   layer: string,
 ): LayerEvidence {
   return {

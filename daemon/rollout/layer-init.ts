@@ -1,11 +1,11 @@
 import type { Logger } from 'pino'
 import type { Digest, Millis, NodeId, Plan, Random, Statement } from '../../protocol/index.ts'
 import type { Intent } from '../../rollout/index.ts'
-import type { Noting } from '../cluster/audit/index.ts'
+import type { AuditWriter } from '../cluster/audit/index.ts'
 import type { Driver } from '../host/drivers/index.ts'
 import type { HostLedger } from '../ledger/index.ts'
 import type { Consents } from './consents.ts'
-import type { Turns } from './host-lock.ts'
+import type { HostLock } from './host-lock.ts'
 import type { IntentStore } from './intent-store.ts'
 import type { LayerEvidence } from './layer-evidence.ts'
 import type { LayerImages } from './layer-images.ts'
@@ -22,9 +22,9 @@ export interface LayerInit {
   readonly evidence: LayerEvidence
   readonly consents: Pick<Consents, 'current'>
   readonly intents: IntentStore
-  readonly hostLock: Turns
+  readonly hostLock: HostLock
   readonly host: LayerHost
-  readonly note: Noting
+  readonly note: AuditWriter
   readonly now: () => Millis
   readonly random: Random
   readonly log: Logger

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { LIMITS, type Millis, toFleetError } from '../../protocol/index.ts'
-import { isOfHost, type ReplacementEffect, type ReplacementInput } from '../../rollout/index.ts'
+import { isHostPermit, type ReplacementEffect, type ReplacementInput } from '../../rollout/index.ts'
 import { pause } from '../base/time-limit.ts'
 import type { LayerAudit } from './layer-audit.ts'
 import type { LayerInit, SharedLayerState } from './layer-init.ts'
@@ -42,7 +42,7 @@ export function createLayerLedger(
         .propose(grant, signal)
         .catch(error => ({ type: 'no-quorum', reason: toFleetError(error).message }) as const)
       if (answer.type === 'no-quorum') return { type: 'not-granted', refusal: 'no-quorum', reason: answer.reason }
-      const permit = answer.value.permits.find(held => held.node === node && !isOfHost(held))
+      const permit = answer.value.permits.find(held => held.node === node && !isHostPermit(held))
       // A refusal carries a committed value too. A permit in it was granted to an earlier attempt, or before a restart.
       if (permit !== undefined) {
         audit.permitTaken(permit, answer.value.group)

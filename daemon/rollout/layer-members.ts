@@ -1,5 +1,5 @@
 import type { NodeId, Plan, Statement } from '../../protocol/index.ts'
-import type { Down } from '../../rollout/index.ts'
+import type { UnavailableMember } from '../../rollout/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Ledger } from '../ledger/index.ts'
 import { askForConfirmation } from './confirmation.ts'
@@ -8,7 +8,7 @@ import type { RosterPosition } from './predecessors.ts'
 /** What one layer needs from the other members. */
 export interface LayerMembers {
   /** The members that count against the budget. When `renewing` the current image, unhealthy ones count too. */
-  unavailable(renewing: boolean): readonly Down[]
+  unavailable(renewing: boolean): readonly UnavailableMember[]
   /** Asks peers whether they see this node, or its successor, alive and healthy. */
   confirm(node: NodeId, signal: AbortSignal): Promise<{ enough: boolean; reason: string }>
   /** The predecessor whose position in the plan's roster this node has inherited, if any. */

@@ -1,7 +1,7 @@
 import type { Digest } from '../../protocol/index.ts'
 import { createListeners } from '../base/listeners.ts'
 import type { Driver } from '../host/drivers/index.ts'
-import type { KeptFor } from '../images/index.ts'
+import type { RetentionReason } from '../images/index.ts'
 import type { EffectiveLedger } from '../ledger/index.ts'
 import type { Layer } from './layer.ts'
 
@@ -25,7 +25,7 @@ export interface LayerSet {
   flipped(layer: string): void
   holdsPermit(): boolean
   /** The images that the layers need, and why. Undefined until `markLoaded`, so that none is collected too early. */
-  imagesInUse(): Iterable<readonly [Digest, KeptFor]> | undefined
+  imagesInUse(): Iterable<readonly [Digest, RetentionReason]> | undefined
   /** Without `leave` the programs keep running. */
   stop(options: { leave: boolean }): Promise<void>
 }
@@ -38,7 +38,7 @@ export function createLayerSet(): LayerSet {
   let isLoaded = false
   const others = (name: string): Layer[] => all.filter(layer => layer.name !== name)
 
-  function* imagesInUse(): Generator<readonly [Digest, KeptFor]> {
+  function* imagesInUse(): Generator<readonly [Digest, RetentionReason]> {
     for (const driver of drivers.values()) {
       const { digest, previous } = driver.current()
       if (digest !== undefined) yield [digest, 'running']

@@ -4,8 +4,8 @@ import {
   encode,
   FleetError,
   fields,
-  type Kept,
-  keptOf,
+  type DriftReport,
+  parseDriftReport,
   LIMITS,
   type MarkOrder,
   type Millis,
@@ -17,9 +17,9 @@ import {
 import { createSerialQueue } from '../base/serial-queue.ts'
 import type { DataDir } from '../base/state/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
-import type { Noting } from '../cluster/audit/index.ts'
+import type { AuditWriter } from '../cluster/audit/index.ts'
 import type { Trust } from '../cluster/trust/index.ts'
-import type { Keeping } from '../host/drift/monitor.ts'
+import type { DriftMonitor } from '../host/drift/monitor.ts'
 import type { Network } from '../network/index.ts'
 import type { Consents } from './consents.ts'
 import type { Drains } from './drains.ts'
@@ -37,32 +37,32 @@ const SCAN_TIMEOUT_MS = 30 * 60_000
 const doneSchema = z.array(fields.digest)
 
 /** Operators' orders for one node (drain, consent, marks) and requests for its drift status, through any member. */
-export interface KeepOrders {
+export interface NodeOrders {
   /**
    * Delivers an order to the node that it names, which may be this one. Throws that node's refusal, or `unavailable`.
    */
-  give(statement: Uint8Array, signal: AbortSignal): Promise<{ node: NodeId; kept: Kept }>
-  report(node: NodeId, signal: AbortSignal): Promise<Kept>
-  scan(node: NodeId, signal: AbortSignal): Promise<Kept>
+  give(statement: Uint8Array, signal: AbortSignal): Promise<{ node: NodeId; kept: DriftReport }>
+  report(node: NodeId, signal: AbortSignal): Promise<DriftReport>
+  scan(node: NodeId, signal: AbortSignal): Promise<DriftReport>
 }
 
 /** Throws `corrupt` if the stored list of executed orders cannot be read. */
-export async function createKeepOrders(init: {
+export async function createNodeOrders(init: {
   readonly network: Network
   readonly trust: Pick<Trust, 'demand'>
   readonly store: Pick<DataDir, 'readFile' | 'writeDurably'>
-  readonly drift: Keeping
+  readonly drift: DriftMonitor
   readonly drains: Drains
   readonly consents: Consents
-  readonly note: Noting
+  readonly note: AuditWriter
   readonly now: () => Millis
-}): Promise<KeepOrders> {
+}): Promise<NodeOrders> {
   const { network, trust, store, drift, drains, consents, note, now } = init
   const bytes = await store.readFile(FILE)
   let done: readonly string[] = bytes === undefined ? [] : doneSchema.parse(decode(bytes, LIMITS.rpcMessage))
   const enqueue = createSerialQueue()
 
-  const report = (): Kept => ({
+  const report = (): DriftReport => ({
     ...drift.report(),
     drain: drains.report(),
     drainFailure: drains.failure(),
@@ -78,7 +78,7 @@ export async function createKeepOrders(init: {
   }
 
   /** Stores the order's id before executing it, so that it cannot be replayed. */
-  const executeOnce = async (order: Statement<MarkOrder>): Promise<Kept> => {
+  const executeOnce = async (order: Statement<MarkOrder>): Promise<DriftReport> => {
     if (done.includes(order.id)) throw new FleetError('refused', 'this order has already been executed')
     if (now() - order.clock > ORDER_TTL_MS)
       throw new FleetError(
@@ -91,7 +91,7 @@ export async function createKeepOrders(init: {
     await execute(order)
     return report()
   }
-  const take = (statement: Uint8Array): Promise<Kept> =>
+  const take = (statement: Uint8Array): Promise<DriftReport> =>
     enqueue(async () => {
       try {
         const order = openMarkOrder(trust.demand(), statement, now())
@@ -112,9 +112,9 @@ export async function createKeepOrders(init: {
 
   network.serve(SERVICE.order, async (_from, body) => encode(await take(body)))
   network.serve(SERVICE.report, () => encode(report()))
-  let scanning: Promise<Kept> | undefined
+  let scanning: Promise<DriftReport> | undefined
   /** Concurrent requests share one scan. */
-  const scan = (): Promise<Kept> => {
+  const scan = (): Promise<DriftReport> => {
     scanning ??= drift
       .scan(timeLimit(SCAN_TIMEOUT_MS))
       .then(report)
@@ -132,7 +132,7 @@ export async function createKeepOrders(init: {
     signal: AbortSignal,
     timeoutMs = REQUEST_TIMEOUT_MS,
   ) =>
-    keptOf(
+    parseDriftReport(
       decode(
         await network.request(node, service, body, {
           signal: timeLimit(timeoutMs, signal),

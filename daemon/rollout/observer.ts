@@ -1,11 +1,11 @@
 import type { Digest } from '../../protocol/index.ts'
-import { isOfHost, type LedgerValue } from '../../rollout/index.ts'
+import { isHostPermit, type LedgerValue } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { phaseChanged, planAccepted } from '../ledger/audit-entries.ts'
 import type { EffectiveLedger, Ledger } from '../ledger/index.ts'
 import type { Drains } from './drains.ts'
-import type { Turns } from './host-lock.ts'
+import type { HostLock } from './host-lock.ts'
 import type { LayerSet } from './layer-set.ts'
 import { createRolloutTimers } from './rollout-timers.ts'
 
@@ -21,7 +21,7 @@ export interface LedgerObserverInit {
   readonly ledger: Ledger
   readonly layers: LayerSet
   readonly drains: Pick<Drains, 'observe' | 'report'>
-  readonly hostLock: Pick<Turns, 'reason'>
+  readonly hostLock: Pick<HostLock, 'reason'>
   /** The last plan and phase in the audit log, so that a restart does not record them again. */
   readonly audited: { readonly plan: string | undefined; readonly phase: string | undefined }
 }
@@ -70,7 +70,7 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
   function requestMissingPlan({ plan }: LedgerValue): void {
     if (plan === null || requestedPlans.has(plan) || plans.get(plan) !== undefined) return
     requestedPlans.add(plan)
-    members.members()?.askAgain()
+    members.members()?.retryRejected()
   }
 
   function updateLayers(): void {
@@ -93,7 +93,7 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
    * and reboot permits are left to their owners.
    */
   function releaseOrphanedPermit(value: LedgerValue): void {
-    const permit = value.permits.find(held => held.node === network.self && !isOfHost(held))
+    const permit = value.permits.find(held => held.node === network.self && !isHostPermit(held))
     if (permit === undefined || !layers.all.every(layer => layer.idle())) return
     if (layers.all[0] !== undefined) return layers.all[0].releaseOrphaned(permit)
     // The host's layers were removed from its configuration, or it never had any.

@@ -1,9 +1,9 @@
 import * as z from 'zod'
 import { decode, encode, FleetError, LIMITS, type Millis, type NodeId } from '../../protocol/index.ts'
-import { UNWELL_FOR } from '../../rollout/index.ts'
+import { UNHEALTHY_HOLD_MS } from '../../rollout/index.ts'
 import type { DataDir } from '../base/state/index.ts'
-import type { Groups } from '../ledger/cache.ts'
-import { RESTART, type Turns } from './host-lock.ts'
+import type { GroupLedgers } from '../ledger/cache.ts'
+import { RESTART, type HostLock } from './host-lock.ts'
 import { type HostPermits, permitFor, unhealthyLayer } from './host-permits.ts'
 import type { LayerView } from './layer.ts'
 
@@ -26,10 +26,10 @@ export interface Reboots {
 export interface RebootsInit {
   readonly node: NodeId
   readonly group: () => string
-  readonly groups: Pick<Groups, 'read'>
+  readonly groups: Pick<GroupLedgers, 'read'>
   readonly permits: HostPermits
   readonly store: Pick<DataDir, 'readFile' | 'writeDurably'>
-  readonly hostLock: Turns
+  readonly hostLock: HostLock
   readonly layers: readonly Pick<LayerView, 'name' | 'health' | 'status'>[]
   readonly now: () => Millis
 }
@@ -63,7 +63,7 @@ export async function createReboots(init: RebootsInit): Promise<Reboots> {
     const unhealthy = unhealthyLayer(layers)
     if (unhealthy === undefined) return
     unhealthySince ??= init.now()
-    if (init.now() - unhealthySince >= UNWELL_FOR) return
+    if (init.now() - unhealthySince >= UNHEALTHY_HOLD_MS) return
     throw new FleetError(
       'unavailable',
       `layer ${unhealthy.name} of this host is not healthy yet: ${unhealthy.health().reason}; try again`,

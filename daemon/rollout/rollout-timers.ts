@@ -1,8 +1,8 @@
 import type { Logger } from 'pino'
 import { type Digest, type Millis, millis, type Plan, type Random, type Statement } from '../../protocol/index.ts'
-import { type Action, awaited, isOver, type LedgerValue, soakOf, stalled } from '../../rollout/index.ts'
+import { type LedgerAction, awaited, isOver, type LedgerValue, soakOf, stalled } from '../../rollout/index.ts'
 import type { MemberLookup } from '../cluster/members/lookup.ts'
-import type { Groups } from '../ledger/cache.ts'
+import type { GroupLedgers } from '../ledger/cache.ts'
 
 /** The longest delay of one timer. setTimeout overflows after 24 days. */
 const MAX_DELAY_MS = 60 * 60_000
@@ -36,7 +36,7 @@ interface LastProgress {
 }
 
 export function createRolloutTimers(init: {
-  readonly groups: Pick<Groups, 'propose'>
+  readonly groups: Pick<GroupLedgers, 'propose'>
   readonly members: Pick<MemberLookup, 'find'>
   readonly now: () => Millis
   readonly random: Random
@@ -50,7 +50,7 @@ export function createRolloutTimers(init: {
   let lastProgress: LastProgress | undefined
   let proposing = false
 
-  const propose = async (group: string, action: Action): Promise<void> => {
+  const propose = async (group: string, action: LedgerAction): Promise<void> => {
     if (proposing) return
     proposing = true
     await groups

@@ -6,7 +6,7 @@ import {
   type Millis,
   type NodeId,
   type Order,
-  openKeptPlan,
+  openStoredPlan,
   openOrder,
   openPlan,
   openSentPlan,
@@ -15,7 +15,7 @@ import {
   type RolloutStatusView,
   type Statement,
 } from '../../protocol/index.ts'
-import type { Action, LedgerValue, Objection, ProposerOutcome } from '../../rollout/index.ts'
+import type { LedgerAction, LedgerValue, PlanRejection, ProposerOutcome } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { orderAccepted, orderRefused, planRefused } from '../ledger/audit-entries.ts'
@@ -66,11 +66,11 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
   const groupsOfMembers = (): string[] => [...new Set(members.all().map(member => member.group))]
 
   /** A joining node receives all the old plans of its group. Those are not replay attempts. */
-  const isWorthAuditing = (plan: Statement<Plan>, { refused }: Objection): boolean =>
+  const isWorthAuditing = (plan: Statement<Plan>, { refused }: PlanRejection): boolean =>
     refused !== 'replayed' && (now() <= plan.body.notAfter || now() - plan.clock < RECENT_MS)
 
   const acceptPlan = (bytes: Uint8Array, fromDisk: boolean): Statement<Plan> => {
-    const plan = fromDisk ? openKeptPlan(trust.demand(), bytes) : openSentPlan(trust.demand(), bytes, ledger.isCurrent)
+    const plan = fromDisk ? openStoredPlan(trust.demand(), bytes) : openSentPlan(trust.demand(), bytes, ledger.isCurrent)
     const value = ledger.known(plan.body.group)
     // While stored plans are loaded, there is no member list to check them against.
     const shouldCheck = plans.get(plan.id) === undefined && members.all().length > 0
@@ -179,7 +179,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     const roster = value.plan === null ? undefined : plans.get(value.plan)?.body.roster
     const vacated = action.type === 'write-off' ? positionVacatedBy(action.node, roster ?? [], members) : undefined
     if (vacated === undefined) return done
-    return statusOrThrow(await ledger.propose(group, { ...action, node: vacated } as Action, signal), what)
+    return statusOrThrow(await ledger.propose(group, { ...action, node: vacated } as LedgerAction, signal), what)
   }
 
   return {
@@ -244,14 +244,14 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
   }
 }
 
-function actionOf(order: Statement<Order>, { generation, wave }: LedgerValue, now: Millis): Action {
+function actionOf(order: Statement<Order>, { generation, wave }: LedgerValue, now: Millis): LedgerAction {
   const { verb, reason, node } = order.body
   if (verb !== 'write-off') return { type: verb, reason, now, meant: { generation, wave } }
   if (node === undefined) throw new FleetError('bad-input', 'a write-off order must name a node')
   return { type: 'write-off', node, reason, now }
 }
 
-function objectionError({ refused, reason }: Objection, { generation, phase }: LedgerValue): FleetError {
+function objectionError({ refused, reason }: PlanRejection, { generation, phase }: LedgerValue): FleetError {
   const conflict = refused === 'stale' || refused === 'replayed'
   return new FleetError(conflict ? 'conflict' : 'refused', reason, { detail: { generation, phase, refused } })
 }

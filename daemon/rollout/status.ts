@@ -1,7 +1,7 @@
 import type { NodeId, Plan, RolloutHistory, RolloutStatusView, Statement, WaveView } from '../../protocol/index.ts'
 import {
   activePhase,
-  beginOf,
+  stageStart,
   countBits,
   countSettled,
   endOf,
@@ -59,7 +59,7 @@ function wavesOf(value: LedgerValue, plan: Plan): WaveView[] {
   const phase = activePhase(value)
   return ends.map((end, at) => {
     const view = { nodes: 0, ok: 0, failed: 0 }
-    for (let index = beginOf(plan, at); index < end; index++) {
+    for (let index = stageStart(plan, at); index < end; index++) {
       view.nodes += 1
       if (hasBit(value.failed, index)) view.failed += 1
       else if (hasBit(value.ok, index)) view.ok += 1

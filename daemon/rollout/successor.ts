@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { formatLaunchToken, generateKeyPair, LAUNCH, type LaunchToken, type NodeId } from '../../protocol/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
-import type { Kin } from '../host/drivers/index.ts'
+import type { Succession } from '../host/drivers/index.ts'
 import type { LayerImages } from './layer-images.ts'
 import type { RosterPosition } from './predecessors.ts'
 
@@ -21,16 +21,16 @@ export function createSuccession(
     readonly position: RosterPosition
     readonly images: Pick<LayerImages, 'fetch'>
   },
-): Kin {
+): Succession {
   const { trust, network, directory, audit } = node
   const { layer, position, images } = init
   const own = init.launched?.launch.body
-  const find: Kin['find'] = host =>
+  const find: Succession['find'] = host =>
     directory.all().find(({ replaces }) => replaces?.node === network.self && replaces.host === host)
   return {
     name: own?.host ?? init.hostName,
     launched: own?.layer === layer ? own : undefined,
-    ask(launch) {
+    createToken(launch) {
       const key = generateKeyPair()
       const body = { ...launch, node: network.self, key: key.publicKey, layer, seat: position.current() }
       return formatLaunchToken({ launch: trust.sign(LAUNCH, body), key })
@@ -41,7 +41,7 @@ export function createSuccession(
       if (id !== undefined) void dismissOnceGone(node, id)
     },
     fetch: (image, signal) => images.fetch(image, signal),
-    async story() {
+    async auditTail() {
       const lines: string[] = []
       for await (const { line } of audit.read({ entry: Math.max(1, audit.tail().seq - AUDIT_TAIL_ENTRIES), line: 0 }))
         lines.push(line)

@@ -7,7 +7,7 @@ import {
   createMemberStore,
   type Member,
   type MemberStore,
-  type MemberView,
+  type MemberSnapshot,
   type Status,
   viewOf,
 } from '../state/members.ts'
@@ -64,7 +64,7 @@ export interface StatusTrackerInit {
   readonly book: AddressBook
   readonly linked: (node: NodeId) => boolean
   readonly start: Millis
-  notify(event: MemberEvent, member: MemberView): void
+  notify(event: MemberEvent, member: MemberSnapshot): void
   failed(node: NodeId): void
 }
 

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { check, decode, encode, FleetError, LIMITS, type NodeId, objectionText } from '../../protocol/index.ts'
+import { check, decode, encode, FleetError, LIMITS, type NodeId, issueText } from '../../protocol/index.ts'
 
 /** A node's state for one author: events up to `upTo` are done, and those from `from` on are still buffered. */
 export type Have = readonly [node: NodeId, upTo: number, from: number]
@@ -107,6 +107,6 @@ export function decodeEventFrame(frame: Uint8Array): EventFrame {
   if (typeof type !== 'string' || !Object.hasOwn(SCHEMAS, type)) throw new FleetError('corrupt', 'not an event frame')
   const parsed = check<EventFrame>(SCHEMAS[type as EventFrame['type']], raw)
   if (!parsed.success)
-    throw new FleetError('corrupt', `malformed ${type} event frame: ${objectionText(parsed.objection)}`)
+    throw new FleetError('corrupt', `malformed ${type} event frame: ${issueText(parsed.objection)}`)
   return parsed.data
 }

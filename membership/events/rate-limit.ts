@@ -1,5 +1,5 @@
 import type { Millis } from '../../protocol/index.ts'
-import { createBucket } from '../token-bucket.ts'
+import { createTokenBucket } from '../token-bucket.ts'
 
 // Per-author rate limits. The author's own node delays events beyond them. Other nodes do not gossip the excess, and
 // fetch it by anti-entropy at their own speed. So an event storm slows its author first.
@@ -17,8 +17,8 @@ export interface EventRateLimiter {
 
 /** `share` scales the limits. An author stays below what its peers accept, so that their clocks need not agree. */
 export function createEventRateLimiter(share = 1): EventRateLimiter {
-  const events = createBucket(share * EVENTS_PER_SECOND, share * BURST_EVENTS)
-  const bytes = createBucket(share * BYTES_PER_SECOND, share * BURST_BYTES)
+  const events = createTokenBucket(share * EVENTS_PER_SECOND, share * BURST_EVENTS)
+  const bytes = createTokenBucket(share * BYTES_PER_SECOND, share * BURST_BYTES)
   return {
     take: (now, size) => events.readyAt(now, 1) <= now && bytes.take(now, size) && events.take(now, 1),
     readyAt: (now, size) => Math.max(events.readyAt(now, 1), bytes.readyAt(now, size)),

@@ -7,7 +7,7 @@ import {
   type Query,
   type Statement,
 } from '../../protocol/index.ts'
-import { type Bucket, createBucket } from '../token-bucket.ts'
+import { type TokenBucket, createTokenBucket } from '../token-bucket.ts'
 
 /** Size of the per-author replay window. Queries older than that count as already seen. */
 const REPLAY_WINDOW = 512
@@ -55,8 +55,8 @@ interface Author {
   epoch: number
   top: number
   readonly seen: Set<number>
-  readonly allowance: Bucket
-  readonly relays: Bucket
+  readonly allowance: TokenBucket
+  readonly relays: TokenBucket
 }
 
 interface Open extends QueryOrigin {
@@ -85,8 +85,8 @@ export function createInbox(start: Millis): Inbox {
         epoch,
         top: 0,
         seen: new Set(),
-        allowance: createBucket(ALLOWANCE.perSecond, ALLOWANCE.burst),
-        relays: createBucket(RELAYED.perSecond, RELAYED.burst),
+        allowance: createTokenBucket(ALLOWANCE.perSecond, ALLOWANCE.burst),
+        relays: createTokenBucket(RELAYED.perSecond, RELAYED.burst),
       }
       authors.set(node, author)
       if (authors.size > MAX_AUTHORS) authors.delete(authors.keys().next().value!)

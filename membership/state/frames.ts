@@ -8,7 +8,7 @@ import {
   FleetError,
   LIMITS,
   type NodeId,
-  objectionText,
+  issueText,
   packCoordinate,
   packedCoordinate,
   unpackCoordinate,
@@ -193,7 +193,7 @@ export function decodeFrame(frame: Uint8Array): Frame {
   if (typeof type !== 'string' || !Object.hasOwn(SCHEMAS, type))
     throw new FleetError('corrupt', 'not a membership frame')
   const parsed = check<Frame>(SCHEMAS[type as Frame['type']], raw)
-  if (!parsed.success) throw new FleetError('corrupt', `malformed ${type} frame: ${objectionText(parsed.objection)}`)
+  if (!parsed.success) throw new FleetError('corrupt', `malformed ${type} frame: ${issueText(parsed.objection)}`)
   return parsed.data
 }
 

@@ -239,7 +239,7 @@ export function createMemberStore(nodeIndex: NodeIndex, table: MemberTable): Mem
 }
 
 /** A member as the API and the rest of the daemon see it. */
-export interface MemberView {
+export interface MemberSnapshot {
   readonly id: NodeId
   readonly name: string
   readonly addresses: readonly Address[]
@@ -290,7 +290,7 @@ function servicesOf({ record, vitals }: MemberEntry): readonly ServiceState[] {
   }))
 }
 
-export function viewOf(member: Member): MemberView {
+export function viewOf(member: Member): MemberSnapshot {
   const { record, vitals } = member.entry
   return {
     id: member.id,

@@ -13,7 +13,7 @@ import type {
 } from '../../protocol/index.ts'
 import type { Profile } from '../profiles.ts'
 import type { Frame, GossipKind } from './frames.ts'
-import type { MemberView, Status } from './members.ts'
+import type { MemberSnapshot, Status } from './members.ts'
 import type { NodeIndex } from './node-index.ts'
 import type { TcpProbeResult } from './suspicion-cause.ts'
 
@@ -123,7 +123,7 @@ export type MembershipEffect =
   | { readonly type: 'release'; readonly peer: NodeId }
   /** Replaces the peer addresses on disk, from which the next run rejoins. */
   | { readonly type: 'peers'; readonly peers: readonly (readonly [NodeId, readonly Address[]])[] }
-  | { readonly type: 'event'; readonly event: MemberEvent; readonly member: MemberView }
+  | { readonly type: 'event'; readonly event: MemberEvent; readonly member: MemberSnapshot }
   /** A new document arrived from another node. */
   | { readonly type: 'document'; readonly bytes: Uint8Array }
   /**
@@ -138,8 +138,8 @@ export type MemberEvent = 'join' | 'update' | 'suspect' | 'failed' | 'leave' | '
 export interface Membership {
   /** Handles one input and returns the effects to perform, in order. `now` must never decrease. */
   step(now: Millis, input: MembershipInput): MembershipEffect[]
-  members(): readonly MemberView[]
-  member(node: NodeId): MemberView | undefined
+  members(): readonly MemberSnapshot[]
+  member(node: NodeId): MemberSnapshot | undefined
   /** Cheaper than `member`, for callers that look up many nodes. */
   status(node: NodeId): Status | undefined
   record(node: NodeId): Statement<NodeRecord> | undefined

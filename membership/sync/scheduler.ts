@@ -4,7 +4,7 @@ import { type Frame, type Item, MAX_WANTED } from '../state/frames.ts'
 import { isOutdated, subjectOf } from '../state/statements.ts'
 import type { MembershipTable } from '../state/table.ts'
 import type { MembershipInit, VerifiedStatement } from '../state/types.ts'
-import { type Bucket, createBucket } from '../token-bucket.ts'
+import { type TokenBucket, createTokenBucket } from '../token-bucket.ts'
 import { answerDigests, answerParts, createPuller, itemFrames, lackedBy, offerFor } from './anti-entropy.ts'
 
 /** Up to this many new statements from a sync are gossiped on. More spread through further syncs. */
@@ -72,7 +72,7 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
   const forgotten = new Map<string, number>()
   /** By peer and id: documents that failed verification, and until when not to request them from that peer. */
   const declined = new Map<string, number>()
-  const digestsOf = new Map<NodeId, Bucket>()
+  const digestsOf = new Map<NodeId, TokenBucket>()
   let roundAt: number = init.start + random.int(profile.syncInterval)
   /**
    * Deferred syncs: with `peers`; with all neighbours except a sole entry in `sources`; with a random one if
@@ -126,7 +126,7 @@ export function createSyncScheduler(init: SyncSchedulerInit): SyncScheduler {
     (forgotten.get(id) ?? 0) > now || (declined.get(`${peer} ${id}`) ?? 0) > now
   /** Rate-limits digests: a frame of a few hundred bytes can trigger a listing of the whole table. */
   const mayCompare = (now: Millis, peer: NodeId): boolean => {
-    const bucket = digestsOf.get(peer) ?? createBucket(DIGEST_RATE.perSecond, DIGEST_RATE.burst)
+    const bucket = digestsOf.get(peer) ?? createTokenBucket(DIGEST_RATE.perSecond, DIGEST_RATE.burst)
     digestsOf.set(peer, bucket)
     return bucket.take(now, 1)
   }

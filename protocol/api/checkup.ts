@@ -43,4 +43,4 @@ export const checkupSchema = z.object({
   /** A new sample of members each time; all of them in a small fleet. */
   peers: list(peerCheckSchema),
 })
-export type Checkup = z.infer<typeof checkupSchema>
+export type CheckupResult = z.infer<typeof checkupSchema>

@@ -85,7 +85,7 @@ export const memberSchema = z.object({
 })
 export type MemberView = z.infer<typeof memberSchema>
 export const membersSchema = z.object({ members: list(memberSchema) })
-export type Members = z.infer<typeof membersSchema>
+export type MembersResult = z.infer<typeof membersSchema>
 
 /**
  * The member changes since the previous update. The first change of a stream lists all members. Changed round-trip

@@ -76,7 +76,7 @@ export const imageSchema = z.object({
 })
 export type ImageView = z.infer<typeof imageSchema>
 export const imagesSchema = z.object({ images: list(imageSchema) })
-export type Images = z.infer<typeof imagesSchema>
+export type ImageList = z.infer<typeof imagesSchema>
 
 export const imageDetailSchema = imageSchema.extend({
   manifest: manifestSchema,

@@ -15,10 +15,10 @@ export {
   type Divergence,
   type DrainView,
   type Hotfixes,
-  type Kept,
-  type KeptLayer,
-  type KeptView,
-  keptOf,
+  type DriftReport,
+  type LayerDrift,
+  type DriftReportView,
+  parseDriftReport,
   type MarkView,
 } from './keep.ts'
 export { describeKeyFile, formatKeyFile, parseKeyFile } from './key-file.ts'

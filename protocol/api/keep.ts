@@ -18,7 +18,7 @@ export const markSchema = z.object({
 export type MarkView = z.infer<typeof markSchema>
 
 /** What one layer of a node runs, and how that compares with its image. */
-export const keptLayerSchema = z.object({
+export const layerDriftSchema = z.object({
   layer: label,
   image: digest.nullable(),
   version: z.string().max(512).nullable(),
@@ -41,7 +41,7 @@ export const keptLayerSchema = z.object({
     })
     .nullable(),
 })
-export type KeptLayer = z.infer<typeof keptLayerSchema>
+export type LayerDrift = z.infer<typeof layerDriftSchema>
 
 /** A host that an operator has taken out of service. */
 export const drainSchema = z.object({
@@ -72,8 +72,8 @@ export const consentSchema = z.object({
 })
 export type ConsentView = z.infer<typeof consentSchema>
 
-export const keptSchema = z.object({
-  layers: z.array(keptLayerSchema).max(LIMITS.layers),
+export const driftReportSchema = z.object({
+  layers: z.array(layerDriftSchema).max(LIMITS.layers),
   /** Null: in service. */
   drain: drainSchema.nullable().default(null),
   /** Why the last drain left the host in service, or that it came back unhealthy. '' if nothing failed. */
@@ -81,11 +81,11 @@ export const keptSchema = z.object({
   /** An operator's approval for a rollout to replace this host. Null if there is none or it has expired. */
   consent: consentSchema.nullable().default(null),
 })
-export type Kept = z.infer<typeof keptSchema>
+export type DriftReport = z.infer<typeof driftReportSchema>
 
-export const keptViewSchema = keptSchema.extend({ node: nodeId, name: z.string() })
-export type KeptView = z.infer<typeof keptViewSchema>
-export const keptQuerySchema = z.strictObject({ node: nodeRef.optional() })
+export const driftReportViewSchema = driftReportSchema.extend({ node: nodeId, name: z.string() })
+export type DriftReportView = z.infer<typeof driftReportViewSchema>
+export const driftQuerySchema = z.strictObject({ node: nodeRef.optional() })
 export const scanSchema = z.strictObject({ node: nodeRef.optional() })
 
 export const hotfixesSchema = z.object({
@@ -129,8 +129,8 @@ export const divergenceSchema = z.object({
 export type Divergence = z.infer<typeof divergenceSchema>
 
 /** Parses a peer's report of what it runs. Throws `corrupt`. */
-export function keptOf(value: unknown): Kept {
-  const found = check(keptSchema, value)
+export function parseDriftReport(value: unknown): DriftReport {
+  const found = check(driftReportSchema, value)
   if (!found.success) throw new FleetError('corrupt', 'the node sent a malformed drift report')
   return found.data
 }

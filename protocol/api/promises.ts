@@ -5,7 +5,7 @@ import { list, nodeRef } from './fields.ts'
 import { memberStatus } from './fleet.ts'
 
 /** The state of one host promise on one node. */
-export const keptPromiseSchema = z.object({
+export const hostPromiseViewSchema = z.object({
   promise: serviceName,
   node: nodeId,
   nodeName: label,
@@ -20,10 +20,10 @@ export const keptPromiseSchema = z.object({
   brokenAt: time.nullable(),
   repairedAt: time.nullable(),
 })
-export type KeptPromise = z.infer<typeof keptPromiseSchema>
+export type HostPromiseView = z.infer<typeof hostPromiseViewSchema>
 
 export const promisesQuerySchema = z.strictObject({ node: nodeRef.optional() })
-export const promisesViewSchema = z.object({ promises: list(keptPromiseSchema) })
+export const promisesViewSchema = z.object({ promises: list(hostPromiseViewSchema) })
 export type PromisesView = z.infer<typeof promisesViewSchema>
 
 export const promiseRef = z.strictObject({ name: serviceName })

@@ -14,7 +14,7 @@ const payloadOf = (max: number) =>
     .transform(text => Uint8Array.from(Buffer.from(text, 'base64url')))
 
 /** A query to the nodes that match every filter. A `timeoutMs` of 0 selects a default that grows with the fleet. */
-export const askSchema = z.strictObject({
+export const queryRequestSchema = z.strictObject({
   name: queryName,
   payload: payloadOf(LIMITS.queryPayload).default(new Uint8Array()),
   /** Names or ids. */
@@ -26,7 +26,7 @@ export const askSchema = z.strictObject({
   ack: z.boolean().default(true),
   timeoutMs: z.number().int().min(0).max(LIMITS.queryTimeout).default(0),
 })
-export type Ask = z.output<typeof askSchema>
+export type QueryRequest = z.output<typeof queryRequestSchema>
 
 export const queryAnswerSchema = z.object({
   type: z.enum(['ack', 'response']),
@@ -91,4 +91,4 @@ export const monitoredSchema = z.discriminatedUnion('type', [
     deadline: time,
   }),
 ])
-export type Monitored = z.infer<typeof monitoredSchema>
+export type MonitorItem = z.infer<typeof monitoredSchema>

@@ -83,7 +83,7 @@ export const ROUTES = {
   },
   'POST /v1/queries': {
     summary: 'Send a query to many nodes, and stream their acks and responses',
-    body: queries.askSchema,
+    body: queries.queryRequestSchema,
     maxBody: 256 * 1024,
     events: queries.queryAnswerSchema,
     lossless: true,
@@ -244,17 +244,17 @@ export const ROUTES = {
   'POST /v1/marks': {
     summary: 'Deliver a signed order to a node, such as taint, hotfix, extend or clear',
     ...sized(LIMITS.order),
-    result: keep.keptViewSchema,
+    result: keep.driftReportViewSchema,
   },
   'GET /v1/drift': {
     summary: "Get a node's layers, taints and latest drift check",
-    query: keep.keptQuerySchema,
-    result: keep.keptViewSchema,
+    query: keep.driftQuerySchema,
+    result: keep.driftReportViewSchema,
   },
   'POST /v1/drift': {
     summary: 'Check a node for drift now',
     body: keep.scanSchema,
-    result: keep.keptViewSchema,
+    result: keep.driftReportViewSchema,
   },
   'GET /v1/evidence': {
     summary: 'List the evidence that reachable members have saved of replaced slots',

@@ -1,6 +1,6 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
-import { INDEX_ENTRY, manifestSchema } from '../manifest.ts'
+import { INDEX_ENTRY_BYTES, manifestSchema } from '../manifest.ts'
 import { counter, digest } from '../statements/fields.ts'
 import { document, imageRef, list } from './fields.ts'
 import { builtSchema, progressSchema } from './images.ts'
@@ -25,7 +25,7 @@ const bytes = z.custom<Uint8Array>(value => value instanceof Uint8Array, 'expect
 const indexPart = {
   upload: true,
   body: bytes,
-  maxBody: UPLOAD_LIMITS.indexEntries * INDEX_ENTRY,
+  maxBody: UPLOAD_LIMITS.indexEntries * INDEX_ENTRY_BYTES,
   events: progressSchema,
   /** Positions, among the entries that were sent, of the chunks that the daemon lacks. */
   result: z.object({ missing: list(counter) }),

@@ -1,6 +1,6 @@
 import type { Digest, Millis, NodeId } from '../ids.ts'
 import { sha256 } from '../keys.ts'
-import { type AuditEntry, type AuditWhat, type ReadLine, readLine, sealEntry } from './entry.ts'
+import { type AuditEntry, type AuditEntryInput, type ReadLine, readLine, sealEntry } from './entry.ts'
 
 /** The newest entry of a log; seq 0 means that the log is empty. */
 export interface AuditTail {
@@ -12,7 +12,7 @@ export interface AuditTail {
 export const auditGenesis = (node: NodeId): Digest => sha256(Buffer.from(`fleetd/audit/1\n${node}`))
 
 /** Builds the line that follows `tail`, and the new tail. Overlong text is truncated, so an entry is never refused. */
-export function nextEntry(tail: AuditTail, at: Millis, what: AuditWhat): { line: string; tail: AuditTail } {
+export function nextEntry(tail: AuditTail, at: Millis, what: AuditEntryInput): { line: string; tail: AuditTail } {
   const entry: AuditEntry = {
     seq: tail.seq + 1,
     at,

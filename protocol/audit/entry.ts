@@ -74,7 +74,7 @@ export const auditEntrySchema = z.object({
 export type AuditEntry = z.infer<typeof auditEntrySchema>
 
 /** The caller's part of an entry. The log adds `seq`, `at` and `previous`. */
-export type AuditWhat = Pick<AuditEntry, 'subject' | 'by' | 'text' | 'detail'> & { readonly kind: AuditKind }
+export type AuditEntryInput = Pick<AuditEntry, 'subject' | 'by' | 'text' | 'detail'> & { readonly kind: AuditKind }
 
 /** Formats an entry for storage and export: its SHA-256 in hex, a space, and the hashed JSON, with no newline. */
 export function sealEntry(entry: AuditEntry): { readonly line: string; readonly hash: Digest } {
@@ -84,7 +84,7 @@ export function sealEntry(entry: AuditEntry): { readonly line: string; readonly 
 }
 
 /** The longest valid line in bytes: every field at its limit and every character escaped. */
-export const MAX_AUDIT_LINE = 128 * 1024
+export const MAX_AUDIT_LINE_BYTES = 128 * 1024
 
 /** A parsed line of an audit log. */
 export interface ReadLine {
@@ -105,7 +105,7 @@ export function readLine(line: string): ReadLine {
   const actual = sha256(Buffer.from(json))
   // This cannot match inside a JSON string, where quotes are escaped.
   const begun = line.split('{"seq":').length - 1
-  if (stated !== actual || line.length > MAX_AUDIT_LINE) return { entry: undefined, stated, actual, begun }
+  if (stated !== actual || line.length > MAX_AUDIT_LINE_BYTES) return { entry: undefined, stated, actual, begun }
   try {
     const parsed = check(auditEntrySchema, JSON.parse(json))
     return { entry: parsed.success ? parsed.data : undefined, stated, actual, begun }

@@ -64,7 +64,7 @@ export function withRevocation(authority: Authority, bytes: Uint8Array): Authori
  * Reloads a revocation from this node's disk, in the original order. Its signer was an operator at the time, and
  * removing that operator does not undo the revocation.
  */
-export function withKeptRevocation(authority: Authority, bytes: Uint8Array): Authority {
+export function withStoredRevocation(authority: Authority, bytes: Uint8Array): Authority {
   const revocation = open(REVOCATION, authority.fleet, bytes)
   if (!wasEverOperator(authority, revocation))
     throw new FleetError(

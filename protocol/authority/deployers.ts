@@ -10,7 +10,7 @@ import { covers, grantsOf, type Use, useOf } from './grants.ts'
 import type { Authority } from './types.ts'
 
 /** An image that a host is about to unpack into one of its layers. */
-export interface Candidate {
+export interface RunCandidate {
   readonly manifest: Manifest
   readonly endorsement: Uint8Array | undefined
   readonly layer: string
@@ -20,7 +20,7 @@ export interface Candidate {
 }
 
 /** Throws `unauthorized` if a deployer key signed the image or the plan, and its grant does not cover this use. */
-export function assertMayRun(authority: Authority, candidate: Candidate): void {
+export function assertMayRun(authority: Authority, candidate: RunCandidate): void {
   const { manifest, endorsement, layer, group, plan } = candidate
   const signed = endorsement === undefined ? undefined : open(ENDORSEMENT, authority.fleet, endorsement)
   const isOperatorPlan = plan === undefined || authority.chain.some(({ body }) => signaturesMissing(body, plan) === 0)
@@ -45,7 +45,7 @@ export const wasEverDeployer = ({ chain }: Authority, keys: readonly PublicKey[]
 
 function imageProblem(
   authority: Authority,
-  { manifest, layer }: Candidate,
+  { manifest, layer }: RunCandidate,
   signed: Statement<Endorsement> | undefined,
 ): string | undefined {
   // A pushed image has no endorsement, and is never a release.
@@ -58,7 +58,7 @@ function imageProblem(
 
 function planProblem(
   authority: Authority,
-  { manifest, layer, group }: Candidate,
+  { manifest, layer, group }: RunCandidate,
   planners: readonly PublicKey[],
   signed: Statement<Endorsement> | undefined,
 ): string | undefined {

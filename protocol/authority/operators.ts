@@ -41,7 +41,7 @@ export function openPlan(authority: Authority, bytes: Uint8Array): Statement<Pla
  * Verifies an already started plan against any policy in the chain, so that a change of operators does not break a
  * running ledger. Use `openPlan` for a plan that is about to start.
  */
-export function openKeptPlan(authority: Authority, bytes: Uint8Array): Statement<Plan> {
+export function openStoredPlan(authority: Authority, bytes: Uint8Array): Statement<Plan> {
   const plan = open(PLAN, authority.fleet, bytes)
   if (!authority.chain.some(({ body }) => approvalsMissing({ policy: body }, plan) === 0))
     throw new FleetError(
@@ -69,7 +69,7 @@ export function openSentPlan(
 
 function tryOpenStoredPlan(authority: Authority, bytes: Uint8Array): Statement<Plan> | undefined {
   try {
-    return openKeptPlan(authority, bytes)
+    return openStoredPlan(authority, bytes)
   } catch {
     return undefined
   }
@@ -87,7 +87,7 @@ export const openRecovery = (authority: Authority, bytes: Uint8Array): Statement
   openOperatorStatement(RECOVERY, authority, bytes)
 
 /** Reloads a recovery from this node's disk. Its signer may be a former operator. */
-export function openKeptRecovery(authority: Authority, bytes: Uint8Array): Statement<Recovery> {
+export function openStoredRecovery(authority: Authority, bytes: Uint8Array): Statement<Recovery> {
   const recovery = open(RECOVERY, authority.fleet, bytes)
   if (!wasEverOperator(authority, recovery))
     throw new FleetError(

@@ -1,4 +1,4 @@
-import { type Entry, type FileEntry, headOf } from './entry.ts'
+import { type SourceEntry, type FileEntry, headOf } from './entry.ts'
 import type { Warnings } from './warnings.ts'
 
 /** `DIR/__pycache__/NAME.TAG[.opt-N].pyc` is compiled from `DIR/NAME.py` (PEP 3147, PEP 488). */
@@ -12,7 +12,7 @@ const MAX_MTIME_SECONDS = 2 ** 31 - 1
 const STALE = 'the bytecode does not match its source, so Python will compile it again; run "python3 -m compileall"'
 
 /** The Python sources whose bytecode is valid only as long as they keep their mtime, with that mtime in seconds. */
-export async function mtimesToKeep(entries: readonly Entry[], warnings: Warnings): Promise<Map<string, number>> {
+export async function mtimesToKeep(entries: readonly SourceEntry[], warnings: Warnings): Promise<Map<string, number>> {
   const sources = new Map<string, FileEntry>()
   for (const entry of entries) if (entry.type === 'file' && entry.path.endsWith('.py')) sources.set(entry.path, entry)
   const kept = new Map<string, number>()

@@ -3,7 +3,7 @@ import type { Readable, Writable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
 import { extract } from 'tar-stream'
-import { type Entry, headOf } from './entry.ts'
+import { type SourceEntry, headOf } from './entry.ts'
 import type { Warnings } from './warnings.ts'
 
 // Node cannot read extended attributes, so getcap is asked, or tar where getcap is not installed.
@@ -24,7 +24,7 @@ export function warnOfAttributes(path: string, keys: readonly string[], warnings
 /** Warns about executables below `root` that have file capabilities. */
 export async function warnOfCapabilities(
   root: string,
-  entries: readonly Entry[],
+  entries: readonly SourceEntry[],
   warnings: Warnings,
   signal: AbortSignal,
 ): Promise<void> {
@@ -40,7 +40,7 @@ export async function warnOfCapabilities(
   }
 }
 
-const isElf = async (entry: Entry): Promise<boolean> =>
+const isElf = async (entry: SourceEntry): Promise<boolean> =>
   entry.type === 'file' && (await headOf(entry, 4)).toString('latin1') === '\x7fELF'
 
 async function askGetcap(root: string, paths: string[], signal: AbortSignal): Promise<string[] | undefined> {

@@ -4,7 +4,7 @@ import { lstat, readdir, readlink, realpath } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { FleetError } from '../errors.ts'
 import { warnOfCapabilities } from './capabilities.ts'
-import { assertPath, type Entry, MAX_ENTRIES } from './entry.ts'
+import { assertPath, type SourceEntry, MAX_ENTRIES } from './entry.ts'
 import { cannotRead, changed, lost, readFileEntry, stampOf } from './file.ts'
 import { warnOfReferences } from './references.ts'
 import { openTree, type Tree } from './tree.ts'
@@ -13,22 +13,22 @@ import { quote, Warnings } from './warnings.ts'
 const PARALLEL_STATS = 64
 
 /** `search` leaves a directory out, except for what is kept below it. */
-export type Selection = (path: string, isDirectory: boolean) => 'keep' | 'skip' | 'search'
+export type PathSelection = (path: string, isDirectory: boolean) => 'keep' | 'skip' | 'search'
 
 interface DirectoryOptions {
-  readonly select?: Selection
+  readonly select?: PathSelection
   /** Builds what daemons from before uploads build: nothing is private, and every time is zero. */
   readonly dropMetadata?: boolean
 }
 
 interface Found {
-  readonly entry: Entry
+  readonly entry: SourceEntry
   readonly stamp: string
 }
 
 interface Walk {
   readonly root: string
-  readonly select: Selection
+  readonly select: PathSelection
   readonly signal: AbortSignal
   readonly found: Map<string, Found>
 }
@@ -60,7 +60,7 @@ export async function readDirectory(
   }
 }
 
-function withoutMetadata(entry: Entry): Entry {
+function withoutMetadata(entry: SourceEntry): SourceEntry {
   if (entry.type === 'file') return { ...entry, mode: entry.mode | 0o004, mtimeSeconds: 0 }
   return entry.type === 'directory' ? { ...entry, mode: 0o755 } : entry
 }
@@ -119,7 +119,7 @@ async function inspect(root: string, path: string): Promise<Found> {
   }
 }
 
-async function entryOf(location: string, path: string, info: Stats): Promise<Entry> {
+async function entryOf(location: string, path: string, info: Stats): Promise<SourceEntry> {
   if (info.isFile()) return readFileEntry(location, path, info)
   if (info.isDirectory()) return { type: 'directory', path, mode: info.mode }
   const refused = (why: string): FleetError =>

@@ -17,7 +17,7 @@ export interface FileEntry {
 }
 
 /** A file, directory or symbolic link of the source. `path` is relative, with no `.`, `..` or trailing slash. */
-export type Entry =
+export type SourceEntry =
   | FileEntry
   | { readonly type: 'directory'; readonly path: string; readonly mode: number }
   | { readonly type: 'symlink'; readonly path: string; readonly target: string }

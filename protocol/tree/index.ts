@@ -2,10 +2,10 @@
 // builds it. It is the only part of protocol/ that does I/O, and protocol/index.ts does not export it.
 
 export { warnOfAttributes } from './capabilities.ts'
-export { readDirectory, type Selection } from './directory.ts'
+export { readDirectory, type PathSelection } from './directory.ts'
 export {
   assertPath,
-  type Entry,
+  type SourceEntry,
   type FileEntry,
   headOf,
   isPrivate,

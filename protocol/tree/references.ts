@@ -1,4 +1,4 @@
-import { type Entry, headOf } from './entry.ts'
+import { type SourceEntry, headOf } from './entry.ts'
 import type { Warnings } from './warnings.ts'
 
 const SHEBANG_BYTES = 1024
@@ -9,7 +9,7 @@ const SCRIPT =
 
 /** Warns about links and scripts that work only where they were built. `roots` name the source directory. */
 export async function warnOfReferences(
-  entries: readonly Entry[],
+  entries: readonly SourceEntry[],
   roots: readonly string[],
   warnings: Warnings,
 ): Promise<void> {

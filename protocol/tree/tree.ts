@@ -3,7 +3,7 @@ import { pipeline } from 'node:stream/promises'
 import { pack } from 'tar-stream'
 import { FleetError } from '../errors.ts'
 import { mtimesToKeep } from './bytecode.ts'
-import { type Entry, type FileEntry, headOf, isPrivate, MAX_PATH_BYTES } from './entry.ts'
+import { type SourceEntry, type FileEntry, headOf, isPrivate, MAX_PATH_BYTES } from './entry.ts'
 import { quote, type Warnings } from './warnings.ts'
 
 export interface Tree {
@@ -24,7 +24,7 @@ type Header = Parameters<Pack['entry']>[0]
  * Owners are zero. Modes are 0644 or 0755, or 0600 or 0700 for what others cannot read. Times are zero, except for
  * Python sources with bytecode. Hard links are separate files. `entries` must hold the directories of every entry.
  */
-export async function openTree(entries: readonly Entry[], warnings: Warnings, signal: AbortSignal): Promise<Tree> {
+export async function openTree(entries: readonly SourceEntry[], warnings: Warnings, signal: AbortSignal): Promise<Tree> {
   const sorted = entries
     .map(entry => ({ entry, key: Buffer.from(entry.path.replaceAll('/', '\0')) }))
     .sort((a, b) => Buffer.compare(a.key, b.key))
@@ -53,7 +53,7 @@ export function warnOfMode(type: 'file' | 'directory', path: string, mode: numbe
 }
 
 async function* tarOf(
-  entries: readonly Entry[],
+  entries: readonly SourceEntry[],
   mtimes: ReadonlyMap<string, number>,
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array> {
@@ -75,8 +75,8 @@ async function* tarOf(
 }
 
 /** Starts to read small files before their turn, so that their system calls overlap. */
-function* readAhead(entries: readonly Entry[]): Generator<Entry> {
-  const started: Entry[] = []
+function* readAhead(entries: readonly SourceEntry[]): Generator<SourceEntry> {
+  const started: SourceEntry[] = []
   for (const entry of entries) {
     started.push(entry.type === 'file' && entry.size <= SMALL_FILE_BYTES ? preloaded(entry) : entry)
     if (started.length > READ_AHEAD_FILES) yield started.shift()!
@@ -97,7 +97,7 @@ function preloaded(file: FileEntry): FileEntry {
   }
 }
 
-function headerOf(entry: Entry, mtimeSeconds: number): Header {
+function headerOf(entry: SourceEntry, mtimeSeconds: number): Header {
   const common = { name: entry.path, mtime: new Date(mtimeSeconds * 1000), uid: 0, gid: 0, uname: '', gname: '' }
   if (entry.type === 'symlink') return { ...common, type: 'symlink', linkname: entry.target, mode: 0o777 }
   const mask = isPrivate(entry.type, entry.mode) ? 0o700 : 0o777
@@ -105,7 +105,7 @@ function headerOf(entry: Entry, mtimeSeconds: number): Header {
   return { ...common, type: 'file', size: entry.size, mode: ((entry.mode & 0o100) !== 0 ? 0o755 : 0o644) & mask }
 }
 
-function append(tar: Pack, entry: Entry, header: Header): Promise<void> {
+function append(tar: Pack, entry: SourceEntry, header: Header): Promise<void> {
   if (entry.type === 'file') return pipeline(entry.read(), tar.entry(header) as unknown as Writable)
   return new Promise((resolve, reject) => {
     tar.entry(header, error => (error == null ? resolve() : reject(error)))

@@ -1,7 +1,7 @@
 import { type AuditTail, type Digest, LIMITS, type Millis } from '../../protocol/index.ts'
 
 /** A stored head of another node's audit log. */
-export interface KeptHead extends AuditTail {
+export interface StoredHead extends AuditTail {
   readonly epoch: number
   readonly at: Millis
   /** The AUDIT_HEAD envelope. */
@@ -10,9 +10,9 @@ export interface KeptHead extends AuditTail {
 
 /** One node's heads: the consistent ones, oldest first, and those that contradict them. */
 export interface HeadList {
-  readonly heads: readonly KeptHead[]
+  readonly heads: readonly StoredHead[]
   /** Each one proves that the node rewrote its log or was restored from an old copy. */
-  readonly conflicts: readonly KeptHead[]
+  readonly conflicts: readonly StoredHead[]
 }
 
 export const NO_HEADS: HeadList = { heads: [], conflicts: [] }
@@ -21,11 +21,11 @@ export const NO_HEADS: HeadList = { heads: [], conflicts: [] }
 const MAX_CONFLICTS = 4
 
 /** `news`: the newest head so far. `known`: a duplicate or older head. `conflict`: it contradicts a stored head. */
-export type Taken = 'news' | 'known' | 'conflict'
+export type HeadVerdict = 'news' | 'known' | 'conflict'
 
 /** Adds a head to a node's list. Pure: the caller stores the returned list. */
-export function takeHead(list: HeadList, head: KeptHead): { readonly list: HeadList; readonly taken: Taken } {
-  const same = (other: KeptHead): boolean => other.seq === head.seq && other.hash === head.hash
+export function takeHead(list: HeadList, head: StoredHead): { readonly list: HeadList; readonly taken: HeadVerdict } {
+  const same = (other: StoredHead): boolean => other.seq === head.seq && other.hash === head.hash
   if (list.heads.some(same) || list.conflicts.some(same)) return { list, taken: 'known' }
   if (list.heads.some(other => contradict(other, head))) {
     const conflicts = [...list.conflicts, head].slice(0, MAX_CONFLICTS)
@@ -37,7 +37,7 @@ export function takeHead(list: HeadList, head: KeptHead): { readonly list: HeadL
 }
 
 /** A log cannot have two entries with the same number, and cannot be shorter after a restart. */
-function contradict(a: Omit<KeptHead, 'bytes'>, b: Omit<KeptHead, 'bytes'>): boolean {
+function contradict(a: Omit<StoredHead, 'bytes'>, b: Omit<StoredHead, 'bytes'>): boolean {
   if (a.seq === b.seq) return a.hash !== b.hash
   const [earlier, later] = a.epoch <= b.epoch ? [a, b] : [b, a]
   return earlier.epoch < later.epoch && earlier.seq > later.seq
@@ -47,7 +47,7 @@ function contradict(a: Omit<KeptHead, 'bytes'>, b: Omit<KeptHead, 'bytes'>): boo
  * Drops one head when there are too many, never the oldest or newest. It picks the one whose neighbours are closest
  * relative to their age, so recent heads stay dense and a rewrite of any age still contradicts a stored head.
  */
-function thin(heads: readonly KeptHead[]): readonly KeptHead[] {
+function thin(heads: readonly StoredHead[]): readonly StoredHead[] {
   if (heads.length <= LIMITS.auditHeads) return heads
   const newest = heads.at(-1)!.seq
   let drop = 1

@@ -27,7 +27,7 @@ export interface BuildRequest {
   readonly reversible?: boolean | undefined
 }
 
-export interface Built {
+export interface BuiltImage {
   readonly digest: Digest
   readonly manifest: Manifest
   /** Chunks that the store did not have before. */
@@ -46,7 +46,7 @@ export async function buildImage(
   store: ChunkReader & ChunkWriter & ImageCatalog,
   request: BuildRequest,
   options: { signal: AbortSignal; onProgress?: (bytes: number) => void },
-): Promise<Built> {
+): Promise<BuiltImage> {
   const { path, kind } = request
   const info = await stat(path).catch((error: NodeJS.ErrnoException) => {
     throw new FleetError(

@@ -1,7 +1,7 @@
 // The content-addressed image store on disk: building, verifying, storing, unpacking and collecting images.
 // Every chunk is checked against its digest in verify-chunk.ts. Nothing here uses the network.
 
-export { type BuildRequest, type Built, buildImage, storeContent } from './build.ts'
+export { type BuildRequest, type BuiltImage, buildImage, storeContent } from './build.ts'
 export {
   BUNDLE_MAGIC,
   type BundledKind,
@@ -17,8 +17,8 @@ export { checksumBefore, HEADROOM } from './chunk-store.ts'
 export { type Collection, type CollectOptions, decideCollection, RECENT_USE_MS, type StoreState } from './collect.ts'
 export { differenceOf, type ImageChange, type ImageDifference, MAX_CHANGES } from './difference.ts'
 export { type Difference, type Drift, driftOf } from './drift.ts'
-export { addOciImage, type Blob, type Span, spansOf, unpackLayout } from './oci.ts'
-export { type Descriptor, MAX_DOCUMENT, MEDIA_TYPE, type OciDocument, parseDocument } from './oci-document.ts'
+export { addOciImage, type OciBlob, type Span, spansOf, unpackLayout } from './oci.ts'
+export { type OciDescriptor, MAX_DOCUMENT_BYTES, MEDIA_TYPE, type OciDocument, parseDocument } from './oci-document.ts'
 export { type Amount, createSpace, mib, type Space, type SpaceInit, type SpaceLimits, type SpaceUse } from './space.ts'
 export {
   type ChunkReader,
@@ -34,5 +34,5 @@ export {
   type StoreMaintenance,
 } from './store.ts'
 export { unpackFile, unpackTree } from './unpack.ts'
-export { parseIndexPart, Uploads } from './uploads.ts'
+export { parseIndexPart, ImageUploads } from './uploads.ts'
 export { type VerifiedChunk, verifyChunk, verifyRun } from './verify-chunk.ts'

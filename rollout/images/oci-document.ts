@@ -1,9 +1,9 @@
 import { isUtf8 } from 'node:buffer'
 import * as z from 'zod'
-import { check, FleetError, fields, objectionText } from '../../protocol/index.ts'
+import { check, FleetError, fields, issueText } from '../../protocol/index.ts'
 
 /** Size limit for a manifest or index. The distribution-spec ("Pushing Manifests") asks for at least 4 MiB. */
-export const MAX_DOCUMENT = 4 * 1024 * 1024
+export const MAX_DOCUMENT_BYTES = 4 * 1024 * 1024
 
 /** Limits on JSON nesting and value count. An index of 500 annotated manifests has about 10,000 values. */
 const MAX_DEPTH = 16
@@ -21,7 +21,7 @@ const descriptorSchema = z.object({
   artifactType: z.string().max(255).optional(),
   annotations,
 })
-export type Descriptor = z.infer<typeof descriptorSchema>
+export type OciDescriptor = z.infer<typeof descriptorSchema>
 
 const common = {
   schemaVersion: z.literal(2),
@@ -52,10 +52,10 @@ const INDEXES: readonly string[] = [MEDIA_TYPE.index, MEDIA_TYPE.dockerList]
 export interface OciDocument {
   readonly mediaType: string
   /** The config and the layers, all of which must be present. */
-  readonly blobs: readonly Descriptor[]
+  readonly blobs: readonly OciDescriptor[]
   /** The manifests of an index, some of which may be absent. */
-  readonly manifests: readonly Descriptor[]
-  readonly subject: Descriptor | undefined
+  readonly manifests: readonly OciDescriptor[]
+  readonly subject: OciDescriptor | undefined
   /** As shown in the referrers list. For a manifest, it defaults to the config's media type. */
   readonly artifactType: string | undefined
   readonly annotations: Readonly<Record<string, string>> | undefined
@@ -63,8 +63,8 @@ export interface OciDocument {
 
 /** Parses an OCI manifest or index. Throws `bad-input` or `too-large`. */
 export function parseDocument(bytes: Uint8Array): OciDocument {
-  if (bytes.byteLength > MAX_DOCUMENT)
-    throw new FleetError('too-large', `a manifest of ${bytes.byteLength} bytes is over the limit of ${MAX_DOCUMENT}`)
+  if (bytes.byteLength > MAX_DOCUMENT_BYTES)
+    throw new FleetError('too-large', `a manifest of ${bytes.byteLength} bytes is over the limit of ${MAX_DOCUMENT_BYTES}`)
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   assertWithinLimits(buffer)
   let raw: unknown
@@ -147,6 +147,6 @@ function asManifest(raw: object): OciDocument {
 
 function checked<T>(schema: z.ZodType<T>, raw: unknown): T {
   const found = check(schema, raw)
-  if (!found.success) throw new FleetError('bad-input', `the manifest is malformed: ${objectionText(found.objection)}`)
+  if (!found.success) throw new FleetError('bad-input', `the manifest is malformed: ${issueText(found.objection)}`)
   return found.data
 }

@@ -14,7 +14,7 @@ import { parseDocument } from './oci-document.ts'
 import type { ChunkReader, ImageCatalog, StoredImage } from './store.ts'
 
 /** An OCI blob: its digest and its chunks. */
-export interface Blob {
+export interface OciBlob {
   readonly digest: Digest
   readonly refs: readonly ChunkRef[]
 }
@@ -32,7 +32,7 @@ export async function addOciImage(
   store: ImageCatalog,
   name: string,
   version: string,
-  blobs: readonly Blob[],
+  blobs: readonly OciBlob[],
 ): Promise<StoredImage> {
   const refs = blobs.flatMap(blob => blob.refs)
   const index = encodeIndex(refs)

@@ -7,7 +7,7 @@ import {
   decodeEntries,
   encodeIndex,
   FleetError,
-  INDEX_ENTRY,
+  INDEX_ENTRY_BYTES,
   indexBytes,
   LIMITS,
   type Manifest,
@@ -19,7 +19,7 @@ import type { ChunkReader, ChunkWriter, Hold, StoreMaintenance } from './store.t
 import { type VerifiedChunk, verifyChunk } from './verify-chunk.ts'
 
 /** Chunks that all open uploads together may list: as many as the largest image has. */
-const MAX_CHUNKS = Math.floor(LIMITS.chunkIndex / INDEX_ENTRY)
+const MAX_CHUNKS = Math.floor(LIMITS.chunkIndex / INDEX_ENTRY_BYTES)
 
 type UploadStore = ChunkReader & ChunkWriter & Pick<StoreMaintenance, 'state'>
 
@@ -100,8 +100,8 @@ export class ImageUpload {
 /** Throws `bad-input` unless the bytes are whole entries of a chunk index. */
 export function parseIndexPart(bytes: Uint8Array): ChunkRef[] {
   const refs = decodeEntries(bytes)
-  if (bytes.byteLength % INDEX_ENTRY !== 0 || refs.some(({ length }) => length < 1 || length > CHUNK.max))
-    throw new FleetError('bad-input', `expected index entries of ${INDEX_ENTRY} bytes: a SHA-256 and a chunk's length`)
+  if (bytes.byteLength % INDEX_ENTRY_BYTES !== 0 || refs.some(({ length }) => length < 1 || length > CHUNK.max))
+    throw new FleetError('bad-input', `expected index entries of ${INDEX_ENTRY_BYTES} bytes: a SHA-256 and a chunk's length`)
   return refs
 }
 
@@ -130,7 +130,7 @@ interface OpenUpload {
 }
 
 /** The uploads that are under way. They live in memory; after a restart a client starts again. */
-export class Uploads {
+export class ImageUploads {
   readonly #store: UploadStore
   readonly #idleMs: number
   readonly #open = new Map<string, OpenUpload>()

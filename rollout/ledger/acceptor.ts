@@ -9,9 +9,9 @@ import {
   type Statement,
 } from '../../protocol/index.ts'
 import { apply } from './apply.ts'
-import { type Ballot, compareBallots, encodeValue, type Reply, type Request, ZERO_BALLOT } from './messages.ts'
+import { type Ballot, compareBallots, encodeValue, type VoterReply, type VoterRequest, ZERO_BALLOT } from './messages.ts'
 import { isRefusal } from './refusal.ts'
-import type { Action, LedgerValue } from './value.ts'
+import type { LedgerAction, LedgerValue } from './value.ts'
 
 /**
  * A voter's state for one group's ledger. It must be on disk before any reply that depends on it is sent (Rystsov,
@@ -34,7 +34,7 @@ export interface VoterContext {
   /** The group's initial voters according to the policy. An install of epoch 1 with other voters is refused. */
   readonly genesisVoters: (group: string) => readonly NodeId[]
   /** Why this node rejects a new plan, if it does. The proposer may have skipped validation or have a wrong clock. */
-  readonly objection: (plan: Statement<Plan>) => string | undefined
+  readonly planRejection: (plan: Statement<Plan>) => string | undefined
   /** The first value from the newest operator-signed recovery on this node's disk, if the group has had one. */
   readonly recovered: (group: string) => LedgerValue | undefined
   readonly now: () => Millis
@@ -48,16 +48,16 @@ export interface VoterContext {
  */
 export function vote(
   state: VoterState | null,
-  request: Request,
+  request: VoterRequest,
   context: VoterContext,
-): { state: VoterState | null; reply: Reply } {
+): { state: VoterState | null; reply: VoterReply } {
   const first = context.recovered(request.group)
   // A recovery has superseded this voter's epoch, so it must stop answering for that epoch.
   if (first !== undefined && (state === null || state.first.epoch < first.epoch)) {
     if (first.voters.includes(context.self)) return vote(installedIn(first, null), request, context)
     if (epochOf(request) < first.epoch) return { state, reply: { type: 'moved', first } }
   }
-  const same = (reply: Reply): { state: VoterState | null; reply: Reply } => ({ state, reply })
+  const same = (reply: VoterReply): { state: VoterState | null; reply: VoterReply } => ({ state, reply })
   if (request.type === 'install') return install(state, request.first, context)
   if (state === null || state.first.epoch < request.epoch) return same({ type: 'not-installed' })
   if (state.first.epoch > request.epoch) return same({ type: 'moved', first: state.first })
@@ -78,7 +78,7 @@ export function vote(
   }
 }
 
-const epochOf = (request: Request): number => (request.type === 'install' ? request.first.epoch : request.epoch)
+const epochOf = (request: VoterRequest): number => (request.type === 'install' ? request.first.epoch : request.epoch)
 
 const installedIn = (first: LedgerValue, plan: Statement<Plan> | null): VoterState => ({
   first,
@@ -90,16 +90,16 @@ const installedIn = (first: LedgerValue, plan: Statement<Plan> | null): VoterSta
 
 /** A voter must not accept a value that it could not load from disk again: it could never vote after a restart. */
 const isTooLarge = (value: LedgerValue): boolean => encodeValue(value).byteLength > LIMITS.ledgerValue
-const TOO_LARGE: Reply = {
+const TOO_LARGE: VoterReply = {
   type: 'illegal',
   reason: `the ledger value exceeds the limit of ${LIMITS.ledgerValue} bytes`,
 }
 
 function accept(
   state: VoterState,
-  request: Extract<Request, { type: 'accept' }>,
+  request: Extract<VoterRequest, { type: 'accept' }>,
   context: VoterContext,
-): { state: VoterState; reply: Reply } {
+): { state: VoterState; reply: VoterReply } {
   const { ballot, value, change } = request
   // An equal ballot passes, so a redelivered accept gets the same reply.
   if (compareBallots(ballot, state.promised) < 0)
@@ -134,10 +134,10 @@ function accept(
  * apply only to changes, never to a rewrite of an existing value, which other voters may already have accepted.
  */
 function localRejection(
-  action: Action,
+  action: LedgerAction,
   result: LedgerValue,
   plan: Plan | undefined,
-  { objection, now }: VoterContext,
+  { planRejection: objection, now }: VoterContext,
 ): string | undefined {
   if (action.type === 'start') return objection(action.plan)
   if (action.type !== 'grant' || plan === undefined || result.permits.at(-1)?.kind !== 'replace') return undefined
@@ -147,7 +147,7 @@ function localRejection(
 /** Finds the plan that the new value names: in the request, in the voter's state, or in the node's store. */
 function planOf(
   state: VoterState,
-  request: Extract<Request, { type: 'accept' }>,
+  request: Extract<VoterRequest, { type: 'accept' }>,
   context: VoterContext,
 ): Statement<Plan> | undefined {
   const id = request.value.plan
@@ -163,7 +163,7 @@ function install(
   state: VoterState | null,
   first: LedgerValue,
   context: VoterContext,
-): { state: VoterState | null; reply: Reply } {
+): { state: VoterState | null; reply: VoterReply } {
   // Already installed. Reinstalling would overwrite later writes with the first value.
   if (state !== null && state.first.epoch === first.epoch) return { state, reply: { type: 'installed' } }
   if (state !== null && state.first.epoch > first.epoch) return { state, reply: { type: 'moved', first: state.first } }

@@ -20,7 +20,7 @@ import {
   storedNoRollbackText,
 } from './stages.ts'
 import { stalled } from './stall.ts'
-import { type Action, isOfHost, type LedgerValue, type Permit, type Refusal } from './value.ts'
+import { type LedgerAction, isHostPermit, type LedgerValue, type Permit, type Refusal } from './value.ts'
 
 /** How many failed images a group remembers. The oldest is dropped first. */
 const MAX_DENIED = 64
@@ -65,14 +65,14 @@ export function genesis(group: string, voters: readonly NodeId[]): LedgerValue {
  *
  * `plan` is the plan that the value names, or for `start` the new plan. Actions that need it are refused without it.
  */
-export function apply(value: LedgerValue, action: Action, plan: Plan | undefined): LedgerValue | Refusal {
+export function apply(value: LedgerValue, action: LedgerAction, plan: Plan | undefined): LedgerValue | Refusal {
   if (value.successors !== null) return refuse('closed', `epoch ${value.epoch} of this ledger is closed`)
   const result = refuseIfStale(value, action) ?? transition(value, action, plan)
   return isRefusal(result) ? result : { ...result, version: value.version + 1 }
 }
 
 /** Refuses an operator command that has already taken effect or targets another generation, such as a retry. */
-function refuseIfStale({ generation, wave, phase }: LedgerValue, action: Action): Refusal | undefined {
+function refuseIfStale({ generation, wave, phase }: LedgerValue, action: LedgerAction): Refusal | undefined {
   if (!('meant' in action) || action.meant === undefined) return undefined
   const { meant } = action
   if (meant.generation !== generation)
@@ -85,7 +85,7 @@ function refuseIfStale({ generation, wave, phase }: LedgerValue, action: Action)
   return undefined
 }
 
-function transition(value: LedgerValue, action: Action, plan: Plan | undefined): LedgerValue | Refusal {
+function transition(value: LedgerValue, action: LedgerAction, plan: Plan | undefined): LedgerValue | Refusal {
   switch (action.type) {
     case 'start':
       return start(value, action)
@@ -123,7 +123,7 @@ function transition(value: LedgerValue, action: Action, plan: Plan | undefined):
   }
 }
 
-function start(before: LedgerValue, { plan, now }: Extract<Action, { type: 'start' }>): LedgerValue | Refusal {
+function start(before: LedgerValue, { plan, now }: Extract<LedgerAction, { type: 'start' }>): LedgerValue | Refusal {
   const { body } = plan
   const value = settled(before)
   if (value.plan === plan.id) return refuse('unchanged', `generation ${body.generation} has been started already`)
@@ -177,7 +177,7 @@ function start(before: LedgerValue, { plan, now }: Extract<Action, { type: 'star
 
 function release(
   value: LedgerValue,
-  action: Extract<Action, { type: 'release' }>,
+  action: Extract<LedgerAction, { type: 'release' }>,
   plan: Plan | undefined,
 ): LedgerValue | Refusal {
   const permit = value.permits.find(held => held.node === action.node && held.token === action.token)
@@ -236,7 +236,7 @@ const isForward = (phase: LedgerValue['phase']): boolean =>
 
 function recordUnhealthy(
   value: LedgerValue,
-  { node, seat = node, generation, reason, now }: Extract<Action, { type: 'unwell' }>,
+  { node, seat = node, generation, reason, now }: Extract<LedgerAction, { type: 'unwell' }>,
   plan: Plan | undefined,
 ): LedgerValue | Refusal {
   if (plan === undefined || !isForward(activePhase(value)))
@@ -247,7 +247,7 @@ function recordUnhealthy(
   if (generation !== value.generation || !(value.local || hasBit(value.ok, index)))
     return refuse('turn', 'the node has not been replaced in this generation')
   if (hasBit(value.failed, index)) return refuse('unchanged', 'the ledger has already recorded this')
-  if (value.permits.some(permit => permit.node === node && isOfHost(permit)))
+  if (value.permits.some(permit => permit.node === node && isHostPermit(permit)))
     return refuse('turn', 'the node is drained or rebooting, so its health does not count against the image')
   return fail({ ...value, progressAt: now }, plan, index, reason)
 }
@@ -262,7 +262,7 @@ function endSoak(value: LedgerValue, now: Millis, plan: Plan | undefined): Ledge
 
 function recordAlreadyUpdated(
   value: LedgerValue,
-  { node, seat = node, generation, image, now }: Extract<Action, { type: 'already' }>,
+  { node, seat = node, generation, image, now }: Extract<LedgerAction, { type: 'already' }>,
   plan: Plan | undefined,
 ): LedgerValue | Refusal {
   if (plan === undefined) return refuse('phase', 'the ledger has no plan')
@@ -338,7 +338,7 @@ function undo(value: LedgerValue, reason: string, now: Millis, plan: Plan | unde
 
 function writeOff(
   value: LedgerValue,
-  { node, reason, now }: Extract<Action, { type: 'write-off' }>,
+  { node, reason, now }: Extract<LedgerAction, { type: 'write-off' }>,
   plan: Plan | undefined,
 ): LedgerValue | Refusal {
   if (value.fenced.includes(node)) return refuse('unchanged', 'this node is written off already')
@@ -363,7 +363,7 @@ function writeOff(
 
 function reconfigure(
   value: LedgerValue,
-  { voters, of }: Extract<Action, { type: 'reconfigure' }>,
+  { voters, of }: Extract<LedgerAction, { type: 'reconfigure' }>,
 ): LedgerValue | Refusal {
   // A set chosen in an earlier epoch may include a node that has since handed over its vote and left.
   if (of !== undefined && of !== value.epoch)

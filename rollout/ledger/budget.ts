@@ -1,5 +1,5 @@
 import type { NodeId, Plan } from '../../protocol/index.ts'
-import type { Down, LedgerValue, Refusal } from './value.ts'
+import type { UnavailableMember, LedgerValue, Refusal } from './value.ts'
 
 /**
  * The most permits held at once, whatever the budget. Each takes up to 150 bytes of the value, which is gossiped on
@@ -15,7 +15,7 @@ export const MAX_PERMITS = 250
 export function overBudget(
   value: LedgerValue,
   plan: Plan | undefined,
-  { node, zone: at, unavailable }: { node: NodeId; zone: string; unavailable: readonly Down[] },
+  { node, zone: at, unavailable }: { node: NodeId; zone: string; unavailable: readonly UnavailableMember[] },
   budget: number,
 ): Refusal | undefined {
   if (value.permits.length >= MAX_PERMITS)

@@ -8,16 +8,16 @@ import {
   type Statement,
   toFleetError,
 } from '../../protocol/index.ts'
-import type { ProposerOutcome, Reply, Request } from './messages.ts'
+import type { ProposerOutcome, VoterReply, VoterRequest } from './messages.ts'
 import { createProposer, type ProposerEffect, type ProposerInput } from './proposer.ts'
-import type { Action, LedgerValue } from './value.ts'
+import type { LedgerAction, LedgerValue } from './value.ts'
 
 export interface LedgerClient {
   /**
    * Proposes one action. A client runs its proposals one at a time, because concurrent ones would preempt each other.
    * `signal` also cancels the wait.
    */
-  propose(action: Action, signal: AbortSignal): Promise<ProposerOutcome>
+  propose(action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome>
   /** A quorum read: returns a committed value at least as new as the start of the call. */
   read(signal: AbortSignal): Promise<ProposerOutcome>
   /** Points the client at the voters of `value`, if it is from a later epoch. */
@@ -31,7 +31,7 @@ export interface LedgerClientInit {
   readonly genesis: LedgerValue
   readonly plan: (id: Digest) => Statement<Plan> | undefined
   /** One request to one voter. Rejects when it cannot be reached. */
-  readonly send: (voter: NodeId, request: Request, signal: AbortSignal) => Promise<Reply>
+  readonly send: (voter: NodeId, request: VoterRequest, signal: AbortSignal) => Promise<VoterReply>
   readonly random: Random
   readonly now: () => Millis
 }
@@ -44,7 +44,7 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
   /** Aborted on a recovery, to cancel requests to the voters that it replaced. */
   let eraAbort = new AbortController()
 
-  const run = (action: Action | null, signal: AbortSignal): Promise<ProposerOutcome> =>
+  const run = (action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> =>
     new Promise(resolve => {
       const proposer = createProposer({ self: init.self, first, round, action, plan: init.plan, random: init.random })
       const over = new AbortController()

@@ -2,7 +2,7 @@ import type { Millis, Plan } from '../../protocol/index.ts'
 import { apply } from './apply.ts'
 import type { ProposerOutcome } from './messages.ts'
 import { isRefusal } from './refusal.ts'
-import type { Action, LedgerValue } from './value.ts'
+import type { LedgerAction, LedgerValue } from './value.ts'
 
 /** How long a committed value stays fresh enough to refuse a permit without a quorum. */
 const FRESH_MS = 2_000
@@ -11,9 +11,9 @@ const FRESH_MS = 2_000
  * Refuses a permit request using a recently committed value; most requests lose to a node that just took the permit. A
  * refusal needs no quorum, because the host only retries. Returns undefined if a quorum must decide.
  */
-export function refusedInVain(
+export function fastReject(
   known: { readonly value: LedgerValue; readonly at: Millis } | undefined,
-  action: Action,
+  action: LedgerAction,
   planOf: (value: LedgerValue) => Plan | undefined,
   now: Millis,
 ): Extract<ProposerOutcome, { type: 'refused' }> | undefined {

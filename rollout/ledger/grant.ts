@@ -4,7 +4,7 @@ import { budgetOutsideRollout, overBudget } from './budget.ts'
 import { refuse } from './refusal.ts'
 import { seatOf } from './seat.ts'
 import { advance, hasFailed, isBehind, isOver, limitReached, settled, stageEnd, stagesOf } from './stages.ts'
-import { type Action, isOfHost, type LedgerValue, type Permit, type Refusal } from './value.ts'
+import { type LedgerAction, isHostPermit, type LedgerValue, type Permit, type Refusal } from './value.ts'
 
 /**
  * Grants a permit or refuses it. This is the only place where a request for a permit is decided. Each request is
@@ -12,7 +12,7 @@ import { type Action, isOfHost, type LedgerValue, type Permit, type Refusal } fr
  */
 export function grantPermit(
   value: LedgerValue,
-  action: Extract<Action, { type: 'grant' }>,
+  action: Extract<LedgerAction, { type: 'grant' }>,
   plan: Plan | undefined,
 ): LedgerValue | Refusal {
   const { node, seat = node, zone, now } = action
@@ -31,7 +31,7 @@ export function grantPermit(
   if (held !== undefined) {
     const same =
       whole === undefined
-        ? !isOfHost(held) && held.kind !== 'recover'
+        ? !isHostPermit(held) && held.kind !== 'recover'
         : held.kind === whole.kind && held.holder === whole.holder
     return same
       ? refuse('unchanged', 'the node already holds a permit')
@@ -62,7 +62,7 @@ export function grantPermit(
 function hostPermitOf({
   reboot,
   drain,
-}: Extract<Action, { type: 'grant' }>): Pick<Permit, 'kind' | 'holder'> | undefined {
+}: Extract<LedgerAction, { type: 'grant' }>): Pick<Permit, 'kind' | 'holder'> | undefined {
   if (reboot !== undefined) return { kind: 'reboot', holder: reboot }
   return drain === true ? { kind: 'drain' } : undefined
 }
@@ -73,7 +73,7 @@ function hostPermitOf({
  */
 function grantHost(
   value: LedgerValue,
-  { node, zone, unavailable, now }: Extract<Action, { type: 'grant' }>,
+  { node, zone, unavailable, now }: Extract<LedgerAction, { type: 'grant' }>,
   whole: Pick<Permit, 'kind' | 'holder'>,
   plan: Plan | undefined,
 ): LedgerValue | Refusal {

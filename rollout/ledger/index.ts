@@ -5,7 +5,7 @@ export { apply, genesis, successor } from './apply.ts'
 export { countBits, hasBit } from './bits.ts'
 export { crowdedZones } from './budget.ts'
 export { createLedgerClient, type LedgerClient } from './client.ts'
-export { refusedInVain } from './fast-reject.ts'
+export { fastReject } from './fast-reject.ts'
 export { endOf } from './history.ts'
 export { invariants } from './invariants.ts'
 export {
@@ -24,8 +24,8 @@ export {
   encodeValue,
   isDelegated,
   type ProposerOutcome,
-  type Reply,
-  type Request,
+  type VoterReply,
+  type VoterRequest,
 } from './messages.ts'
 export {
   createProposer,
@@ -35,17 +35,17 @@ export {
 } from './proposer.ts'
 export { draftRecovery, recovered } from './recovery.ts'
 export { isRefusal, refuse } from './refusal.ts'
-export { activePhase, beginOf, countSettled, hasFailed, isBehind, isOver, settled, soakOf, stagesOf } from './stages.ts'
+export { activePhase, stageStart, countSettled, hasFailed, isBehind, isOver, settled, soakOf, stagesOf } from './stages.ts'
 export { awaited, stalled } from './stall.ts'
 export {
-  type Action,
-  type Down,
-  isOfHost,
+  type LedgerAction,
+  type UnavailableMember,
+  isHostPermit,
   type LedgerValue,
-  type Past,
+  type HistoryEntry,
   type Permit,
   type PermitKind,
   type Refusal,
 } from './value.ts'
 export { createVoter, decodeState, encodeState, type Voter, type VoterStore } from './voter.ts'
-export { type Candidate, fillVoters, nextVoters } from './voters.ts'
+export { type VoterCandidate, fillVoters, nextVoters } from './voters.ts'

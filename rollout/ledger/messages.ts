@@ -1,8 +1,8 @@
 import * as z from 'zod'
 import type { Millis, Plan, Statement } from '../../protocol/index.ts'
-import { check, decode, encode, FleetError, fields, LIMITS, objectionText, PHASES } from '../../protocol/index.ts'
+import { check, decode, encode, FleetError, fields, LIMITS, issueText, PHASES } from '../../protocol/index.ts'
 import { MAX_HISTORY } from './history.ts'
-import { type Action, type LedgerValue, REFUSALS, type Refusal } from './value.ts'
+import { type LedgerAction, type LedgerValue, REFUSALS, type Refusal } from './value.ts'
 
 /** Orders proposals within one epoch: by round, then by proposer. Round 0 is the value that the epoch was installed with. */
 export interface Ballot {
@@ -15,7 +15,7 @@ export const compareBallots = (a: Ballot, b: Ballot): number =>
   a.round - b.round || (a.node < b.node ? -1 : a.node > b.node ? 1 : 0)
 
 /** What a proposer asks of a voter. */
-export type Request =
+export type VoterRequest =
   | { readonly type: 'read'; readonly group: string; readonly epoch: number }
   | { readonly type: 'prepare'; readonly group: string; readonly epoch: number; readonly ballot: Ballot }
   | {
@@ -25,14 +25,14 @@ export type Request =
       readonly ballot: Ballot
       readonly value: LedgerValue
       /** The transition that produced the value; null when an existing value is rewritten. */
-      readonly change: { readonly from: LedgerValue; readonly action: Action } | null
+      readonly change: { readonly from: LedgerValue; readonly action: LedgerAction } | null
       /** The plan that the change needs. Sent only after the voter replies `need-plan`. */
       readonly plan: Statement<Plan> | null
     }
   /** Opens an epoch at a voter, with its first value. */
   | { readonly type: 'install'; readonly group: string; readonly first: LedgerValue }
 
-export type Reply =
+export type VoterReply =
   | { readonly type: 'state'; readonly ballot: Ballot; readonly value: LedgerValue }
   | { readonly type: 'promised'; readonly accepted: Ballot; readonly value: LedgerValue }
   | { readonly type: 'accepted' }
@@ -156,13 +156,13 @@ const actionSchema = z.discriminatedUnion('type', [
  * arrive before the reply to the next request.
  */
 const delegatedTypes = ['grant', 'already', 'unwell', 'soaked', 'stall'] as const
-export type DelegatedAction = Extract<Action, { type: (typeof delegatedTypes)[number] }>
-export const isDelegated = (action: Action): action is DelegatedAction =>
+export type DelegatedAction = Extract<LedgerAction, { type: (typeof delegatedTypes)[number] }>
+export const isDelegated = (action: LedgerAction): action is DelegatedAction =>
   (delegatedTypes as readonly string[]).includes(action.type) &&
   !(action.type === 'grant' && (action.drain === true || action.reboot !== undefined))
 const proposalSchema = z.object({
   group: label,
-  action: actionSchema.refine(action => isDelegated(action as Action)),
+  action: actionSchema.refine(action => isDelegated(action as LedgerAction)),
 })
 const outcomeSchema: z.ZodType<ProposerOutcome> = z.discriminatedUnion('type', [
   z.object({ type: z.literal('committed'), value: valueSchema }),
@@ -206,7 +206,7 @@ const replySchema = z.discriminatedUnion('type', [
 export const encodeValue = (value: LedgerValue): Uint8Array => encode(value)
 export const decodeValue = (bytes: Uint8Array): LedgerValue => parse(valueSchema, bytes, LIMITS.ledgerValue)
 
-export function encodeRequest(request: Request): Uint8Array {
+export function encodeRequest(request: VoterRequest): Uint8Array {
   if (request.type !== 'accept') return encode(request)
   const { change, plan } = request
   const action = change?.action.type === 'start' ? { ...change.action, plan: change.action.plan.bytes } : change?.action
@@ -218,11 +218,11 @@ export function encodeRequest(request: Request): Uint8Array {
 }
 
 /** Throws `corrupt` or `too-large` on an invalid request. `open` decodes each embedded plan and may throw too. */
-export function decodeRequest(bytes: Uint8Array, open: (plan: Uint8Array) => Statement<Plan>): Request {
+export function decodeRequest(bytes: Uint8Array, open: (plan: Uint8Array) => Statement<Plan>): VoterRequest {
   const raw = parse(requestSchema, bytes, LIMITS.rpcMessage)
   if (raw.type !== 'accept') return raw
   const { change, plan } = raw
-  const action: Action | undefined =
+  const action: LedgerAction | undefined =
     change?.action.type === 'start' ? { ...change.action, plan: open(change.action.plan) } : change?.action
   return {
     ...raw,
@@ -240,11 +240,11 @@ export const decodeProposal = (bytes: Uint8Array): { readonly group: string; rea
 export const encodeOutcome = (outcome: ProposerOutcome): Uint8Array => encode(outcome)
 export const decodeOutcome = (bytes: Uint8Array): ProposerOutcome => parse(outcomeSchema, bytes, LIMITS.rpcMessage)
 
-export const encodeReply = (reply: Reply): Uint8Array => encode(reply)
-export const decodeReply = (bytes: Uint8Array): Reply => parse(replySchema, bytes, LIMITS.rpcMessage)
+export const encodeReply = (reply: VoterReply): Uint8Array => encode(reply)
+export const decodeReply = (bytes: Uint8Array): VoterReply => parse(replySchema, bytes, LIMITS.rpcMessage)
 
 function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array, maxBytes: number): T {
   const parsed = check(schema, decode(bytes, maxBytes))
-  if (!parsed.success) throw new FleetError('corrupt', `invalid ledger message: ${objectionText(parsed.objection)}`)
+  if (!parsed.success) throw new FleetError('corrupt', `invalid ledger message: ${issueText(parsed.objection)}`)
   return parsed.data
 }

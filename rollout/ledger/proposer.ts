@@ -8,9 +8,9 @@ import {
   type Statement,
 } from '../../protocol/index.ts'
 import { apply, successor } from './apply.ts'
-import { type Ballot, compareBallots, type ProposerOutcome, type Reply, type Request } from './messages.ts'
+import { type Ballot, compareBallots, type ProposerOutcome, type VoterReply, type VoterRequest } from './messages.ts'
 import { isRefusal } from './refusal.ts'
-import type { Action, LedgerValue } from './value.ts'
+import type { LedgerAction, LedgerValue } from './value.ts'
 
 export interface ProposerInit {
   readonly self: NodeId
@@ -19,7 +19,7 @@ export interface ProposerInit {
   /** The highest round seen so far in that epoch; 0 when none. A good guess saves a round trip. */
   readonly round: number
   /** null: a read. */
-  readonly action: Action | null
+  readonly action: LedgerAction | null
   readonly plan: (id: Digest) => Statement<Plan> | undefined
   readonly random: Random
 }
@@ -27,11 +27,11 @@ export interface ProposerInit {
 export type ProposerInput =
   | { readonly type: 'begin' }
   | { readonly type: 'wake' }
-  | { readonly type: 'reply'; readonly from: NodeId; readonly serial: number; readonly reply: Reply }
+  | { readonly type: 'reply'; readonly from: NodeId; readonly serial: number; readonly reply: VoterReply }
 
 export type ProposerEffect =
   /** Pass the reply back with the same serial. Replies with an older serial are ignored. */
-  | { readonly type: 'ask'; readonly voter: NodeId; readonly serial: number; readonly request: Request }
+  | { readonly type: 'ask'; readonly voter: NodeId; readonly serial: number; readonly request: VoterRequest }
   | { readonly type: 'wakeAt'; readonly at: Millis }
   | { readonly type: 'done'; readonly outcome: ProposerOutcome; readonly first: LedgerValue; readonly round: number }
 
@@ -57,7 +57,7 @@ type Round =
   | {
       readonly at: 'accept'
       readonly ballot: Ballot
-      readonly request: Extract<Request, { type: 'accept' }>
+      readonly request: Extract<VoterRequest, { type: 'accept' }>
       readonly then: ProposerOutcome
       readonly accepted: Set<NodeId>
       /** Voters that replied `illegal`. Retrying will not change their answer. */
@@ -97,8 +97,8 @@ export function createProposer(init: ProposerInit): Proposer {
 
   const { group } = init.first
   const majority = (value: LedgerValue): number => (value.voters.length >> 1) + 1
-  const ask = (voter: NodeId, request: Request): void => void effects.push({ type: 'ask', voter, serial, request })
-  const askAll = (voters: readonly NodeId[], request: Request): void => {
+  const ask = (voter: NodeId, request: VoterRequest): void => void effects.push({ type: 'ask', voter, serial, request })
+  const askAll = (voters: readonly NodeId[], request: VoterRequest): void => {
     for (const voter of voters) ask(voter, request)
   }
 
@@ -161,12 +161,12 @@ export function createProposer(init: ProposerInit): Proposer {
     now: Millis,
     ballot: Ballot,
     value: LedgerValue,
-    change: Extract<Request, { type: 'accept' }>['change'],
+    change: Extract<VoterRequest, { type: 'accept' }>['change'],
     then: ProposerOutcome,
   ): void => {
     serial += 1
     deadline = millis(now + ROUND_TIMEOUT_MS)
-    const request: Extract<Request, { type: 'accept' }> = {
+    const request: Extract<VoterRequest, { type: 'accept' }> = {
       type: 'accept',
       group,
       epoch: first.epoch,
@@ -202,7 +202,7 @@ export function createProposer(init: ProposerInit): Proposer {
     backoffBaseMs = Math.min(BACKOFF_MS.last / 2, Math.max(BACKOFF_MS.first, now - roundStartedAt))
   }
 
-  const onReply = (now: Millis, from: NodeId, reply: Reply): void => {
+  const onReply = (now: Millis, from: NodeId, reply: VoterReply): void => {
     if (reply.type === 'moved') {
       lastError = `the ledger has moved to epoch ${reply.first.epoch}`
       return moveTo(now, reply.first)

@@ -19,7 +19,7 @@ export const activePhase = ({ phase, resumeTo }: LedgerValue): LedgerValue['phas
   phase === 'paused' && resumeTo !== null ? resumeTo : phase
 
 /** The roster index of the first node that a stage adds. */
-export const beginOf = (plan: Plan, wave: number): number => (wave === 0 ? 0 : (stagesOf(plan)[wave - 1] ?? 0))
+export const stageStart = (plan: Plan, wave: number): number => (wave === 0 ? 0 : (stagesOf(plan)[wave - 1] ?? 0))
 
 const isLast = (value: LedgerValue, plan: Plan): boolean => value.wave >= stagesOf(plan).length - 1
 

@@ -8,7 +8,7 @@ import type { Digest, Millis, NodeId, Plan, RolloutPhase, Statement } from '../.
 export type PermitKind = 'replace' | 'revert' | 'renew' | 'reboot' | 'drain' | 'recover'
 
 /** Whether a permit covers the whole host. A layer may neither use nor release such a permit. */
-export const isOfHost = ({ kind }: Pick<Permit, 'kind'>): boolean => kind === 'reboot' || kind === 'drain'
+export const isHostPermit = ({ kind }: Pick<Permit, 'kind'>): boolean => kind === 'reboot' || kind === 'drain'
 
 /** A host's right to be down. It never expires: a holder that vanished is unavailable, so it must keep counting. */
 export interface Permit {
@@ -32,13 +32,13 @@ interface Seated {
 }
 
 /** A group member that appears to be down without a permit. */
-export interface Down {
+export interface UnavailableMember {
   readonly node: NodeId
   readonly zone: string
 }
 
 /** One generation in the ledger's history. */
-export interface Past {
+export interface HistoryEntry {
   readonly generation: number
   readonly plan: Digest
   readonly layer: string
@@ -98,7 +98,7 @@ export interface LedgerValue {
   /** Written-off nodes, which never get a permit again. */
   readonly fenced: readonly NodeId[]
   /** Recent generations, oldest first. The last entry is the current one and has no `end`. */
-  readonly history: readonly Past[]
+  readonly history: readonly HistoryEntry[]
   /** Wall clock of the last grant, release or phase change, for the progress deadline. */
   readonly progressAt: Millis
 }
@@ -114,7 +114,7 @@ interface OperatorCommand {
 }
 
 /** Every transition of a ledger. `apply` defines what each one does. */
-export type Action =
+export type LedgerAction =
   /** A new plan begins. Refused while another generation is active. */
   | { readonly type: 'start'; readonly plan: Statement<Plan>; readonly now: Millis }
   /**
@@ -125,7 +125,7 @@ export type Action =
       readonly type: 'grant'
       readonly node: NodeId
       readonly zone: string
-      readonly unavailable: readonly Down[]
+      readonly unavailable: readonly UnavailableMember[]
       /** Reinstall the current image of a tainted slot (drift, expired hotfix, age). Only between generations. */
       readonly renew?: true | undefined
       /** The client that wants to reboot the host. Only between generations; the host need not be in the plan. */

@@ -1,6 +1,6 @@
 import { decode, encode, FleetError, type NodeId } from '../../protocol/index.ts'
 import { type VoterContext, type VoterState, vote } from './acceptor.ts'
-import { decodeValue, encodeValue, type Reply, type Request } from './messages.ts'
+import { decodeValue, encodeValue, type VoterReply, type VoterRequest } from './messages.ts'
 
 /** Durable storage for a voter's state. `save` resolves once the state is on disk. */
 export interface VoterStore {
@@ -15,7 +15,7 @@ export interface VoterStore {
  * failed write it stops answering for that group until restarted, since it could forget what it promised.
  */
 export interface Voter {
-  answer(request: Request): Promise<Reply>
+  answer(request: VoterRequest): Promise<VoterReply>
   /** The voter's stored state; null if it never voted for this group. Throws `corrupt`. */
   recall(group: string): Promise<VoterState | null>
 }
@@ -39,7 +39,7 @@ export function createVoter(
     return state
   }
 
-  const handle = async (request: Request): Promise<Reply> => {
+  const handle = async (request: VoterRequest): Promise<VoterReply> => {
     const { group } = request
     if (writeErrors.has(group))
       throw new FleetError(

@@ -1,6 +1,6 @@
 import type { NodeId } from '../../protocol/index.ts'
 
-export interface Candidate {
+export interface VoterCandidate {
   readonly node: NodeId
   readonly zone: string
   readonly group: string
@@ -26,7 +26,7 @@ const majority = (count: number): number => (count >> 1) + 1
 export function nextVoters(
   group: string,
   voters: readonly NodeId[],
-  candidates: readonly Candidate[],
+  candidates: readonly VoterCandidate[],
   isGone: (node: NodeId) => boolean,
 ): readonly NodeId[] | undefined {
   const present = new Set(candidates.filter(({ here, node }) => here && !isGone(node)).map(({ node }) => node))
@@ -43,7 +43,7 @@ export function nextVoters(
 export function fillVoters(
   group: string,
   staying: readonly NodeId[],
-  candidates: readonly Candidate[],
+  candidates: readonly VoterCandidate[],
   isGone: (node: NodeId) => boolean,
 ): readonly NodeId[] {
   const steady = candidates.filter(candidate => candidate.steady && !isGone(candidate.node))

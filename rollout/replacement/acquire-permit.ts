@@ -2,7 +2,7 @@ import { type Digest, type Millis, millis } from '../../protocol/index.ts'
 import { countSettled } from '../ledger/stages.ts'
 import type { LedgerValue, Permit, Refusal } from '../ledger/value.ts'
 import { backoff, becomeIdle, type ReplacementState, save, setStatus } from './state.ts'
-import { FAR, type Move, next, type Wanted } from './target.ts'
+import { FAR, type Move, nextMove, type ReplacementTarget } from './target.ts'
 import type { ReplaceIntent } from './types.ts'
 
 // The steps before a permit is held. Nothing is disrupted yet, so any of them can be dropped if the target changes.
@@ -32,7 +32,7 @@ const moveOf = (
   { node, seat, layer, current, plan, mark, consent }: ReplacementState,
   now: Millis,
   value: LedgerValue,
-): Move => next({ now, node, seat, layer, current, value, plan, mark, consent })
+): Move => nextMove({ now, node, seat, layer, current, value, plan, mark, consent })
 
 /** Starts or updates the work that the ledger asks of this node. Call only while no intent is held. */
 export function reconcile(m: ReplacementState, now: Millis): void {
@@ -97,7 +97,7 @@ export function reconcile(m: ReplacementState, now: Millis): void {
   }
 }
 
-function headStartOfOthers({ plan, seat }: ReplacementState, value: LedgerValue, { kind, minHealthy }: Wanted): number {
+function headStartOfOthers({ plan, seat }: ReplacementState, value: LedgerValue, { kind, minHealthy }: ReplacementTarget): number {
   if (plan === undefined || kind !== 'replace' || value.local) return 0
   const { roster, maxUnavailable } = plan.body
   const settled = countSettled(value)
@@ -106,7 +106,7 @@ function headStartOfOthers({ plan, seat }: ReplacementState, value: LedgerValue,
 }
 
 /** Requests that the image be fetched, verified and unpacked. */
-export function stage(m: ReplacementState, wanted: Wanted): void {
+export function stage(m: ReplacementState, wanted: ReplacementTarget): void {
   m.stage = { at: 'staging', wanted, again: null }
   m.effects.push({ type: 'stage', image: wanted.image })
   setStatus(m, 'fetching', `fetching ${wanted.version} from peers`)
@@ -140,7 +140,7 @@ const outOfTurn = ({ plan, random }: ReplacementState): number =>
 const soonAfter = (m: ReplacementState, opens: Millis): Millis => millis(opens + m.random.int(OUT_OF_TURN_MS))
 
 /** Schedules a permit request for when it is likely to succeed, so that waiting nodes do not flood the voters. */
-export function schedulePermitRequest(m: ReplacementState, now: Millis, wanted: Wanted): void {
+export function schedulePermitRequest(m: ReplacementState, now: Millis, wanted: ReplacementTarget): void {
   if (m.stage.at !== 'asking' || m.stage.asked !== null) return
   const missing = wanted.kind === 'replace' ? unmetRequirement(m) : undefined
   if (missing !== undefined) {
@@ -199,13 +199,13 @@ export function requestPermit(m: ReplacementState, now: Millis): void {
   m.effects.push({ type: 'ask-permit', renew: move.wanted.kind === 'renew' })
 }
 
-export function askReady(m: ReplacementState, wanted: Wanted): void {
+export function askReady(m: ReplacementState, wanted: ReplacementTarget): void {
   m.stage = { at: 'readying', wanted, again: null }
   m.effects.push({ type: 'ask-ready', image: wanted.image })
   setStatus(m, 'staged', 'running the ready hook')
 }
 
-export function onPermitGranted(m: ReplacementState, permit: Permit, wanted: Wanted): void {
+export function onPermitGranted(m: ReplacementState, permit: Permit, wanted: ReplacementTarget): void {
   m.failures = 0
   m.flipFailures = 0
   const intent: ReplaceIntent = {

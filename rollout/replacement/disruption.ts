@@ -8,7 +8,7 @@ import type { ReplaceIntent } from './types.ts'
 // Takes a layer down under its permit: drain, confirm the permit with a quorum read, flip.
 
 /** How long a quorum read of the permit is valid. If the flip has not started by then, the permit is read again. */
-export const ACT_WITHIN = millis(5_000)
+export const PERMIT_READ_VALID_MS = millis(5_000)
 
 export function drain(m: ReplacementState, now: Millis, intent: ReplaceIntent): void {
   // A restart, a busy hook or a failed write may have left a long gap since the grant.
@@ -44,8 +44,8 @@ export function onReread(m: ReplacementState, now: Millis, asked: Millis, value:
     return returnToService(m, intent, "the ledger no longer holds this node's permit")
   const over = reasonToCancel(m, now, intent, value)
   if (over !== undefined) return returnToService(m, intent, over)
-  if (now - asked > ACT_WITHIN) return reread(m, now, intent)
-  flip(m, intent, millis(asked + ACT_WITHIN))
+  if (now - asked > PERMIT_READ_VALID_MS) return reread(m, now, intent)
+  flip(m, intent, millis(asked + PERMIT_READ_VALID_MS))
 }
 
 /** Undrains before the permit is released. Undraining may restart the service, so it must count against the budget. */

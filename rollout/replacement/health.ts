@@ -1,7 +1,7 @@
 import type { Health, Millis } from '../../protocol/index.ts'
 import { hasBit } from '../ledger/bits.ts'
 import { activePhase } from '../ledger/stages.ts'
-import { isOfHost } from '../ledger/value.ts'
+import { isHostPermit } from '../ledger/value.ts'
 import { type ReplacementState, setStatus } from './state.ts'
 import { checkVerification, recover, staysHealthy } from './verify-health.ts'
 
@@ -32,6 +32,6 @@ export function reportIfUnhealthy(m: ReplacementState): void {
   if (phase !== 'canary' && phase !== 'rolling' && phase !== 'soaking') return
   if (index < 0 || !hasBit(m.ledger.ok, index) || hasBit(m.ledger.failed, index)) return
   // A drain or reboot is not the image's fault.
-  if (m.ledger.permits.some(permit => permit.node === m.node && isOfHost(permit))) return
+  if (m.ledger.permits.some(permit => permit.node === m.node && isHostPermit(permit))) return
   m.effects.push({ type: 'unwell', generation: m.ledger.generation, reason: m.health.reason })
 }

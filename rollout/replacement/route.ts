@@ -4,7 +4,7 @@ import type { Digest, Plan } from '../../protocol/index.ts'
  * The next image on a node's upgrade path: the first barrier after its current image, or else the plan's image. A node
  * on an unknown image passes through every barrier. An empty slot skips them all, as it has no state to migrate.
  */
-export function nextOnRoute(
+export function nextOnUpgradePath(
   { image, version, lineage }: Pick<Plan, 'image' | 'version' | 'lineage'>,
   current: Digest | null,
 ): { readonly image: Digest; readonly version: string } {

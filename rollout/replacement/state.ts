@@ -10,7 +10,7 @@ import {
   type Statement,
 } from '../../protocol/index.ts'
 import type { LedgerValue, Permit } from '../ledger/value.ts'
-import type { Wanted } from './target.ts'
+import type { ReplacementTarget } from './target.ts'
 import type { Conditions, Consent, Intent, Mark, ReleaseIntent, ReplaceIntent, ReplacementEffect } from './types.ts'
 
 /** Retry delays for a busy hook or flip, and for peers that have not confirmed the node's health. */
@@ -26,12 +26,12 @@ const DRAIN_BACKOFF_MS = { first: 30_000, factor: 4, last: 6 * 3_600_000 }
 /** The current step of a layer's replacement. */
 export type Stage =
   | { readonly at: 'idle' }
-  | { readonly at: 'staging'; readonly wanted: Wanted; readonly again: Millis | null }
-  | { readonly at: 'readying'; readonly wanted: Wanted; readonly again: Millis | null }
+  | { readonly at: 'staging'; readonly wanted: ReplacementTarget; readonly again: Millis | null }
+  | { readonly at: 'readying'; readonly wanted: ReplacementTarget; readonly again: Millis | null }
   /** `asked`: the ledger version known when the pending request was sent. */
   | {
       readonly at: 'asking'
-      readonly wanted: Wanted
+      readonly wanted: ReplacementTarget
       readonly asked: number | null
       readonly again: Millis | null
     }

@@ -1,6 +1,6 @@
 import type { Millis } from '../../protocol/index.ts'
 import type { LedgerValue } from '../ledger/value.ts'
-import { ACT_WITHIN, returnToService } from './disruption.ts'
+import { PERMIT_READ_VALID_MS, returnToService } from './disruption.ts'
 import { backoff, heldPermit, POLL_MS, type ReplacementState, setStatus } from './state.ts'
 import type { ReplaceIntent } from './types.ts'
 import { succeed, verify } from './verify-health.ts'
@@ -30,7 +30,7 @@ export function readBeforeDrain(m: ReplacementState, now: Millis, asked: Millis,
   // A written-off host hands over even without its permit, since it cannot stay in the group.
   if (heldPermit(m, value, intent) === undefined && !value.fenced.includes(m.node))
     return returnToService(m, intent, "the ledger no longer holds this node's permit")
-  if (now - asked > ACT_WITHIN) return handOver(m, now, intent)
+  if (now - asked > PERMIT_READ_VALID_MS) return handOver(m, now, intent)
   drainLast(m, intent)
 }
 

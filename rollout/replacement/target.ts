@@ -4,14 +4,14 @@ import { MAX_PERMITS, zoneIn } from '../ledger/budget.ts'
 import { seatOf } from '../ledger/seat.ts'
 import { activePhase, isBehind, stageEnd, stagesOf } from '../ledger/stages.ts'
 import type { LedgerValue, PermitKind } from '../ledger/value.ts'
-import { nextOnRoute } from './route.ts'
+import { nextOnUpgradePath } from './route.ts'
 import type { Consent, Mark } from './types.ts'
 
 /** A node this many places beyond the free permits counts as far back in the queue. */
 export const FAR = 8
 
 /** The image that the ledger wants on this layer, and whether the node may request a permit now. */
-export interface Wanted {
+export interface ReplacementTarget {
   readonly plan: Digest
   readonly image: Digest
   readonly version: string
@@ -39,7 +39,7 @@ export type Move =
   | { readonly type: 'nothing'; readonly reason: string }
   | { readonly type: 'already' }
   | { readonly type: 'install'; readonly image: Digest }
-  | { readonly type: 'replace'; readonly wanted: Wanted }
+  | { readonly type: 'replace'; readonly wanted: ReplacementTarget }
 
 interface Gate {
   readonly reason: string
@@ -68,7 +68,7 @@ const nothing = (reason: string): Move => ({ type: 'nothing', reason })
 /**
  * Decides what this node should do, given the last known ledger value. `fleetctl rollout explain` prints its reasons.
  */
-export function next(situation: TargetInput): Move {
+export function nextMove(situation: TargetInput): Move {
   const { now, node, seat, layer, current, value, plan, mark, consent } = situation
   if (value.phase === 'idle' || value.plan === null) return nothing('this group has had no rollout yet')
   if (plan === undefined || plan.id !== value.plan)
@@ -128,7 +128,7 @@ export function next(situation: TargetInput): Move {
     }
     if (hasBit(value.ok, index)) return nothing(`already updated in generation ${body.generation}`)
     if (current === body.image && mark === null) return { type: 'already' }
-    const to = nextOnRoute(body, current)
+    const to = nextOnUpgradePath(body, current)
     return {
       type: 'replace',
       wanted: wanted(plan, to.image, to.version, 'replace', gate(plan.body, index) ?? consentGate(plan)),
@@ -191,7 +191,7 @@ export function next(situation: TargetInput): Move {
     version: string,
     kind: PermitKind,
     gate: Gate | undefined,
-  ): Wanted {
+  ): ReplacementTarget {
     const full = noPermitFree(plan.body)
     const paused = value.phase === 'paused'
     const passing = kind === 'replace' && image !== plan.body.image

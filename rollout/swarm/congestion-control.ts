@@ -40,7 +40,7 @@ export interface CreditRequest<Id> {
  * 128 KiB, and pacing stops. The window grows by half per round trip, where TCP's doubles, because a traffic shaper's
  * initial burst samples fast and the overshoot must stay small when it ends.
  */
-export interface Pace<Id> {
+export interface CongestionControl<Id> {
   /** Whether pacing is off, so that senders need no credit. */
   free(now: Millis): boolean
   /** Grants credit to waiting senders. Report its use through `came`. */
@@ -66,7 +66,7 @@ interface Sender {
   heardAt: Millis
 }
 
-export function createPace<Id>(): Pace<Id> {
+export function createCongestionControl<Id>(): CongestionControl<Id> {
   const senders = new Map<Id, Sender>()
   let window = INITIAL_WINDOW_BYTES
   let baseDelay = Number.POSITIVE_INFINITY

@@ -23,7 +23,7 @@ export interface SuperSeedAnswer {
 /** Limit on the unrequested chunks reported per answer: about 50 kB, a twelfth of their size in the index. */
 const MAX_REPORTED = 16_384
 
-export function createHandouts(chunks: number): SuperSeeder {
+export function createSuperSeeder(chunks: number): SuperSeeder {
   /** Per chunk, the number of the downloader that got it first, from 1. */
   const firstTo = new Uint32Array(chunks)
   const inOrder: number[] = []

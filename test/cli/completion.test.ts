@@ -63,7 +63,7 @@ describe('real shells', () => {
     ctl = await bench()
     const fake = await ctl.claimed()
     fake.members = [member('gamma-1'), member('gamma-2'), member('$(reboot)')]
-    await fake.service['POST /v1/images/build'](
+    await fake.handlers['POST /v1/images/build'](
       { body: { path: '/srv/shop', name: 'shop', version: 'v1', kind: 'tree', labels: {}, provenance: {} } },
       async () => undefined,
       AbortSignal.timeout(1_000),

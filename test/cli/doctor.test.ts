@@ -4,7 +4,7 @@ import type { Facts, LedgerFact, ReleaseFact } from '../../cli/doctor/types.ts'
 import { createProgram } from '../../cli/program.ts'
 import type {
   Address,
-  Checkup,
+  CheckupResult,
   Info,
   LedgerView,
   MemberView,
@@ -18,8 +18,8 @@ import { fakeService, keptPromise, member } from '../daemon/api/http/fake/index.
 const fake = fakeService()
 const ALPHA = member('alpha', { id: fake.id })
 const [BETA, GAMMA, DELTA] = [member('beta'), member('gamma'), member('delta')]
-const INFO: Info = { ...((await fake.service['GET /v1/info']({}, AbortSignal.timeout(1_000))) as Info), fleet: 'ab'.repeat(32) as Info['fleet'] }
-const LEDGER = await fake.service['GET /v1/ledger/:group']({ params: { group: 'web' } }, AbortSignal.timeout(1_000))
+const INFO: Info = { ...((await fake.handlers['GET /v1/info']({}, AbortSignal.timeout(1_000))) as Info), fleet: 'ab'.repeat(32) as Info['fleet'] }
+const LEDGER = await fake.handlers['GET /v1/ledger/:group']({ params: { group: 'web' } }, AbortSignal.timeout(1_000))
 const VOTERS = [ALPHA, BETA, GAMMA].map(({ id: node, name }) => ({ node, name }))
 
 const peer = ({ id: node, name, status, addrs }: MemberView, change: Partial<PeerCheck> = {}): PeerCheck => ({
@@ -33,7 +33,7 @@ const ledger = (change: Partial<LedgerView> = {}): LedgerFact => ({
 })
 
 /** A fleet with which all is well, but for what is changed. */
-function facts(change: Partial<Omit<Facts, 'checkup'>> & { checkup?: Partial<Checkup> } = {}): Facts {
+function facts(change: Partial<Omit<Facts, 'checkup'>> & { checkup?: Partial<CheckupResult> } = {}): Facts {
   const { checkup, ...rest } = change
   return {
     fleetctl: INFO.version,

@@ -74,8 +74,8 @@ test('nothing is built that could not be signed, or from what is not there', asy
 })
 
 test('a daemon without uploads that builds other content than the caller has gets no signature', async () => {
-  const buildThere = fake.service['POST /v1/images/build']
-  fake.service['POST /v1/images/build'] = ({ body }, ...rest) => buildThere({ body: { ...body, path: join(ctl.dir, 'bin') } }, ...rest)
+  const buildThere = fake.handlers['POST /v1/images/build']
+  fake.handlers['POST /v1/images/build'] = ({ body }, ...rest) => buildThere({ body: { ...body, path: join(ctl.dir, 'bin') } }, ...rest)
   const { code, stderr } = await ctl.run(build())
   expect(code).toBe(5)
   expect(stderr).toContain('it found other content')
@@ -83,7 +83,7 @@ test('a daemon without uploads that builds other content than the caller has get
 })
 
 test('a daemon without uploads is not asked to read a path over TCP', async () => {
-  const api = createApi({ service: fake.service, log: pino({ level: 'silent' }) })
+  const api = createApi({ handlers: fake.handlers, log: pino({ level: 'silent' }) })
   try {
     const { code, stderr } = await ctl.run(['--api', await api.listen('127.0.0.1:0'), ...build()])
     expect(code).toBe(5)
@@ -148,7 +148,7 @@ test('a fetch that fails half-way says why, with its exit code', async () => {
   const wasShown = new Promise<void>(done => {
     shown = done
   })
-  fake.service['POST /v1/images/:ref/fetch'] = async (_request, progress) => {
+  fake.handlers['POST /v1/images/:ref/fetch'] = async (_request, progress) => {
     await progress({ done: 1, total: 2, reused: 0, rate: 1, etaSeconds: null, peers: 1 })
     await wasShown
     throw new FleetError('corrupt', 'every peer sent bad bytes')
@@ -170,7 +170,7 @@ test('export writes a file that is there whole or not at all, or to standard out
   const nowhere = await ctl.run(['image', 'export', 'shop:v1', '-o', join(ctl.dir, 'nowhere', 'x')])
   expect(nowhere).toMatchObject({ code: 2, stderr: expect.stringContaining('cannot write') })
 
-  fake.service['GET /v1/images/:ref/bundle'] = async () => ({
+  fake.handlers['GET /v1/images/:ref/bundle'] = async () => ({
     name: 'shop.bundle',
     size: 100,
     async send(write) {

@@ -165,9 +165,9 @@ test('edit does not take back what somebody else has changed meanwhile', async (
 test('a deployer is added by flags, shown, kept by other changes and removed', async () => {
   const { key } = keys[0]!
   const add = ['policy', 'edit', '--add-deployer', key, '--apps', 'shop, cart', '--groups', 'web']
-  const members = fake.service['GET /v1/members']
+  const members = fake.handlers['GET /v1/members']
   const announce = (features: string[]): void => {
-    fake.service['GET /v1/members'] = async (...args) => ({ members: (await members(...args)).members.map(each => ({ ...each, features })) })
+    fake.handlers['GET /v1/members'] = async (...args) => ({ members: (await members(...args)).members.map(each => ({ ...each, features })) })
   }
   announce([])
   expect((await ctl.run(add)).stderr).toMatch(/cannot add a deployer: fleetd on \w.* is too old/)

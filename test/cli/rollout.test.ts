@@ -123,7 +123,7 @@ const REFUSALS: readonly [string, (of: Fake) => void, number, RegExp][] = [
   [
     'too few voters answer',
     of => {
-      of.service['POST /v1/rollouts'] = () => Promise.reject(new FleetError('no-quorum', 'too few'))
+      of.handlers['POST /v1/rollouts'] = () => Promise.reject(new FleetError('no-quorum', 'too few'))
     },
     7,
     /too few/,
@@ -182,9 +182,9 @@ test('a followed rollout is one JSON object a line', async () => {
 })
 
 test('a follower outlives a daemon that goes away for a moment', async () => {
-  const watch = fake.service['GET /v1/rollouts/:group/watch']
+  const watch = fake.handlers['GET /v1/rollouts/:group/watch']
   let cut = 0
-  fake.service['GET /v1/rollouts/:group/watch'] = async (request, update, signal) => {
+  fake.handlers['GET /v1/rollouts/:group/watch'] = async (request, update, signal) => {
     if (cut++ === 0) {
       await update(fake.status)
       return undefined // the stream ends, as when the daemon restarts
@@ -239,7 +239,7 @@ test.each(['pause', 'undo'])('%s --sign keeps the order in a file that the API t
   expect((await ctl.run(order)).stdout).toContain(`holds the order to ${verb} generation 1 of group web`)
   expect(fake.orders).toEqual([])
   const statement = Buffer.from((await readFile(file, 'utf8')).trim(), 'base64url')
-  await fake.service['POST /v1/orders']({ body: { statement } }, AbortSignal.timeout(1_000))
+  await fake.handlers['POST /v1/orders']({ body: { statement } }, AbortSignal.timeout(1_000))
   expect(fake.orders).toMatchObject([{ verb, generation: 1 }])
   expect(await ctl.run(order)).toMatchObject({ code: 6, stderr: expect.stringContaining('exists already') })
 })
@@ -247,7 +247,7 @@ test.each(['pause', 'undo'])('%s --sign keeps the order in a file that the API t
 test('an order where there was no rollout, or that the ledger refuses, is a conflict', async () => {
   expect((await ctl.run(['rollout', 'pause'])).code).toBe(6)
   await ctl.json(...start('--detach'))
-  fake.service['POST /v1/orders'] = async () => {
+  fake.handlers['POST /v1/orders'] = async () => {
     throw new FleetError('conflict', 'it is paused already')
   }
   expect(await ctl.run(['rollout', 'pause'])).toMatchObject({

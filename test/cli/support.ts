@@ -73,8 +73,8 @@ export async function bench(): Promise<Bench> {
   const keyFile = join(dir, 'operator.key')
   // The API keeps one service for its life; the test changes which fake is behind it.
   let fake = fakeService()
-  const service = new Proxy(fake.service, { get: (_, name) => fake.service[name as keyof typeof fake.service] })
-  const api = createApi({ service, log: pino({ level: 'silent' }) })
+  const service = new Proxy(fake.handlers, { get: (_, name) => fake.handlers[name as keyof typeof fake.handlers] })
+  const api = createApi({ handlers: service, log: pino({ level: 'silent' }) })
   const address = await api.listen(`unix:${join(dir, 'api.sock')}`)
 
   const bench: Bench = {

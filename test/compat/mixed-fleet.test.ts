@@ -2,7 +2,7 @@ import { chmodSync, linkSync, mkdirSync, symlinkSync, writeFileSync } from 'node
 import { join } from 'node:path'
 import pLimit from 'p-limit'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Images, type LedgerView, seededRandom } from '../../protocol/index.ts'
+import { type ImageList, type LedgerView, seededRandom } from '../../protocol/index.ts'
 import { type Daemon, FLEETCTL, FLEETD, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 import { BUILD_TIMEOUT_MS, buildOldRelease, OLD_FLEETCTL, OLD_FLEETD } from './old-build.ts'
@@ -139,7 +139,7 @@ test.each([
 test('deploy names the hosts that are too old, and touches nothing', async () => {
   const ctl = ctlOf('new', 'new')
   const snapshot = async () => ({
-    images: (await ctl.json<Images>('image', 'list')).images.map(({ digest }) => digest),
+    images: (await ctl.json<ImageList>('image', 'list')).images.map(({ digest }) => digest),
     history: await ctl.json('rollout', 'history'),
     layers: (await membersThat(ctl, 3, serves('v3'))).map(({ layers }) => layers.map(({ layer }) => layer)),
     starts: HOSTS.map(host => startsOn(box, host)),

@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { stringify } from 'yaml'
-import type { Members, MemberView } from '../../protocol/index.ts'
+import type { MembersResult, MemberView } from '../../protocol/index.ts'
 import type { CtlResult, Daemon, Sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
@@ -85,7 +85,7 @@ export function membersThat(
   return eventually(
     `${count} members with ${wanted}`,
     async () => {
-      members = (await ctl.json<Members>('members')).members
+      members = (await ctl.json<MembersResult>('members')).members
       const found = members.filter(wanted)
       return found.length === count && found
     },

@@ -3,7 +3,7 @@ import { readFileSync, readlinkSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
-import type { EvidenceList, Images, Info, LedgerView, MemberView } from '../../protocol/index.ts'
+import type { EvidenceList, ImageList, Info, LedgerView, MemberView } from '../../protocol/index.ts'
 import { type Daemon, FLEETCTL, FLEETD, type Sandbox, sandbox } from '../support/daemons.ts'
 import { fetchFrom } from '../support/http.ts'
 import { eventually } from '../support/wait.ts'
@@ -100,7 +100,7 @@ type StoredState = Awaited<ReturnType<typeof storedState>>
 /** Everything that the data directory holds, as the API shows it. */
 async function storedState() {
   const { id, fleet, tags } = await get<Info>('/v1/info')
-  const { images } = await get<Images>('/v1/images')
+  const { images } = await get<ImageList>('/v1/images')
   const { generation, plan, phase, targets, denied, voters, nextToken } = await eventually('the ledger', () =>
     get<LedgerView>('/v1/ledger/web'),
   )

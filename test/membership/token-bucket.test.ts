@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Frame } from '../../membership/state/frames.ts'
-import { createBucket } from '../../membership/token-bucket.ts'
+import { createTokenBucket } from '../../membership/token-bucket.ts'
 import { millis } from '../../protocol/index.ts'
 import { bench, nodeNumber, record, T0 } from './support.ts'
 
@@ -15,7 +15,7 @@ test('in no stretch of time is more taken than the burst and what has come since
         maxLength: 60,
       }),
       asks => {
-        const bucket = createBucket(4, 4)
+        const bucket = createTokenBucket(4, 4)
         let now = T0
         const taken: { at: number; amount: number }[] = []
         for (const { wait, amount } of asks) {
@@ -44,7 +44,7 @@ test('in no stretch of time is more taken than the burst and what has come since
 })
 
 test('who waits until it is ready gets all it asks for', () => {
-  const bucket = createBucket(4, 4)
+  const bucket = createTokenBucket(4, 4)
   let now = T0
   for (let times = 0; times < 50; times++) {
     now = Math.max(now, bucket.readyAt(millis(now), 3))

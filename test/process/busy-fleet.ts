@@ -1,7 +1,7 @@
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { stringify } from 'yaml'
-import type { EvidenceList, Members, RolloutStatusView } from '../../protocol/index.ts'
+import type { EvidenceList, MembersResult, RolloutStatusView } from '../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
@@ -69,7 +69,7 @@ async function busy(box: Sandbox): Promise<BusyFleet> {
     }
   })
   const first = daemons[0]!
-  const members = async () => (await first.json<Members>('members')).members
+  const members = async () => (await first.json<MembersResult>('members')).members
   await eventually(
     'all to be alive',
     async () => (await members()).filter(each => each.status === 'alive').length === COUNT,

@@ -3,7 +3,7 @@ import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { stringify } from 'yaml'
-import type { AuditList, KeptPromise, MemberView, PromisesView, ServiceInstance } from '../../protocol/index.ts'
+import type { AuditList, HostPromiseView, MemberView, PromisesView, ServiceInstance } from '../../protocol/index.ts'
 import { documentedMetrics } from '../docs/metrics.ts'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { fetchFrom } from '../support/http.ts'
@@ -100,7 +100,7 @@ test('what one daemon offers is seen on another: in the API, for Prometheus, and
 }, 120_000)
 
 test('a promise is seen on another daemon, and repaired by its command when there is none to be reached', async () => {
-  const told = async (on: Daemon): Promise<KeptPromise | undefined> => {
+  const told = async (on: Daemon): Promise<HostPromiseView | undefined> => {
     const { stdout } = await on.ctl('--format', 'json', 'promises', first.name)
     return (JSON.parse(stdout) as PromisesView).promises[0]
   }

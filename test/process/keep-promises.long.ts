@@ -2,7 +2,7 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { stringify } from 'yaml'
-import type { AuditList, KeptPromise, PromisesView, Why } from '../../protocol/index.ts'
+import type { AuditList, HostPromiseView, PromisesView, Why } from '../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
@@ -40,12 +40,12 @@ beforeAll(async () => {
 afterAll(() => box.close())
 
 /** As `on` knows it. */
-async function promise(on: Daemon, name: string): Promise<KeptPromise | undefined> {
+async function promise(on: Daemon, name: string): Promise<HostPromiseView | undefined> {
   const { stdout, stderr } = await on.ctl('--format', 'json', 'promises', host.name)
   if (stdout === '') throw new Error(stderr)
   return (JSON.parse(stdout) as PromisesView).promises.find(each => each.promise === name)
 }
-const reaches = (on: Daemon, name: string, state: KeptPromise['state']): Promise<KeptPromise> =>
+const reaches = (on: Daemon, name: string, state: HostPromiseView['state']): Promise<HostPromiseView> =>
   eventually(
     `${name} to be ${state} on ${on.name}`,
     async () => {

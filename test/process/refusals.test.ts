@@ -8,7 +8,7 @@ import {
   type Digest,
   type FleetId,
   formatToken,
-  foundFleet,
+  createFleetGenesis,
   generateKeyPair,
   INVITE,
   type KeyPair,
@@ -105,7 +105,7 @@ test('an invite that has expired, one of another fleet and one that was cut off 
   expect(expired.code).toBe(5)
   expect(sentence(expired)).toMatch(/the invite expired on 20/)
 
-  const foreign = foundFleet(generateKeyPair(), self, Date.now() as Millis)
+  const foreign = createFleetGenesis(generateKeyPair(), self, Date.now() as Millis)
   const stranger = await daemon.ctl('join', formatToken({ ...foreign, bootstrap: [] }))
   expect(stranger.code).toBe(5)
   expect(sentence(stranger)).toMatch(/fleet/)
@@ -153,7 +153,7 @@ test('a member that is started again needs no good invite any more, and refuses 
   const again = await member.restart({ join: [expired] })
   again.kill('SIGINT')
   await again.exited()
-  const foreign = foundFleet(generateKeyPair(), self, Date.now() as Millis)
+  const foreign = createFleetGenesis(generateKeyPair(), self, Date.now() as Millis)
   const refused = await run(FLEETD, ...newcomer('settled'), '--join', formatToken({ ...foreign, bootstrap: [] }))
   expect(refused.code).toBe(5)
   expect(sentence(refused)).toMatch(/member of fleet \w+ and the token is for fleet \w+.*empty data directory/)

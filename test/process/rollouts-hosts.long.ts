@@ -2,7 +2,7 @@ import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
-import type { KeptView, MemberView, RolloutStatusView, ServiceInstance } from '../../protocol/index.ts'
+import type { DriftReportView, MemberView, RolloutStatusView, ServiceInstance } from '../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
@@ -114,7 +114,7 @@ test('a host whose drain hook fails stays in service, and gives its permit back'
 }, 120_000)
 
 test('a host is replaced by the images that it runs, afresh, and followed until it is well', async () => {
-  const since = async () => (await hosts[0]!.json<KeptView>('drift', 'n1')).layers[0]!.since
+  const since = async () => (await hosts[0]!.json<DriftReportView>('drift', 'n1')).layers[0]!.since
   const before = await since()
   expect(await node('replace', 'n1', '--reason', 'it answers late')).toMatchObject({
     code: 0,

@@ -1,6 +1,6 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Members, RolloutStatusView } from '../../protocol/index.ts'
+import type { MembersResult, RolloutStatusView } from '../../protocol/index.ts'
 import { type CtlResult, type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
@@ -84,7 +84,7 @@ export async function voyage(): Promise<Voyage> {
       eventually(
         `${daemon.name} to say that the ship runs ${version}`,
         async () => {
-          const { members } = await daemon.json<Members>('members')
+          const { members } = await daemon.json<MembersResult>('members')
           return members.find(({ name }) => name === 'ship')?.layers[0]?.version === version
         },
         { seconds: 90, everyMs: 200 },

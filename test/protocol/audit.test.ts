@@ -3,11 +3,11 @@ import { describe, expect, it } from 'vitest'
 import {
   AUDIT_KINDS,
   type AuditReport,
-  type AuditWhat,
+  type AuditEntryInput,
   auditGenesis,
   createAuditCheck,
   generateKeyPair,
-  MAX_AUDIT_LINE,
+  MAX_AUDIT_LINE_BYTES,
   type Millis,
   nextEntry,
   nodeIdOf,
@@ -17,7 +17,7 @@ import {
 
 const node = nodeIdOf(generateKeyPair().publicKey)
 
-const what: fc.Arbitrary<AuditWhat> = fc.record({
+const what: fc.Arbitrary<AuditEntryInput> = fc.record({
   kind: fc.constantFrom(...AUDIT_KINDS.filter(kind => kind !== 'log-trimmed')),
   subject: fc.string({ maxLength: 20, unit: 'grapheme' }),
   by: fc.string({ maxLength: 10 }),
@@ -30,7 +30,7 @@ interface Log {
   readonly heads: SignedHead[]
 }
 
-function logOf(whats: readonly AuditWhat[], owner = node): Log {
+function logOf(whats: readonly AuditEntryInput[], owner = node): Log {
   let tail = { seq: 0, hash: auditGenesis(owner) }
   const lines: string[] = []
   const heads: SignedHead[] = []
@@ -67,7 +67,7 @@ describe('an audit log', () => {
     const { line } = nextEntry({ seq: 0, hash: auditGenesis(node) }, 1 as Millis, {
       ...{ kind: 'taint', subject: long, by: long, text: long, detail },
     })
-    expect(line.length).toBeLessThan(MAX_AUDIT_LINE)
+    expect(line.length).toBeLessThan(MAX_AUDIT_LINE_BYTES)
     expect(readLine(line).entry?.text).toHaveLength(1_024)
   })
 
@@ -107,7 +107,7 @@ describe('an audit log', () => {
   it('shows a beginning that is missing, unless an entry says that it was let go', () => {
     const whats = Array.from(
       { length: 4 },
-      (): AuditWhat => ({ kind: 'taint', subject: '', by: '', text: '', detail: {} }),
+      (): AuditEntryInput => ({ kind: 'taint', subject: '', by: '', text: '', detail: {} }),
     )
     const { lines, heads } = logOf(whats)
     expect(examine(lines.slice(2)).problems).toEqual([

@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { applyPatch, encode, makePatch, namesOf, PIECE, piecesOf, SALT } from '../../protocol/index.ts'
+import { applyPatch, encode, makePatch, namesOf, PIECE, piecesOf, SALT_BYTES } from '../../protocol/index.ts'
 import { bytesNamed } from '../support/bytes.ts'
 
-const salt = Buffer.alloc(SALT, 7)
+const salt = Buffer.alloc(SALT_BYTES, 7)
 const like = (old: Uint8Array) => ({ pieces: piecesOf(old), names: namesOf(salt, piecesOf(old)) })
 
 test('pieces are cut where they always were', () => {

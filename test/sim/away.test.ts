@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { type Millis, millis, type NodeId, seededRandom } from '../../protocol/index.ts'
 import {
-  type Action,
+  type LedgerAction,
   apply,
   createReplacement,
   genesis,
@@ -27,7 +27,7 @@ function lastPermit(hosts: number, away: number, budget: number): number {
   const agenda = createAgenda()
   let now: Millis = millis(EPOCH_START)
   let value: LedgerValue = { ...genesis(group, roster.slice(0, 3)), targets: { [layer]: V1 } }
-  const commit = (action: Action): Refusal | undefined => {
+  const commit = (action: LedgerAction): Refusal | undefined => {
     const next = apply(value, action, plan.body)
     if (isRefusal(next)) return next
     value = next

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { type Millis, millis, seededRandom } from '../../protocol/index.ts'
-import { createPace, type Pace } from '../../rollout/index.ts'
+import { createCongestionControl, type CongestionControl } from '../../rollout/index.ts'
 
 /*
  * One link, behind it senders that send what they may at once, in virtual time: bytes wait in front of it in the order in which they
@@ -29,7 +29,7 @@ const CHUNK = 80_000
  * Brings in `total` bytes from four senders, chunk by chunk; `mute` of them have accepted a request and never answer. Chunks come packed to
  * `packed` of what they were asked for as; who has sent one is asked for nothing for a second.
  */
-function run(pace: Pace<number>, { rate, roundTrip, burst }: Link, total: number, { mute = 0, packed = 1 } = {}): Run {
+function run(pace: CongestionControl<number>, { rate, roundTrip, burst }: Link, total: number, { mute = 0, packed = 1 } = {}): Run {
   const random = seededRandom(1)
   const agenda: { at: number; what: () => void }[] = []
   const at = (time: number, what: () => void): void => {
@@ -117,8 +117,8 @@ function run(pace: Pace<number>, { rate, roundTrip, burst }: Link, total: number
 }
 
 /** As without a pace: who is asked sends. */
-const heedless = (): Pace<number> => ({
-  ...createPace<number>(),
+const heedless = (): CongestionControl<number> => ({
+  ...createCongestionControl<number>(),
   free: () => true,
 })
 
@@ -131,7 +131,7 @@ test.each([
   ['100 KB/s', { rate: 100, roundTrip: 40, burst: 32_768 }],
 ])('a link of %s is full, and what waits in front of it waits for less than a second', (_, link) => {
   const total = link.rate * 60_000
-  const { took, longest } = run(createPace(), link, total)
+  const { took, longest } = run(createCongestionControl(), link, total)
   expect(took).toBeLessThanOrEqual((1.1 * total) / link.rate)
   expect(longest).toBeLessThanOrEqual(1_000)
 })
@@ -145,25 +145,25 @@ test.each([
   ['a gigabit', { rate: 125_000, roundTrip: 1, burst: 0 }],
   ['a gigabit over an ocean', { rate: 125_000, roundTrip: 150, burst: 0 }],
 ])('a link of %s is found to be fast before a mebibyte has come', (_, link) => {
-  const { took, free } = run(createPace(), link, 2 ** 20)
+  const { took, free } = run(createCongestionControl(), link, 2 ** 20)
   expect(free).toBe(true)
   expect(took).toBeLessThanOrEqual(2 ** 20 / link.rate + 16 * link.roundTrip + 50)
 })
 
 test('a sender that never sends what it may costs a slow link some seconds, and not more each time', () => {
   const total = 600_000
-  expect(run(createPace(), SLOW, total, { mute: 1 }).took).toBeLessThanOrEqual(total / SLOW.rate + 5_000)
+  expect(run(createCongestionControl(), SLOW, total, { mute: 1 }).took).toBeLessThanOrEqual(total / SLOW.rate + 5_000)
 })
 
 test('chunks that come packed leave nothing of a slow link unused', () => {
   const total = 600_000
-  const { took, longest } = run(createPace(), SLOW, total, { packed: 0.1 })
+  const { took, longest } = run(createCongestionControl(), SLOW, total, { packed: 0.1 })
   expect(took).toBeLessThanOrEqual((1.15 * total) / SLOW.rate)
   expect(longest).toBeLessThanOrEqual(1_000)
 })
 
 test('a link that was fast and is slow now is found out', () => {
-  const pace = createPace<number>()
+  const pace = createCongestionControl<number>()
   run(pace, { rate: 125_000, roundTrip: 1, burst: 0 }, 2 ** 20)
   let now = 60_000
   for (let second = 0; second < 3; second++) {
@@ -178,7 +178,7 @@ test.each([
   ['one at 10 KB/s beside one at 100', [10, 100]],
   ['three at 5 KB/s beside one at 300', [5, 5, 5, 300]],
 ])('senders that are slow themselves add up: %s', (_, rates) => {
-  const pace = createPace<number>()
+  const pace = createCongestionControl<number>()
   const senders = rates.map((rate, id) => ({ id, rate, allowed: 0 }))
   let came = 0
   // Each sends what it may at its rate, over a link that carries much more.
@@ -200,7 +200,7 @@ test.each([
   [700, false],
   [2_000, true],
 ])('a link of %i KB/s is believed early, and after four seconds only if it is fast', (rate, isFast) => {
-  const pace = createPace<number>()
+  const pace = createCongestionControl<number>()
   const { took, free } = run(pace, { rate, roundTrip: 2, burst: 0 }, 300_000)
   expect(free).toBe(true)
   for (let second = 1; second <= 4; second++) pace.heard(millis(Math.ceil(took) + 1_000 * second), 1_000 * rate, true)
@@ -208,5 +208,5 @@ test.each([
 })
 
 test('the burst of a shaper does not make a link of 250 KB/s pass for a fast one', () => {
-  expect(run(createPace(), { rate: 250, roundTrip: 2, burst: 32_768 }, 2 ** 22).free).toBe(false)
+  expect(run(createCongestionControl(), { rate: 250, roundTrip: 2, burst: 32_768 }, 2 ** 22).free).toBe(false)
 })

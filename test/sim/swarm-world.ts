@@ -1,6 +1,6 @@
-import { LONGEST_RUN } from '../../daemon/images/transfer/wire.ts'
+import { MAX_RUN_BYTES } from '../../daemon/images/transfer/wire.ts'
 import { type ChunkRef, type Digest, millis, type NodeId, seededRandom } from '../../protocol/index.ts'
-import { createHandouts, createSwarm, type Swarm, type SwarmEffect, type SwarmInput } from '../../rollout/index.ts'
+import { createSuperSeeder, createSwarm, type Swarm, type SwarmEffect, type SwarmInput } from '../../rollout/index.ts'
 
 /*
  * One image from one seed to many receivers, in virtual time: the swarm machine of each, with links that carry `rate` each way.
@@ -121,7 +121,7 @@ export function runSwarm(init: SwarmWorldInit): SwarmResult {
   })
   const indexOf = new Map(peers.map(({ id }, index) => [id, index]))
   const takers = peers.map(() => {
-    const handouts = createHandouts(chunks.length)
+    const handouts = createSuperSeeder(chunks.length)
     return peers.map(() => handouts.join())
   })
 
@@ -179,7 +179,7 @@ export function runSwarm(init: SwarmWorldInit): SwarmResult {
     const run: number[] = []
     let length = 0
     for (const chunk of waiting) {
-      if (run.length > 0 && (chunk !== run.at(-1)! + 1 || length + chunks[chunk]!.length > LONGEST_RUN)) break
+      if (run.length > 0 && (chunk !== run.at(-1)! + 1 || length + chunks[chunk]!.length > MAX_RUN_BYTES)) break
       waiting.delete(chunk)
       run.push(chunk)
       length += chunks[chunk]!.length

@@ -1,8 +1,8 @@
-import type { MemberView } from '../../membership/index.ts'
+import type { MemberSnapshot } from '../../membership/index.ts'
 import { type Address, millis, type NodeId } from '../../protocol/index.ts'
 
 /** A member that is there and of which nothing more is known than what is given. */
-export const memberView = (name: string, known: Partial<MemberView> = {}): MemberView => ({
+export const memberView = (name: string, known: Partial<MemberSnapshot> = {}): MemberSnapshot => ({
   id: `id-of-${name}` as NodeId,
   name,
   addresses: ['/ip4/192.0.2.7/tcp/7946' as Address],

@@ -1,5 +1,5 @@
 import { pushable } from 'it-pushable'
-import { ordinaryMemory } from '../../daemon/network/frame-memory.ts'
+import { unpooledMemory } from '../../daemon/network/frame-memory.ts'
 import type { Channel } from '../../daemon/network/network.ts'
 import { FleetError, LIMITS, type NodeId } from '../../protocol/index.ts'
 
@@ -70,7 +70,7 @@ function createEnd(self: NodeId, peer: NodeId, deliver: Deliver): End {
         return receivedBytes
       },
       frames: frames(),
-      memory: ordinaryMemory,
+      memory: unpooledMemory,
       async send(frame) {
         if (frame.byteLength > LIMITS.channelFrame)
           throw new FleetError(

@@ -252,7 +252,7 @@ function memoryNetwork(hub: Hub, self: NodeId, address: Address, admission: Admi
       if (!node.linked.has(peer)) throw new DialError('refused', `${peer} went away`)
       return peer
     },
-    async knock(at) {
+    async tcpProbe(at) {
       const found = [...hub.nodes].find(([, other]) => at.includes(other.address))
       if (found !== undefined && hub.isCut(self, found[0])) return 'none'
       return found?.[1].events() === undefined ? 'refused' : 'open'
@@ -271,7 +271,7 @@ function memoryNetwork(hub: Hub, self: NodeId, address: Address, admission: Admi
       })
       return true
     },
-    beat(peer) {
+    heartbeat(peer) {
       if (!node.linked.has(peer)) return
       hub.deliver(self, peer, () => {
         const other = hub.nodes.get(peer)

@@ -1,5 +1,5 @@
 import type { Answer, Question } from 'dns-packet'
-import type { MemberView } from '../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import type { Random } from '../../../protocol/index.ts'
 import { hostsOf, instancesOf } from '../../host/services/index.ts'
 
@@ -38,7 +38,7 @@ const SOA: Answer = {
 const none = (rcode: number): DnsResult => ({ rcode, answers: [], additionals: [], authorities: [SOA] })
 
 /** Answers one question. Names are case-insensitive (RFC 4343). */
-export function answer({ name: asked, type }: Question, members: readonly MemberView[], random: Random): DnsResult {
+export function answer({ name: asked, type }: Question, members: readonly MemberSnapshot[], random: Random): DnsResult {
   const name = asked.toLowerCase().replace(/\.$/, '')
   if (name !== ZONE && !name.endsWith(`.${ZONE}`))
     return { rcode: RCODE.refused, answers: [], additionals: [], authorities: [] }
@@ -53,7 +53,7 @@ export function answer({ name: asked, type }: Question, members: readonly Member
   return service === undefined ? none(RCODE.unknown) : ofService(service, protocol, asked, type, members, random)
 }
 
-function ofNode(node: string, asked: string, type: Question['type'], members: readonly MemberView[]): DnsResult {
+function ofNode(node: string, asked: string, type: Question['type'], members: readonly MemberSnapshot[]): DnsResult {
   const found = members.filter(
     ({ name, id, status }) =>
       (status === 'alive' || status === 'suspect') && (name.toLowerCase() === node || id.toLowerCase() === node),
@@ -72,7 +72,7 @@ function ofService(
   protocol: string | undefined,
   asked: string,
   type: Question['type'],
-  members: readonly MemberView[],
+  members: readonly MemberSnapshot[],
   random: Random,
 ): DnsResult {
   const all = instancesOf(members).filter(
@@ -114,7 +114,7 @@ function addressesOf(
 }
 
 /** The TXT record of a member: `key=value` strings (RFC 1464), each cut to the limit of 255 bytes. */
-function textOf({ id, status, class: nodeClass, zone, group, health, taint, drained, layers }: MemberView): string[] {
+function textOf({ id, status, class: nodeClass, zone, group, health, taint, drained, layers }: MemberSnapshot): string[] {
   const pairs = { id, status, class: nodeClass, zone, group, health, taint: taint.join(','), drained: drained ?? '' }
   const versions = layers.map(({ layer, version }) => [`layer.${layer}`, version ?? ''] as const)
   return [...Object.entries(pairs), ...versions].map(([key, value]) => `${key}=${value}`.slice(0, 255))

@@ -15,7 +15,7 @@ import { type DnsResult, RCODE } from './answer.ts'
  */
 const UDP_SIZE = { min: 512, max: 1232 }
 /** The largest query packet that is parsed. A name has at most 255 bytes. */
-export const MAX_QUESTION = 1024
+export const MAX_QUERY_BYTES = 1024
 /** Bytes before the first question (RFC 1035, 4.1.1). */
 const HEADER_BYTES = 12
 const QUERY_BITS = 0x0100 // The RD bit, which is copied into the response (RFC 1035, 4.1.1).
@@ -27,7 +27,7 @@ export function respond(
   find: (question: Question) => DnsResult,
 ): Uint8Array | undefined {
   // QR is the first bit of the header's third byte.
-  if (packet.byteLength < HEADER_BYTES || packet.byteLength > MAX_QUESTION || (packet[2]! & 0x80) !== 0)
+  if (packet.byteLength < HEADER_BYTES || packet.byteLength > MAX_QUERY_BYTES || (packet[2]! & 0x80) !== 0)
     return undefined
   const id = (packet[0]! << 8) | packet[1]!
   const opcode = (packet[2]! >> 3) & 0x0f

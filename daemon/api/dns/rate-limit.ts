@@ -1,6 +1,6 @@
-import { type Bucket, createBucket } from '../../../membership/index.ts'
+import { type TokenBucket, createTokenBucket } from '../../../membership/index.ts'
 import type { Millis } from '../../../protocol/index.ts'
-import { askerOf } from '../../base/client-key.ts'
+import { clientKeyOf } from '../../base/client-key.ts'
 import { isLoopback } from '../../network/address.ts'
 
 export interface RateLimits {
@@ -19,11 +19,11 @@ export interface RateLimits {
 export function createRateLimiter({ each, all, maxClients }: RateLimits): {
   take(now: Millis, address: string): boolean
 } {
-  const total = createBucket(all.perSecond, all.burst)
-  const buckets = new Map<string, Bucket>()
+  const total = createTokenBucket(all.perSecond, all.burst)
+  const buckets = new Map<string, TokenBucket>()
 
-  const bucketOf = (client: string): Bucket => {
-    const found = buckets.get(client) ?? createBucket(each.perSecond, each.burst)
+  const bucketOf = (client: string): TokenBucket => {
+    const found = buckets.get(client) ?? createTokenBucket(each.perSecond, each.burst)
     // A Map iterates in insertion order, so reinserting makes its first key the least recently used.
     buckets.delete(client)
     buckets.set(client, found)
@@ -34,7 +34,7 @@ export function createRateLimiter({ each, all, maxClients }: RateLimits): {
   return {
     take(now, address) {
       // A client over its own limit must not use up the total.
-      if (!isLoopback(address) && !bucketOf(askerOf(address)).take(now, 1)) return false
+      if (!isLoopback(address) && !bucketOf(clientKeyOf(address)).take(now, 1)) return false
       return total.take(now, 1)
     },
   }

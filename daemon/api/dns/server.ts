@@ -1,11 +1,11 @@
 import { createSocket, type RemoteInfo } from 'node:dgram'
 import { type AddressInfo, createServer, isIPv6, type Socket } from 'node:net'
 import type { Logger } from 'pino'
-import type { MemberView } from '../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import { FleetError, type Millis, type Random } from '../../../protocol/index.ts'
 import { endpointOf, isLocalHost, parseAddress } from '../../network/index.ts'
 import { answer } from './answer.ts'
-import { MAX_QUESTION, respond } from './packets.ts'
+import { MAX_QUERY_BYTES, respond } from './packets.ts'
 import { createRateLimiter } from './rate-limit.ts'
 
 /** Queries over these limits are dropped; resolvers retry. */
@@ -24,7 +24,7 @@ export interface Dns {
 export interface DnsInit {
   /** `HOST:PORT`. */
   readonly address: string
-  readonly members: () => readonly MemberView[]
+  readonly members: () => readonly MemberSnapshot[]
   readonly now: () => Millis
   readonly random: Random
   readonly log: Logger
@@ -34,8 +34,8 @@ export interface DnsInit {
 export async function createDns({ address, members, now, random, log }: DnsInit): Promise<Dns> {
   const { host, port } = endpointOf(parseAddress(address))
   const limiter = createRateLimiter(RATES)
-  let known: { readonly at: Millis; readonly members: readonly MemberView[] } | undefined
-  const recent = (): readonly MemberView[] => {
+  let known: { readonly at: Millis; readonly members: readonly MemberSnapshot[] } | undefined
+  const recent = (): readonly MemberSnapshot[] => {
     if (known === undefined || now() - known.at >= MEMBERS_CACHE_MS) known = { at: now(), members: members() }
     return known.members
   }
@@ -121,7 +121,7 @@ function serve(socket: Socket, reply: (packet: Uint8Array) => Uint8Array | undef
     held = Buffer.concat([held, part])
     while (held.byteLength >= 2) {
       const length = held.readUInt16BE(0)
-      if (length > MAX_QUESTION) return void socket.destroy()
+      if (length > MAX_QUERY_BYTES) return void socket.destroy()
       if (held.byteLength < 2 + length) return
       const made = reply(held.subarray(2, 2 + length))
       held = held.subarray(2 + length)

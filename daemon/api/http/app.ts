@@ -30,7 +30,7 @@ import { serveStream } from './stream.ts'
 const MAX_BODY_BYTES = 16 * 1024
 
 export interface AppInit {
-  readonly service: ApiHandlers
+  readonly handlers: ApiHandlers
   readonly log: Logger
   /** Served at `/metrics`. */
   readonly metrics?: Registry
@@ -48,7 +48,7 @@ export interface App {
 }
 
 /** Builds the router. Fastify and its compiled routes take about 3 MB, so import this module only when needed. */
-export async function createApp({ service: all, log, metrics, deployers }: AppInit): Promise<App> {
+export async function createApp({ handlers: all, log, metrics, deployers }: AppInit): Promise<App> {
   const app = fastify({
     logger: false,
     exposeHeadRoutes: false,

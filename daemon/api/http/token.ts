@@ -1,9 +1,9 @@
 import { createHash, timingSafeEqual } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 import type { Logger } from 'pino'
-import { type Bucket, createBucket } from '../../../membership/index.ts'
+import { type TokenBucket, createTokenBucket } from '../../../membership/index.ts'
 import { FleetError } from '../../../protocol/index.ts'
-import { askerOf } from '../../base/client-key.ts'
+import { clientKeyOf } from '../../base/client-key.ts'
 import type { Access } from './access.ts'
 
 /** Each client may send a burst of 10 wrong tokens, then one every 8 seconds. */
@@ -20,9 +20,9 @@ export function createTokenCheck(
   log: Logger,
 ): (request: IncomingMessage) => void {
   const expected = hash(token)
-  const wrong = new Map<string, Bucket>()
+  const wrong = new Map<string, TokenBucket>()
 
-  const recordWrongToken = (asker: string, bucket: Bucket): void => {
+  const recordWrongToken = (asker: string, bucket: TokenBucket): void => {
     bucket.take(now(), 1)
     if (bucket.readyAt(now(), 1) > now())
       log.warn({ asker }, `too many wrong API tokens from ${asker}; rate limiting this client`)
@@ -33,8 +33,8 @@ export function createTokenCheck(
   }
 
   return request => {
-    const asker = askerOf(request.socket.remoteAddress ?? '')
-    const bucket = wrong.get(asker) ?? createBucket(WRONG_TOKEN_RATE.perSecond, WRONG_TOKEN_RATE.burst)
+    const asker = clientKeyOf(request.socket.remoteAddress ?? '')
+    const bucket = wrong.get(asker) ?? createTokenBucket(WRONG_TOKEN_RATE.perSecond, WRONG_TOKEN_RATE.burst)
     const wait = bucket.readyAt(now(), 1) - now()
     if (wait > 0) {
       const seconds = Math.ceil(wait / 1_000)

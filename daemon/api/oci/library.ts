@@ -3,7 +3,7 @@ import type { Logger } from 'pino'
 import { type Digest, FleetError, sha256, toFleetError } from '../../../protocol/index.ts'
 import {
   type ImageStore,
-  MAX_DOCUMENT,
+  MAX_DOCUMENT_BYTES,
   type OciDocument,
   parseDocument,
   type Span,
@@ -176,8 +176,8 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
     throw new FleetError('corrupt', `blob ${span.digest.slice(0, 12)} does not match its digest`)
   }
   const bytesOf = async (blobAt: BlobLocation): Promise<Uint8Array> => {
-    if (blobAt.span.size > MAX_DOCUMENT)
-      throw new FleetError('too-large', `a manifest of ${blobAt.span.size} bytes is over the limit of ${MAX_DOCUMENT}`)
+    if (blobAt.span.size > MAX_DOCUMENT_BYTES)
+      throw new FleetError('too-large', `a manifest of ${blobAt.span.size} bytes is over the limit of ${MAX_DOCUMENT_BYTES}`)
     const pieces: Uint8Array[] = []
     for await (const piece of read(blobAt, 0, blobAt.span.size, timeLimit(MANIFEST_TIMEOUT_MS))) pieces.push(piece)
     const bytes = Buffer.concat(pieces)
@@ -215,7 +215,7 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
       const own = new Set(pushes.of(repository).map(({ body }) => body.pushed.image))
       const blobAt = await find(repository, reference.slice('sha256:'.length) as Digest, image => own.has(image))
       if (blobAt === undefined) return undefined
-      if (blobAt.span.size > MAX_DOCUMENT) return undefined
+      if (blobAt.span.size > MAX_DOCUMENT_BYTES) return undefined
       return documentOf(blobAt).catch(error => {
         if (toFleetError(error).code === 'bad-input') return undefined // a layer, or a config
         throw error

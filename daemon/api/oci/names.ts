@@ -2,7 +2,7 @@ import { type Digest, fields } from '../../../protocol/index.ts'
 import { OciError } from './errors.ts'
 
 /** The resource that a request path names. */
-export type Place =
+export type OciResource =
   | { readonly type: 'base' }
   | { readonly type: 'manifest'; readonly repository: string; readonly reference: string }
   | { readonly type: 'blob'; readonly repository: string; readonly digest: string }
@@ -19,7 +19,7 @@ const MAX_PATH = 1024
  * slashes and may contain words such as `blobs`. `ns` is the upstream registry when containerd uses this one as a
  * mirror: `docker.io` turns `library/nginx` into `docker.io/library/nginx`. Throws OciError.
  */
-export function placeOf(path: string, ns?: string): Place {
+export function parseResourcePath(path: string, ns?: string): OciResource {
   if (path === '/v2/' || path === '/v2') return { type: 'base' }
   if (!path.startsWith('/v2/') || path.length > MAX_PATH) throw unknownEndpoint(path)
   const parts = path.slice('/v2/'.length).split('/').map(decoded)

@@ -3,8 +3,8 @@ import type { Readable } from 'node:stream'
 import { type Digest, FleetError, type NodeId, type Pushed, sha256, toFleetError } from '../../../protocol/index.ts'
 import {
   addOciImage,
-  type Blob,
-  type Descriptor,
+  type OciBlob,
+  type OciDescriptor,
   type Hold,
   type ImageStore,
   MEDIA_TYPE,
@@ -49,7 +49,7 @@ export function createPublisher({ node, store, staging, library, pushes, signal 
   const inTurn = createSerialQueue()
 
   /** Puts a blob's chunks into the store. Returns undefined if the blob is neither staged nor in any image. */
-  const collect = async (repository: string, digest: Digest, hold: Hold): Promise<Blob | undefined> => {
+  const collect = async (repository: string, digest: Digest, hold: Hold): Promise<OciBlob | undefined> => {
     if (staging.sizeOf(digest) !== undefined) {
       const hash = createHash('sha256')
       const { refs } = await storeContent(store, hashed(staging.read(digest), hash), hold, { signal })
@@ -65,8 +65,8 @@ export function createPublisher({ node, store, staging, library, pushes, signal 
   }
 
   /** The manifest and every blob that it refers to, recursively. Missing manifests of an index are skipped. */
-  const closure = async (repository: string, root: Uint8Array, hold: Hold): Promise<Blob[]> => {
-    const blobs = new Map<Digest, Blob>()
+  const closure = async (repository: string, root: Uint8Array, hold: Hold): Promise<OciBlob[]> => {
+    const blobs = new Map<Digest, OciBlob>()
     const missing: string[] = []
     const enter = async (bytes: Uint8Array, depth: number): Promise<void> => {
       if (depth > MAX_DEPTH) throw invalid(`indexes are nested more than ${MAX_DEPTH} deep`)
@@ -144,7 +144,7 @@ export function createPublisher({ node, store, staging, library, pushes, signal 
           throw new OciError(400, 'DIGEST_INVALID', `the manifest has digest ${own}, not ${reference}`)
         const subject = checked(bytes, contentType)
         let pushed: Pushed | undefined = pushes.resolve(repository, own)?.body.pushed
-        let staged: readonly Blob[] = []
+        let staged: readonly OciBlob[] = []
         if (pushed === undefined || !isWhole(pushed.image)) {
           const version = reference === own ? `sha256-${digest}` : reference
           const { blobs, image } = await storeImage(repository, version, bytes)
@@ -185,13 +185,13 @@ function checked(bytes: Uint8Array, contentType: string | undefined): string | u
   }
 }
 
-function assertSize({ digest, size }: Descriptor, { refs }: Blob): void {
+function assertSize({ digest, size }: OciDescriptor, { refs }: OciBlob): void {
   const actual = refs.reduce((sum, { length }) => sum + length, 0)
   if (size !== actual) throw invalid(`it gives the size of ${digest} as ${size} bytes, but the blob has ${actual}`)
 }
 
 const DOCUMENTS: readonly string[] = Object.values(MEDIA_TYPE)
-const isDocument = ({ mediaType }: Descriptor): boolean => DOCUMENTS.includes(mediaType)
+const isDocument = ({ mediaType }: OciDescriptor): boolean => DOCUMENTS.includes(mediaType)
 const invalid = (why: string): OciError => new OciError(400, 'MANIFEST_INVALID', `invalid manifest: ${why}`)
 
 async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {

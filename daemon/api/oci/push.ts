@@ -1,7 +1,7 @@
 import type { Readable } from 'node:stream'
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { Digest } from '../../../protocol/index.ts'
-import { MAX_DOCUMENT } from '../../../rollout/index.ts'
+import { MAX_DOCUMENT_BYTES } from '../../../rollout/index.ts'
 import { OciError } from './errors.ts'
 import type { Library } from './library.ts'
 import { isReference, sha256Of } from './names.ts'
@@ -138,15 +138,15 @@ const incoming = ({ body, headers }: FastifyRequest): UploadBody => ({
 
 async function readManifest({ body, headers }: FastifyRequest): Promise<Uint8Array> {
   const tooLarge = (): OciError =>
-    new OciError(413, 'MANIFEST_INVALID', `the manifest is over the limit of ${MAX_DOCUMENT} bytes`, {
+    new OciError(413, 'MANIFEST_INVALID', `the manifest is over the limit of ${MAX_DOCUMENT_BYTES} bytes`, {
       headers: { connection: 'close' },
     })
-  if (Number(headers['content-length'] ?? 0) > MAX_DOCUMENT) throw tooLarge()
+  if (Number(headers['content-length'] ?? 0) > MAX_DOCUMENT_BYTES) throw tooLarge()
   const pieces: Buffer[] = []
   let size = 0
   for await (const piece of (body ?? []) as AsyncIterable<Buffer>) {
     size += piece.byteLength
-    if (size > MAX_DOCUMENT) throw tooLarge()
+    if (size > MAX_DOCUMENT_BYTES) throw tooLarge()
     pieces.push(piece)
   }
   return Buffer.concat(pieces)

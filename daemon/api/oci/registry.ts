@@ -9,7 +9,7 @@ import type { Pushes } from '../../images/tags/index.ts'
 import { assertNotFromAPage, listen } from '../http/index.ts'
 import { bodyOf, OciError, toOciError } from './errors.ts'
 import { createLibrary } from './library.ts'
-import { placeOf } from './names.ts'
+import { parseResourcePath } from './names.ts'
 import { createPublisher } from './publisher.ts'
 import { createPull } from './pull.ts'
 import { createPush, locationOf } from './push.ts'
@@ -85,7 +85,7 @@ export async function createRegistry(init: RegistryInit): Promise<Registry> {
 
   const answer = async (request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> => {
     const [path = '', query] = request.url.split('?', 2)
-    const resource = placeOf(path, new URLSearchParams(query).get('ns') ?? undefined)
+    const resource = parseResourcePath(path, new URLSearchParams(query).get('ns') ?? undefined)
     const { method } = request
     const reads = method === 'GET' || method === 'HEAD'
     switch (resource.type) {

@@ -1,5 +1,5 @@
 import pLimit from 'p-limit'
-import type { MemberView } from '../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
   type APP_ROUTES,
   FleetError,
@@ -34,13 +34,13 @@ interface Deps {
 export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof APP_ROUTES> {
   const { groups, plans, appPeers } = rollouts
   const { members, nameOf } = memberFinder(cluster)
-  const present = (): MemberView[] =>
+  const present = (): MemberSnapshot[] =>
     members()
       .members()
       .filter(({ status }) => status !== 'left')
   const planOf = ({ plan }: LedgerValue) => (plan === null ? undefined : plans.get(plan))
 
-  async function verdictOf(member: MemberView, question: Preflight, signal: AbortSignal): Promise<HostVerdict> {
+  async function verdictOf(member: MemberSnapshot, question: Preflight, signal: AbortSignal): Promise<HostVerdict> {
     const hasLayer = member.layers.some(({ layer }) => layer === question.layer)
     if (!isReachable(member)) return { problem: null, hasLayer, notes: [`it is ${member.status}, and is left out`] }
     if (canBeAsked(member))
@@ -89,7 +89,7 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
       const isUndeploy = release?.undeploy !== undefined
       const selects = release === undefined || isUndeploy ? undefined : await selectorOf(release)
       // A host does not report a layer that was undeployed, and may still have its data.
-      const isInvolved = (member: MemberView): boolean =>
+      const isInvolved = (member: MemberSnapshot): boolean =>
         selects?.(member.tags) ??
         (member.layers.some(each => each.layer === layer) || (isUndeploy && canBeAsked(member)))
       const fenced = groups.known(params.group)?.fenced ?? []
@@ -98,7 +98,7 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
       )
       const limit = pLimit(CONCURRENCY)
       let asked = 0
-      const ask = async (member: MemberView): Promise<HostVerdict & { node: NodeId; name: string }> => {
+      const ask = async (member: MemberSnapshot): Promise<HostVerdict & { node: NodeId; name: string }> => {
         const verdict = await verdictOf(member, body, signal)
         void update({ asked: ++asked, total: involved.length })
         return { node: member.id, name: member.name, ...verdict }

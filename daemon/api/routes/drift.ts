@@ -1,4 +1,4 @@
-import type { Kept, KeptView, NodeId } from '../../../protocol/index.ts'
+import type { DriftReport, DriftReportView, NodeId } from '../../../protocol/index.ts'
 import { divergenceOf } from '../../../rollout/index.ts'
 import type { ClusterDeps, HostDeps, RolloutDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
@@ -17,7 +17,7 @@ export function driftHandlers({ cluster, host, rollouts }: Deps) {
   const finder = memberFinder(cluster)
   const { find, nameOf } = finder
   const nodeOf = (reference: string | undefined): NodeId => (reference === undefined ? self : find(reference).id)
-  const view = (node: NodeId, kept: Kept): KeptView => ({ node, name: nameOf(node), ...kept })
+  const view = (node: NodeId, kept: DriftReport): DriftReportView => ({ node, name: nameOf(node), ...kept })
   const readOrCached = async (group: string, signal: AbortSignal) =>
     (await rollouts.groups.read(group, signal).catch(() => null)) ?? rollouts.groups.known(group)
 

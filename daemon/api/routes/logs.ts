@@ -1,4 +1,4 @@
-import type { MemberView } from '../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import { FleetError, type LOG_ROUTES } from '../../../protocol/index.ts'
 import type { ClusterDeps, HostDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
@@ -16,9 +16,9 @@ export function logHandlers({ cluster, host }: Deps): Handlers<keyof typeof LOG_
       const only = query.node === undefined ? undefined : find(query.node)
       if (only !== undefined && only.group !== group)
         throw new FleetError('not-found', `${only.name} is in group ${only.group}, not in ${group}`)
-      const hasApp = (member: MemberView): boolean =>
+      const hasApp = (member: MemberSnapshot): boolean =>
         member.group === group && member.status !== 'left' && member.layers.some(({ layer }) => layer === app)
-      const hosts = (): MemberView[] =>
+      const hosts = (): MemberSnapshot[] =>
         members()
           .members()
           .filter(member => hasApp(member) && member.id === (only?.id ?? member.id))

@@ -1,4 +1,4 @@
-import type { MemberView } from '../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import { FleetError, type NodeId } from '../../../protocol/index.ts'
 import type { Members } from '../../cluster/members/index.ts'
 import type { ClusterDeps } from '../deps.ts'
@@ -9,7 +9,7 @@ export interface MemberFinder {
   /** Throws `unclaimed` until the daemon has joined a fleet. */
   members(): Members
   /** Finds a member by name, id, or a prefix of either. Throws `not-found`, or `conflict` if several match. */
-  find(reference: string): MemberView
+  find(reference: string): MemberSnapshot
   /** Falls back to the id for an unknown node. */
   nameOf(node: NodeId): string
 }
@@ -19,7 +19,7 @@ export function memberFinder(cluster: MemberFinderDeps): MemberFinder {
     cluster.trust.demand()
     return cluster.members()!
   }
-  const find = (reference: string): MemberView => {
+  const find = (reference: string): MemberSnapshot => {
     const all = members().members()
     const exact = all.filter(member => member.name === reference || member.id === reference)
     const found =

@@ -1,4 +1,4 @@
-import type { Members, MemberView, NodeId } from '../../../protocol/index.ts'
+import type { MembersResult, MemberView, NodeId } from '../../../protocol/index.ts'
 import { promisesOf } from '../../host/promises/index.ts'
 import { instancesOf, scrapeTargets } from '../../host/services/index.ts'
 import type { HostDeps } from '../deps.ts'
@@ -19,7 +19,7 @@ export function memberHandlers(deps: Deps) {
   const instances = (name: string | undefined) =>
     instancesOf(members().members()).filter(({ service }) => name === undefined || service === name)
 
-  const listMembers = (): Members => {
+  const listMembers = (): MembersResult => {
     const all = members().members()
     const me = all.find(member => member.id === network.self)
     const views = all.map(

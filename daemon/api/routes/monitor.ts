@@ -1,5 +1,5 @@
-import { type Monitored, toDocument } from '../../../protocol/index.ts'
-import type { Happening } from '../../cluster/event-bus.ts'
+import { type MonitorItem, toDocument } from '../../../protocol/index.ts'
+import type { BusEvent } from '../../cluster/event-bus.ts'
 import type { ClusterDeps, NodeDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 
@@ -14,7 +14,7 @@ export const monitorHandlers = ({ node, cluster }: Deps) =>
     async 'GET /v1/monitor'({ query }, update, signal) {
       const unsubscribers = [
         node.logTap.listen(query.level, line => void update({ type: 'log', ...line })),
-        cluster.happenings.listen(notice => void update(toMonitored(notice))),
+        cluster.happenings.subscribe(notice => void update(toMonitored(notice))),
       ]
       if (!signal.aborted) await new Promise(done => signal.addEventListener('abort', done, { once: true }))
       for (const unsubscribe of unsubscribers) unsubscribe()
@@ -22,7 +22,7 @@ export const monitorHandlers = ({ node, cluster }: Deps) =>
     },
   }) satisfies Partial<ApiHandlers>
 
-function toMonitored(notice: Happening): Monitored {
+function toMonitored(notice: BusEvent): MonitorItem {
   switch (notice.type) {
     case 'members':
       return {

@@ -1,8 +1,8 @@
-import { type MemberView, rttBetween } from '../../../membership/index.ts'
+import { type MemberSnapshot, rttBetween } from '../../../membership/index.ts'
 import { FleetError, type NodeId, type Rtt } from '../../../protocol/index.ts'
 
 /** Estimates the round-trip time in ms from network coordinates. Null for the same node, or without coordinates. */
-export const estimatedRtt = (a: MemberView | undefined, b: MemberView): number | null =>
+export const estimatedRtt = (a: MemberSnapshot | undefined, b: MemberSnapshot): number | null =>
   a === undefined || a.id === b.id || a.coordinate === null || b.coordinate === null
     ? null
     : rttBetween(a.coordinate, b.coordinate)
@@ -11,7 +11,7 @@ export const estimatedRtt = (a: MemberView | undefined, b: MemberView): number |
  * The round-trip time between two members: measured if this node is one of them, otherwise estimated. Throws
  * `bad-input` if they are the same node, and `not-found` if a coordinate is missing.
  */
-export function rttOf(self: NodeId, from: MemberView, to: MemberView): Rtt {
+export function rttOf(self: NodeId, from: MemberSnapshot, to: MemberSnapshot): Rtt {
   if (from.id === to.id) throw new FleetError('bad-input', `both nodes are ${from.name}; name two different nodes`)
   const estimatedRttMs = estimatedRtt(from, to)
   const measured = from.id === self ? to.rttMs : to.id === self ? from.rttMs : null

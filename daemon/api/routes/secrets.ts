@@ -10,7 +10,7 @@ import {
 } from '../../../protocol/index.ts'
 import { isOver, type LedgerValue } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import { type Entry, isByOperator, openNewEntry, versionsToKeep } from '../../host/secrets/index.ts'
+import { type SecretEntry, isByOperator, openNewEntry, versionsToKeep } from '../../host/secrets/index.ts'
 import type { ClusterDeps, HostDeps, NodeDeps, RolloutDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
@@ -138,7 +138,7 @@ export function secretHandlers(deps: Deps): Handlers<keyof typeof SECRET_ROUTES>
 
     async 'POST /v1/secrets/:group'({ params: { group }, body }, signal) {
       const authority = trust.demand()
-      let entry!: Entry
+      let entry!: SecretEntry
       await auditRefusal(audit, 'secret-refused', `a change to a secret of group ${group}`, async () => {
         entry = openNewEntry(authority, body.statement, body.payload ?? null, deps.node.now())
         if (entry.statement.body.group !== group)

@@ -7,7 +7,7 @@ import {
   sha256,
   type UPLOAD_ROUTES,
 } from '../../../protocol/index.ts'
-import { mib, parseIndexPart, type StoredImage, Uploads } from '../../../rollout/index.ts'
+import { mib, parseIndexPart, type StoredImage, ImageUploads } from '../../../rollout/index.ts'
 import type { Retention } from '../../images/index.ts'
 import type { ClusterDeps, ImageDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
@@ -22,7 +22,7 @@ interface Deps {
 export function uploadHandlers(deps: Deps): Handlers<keyof typeof UPLOAD_ROUTES> {
   const { trust } = deps.cluster
   const { store, images, retention } = deps.images
-  const uploads = new Uploads(store)
+  const uploads = new ImageUploads(store)
   return {
     async 'POST /v1/uploads/missing'({ body }) {
       return { missing: parseIndexPart(body).flatMap(({ digest }, position) => (store.has(digest) ? [] : [position])) }

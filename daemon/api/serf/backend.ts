@@ -1,6 +1,6 @@
-import type { MemberView } from '../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import type { Millis } from '../../../protocol/index.ts'
-import type { Happening } from '../../cluster/event-bus.ts'
+import type { BusEvent } from '../../cluster/event-bus.ts'
 
 /** A Vivaldi network coordinate, in seconds. */
 export interface SerfCoordinate {
@@ -43,7 +43,7 @@ export interface SerfLogLine {
  */
 export interface SerfBackend {
   now(): Millis
-  members(): readonly MemberView[]
+  members(): readonly MemberSnapshot[]
   /** Takes members' addresses or invite tokens. Returns how many members were reached, and throws if none was. */
   join(addresses: readonly string[], signal: AbortSignal): Promise<number>
   /** Leaves the fleet gracefully. */
@@ -58,7 +58,7 @@ export interface SerfBackend {
   query(query: SerfQuery, on: (answer: SerfAnswer) => void, signal: AbortSignal): Promise<void>
   /** Looks up a node by name or id. Undefined if it is unknown or has no coordinate yet. */
   coordinate(node: string): SerfCoordinate | undefined
-  listen(listener: (happening: Happening) => void): () => void
+  listen(listener: (happening: BusEvent) => void): () => void
   /** Subscribes to the daemon's log at this level and above. */
   logs(level: SerfLogLevel, listener: (line: SerfLogLine) => void): () => void
   /** The output of `serf info`, by section. */

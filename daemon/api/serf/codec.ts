@@ -59,7 +59,7 @@ export const textMap = z
 export const headerSchema = z.object({ Command: text, Seq: counter.default(0) })
 
 /** Validates `value` against `schema`. Throws `corrupt` naming the field. */
-export function shaped<T>(schema: z.ZodType<T>, value: object): T {
+export function parseMessage<T>(schema: z.ZodType<T>, value: object): T {
   const checked = check(schema, value)
   if (checked.success) return checked.data
   const { path, message } = checked.objection

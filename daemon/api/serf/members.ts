@@ -1,8 +1,8 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { multiaddr } from '@multiformats/multiaddr'
-import type { MemberView, Status } from '../../../membership/index.ts'
+import type { MemberSnapshot, Status } from '../../../membership/index.ts'
 import { matcherOf } from '../../cluster/queries/patterns.ts'
-import { addressOf, whereabouts } from '../../network/index.ts'
+import { addressOf, primaryEndpoint } from '../../network/index.ts'
 import { SERF_LIMITS } from './limits.ts'
 
 /**
@@ -49,8 +49,8 @@ const VERSIONS = {
   DelegateCur: 5,
 } as const
 
-export function memberRecord(member: MemberView): SerfMember {
-  const endpoint = whereabouts(member.addresses)
+export function memberRecord(member: MemberSnapshot): SerfMember {
+  const endpoint = primaryEndpoint(member.addresses)
   const [family, host] = endpoint === undefined ? [] : multiaddr(addressOf(endpoint)).tuples()[0]!
   return {
     Name: member.name,
@@ -72,7 +72,7 @@ export interface MemberFilter {
  * Compiles a member filter. Each part is an RE2 expression that must match the whole value. An empty name or status
  * matches every member, and a missing tag counts as ''. Throws `bad-input` for an invalid expression.
  */
-export async function filterOf({ tags, status, name }: MemberFilter): Promise<(member: MemberView) => boolean> {
+export async function filterOf({ tags, status, name }: MemberFilter): Promise<(member: MemberSnapshot) => boolean> {
   const matches = await matcherOf([...Object.values(tags), status, name], SERF_LIMITS.pattern)
   const tagged = Object.entries(tags)
   return member =>
@@ -83,8 +83,8 @@ export async function filterOf({ tags, status, name }: MemberFilter): Promise<(m
 
 /** Encodes the members that pass the filter. It yields between batches, so a large fleet does not delay probes. */
 export async function recordsOf(
-  members: readonly MemberView[],
-  passes: (member: MemberView) => boolean = () => true,
+  members: readonly MemberSnapshot[],
+  passes: (member: MemberSnapshot) => boolean = () => true,
 ): Promise<SerfMember[]> {
   const records: SerfMember[] = []
   for (const [i, member] of members.entries()) {

@@ -87,7 +87,7 @@ function createSerfBackend(init: SerfBackendInit): SerfBackend {
       const found = named.find(({ status }) => status === 'alive') ?? named[0] ?? all.find(({ id }) => id === node)
       return found?.coordinate ?? undefined
     },
-    listen: listener => happenings.listen(listener),
+    listen: listener => happenings.subscribe(listener),
     logs: (level, listener) => self.logTap.listen(level, listener),
     stats: () => ({
       agent: { name: self.config.name },

@@ -3,7 +3,7 @@ import type { Logger } from 'pino'
 import { toFleetError } from '../../../protocol/index.ts'
 import type { SerfBackend } from './backend.ts'
 import type { SerfClient } from './client.ts'
-import { decodeMap, encodeResponse, headerSchema, type RequestHeader, type Seq, shaped } from './codec.ts'
+import { decodeMap, encodeResponse, headerSchema, type RequestHeader, type Seq, parseMessage } from './codec.ts'
 import { COMMANDS, type Command, type Reply } from './commands/index.ts'
 import { TEXTS } from './error-texts.ts'
 import { createFramer } from './framer.ts'
@@ -137,10 +137,10 @@ function createConversation(
 
   return async bytes => {
     const value = decodeMap(bytes)
-    if (waiting === undefined) return begin(shaped(headerSchema, value))
+    if (waiting === undefined) return begin(parseMessage(headerSchema, value))
     const { header, command, refused } = waiting
     waiting = undefined
-    return refused || answer(header, command, shaped(command.body!, value))
+    return refused || answer(header, command, parseMessage(command.body!, value))
   }
 }
 

@@ -1,4 +1,4 @@
-import type { Happening } from '../../cluster/event-bus.ts'
+import type { BusEvent } from '../../cluster/event-bus.ts'
 import { SERF_LIMITS } from './limits.ts'
 import { memberRecord } from './members.ts'
 
@@ -26,13 +26,13 @@ export function parseFilters(text: string): readonly EventFilter[] | undefined {
 export const INTERNAL_PREFIX = '_serf_'
 
 /** True if a stream with these filters should send the event. */
-export function matchesFilters(filters: readonly EventFilter[], notice: Happening): boolean {
+export function matchesFilters(filters: readonly EventFilter[], notice: BusEvent): boolean {
   const [type, name] = nameOf(notice)
   if (type === 'query' && name?.startsWith(INTERNAL_PREFIX)) return false
   return filters.some(filter => filter.type === '*' || (filter.type === type && (filter.name ?? name) === name))
 }
 
-function nameOf(notice: Happening): [type: string, name: string | undefined] {
+function nameOf(notice: BusEvent): [type: string, name: string | undefined] {
   switch (notice.type) {
     case 'members':
       return [`member-${notice.event}`, undefined]
@@ -47,8 +47,8 @@ function nameOf(notice: Happening): [type: string, name: string | undefined] {
 
 /** The record that a stream sends. `idOf` numbers a query, so that the client can respond to it. */
 export function recordOf(
-  notice: Happening,
-  idOf: (query: Extract<Happening, { type: 'query' }>['query']) => number,
+  notice: BusEvent,
+  idOf: (query: Extract<BusEvent, { type: 'query' }>['query']) => number,
 ): unknown {
   switch (notice.type) {
     case 'members':

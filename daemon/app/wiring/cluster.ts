@@ -3,7 +3,7 @@ import type { ClusterDeps } from '../../api/deps.ts'
 import { createCheckup } from '../../cluster/checkup/index.ts'
 import { createJoinLifecycle, type JoinLifecycle } from '../../cluster/join.ts'
 import { createQueries } from '../../cluster/queries/index.ts'
-import type { Handlers } from '../../host/handlers/index.ts'
+import type { EventHandlers } from '../../host/handlers/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
 import { enterGroup } from '../../rollout/index.ts'
 import type { DaemonContext } from './context.ts'
@@ -17,7 +17,7 @@ export interface Cluster extends ClusterDeps {
 
 export function createCluster(
   context: DaemonContext,
-  init: { handlers: Handlers; imageServices: ImageServices; ledger: Ledger; host: HostParts },
+  init: { handlers: EventHandlers; imageServices: ImageServices; ledger: Ledger; host: HostParts },
 ): Cluster {
   const { node, config, live, version, launched, exactNow, eventBus, health } = context
   const { dataDir, network, subscriptions, trust, directory, documents, now, random, log } = node
@@ -27,7 +27,7 @@ export function createCluster(
     trust,
     epoch: dataDir.epoch,
     members: directory.members,
-    tell: query => eventBus.tell({ type: 'query', query }),
+    onQuery: query => eventBus.publish({ type: 'query', query }),
     now,
     random,
     log,

@@ -3,16 +3,16 @@ import type { Logger } from 'pino'
 import { type LaunchToken, type Millis, parseLaunchToken, seededRandom } from '../../../protocol/index.ts'
 import { createClock, wholeMillis } from '../../base/clock.ts'
 import type { DataDir } from '../../base/state/index.ts'
-import { createLatest } from '../../base/trusted-clock.ts'
+import { createTrustedClock } from '../../base/trusted-clock.ts'
 import { type Auditor, createAuditor, createWitness, openAudit, type Witness } from '../../cluster/audit/index.ts'
-import { createHappenings, type Happenings } from '../../cluster/event-bus.ts'
+import { createEventBus, type EventBus } from '../../cluster/event-bus.ts'
 import { createFleetDocuments } from '../../cluster/fleet-documents.ts'
-import { createRoster } from '../../cluster/members/directory.ts'
+import { createMemberDirectory } from '../../cluster/members/directory.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import { openTrust } from '../../cluster/trust/open.ts'
 import type { Config } from '../../config/index.ts'
 import { createLiveConfig, type LiveConfig } from '../../config/live-config.ts'
-import { addressed, createLibp2pNetwork, type Network } from '../../network/index.ts'
+import { withAddressLookup, createLibp2pNetwork, type Network } from '../../network/index.ts'
 import { createSubscriptions } from '../../network/subscriptions.ts'
 import { createHealthReporter, type HealthReporter } from '../../rollout/index.ts'
 
@@ -29,7 +29,7 @@ export interface DaemonContext {
   readonly memberNetwork: Network
   readonly witness: Witness
   readonly auditor: Auditor
-  readonly eventBus: Happenings
+  readonly eventBus: EventBus
   readonly health: HealthReporter
   /** Set if another host launched this one as its successor. */
   readonly launched: LaunchToken | undefined
@@ -43,9 +43,9 @@ export async function createDaemonContext(
 ): Promise<DaemonContext> {
   const exactNow = createClock()
   const now = wholeMillis(exactNow)
-  const latest = await createLatest(dataDir, now, log)
+  const latest = await createTrustedClock(dataDir, now, log)
   const random = seededRandom(randomInt(2 ** 31))
-  const directory = createRoster(random)
+  const directory = createMemberDirectory(random)
   const trust = await openTrust({ dataDir, directory, now, latest, onChange: () => network.reconsider() })
   const network: Network = createLibp2pNetwork({
     key: dataDir.key,
@@ -93,10 +93,10 @@ export async function createDaemonContext(
     live,
     version,
     exactNow,
-    memberNetwork: addressed(network, node => directory.find(node)?.addresses ?? []),
+    memberNetwork: withAddressLookup(network, node => directory.find(node)?.addresses ?? []),
     witness,
     auditor: createAuditor({ network, trust, audit, witness, alive: directory.alivePeers, now }),
-    eventBus: createHappenings(error => log.error({ err: error }, 'event listener threw')),
+    eventBus: createEventBus(error => log.error({ err: error }, 'event listener threw')),
     health: createHealthReporter(directory),
     launched: config.replaces === undefined ? undefined : parseLaunchToken(config.replaces),
   }

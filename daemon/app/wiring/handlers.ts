@@ -1,8 +1,8 @@
-import { createHandlers, type Handlers } from '../../host/handlers/index.ts'
+import { createHandlers, type EventHandlers } from '../../host/handlers/index.ts'
 import type { DaemonContext } from './context.ts'
 
 /** The scripts that run on member events, user events and queries. */
-export async function wireHandlers({ node, config, live, eventBus }: DaemonContext): Promise<Handlers> {
+export async function wireHandlers({ node, config, live, eventBus }: DaemonContext): Promise<EventHandlers> {
   const { dataDir, network, directory, labels, now, log } = node
   const handlers = await createHandlers({
     config,

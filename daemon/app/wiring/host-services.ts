@@ -1,7 +1,7 @@
 import { millis } from '../../../protocol/index.ts'
-import { createKeeping, type Keeping } from '../../host/drift/index.ts'
-import { createEvidence, type EvidenceKeeper } from '../../host/evidence/index.ts'
-import { createPromises, type Promises } from '../../host/promises/index.ts'
+import { createDriftMonitor, type DriftMonitor } from '../../host/drift/index.ts'
+import { createEvidence, type EvidenceStore } from '../../host/evidence/index.ts'
+import { createHostPromises, type HostPromises } from '../../host/promises/index.ts'
 import { createSecrets, type Secrets } from '../../host/secrets/index.ts'
 import { createServices, type Services } from '../../host/services/index.ts'
 import type { HostAvailability } from '../../rollout/availability.ts'
@@ -10,10 +10,10 @@ import type { ImageServices } from './images.ts'
 
 /** The parts of daemon/host that all layers share. */
 export interface HostServices {
-  readonly evidence: EvidenceKeeper
+  readonly evidence: EvidenceStore
   readonly services: Services
-  readonly promises: Promises
-  readonly drift: Keeping
+  readonly promises: HostPromises
+  readonly drift: DriftMonitor
   readonly secrets: Secrets
 }
 
@@ -39,7 +39,7 @@ export async function createHostServices(
     setting: { cwd: dataDir.path, env: {} },
     onChange: health.changed,
   })
-  const promises = await createPromises({
+  const promises = await createHostPromises({
     config: config.promises,
     store: dataDir,
     suspended: state.promisesSuspended,
@@ -50,7 +50,7 @@ export async function createHostServices(
     now,
     log,
   })
-  const drift = createKeeping({
+  const drift = createDriftMonitor({
     node: network.self,
     name: config.name,
     store,

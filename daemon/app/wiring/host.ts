@@ -14,12 +14,12 @@ import {
   createHostAvailability,
   createHostPermits,
   createReboots,
-  createTurns,
+  createHostLock,
   type Drains,
   type LayerSet,
   prepareLayerDirectories,
   type Reboots,
-  type Turns,
+  type HostLock,
 } from '../../rollout/index.ts'
 import type { DaemonContext } from './context.ts'
 import { createHostServices, type HostServices } from './host-services.ts'
@@ -34,7 +34,7 @@ export interface HostParts {
   readonly consents: Consents
   readonly drains: Drains
   readonly reboots: Reboots
-  readonly hostLock: Turns
+  readonly hostLock: HostLock
   start(): void
   /** With `leave`, the programs are stopped too. */
   stop(options: { leave: boolean }): Promise<void>
@@ -53,7 +53,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   const { dataDir, network, directory, now, random, log } = node
   const { imageServices, ledger, layers, requestStop } = init
   const { images, store } = imageServices
-  const hostLock = createTurns()
+  const hostLock = createHostLock()
   let drains: Drains | undefined
   const state = createHostAvailability(layers.all, () => drains?.isQuiet() === true)
   const shared = await createHostServices(context, imageServices, state)
@@ -160,7 +160,7 @@ function openConsents({ node, config }: DaemonContext, layers: LayerSet): Promis
 /** Drains and reboots, which take the whole host out of service. */
 async function createMaintenance(
   { node, config }: DaemonContext,
-  init: { ledger: Ledger; layers: LayerSet; hostLock: Turns; shared: HostServices; onChange(): void },
+  init: { ledger: Ledger; layers: LayerSet; hostLock: HostLock; shared: HostServices; onChange(): void },
 ): Promise<Pick<HostParts, 'drains' | 'reboots'>> {
   const { dataDir: store, directory, now, random, log } = node
   const { ledger: groups, hostLock, shared, onChange } = init

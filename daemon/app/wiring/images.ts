@@ -14,7 +14,7 @@ import {
   type Images,
   openPins,
 } from '../../images/index.ts'
-import { createKeeper, createOrders, type Keeper } from '../../images/replicas/index.ts'
+import { createReplicator, createReplicaOrders, type Replicator } from '../../images/replicas/index.ts'
 import { createPushes, type Pushes } from '../../images/tags/index.ts'
 import { imageTagged } from '../../images/tags/reference.ts'
 import type { DaemonContext } from './context.ts'
@@ -79,9 +79,9 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     health.changed()
     replicator.consider()
   }
-  const orders = createOrders({ trust, note: audit.note, onChange })
+  const orders = createReplicaOrders({ trust, note: audit.note, onChange })
   const pushes: Pushes = await createPushes({ network, trust, db: dataDir.db, now, latest, random, log, onChange })
-  const replicator: Keeper = createKeeper({
+  const replicator: Replicator = createReplicator({
     self: network.self,
     wanted: () => wantedReplicas(orders, pushes),
     images,

@@ -1,4 +1,4 @@
-import type { KeptSlot } from '../../host/drift/index.ts'
+import type { MonitoredLayer } from '../../host/drift/index.ts'
 import { createDriver, type LayerConfig, type ProgramHost } from '../../host/drivers/index.ts'
 import type { Images } from '../../images/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
@@ -13,7 +13,7 @@ import {
   type Layer,
   type LayerSet,
   openIntentStore,
-  type Turns,
+  type HostLock,
 } from '../../rollout/index.ts'
 import type { LayerDirectories } from '../../rollout/layer-directories.ts'
 import type { DaemonContext } from './context.ts'
@@ -40,7 +40,7 @@ export interface LayerFactoryInit {
   readonly shared: HostServices
   readonly programHost: ProgramHost
   readonly consents: Consents
-  readonly hostLock: Turns
+  readonly hostLock: HostLock
   onChange(): void
   requestStop(request: StopRequest): void
 }
@@ -51,7 +51,7 @@ export function createLayerFactory({ node, config, launched }: DaemonContext, in
   const position = createRosterPosition(network.self, launched, directory)
 
   /** The drift monitor recognizes a layer by the identity of its entry. */
-  const monitored = new Map<string, KeptSlot>()
+  const monitored = new Map<string, MonitoredLayer>()
   const watchForDrift = (name: string): void => shared.drift.watch(monitored.get(name)!)
 
   async function add(name: string, layerConfig?: LayerConfig): Promise<Layer> {

@@ -1,8 +1,8 @@
 import type { RolloutDeps } from '../../api/deps.ts'
-import { lastNoted } from '../../cluster/audit/index.ts'
+import { lastAudited } from '../../cluster/audit/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Ledger } from '../../ledger/index.ts'
-import { createKeepOrders, createRollouts, type LayerSet } from '../../rollout/index.ts'
+import { createNodeOrders, createRollouts, type LayerSet } from '../../rollout/index.ts'
 import type { HostParts } from './host.ts'
 
 /** What takes operators' plans and orders. */
@@ -12,7 +12,7 @@ export async function createRolloutServices(
 ): Promise<RolloutDeps> {
   const { dataDir, network, trust, documents, audit, now } = node
   const { drains, consents, hostLock } = host
-  const nodeOrders = await createKeepOrders({
+  const nodeOrders = await createNodeOrders({
     network,
     trust,
     store: dataDir,
@@ -22,7 +22,7 @@ export async function createRolloutServices(
     note: audit.note,
     now,
   })
-  const rollouts = createRollouts(node, { ledger, layers, drains, hostLock, audited: await lastNoted(audit) })
+  const rollouts = createRollouts(node, { ledger, layers, drains, hostLock, audited: await lastAudited(audit) })
   documents.subscribe('plan', rollouts.acceptPlan)
   return {
     groups: ledger,

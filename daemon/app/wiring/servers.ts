@@ -9,7 +9,7 @@ import { serveRegistry } from '../../api/oci/serve.ts'
 import { createApiHandlers, createDeployers } from '../../api/routes/index.ts'
 import { serveSerf } from '../../api/serf/serve.ts'
 import { serveWeb } from '../../api/web/index.ts'
-import { startTidying } from '../../base/periodic-gc.ts'
+import { startPeriodicGc } from '../../base/periodic-gc.ts'
 
 /** The running servers: the HTTP API, and whichever of web, Serf RPC, DNS, OCI and FleetLock are configured. */
 export interface Servers {
@@ -35,9 +35,9 @@ export interface ServersInit {
 export async function startServers(deps: ServerDeps, { eventHandlers, random, log }: ServersInit): Promise<Servers> {
   const { node } = deps
   const service = createApiHandlers(deps)
-  const gc = startTidying()
+  const gc = startPeriodicGc()
   const access = await configuredAccess(node)
-  const api = createApi({ service, log, metrics: createMetrics(deps, gc), access, deployers: createDeployers(deps) })
+  const api = createApi({ handlers: service, log, metrics: createMetrics(deps, gc), access, deployers: createDeployers(deps) })
   for (const address of apiAddresses(node)) await api.listen(address)
   const web = await serveWeb({ address: node.config.web, api, log })
   const serf = await serveSerf({ node, cluster: deps.cluster, eventHandlers }, log)

@@ -1,9 +1,9 @@
 import { join } from 'node:path'
 import type { Logger } from 'pino'
-import { createBucket } from '../../../membership/index.ts'
+import { createTokenBucket } from '../../../membership/index.ts'
 import {
   type AuditTail,
-  type AuditWhat,
+  type AuditEntryInput,
   type Millis,
   millis,
   type NodeId,
@@ -27,7 +27,7 @@ const RETENTION = { time: 400 * 86_400_000, bytes: 256 * 1024 * 1024 }
 /** How often retention is applied. */
 const TRIM_INTERVAL_MS = 6 * 60 * 60_000
 
-export interface Note extends Partial<Omit<AuditWhat, 'kind' | 'text'>>, Pick<AuditWhat, 'kind' | 'text'> {
+export interface NewAuditEntry extends Partial<Omit<AuditEntryInput, 'kind' | 'text'>>, Pick<AuditEntryInput, 'kind' | 'text'> {
   /** Another party can trigger this entry at will, so it is rate-limited. */
   readonly outsider?: true
 }
@@ -35,7 +35,7 @@ export interface Note extends Partial<Omit<AuditWhat, 'kind' | 'text'>>, Pick<Au
 /** This node's audit log: a hash chain of what it did, refused and was ordered to do. */
 export interface Audit {
   /** Queues an entry and returns at once. Await `flushed` if it must be on disk before continuing. */
-  note(note: Note): void
+  note(note: NewAuditEntry): void
   /** Resolves once all queued entries are on disk. Rejects with the disk error. */
   flushed(): Promise<void>
   tail(): AuditTail
@@ -59,8 +59,8 @@ export interface AuditInit {
 export async function openAudit(init: AuditInit): Promise<Audit> {
   const { now, log } = init
   const segments = await openSegments(join(init.directory, 'audit'), init.node)
-  const pace = createBucket(OUTSIDER_RATE.rate, OUTSIDER_RATE.burst)
-  let waiting: { what: AuditWhat; at: Millis }[] = []
+  const pace = createTokenBucket(OUTSIDER_RATE.rate, OUTSIDER_RATE.burst)
+  let waiting: { what: AuditEntryInput; at: Millis }[] = []
   let overflown = 0
   let held = 0
   let writing: Promise<void> | undefined
@@ -106,12 +106,12 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
       writing = undefined
     })
   }
-  const put = ({ kind, text, subject = '', by = '', detail = {} }: Note): void => {
+  const put = ({ kind, text, subject = '', by = '', detail = {} }: NewAuditEntry): void => {
     if (waiting.length >= MAX_WAITING) overflown += 1
     else waiting.push({ what: { kind, text, subject, by, detail }, at: now() })
     if (retry === undefined) pump()
   }
-  const note = (given: Note): void => {
+  const note = (given: NewAuditEntry): void => {
     if (stopped) return
     if (given.outsider === true && !pace.take(now(), OUTSIDER_RATE.each)) {
       held += 1
@@ -191,4 +191,4 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
 }
 
 /** Appends an entry to the audit log. */
-export type Noting = Audit['note']
+export type AuditWriter = Audit['note']

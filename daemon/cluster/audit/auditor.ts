@@ -1,5 +1,5 @@
 import pLimit from 'p-limit'
-import { createBucket } from '../../../membership/index.ts'
+import { createTokenBucket } from '../../../membership/index.ts'
 import {
   type AuditEntry,
   createAuditCheck,
@@ -17,7 +17,7 @@ import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
 import type { Trust } from '../trust/index.ts'
 import type { Audit } from './audit.ts'
-import type { Place } from './segments.ts'
+import type { AuditPosition } from './segments.ts'
 import {
   decodeFrom,
   decodeHeads,
@@ -25,7 +25,7 @@ import {
   encodeFrom,
   encodeNode,
   encodePage,
-  type Page,
+  type AuditLogPage,
   pageOf,
   SERVICE,
 } from './wire.ts'
@@ -39,11 +39,11 @@ const REQUEST_TIMEOUT_MS = 5_000
 /** Rate limit, in pages, on serving this node's log. */
 const PAGE_RATE = { burst: 512, rate: 16 }
 
-const BEGINNING: Place = { entry: 1, line: 0 }
-const isAfter = (a: Place, b: Place): boolean => a.entry > b.entry || (a.entry === b.entry && a.line > b.line)
+const BEGINNING: AuditPosition = { entry: 1, line: 0 }
+const isAfter = (a: AuditPosition, b: AuditPosition): boolean => a.entry > b.entry || (a.entry === b.entry && a.line > b.line)
 
 /** The result of verifying one log. `error` is set if it could not be read to the end. */
-export interface Examined {
+export interface VerifiedLog {
   readonly node: NodeId
   readonly first: number
   readonly last: number
@@ -58,12 +58,12 @@ export interface Examined {
 /** Reads and verifies the audit logs of this node and of other members. */
 export interface Auditor {
   /** One page of a node's log, verbatim, with the next position. Throws the node's error or `unavailable`. */
-  page(node: NodeId, from: Place, signal: AbortSignal): Promise<Page>
+  page(node: NodeId, from: AuditPosition, signal: AbortSignal): Promise<AuditLogPage>
   /** All parsable entries of a node's log, starting at `from`. */
-  entries(node: NodeId, from: Place, signal: AbortSignal): AsyncGenerator<AuditEntry & { hash: Digest }>
+  entries(node: NodeId, from: AuditPosition, signal: AbortSignal): AsyncGenerator<AuditEntry & { hash: Digest }>
   /** Collects the signed heads of a node's log from this node and from other members. */
   headsOf(node: NodeId, signal: AbortSignal): Promise<{ witnesses: number; envelopes: readonly Uint8Array[] }>
-  examine(nodes: readonly NodeId[], signal: AbortSignal): Promise<Examined[]>
+  examine(nodes: readonly NodeId[], signal: AbortSignal): Promise<VerifiedLog[]>
 }
 
 export interface AuditorInit {
@@ -78,7 +78,7 @@ export interface AuditorInit {
 
 export function createAuditor(init: AuditorInit): Auditor {
   const { network, trust, audit, witness, now } = init
-  const pace = createBucket(PAGE_RATE.rate, PAGE_RATE.burst)
+  const pace = createTokenBucket(PAGE_RATE.rate, PAGE_RATE.burst)
   const limit = pLimit(MAX_CONCURRENT)
 
   network.serve(SERVICE.log, async (_from, body) => {
@@ -96,8 +96,8 @@ export function createAuditor(init: AuditorInit): Auditor {
       ? pageOf(audit.read(from))
       : decodePage(await ask(node, SERVICE.log, encodeFrom(from), signal))
 
-  async function* lines(node: NodeId, from: Place, signal: AbortSignal): AsyncGenerator<string> {
-    for (let next: Place | null = from; next !== null; ) {
+  async function* lines(node: NodeId, from: AuditPosition, signal: AbortSignal): AsyncGenerator<string> {
+    for (let next: AuditPosition | null = from; next !== null; ) {
       const { lines, next: after } = await page(node, next, signal)
       yield* lines
       // A dishonest node must not be able to keep this loop running forever.
@@ -137,7 +137,7 @@ export function createAuditor(init: AuditorInit): Auditor {
     return [...found.values()]
   }
 
-  const examineOne = async (node: NodeId, signal: AbortSignal): Promise<Examined> => {
+  const examineOne = async (node: NodeId, signal: AbortSignal): Promise<VerifiedLog> => {
     // Fetch the heads before the log, so that no head is newer than the log that is read.
     const { witnesses, envelopes } = await headsOf(node, signal)
     const check = createAuditCheck(node, signed(node, envelopes))

@@ -7,7 +7,7 @@ const SEARCH_ENTRIES = 2_000
 const MAX_REMEMBERED = 256
 
 /** The last plan and rollout phase in the audit log, so that a restart does not log them again. */
-export async function lastNoted(audit: Audit): Promise<{ plan: string | undefined; phase: string | undefined }> {
+export async function lastAudited(audit: Audit): Promise<{ plan: string | undefined; phase: string | undefined }> {
   let plan: string | undefined
   let phase: string | undefined
   const from = { entry: Math.max(1, audit.tail().seq - SEARCH_ENTRIES), line: 0 }
@@ -30,7 +30,7 @@ const REFUSED = {
  * Returns a handler that audits malformed or unauthorized documents from peers. Plans go to `onPlan`, since they also
  * arrive by other routes.
  */
-export function refusals(
+export function auditRefusals(
   note: Audit['note'],
   onPlan: (plan: Uint8Array, reason: FleetError) => void,
 ): (document: Uint8Array, reason: FleetError) => void {

@@ -28,7 +28,7 @@ export interface TailDamage {
  * A read position: `line` lines into the segment that starts at `entry`, or the entry itself if no segment starts
  * there. It counts lines and not entries, so that damaged lines are neither skipped nor repeated.
  */
-export interface Place {
+export interface AuditPosition {
   readonly entry: number
   readonly line: number
 }
@@ -44,7 +44,7 @@ export interface AuditSegments {
   /** Resolves once the lines are on disk. Calls must not overlap, and a failed call may be retried. */
   append(lines: readonly string[], tail: AuditTail): Promise<void>
   /** Yields the lines from a position, each with the position after it, up to the end of the log when reading began. */
-  read(from: Place): AsyncGenerator<{ readonly line: string; readonly next: Place }>
+  read(from: AuditPosition): AsyncGenerator<{ readonly line: string; readonly next: AuditPosition }>
   /**
    * Finds the segments that are entirely older than `before` or exceed a total of `bytes`. Returns their range of
    * entries and a function that deletes them.
@@ -184,7 +184,7 @@ async function contentOf(path: string): Promise<Buffer> {
 }
 
 /** The index of the first line with this entry or a later one. */
-function indexOf(lines: readonly string[], from: Place): number {
+function indexOf(lines: readonly string[], from: AuditPosition): number {
   const found = lines.findIndex(line => (readLine(line).entry?.seq ?? 0) >= from.entry)
   return found < 0 ? lines.length : found
 }

@@ -14,11 +14,11 @@ import {
   type Random,
   toFleetError,
 } from '../../../protocol/index.ts'
-import { type HeadList, type KeptHead, NO_HEADS, takeHead } from '../../../rollout/index.ts'
+import { type HeadList, type StoredHead, NO_HEADS, takeHead } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { Database } from '../../base/state/index.ts'
 import { encodeEvents } from '../../network/events-topic.ts'
-import type { Network, Verdict } from '../../network/index.ts'
+import type { Network, GossipVerdict } from '../../network/index.ts'
 import type { Trust } from '../trust/index.ts'
 import type { Audit } from './audit.ts'
 import { decodeNode, encodeHeads, SERVICE } from './wire.ts'
@@ -42,7 +42,7 @@ export interface Witness {
   /** Call when this node's log has new entries. */
   grown(): void
   linkUp(): void
-  gossip(statement: Uint8Array): Verdict
+  gossip(statement: Uint8Array): GossipVerdict
   /** The stored heads of a node's log, which may be this node's own. */
   heads(node: NodeId): HeadList
   stop(): Promise<void>
@@ -79,7 +79,7 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
   let writingSoon: NodeJS.Timeout | undefined
   const inTurn = createSerialQueue()
 
-  const opened = (bytes: Uint8Array): KeptHead & { node: NodeId } => {
+  const opened = (bytes: Uint8Array): StoredHead & { node: NodeId } => {
     const { body, clock, bytes: envelope } = openAuditHead(trust.demand(), bytes, now())
     return { node: body.node, seq: body.seq, hash: body.hash, epoch: body.epoch, at: clock, bytes: envelope }
   }
@@ -116,7 +116,7 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
     return true
   }
 
-  const take = (node: NodeId, head: KeptHead): ReturnType<typeof takeHead>['taken'] => {
+  const take = (node: NodeId, head: StoredHead): ReturnType<typeof takeHead>['taken'] => {
     const { list, taken } = takeHead(known.get(node) ?? NO_HEADS, head)
     if (taken === 'known') return taken
     known.set(node, list)

@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { userInfo } from 'node:os'
 import {
   type Address,
-  type Checkup as CheckupReport,
+  type CheckupResult as CheckupReport,
   type MemberStatus,
   type Millis,
   type NodeId,
@@ -32,7 +32,7 @@ interface Peer {
   readonly addresses: readonly Address[]
 }
 
-export interface Checkup {
+export interface CheckupRunner {
   /**
    * Runs the checks, or reuses a very recent result. Takes a few seconds if a peer does not answer. Rejects only on
    * abort or if disk usage cannot be read.
@@ -53,7 +53,7 @@ export interface CheckupInit {
 }
 
 /** Registers an RPC service, so call it before the network starts. */
-export function createCheckup(init: CheckupInit): Checkup {
+export function createCheckup(init: CheckupInit): CheckupRunner {
   const { network, members, now, random } = init
   network.serve(
     CHECKUP,
@@ -80,7 +80,7 @@ export function createCheckup(init: CheckupInit): Checkup {
   }
   const checkPeer = async (peer: Peer): Promise<PeerCheck> => {
     const { id, name, status, addresses } = peer
-    const [port, answer] = await Promise.all([network.knock(addresses, TCP_PROBE_TIMEOUT_MS), ask(peer)])
+    const [port, answer] = await Promise.all([network.tcpProbe(addresses, TCP_PROBE_TIMEOUT_MS), ask(peer)])
     return { node: id, name, status, addresses, port, ...answer }
   }
 

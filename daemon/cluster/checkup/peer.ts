@@ -58,7 +58,7 @@ export function serveCheckup(init: {
     lastRequestAt.set(from, came)
     answering += 1
     try {
-      const back = await network.knock(addressesOf(from), TCP_PROBE_TIMEOUT_MS)
+      const back = await network.tcpProbe(addressesOf(from), TCP_PROBE_TIMEOUT_MS)
       return encode([came, now(), back])
     } finally {
       answering -= 1

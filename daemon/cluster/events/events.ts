@@ -28,8 +28,8 @@ import {
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import { createWakeTimer } from '../../base/wake-timer.ts'
 import { encodeEvents } from '../../network/events-topic.ts'
-import type { Network, NetworkEvents, Verdict } from '../../network/index.ts'
-import type { Happenings, UserEvent } from '../event-bus.ts'
+import type { Network, NetworkEvents, GossipVerdict } from '../../network/index.ts'
+import type { EventBus, UserEvent } from '../event-bus.ts'
 import type { Trust } from '../trust/index.ts'
 import { openJournal } from './journal.ts'
 import { type ReplayOptions, replay } from './replay.ts'
@@ -74,13 +74,13 @@ export interface Events {
   close(): Promise<void>
   /** Handlers for network events. */
   readonly network: Pick<NetworkEvents, 'linkUp' | 'frame'> & { linkDown(peer: NodeId): void }
-  gossip(message: Uint8Array, from: NodeId): Verdict
+  gossip(message: Uint8Array, from: NodeId): GossipVerdict
 }
 
 export interface EventsInit {
   readonly network: Network
   readonly trust: Trust
-  readonly happenings: Happenings
+  readonly bus: EventBus
   /** True for a current or former member. */
   readonly knows: (node: NodeId) => boolean
   /** This node founded the fleet and has not met another member yet. */
@@ -245,7 +245,7 @@ export async function createEvents(init: EventsInit): Promise<Events> {
       fired.get(body.seq)?.done(event)
       fired.delete(body.seq)
     }
-    if (told) init.happenings.tell({ type: 'event', event })
+    if (told) init.bus.publish({ type: 'event', event })
   }
 
   const view = ({ cursor, bytes }: BufferedEvent): UserEvent => viewOf(cursor, open(EVENT, trust.demand().fleet, bytes))

@@ -1,4 +1,4 @@
-import type { MemberView } from '../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
   type DocumentKind,
   encodeDocument,
@@ -7,37 +7,37 @@ import {
   type NodeId,
   type Random,
 } from '../../../protocol/index.ts'
-import type { Down } from '../../../rollout/index.ts'
+import type { UnavailableMember } from '../../../rollout/index.ts'
 import type { Members } from './members.ts'
 
 /** The fleet's members as this node knows them. Empty until the daemon has joined a fleet. */
-export interface Roster {
+export interface MemberDirectory {
   /** Undefined while the daemon belongs to no fleet. */
   members(): Members | undefined
   /** Attaches the running membership on joining a fleet; undefined detaches it after a failed join. */
   entered(members: Members | undefined): void
-  all(): readonly MemberView[]
-  find(node: NodeId): MemberView | undefined
+  all(): readonly MemberSnapshot[]
+  find(node: NodeId): MemberSnapshot | undefined
   knows(node: NodeId): boolean
   /** Neighbours that are alive, in random order. */
   alivePeers(): NodeId[]
   /** True for a replacement host whose predecessor is still up. Nothing relies on it yet, and it may be terminated. */
-  isSpare(member: MemberView): boolean
+  isSpare(member: MemberSnapshot): boolean
   /** The group's failed members. They count against its budget whether or not a plan names them. */
-  down(group: string): readonly Down[]
+  down(group: string): readonly UnavailableMember[]
   /**
    * The members that count against the budget for a reboot or drain: the failed ones and those failing their health
    * checks. Otherwise a bad system update would take down one host after another. Rollouts use `down` instead, since a
    * new image may repair an unhealthy host.
    */
-  outOfService(group: string, asker: NodeId): readonly Down[]
+  outOfService(group: string, asker: NodeId): readonly UnavailableMember[]
   /** Stores a document and gossips it to all members. Throws `unclaimed`. */
   spread(kind: DocumentKind, statement: Uint8Array): Promise<void>
 }
 
-export function createRoster(random: Random): Roster {
+export function createMemberDirectory(random: Random): MemberDirectory {
   let members: Members | undefined
-  const roster: Roster = {
+  const roster: MemberDirectory = {
     members: () => members,
     entered(entered) {
       members = entered
@@ -57,7 +57,7 @@ export function createRoster(random: Random): Roster {
         .slice(0, LIMITS.roster)
         .map(({ id, zone }) => ({ node: id, zone })),
     outOfService(group, asker) {
-      const isUnhealthy = ({ health, status }: MemberView): boolean =>
+      const isUnhealthy = ({ health, status }: MemberSnapshot): boolean =>
         health === 'failing' && (status === 'alive' || status === 'suspect')
       const self = roster.find(asker)
       // A node that is already unhealthy costs no capacity by going down.

@@ -1,8 +1,8 @@
 import { setMaxListeners } from 'node:events'
 import type { Logger } from 'pino'
 import {
-  type Bucket,
-  createBucket,
+  type TokenBucket,
+  createTokenBucket,
   createMembership,
   decodeFrame,
   decodeGossip,
@@ -13,7 +13,7 @@ import {
   type Membership,
   type MembershipEffect,
   type MembershipInput,
-  type MemberView,
+  type MemberSnapshot,
   type Profile,
   type SelfRecord,
   type SelfVitals,
@@ -38,7 +38,7 @@ import {
 } from '../../../protocol/index.ts'
 import type { Stores } from '../../base/state/index.ts'
 import { pause } from '../../base/time-limit.ts'
-import { DialError, type Network, type NetworkEvents, type Verdict } from '../../network/index.ts'
+import { DialError, type Network, type NetworkEvents, type GossipVerdict } from '../../network/index.ts'
 import type { Trust } from '../trust/index.ts'
 import { checkDocument } from './documents.ts'
 import { watchLoopDelay } from './loop-delay.ts'
@@ -46,15 +46,15 @@ import { watchLoopDelay } from './loop-delay.ts'
 const LEAVE_GRACE_MS = 500
 
 /** Another daemon that uses this node's key: when it was last heard, and the addresses in its record. */
-export interface Twin {
+export interface DuplicateIdentity {
   readonly at: Millis
   readonly addresses: readonly Address[]
 }
 
 /** Read-only view of the fleet's members. */
 export interface MemberReader {
-  members(): readonly MemberView[]
-  find(node: NodeId): MemberView | undefined
+  members(): readonly MemberSnapshot[]
+  find(node: NodeId): MemberSnapshot | undefined
   links(): readonly NodeId[]
   knows(node: NodeId): boolean
   stats(): ReturnType<Membership['stats']>
@@ -66,7 +66,7 @@ export interface LocalMember {
   changeRecord(change: Partial<SelfRecord>): void
   setVitals(vitals: SelfVitals): void
   /** Null unless a duplicate of this node's identity was detected in this run. */
-  twin(): Twin | null
+  twin(): DuplicateIdentity | null
   join(addresses: readonly Address[], peer?: NodeId): void
   /** Announces a graceful leave. Resolves once the neighbours have had time to receive it. */
   leave(): Promise<void>
@@ -79,7 +79,7 @@ export interface DocumentGossip {
   /** Deletes a document on this node only, and stops requesting it from peers. */
   dropDocument(document: Uint8Array): void
   /** Requests rejected documents again. Call it when the policy or the known ledgers have changed. */
-  askAgain(): void
+  retryRejected(): void
 }
 
 /** The running membership. Consumers should take the narrowest of its roles. */
@@ -90,7 +90,7 @@ export interface Members extends MemberReader, LocalMember, DocumentGossip {
   stop(): void
   /** Handlers for network events. */
   readonly events: Pick<NetworkEvents, 'linkUp' | 'linkDown' | 'frame' | 'heard' | 'discovered'>
-  gossip(message: Uint8Array): Verdict
+  gossip(message: Uint8Array): GossipVerdict
 }
 
 export interface MembersInit {
@@ -107,7 +107,7 @@ export interface MembersInit {
   readonly log: Logger
   /** Whether a ledger is known to follow this plan. */
   isGoneBy(plan: Statement<Plan>): boolean
-  onEvent(event: MemberEvent, member: MemberView): void
+  onEvent(event: MemberEvent, member: MemberSnapshot): void
   /**
    * Called with a verified, stored document. `before`: it was loaded from disk at startup. A rejection causes a retry.
    */
@@ -141,7 +141,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
   let dueAt = exactNow()
   const loop = watchLoopDelay()
   let own = init.record
-  let twin: Twin | null = null
+  let twin: DuplicateIdentity | null = null
   let duplicateLoggedAt = Number.NEGATIVE_INFINITY
 
   const open = (kind: GossipKind, bytes: Uint8Array): VerifiedStatement | undefined => {
@@ -180,16 +180,16 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     }
   }
 
-  const gossipLimits = new Map<NodeId, Bucket>()
+  const gossipLimits = new Map<NodeId, TokenBucket>()
   const withinRateLimit = (author: NodeId): boolean => {
-    const bucket = gossipLimits.get(author) ?? createBucket(GOSSIP_RATE.perSecond, GOSSIP_RATE.burst)
+    const bucket = gossipLimits.get(author) ?? createTokenBucket(GOSSIP_RATE.perSecond, GOSSIP_RATE.burst)
     gossipLimits.delete(author)
     if (gossipLimits.size >= GOSSIP_RATE.members) gossipLimits.delete(gossipLimits.keys().next().value!)
     gossipLimits.set(author, bucket)
     return bucket.take(now(), 1)
   }
   /** Unauthorized documents are worth logging, but their sender must not be able to flood the log. */
-  const refusals = createBucket(REFUSAL_LOG_RATE.rate, REFUSAL_LOG_RATE.burst)
+  const refusals = createTokenBucket(REFUSAL_LOG_RATE.rate, REFUSAL_LOG_RATE.burst)
   const logRefused = ({ code, message }: FleetError): void => {
     if (code === 'unauthorized' && refusals.take(now(), 1))
       log.warn({ event: 'document-refused', reason: message }, `refused: ${message}`)
@@ -249,7 +249,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
         network.send(effect.peer, encodeFrame(effect.frame))
         return
       case 'heartbeat':
-        network.beat(effect.peer)
+        network.heartbeat(effect.peer)
         return
       case 'publish':
         network.publish('members', effect.message)
@@ -275,7 +275,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
         return
       case 'tcpProbe':
         network
-          .knock(effect.addresses, effect.timeout)
+          .tcpProbe(effect.addresses, effect.timeout)
           .then(answer => input({ type: 'tcpProbed', peer: effect.peer, answer }))
         return
       case 'release':
@@ -360,7 +360,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
       input({ type: 'forget', id })
       store.documents.remove(id).catch(error => log.warn({ err: error }, 'failed to delete a stored document'))
     },
-    askAgain: () => input({ type: 'policy' }),
+    retryRejected: () => input({ type: 'policy' }),
     revoked: node => input({ type: 'revoked', node }),
     dismiss: (node, prune) => input({ type: 'dismiss', node, prune }),
     async leave() {

@@ -1,4 +1,4 @@
-import type { MemberEvent, MemberView } from '../../../membership/index.ts'
+import type { MemberEvent, MemberSnapshot } from '../../../membership/index.ts'
 import type { Millis, NodeId } from '../../../protocol/index.ts'
 import type { MembersEvent } from '../event-bus.ts'
 
@@ -9,7 +9,7 @@ import type { MembersEvent } from '../event-bus.ts'
  * `overdue` is reported as `failed`. A member that returns is a `join` only if its absence was reported. An `update`
  * needs changed labels or addresses. Failures from before `since` are not reported, because handlers may page people.
  */
-export function createMemberWords(since: Millis): (event: MemberEvent, member: MemberView) => MembersEvent | undefined {
+export function createSerfEventMapper(since: Millis): (event: MemberEvent, member: MemberSnapshot) => MembersEvent | undefined {
   /** Members last reported as present, with their labels at that time. */
   const present = new Map<NodeId, string>()
   /** Members last reported as failed or left. */
@@ -61,5 +61,5 @@ export function createMemberWords(since: Millis): (event: MemberEvent, member: M
 }
 
 /** The fields whose change causes a `member-update`. */
-const labelsOf = ({ name, addresses, class: nodeClass, zone, group, tags, version }: MemberView): string =>
+const labelsOf = ({ name, addresses, class: nodeClass, zone, group, tags, version }: MemberSnapshot): string =>
   JSON.stringify([name, addresses, nodeClass, zone, group, tags, version])

@@ -18,7 +18,7 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import { encodeEvents } from '../../network/events-topic.ts'
-import type { Network, Verdict } from '../../network/index.ts'
+import type { Network, GossipVerdict } from '../../network/index.ts'
 import type { IncomingQuery } from '../event-bus.ts'
 import type { LocalMember, MemberReader } from '../members/index.ts'
 import type { Trust } from '../trust/index.ts'
@@ -64,7 +64,7 @@ export interface Queries {
   /** The Lamport clock of queries. */
   ltime(): number
   /** Handlers for gossiped queries, and for answers that could not be delivered directly. */
-  readonly gossip: { query(statement: Uint8Array, from: NodeId): Verdict; answer(statement: Uint8Array): Verdict }
+  readonly gossip: { query(statement: Uint8Array, from: NodeId): GossipVerdict; answer(statement: Uint8Array): GossipVerdict }
   stop(): void
 }
 
@@ -74,7 +74,7 @@ export interface QueriesInit {
   readonly epoch: number
   /** Undefined while the daemon belongs to no fleet. */
   readonly members: () => (Pick<MemberReader, 'members' | 'find' | 'knows'> & Pick<LocalMember, 'record'>) | undefined
-  readonly tell: (query: IncomingQuery) => void
+  readonly onQuery: (query: IncomingQuery) => void
   readonly now: () => Millis
   readonly random: Random
   readonly log: Logger
@@ -141,7 +141,7 @@ export function createQueries(init: QueriesInit): Queries {
     if (body.name.startsWith('_')) return
     const deadline = inbox.origin(now(), query.id)?.deadline
     if (deadline === undefined) return
-    init.tell({
+    init.onQuery({
       id: query.id,
       ltime: body.ltime,
       asker: body.node,
@@ -282,7 +282,7 @@ export function createQueries(init: QueriesInit): Queries {
 }
 
 /** Penalizes the sender only for a malformed or badly signed message. */
-function verdictOf(error: unknown): Verdict {
+function verdictOf(error: unknown): GossipVerdict {
   const { code } = toFleetError(error)
   return code === 'corrupt' || code === 'too-large' || code === 'unauthorized' ? 'reject' : 'ignore'
 }

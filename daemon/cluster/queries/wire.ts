@@ -8,7 +8,7 @@ import {
   FleetError,
   fields,
   LIMITS,
-  objectionText,
+  issueText,
 } from '../../../protocol/index.ts'
 
 /** The RPC service on which an asker receives one answer directly from its author. */
@@ -42,7 +42,7 @@ export const encodeBatch = ({ query, answers }: Batch): Uint8Array => encode([qu
 /** Throws `corrupt` or `too-large`. */
 export function decodeBatch(bytes: Uint8Array): Batch {
   const parsed = check(schema, decode(bytes, LIMITS.rpcMessage, MAX_BATCH + 2))
-  if (!parsed.success) throw new FleetError('corrupt', `not a batch of answers: ${objectionText(parsed.objection)}`)
+  if (!parsed.success) throw new FleetError('corrupt', `not a batch of answers: ${issueText(parsed.objection)}`)
   const [query, answers] = parsed.data
   return { query, answers }
 }

@@ -1,15 +1,15 @@
 import { type Millis, nodeIdOf } from '../../../protocol/index.ts'
 import type { DataDir } from '../../base/state/index.ts'
-import type { Latest } from '../../base/trusted-clock.ts'
-import type { Roster } from '../members/directory.ts'
+import type { TrustedClock } from '../../base/trusted-clock.ts'
+import type { MemberDirectory } from '../members/directory.ts'
 import { createTrust, type Trust } from './trust.ts'
 
 /** Loads this node's membership and revocations, and advances the trusted clock to the newest stored policy. */
 export async function openTrust(init: {
   readonly dataDir: DataDir
-  readonly directory: Roster
+  readonly directory: MemberDirectory
   readonly now: () => Millis
-  readonly latest: Latest
+  readonly latest: TrustedClock
   readonly onChange: () => void
 }): Promise<Trust> {
   const { dataDir, directory, now, latest, onChange } = init

@@ -18,7 +18,7 @@ import {
   type StatementKind,
   sign,
   toFleetError,
-  withKeptRevocation,
+  withStoredRevocation,
   withPolicy,
   withRevocation,
 } from '../../../protocol/index.ts'
@@ -38,7 +38,7 @@ export interface TrustStore {
   saveRevocations(revocations: readonly Uint8Array[]): Promise<void>
 }
 
-export type Labels = Pick<NodeRecord, 'class' | 'group' | 'zone' | 'tags'>
+export type NodeLabels = Pick<NodeRecord, 'class' | 'group' | 'zone' | 'tags'>
 
 /**
  * Holds this node's credentials, admits peers, and owns the `Authority`. A node is unclaimed until it is given an
@@ -55,9 +55,9 @@ export interface Trust extends Admission {
    * allows `labels` replaces an expired one, so that members that forgot or never met this node admit it. True if the
    * certificate changed.
    */
-  enter(token: InviteToken, labels: Labels): Promise<boolean>
+  enter(token: InviteToken, labels: NodeLabels): Promise<boolean>
   /** Applies the constraints of this node's invite to its configured labels. Throws if they conflict. */
-  bound(configured: Labels, defaults: Labels): Labels
+  bound(configured: NodeLabels, defaults: NodeLabels): NodeLabels
   /** Applies a policy. True if it was new. */
   acceptPolicy(bytes: Uint8Array): Promise<boolean>
   /** Applies a revocation. Returns the revoked node if it was new. */
@@ -85,7 +85,7 @@ export function createTrust(init: TrustInit): Trust {
   let certificate: Uint8Array | undefined
   let authority: Authority | undefined
   if (init.membership !== undefined) {
-    authority = init.revocations.reduce(withKeptRevocation, authorityFrom(init.membership.chain))
+    authority = init.revocations.reduce(withStoredRevocation, authorityFrom(init.membership.chain))
     certificate = init.membership.certificate
   }
 
@@ -151,7 +151,7 @@ export function createTrust(init: TrustInit): Trust {
         return true
       }),
 
-    bound: (configured, defaults) => boundBy(own().invite.body, configured, defaults),
+    bound: (configured, defaults) => applyInviteLabels(own().invite.body, configured, defaults),
 
     acceptPolicy: bytes =>
       inTurn(async () => {
@@ -180,12 +180,12 @@ export function createTrust(init: TrustInit): Trust {
 }
 
 /** Combines the configured labels with the invite's. Throws `unauthorized` if they conflict. */
-export function boundBy(invite: Invite, configured: Labels, defaults: Labels): Labels {
-  const pick = <K extends 'class' | 'group' | 'zone'>(field: K): Labels[K] =>
+export function applyInviteLabels(invite: Invite, configured: NodeLabels, defaults: NodeLabels): NodeLabels {
+  const pick = <K extends 'class' | 'group' | 'zone'>(field: K): NodeLabels[K] =>
     configured[field] === defaults[field]
-      ? ((invite[field] as Labels[K] | undefined) ?? configured[field])
+      ? ((invite[field] as NodeLabels[K] | undefined) ?? configured[field])
       : configured[field]
-  const labels: Labels = {
+  const labels: NodeLabels = {
     class: pick('class'),
     group: pick('group'),
     zone: pick('zone'),

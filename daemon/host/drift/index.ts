@@ -1,3 +1,3 @@
 // The drift monitor: compares slots with their images, taints those that changed or exceeded their maximum age, and
 // applies operators' taint and hotfix orders. It only taints; the replacement machine reinstalls, under a permit.
-export { createKeeping, type Keeping, type KeptSlot } from './monitor.ts'
+export { createDriftMonitor, type DriftMonitor, type MonitoredLayer } from './monitor.ts'

@@ -2,8 +2,8 @@ import type { Logger } from 'pino'
 import {
   type Evidence,
   FleetError,
-  type Kept,
-  type KeptLayer,
+  type DriftReport,
+  type LayerDrift,
   type MarkOrder,
   type Millis,
   millis,
@@ -14,7 +14,7 @@ import {
 } from '../../../protocol/index.ts'
 import { driftOf, type ImageStore, type SlotMark, taintsOf, tooOldAt, withMark } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
-import type { Noting } from '../../cluster/audit/index.ts'
+import type { AuditWriter } from '../../cluster/audit/index.ts'
 import type { DriverHealth, DriverSlots, DriverSteps } from '../drivers/index.ts'
 import { LOG_TAIL_BYTES, shrinkToLimit, withContent } from '../evidence/index.ts'
 import { createReadPace } from './pace.ts'
@@ -26,7 +26,7 @@ const MAX_DELAY_MS = 60 * 60_000
 const MAX_HOTFIX_MS = 7 * 86_400_000
 
 /** A layer of this host, as the drift monitor sees it. */
-export interface KeptSlot {
+export interface MonitoredLayer {
   readonly name: string
   readonly driver: DriverSlots & DriverHealth & Pick<DriverSteps, 'surge'>
   labelOf(): string | null
@@ -35,16 +35,16 @@ export interface KeptSlot {
 }
 
 /** Taints slots that have drifted, are too old or are named by an operator. It does not replace them. */
-export interface Keeping {
+export interface DriftMonitor {
   /** Starts watching a slot, or applies its new settings. */
-  watch(slot: KeptSlot): void
+  watch(slot: MonitoredLayer): void
   /** Taints a layer's current slot, so that it is reinstalled. Throws `not-found` if nothing is installed. */
   mark(layer: string, mark: Omit<SlotMark, 'at'>): Promise<void>
   /**
    * Applies a taint or hotfix order that the caller has verified to be for this node. Throws `refused` or `not-found`.
    */
   order(order: Statement<MarkOrder>): Promise<void>
-  report(): Pick<Kept, 'layers'>
+  report(): Pick<DriftReport, 'layers'>
   /** Scans all layers for drift now. */
   scan(signal: AbortSignal): Promise<void>
   /**
@@ -56,28 +56,28 @@ export interface Keeping {
   stop(): Promise<void>
 }
 
-export function createKeeping(init: {
+export function createDriftMonitor(init: {
   readonly node: NodeId
   readonly name: string
   readonly store: ImageStore
-  readonly note: Noting
+  readonly note: AuditWriter
   /** Pins an image against garbage collection while `work` runs. */
-  readonly during: <T>(image: NonNullable<KeptLayer['image']>, work: () => Promise<T>) => Promise<T>
+  readonly during: <T>(image: NonNullable<LayerDrift['image']>, work: () => Promise<T>) => Promise<T>
   readonly now: () => Millis
   /** The trusted clock, which decides when a hotfix expires. */
   readonly latest: () => Millis
   readonly random: Random
   readonly log: Logger
-}): Keeping {
-  const slots: KeptSlot[] = []
+}): DriftMonitor {
+  const slots: MonitoredLayer[] = []
   const { node, note, now, latest, log } = init
   const stopping = new AbortController()
   const scans = createSerialQueue()
-  const compared = new Map<string, NonNullable<KeptLayer['compared']>>()
+  const compared = new Map<string, NonNullable<LayerDrift['compared']>>()
   const timers = new Map<string, NodeJS.Timeout>()
   const nextScan = new Map<string, number>()
 
-  const mark = async (slot: KeptSlot, added: Omit<SlotMark, 'at'>): Promise<void> => {
+  const mark = async (slot: MonitoredLayer, added: Omit<SlotMark, 'at'>): Promise<void> => {
     const before = slot.driver.current().marks.find(({ why }) => why === added.why)
     if (before?.reason === added.reason && before.due === added.due) return
     await slot.driver.mark(marks => withMark(marks, { ...added, at: now() }))
@@ -92,7 +92,7 @@ export function createKeeping(init: {
     slot.marked()
   }
 
-  const compare = (slot: KeptSlot, signal: AbortSignal): Promise<void> =>
+  const compare = (slot: MonitoredLayer, signal: AbortSignal): Promise<void> =>
     scans(async () => {
       signal.throwIfAborted()
       const { digest, directory, slot: name, marks } = slot.driver.current()
@@ -133,14 +133,14 @@ export function createKeeping(init: {
       }
     })
 
-  const until = (slot: KeptSlot): Millis | null => {
+  const until = (slot: MonitoredLayer): Millis | null => {
     const { since, digest } = slot.driver.current()
     const { maxAge } = slot.driver.settings()
     if (maxAge === undefined || since === undefined || digest === undefined) return null
     return tooOldAt(since, maxAge, node, slot.name)
   }
 
-  const taintIfTooOld = async (slot: KeptSlot): Promise<void> => {
+  const taintIfTooOld = async (slot: MonitoredLayer): Promise<void> => {
     const end = until(slot)
     if (end === null || now() < end) return
     await mark(slot, {
@@ -152,14 +152,14 @@ export function createKeeping(init: {
   }
 
   /** Runs the age check, and the drift scan if it is due. */
-  const runDueChecks = async (slot: KeptSlot): Promise<void> => {
+  const runDueChecks = async (slot: MonitoredLayer): Promise<void> => {
     await taintIfTooOld(slot)
     if (now() >= nextScan.get(slot.name)!) {
       await compare(slot, stopping.signal)
       nextScan.set(slot.name, now() + slot.driver.settings().drift.every)
     }
   }
-  const schedule = (slot: KeptSlot): void => {
+  const schedule = (slot: MonitoredLayer): void => {
     if (stopping.signal.aborted) return
     const end = until(slot) ?? Number.POSITIVE_INFINITY
     const aged = slot.driver.current().marks.some(({ why }) => why === 'age')
@@ -175,7 +175,7 @@ export function createKeeping(init: {
     timers.set(slot.name, timer.unref())
   }
 
-  const report = (): Pick<Kept, 'layers'> => ({
+  const report = (): Pick<DriftReport, 'layers'> => ({
     layers: slots.map(slot => {
       const { digest, since, marks } = slot.driver.current()
       return {
@@ -190,7 +190,7 @@ export function createKeeping(init: {
     }),
   })
 
-  const slotOf = (layer: string | null): KeptSlot => {
+  const slotOf = (layer: string | null): MonitoredLayer => {
     const slot = slots.find(({ name }) => name === layer)
     if (slot === undefined) throw new FleetError('not-found', `this node has no layer ${layer ?? ''}`)
     if (slot.driver.current().digest === undefined)
@@ -212,7 +212,7 @@ export function createKeeping(init: {
       const chosen =
         body.layer === null ? slots.filter(({ driver }) => driver.current().digest !== undefined) : [slotOf(body.layer)]
       if (chosen.length === 0) throw new FleetError('refused', 'this node has no installed layer to replace')
-      const [slot] = chosen as [KeptSlot]
+      const [slot] = chosen as [MonitoredLayer]
       switch (body.act) {
         case 'taint':
           for (const each of chosen) await mark(each, { why: 'manual', reason: body.reason, by, due: millis(0) })

@@ -5,7 +5,7 @@ import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import tar from 'tar-stream'
 import * as z from 'zod'
-import { check, FleetError, objectionText } from '../../../protocol/index.ts'
+import { check, FleetError, issueText } from '../../../protocol/index.ts'
 
 const MAX_DOCUMENT_BYTES = 4 * 1024 * 1024
 const MAX_MANIFESTS = 1024
@@ -52,7 +52,7 @@ async function readDocument<T>(schema: z.ZodType<T>, path: string): Promise<T | 
     .then(JSON.parse)
     .catch((error: Error) => Promise.reject(error instanceof SyntaxError ? refusal('it has invalid JSON') : error))
   const parsed = check(schema, raw)
-  if (!parsed.success) throw refusal(objectionText(parsed.objection))
+  if (!parsed.success) throw refusal(issueText(parsed.objection))
   return parsed.data
 }
 

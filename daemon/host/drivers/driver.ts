@@ -161,7 +161,7 @@ export type Driver = DriverLifecycle & DriverSteps & DriverSlots & DriverHealth
 /** Replacement of the whole host by a successor that is launched beside it. */
 export interface Surge {
   /** The successor's health, if one was launched. `passing`: it has joined, runs the expected image and is healthy. */
-  heir(): { readonly node: NodeId | undefined; readonly health: Health; readonly reason: string } | undefined
+  successor(): { readonly node: NodeId | undefined; readonly health: Health; readonly reason: string } | undefined
   /** Terminates this host permanently. */
   retire(signal: AbortSignal): Promise<void>
 }

@@ -12,7 +12,7 @@ const GRACE_MS = 10_000
  * unsupervised beside their replacements. `root` holds the layer directories; `kept` names the layers that fleetd still
  * supervises.
  */
-export async function endForgotten(
+export async function stopOrphanedPrograms(
   root: string,
   kept: ReadonlySet<string>,
   init: { readonly random: Random; readonly log: Logger },

@@ -27,13 +27,13 @@ export {
   type ProgramState,
   type SlotInfo,
 } from './driver.ts'
-export { endForgotten } from './forgotten.ts'
+export { stopOrphanedPrograms } from './forgotten.ts'
 export { describeCommandEnd } from './hooks.ts'
 export { LOG_FILE, type LogView, withLog } from './log-view.ts'
 export { PINNED_SETTINGS, readPins } from './pinned-settings.ts'
 export type { ProgramHost } from './runtime.ts'
 export { createRuntimes } from './runtimes.ts'
-export type { DriverInit, Kin } from './slotted.ts'
+export type { DriverInit, Succession } from './slotted.ts'
 export { unitIn } from './unit.ts'
 export { releaseWorkload } from './workload.ts'
 

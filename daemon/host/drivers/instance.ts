@@ -11,7 +11,7 @@ import { fixedSettings } from './driver.ts'
 import { runLayerHook } from './hooks.ts'
 import { type InstanceFile, openInstanceFile } from './instance-record.ts'
 import { createSlots } from './slots.ts'
-import type { DriverInit, Kin } from './slotted.ts'
+import type { DriverInit, Succession } from './slotted.ts'
 import { runInstallCommand } from './step.ts'
 
 /** How often the successor's health is polled. */
@@ -27,7 +27,7 @@ const PREVIOUS_IMAGE_TIMEOUT_MS = 20_000
  */
 export function createInstanceDriver(config: InstanceConfig, init: DriverInit): Driver {
   const { directory, layer, log } = init
-  const succession = init.kin as Kin
+  const succession = init.kin as Succession
   const slots = createSlots(directory, () => config.keep)
   const life = new AbortController()
   const staging = createSerialQueue()
@@ -50,7 +50,7 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
   })
   const checks = createChecks(config.checks, () => listener())
 
-  const copy = async ({ image, previous }: NonNullable<Kin['launched']>): Promise<void> => {
+  const copy = async ({ image, previous }: NonNullable<Succession['launched']>): Promise<void> => {
     const { signal } = life
     while (!signal.aborted) {
       try {
@@ -191,7 +191,7 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
           `${succession.name.replace(/-[0-9a-f]{6}$/, '').slice(0, 56)}-${randomBytes(3).toString('hex')}`
         if (before === null) await file.change(record => ({ ...record, launch: { host, image, drained: false } }))
         const cwd = join(directory, 'slots', slot)
-        const replaces = succession.ask({ host, image, previous: hostImage ?? null })
+        const replaces = succession.createToken({ host, image, previous: hostImage ?? null })
         const env = { ...environment(image), FLEET_HOST: host, FLEET_REPLACES: replaces, FLEET_DIRECTORY: cwd }
         await runInstallCommand(config.launch, { name: 'launch', cwd, log, env })
         log.info({ layer, host }, `layer ${layer}: launched host ${host} to replace this one`)
@@ -213,7 +213,7 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
     mark: change => file.change(record => ({ ...record, marks: [...change(record.marks)].slice(0, 16) })),
     // There is no sealed slot to make writable.
     open: async () => undefined,
-    output: async bytes => (await succession.story()).slice(-bytes),
+    output: async bytes => (await succession.auditTail()).slice(-bytes),
     slots: () => slots.list(),
     holds: () => slots.list().flatMap(({ digest }) => digest ?? []),
     state: () => ({ state: 'running', reason: 'this host is running', pid: undefined }),
@@ -226,6 +226,6 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
       listener = next
       next()
     },
-    surge: { heir: successorStatus, retire: signal => serialized(signal, () => terminate(succession.name)) },
+    surge: { successor: successorStatus, retire: signal => serialized(signal, () => terminate(succession.name)) },
   }
 }

@@ -33,17 +33,17 @@ export interface DriverInit {
   /** Exits the daemon so that the launcher starts another. Supervised programs keep running. */
   readonly restart?: () => void
   /** Only for the `instance` driver. */
-  readonly kin?: Kin
+  readonly kin?: Succession
 }
 
 /** What the `instance` driver needs to know about this host's predecessor and successor. */
-export interface Kin {
+export interface Succession {
   /** This host's name for the launch and terminate commands (FLEET_HOST). */
   readonly name: string
   /** The launch that created this host. Undefined if fleetd did not launch it. */
   readonly launched: Pick<Launch, 'image' | 'previous'> | undefined
   /** Creates the token (`FLEET_REPLACES`) with which the new host proves that it is the successor. */
-  ask(launch: Pick<Launch, 'host' | 'image' | 'previous'>): string
+  createToken(launch: Pick<Launch, 'host' | 'image' | 'previous'>): string
   /** The member that was launched under this name to replace this host. */
   find(host: string): SuccessorMember | undefined
   /** Reports that a successor was terminated, so that its absence is not treated as a failure. */
@@ -51,7 +51,7 @@ export interface Kin {
   /** Downloads an image to this host. */
   fetch(image: Digest, signal: AbortSignal): Promise<void>
   /** The end of this host's audit log, which will be lost with its disks. */
-  story(): Promise<string>
+  auditTail(): Promise<string>
 }
 
 export interface SuccessorMember {

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import * as z from 'zod'
-import { createBucket } from '../../../membership/index.ts'
+import { createTokenBucket } from '../../../membership/index.ts'
 import {
   check,
   type Digest,
@@ -21,7 +21,7 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import type { Noting } from '../../cluster/audit/index.ts'
+import type { AuditWriter } from '../../cluster/audit/index.ts'
 import type { Network } from '../../network/index.ts'
 import { type EvidenceBundle, openBundles } from './bundles.ts'
 
@@ -53,7 +53,7 @@ const listSchema = z
   .max(2_048)
 
 /** Stores evidence locally and on two peers, because whatever broke a host may destroy its disk too. */
-export interface EvidenceKeeper {
+export interface EvidenceStore {
   /**
    * Resolves once stored locally; copying continues in the background. Errors are logged, so that they block no
    * rollout.
@@ -74,13 +74,13 @@ export async function createEvidence(init: {
   /** The live members, in any order. */
   readonly alive: () => readonly NodeId[]
   readonly nameOf: (node: NodeId) => string
-  readonly note: Noting
+  readonly note: AuditWriter
   readonly now: () => Millis
   readonly log: Logger
-}): Promise<EvidenceKeeper> {
+}): Promise<EvidenceStore> {
   const { network, note, now, log } = init
   const bundles = await openBundles(join(init.directory, 'evidence'), log)
-  const pace = createBucket(RECEIVE_LIMIT.rate, RECEIVE_LIMIT.burst)
+  const pace = createTokenBucket(RECEIVE_LIMIT.rate, RECEIVE_LIMIT.burst)
   const stopping = new AbortController()
   /** This node's bundles that lack copies, with the peers that have one. */
   const lacking = new Map<Digest, Set<NodeId>>()

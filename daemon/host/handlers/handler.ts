@@ -3,7 +3,7 @@ import type { LimitFunction } from 'p-limit'
 import type { Logger } from 'pino'
 import { FleetError, type Millis, toFleetError } from '../../../protocol/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
-import type { Happening, UserEvent } from '../../cluster/event-bus.ts'
+import type { BusEvent, UserEvent } from '../../cluster/event-bus.ts'
 import { coalesced } from './coalesced.ts'
 import type { Cursors } from './cursors.ts'
 import type { ScriptResult } from './script.ts'
@@ -47,14 +47,14 @@ export interface HandlerInit {
   readonly log: Logger
   /** Kills the running script. */
   readonly kill: AbortSignal
-  run(spec: HandlerSpec, occurrence: Happening, signal: AbortSignal): Promise<ScriptResult>
+  run(spec: HandlerSpec, occurrence: BusEvent, signal: AbortSignal): Promise<ScriptResult>
 }
 
 /** Runs one handler's script for one event at a time, in order. */
 export interface EventHandler {
   readonly spec: HandlerSpec
   /** Queues a member event or query, and returns at once. */
-  enqueue(occurrence: Happening): void
+  enqueue(occurrence: BusEvent): void
   /** Signals a new user event in the log. The first one sets a new handler's starting position. */
   notify(event: UserEvent): void
   /** Sets the source of user events. */
@@ -70,7 +70,7 @@ export function createHandler(init: HandlerInit): EventHandler {
   const { spec, cursors, pool, counts, log } = init
   const stopping = new AbortController()
   const scripts = createSerialQueue()
-  const waiting: Happening[] = []
+  const waiting: BusEvent[] = []
   let draining: Promise<void> | undefined
   let cursor = cursors.get(spec)
   let events: EventLog | undefined
@@ -89,7 +89,7 @@ export function createHandler(init: HandlerInit): EventHandler {
   }
 
   /** Runs the script after this handler's earlier ones, once the pool has room. If `first` throws, it does not run. */
-  const inTurn = (occurrence: Happening, first?: () => Promise<void>): Promise<void> =>
+  const inTurn = (occurrence: BusEvent, first?: () => Promise<void>): Promise<void> =>
     scripts(() =>
       pool(async () => {
         if (stopping.signal.aborted) return
@@ -104,7 +104,7 @@ export function createHandler(init: HandlerInit): EventHandler {
       }),
     )
 
-  const handle = async (occurrence: Happening): Promise<void> => {
+  const handle = async (occurrence: BusEvent): Promise<void> => {
     const about = { handler: spec.text, event: kindOf(occurrence) }
     const startedAt = init.now()
     const result = await init.run(spec, occurrence, init.kill)

@@ -1,7 +1,7 @@
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import type { Millis, NodeId } from '../../../protocol/index.ts'
-import type { Happening, Happenings } from '../../cluster/event-bus.ts'
+import type { BusEvent, EventBus } from '../../cluster/event-bus.ts'
 import { type CursorStore, openCursors } from './cursors.ts'
 import { createHandler, type EventHandler, type EventLog, type HandlerCounts } from './handler.ts'
 import { createMemberEventBatcher } from './member-events.ts'
@@ -22,7 +22,7 @@ export interface HandlersConfig {
 
 export interface HandlersInit {
   readonly config: HandlersConfig
-  readonly happenings: Happenings
+  readonly happenings: EventBus
   readonly store: CursorStore
   readonly self: () => HandlerNode
   readonly nameOf: (node: NodeId) => string | undefined
@@ -30,7 +30,7 @@ export interface HandlersInit {
   readonly log: Logger
 }
 
-export interface Handlers {
+export interface EventHandlers {
   /** Sets the source of user events. None is handled before this is called. */
   follow(events: EventLog): void
   /** Applies a new configuration. Unchanged handlers keep running; the queues of removed ones are dropped. */
@@ -44,7 +44,7 @@ export interface Handlers {
  * Runs this host's event handlers for events from the bus. Publishers never wait for a script. Throws `corrupt` if the
  * cursor file is damaged.
  */
-export async function createHandlers(init: HandlersInit): Promise<Handlers> {
+export async function createHandlers(init: HandlersInit): Promise<EventHandlers> {
   const { happenings, now, log } = init
   const cursors = await openCursors(init.store)
   const kill = new AbortController()
@@ -97,12 +97,12 @@ export async function createHandlers(init: HandlersInit): Promise<Handlers> {
     for (const gone of before.values()) end(gone, true)
   }
 
-  const dispatch = (occurrence: Happening): void => {
+  const dispatch = (occurrence: BusEvent): void => {
     const kind = kindOf(occurrence)
     for (const handler of handlers.values()) if (matches(handler.spec, kind)) handler.enqueue(occurrence)
   }
   const memberEvents = createMemberEventBatcher(now, dispatch)
-  const unsubscribe = happenings.listen(occurrence => {
+  const unsubscribe = happenings.subscribe(occurrence => {
     if (handlers.size === 0 || isInternal(kindOf(occurrence))) return
     switch (occurrence.type) {
       case 'members':

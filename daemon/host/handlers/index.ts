@@ -2,5 +2,5 @@
 // Scripts have a timeout and a concurrency limit, and never block delivery. User events are read from a durable cursor.
 // This folder depends only on the event bus and the user event log, not on how events arrive.
 export type { EventLog } from './handler.ts'
-export { createHandlers, type Handlers, type HandlersConfig } from './handlers.ts'
+export { createHandlers, type EventHandlers, type HandlersConfig } from './handlers.ts'
 export type { HandlerNode } from './script-input.ts'

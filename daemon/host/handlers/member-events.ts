@@ -3,12 +3,12 @@ import {
   type CoalescePeriods,
   createCoalescer,
   lastOfMember,
-  type MemberView,
+  type MemberSnapshot,
 } from '../../../membership/index.ts'
 import type { Millis } from '../../../protocol/index.ts'
-import type { Happening, MembersEvent } from '../../cluster/event-bus.ts'
+import type { BusEvent, MembersEvent } from '../../cluster/event-bus.ts'
 
-type MemberBatch = Extract<Happening, { type: 'members' }>
+type MemberBatch = Extract<BusEvent, { type: 'members' }>
 
 /** Batches member events, so that a failed rack runs a script once and not forty times. */
 export interface MemberEventBatcher {
@@ -22,14 +22,14 @@ export function createMemberEventBatcher(
   emit: (batch: MemberBatch) => void,
   periods: CoalescePeriods = COALESCE,
 ): MemberEventBatcher {
-  const coalescer = createCoalescer<{ event: MembersEvent; member: MemberView }>(({ member }) => member.id, {
+  const coalescer = createCoalescer<{ event: MembersEvent; member: MemberSnapshot }>(({ member }) => member.id, {
     ...periods,
     merge: lastOfMember,
   })
   let timer: NodeJS.Timeout | undefined
 
-  const emitAll = (changes: readonly { event: MembersEvent; member: MemberView }[]): void => {
-    const byEvent = new Map<MembersEvent, MemberView[]>()
+  const emitAll = (changes: readonly { event: MembersEvent; member: MemberSnapshot }[]): void => {
+    const byEvent = new Map<MembersEvent, MemberSnapshot[]>()
     for (const { event, member } of changes) {
       const members = byEvent.get(event)
       if (members === undefined) byEvent.set(event, [member])

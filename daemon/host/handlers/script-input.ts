@@ -1,7 +1,7 @@
-import type { MemberView } from '../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import type { NodeId } from '../../../protocol/index.ts'
-import type { Happening } from '../../cluster/event-bus.ts'
-import { whereabouts } from '../../network/index.ts'
+import type { BusEvent } from '../../cluster/event-bus.ts'
+import { primaryEndpoint } from '../../network/index.ts'
 import { kindOf } from './spec.ts'
 
 /** This node as scripts see it. */
@@ -19,7 +19,7 @@ export interface HandlerNode {
  * in docs/handlers.md. Times are Unix milliseconds. NUL characters, which no variable can hold, are removed.
  */
 export function variablesOf(
-  occurrence: Happening,
+  occurrence: BusEvent,
   self: HandlerNode,
   nameOf: (node: NodeId) => string | undefined,
 ): Record<string, string> {
@@ -42,7 +42,7 @@ export function variablesOf(
   return variables
 }
 
-function eventVariables(occurrence: Happening, nameOf: (node: NodeId) => string | undefined): Record<string, string> {
+function eventVariables(occurrence: BusEvent, nameOf: (node: NodeId) => string | undefined): Record<string, string> {
   switch (occurrence.type) {
     case 'members':
       return { FLEET_MEMBERS: String(occurrence.members.length) }
@@ -79,7 +79,7 @@ function eventVariables(occurrence: Happening, nameOf: (node: NodeId) => string 
 }
 
 /** A script's stdin, as in Serf: one line per member, or the payload, which ends in a newline unless it is empty. */
-export function stdinOf(occurrence: Happening): Uint8Array {
+export function stdinOf(occurrence: BusEvent): Uint8Array {
   switch (occurrence.type) {
     case 'members':
       return Buffer.from(occurrence.members.map(memberLine).join(''))
@@ -98,11 +98,11 @@ const withNewline = (payload: Uint8Array): Uint8Array =>
   payload.length === 0 || payload.at(-1) === NEWLINE ? payload : Buffer.concat([payload, Buffer.of(NEWLINE)])
 
 /** `name\taddress\trole\ttags\n`; tags as `k=v,k=v`, in the order of their keys. */
-function memberLine({ name, addresses, tags }: MemberView): string {
+function memberLine({ name, addresses, tags }: MemberSnapshot): string {
   const pairs = Object.entries(tags)
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .map(([key, value]) => `${key}=${value}`)
-  return `${[name, whereabouts(addresses)?.host ?? '', tags.role ?? '', pairs.join(',')].map(clean).join('\t')}\n`
+  return `${[name, primaryEndpoint(addresses)?.host ?? '', tags.role ?? '', pairs.join(',')].map(clean).join('\t')}\n`
 }
 
 /** Escapes tabs and newlines, which separate fields and members. */

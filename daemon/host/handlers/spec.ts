@@ -1,5 +1,5 @@
 import { FleetError } from '../../../protocol/index.ts'
-import type { Happening } from '../../cluster/event-bus.ts'
+import type { BusEvent } from '../../cluster/event-bus.ts'
 
 /** The event types that a handler can filter on, with Serf's names. */
 export const EVENT_TYPES = [
@@ -90,7 +90,7 @@ export interface EventKind {
   readonly name?: string
 }
 
-export function kindOf(occurrence: Happening): EventKind {
+export function kindOf(occurrence: BusEvent): EventKind {
   switch (occurrence.type) {
     case 'members':
       return { type: `member-${occurrence.event}` }

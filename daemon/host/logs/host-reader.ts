@@ -1,10 +1,10 @@
-import type { MemberView } from '../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import { FleetError, type LogLine, type NodeId, toFleetError } from '../../../protocol/index.ts'
 import type { LogPage, PageRequest } from './page.ts'
 
 const RETRY_MS = 2_000
 
-export type LogHost = Pick<MemberView, 'id' | 'name' | 'status' | 'features' | 'version'>
+export type LogHost = Pick<MemberSnapshot, 'id' | 'name' | 'status' | 'features' | 'version'>
 export type LogSelection = Pick<PageRequest, 'layer' | 'since' | 'tail' | 'follow'>
 
 export interface ReaderInit {

@@ -2,7 +2,7 @@ import { setMaxListeners } from 'node:events'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import type * as z from 'zod'
-import type { MemberView } from '../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
   check,
   decode,
@@ -13,7 +13,7 @@ import {
   type LogUpdate,
   type Millis,
   type NodeId,
-  objectionText,
+  issueText,
 } from '../../../protocol/index.ts'
 import { withDeadline } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
@@ -40,7 +40,7 @@ export interface Logs {
 
 export interface LogsInit {
   readonly network: Network
-  readonly roster: { all(): readonly MemberView[]; find(node: NodeId): MemberView | undefined }
+  readonly roster: { all(): readonly MemberSnapshot[]; find(node: NodeId): MemberSnapshot | undefined }
   /** A layer of this host, and its directory. */
   readonly layer: (name: string) => { readonly driver: Driver; readonly directory: string } | undefined
   /** Removes secrets from what a program wrote. */
@@ -108,6 +108,6 @@ function whyNoLog(driver: Driver): string {
 
 function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array): T {
   const parsed = check(schema, decode(bytes, LIMITS.rpcMessage))
-  if (!parsed.success) throw new FleetError('corrupt', `invalid log message: ${objectionText(parsed.objection)}`)
+  if (!parsed.success) throw new FleetError('corrupt', `invalid log message: ${issueText(parsed.objection)}`)
   return parsed.data
 }

@@ -1,12 +1,12 @@
-import type { MemberView } from '../../../membership/index.ts'
-import type { KeptPromise } from '../../../protocol/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
+import type { HostPromiseView } from '../../../protocol/index.ts'
 
 /** The host promises of all members that have not left, as last reported. Those of a failed member are `unknown`. */
-export function promisesOf(members: readonly MemberView[]): KeptPromise[] {
+export function promisesOf(members: readonly MemberSnapshot[]): HostPromiseView[] {
   return members
     .filter(({ status }) => status !== 'left')
     .flatMap(({ id, name: nodeName, status, promises }) =>
-      promises.map(({ name, state, reason, kept, brokenAt, repairedAt }): KeptPromise => {
+      promises.map(({ name, state, reason, kept, brokenAt, repairedAt }): HostPromiseView => {
         const isReachable = status === 'alive' || status === 'suspect'
         return {
           ...{ promise: name, node: id, nodeName, status },

@@ -3,4 +3,4 @@
 // one.
 export { type PromisesConfig, promisesSchema } from './config.ts'
 export { promisesOf } from './fleet.ts'
-export { createPromises, type Promises } from './promises.ts'
+export { createHostPromises, type HostPromises } from './promises.ts'

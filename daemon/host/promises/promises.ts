@@ -28,7 +28,7 @@ import type { PromisesConfig } from './config.ts'
 const FILE = 'promises'
 const fileSchema = z.record(serviceName, promiseMemorySchema)
 
-export interface Promises {
+export interface HostPromises {
   /** The states for the health report. Undefined if there are no host promises. */
   states(): readonly PromiseVitals[] | undefined
   /** Reports on a host promise with a `ttl`; null means healthy. Throws `not-found`, or `refused` if it has a check. */
@@ -70,7 +70,7 @@ interface TrackedPromise {
 }
 
 /** Throws `corrupt` if the stored history is damaged. */
-export async function createPromises(init: HostPromisesInit): Promise<Promises> {
+export async function createHostPromises(init: HostPromisesInit): Promise<HostPromises> {
   const { config, store, audit, setting, now, log } = init
   const running = new Set<Promise<void>>()
   let repairs = 0

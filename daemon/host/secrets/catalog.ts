@@ -1,4 +1,4 @@
-import type { MemberView } from '../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import { FleetError, LIMITS, type NodeId, open, SECRET, type Secret, type Statement } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { isAuthorized } from './entry.ts'
@@ -42,7 +42,7 @@ export class CatalogReader {
     const waiting = peers.askable(group)
     let hasAnswer = this.init.group() === group
     let holders = 0
-    const ask = async (member: MemberView): Promise<void> => {
+    const ask = async (member: MemberSnapshot): Promise<void> => {
       try {
         if (await this.readFrom(member.id, { group, name, after: '' }, newest, signal)) holders++
         hasAnswer = true

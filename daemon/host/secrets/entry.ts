@@ -14,7 +14,7 @@ import {
 } from '../../../protocol/index.ts'
 
 /** A verified statement with its payload. A removal has none. */
-export interface Entry {
+export interface SecretEntry {
   readonly statement: Statement<Secret>
   readonly payload: Uint8Array | null
 }
@@ -43,7 +43,7 @@ export function openStatement(authority: Authority, bytes: Uint8Array): Statemen
 }
 
 /** Throws `corrupt` unless the payload is the one that was signed, and can be an environment variable. */
-export function entryOf(statement: Statement<Secret>, payload: Uint8Array | null): Entry {
+export function entryOf(statement: Statement<Secret>, payload: Uint8Array | null): SecretEntry {
   const { name, payload: signed } = statement.body
   if ((payload === null ? null : sha256(payload)) !== signed)
     throw new FleetError('corrupt', `the value of secret ${name} is not the one that was signed`)
@@ -56,7 +56,7 @@ export function entryOf(statement: Statement<Secret>, payload: Uint8Array | null
 }
 
 /** Verifies a newly submitted entry. Only an operator of the current policy may sign one. */
-export function openNewEntry(authority: Authority, bytes: Uint8Array, payload: Uint8Array | null, now: Millis): Entry {
+export function openNewEntry(authority: Authority, bytes: Uint8Array, payload: Uint8Array | null, now: Millis): SecretEntry {
   const statement = openStatement(authority, bytes)
   if (!isByOperator(authority, statement)) throw notByOperator()
   assertNotFromTheFuture(statement, now)
@@ -65,4 +65,4 @@ export function openNewEntry(authority: Authority, bytes: Uint8Array, payload: U
 
 export const textOf = (payload: Uint8Array): string => Buffer.from(payload.subarray(SECRET_SALT_BYTES)).toString()
 
-export const sizeOf = ({ statement, payload }: Entry): number => statement.bytes.byteLength + (payload?.byteLength ?? 0)
+export const sizeOf = ({ statement, payload }: SecretEntry): number => statement.bytes.byteLength + (payload?.byteLength ?? 0)

@@ -7,8 +7,8 @@ import {
   type NodeId,
   toFleetError,
 } from '../../../protocol/index.ts'
-import type { Audit, Note } from '../../cluster/audit/index.ts'
-import { type Entry, entryOf, openStatement, sizeOf } from './entry.ts'
+import type { Audit, NewAuditEntry } from '../../cluster/audit/index.ts'
+import { type SecretEntry, entryOf, openStatement, sizeOf } from './entry.ts'
 import type { PeersInit, SecretPeers } from './peers.ts'
 import type { SecretStore } from './store.ts'
 import { type PackedEntry, pageOf, type RequestOf, type ResponseOf } from './wire.ts'
@@ -18,12 +18,12 @@ export interface HolderInit extends Pick<PeersInit, 'trust' | 'group' | 'now'> {
   readonly peers: SecretPeers
   readonly audit: Pick<Audit, 'note'>
   readonly log: Logger
-  readonly onStored: (entry: Entry) => void
+  readonly onStored: (entry: SecretEntry) => void
 }
 
-export const pack = ({ statement, payload }: Entry): PackedEntry => [statement.bytes, payload]
+export const pack = ({ statement, payload }: SecretEntry): PackedEntry => [statement.bytes, payload]
 
-export function auditNote({ statement: { id, body, signers }, payload }: Entry): Note {
+export function auditNote({ statement: { id, body, signers }, payload }: SecretEntry): NewAuditEntry {
   return {
     kind: 'secret',
     subject: body.group,
@@ -45,7 +45,7 @@ export class Holder {
   }
 
   /** Stores an entry that an operator has just submitted. Throws unless it is on disk. */
-  async accept(entry: Entry): Promise<void> {
+  async accept(entry: SecretEntry): Promise<void> {
     assertNotFromTheFuture(entry.statement, this.init.now())
     if (!(await this.store(entry)))
       throw new FleetError('conflict', `a later statement has removed secret ${entry.statement.body.name}; try again`)
@@ -79,12 +79,12 @@ export class Holder {
     return { received: asked.map(([statement]) => idOf(statement)), withheld }
   }
 
-  private open([statement, payload]: PackedEntry): Entry {
+  private open([statement, payload]: PackedEntry): SecretEntry {
     return entryOf(openStatement(this.init.trust.demand(), statement), payload)
   }
 
   /** False if a removal covers the entry. */
-  private async store(entry: Entry): Promise<boolean> {
+  private async store(entry: SecretEntry): Promise<boolean> {
     const { store, peers, group, audit, onStored } = this.init
     const { body } = entry.statement
     const concernsUs = body.group === group() || store.history(body).length > 0

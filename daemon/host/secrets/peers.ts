@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto'
 import type * as z from 'zod'
-import type { MemberView } from '../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import { encode, FleetError, type Millis, type NodeId, seededRandom } from '../../../protocol/index.ts'
 import { withDeadline } from '../../base/time-limit.ts'
 import type { Trust } from '../../cluster/trust/index.ts'
@@ -13,14 +13,14 @@ const REQUEST_TIMEOUT_MS = 3_000
 export interface PeersInit {
   readonly network: Network
   readonly trust: Pick<Trust, 'authority' | 'demand' | 'credentials'>
-  readonly roster: { all(): readonly MemberView[]; find(node: NodeId): MemberView | undefined }
+  readonly roster: { all(): readonly MemberSnapshot[]; find(node: NodeId): MemberSnapshot | undefined }
   /** This host's group. Final once the daemon has joined its fleet. */
   readonly group: () => string
   readonly now: () => Millis
 }
 
-export const isReachable = ({ status }: MemberView): boolean => status === 'alive' || status === 'suspect'
-export const knowsSecrets = ({ features }: MemberView): boolean => features.includes('releases')
+export const isReachable = ({ status }: MemberSnapshot): boolean => status === 'alive' || status === 'suspect'
+export const knowsSecrets = ({ features }: MemberSnapshot): boolean => features.includes('releases')
 
 /** The other hosts: who can be asked about secrets, how, and what each may hold. */
 export class SecretPeers {
@@ -33,12 +33,12 @@ export class SecretPeers {
   }
 
   /** The members of a group that have not left, this host included. */
-  members(group: string): MemberView[] {
+  members(group: string): MemberSnapshot[] {
     return this.init.roster.all().filter(member => member.group === group && member.status !== 'left')
   }
 
   /** The other members of a group that can be asked now, in random order. */
-  askable(group: string): MemberView[] {
+  askable(group: string): MemberSnapshot[] {
     const others = this.members(group).filter(each => each.id !== this.self && isReachable(each) && knowsSecrets(each))
     return this.random.shuffle(others)
   }

@@ -1,8 +1,8 @@
 import pLimit from 'p-limit'
-import type { MemberView } from '../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import { FleetError, LIMITS, type SecretDelivery, toFleetError } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import type { Entry } from './entry.ts'
+import type { SecretEntry } from './entry.ts'
 import { type Holder, pack } from './holder.ts'
 import { isReachable, knowsSecrets, type SecretPeers } from './peers.ts'
 
@@ -15,12 +15,12 @@ const MAX_NAMED = 5
 /** Hands an entry to every member of its group that may hold it. Throws unless at least one has it on disk. */
 export async function publish(
   { peers, holder }: { readonly peers: SecretPeers; readonly holder: Holder },
-  entry: Entry,
+  entry: SecretEntry,
   outer: AbortSignal,
 ): Promise<SecretDelivery[]> {
   const signal = timeLimit(TIMEOUT_MS, outer)
 
-  async function deliver(member: MemberView): Promise<SecretDelivery['outcome']> {
+  async function deliver(member: MemberSnapshot): Promise<SecretDelivery['outcome']> {
     if (!knowsSecrets(member)) return 'too-old'
     if (!isReachable(member)) return 'unreachable'
     const isSelf = member.id === peers.self
@@ -30,7 +30,7 @@ export async function publish(
     return 'stored'
   }
 
-  async function report(member: MemberView): Promise<SecretDelivery> {
+  async function report(member: MemberSnapshot): Promise<SecretDelivery> {
     const host = { node: member.id, name: member.name }
     try {
       return { ...host, outcome: await deliver(member), reason: '' }

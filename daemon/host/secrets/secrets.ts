@@ -3,7 +3,7 @@ import type { Digest, NodeId, SecretDelivery } from '../../../protocol/index.ts'
 import type { DataDir } from '../../base/state/index.ts'
 import type { Audit } from '../../cluster/audit/index.ts'
 import { type Catalog, CatalogReader } from './catalog.ts'
-import { type Entry, textOf } from './entry.ts'
+import { type SecretEntry, textOf } from './entry.ts'
 import { auditNote, Holder } from './holder.ts'
 import { type PeersInit, SecretPeers } from './peers.ts'
 import { publish } from './publish.ts'
@@ -20,7 +20,7 @@ export interface Secrets {
   /** What a group's hosts know of its secrets, or of the one with this name. */
   catalog(group: string, name: string | null, signal: AbortSignal): Promise<Catalog>
   /** Hands a new version or a removal to the hosts that may hold it. Throws unless at least one has it on disk. */
-  publish(entry: Entry, signal: AbortSignal): Promise<SecretDelivery[]>
+  publish(entry: SecretEntry, signal: AbortSignal): Promise<SecretDelivery[]>
   /** Called once the network is up. */
   start(): void
   linkUp(peer: NodeId): void
@@ -41,7 +41,7 @@ export async function createSecrets(init: SecretsInit): Promise<Secrets> {
   if (authority !== undefined) await store.load(authority)
 
   const redactor = new Redactor()
-  const onStored = ({ payload }: Entry): void => {
+  const onStored = ({ payload }: SecretEntry): void => {
     if (payload !== null) redactor.add(textOf(payload))
   }
   store.all().forEach(onStored)

@@ -14,7 +14,7 @@ import {
 } from '../../../protocol/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import { diskError, syncDirectory, writeDurably } from '../../base/state/index.ts'
-import { type Entry, entryOf, sizeOf } from './entry.ts'
+import { type SecretEntry, entryOf, sizeOf } from './entry.ts'
 import { versionsInSlots } from './slots.ts'
 import { fatesOf, isRemoval } from './versions.ts'
 import { packedEntry, parse } from './wire.ts'
@@ -28,7 +28,7 @@ export interface StoreInit {
 
 /** The secrets on this host's disk: one file for each version or removal, named by its id. */
 export class SecretStore {
-  private readonly entries = new Map<Digest, Entry>()
+  private readonly entries = new Map<Digest, SecretEntry>()
   private readonly inTurn = createSerialQueue()
   private readonly directory: string
 
@@ -57,11 +57,11 @@ export class SecretStore {
       await this.prune(history).catch(error => this.init.log.error({ err: error }, 'cannot delete an old secret'))
   }
 
-  get(version: Digest): Entry | undefined {
+  get(version: Digest): SecretEntry | undefined {
     return this.entries.get(version)
   }
 
-  all(): Entry[] {
+  all(): SecretEntry[] {
     return [...this.entries.values()]
   }
 
@@ -83,7 +83,7 @@ export class SecretStore {
   }
 
   /** On disk when it resolves, and what it supersedes is deleted. `removed`: a newer removal covers it. */
-  add(entry: Entry): Promise<'stored' | 'known' | 'removed'> {
+  add(entry: SecretEntry): Promise<'stored' | 'known' | 'removed'> {
     const { statement } = entry
     return this.inTurn(async () => {
       if (this.entries.has(statement.id)) return 'known'
@@ -103,7 +103,7 @@ export class SecretStore {
     return this.inTurn(async () => undefined)
   }
 
-  private assertRoom(entry: Entry): void {
+  private assertRoom(entry: SecretEntry): void {
     const bytes = this.all().reduce((sum, each) => sum + sizeOf(each), sizeOf(entry))
     if (this.entries.size < LIMITS.storedSecrets && bytes <= LIMITS.storedSecretBytes) return
     throw new FleetError(
@@ -112,7 +112,7 @@ export class SecretStore {
     )
   }
 
-  private async write({ statement, payload }: Entry): Promise<void> {
+  private async write({ statement, payload }: SecretEntry): Promise<void> {
     try {
       if ((await mkdir(this.directory, { recursive: true, mode: 0o700 })) !== undefined)
         await syncDirectory(this.init.dataDir)

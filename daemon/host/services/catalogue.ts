@@ -1,5 +1,5 @@
 import { isIPv4 } from 'node:net'
-import type { MemberView } from '../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import { type Address, FleetError, type ServiceInstance } from '../../../protocol/index.ts'
 import { endpointOf } from '../../network/index.ts'
 
@@ -32,14 +32,14 @@ export const isAvailable = ({
   (status === 'alive' || status === 'suspect') && health === 'passing' && weight > 0
 
 /** All service instances, available or not, of members that have not left. Cached for each member list. */
-export function instancesOf(members: readonly MemberView[]): readonly ServiceInstance[] {
+export function instancesOf(members: readonly MemberSnapshot[]): readonly ServiceInstance[] {
   const known = found.get(members) ?? findInstances(members)
   found.set(members, known)
   return known
 }
-const found = new WeakMap<readonly MemberView[], readonly ServiceInstance[]>()
+const found = new WeakMap<readonly MemberSnapshot[], readonly ServiceInstance[]>()
 
-function findInstances(members: readonly MemberView[]): ServiceInstance[] {
+function findInstances(members: readonly MemberSnapshot[]): ServiceInstance[] {
   return members
     .filter(({ status }) => status !== 'left')
     .flatMap(member => {

@@ -11,7 +11,7 @@ import type { Audit } from '../../cluster/audit/index.ts'
 import type { Trust } from '../../cluster/trust/index.ts'
 
 /** Signed orders for the replica count of each image. An order counts only while the policy allows its signers. */
-export interface Orders {
+export interface ReplicaOrders {
   /** Merges an already verified order. `before`: loaded at startup, so not audited again. Throws `corrupt`. */
   take(statement: Uint8Array, before: boolean): void
   get(image: Digest): Statement<CopiesOrder> | undefined
@@ -24,7 +24,7 @@ export interface ReplicaOrdersInit {
   readonly onChange: () => void
 }
 
-export function createOrders({ trust, note, onChange }: ReplicaOrdersInit): Orders {
+export function createReplicaOrders({ trust, note, onChange }: ReplicaOrdersInit): ReplicaOrders {
   const orders = createCopyOrders()
   const counts = (order: Statement<CopiesOrder>): boolean => {
     const authority = trust.authority()

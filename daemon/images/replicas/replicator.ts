@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
-import type { MemberView } from '../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import { type Digest, type Inventory, LIMITS, type NodeId, toFleetError } from '../../../protocol/index.ts'
 import {
   createAssignment,
@@ -33,14 +33,14 @@ const FULL_RETRY_MS = 600_000
 const ASSIGNMENT_TTL_MS = 500
 
 /** The replication status of one image. */
-export interface Standing {
+export interface ReplicaStatus {
   /** The desired number of replicas. */
   readonly wanted: number
   /** The assigned holders, and whether each has the complete image. Fewer than `wanted` in a small fleet. */
   readonly keepers: readonly { readonly node: NodeId; readonly whole: boolean }[]
 }
 
-export interface Keeper {
+export interface Replicator {
   /** Members likely to have this image: its replica holders and the node that received the push. */
   holders(image: Digest): readonly NodeId[]
   /**
@@ -49,7 +49,7 @@ export interface Keeper {
    */
   kept(): readonly Digest[]
   /** Undefined if no replicas of the image are wanted. */
-  standing(image: Digest): Standing | undefined
+  standing(image: Digest): ReplicaStatus | undefined
   /** The summary for the health report, if this node keeps more images than the report can list. */
   inventory(): Inventory | undefined
   /** Whether all chunks of an image are stored here. */
@@ -74,20 +74,20 @@ export interface ReplicatorInit {
   readonly has: (chunk: Digest) => boolean
   /** Whether `bytes` more would fit in the store after a collection. */
   readonly hasRoom: (bytes: number) => Promise<boolean>
-  readonly members: () => readonly MemberView[]
+  readonly members: () => readonly MemberSnapshot[]
   readonly now: () => number
   readonly log: Logger
   /** Called when the result of `inventory`, `isWhole` or `isFull` may have changed. */
   readonly onChange: () => void
 }
 
-const isReachable = ({ status }: Pick<MemberView, 'status'>): boolean => status === 'alive' || status === 'suspect'
+const isReachable = ({ status }: Pick<MemberSnapshot, 'status'>): boolean => status === 'alive' || status === 'suspect'
 
 interface Survey {
   readonly at: number
   readonly byImage: ReadonlyMap<Digest, readonly WantedCopies[]>
   readonly keepersOf: ReturnType<typeof createAssignment>
-  readonly members: ReadonlyMap<NodeId, MemberView>
+  readonly members: ReadonlyMap<NodeId, MemberSnapshot>
   /** Per holder: the images assigned to it, and those that its inventory confirms. */
   readonly assigned: ReadonlyMap<NodeId, readonly Digest[]>
   readonly vouched: ReadonlyMap<NodeId, ReadonlySet<Digest>>
@@ -105,7 +105,7 @@ interface Fetching {
  * Keeps the wanted number of replicas as members come and go. The assignment follows from the member list, so it needs
  * no coordination: when a holder leaves or is full, the next node in line downloads the image.
  */
-export function createKeeper(init: ReplicatorInit): Keeper {
+export function createReplicator(init: ReplicatorInit): Replicator {
   const { self, images, now, log } = init
   const stopping = new AbortController()
   const limit = pLimit(MAX_CONCURRENT_FETCHES)
@@ -127,11 +127,11 @@ export function createKeeper(init: ReplicatorInit): Keeper {
     return false
   }
 
-  const candidateOf = (member: MemberView, isFull: boolean): ReplicaCandidate =>
+  const candidateOf = (member: MemberSnapshot, isFull: boolean): ReplicaCandidate =>
     member.id === self
       ? { id: self, zone: member.zone, full: isFull, holds: isWhole }
       : { id: member.id, zone: member.zone, full: member.full, holds: image => member.whole.includes(image) }
-  const stays = ({ status, since, class: kind }: MemberView): boolean =>
+  const stays = ({ status, since, class: kind }: MemberSnapshot): boolean =>
     kind !== 'intermittent' && (isReachable({ status }) || (status === 'failed' && now() - since < FAILURE_GRACE_MS))
   const assignment = (isFull = fullUntil !== undefined) =>
     createAssignment(
@@ -172,7 +172,7 @@ export function createKeeper(init: ReplicatorInit): Keeper {
     init.onChange()
   }
 
-  const statusOf = (wanted: readonly WantedCopies[], { keepersOf, members, vouched }: Survey): Standing => {
+  const statusOf = (wanted: readonly WantedCopies[], { keepersOf, members, vouched }: Survey): ReplicaStatus => {
     const most = wanted.reduce((a, b) => (b.copies > a.copies ? b : a))
     const holds = (node: NodeId): boolean => {
       const member = members.get(node)

@@ -21,21 +21,21 @@ import type { Database } from '../../base/state/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Trust } from '../../cluster/trust/index.ts'
 import { encodeEvents } from '../../network/events-topic.ts'
-import type { Network, Verdict } from '../../network/index.ts'
+import type { Network, GossipVerdict } from '../../network/index.ts'
 import { createPushRateLimiter } from './rate-limit.ts'
 import {
   decodeIds,
-  decodeQuestion,
+  decodeSyncRequest,
   decodeStatements,
   encodeIds,
-  encodeQuestion,
+  encodeSyncRequest,
   encodeStatements,
   MAX_STATEMENTS,
   SERVICE,
 } from './wire.ts'
 
 /** Replicas of each pushed image, in addition to the node that received the push. */
-export const COPIES = 3
+export const PUSH_REPLICAS = 3
 /** Interval of anti-entropy with a random neighbour, which catches pushes that gossip missed. */
 const SYNC_INTERVAL_MS = 30_000
 const REQUEST_TIMEOUT_MS = 10_000
@@ -65,7 +65,7 @@ export interface Pushes {
   live(): readonly LivePush[]
   /** Live pushes that point to this image. */
   naming(image: Digest): readonly LivePush[]
-  gossip(statement: Uint8Array): Verdict
+  gossip(statement: Uint8Array): GossipVerdict
   /** Imports a push from a bundle, tolerating a slow local clock. Throws `unauthorized`, `refused` or `corrupt`. */
   bring(statement: Uint8Array): Promise<void>
   linkUp(peer: NodeId): void
@@ -161,7 +161,7 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
   }
 
   network.serve(SERVICE, (_from, body) => {
-    const request = decodeQuestion(body)
+    const request = decodeSyncRequest(body)
     if (request.type === 'differ') return encodeIds(request.summary === summarise() ? [] : ids())
     return encodeStatements(request.ids.flatMap(id => register.get(id)?.bytes ?? []))
   })
@@ -172,11 +172,11 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
       network.request(peer, SERVICE, body, {
         signal: timeLimit(REQUEST_TIMEOUT_MS, stopping.signal),
       })
-    const theirs = decodeIds(await ask(encodeQuestion({ type: 'differ', summary: summarise() })))
+    const theirs = decodeIds(await ask(encodeSyncRequest({ type: 'differ', summary: summarise() })))
     const lacking = theirs.filter(id => register.get(id) === undefined)
     for (let at = 0; at < lacking.length; at += MAX_STATEMENTS) {
       const wanted = lacking.slice(at, at + MAX_STATEMENTS)
-      for (const bytes of decodeStatements(await ask(encodeQuestion({ type: 'get', ids: wanted })))) {
+      for (const bytes of decodeStatements(await ask(encodeSyncRequest({ type: 'get', ids: wanted })))) {
         const push = verified(bytes)
         if (push !== undefined) await take(push)
       }

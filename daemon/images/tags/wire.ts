@@ -8,7 +8,7 @@ export const SERVICE = 'pushes'
 export const MAX_STATEMENTS = 100
 
 /** `differ` asks for all the peer's push ids, unless their digest equals `summary`. `get` asks for statements by id. */
-export type Question =
+export type PushSyncRequest =
   | { readonly type: 'differ'; readonly summary: Digest }
   | { readonly type: 'get'; readonly ids: readonly Digest[] }
 
@@ -25,10 +25,10 @@ const statementsSchema = z
   .array(z.custom<Uint8Array>(value => value instanceof Uint8Array && value.byteLength <= LIMITS.push))
   .max(MAX_STATEMENTS)
 
-export const encodeQuestion = (question: Question): Uint8Array =>
+export const encodeSyncRequest = (question: PushSyncRequest): Uint8Array =>
   encode(question.type === 'differ' ? [question.type, question.summary] : [question.type, question.ids])
 
-export function decodeQuestion(body: Uint8Array): Question {
+export function decodeSyncRequest(body: Uint8Array): PushSyncRequest {
   const [type, what] = decodeAs(questionSchema, body)
   return type === 'differ' ? { type, summary: what } : { type, ids: what }
 }

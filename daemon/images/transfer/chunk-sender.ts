@@ -10,8 +10,8 @@ import {
   type Accepted,
   encodeMessage,
   encodeRunInPlace,
-  LONGEST_RUN,
-  type Message,
+  MAX_RUN_BYTES,
+  type SwarmMessage,
   RUN_HEAD_BYTES,
   runTail,
 } from './wire.ts'
@@ -66,7 +66,7 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
       if (current !== undefined && at >= current.first && at < current.first + current.chunks.length) continue
       const ref = index[at]!
       if (refs.length === 0) first = at
-      else if (at !== first + refs.length || bytes + HEADROOM + ref.length > LONGEST_RUN) break
+      else if (at !== first + refs.length || bytes + HEADROOM + ref.length > MAX_RUN_BYTES) break
       refs.push(ref)
       bytes += HEADROOM + ref.length
     }
@@ -99,7 +99,7 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
     init.sent(end - HEADROOM)
   }
 
-  const send = async (message: Extract<Message, { bytes: Uint8Array }>): Promise<void> => {
+  const send = async (message: Extract<SwarmMessage, { bytes: Uint8Array }>): Promise<void> => {
     await parts.send(encodeMessage(message), accepts.includes('parts'))
     init.sent(message.bytes.byteLength)
   }

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { applyPatch, namesOf, piecesOf, SALT } from '../../../protocol/index.ts'
+import { applyPatch, namesOf, piecesOf, SALT_BYTES } from '../../../protocol/index.ts'
 import {
   type ChunkReader,
   createDeltaBases,
@@ -8,7 +8,7 @@ import {
   type StoredImage,
 } from '../../../rollout/index.ts'
 import { decompress } from './compression.ts'
-import type { Message } from './wire.ts'
+import type { SwarmMessage } from './wire.ts'
 
 /** Bytes of hints that may be sent beyond what patches have saved so far. */
 const TRIAL_BYTES = 64 * 1024
@@ -21,9 +21,9 @@ export interface DeltaHints {
   /** Whether the store holds another image that could serve as a base. */
   isWorthTrying(): boolean
   /** The hint to send before requesting a chunk. Undefined if nothing resembles it, or hints are not paying off. */
-  like(index: number): Promise<Extract<Message, { type: 'like' }> | undefined>
+  like(index: number): Promise<Extract<SwarmMessage, { type: 'like' }> | undefined>
   /** Applies a patch. Undefined if the result has the wrong length. The caller must verify the digest. */
-  patched(message: Extract<Message, { type: 'patch' }>): Promise<Uint8Array | undefined>
+  patched(message: Extract<SwarmMessage, { type: 'patch' }>): Promise<Uint8Array | undefined>
   /** Records the bytes saved by a patch that verified. */
   paid(bytes: number): void
 }
@@ -53,7 +53,7 @@ export function createDeltaHints(image: StoredImage, store: ChunkReader & ImageC
       if (spent > TRIAL_BYTES + saved) return undefined
       const pieces = await basePieces(index)
       if (pieces.length === 0) return undefined
-      const salt = randomBytes(SALT)
+      const salt = randomBytes(SALT_BYTES)
       const names = namesOf(salt, pieces)
       spent += names.byteLength
       return { type: 'like', index, salt, names }

@@ -8,7 +8,7 @@ import {
   encodeIndex,
   FleetError,
   gapsIn,
-  INDEX_ENTRY,
+  INDEX_ENTRY_BYTES,
   indexBytes,
   type Manifest,
   type NodeId,
@@ -22,12 +22,12 @@ import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
 import { linkedFirst } from './neighbours.ts'
 import {
-  type Description,
-  decodeDescription,
-  encodeQuestion,
+  type ManifestResponse,
+  decodeManifestResponse,
+  encodeManifestRequest,
   INDEX_PART_BYTES,
   MAX_RUNS,
-  type Question,
+  type ManifestRequest,
   SERVICE,
   SHORT_NAMES_PER_PART,
 } from './wire.ts'
@@ -45,7 +45,7 @@ const RETRY_MS = 500
 /** The number of images whose increased timeout is remembered. */
 const MAX_REMEMBERED_TIMEOUTS = 64
 
-type Ask = (question: Partial<Question>) => Promise<Description>
+type Ask = (question: Partial<ManifestRequest>) => Promise<ManifestResponse>
 
 /** An image's metadata, verified against its digest. */
 interface ImageMetadata {
@@ -85,15 +85,15 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
     signal: AbortSignal,
     onPart: () => void,
   ): Promise<ImageMetadata> => {
-    const ask = async (question: Partial<Question>): Promise<Description> => {
+    const ask = async (question: Partial<ManifestRequest>): Promise<ManifestResponse> => {
       const answer = await network.request(
         peer,
         SERVICE.describe,
-        encodeQuestion({ image: digest, part: 0, short: false, runs: [], ...question }),
+        encodeManifestRequest({ image: digest, part: 0, short: false, runs: [], ...question }),
         { signal: timeLimit(timeoutMs, signal) },
       )
       onPart()
-      return decodeDescription(answer)
+      return decodeManifestResponse(answer)
     }
     // Short chunk names help only if this node already knows some chunks.
     const first = await ask({ short: store.images().length > 0 })
@@ -113,7 +113,7 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
    */
   const fetchShortIndex = async (
     ask: Ask,
-    first: Description,
+    first: ManifestResponse,
     { chunks, index }: Manifest,
   ): Promise<Uint8Array | undefined> => {
     const names = [first.part]
@@ -136,7 +136,7 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
     const bytes = encodeIndex(refs as ChunkRef[])
     return sha256(bytes) === index ? bytes : undefined
   }
-  const fetchFullIndex = async (ask: Ask, first: Description, size: number): Promise<Uint8Array> => {
+  const fetchFullIndex = async (ask: Ask, first: ManifestResponse, size: number): Promise<Uint8Array> => {
     const parts = first.short ? [] : [first.part]
     for (let part = parts.length; part * INDEX_PART_BYTES < size; part++) parts.push((await ask({ part })).part)
     return Buffer.concat(parts)
@@ -180,7 +180,7 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
 }
 
 /** Index entries per response. */
-const MAX_ENTRIES = Math.floor(INDEX_PART_BYTES / INDEX_ENTRY)
+const MAX_ENTRIES = Math.floor(INDEX_PART_BYTES / INDEX_ENTRY_BYTES)
 
 /** Splits a range of index entries into ranges that each fit one response. */
 function splitRange([first, count]: readonly [number, number]): [number, number][] {

@@ -1,5 +1,5 @@
 import type { Millis } from '../../../protocol/index.ts'
-import { type CreditRequest, createPace } from '../../../rollout/index.ts'
+import { type CreditRequest, createCongestionControl } from '../../../rollout/index.ts'
 
 /** Interval at which waiting senders are reconsidered when no data arrives. */
 const TICK_MS = 250
@@ -27,7 +27,7 @@ export interface PacerLane {
 }
 
 export function createPacer(now: () => Millis): Pacer {
-  const pace = createPace<PacerLane>()
+  const pace = createCongestionControl<PacerLane>()
   const waiting = new Map<
     PacerLane,
     { readonly since: Millis; readonly wanted: () => number; readonly give: (bytes: number) => void }

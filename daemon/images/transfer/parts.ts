@@ -2,7 +2,7 @@ import { CHUNK, FleetError } from '../../../protocol/index.ts'
 import type { Channel } from '../../network/index.ts'
 import type { Pacer } from './pacer.ts'
 import type { Throttle } from './throttle.ts'
-import { decodeMessage, encodeMessage, type Message } from './wire.ts'
+import { decodeMessage, encodeMessage, type SwarmMessage } from './wire.ts'
 
 /*
  * Splits chunks into parts under a rate limit: a chunk has up to 256 KiB, more than a slow link carries in a second.
@@ -72,7 +72,7 @@ export function createPartSender(channel: Channel, throttle: Throttle, signal: A
 /** Reassembles messages from parts. */
 export interface PartReader {
   /** Returns the message that this part completes, if any. Throws `too-large` or `corrupt` on invalid parts. */
-  take(part: Extract<Message, { type: 'part' }>): Message | undefined
+  take(part: Extract<SwarmMessage, { type: 'part' }>): SwarmMessage | undefined
 }
 
 export function createPartReader(): PartReader {

@@ -1,6 +1,6 @@
-import { type Bucket, createBucket } from '../../../membership/index.ts'
+import { type TokenBucket, createTokenBucket } from '../../../membership/index.ts'
 import { type Millis, makePatch, type NodeId } from '../../../protocol/index.ts'
-import { MAX_HINTS, type Message } from './wire.ts'
+import { MAX_HINTS, type SwarmMessage } from './wire.ts'
 
 /** Memory limit for one peer's hints, across all its channels. */
 const MAX_BYTES_PER_PEER = 256 * 1024
@@ -9,7 +9,7 @@ const HINT_OVERHEAD_BYTES = 256
 /** Rate limit on the chunk bytes patched per peer. A tiny hint can cost 1.2 ms of CPU per 80 kB chunk. */
 const PATCH_RATE_LIMIT = { perSecond: 2 * 1024 * 1024, burst: 16 * 1024 * 1024 } as const
 
-type Hint = Extract<Message, { type: 'like' }>
+type Hint = Extract<SwarmMessage, { type: 'like' }>
 
 /**
  * Holds the delta hints of peers until their chunks are sent. Over the limits, a hint is dropped and the full chunk is
@@ -33,7 +33,7 @@ export interface ChannelHints {
 }
 
 interface Peer {
-  readonly bucket: Bucket
+  readonly bucket: TokenBucket
   channels: number
   held: number
 }
@@ -50,7 +50,7 @@ export function createReceivedHints(now: () => Millis): ReceivedHints {
     of(id) {
       sweep()
       const peer = peers.get(id) ?? {
-        bucket: createBucket(PATCH_RATE_LIMIT.perSecond, PATCH_RATE_LIMIT.burst),
+        bucket: createTokenBucket(PATCH_RATE_LIMIT.perSecond, PATCH_RATE_LIMIT.burst),
         ...{ channels: 0, held: 0 },
       }
       peers.set(id, peer)

@@ -15,11 +15,11 @@ import type { Pacer } from './pacer.ts'
 import { type CreditGranter, createCreditGranter, createPartReader } from './parts.ts'
 import type { Throttle } from './throttle.ts'
 import type { Traffic } from './traffic.ts'
-import { ACCEPTS, decodeMessage, encodeMessage, MAX_HINTS, type Message } from './wire.ts'
+import { ACCEPTS, decodeMessage, encodeMessage, MAX_HINTS, type SwarmMessage } from './wire.ts'
 import type { WriteWindow } from './write-window.ts'
 
-type ChunkMessage = Extract<Message, { type: 'chunk' | 'packed' | 'patch' }>
-type RequestMessage = Extract<Message, { type: 'request' | 'cancel' }>
+type ChunkMessage = Extract<SwarmMessage, { type: 'chunk' | 'packed' | 'patch' }>
+type RequestMessage = Extract<SwarmMessage, { type: 'request' | 'cancel' }>
 
 /** Bad patches after which a peer gets no more hints. It is not banned: the local base data may have been removed. */
 const MAX_BAD_PATCHES = 3

@@ -6,9 +6,9 @@ import {
   FleetError,
   LIMITS,
   PIECE,
-  PIECE_NAME,
-  SALT,
-  SHORT_NAME,
+  PIECE_NAME_BYTES,
+  SALT_BYTES,
+  SHORT_NAME_BYTES,
 } from '../../../protocol/index.ts'
 import { COMPRESSIONS, type Compression } from './compression.ts'
 
@@ -16,7 +16,7 @@ import { COMPRESSIONS, type Compression } from './compression.ts'
 export const SERVICE = { describe: 'image', chunks: 'chunks' } as const
 
 /** Messages on a chunk channel. The downloader starts with `open`, and the sender answers with `bitmap`. */
-export type Message =
+export type SwarmMessage =
   /** `accepts` lists optional encodings. Without a known one, chunks are sent singly, whole and uncompressed. */
   | { readonly type: 'open'; readonly image: Digest; readonly accepts: readonly Accepted[] }
   /** BitTorrent's bitfield; empty if the sender does not know the image. `patches`: it understands `like`. */
@@ -49,13 +49,13 @@ export type Message =
 export type Accepted = Compression | 'parts' | 'runs'
 
 /** The largest payload of one `chunk` message. */
-export const LONGEST_RUN = 512 * 1024
+export const MAX_RUN_BYTES = 512 * 1024
 
 /** The encodings that this version accepts. */
 export const ACCEPTS: readonly Accepted[] = [...COMPRESSIONS, 'parts', 'runs']
 
 /** Size limit for the hashes in one hint: enough for twice the largest chunk. */
-export const MAX_HINT_BYTES = ((2 * CHUNK.max) / PIECE.min + 2) * PIECE_NAME
+export const MAX_HINT_BYTES = ((2 * CHUNK.max) / PIECE.min + 2) * PIECE_NAME_BYTES
 
 /** Limit on the outstanding hints per channel. */
 export const MAX_HINTS = 256
@@ -72,7 +72,7 @@ const isOf = (value: unknown, length: number): value is Uint8Array =>
   value instanceof Uint8Array && value.byteLength === length
 
 const isNames = (value: unknown): value is Uint8Array =>
-  value instanceof Uint8Array && value.byteLength <= MAX_HINT_BYTES && value.byteLength % PIECE_NAME === 0
+  value instanceof Uint8Array && value.byteLength <= MAX_HINT_BYTES && value.byteLength % PIECE_NAME_BYTES === 0
 
 /** No patch is longer than a frame. */
 const isLength = (value: unknown): value is number =>
@@ -84,7 +84,7 @@ const isCompression = (value: unknown): value is Compression => COMPRESSIONS.inc
 const knownOf = (value: unknown): Accepted[] =>
   Array.isArray(value) ? ACCEPTS.filter(known => value.includes(known)) : []
 
-export function encodeMessage(message: Message): Uint8Array {
+export function encodeMessage(message: SwarmMessage): Uint8Array {
   switch (message.type) {
     case 'open':
       return encode([message.type, message.image, [...message.accepts]])
@@ -141,7 +141,7 @@ export function encodeRunInPlace(index: number, bytes: Uint8Array, checksums: re
 }
 
 /** Fast path that decodes the output of `encodeRunInPlace`, four times faster than msgpack. Otherwise undefined. */
-function decodeRun(frame: Uint8Array): Message | undefined {
+function decodeRun(frame: Uint8Array): SwarmMessage | undefined {
   if (frame.byteLength < RUN_HEAD_BYTES + runTail(0) || frame.byteLength > LIMITS.channelFrame) return undefined
   for (let at = 0; at < RUN_BEGINS.byteLength; at++) if (frame[at] !== RUN_BEGINS[at]) return undefined
   const view = new DataView(frame.buffer, frame.byteOffset, frame.byteLength)
@@ -158,7 +158,7 @@ function decodeRun(frame: Uint8Array): Message | undefined {
 }
 
 /** Throws `corrupt` or `too-large` on an invalid frame. */
-export function decodeMessage(frame: Uint8Array): Message {
+export function decodeMessage(frame: Uint8Array): SwarmMessage {
   const run = decodeRun(frame)
   if (run !== undefined) return run
   const raw = decode(frame, LIMITS.channelFrame)
@@ -171,7 +171,7 @@ export function decodeMessage(frame: Uint8Array): Message {
     if (type === 'request' && isIndexes(first)) return { type, indexes: first, firstCopy: second === true }
     if ((type === 'has' || type === 'given' || type === 'cancel') && isIndexes(first)) return { type, indexes: first }
     if (type === 'bitmap' && first instanceof Uint8Array) return { type, has: first, patches: second === true }
-    if (type === 'like' && Number.isInteger(first) && isOf(second, SALT) && isNames(third))
+    if (type === 'like' && Number.isInteger(first) && isOf(second, SALT_BYTES) && isNames(third))
       return { type, index: first as number, salt: second, names: third }
     if (type === 'patch' && Number.isInteger(first) && isLength(second) && third instanceof Uint8Array)
       return { type, index: first as number, length: second, bytes: third }
@@ -189,12 +189,12 @@ export function decodeMessage(frame: Uint8Array): Message {
 export const INDEX_PART_BYTES = LIMITS.rpcMessage - 128 * 1024
 
 /** Short chunk names per index part. */
-export const SHORT_NAMES_PER_PART = Math.floor(INDEX_PART_BYTES / SHORT_NAME)
+export const SHORT_NAMES_PER_PART = Math.floor(INDEX_PART_BYTES / SHORT_NAME_BYTES)
 /** Limit on the index ranges in one request. */
 export const MAX_RUNS = 512
 
 /** Requests an image's manifest, its endorsement and one part of its index. */
-export interface Question {
+export interface ManifestRequest {
   readonly image: Digest
   /** Part i starts at byte i * INDEX_PART_BYTES of the index or, with `short`, at chunk i * SHORT_NAMES_PER_PART. */
   readonly part: number
@@ -207,7 +207,7 @@ export interface Question {
 }
 
 /** A peer's response with image metadata. Untrusted until verified. */
-export interface Description {
+export interface ManifestResponse {
   readonly manifest: Uint8Array
   readonly endorsement: Uint8Array
   readonly part: Uint8Array
@@ -215,11 +215,11 @@ export interface Description {
   readonly short: boolean
 }
 
-export const encodeQuestion = ({ image, part, short, runs }: Question): Uint8Array =>
+export const encodeManifestRequest = ({ image, part, short, runs }: ManifestRequest): Uint8Array =>
   encode(runs.length > 0 || short ? [image, part, short, runs.flat()] : [image, part])
 
 /** Throws `corrupt` or `too-large` on an invalid request. */
-export function decodeQuestion(body: Uint8Array): Question {
+export function decodeManifestRequest(body: Uint8Array): ManifestRequest {
   const raw = decode(body, 256 + 2 * 9 * MAX_RUNS)
   const [image, part, short, numbers = []] = Array.isArray(raw) ? (raw as unknown[]) : []
   if (
@@ -235,11 +235,11 @@ export function decodeQuestion(body: Uint8Array): Question {
   return { image, part: part as number, short: short === true, runs }
 }
 
-export const encodeDescription = ({ manifest, endorsement, part, short }: Description): Uint8Array =>
+export const encodeManifestResponse = ({ manifest, endorsement, part, short }: ManifestResponse): Uint8Array =>
   encode([manifest, endorsement, part, ...(short ? [true] : [])])
 
 /** Throws `corrupt` or `too-large` on an invalid response. */
-export function decodeDescription(body: Uint8Array): Description {
+export function decodeManifestResponse(body: Uint8Array): ManifestResponse {
   const raw = decode(body, LIMITS.rpcMessage)
   const [manifest, endorsement, part, short] = Array.isArray(raw) ? (raw as unknown[]) : []
   const isBytes = (value: unknown): value is Uint8Array => value instanceof Uint8Array

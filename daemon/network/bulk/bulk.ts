@@ -13,8 +13,8 @@ import type { Channel } from '../network.ts'
 import { isRelayed } from '../relay/index.ts'
 import type { SessionRequestHandler } from '../rpc.ts'
 import type { Session } from '../sessions.ts'
-import { BULK_SERVICE, decodeOffer, encodeOffer, OFFER_LIFETIME, type Offer, SIZES } from './offer.ts'
-import { bulkConnect, bulkServer, type End, HANDSHAKE_TIMEOUT, socketFrames } from './tls.ts'
+import { BULK_SERVICE, decodeOffer, encodeOffer, OFFER_LIFETIME, type BulkOffer, SIZES } from './offer.ts'
+import { bulkConnect, bulkServer, type TlsEndpoint, HANDSHAKE_TIMEOUT, socketFrames } from './tls.ts'
 
 /** Unused offers per peer, which also limits its pending connections. */
 const MAX_OFFERS = 32
@@ -101,10 +101,10 @@ export function createBulk(init: BulkInit): Bulk {
       if (sockets.size === 0) open.delete(session)
     })
   }
-  const framesOf = (session: Session, end: End) =>
+  const framesOf = (session: Session, end: TlsEndpoint) =>
     socketFrames(end, LIMITS.channelFrame, memory, () => heard(session.peer))
 
-  const accept = (end: End): void => {
+  const accept = (end: TlsEndpoint): void => {
     const { socket } = end
     arriving.delete(originOf(socket))
     const session = taken.get(socket)?.session
@@ -125,14 +125,14 @@ export function createBulk(init: BulkInit): Bulk {
   }
 
   /** The endpoints to try, starting with the host that the session is connected to. */
-  const candidates = async (session: Session, offer: Offer): Promise<readonly Endpoint[]> => {
+  const candidates = async (session: Session, offer: BulkOffer): Promise<readonly Endpoint[]> => {
     const { host, port } = endpointFrom(session)
     const dialled = session.connection.direction === 'outbound' ? [addressOf({ host, port })] : []
     const all = await usableEndpoints([...dialled, ...offer.addresses], lanOnly)
     return [...all.filter(each => each.host === host), ...all.filter(each => each.host !== host)].slice(0, MAX_TRIED)
   }
 
-  const connectTo = async (session: Session, signal: AbortSignal): Promise<End> => {
+  const connectTo = async (session: Session, signal: AbortSignal): Promise<TlsEndpoint> => {
     const askedAt = performance.now()
     const offer = decodeOffer(await init.ask(session, BULK_SERVICE, signal))
     const patience = Math.min(

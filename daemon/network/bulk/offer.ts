@@ -10,7 +10,7 @@ const NAME = 16
 const SECRET = 32
 
 /** A single-use pre-shared key for one peer, sent over an admitted connection. */
-export interface Offer {
+export interface BulkOffer {
   /** The identity of the pre-shared key: hex. */
   readonly name: string
   readonly secret: Uint8Array
@@ -18,11 +18,11 @@ export interface Offer {
   readonly addresses: readonly Address[]
 }
 
-export const encodeOffer = ({ name, secret, addresses }: Offer): Uint8Array =>
+export const encodeOffer = ({ name, secret, addresses }: BulkOffer): Uint8Array =>
   encode([Buffer.from(name, 'hex'), secret, [...addresses]])
 
 /** Decodes an offer. Throws `corrupt` or `too-large`. */
-export function decodeOffer(body: Uint8Array): Offer {
+export function decodeOffer(body: Uint8Array): BulkOffer {
   const raw = decode(body, 16 * 1024)
   const [name, secret, addresses] = Array.isArray(raw) ? (raw as unknown[]) : []
   if (!isBytes(name, NAME) || !isBytes(secret, SECRET) || !isAddresses(addresses))

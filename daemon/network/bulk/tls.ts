@@ -11,10 +11,10 @@ import {
   type TLSSocket,
 } from 'node:tls'
 import type { Endpoint } from '../address.ts'
-import { FRAMES_A_TURN, type Frames } from '../frames.ts'
+import { FRAMES_PER_TURN, type Frames } from '../frames.ts'
 import type { FrameMemory } from '../network.ts'
 import { createFrameReader } from './frame-reader.ts'
-import type { Offer } from './offer.ts'
+import type { BulkOffer } from './offer.ts'
 import { type Pieces, piecesFor, piecesOf } from './pieces.ts'
 
 /**
@@ -42,7 +42,7 @@ const FRAME_OVERHEAD_BYTES = 128
 const MAX_QUEUED_BYTES = 256 * 1024
 
 /** One end of a TLS connection. */
-export interface End {
+export interface TlsEndpoint {
   readonly socket: TLSSocket
   readonly pieces: Pieces
 }
@@ -53,7 +53,7 @@ export interface End {
  */
 export function bulkServer(
   secretOf: (socket: TLSSocket, name: string) => Uint8Array | undefined,
-  on: (end: End) => void,
+  on: (end: TlsEndpoint) => void,
 ): Server {
   const server = createServer({
     ...SUITES,
@@ -71,7 +71,7 @@ export function bulkServer(
 let secureContext: SecureContext | undefined
 
 /** Connects with the offer's pre-shared key. Rejects if the server is unreachable or does not know the key. */
-export async function bulkConnect({ host, port }: Endpoint, offer: Offer, signal: AbortSignal): Promise<End> {
+export async function bulkConnect({ host, port }: Endpoint, offer: BulkOffer, signal: AbortSignal): Promise<TlsEndpoint> {
   secureContext ??= createSecureContext(SUITES)
   const { onread, of } = piecesFor()
   // Node.js takes `onread` as for any socket (net.md, "new net.Socket"); its declared type lacks it.
@@ -103,7 +103,7 @@ export async function bulkConnect({ host, port }: Endpoint, offer: Offer, signal
 
 /** Wraps a TLS connection as length-prefixed frames. Calls `heard` in each event loop turn that receives data. */
 export function socketFrames(
-  { socket, pieces }: End,
+  { socket, pieces }: TlsEndpoint,
   maxFrame: number,
   memory: FrameMemory,
   heard: () => void,
@@ -186,7 +186,7 @@ export function withLength(frame: Uint8Array, headroom: number): Uint8Array {
 
 /** Yields incoming frames, buffering at most READ_AHEAD_BYTES. */
 function incomingOf(
-  { socket, pieces }: End,
+  { socket, pieces }: TlsEndpoint,
   maxFrame: number,
   memory: FrameMemory,
   received: { bytes: number; readonly heard: () => void },
@@ -238,7 +238,7 @@ function incomingOf(
       if (full && queued < READ_AHEAD_BYTES && !over) pieces.resume()
       yield frame
       // Yield regularly, so that many small buffered frames cannot block the event loop.
-      if (taken % FRAMES_A_TURN === 0) await nextTurn()
+      if (taken % FRAMES_PER_TURN === 0) await nextTurn()
     }
   })()
 }

@@ -3,7 +3,7 @@ import { multiaddr } from '@multiformats/multiaddr'
 import { type Address, FleetError, type NodeId } from '../../../protocol/index.ts'
 import type { Session } from '../sessions.ts'
 import { parseRelayed, type RelayedAddress, relayedAddress } from './address.ts'
-import { componentsFor, type Ground } from './components.ts'
+import { componentsFor, type RelayContext } from './components.ts'
 
 /** Concurrent incoming connections through one relay. */
 const MAX_CONNECTIONS_PER_RELAY = 64
@@ -28,7 +28,7 @@ interface Reserving extends Transport {
 }
 
 /** Loads the relay library on first use. `ended` is called when a reservation expires or is being renewed. */
-export function createCircuits(ground: Ground, ended: (relay: NodeId) => void): Circuits {
+export function createCircuits(ground: RelayContext, ended: (relay: NodeId) => void): Circuits {
   const { node, sessions } = ground
   let loading: Promise<Reserving> | undefined
 

@@ -2,14 +2,14 @@ import type { CircuitRelayServerComponents, CircuitRelayTransportComponents } fr
 import type { PeerId, StreamHandler } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import { type Address, FleetError, type NodeId } from '../../../protocol/index.ts'
-import type { Node } from '../node.ts'
+import type { Libp2pNode } from '../node.ts'
 import type { Sessions } from '../sessions.ts'
 import { silentLogger } from '../silent-logger.ts'
 import { isRelayed } from './address.ts'
 
 /** The dependencies of the relay code. */
-export interface Ground {
-  readonly node: Node
+export interface RelayContext {
+  readonly node: Libp2pNode
   readonly sessions: Sessions
   /** This node's direct addresses. */
   readonly direct: () => readonly Address[]
@@ -20,7 +20,7 @@ export interface Ground {
  * cannot dial, store peers or run identify.
  */
 export function componentsFor(
-  { node: { components }, sessions, direct }: Ground,
+  { node: { components }, sessions, direct }: RelayContext,
   handle: (protocol: string, handler: StreamHandler) => Promise<void>,
   mayReserve: () => boolean,
 ): CircuitRelayServerComponents & CircuitRelayTransportComponents {

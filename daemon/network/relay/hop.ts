@@ -1,7 +1,7 @@
 import { type Stream, type StreamHandler, start, stop } from '@libp2p/interface'
 import { FleetError } from '../../../protocol/index.ts'
 import { onStreamEnd } from '../muxer.ts'
-import { componentsFor, type Ground } from './components.ts'
+import { componentsFor, type RelayContext } from './components.ts'
 
 /** The hop protocol of circuit relay v2, repeated here so that registering it does not load the library. */
 const HOP_PROTOCOL = '/libp2p/circuit/relay/0.2.0/hop'
@@ -23,7 +23,7 @@ const LINGER_MS = 5_000
  * Relays connections between admitted peers, one of which must hold a reservation. `mayReserve` is checked before each
  * reservation. Returns a stop function.
  */
-export async function carryForOthers(ground: Ground, mayReserve: () => boolean): Promise<() => Promise<void>> {
+export async function startRelayServer(ground: RelayContext, mayReserve: () => boolean): Promise<() => Promise<void>> {
   let server: Promise<{ handler: StreamHandler; end: () => Promise<void> }> | undefined
   const carried = new Set<Stream>()
   let sweepTimer: NodeJS.Timeout | undefined

@@ -5,12 +5,12 @@ import type { RequestHandler } from '../network.ts'
 import type { Session } from '../sessions.ts'
 import { isRelayed, type RelayedAddress } from './address.ts'
 import { createCircuits } from './circuits.ts'
-import type { Ground } from './components.ts'
-import { carryForOthers } from './hop.ts'
+import type { RelayContext } from './components.ts'
+import { startRelayServer } from './hop.ts'
 import { createReachability, decodeReached, encodeAddresses, REACH, serveReach } from './reachability.ts'
 import { createReservations } from './reservations.ts'
 
-export interface RelayingInit extends Ground {
+export interface RelayingInit extends RelayContext {
   readonly self: NodeId
   /** Peers with a link, and the session that carries it. */
   readonly linked: () => Iterable<Session>
@@ -41,7 +41,7 @@ export async function startRelaying(init: RelayingInit): Promise<Relaying> {
     [...linked()].filter(({ connection }) => connection.direction === 'outbound' && !isRelayed(connection))
 
   const circuits = createCircuits(init, relay => reservations.ended(relay))
-  const endCarrying = await carryForOthers(init, () => dialled)
+  const endCarrying = await startRelayServer(init, () => dialled)
   const reservations = createReservations({ self, circuits, candidates: dialledByUs, changed, log })
   const reachability = createReachability({
     peers: () => dialledByUs().map(({ peer }) => peer),

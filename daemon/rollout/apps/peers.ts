@@ -1,5 +1,5 @@
 import * as z from 'zod'
-import type { MemberView } from '../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
   check,
   type Digest,
@@ -14,7 +14,7 @@ import {
   layerStatusSchema,
   type Manifest,
   type NodeId,
-  objectionText,
+  issueText,
   openManifest,
   type Preflight,
   preflightSchema,
@@ -65,7 +65,7 @@ export interface AppPeers {
 
 export interface AppPeersInit {
   readonly network: Network
-  readonly members: () => readonly MemberView[]
+  readonly members: () => readonly MemberSnapshot[]
   readonly store: Pick<ImageStore, 'image' | 'manifestBytes'>
   readonly layers: readonly LayerView[]
   readonly preflight: (question: Preflight, signal: AbortSignal) => Promise<HostVerdict>
@@ -134,15 +134,15 @@ export function createAppPeers({ network, members, store, layers, preflight, ran
   }
 }
 
-export const isReachable = ({ status }: Pick<MemberView, 'status'>): boolean =>
+export const isReachable = ({ status }: Pick<MemberSnapshot, 'status'>): boolean =>
   status === 'alive' || status === 'suspect'
 
 /** Whether a member is reachable and new enough to serve the `AppPeers` RPCs. */
-export const canBeAsked = (member: Pick<MemberView, 'status' | 'features'>): boolean =>
+export const canBeAsked = (member: Pick<MemberSnapshot, 'status' | 'features'>): boolean =>
   isReachable(member) && member.features.includes('releases')
 
 function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array): T {
   const parsed = check(schema, decode(bytes, 2 * LIMITS.manifest))
-  if (!parsed.success) throw new FleetError('corrupt', `invalid message: ${objectionText(parsed.objection)}`)
+  if (!parsed.success) throw new FleetError('corrupt', `invalid message: ${issueText(parsed.objection)}`)
   return parsed.data
 }

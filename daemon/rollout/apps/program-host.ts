@@ -2,7 +2,7 @@ import { isIPv4 } from 'node:net'
 import { join } from 'node:path'
 import { settings } from '../../../protocol/index.ts'
 import { APP_DATA } from '../../base/state/index.ts'
-import type { Labels } from '../../cluster/trust/index.ts'
+import type { NodeLabels } from '../../cluster/trust/index.ts'
 import type { ProgramHost } from '../../host/drivers/index.ts'
 import type { Secrets } from '../../host/secrets/index.ts'
 import type { Images } from '../../images/index.ts'
@@ -19,7 +19,7 @@ interface HostSettings {
 /** What drivers need from this host to run a program: its variables, data directory and secrets. */
 export function createProgramHost(init: {
   readonly config: HostSettings
-  readonly labels: () => Promise<Labels>
+  readonly labels: () => Promise<NodeLabels>
   readonly images: Pick<Images, 'get'>
   readonly secrets: Secrets
 }): ProgramHost {

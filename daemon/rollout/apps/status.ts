@@ -1,5 +1,5 @@
 import pLimit from 'p-limit'
-import type { MemberView } from '../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import type { AppHost, AppView, Digest, Health, LayerStatus, Plan, Statement } from '../../../protocol/index.ts'
 import { UNDEPLOY_VERSIONS } from '../../../protocol/index.ts'
 import type { LedgerValue } from '../../../rollout/index.ts'
@@ -12,7 +12,7 @@ const CONCURRENCY = 16
 
 export interface GroupState {
   readonly value: LedgerValue
-  readonly members: readonly MemberView[]
+  readonly members: readonly MemberSnapshot[]
   /** The reason for the ledger's phase, with host names filled in. */
   readonly reason: string
   readonly plan: (id: Digest) => Statement<Plan> | undefined
@@ -98,17 +98,17 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
 
 /** One host's part in an app. `report` is set if the host was asked and answered. */
 interface Observed {
-  readonly member: MemberView
+  readonly member: MemberSnapshot
   readonly layer: LayerStatus | undefined
   readonly report?: LayerReport
 }
 
-const gossipedLayer = (member: MemberView, app: string): LayerStatus | undefined =>
+const gossipedLayer = (member: MemberSnapshot, app: string): LayerStatus | undefined =>
   member.layers.find(({ layer }) => layer === app)
 
 /** Asks hosts directly, unhealthy ones first, because gossip lags by a second or more and has no per-layer reason. */
 function observe(
-  members: readonly MemberView[],
+  members: readonly MemberSnapshot[],
   app: string,
   target: Digest | undefined,
   peers: AppPeers,
@@ -169,7 +169,7 @@ const versionOf = (image: Digest, { history }: LedgerValue): string | null =>
   history.findLast(past => past.image === image)?.version ?? null
 
 /** An unreachable host's last report is stale. An older fleetd reports only the combined health of its layers. */
-function healthOf(member: MemberView, layer: LayerStatus | undefined): Health {
+function healthOf(member: MemberSnapshot, layer: LayerStatus | undefined): Health {
   if (!isReachable(member) || layer === undefined || layer.digest === null) return 'unknown'
   return layer.health ?? member.health
 }

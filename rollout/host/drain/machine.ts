@@ -9,7 +9,7 @@ const RETRY_MS = { first: 500, last: 15_000 }
  * How long an undrained host keeps its permit while unhealthy. Keeping it longer would block the next image, which may
  * be the fix and needs its own permit. An unhealthy host counts against the budget either way.
  */
-export const UNWELL_FOR = 120_000
+export const UNHEALTHY_HOLD_MS = 120_000
 
 /**
  * The drain's write-ahead record. `leave`: draining. `stay`: drained. `return`: returning to service. `release`: the
@@ -223,7 +223,7 @@ export function createDrain(init: {
         if (intent?.act !== 'return' || !done) return
         if (input.well) return setIntent({ ...intent, act: 'release' })
         unhealthySince ??= now
-        if (now - unhealthySince >= UNWELL_FOR)
+        if (now - unhealthySince >= UNHEALTHY_HOLD_MS)
           return setIntent({
             ...intent,
             act: 'release',

@@ -2,7 +2,7 @@ import type { Digest, LayerStatus, Millis, NodeId } from '../../../protocol/inde
 import type { LedgerValue } from '../../ledger/value.ts'
 
 /** A member and the images that it reports running. */
-export interface Runner {
+export interface MemberImages {
   readonly id: NodeId
   readonly name: string
   readonly status: string
@@ -41,7 +41,7 @@ export interface LayerDivergence {
  * Compares the images that members report with the ledger's targets. During a rollout both the old and the new image
  * are accepted. Members that left are ignored; failed members are compared by their last report.
  */
-export function divergenceOf(value: LedgerValue, members: readonly Runner[]): LayerDivergence[] {
+export function divergenceOf(value: LedgerValue, members: readonly MemberImages[]): LayerDivergence[] {
   const present = members.filter(({ status }) => status !== 'left')
   const names = new Set([
     ...Object.keys(value.targets),
@@ -93,7 +93,7 @@ function imageUnderWay(value: LedgerValue, layer: string): Digest | null {
   return newest !== undefined && newest.layer === layer && !over ? newest.image : null
 }
 
-function reasonOf(value: LedgerValue, { id, status }: Runner, digest: Digest | null): string {
+function reasonOf(value: LedgerValue, { id, status }: MemberImages, digest: Digest | null): string {
   const permit = value.permits.find(({ node }) => node === id)
   if (value.fenced.includes(id)) return 'the node was written off; it must rejoin as a new node'
   if (status !== 'alive' && status !== 'suspect') return `it is ${status}`

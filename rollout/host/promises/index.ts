@@ -2,7 +2,7 @@
 // when to repair and when to reinstall the slot. daemon/host/promises runs the checks and repairs.
 export {
   createPromise,
-  PROMISE_TIMES,
+  PROMISE_TIMES_MS,
   type PromiseEffect,
   type PromiseInput,
   type PromiseMachine,

@@ -9,7 +9,7 @@ import {
 } from '../../../protocol/index.ts'
 import { counted, hoursSchema, keptShare } from './hours.ts'
 
-export const PROMISE_TIMES = {
+export const PROMISE_TIMES_MS = {
   /** The interval of uptime accounting. A much longer gap means that the host slept, and is not counted. */
   count: 60_000,
   /** The delay before the first uptime figure is published. */
@@ -112,7 +112,7 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
   let countedAt: number = now
   let savedAt: number = now
   let publishedAt: number = now
-  const grace = now + Math.min(rules.ttl ?? 0, PROMISE_TIMES.grace)
+  const grace = now + Math.min(rules.ttl ?? 0, PROMISE_TIMES_MS.grace)
 
   const state = (): PromiseState => {
     if (suspended !== null) return 'suspended'
@@ -139,7 +139,7 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
   const count = (at: Millis): void => {
     const was = state()
     // Allow twice the interval, so that a late timer is not mistaken for sleep.
-    const watched = at - countedAt <= 2 * PROMISE_TIMES.count
+    const watched = at - countedAt <= 2 * PROMISE_TIMES_MS.count
     if (at > countedAt && watched && counts(was)) hours = counted(hours, countedAt, at, was === 'kept')
     countedAt = Math.max(countedAt, at)
   }
@@ -169,7 +169,7 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
       case 'not-replaced':
         if (outage === null) break
         outage = { ...outage, exhausted: false }
-        retryAt = at + PROMISE_TIMES.mark
+        retryAt = at + PROMISE_TIMES_MS.mark
         effects.push({ type: 'save' })
         break
       default:
@@ -189,7 +189,7 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
     if (suspended !== null || seen.health === 'unknown') return
     if (seen.health === 'passing') {
       keptSince ??= at
-      if (outage === null || at - keptSince < PROMISE_TIMES.settled || repairing) return
+      if (outage === null || at - keptSince < PROMISE_TIMES_MS.settled || repairing) return
       effects.push({ type: 'save' }, { type: 'mended', brokenSince: outage.since, keptSince })
       outage = null
       return
@@ -224,7 +224,7 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
       next.state !== published.state || next.brokenAt !== published.brokenAt || next.repairedAt !== published.repairedAt
     if (
       !moved &&
-      (next.kept === published.kept || (published.kept !== undefined && at - publishedAt < PROMISE_TIMES.share))
+      (next.kept === published.kept || (published.kept !== undefined && at - publishedAt < PROMISE_TIMES_MS.share))
     )
       return
     published = next
@@ -234,12 +234,12 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
 
   const next = (at: Millis): Millis => {
     const times = [
-      at + PROMISE_TIMES.count,
+      at + PROMISE_TIMES_MS.count,
       reportDue() ?? 0,
-      keptSince === null ? 0 : keptSince + PROMISE_TIMES.settled,
+      keptSince === null ? 0 : keptSince + PROMISE_TIMES_MS.settled,
     ]
     if (seen.health === 'failing') times.push(retryAt)
-    if (published.kept === undefined && counts(state())) times.push(at + PROMISE_TIMES.first)
+    if (published.kept === undefined && counts(state())) times.push(at + PROMISE_TIMES_MS.first)
     return millis(Math.min(...times.filter(time => time > at)))
   }
 
@@ -250,7 +250,7 @@ export function createPromise(rules: PromiseRules, now: Millis, memory?: Promise
       handle(at, input, effects)
       evaluate(at, effects)
       publish(at, effects)
-      if (at - savedAt >= PROMISE_TIMES.save) effects.push({ type: 'save' })
+      if (at - savedAt >= PROMISE_TIMES_MS.save) effects.push({ type: 'save' })
       if (effects.some(({ type }) => type === 'save')) savedAt = at
       effects.push({ type: 'wakeAt', at: next(at) })
       return effects
@@ -273,7 +273,7 @@ const reported = (problem: string | null): Seen =>
 /** The backoff after this many repairs in one outage. */
 function waitAfter({ repair }: PromiseRules, attempts: number): number {
   if (repair === undefined || attempts === 0) return 0
-  const longest = Math.max(PROMISE_TIMES.longestWait, repair.backoff)
+  const longest = Math.max(PROMISE_TIMES_MS.longestWait, repair.backoff)
   return Math.min(longest, repair.backoff * 2 ** Math.min(attempts - 1, 20))
 }
 

@@ -3,10 +3,10 @@ export {
   applyLocally,
   decodeLocal,
   encodeLocal,
-  inForce,
+  effectiveLedger,
   isLocalToken,
   type LocalLedger,
   localGenesis,
 } from './ledger.ts'
-export { partOf } from './part.ts'
-export { type Course, nextCourse, refusalOf, type Situation } from './reconcile.ts'
+export { singleNodePlan } from './part.ts'
+export { type ReconcileStep, nextReconcileStep, refusalOf, type ReconcileInput } from './reconcile.ts'

@@ -3,8 +3,8 @@ import { apply, genesis } from '../apply.ts'
 import { decodeValue, encodeValue } from '../messages.ts'
 import { isRefusal } from '../refusal.ts'
 import { isOver } from '../stages.ts'
-import type { Action, LedgerValue, Refusal } from '../value.ts'
-import { partOf } from './part.ts'
+import type { LedgerAction, LedgerValue, Refusal } from '../value.ts'
+import { singleNodePlan } from './part.ts'
 
 /**
  * A node's local ledger. The node is its only voter and proposer, so its own disk is the quorum. It uses the same
@@ -26,19 +26,19 @@ export const localGenesis = (group: string, node: NodeId): LocalLedger => ({
 })
 
 /** Applies an action to the local ledger. Pure: the caller must persist the result before acting on it. */
-export function applyLocally(ledger: LocalLedger, action: Action, node: NodeId): LocalLedger | Refusal {
+export function applyLocally(ledger: LocalLedger, action: LedgerAction, node: NodeId): LocalLedger | Refusal {
   const { value, plan } = ledger
   if (action.type === 'start') return begin(ledger, action, node)
   // The local ledger ignores which other members are down.
   const alone = action.type === 'grant' ? { ...action, unavailable: [] } : action
-  const result = apply(value, alone, plan === null ? undefined : partOf(plan, node).body)
+  const result = apply(value, alone, plan === null ? undefined : singleNodePlan(plan, node).body)
   return isRefusal(result) ? result : { value: result, plan }
 }
 
 /** A newer plan replaces one that is still running, because the node may have missed any number of plans. */
 function begin(
   { value, plan: before }: LocalLedger,
-  { plan, now }: Extract<Action, { type: 'start' }>,
+  { plan, now }: Extract<LedgerAction, { type: 'start' }>,
   node: NodeId,
 ): LocalLedger | Refusal {
   const { generation, layer, previous } = plan.body
@@ -46,12 +46,12 @@ function begin(
   const over =
     isOver(value.phase) || value.plan === plan.id || generation <= value.generation
       ? value
-      : apply(value, { type: 'abort', reason, now }, before === null ? undefined : partOf(before, node).body)
+      : apply(value, { type: 'abort', reason, now }, before === null ? undefined : singleNodePlan(before, node).body)
   if (isRefusal(over)) return over
   // Trust the signed plan about the previous image: this node may have missed that rollout too.
   const { [layer]: _, ...others } = over.targets
   const targets = previous === null ? others : { ...others, [layer]: previous }
-  const part = partOf(plan, node)
+  const part = singleNodePlan(plan, node)
   const result = apply({ ...over, targets }, { type: 'start', plan: part, now }, part.body)
   return isRefusal(result) ? result : { value: result, plan }
 }
@@ -60,7 +60,7 @@ function begin(
  * Which ledger the node follows. The group's takes over once it has a later generation, unless that one is also local.
  * `newest` is the plan that the group's ledger names, if known.
  */
-export function inForce(own: LedgerValue, group: LedgerValue | undefined, newest: Plan | undefined): 'own' | 'group' {
+export function effectiveLedger(own: LedgerValue, group: LedgerValue | undefined, newest: Plan | undefined): 'own' | 'group' {
   if (own.generation === 0) return 'group'
   if (group === undefined || group.generation <= own.generation) return 'own'
   return newest?.coordination === 'local' ? 'own' : 'group'

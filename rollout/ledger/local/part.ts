@@ -7,7 +7,7 @@ const NEVER_MS = 100 * 365 * 86_400_000
  * Narrows a plan with `coordination: local` to a group of one node. It keeps the full plan's digest and signatures, and
  * its windows, health settings, barriers, expiry and rollback image.
  */
-export function partOf(plan: Statement<Plan>, node: NodeId): Statement<Plan> {
+export function singleNodePlan(plan: Statement<Plan>, node: NodeId): Statement<Plan> {
   const body: Plan = {
     ...plan.body,
     ...{ coordination: 'group', strategy: 'rolling', roster: [node], maxUnavailable: 1, maxFailed: 1 },

@@ -3,12 +3,12 @@ import { hasBit } from '../bits.ts'
 import { refuse } from '../refusal.ts'
 import { activePhase, isOver } from '../stages.ts'
 import { stalled } from '../stall.ts'
-import type { Action, LedgerValue, Refusal } from '../value.ts'
+import type { LedgerAction, LedgerValue, Refusal } from '../value.ts'
 import type { LocalLedger } from './ledger.ts'
 
 // Keeps the local ledger in sync with the group's: starts plans, applies operator commands and reports results.
 
-export interface Situation {
+export interface ReconcileInput {
   readonly node: NodeId
   readonly own: LocalLedger
   /** The last known value of the group's ledger. */
@@ -21,21 +21,21 @@ export interface Situation {
 }
 
 /** The next step that brings the two ledgers in sync. */
-export type Course =
+export type ReconcileStep =
   | { readonly type: 'begin'; readonly plan: Statement<Plan> }
   /** Start the plan in the group's ledger, which has not seen it yet. */
   | { readonly type: 'announce'; readonly plan: Statement<Plan> }
   /** Copy an operator command from the group's ledger to the local one. */
   | { readonly type: 'obey'; readonly action: 'pause' | 'resume' | 'abort' | 'undo'; readonly reason: string }
   /** Report this node's result to the group's ledger. */
-  | { readonly type: 'report'; readonly action: Unstamped<Extract<Action, { type: 'already' | 'unwell' }>> }
+  | { readonly type: 'report'; readonly action: Unstamped<Extract<LedgerAction, { type: 'already' | 'unwell' }>> }
 type Unstamped<T> = T extends unknown ? Omit<T, 'now'> : never
 
 /** How long after its deadline a local plan counts as stalled. */
 const STALLED_AFTER_MS = 10 * 60_000
 
 /** Returns undefined while the two ledgers are in sync, as far as this node knows. */
-export function nextCourse(situation: Situation): Course | undefined {
+export function nextReconcileStep(situation: ReconcileInput): ReconcileStep | undefined {
   const { node, own, group, certain, plans, now } = situation
   // Oldest first, so that a plan is not skipped in favour of a newer one for another layer.
   const following = plans.findLast(plan => refusalOf(plan, situation) === undefined)
@@ -49,7 +49,7 @@ export function nextCourse(situation: Situation): Course | undefined {
 }
 
 /** Why this node will not start a local plan, if there is a reason. The signatures have already been verified. */
-export function refusalOf(plan: Statement<Plan>, { node, own, group, plans, now }: Situation): Refusal | undefined {
+export function refusalOf(plan: Statement<Plan>, { node, own, group, plans, now }: ReconcileInput): Refusal | undefined {
   const { generation, layer, coordination, roster, notAfter } = plan.body
   if (coordination !== 'local') return refuse('phase', `plan ${generation} needs permits from the group's ledger`)
   if (!roster.includes(node)) return refuse('not-in-roster', `plan ${generation} does not name this node`)
@@ -83,7 +83,7 @@ export function refusalOf(plan: Statement<Plan>, { node, own, group, plans, now 
  * Whether the current local plan must finish before a plan for another layer starts. It need not if it is stalled (it
  * may be waiting for that very plan) or if the group has moved on.
  */
-function mustFinishFirst({ value, plan }: LocalLedger, plans: Situation['plans'], node: NodeId, now: Millis): boolean {
+function mustFinishFirst({ value, plan }: LocalLedger, plans: ReconcileInput['plans'], node: NodeId, now: Millis): boolean {
   if (plan === null || isOver(value.phase) || value.phase === 'paused') return false
   if (value.phase !== 'reversing' && now > plan.body.notAfter) return false
   const isFollowed = plans.some(
@@ -102,8 +102,8 @@ function phaseIn(group: LedgerValue | undefined, { id, body }: Statement<Plan>):
   return group.history.find(({ plan }) => plan === id)?.end?.phase ?? 'aborted'
 }
 
-function commandToApply({ value }: LocalLedger, phase: RolloutPhase, { reason }: LedgerValue): Course | undefined {
-  const order = (action: Extract<Course, { type: 'obey' }>['action']): Course => ({ type: 'obey', action, reason })
+function commandToApply({ value }: LocalLedger, phase: RolloutPhase, { reason }: LedgerValue): ReconcileStep | undefined {
+  const order = (action: Extract<ReconcileStep, { type: 'obey' }>['action']): ReconcileStep => ({ type: 'obey', action, reason })
   switch (phase) {
     case 'paused':
       return value.phase === 'rolling' || value.phase === 'soaking' ? order('pause') : undefined
@@ -123,12 +123,12 @@ function commandToApply({ value }: LocalLedger, phase: RolloutPhase, { reason }:
 }
 
 /** This node's result, if the group's ledger does not have it yet. */
-function report(node: NodeId, { value }: LocalLedger, group: LedgerValue, plan: Plan): Course | undefined {
+function report(node: NodeId, { value }: LocalLedger, group: LedgerValue, plan: Plan): ReconcileStep | undefined {
   const index = plan.roster.indexOf(node)
   if (group.plan !== value.plan || index < 0) return undefined
   const { generation } = plan
   const phase = activePhase(group)
-  const already = (image: Plan['image']): Course => ({
+  const already = (image: Plan['image']): ReconcileStep => ({
     type: 'report',
     action: { type: 'already', node, generation, image },
   })

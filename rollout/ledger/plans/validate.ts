@@ -12,7 +12,7 @@ import type { LedgerValue } from '../value.ts'
 import { overDeployerLimits, unlikeDraft } from './deployer-plan.ts'
 
 /** Why a correctly signed plan may not start. */
-export interface Objection {
+export interface PlanRejection {
   readonly refused:
     | 'expired' // past its expiry time
     | 'replayed' // already started; a plan can be used only once
@@ -25,7 +25,7 @@ export interface Objection {
   readonly reason: string
 }
 
-export interface Surroundings {
+export interface PlanValidationContext {
   readonly now: Millis
   readonly policy: Policy
   /** All known members, of any group. */
@@ -40,7 +40,7 @@ export interface Surroundings {
  * Returns why a plan may not start, or undefined. `openPlan` has already verified the signatures, and the reducer
  * checks for conflicts such as another active generation. The ledger's active plan always passes.
  */
-export function objectionTo(plan: Statement<Plan>, around: Surroundings): Objection | undefined {
+export function validatePlan(plan: Statement<Plan>, around: PlanValidationContext): PlanRejection | undefined {
   const { generation, group, notAfter } = plan.body
   const { value, now } = around
   const underWay = value?.plan === plan.id
@@ -69,7 +69,7 @@ export function objectionTo(plan: Statement<Plan>, around: Surroundings): Object
   return overPolicy(plan.body, around) ?? overGrant(plan, around)
 }
 
-function overGrant(plan: Statement<Plan>, { policy, members, value, isCurrent }: Surroundings): Objection | undefined {
+function overGrant(plan: Statement<Plan>, { policy, members, value, isCurrent }: PlanValidationContext): PlanRejection | undefined {
   if (!isDeployerPlan(policy, plan)) return undefined
   const { generation, group } = plan.body
   const ids = members.map(({ id }) => id)
@@ -86,8 +86,8 @@ function overGrant(plan: Statement<Plan>, { policy, members, value, isCurrent }:
 /** Checks a plan against the policy and the membership, without the ledger. */
 export function overPolicy(
   plan: Plan,
-  { policy, members }: Pick<Surroundings, 'policy' | 'members'>,
-): Objection | undefined {
+  { policy, members }: Pick<PlanValidationContext, 'policy' | 'members'>,
+): PlanRejection | undefined {
   const { generation, group } = plan
   const roster = new Set(plan.roster)
   const stranger = members.find(member => roster.has(member.id) && member.group !== group)

@@ -1,15 +1,15 @@
 import { setFlagsFromString } from 'node:v8'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { giveHeapRoom } from '../../../daemon/base/heap-headroom.ts'
+import { allowHeapGrowth } from '../../../daemon/base/heap-headroom.ts'
 
 vi.mock('node:v8')
 
 test('the heap has room until ten seconds after it was last given some', () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
-  giveHeapRoom()
+  allowHeapGrowth()
   vi.advanceTimersByTime(6_000)
-  giveHeapRoom()
+  allowHeapGrowth()
   vi.advanceTimersByTime(6_000)
   expect(setFlagsFromString).toHaveBeenLastCalledWith('--heap-growing-percent=100')
   vi.advanceTimersByTime(4_000)

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
-import { startTidying } from '../../../daemon/base/periodic-gc.ts'
+import { startPeriodicGc } from '../../../daemon/base/periodic-gc.ts'
 import { eventually } from '../../support/wait.ts'
 
 test('what the heap holds is known from the last collection on, and SIGUSR2 asks for one', async () => {
   let collected = 0
-  const tidy = startTidying(() => {
+  const tidy = startPeriodicGc(() => {
     collected += 1
   })
   expect(tidy.heapAfter()).toBeUndefined()
@@ -17,7 +17,7 @@ test('what the heap holds is known from the last collection on, and SIGUSR2 asks
 })
 
 test('what it does by itself collects garbage', async () => {
-  const tidy = startTidying()
+  const tidy = startPeriodicGc()
   const garbage = new WeakRef({})
   await new Promise(setImmediate)
   process.kill(process.pid, 'SIGUSR2')

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createClock } from '../../../daemon/base/clock.ts'
-import { createLatest, type Latest } from '../../../daemon/base/trusted-clock.ts'
+import { createTrustedClock, type TrustedClock } from '../../../daemon/base/trusted-clock.ts'
 import { type Millis, millis } from '../../../protocol/index.ts'
 
 const DAY = 86_400_000
@@ -21,7 +21,7 @@ function host() {
       wall += ms
       elapsed += ms
     },
-    start(): Promise<Latest> {
+    start(): Promise<TrustedClock> {
       const booted = elapsed
       const monotonic = (): number => elapsed - booted
       const clock = createClock(() => wall, monotonic)
@@ -29,7 +29,7 @@ function host() {
         readFile: async (name: string) => disk.get(name),
         writeDurably: async (name: string, bytes: Uint8Array) => void disk.set(name, bytes),
       }
-      return createLatest(store, () => millis(Math.floor(clock())), quiet, monotonic)
+      return createTrustedClock(store, () => millis(Math.floor(clock())), quiet, monotonic)
     },
   }
 }

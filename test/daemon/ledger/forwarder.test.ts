@@ -2,7 +2,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import { createForwarder, type Forwarder } from '../../../daemon/ledger/forwarder.ts'
 import type { Network } from '../../../daemon/network/index.ts'
 import { encode, generateKeyPair, type Millis, type NodeId, nodeIdOf } from '../../../protocol/index.ts'
-import { type Action, genesis, type ProposerOutcome } from '../../../rollout/index.ts'
+import { type LedgerAction, genesis, type ProposerOutcome } from '../../../rollout/index.ts'
 import { createMemoryHub, type MemoryHub } from '../../support/memory-network.ts'
 import { admissionOf, soon } from '../network/support.ts'
 
@@ -10,14 +10,14 @@ const keys = Array.from({ length: 4 }, generateKeyPair)
 const ids = keys.map(({ publicKey }) => nodeIdOf(publicKey))
 const VOTERS = ids.slice(0, 3)
 const value = genesis('web', VOTERS)
-const grant: Action = { type: 'grant', node: ids[3]!, zone: 'z', unavailable: [], now: 1 as Millis }
-const soaked: Action = { type: 'soaked', now: 1 as Millis }
+const grant: LedgerAction = { type: 'grant', node: ids[3]!, zone: 'z', unavailable: [], now: 1 as Millis }
+const soaked: LedgerAction = { type: 'soaked', now: 1 as Millis }
 
 interface Peer {
   readonly delegate: Forwarder
   readonly network: Network
   /** What it proposed, for itself or for others. */
-  readonly proposed: Action[]
+  readonly proposed: LedgerAction[]
   /** How often it was asked whether it may propose for others. */
   served: () => number
   /** What becomes of what it proposes. */
@@ -72,7 +72,7 @@ async function start(key: (typeof keys)[number]): Promise<Peer> {
   return peer
 }
 
-const propose = (at: number, action: Action = soaked) => peers[at]!.delegate.propose(value, action, soon())
+const propose = (at: number, action: LedgerAction = soaked) => peers[at]!.delegate.propose(value, action, soon())
 const counts = (): number[] => peers.map(({ proposed }) => proposed.length)
 
 test('what many want at once is proposed by the first voter, one after the other', async () => {
@@ -159,14 +159,14 @@ test('what waits too long comes to nothing, and nobody else is asked meanwhile',
 })
 
 test('permits for a whole host, and what is given back, are proposed by the host itself', async () => {
-  expect(await propose(3, { ...grant, drain: true } as Action)).toBeUndefined()
-  expect(await propose(3, { ...grant, reboot: 'zincati' } as Action)).toBeUndefined()
+  expect(await propose(3, { ...grant, drain: true } as LedgerAction)).toBeUndefined()
+  expect(await propose(3, { ...grant, reboot: 'zincati' } as LedgerAction)).toBeUndefined()
   const release = { type: 'release', node: ids[3]!, token: 1, outcome: 'ok', reason: '', now: 1 as Millis } as const
   expect(await propose(3, release)).toBeUndefined()
 })
 
 test('orders of operators are proposed by whoever they were given to, and by no other', async () => {
-  const pause: Action = { type: 'pause', reason: '', now: 1 as Millis }
+  const pause: LedgerAction = { type: 'pause', reason: '', now: 1 as Millis }
   expect(await propose(3, pause)).toBeUndefined()
   const handed = peers[3]!.network.request(ids[0]!, 'ledger-propose', encode({ group: 'web', action: pause }), {
     signal: soon(),

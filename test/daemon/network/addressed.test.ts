@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { addressed } from '../../../daemon/network/index.ts'
+import { withAddressLookup } from '../../../daemon/network/index.ts'
 import { generateKeyPair } from '../../../protocol/index.ts'
 import { createMemoryHub } from '../../support/memory-network.ts'
 import { admissionOf, bytes, recorder, soon, text } from './support.ts'
@@ -18,7 +18,7 @@ test('a member that is no neighbour is asked at the addresses that it is known t
   const options = { signal: soon() }
   await expect(a.request(b.self, 'echo', bytes('one'), options)).rejects.toMatchObject({ code: 'unavailable' })
 
-  const network = addressed(a, node => (node === b.self ? b.addresses() : []))
+  const network = withAddressLookup(a, node => (node === b.self ? b.addresses() : []))
   expect(text(await network.request(b.self, 'echo', bytes('one'), options))).toBe('one')
   const channel = await network.openChannel(b.self, 'echo', options)
   for await (const frame of channel.frames) {

@@ -11,8 +11,8 @@ import { createServer as createTlsServer, type TLSSocket } from 'node:tls'
 import fc from 'fast-check'
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { decodeOffer, encodeOffer } from '../../../daemon/network/bulk/offer.ts'
-import { bulkConnect, bulkServer, type End, socketFrames } from '../../../daemon/network/bulk/tls.ts'
-import { ordinaryMemory } from '../../../daemon/network/frame-memory.ts'
+import { bulkConnect, bulkServer, type TlsEndpoint, socketFrames } from '../../../daemon/network/bulk/tls.ts'
+import { unpooledMemory } from '../../../daemon/network/frame-memory.ts'
 import type { Frames } from '../../../daemon/network/frames.ts'
 import { type Channel, createLibp2pNetwork, type Network } from '../../../daemon/network/index.ts'
 import { type Address, FleetError, generateKeyPair, nodeIdOf } from '../../../protocol/index.ts'
@@ -35,7 +35,7 @@ async function listening(server: Server): Promise<Server> {
 }
 
 /** Both ends of a connection, of which `pieces` is what `other` sends. */
-async function connected(): Promise<End & { readonly other: TLSSocket }> {
+async function connected(): Promise<TlsEndpoint & { readonly other: TLSSocket }> {
   const given = offer()
   const taken: TLSSocket[] = []
   const tls = bulkServer(
@@ -126,7 +126,7 @@ describe('a connection with an agreed secret', () => {
 
   test('is read no further than its reader wants, at either end, and then to its end', async () => {
     const given = offer()
-    const ends: End[] = []
+    const ends: TlsEndpoint[] = []
     const tls = bulkServer(
       () => given.secret,
       end => ends.push(end),
@@ -134,7 +134,7 @@ describe('a connection with an agreed secret', () => {
     const server = await listening(createServer(socket => tls.emit('connection', socket)))
     ends.push(await bulkConnect(endpoint(server), given, soon()))
     await eventually('both ends', () => ends.length === 2, { everyMs: 2 })
-    const [one, other] = ends.map(end => socketFrames(end, 100_000, ordinaryMemory, () => undefined)) as [
+    const [one, other] = ends.map(end => socketFrames(end, 100_000, unpooledMemory, () => undefined)) as [
       Frames,
       Frames,
     ]
@@ -161,7 +161,7 @@ describe('a connection with an agreed secret', () => {
   test('ends with an error for its reader where it is cut in the middle of a frame, or a frame is too long', async () => {
     for (const bytes of [Buffer.of(100, 1, 2, 3), Buffer.of(0xff, 0xff, 0x7f)]) {
       const given = offer()
-      const ends: End[] = []
+      const ends: TlsEndpoint[] = []
       const tls = bulkServer(
         () => given.secret,
         end => ends.push(end),
@@ -169,7 +169,7 @@ describe('a connection with an agreed secret', () => {
       const server = await listening(createServer(socket => tls.emit('connection', socket)))
       const end = await bulkConnect(endpoint(server), given, soon())
       closing.push(() => end.socket.destroy())
-      const { incoming } = socketFrames(end, 1_000, ordinaryMemory, () => undefined)
+      const { incoming } = socketFrames(end, 1_000, unpooledMemory, () => undefined)
       await eventually('the other end', () => ends.length === 1, { everyMs: 2 })
       ends[0]!.socket.end(bytes)
       await expect(incoming.next()).rejects.toThrow(/middle of a frame|malformed frame/)
@@ -360,7 +360,7 @@ describe('two nodes', () => {
     await a.network.connect(b.network.self, b.network.addresses(), soon())
     Object.assign(delays, { libp2p: 1_200, tls: 2_200 })
     const channel = await a.network.openChannel(b.network.self, 'chunks', { signal: AbortSignal.timeout(20_000) })
-    expect(channel.memory, 'memory of a channel over libp2p').not.toBe(ordinaryMemory)
+    expect(channel.memory, 'memory of a channel over libp2p').not.toBe(unpooledMemory)
   })
 
   test('a stranger who begins a handshake where nothing was offered is cut off', async () => {

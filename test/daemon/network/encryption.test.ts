@@ -6,7 +6,7 @@ import type { MultiaddrConnection } from '@libp2p/interface'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import fc from 'fast-check'
 import { afterEach, expect, test } from 'vitest'
-import { directly, directNoise } from '../../../daemon/network/encryption.ts'
+import { rawSocketProtector, directNoise } from '../../../daemon/network/encryption.ts'
 import { silentLogger } from '../../../daemon/network/silent-logger.ts'
 import { soon } from './support.ts'
 
@@ -35,7 +35,7 @@ type Noise = ReturnType<typeof directNoise>
 
 /** Both ends after the handshake, each with the noise that it is given. */
 async function secured(ours: Noise, theirs: Noise) {
-  const protector = directly()
+  const protector = rawSocketProtector()
   const end = async (create: Noise, socket: Socket) => {
     const privateKey = await generateKeyPair('Ed25519')
     const encrypter = create({

@@ -4,7 +4,7 @@ import { encode } from 'it-length-prefixed'
 import { expect, test } from 'vitest'
 import { createFrameReader } from '../../../daemon/network/bulk/frame-reader.ts'
 import { withLength } from '../../../daemon/network/bulk/tls.ts'
-import { ordinaryMemory } from '../../../daemon/network/frame-memory.ts'
+import { unpooledMemory } from '../../../daemon/network/frame-memory.ts'
 
 const MAX = 300_000
 const framed = (frames: readonly Uint8Array[]): Buffer =>
@@ -13,7 +13,7 @@ const framed = (frames: readonly Uint8Array[]): Buffer =>
 /** Gives the bytes to a reader, cut at these places. */
 function read(bytes: Buffer, cuts: readonly number[], max = MAX) {
   const frames: Uint8Array[] = []
-  const reader = createFrameReader(max, ordinaryMemory, frame => void frames.push(frame))
+  const reader = createFrameReader(max, unpooledMemory, frame => void frames.push(frame))
   const places = [0, ...cuts.map(cut => cut % (bytes.byteLength + 1)).sort((a, b) => a - b), bytes.byteLength]
   for (const [at, from] of places.slice(0, -1).entries()) {
     // Pieces share one buffer, as those of a socket do.

@@ -1,7 +1,7 @@
 import { execFile, spawnSync } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
-import { createManners } from '../../../daemon/network/mdns.ts'
+import { createMdnsLimiter } from '../../../daemon/network/mdns.ts'
 import { type NodeId, seededRandom } from '../../../protocol/index.ts'
 
 // A namespace with a loopback interface alone, so that no packet of the test reaches the LAN.
@@ -33,7 +33,7 @@ test('on a LAN of many hosts little is said, and a newcomer is answered all the 
   const random = seededRandom(1)
   const heard = (hosts: number): { questions: number; answers: number } => {
     let linked = false
-    const manners = createManners(random.float, () => linked)
+    const manners = createMdnsLimiter(random.float, () => linked)
     for (let index = 0; index < hosts; index++) manners.saw(`node ${index}` as NodeId)
     const count = { questions: 0, answers: 0 }
     for (let now = 0; now < 600_000; now += 10_000) {

@@ -48,9 +48,9 @@ describe('the memory hub', () => {
     const hub = createMemoryHub()
     const [a, b] = [await started(hub), await started(hub)]
     hub.partition(a.id, b.id)
-    expect(await a.network.knock(b.addresses, 1)).toBe('none')
+    expect(await a.network.tcpProbe(b.addresses, 1)).toBe('none')
     hub.heal()
-    expect(await a.network.knock(b.addresses, 1)).toBe('open')
+    expect(await a.network.tcpProbe(b.addresses, 1)).toBe('open')
   })
 
   test('does nothing by itself under manual delivery', async () => {

@@ -1,5 +1,5 @@
 import pino from 'pino'
-import type { Admission, NetworkEvents, Topic, Verdict } from '../../../daemon/network/index.ts'
+import type { Admission, NetworkEvents, Topic, GossipVerdict } from '../../../daemon/network/index.ts'
 import { type Address, generateKeyPair, type KeyPair, type NodeId, nodeIdOf } from '../../../protocol/index.ts'
 
 export const quiet = pino({ level: process.env.TEST_LOG ?? 'silent' })
@@ -40,7 +40,7 @@ export interface Recorder extends NetworkEvents {
   readonly found: { peer: NodeId; addresses: readonly Address[] }[]
   /** The latest of what `moved` told. */
   addresses: readonly Address[]
-  verdict: Verdict
+  verdict: GossipVerdict
 }
 
 export function recorder(): Recorder {

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { createTurns, HOST } from '../../../daemon/rollout/host-lock.ts'
+import { createHostLock, HOST } from '../../../daemon/rollout/host-lock.ts'
 
 test('one layer of a host has the turn until it is done, and may ask again meanwhile', () => {
-  const turns = createTurns()
+  const turns = createHostLock()
   expect(turns.take('os')).toBeUndefined()
   expect(turns.take('app')).toBe('layer os of this host is replaced first')
   expect(turns.take('os')).toBeUndefined()
@@ -13,7 +13,7 @@ test('one layer of a host has the turn until it is done, and may ask again meanw
 })
 
 test('who was bound when the daemon started has it, and of two that were both are waited for', () => {
-  const turns = createTurns()
+  const turns = createHostLock()
   turns.resume('os')
   turns.resume('app')
   expect(turns.take('web')).toBe('layer os of this host is replaced first')
@@ -24,7 +24,7 @@ test('who was bound when the daemon started has it, and of two that were both ar
 })
 
 test('no layer has it while the host is drained as a whole', () => {
-  const turns = createTurns()
+  const turns = createHostLock()
   expect(turns.take(HOST)).toBeUndefined()
   expect(turns.take('os')).toBe('the host is drained')
   turns.end(HOST)

@@ -1,9 +1,9 @@
 import { pino } from 'pino'
 import { afterEach, expect, test } from 'vitest'
 import type { Driver } from '../../../daemon/host/drivers/index.ts'
-import { createLayer, createTurns, type Layer } from '../../../daemon/rollout/index.ts'
+import { createLayer, createHostLock, type Layer } from '../../../daemon/rollout/index.ts'
 import { type Digest, type Millis, seededRandom } from '../../../protocol/index.ts'
-import { type Action, apply, genesis, type Intent, isRefusal, type LedgerValue } from '../../../rollout/index.ts'
+import { type LedgerAction, apply, genesis, type Intent, isRefusal, type LedgerValue } from '../../../rollout/index.ts'
 import { image, NODES, NOW, plan } from '../../rollout/ledger/fixtures.ts'
 import { eventually } from '../../support/wait.ts'
 
@@ -11,7 +11,7 @@ import { eventually } from '../../support/wait.ts'
 
 const [node] = NODES as [(typeof NODES)[number]]
 const update = plan({ previous: image('v1') })
-const act = (value: LedgerValue, action: Action): LedgerValue => {
+const act = (value: LedgerValue, action: LedgerAction): LedgerValue => {
   const result = apply(value, action, update.body)
   if (isRefusal(result)) throw new Error(result.reason)
   return result
@@ -21,7 +21,7 @@ afterEach(() => Promise.all(layers.splice(0).map(layer => layer.stop())))
 
 /** A host whose layers are driven by nothing. `ledger` is what a majority has; `asked` are the grants that were asked for, by layer. */
 function host() {
-  const turns = createTurns()
+  const turns = createHostLock()
   const asked: string[] = []
   let ledger: LedgerValue = { ...genesis('web', NODES.slice(0, 3)), targets: { app: image('v1') } }
   const layer = (name: string, intent: Intent | null, runs: Digest): Layer => {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { createTurns } from '../../../daemon/rollout/host-lock.ts'
+import { createHostLock } from '../../../daemon/rollout/host-lock.ts'
 import { createReboots } from '../../../daemon/rollout/reboots.ts'
 import type { Health, Millis, NodeId } from '../../../protocol/index.ts'
 import { genesis, type LedgerValue, type Permit } from '../../../rollout/index.ts'
@@ -30,7 +30,7 @@ function world() {
       now += milliseconds
     },
     async start() {
-      const turns = createTurns()
+      const turns = createHostLock()
       const reboots = await createReboots({
         node,
         group: () => 'web',

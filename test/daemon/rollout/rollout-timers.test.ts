@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { createRolloutTimers } from '../../../daemon/rollout/rollout-timers.ts'
 import { millis, type Plan, type Statement, seededRandom } from '../../../protocol/index.ts'
-import { type Action, apply, isRefusal, type LedgerValue } from '../../../rollout/index.ts'
+import { type LedgerAction, apply, isRefusal, type LedgerValue } from '../../../rollout/index.ts'
 import { quiet } from '../network/support.ts'
 
 const MINUTE = 60_000
@@ -28,7 +28,7 @@ const soaking = (at: number): LedgerValue => ({
 
 /** A host whose clock is `ahead` of the real time by so many milliseconds. */
 function host(ahead = 0) {
-  const asked: Action[] = []
+  const asked: LedgerAction[] = []
   const upkeep = createRolloutTimers({
     groups: {
       async propose(_group, action) {
@@ -54,7 +54,7 @@ async function asksAfter(after: number, { asked, observe, stop }: ReturnType<typ
   stop()
 }
 
-const takes = (value: LedgerValue, action: Action | undefined): boolean =>
+const takes = (value: LedgerValue, action: LedgerAction | undefined): boolean =>
   action !== undefined && !isRefusal(apply(value, action, body))
 
 test('the end of a soak is asked for until there is news of the ledger: there may be no quorum just then', async () => {

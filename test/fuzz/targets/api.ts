@@ -27,7 +27,7 @@ const agent = new Agent({ keepAlive: true, maxSockets: 1 })
 async function serve() {
   const folder = mkdtempSync(join(tmpdir(), 'fleetd-fuzz-'))
   const path = join(folder, 'api.sock')
-  const api = createApi({ service, log: pino({ level: 'silent' }) })
+  const api = createApi({ handlers: service, log: pino({ level: 'silent' }) })
   await api.listen(`unix:${path}`)
   return { api, path, folder }
 }

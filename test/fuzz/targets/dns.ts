@@ -1,14 +1,14 @@
 import { decode, encode } from 'dns-packet'
 import { answer } from '../../../daemon/api/dns/answer.ts'
-import { MAX_QUESTION, respond } from '../../../daemon/api/dns/packets.ts'
-import type { MemberView } from '../../../membership/index.ts'
+import { MAX_QUERY_BYTES, respond } from '../../../daemon/api/dns/packets.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import { type Address, seededRandom } from '../../../protocol/index.ts'
 import { member } from '../../daemon/host/handlers/support.ts'
 import { Broken, type Target } from '../target.ts'
 
 const random = seededRandom(1)
 /** More members with one service than an answer has room for. */
-const MEMBERS: readonly MemberView[] = Array.from({ length: 100 }, (_, n) =>
+const MEMBERS: readonly MemberSnapshot[] = Array.from({ length: 100 }, (_, n) =>
   member(`n${n}`, {
     addresses: [`/ip4/192.0.2.${n}/tcp/7946`, `/ip6/2001:db8::${n}/tcp/7946`] as Address[],
     services: [{ name: 'web', port: 8080, protocol: 'tcp', health: 'passing', weight: 10 }],
@@ -37,7 +37,7 @@ const header = (flags: number, questions: number): number[] => [0, 7, flags, 0, 
 export const dns: Target = {
   name: 'dns',
   // One byte more than is looked at.
-  maxBytes: MAX_QUESTION + 1,
+  maxBytes: MAX_QUERY_BYTES + 1,
   refusals: [],
   seeds: () => [
     new Uint8Array(),

@@ -1,13 +1,13 @@
 import {
-  type Description,
-  decodeDescription,
+  type ManifestResponse,
+  decodeManifestResponse,
   decodeMessage,
-  decodeQuestion,
-  encodeDescription,
+  decodeManifestRequest,
+  encodeManifestResponse,
   encodeMessage,
-  encodeQuestion,
-  type Message,
-  type Question,
+  encodeManifestRequest,
+  type SwarmMessage,
+  type ManifestRequest,
 } from '../../../daemon/images/transfer/wire.ts'
 import {
   applyPatch,
@@ -23,14 +23,14 @@ import {
   openIndex,
   openManifest,
   piecesOf,
-  SALT,
+  SALT_BYTES,
   sha256,
 } from '../../../protocol/index.ts'
 import { image } from '../../rollout/ledger/fixtures.ts'
 import { manifestOf } from '../../support/manifest.ts'
 import { assertSame, Broken, crowd, HOSTILE, nils, type Target } from '../target.ts'
 
-const MESSAGES: readonly Message[] = [
+const MESSAGES: readonly SwarmMessage[] = [
   { type: 'open', image: image('v1'), accepts: ['br', 'parts', 'runs'] },
   { type: 'bitmap', has: Uint8Array.of(0xff, 1), patches: true },
   { type: 'like', index: 6, salt: new Uint8Array(8), names: new Uint8Array(24) },
@@ -62,7 +62,7 @@ export const swarmMessage: Target = {
     encode(nils(2_000_000)),
   ],
   run: decodeMessage,
-  verify: (message: Message) => assertSame(message.type, message, decodeMessage(encodeMessage(message))),
+  verify: (message: SwarmMessage) => assertSame(message.type, message, decodeMessage(encodeMessage(message))),
 }
 
 /** How a node learns what an image is. */
@@ -72,9 +72,9 @@ export const imageDescription: Target = {
   refusals: ['corrupt', 'too-large'],
   seeds: () => [
     ...HOSTILE,
-    encodeQuestion({ image: image('v1'), part: 3, short: false, runs: [] }),
-    encodeQuestion({ image: image('v1'), part: 1, short: true, runs: [] }),
-    encodeQuestion({
+    encodeManifestRequest({ image: image('v1'), part: 3, short: false, runs: [] }),
+    encodeManifestRequest({ image: image('v1'), part: 1, short: true, runs: [] }),
+    encodeManifestRequest({
       image: image('v1'),
       part: 0,
       short: false,
@@ -83,20 +83,20 @@ export const imageDescription: Target = {
         [90_000, 2 ** 40],
       ],
     }),
-    encodeDescription({ manifest: manifestBytes, endorsement: new Uint8Array(9), part: indexBytes, short: true }),
+    encodeManifestResponse({ manifest: manifestBytes, endorsement: new Uint8Array(9), part: indexBytes, short: true }),
     encode(nils(1_000_000)),
   ],
   run(input) {
     try {
-      return decodeQuestion(input)
+      return decodeManifestRequest(input)
     } catch (error) {
       if (!(error instanceof FleetError)) throw error
-      return decodeDescription(input)
+      return decodeManifestResponse(input)
     }
   },
-  verify(value: Question | Description) {
-    if ('image' in value) assertSame('a question', value, decodeQuestion(encodeQuestion(value)))
-    else assertSame('a description', value, decodeDescription(encodeDescription(value)))
+  verify(value: ManifestRequest | ManifestResponse) {
+    if ('image' in value) assertSame('a question', value, decodeManifestRequest(encodeManifestRequest(value)))
+    else assertSame('a description', value, decodeManifestResponse(encodeManifestResponse(value)))
   },
 }
 
@@ -159,7 +159,7 @@ export const chunkIndex: Target = {
 /** What is here in the place of the chunk: the same at every call. */
 const OLD = Buffer.concat(Array.from({ length: 1_500 }, (_, at) => Buffer.from(sha256(Buffer.from(String(at))), 'hex')))
 const EDITED = Buffer.concat([OLD.subarray(0, 20_000), Buffer.alloc(300, 7), OLD.subarray(20_000)])
-const SALTED = Buffer.alloc(SALT, 3)
+const SALTED = Buffer.alloc(SALT_BYTES, 3)
 const PIECES = piecesOf(OLD)
 
 /** A chunk as what differs from what is here. */

@@ -7,7 +7,7 @@ import {
   encodeHeads,
   encodeNode,
   encodePage,
-  type Page,
+  type AuditLogPage,
 } from '../../../daemon/cluster/audit/wire.ts'
 import {
   auditGenesis,
@@ -17,8 +17,8 @@ import {
   encode,
   encodeEvidence,
   FleetError,
-  type Kept,
-  keptOf,
+  type DriftReport,
+  parseDriftReport,
   LIMITS,
   nextEntry,
   openEvidence,
@@ -63,7 +63,7 @@ export const auditMessage: Target = {
     check.end()
     return page
   },
-  verify(value: Page | string | readonly Uint8Array[] | { entry: number; line: number }) {
+  verify(value: AuditLogPage | string | readonly Uint8Array[] | { entry: number; line: number }) {
     if (typeof value === 'string') assertSame('a node', value, decodeNode(encodeNode(value as never)))
     else if ('lines' in value) assertSame('a page', value, decodePage(encodePage(value)))
     else if ('entry' in value) assertSame('a place', value, decodeFrom(encodeFrom(value)))
@@ -71,7 +71,7 @@ export const auditMessage: Target = {
   },
 }
 
-const kept: Kept = {
+const kept: DriftReport = {
   consent: { until: NOW, plan: image('v1'), reason: 'asked', by: 'ab' },
   drainFailure: '',
   drain: {
@@ -100,8 +100,8 @@ export const keptReport: Target = {
     encode({ layers: { length: { toString: 1 } } }),
     encode(crowd(60_000)),
   ],
-  run: input => keptOf(decode(input, LIMITS.rpcMessage)),
-  verify: (value: Kept) => assertSame('a report', value, keptOf(decode(encode(value), LIMITS.rpcMessage))),
+  run: input => parseDriftReport(decode(input, LIMITS.rpcMessage)),
+  verify: (value: DriftReport) => assertSame('a report', value, parseDriftReport(decode(encode(value), LIMITS.rpcMessage))),
 }
 
 const evidence: Evidence = {

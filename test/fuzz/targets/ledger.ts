@@ -1,6 +1,6 @@
 import { encode, LIMITS, openPlan } from '../../../protocol/index.ts'
 import {
-  type Action,
+  type LedgerAction,
   apply,
   decodeOutcome,
   decodeProposal,
@@ -16,8 +16,8 @@ import {
   isRefusal,
   type LedgerValue,
   type ProposerOutcome,
-  type Reply,
-  type Request,
+  type VoterReply,
+  type VoterRequest,
 } from '../../../rollout/index.ts'
 import { NODES, NOW, plan } from '../../rollout/ledger/fixtures.ts'
 import { assertSame, crowd, HOSTILE, nils, type Target } from '../target.ts'
@@ -28,18 +28,18 @@ import { resign } from './statement.ts'
 const opened = (bytes: Uint8Array) => openPlan(AUTHORITY, bytes)
 const ordered = plan()
 const first = genesis('web', NODES.slice(0, 3))
-function after(value: LedgerValue, action: Action): LedgerValue {
+function after(value: LedgerValue, action: LedgerAction): LedgerValue {
   const next = apply(value, action, ordered.body)
   if (isRefusal(next)) throw new Error(next.reason)
   return next
 }
 const started = after(first, { type: 'start', plan: ordered, now: NOW })
-const grant: Action = { type: 'grant', node: ordered.body.roster[0]!, zone: 'z', unavailable: [], now: NOW }
+const grant: LedgerAction = { type: 'grant', node: ordered.body.roster[0]!, zone: 'z', unavailable: [], now: NOW }
 const granted = after(started, grant)
 const ballot = { round: 3, node: NODES[0]! }
 const head = { group: 'web', epoch: 1 }
 const VALUES = [first, started, granted]
-const REQUESTS: readonly Request[] = [
+const REQUESTS: readonly VoterRequest[] = [
   { type: 'read', ...head },
   { type: 'prepare', ...head, ballot },
   { type: 'install', group: 'web', first },
@@ -54,7 +54,7 @@ const REQUESTS: readonly Request[] = [
     plan: null,
   },
 ]
-const REPLIES: readonly Reply[] = [
+const REPLIES: readonly VoterReply[] = [
   { type: 'state', ballot, value: granted },
   { type: 'promised', accepted: ballot, value: first },
   { type: 'accepted' },
@@ -92,7 +92,7 @@ export const ledgerRequest: Target = {
     ...HEAVY.map(value => encode({ type: 'accept', ...head, ballot, value, change: null, plan: null })),
   ],
   run: input => decodeRequest(input, opened),
-  verify: (request: Request) => assertSame('a request', request, decodeRequest(encodeRequest(request), opened)),
+  verify: (request: VoterRequest) => assertSame('a request', request, decodeRequest(encodeRequest(request), opened)),
   mend(input) {
     const tree = parse(input)
     return tree instanceof Map ? print(mended(tree)) : input
@@ -110,7 +110,7 @@ function mended(tree: Tree): Tree {
   )
 }
 
-const PROPOSALS: readonly Action[] = [grant, { type: 'soaked', now: NOW }]
+const PROPOSALS: readonly LedgerAction[] = [grant, { type: 'soaked', now: NOW }]
 
 export const ledgerProposal: Target = {
   name: 'ledger-proposal',
@@ -146,5 +146,5 @@ export const ledgerReply: Target = {
     ...HEAVY.map(value => encode({ type: 'moved', first: value })),
   ],
   run: decodeReply,
-  verify: (reply: Reply) => assertSame('a reply', reply, decodeReply(encodeReply(reply))),
+  verify: (reply: VoterReply) => assertSame('a reply', reply, decodeReply(encodeReply(reply))),
 }

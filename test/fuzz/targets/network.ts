@@ -1,7 +1,7 @@
 import { createHmac } from 'node:crypto'
 import type { Stream } from '@libp2p/interface'
 import { encode as prefixed } from 'it-length-prefixed'
-import { ordinaryMemory } from '../../../daemon/network/frame-memory.ts'
+import { unpooledMemory } from '../../../daemon/network/frame-memory.ts'
 import { type Frames, frames } from '../../../daemon/network/frames.ts'
 import { ADMISSION_FRAME, introduceAsDialer, introduceAsListener } from '../../../daemon/network/handshake.ts'
 import { parseAnswer, parseOpen } from '../../../daemon/network/links.ts'
@@ -83,7 +83,7 @@ function saying(script: readonly ((sent: readonly Uint8Array[]) => Uint8Array)[]
     })(),
     over: Promise.resolve(),
     receivedBytes: 0,
-    memory: ordinaryMemory,
+    memory: unpooledMemory,
     queuedBytes: 0,
     async send(frame) {
       sent.push(frame)

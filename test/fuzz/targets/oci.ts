@@ -1,17 +1,17 @@
 import { OciError } from '../../../daemon/api/oci/errors.ts'
-import { isReference, type Place, placeOf, sha256Of } from '../../../daemon/api/oci/names.ts'
+import { isReference, type OciResource, parseResourcePath, sha256Of } from '../../../daemon/api/oci/names.ts'
 import { parseContentRange, parseRange } from '../../../daemon/api/oci/ranges.ts'
 import {
   decodeIds,
-  decodeQuestion,
+  decodeSyncRequest,
   decodeStatements,
   encodeIds,
-  encodeQuestion,
+  encodeSyncRequest,
   encodeStatements,
-  type Question,
+  type PushSyncRequest,
 } from '../../../daemon/images/tags/wire.ts'
 import { encode, FleetError, LIMITS } from '../../../protocol/index.ts'
-import { MAX_DOCUMENT, MEDIA_TYPE, parseDocument } from '../../../rollout/index.ts'
+import { MAX_DOCUMENT_BYTES, MEDIA_TYPE, parseDocument } from '../../../rollout/index.ts'
 import { image } from '../../rollout/ledger/fixtures.ts'
 import { assertSame, Broken, HOSTILE, nils, type Target } from '../target.ts'
 
@@ -46,7 +46,7 @@ export const ociRequest: Target = {
       if (typeof asked === 'object' && !(0 <= asked.start && asked.start <= asked.end && asked.end < SIZE))
         throw new Broken(`the range ${range} leads out of the content`)
       parseContentRange(contentRange ?? '')
-      const place = placeOf(path, ns)
+      const place = parseResourcePath(path, ns)
       if ('digest' in place) sha256Of(place.digest)
       if ('reference' in place) isReference(place.reference)
       return place
@@ -55,7 +55,7 @@ export const ociRequest: Target = {
       throw error
     }
   },
-  verify(place: Place) {
+  verify(place: OciResource) {
     if (place.type === 'base') return
     if (place.repository.split('/').some(part => part === '' || part === '.' || part === '..'))
       throw new Broken(`${place.repository} is not a name`)
@@ -69,7 +69,7 @@ const json = (value: unknown): Uint8Array => Buffer.from(JSON.stringify(value))
 /** A manifest or an index that somebody pushed, here or elsewhere. */
 export const ociDocument: Target = {
   name: 'oci-document',
-  maxBytes: MAX_DOCUMENT + 64,
+  maxBytes: MAX_DOCUMENT_BYTES + 64,
   refusals: ['bad-input', 'too-large'],
   seeds: () => [
     json(manifest),
@@ -86,13 +86,13 @@ export const ociDocument: Target = {
     json({ ...manifest, layers: new Array(20_000).fill(descriptor(1)) }),
     json({ ...manifest, annotations: Object.fromEntries(nils(200_000).map((_, at) => [`k${at}`, ''])) }),
     json({ ...manifest, layers: new Array(500).fill({ ...descriptor(1), urls: new Array(64).fill('http://a/') }) }),
-    text('['.repeat(MAX_DOCUMENT)),
+    text('['.repeat(MAX_DOCUMENT_BYTES)),
     text(`{"a":${'['.repeat(1_000_000)}${']'.repeat(1_000_000)}}`),
     text(`{"schemaVersion":2,"__proto__":{"manifests":[]},"layers":[]}`),
     text('{"schemaVersion":2,"schemaVersion":1,"config":{},"layers":[]}'),
     Uint8Array.of(0xff, 0xfe),
-    new Uint8Array(MAX_DOCUMENT + 1).fill(0x20),
-    new Uint8Array(MAX_DOCUMENT).fill(0x20),
+    new Uint8Array(MAX_DOCUMENT_BYTES + 1).fill(0x20),
+    new Uint8Array(MAX_DOCUMENT_BYTES).fill(0x20),
   ],
   run: parseDocument,
 }
@@ -104,8 +104,8 @@ export const pushMessage: Target = {
   refusals: ['corrupt', 'too-large'],
   seeds: () => [
     ...HOSTILE,
-    encodeQuestion({ type: 'differ', summary: image('a') }),
-    encodeQuestion({ type: 'get', ids: [image('a'), image('b')] }),
+    encodeSyncRequest({ type: 'differ', summary: image('a') }),
+    encodeSyncRequest({ type: 'get', ids: [image('a'), image('b')] }),
     encodeIds([image('a'), image('b')]),
     encodeStatements([new Uint8Array(9), new Uint8Array(LIMITS.push)]),
     encode(new Array(LIMITS.pushes + 1).fill(image('a'))),
@@ -113,7 +113,7 @@ export const pushMessage: Target = {
     encode(['get', { length: { toString: 1 } }]),
   ],
   run(input) {
-    const attempts = [decodeQuestion, decodeIds, decodeStatements]
+    const attempts = [decodeSyncRequest, decodeIds, decodeStatements]
     for (const attempt of attempts.slice(0, -1)) {
       try {
         return attempt(input)
@@ -123,8 +123,8 @@ export const pushMessage: Target = {
     }
     return decodeStatements(input)
   },
-  verify(value: Question | readonly never[]) {
-    if ('type' in value) assertSame('a question', value, decodeQuestion(encodeQuestion(value)))
+  verify(value: PushSyncRequest | readonly never[]) {
+    if ('type' in value) assertSame('a question', value, decodeSyncRequest(encodeSyncRequest(value)))
     else
       assertSame(
         'a list',

@@ -1,5 +1,5 @@
 import { encode } from '@msgpack/msgpack'
-import { decodeMap, headerSchema, type RequestHeader, shaped } from '../../../daemon/api/serf/codec.ts'
+import { decodeMap, headerSchema, type RequestHeader, parseMessage } from '../../../daemon/api/serf/codec.ts'
 import { COMMANDS, type Command } from '../../../daemon/api/serf/commands/index.ts'
 import { createFramer } from '../../../daemon/api/serf/framer.ts'
 import { SERF_LIMITS } from '../../../daemon/api/serf/limits.ts'
@@ -19,11 +19,11 @@ function requestsIn(pieces: readonly Uint8Array[]): Request[] {
     for (const bytes of framer(piece)) {
       const value = decodeMap(bytes)
       if (waiting !== undefined) {
-        requests.push({ header: waiting.header, body: shaped(waiting.command.body!, value) })
+        requests.push({ header: waiting.header, body: parseMessage(waiting.command.body!, value) })
         waiting = undefined
         continue
       }
-      const header = shaped(headerSchema, value)
+      const header = parseMessage(headerSchema, value)
       const command = COMMANDS.get(header.Command)
       if (command === undefined) return requests // the connection ends with it
       if (command.body === undefined) requests.push({ header, body: undefined })

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { Members, RolloutStatusView } from '../../../protocol/index.ts'
+import type { MembersResult, RolloutStatusView } from '../../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
 import { createWorld, skipped, type World } from '../../support/netns.ts'
 import { eventually } from '../../support/wait.ts'
@@ -34,8 +34,8 @@ const start = (version: string, ...flags: string[]) =>
     ...['--min-healthy', '1s', '--timeout', '1200s', ...flags],
   )
 const status = () => office.json<RolloutStatusView>('rollout', 'status', '--group', GROUP)
-const here = async (): Promise<Members['members']> => {
-  const { members } = await office.json<Members>('members')
+const here = async (): Promise<MembersResult['members']> => {
+  const { members } = await office.json<MembersResult>('members')
   return members.filter(member => member.group === GROUP && member.status !== 'left')
 }
 /** Waits until the hosts that there are, as the fleet and the cloud see it, all run this version. */

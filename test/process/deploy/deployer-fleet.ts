@@ -1,7 +1,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { stringify } from 'yaml'
-import { generateKeyPair, type Info, type KeyPair, type Members } from '../../../protocol/index.ts'
+import { generateKeyPair, type Info, type KeyPair, type MembersResult } from '../../../protocol/index.ts'
 import type { Daemon, Sandbox } from '../../support/daemons.ts'
 import { eventually } from '../../support/wait.ts'
 
@@ -25,7 +25,7 @@ export async function deployerFleet(box: Sandbox, groups: readonly string[]): Pr
   }))
   const first = daemons[0]!
   await eventually('all members to be known', async () => {
-    const { members } = await first.json<Members>('members')
+    const { members } = await first.json<MembersResult>('members')
     return members.filter(({ features }) => features?.includes('releases')).length === groups.length
   })
   const key = generateKeyPair()

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { connect } from 'node:tls'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type Client, createClient, type Prover } from '../../../cli/client.ts'
+import { type ApiClient, createClient, type Prover } from '../../../cli/client.ts'
 import {
   type Digest,
   ENDORSEMENT,
@@ -46,12 +46,12 @@ let fleet: DeployerFleet
 let daemon: Daemon
 let fleetId: FleetId
 /** Over TLS with the deployer key, and over the socket, where only signatures limit a caller. */
-let remote: Client
-let local: Client
+let remote: ApiClient
+let local: ApiClient
 let shop: Digest
 let billing: Digest
 
-const clientOf = (address: string, prover?: Prover): Client =>
+const clientOf = (address: string, prover?: Prover): ApiClient =>
   createClient({
     endpoint: { address, fingerprint: fleet.fingerprint },
     prover: async () => prover,
@@ -96,7 +96,7 @@ async function planOf(change: Partial<Plan>): Promise<Plan> {
 
 /** Adds an unsigned copy of shop's release with these changes. */
 async function upload(
-  client: Client,
+  client: ApiClient,
   change: Partial<Manifest>,
   release: Partial<Release> = {},
   source = shop,
@@ -106,7 +106,7 @@ async function upload(
   return (await client.stream('POST /v1/uploads/reuse', { body: { source, manifest: toDocument(manifest) } }, ignore))
     .digest
 }
-const endorse = (client: Client, image: Digest): Promise<unknown> =>
+const endorse = (client: ApiClient, image: Digest): Promise<unknown> =>
   client.call('POST /v1/images/:ref/endorsement', { params: { ref: image }, ...signed(ENDORSEMENT, { image }) })
 
 describe('a deployer key over TLS', () => {
@@ -140,7 +140,7 @@ describe('a deployer key over TLS', () => {
   })
 
   test("does not see why another app's rollout failed", async () => {
-    const seenBy = async (client: Client): Promise<string> =>
+    const seenBy = async (client: ApiClient): Promise<string> =>
       JSON.stringify(
         await Promise.all([
           client.call('GET /v1/rollouts'),
@@ -241,7 +241,7 @@ test("a deployer sees and uses its own secrets, and gets no other's value under 
     writeFileSync(join(box.dir, name), `value of ${name}`)
     await daemon.json('secret', 'set', name, '--group', 'web', '--from-file', join(box.dir, name))
   }
-  const secretsOf = async (client: Client) => (await client.call('GET /v1/secrets/:group', { params: web })).secrets
+  const secretsOf = async (client: ApiClient) => (await client.call('GET /v1/secrets/:group', { params: web })).secrets
   const [own, ...others] = await secretsOf(remote)
   expect([own?.name, others]).toEqual(['SHOP_TOKEN', []])
   const root = (await secretsOf(local)).find(({ name }) => name === 'ROOT_TOKEN')!

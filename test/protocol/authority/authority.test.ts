@@ -21,7 +21,7 @@ import {
   SUSPICION,
   sign,
   VITALS,
-  withKeptRevocation,
+  withStoredRevocation,
   withPolicy,
   withRevocation,
 } from '../../../protocol/index.ts'
@@ -276,7 +276,7 @@ describe('a revocation', () => {
     expect(withRevocation(after, revoke(home, member.id, successor))).toBe(after)
     // Members keep the old one too, and pass it on: that is no fault.
     expect(withRevocation(after, old)).toBe(after)
-    expect(signers([old, renewed].reduce(withKeptRevocation, rotated))).toEqual([successor.publicKey])
+    expect(signers([old, renewed].reduce(withStoredRevocation, rotated))).toEqual([successor.publicKey])
   })
 
   it('that was kept is taken back at a restart, though its operator is none any more', () => {
@@ -290,8 +290,8 @@ describe('a revocation', () => {
     ])
     const bytes = revoke(home, member.id)
     expect(thrown(() => withRevocation(rotated, bytes))).toEqual(unauthorized(/not signed by an operator/))
-    expect(withKeptRevocation(rotated, bytes).revoked.has(member.id)).toBe(true)
-    expect(thrown(() => withKeptRevocation(rotated, revoke(home, member.id, generateKeyPair())))).toEqual(
+    expect(withStoredRevocation(rotated, bytes).revoked.has(member.id)).toBe(true)
+    expect(thrown(() => withStoredRevocation(rotated, revoke(home, member.id, generateKeyPair())))).toEqual(
       unauthorized(/any current or former operator/),
     )
   })

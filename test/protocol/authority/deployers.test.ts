@@ -12,7 +12,7 @@ import {
   type Manifest,
   ORDER,
   type Order,
-  openKeptPlan,
+  openStoredPlan,
   openOrder,
   openPlan,
   PLAN,
@@ -64,7 +64,7 @@ describe("a deployer's plan", () => {
     const { bytes, id } = planBy(ci)
     expect(openPlan(authority, bytes).id).toBe(id)
     expect(thrown(() => openPlan(withDeployers([]), bytes))).toEqual(refusal('unauthorized'))
-    expect(openKeptPlan(withDeployers([]), bytes).id).toBe(id)
+    expect(openStoredPlan(withDeployers([]), bytes).id).toBe(id)
   })
 })
 

@@ -9,7 +9,7 @@ import {
   NO_GATES,
   type NodeId,
   ORDER,
-  openKeptPlan,
+  openStoredPlan,
   openOrder,
   openPlan,
   openSentPlan,
@@ -92,8 +92,8 @@ describe('plans and orders', () => {
     const home = fleet(operator)
     const rotated = withPolicy(home.authority, nextPolicy(home, home.first, [successor], [operator, successor]).bytes)
     const signedBy = (key: KeyPair) => sign(PLAN, home.id, NOW, plan([node(home).id]), [key]).bytes
-    expect(openKeptPlan(rotated, signedBy(operator)).body.group).toBe('web')
-    expect(thrown(() => openKeptPlan(rotated, signedBy(stranger)))).toEqual(
+    expect(openStoredPlan(rotated, signedBy(operator)).body.group).toBe('web')
+    expect(thrown(() => openStoredPlan(rotated, signedBy(stranger)))).toEqual(
       unauthorized(/any current or former policy/),
     )
     for (const isGoneBy of [true, false]) {

@@ -1,17 +1,17 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { LIMITS, type Millis, sha256 } from '../../../protocol/index.ts'
-import { type KeptHead, NO_HEADS, takeHead } from '../../../rollout/index.ts'
+import { type StoredHead, NO_HEADS, takeHead } from '../../../rollout/index.ts'
 
 /** Entry `seq` of one of two logs that are the same up to, and without, `from`. */
-const head = (seq: number, log = 'a', from = 0, epoch = 1): KeptHead => ({
+const head = (seq: number, log = 'a', from = 0, epoch = 1): StoredHead => ({
   seq,
   epoch,
   hash: sha256(Buffer.from(`${seq < from ? 'a' : log}${seq}`)),
   at: seq as Millis,
   bytes: Uint8Array.of(seq & 255),
 })
-const kept = (heads: readonly KeptHead[]) => heads.reduce((list, next) => takeHead(list, next).list, NO_HEADS)
+const kept = (heads: readonly StoredHead[]) => heads.reduce((list, next) => takeHead(list, next).list, NO_HEADS)
 const growing = (max: number) =>
   fc.uniqueArray(fc.integer({ min: 1, max }), { minLength: 1, maxLength: 200 }).map(seqs => seqs.sort((a, b) => a - b))
 

@@ -6,9 +6,9 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import { decode, encode, encodeManifest, openManifest, sha256 } from '../../../protocol/index.ts'
 import {
   addOciImage,
-  type Blob,
+  type OciBlob,
   type ImageStore,
-  MAX_DOCUMENT,
+  MAX_DOCUMENT_BYTES,
   openStore,
   parseDocument,
   spansOf,
@@ -34,7 +34,7 @@ beforeEach(async () => {
 })
 afterEach(() => rmSync(directory, { recursive: true }))
 
-async function blob(bytes: Uint8Array, digest = sha256(bytes)): Promise<Blob> {
+async function blob(bytes: Uint8Array, digest = sha256(bytes)): Promise<OciBlob> {
   const { refs } = await storeContent(store, [bytes] as unknown as AsyncIterable<Uint8Array>, store.hold(), { signal })
   return { digest, refs }
 }
@@ -130,7 +130,7 @@ test('what a manifest is about, and its type where it does not say it', () => {
     blobs: [],
     subject: { digest: `sha256:${sha256(CONFIG)}` },
   })
-  expect(thrown(() => parseDocument(new Uint8Array(MAX_DOCUMENT + 1)))).toEqual(refusal('too-large'))
+  expect(thrown(() => parseDocument(new Uint8Array(MAX_DOCUMENT_BYTES + 1)))).toEqual(refusal('too-large'))
   // Brackets and commas in a text are none.
   const texts = { a: '[[[{{{,,,'.repeat(10_000), b: '\\"[{' }
   const annotated = { schemaVersion: 2, manifests: [], annotations: texts }

@@ -2,7 +2,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type Digest, seededRandom } from '../../../protocol/index.ts'
-import { type Built, buildImage, type ImageStore, type Metadata } from '../../../rollout/index.ts'
+import { type BuiltImage, buildImage, type ImageStore, type Metadata } from '../../../rollout/index.ts'
 
 /** Metadata in memory that remembers what was done to it, in order. */
 export interface MemoryMetadata extends Metadata {
@@ -48,7 +48,7 @@ export function noise(size: number, seed: number): Buffer {
 }
 
 let files = 0
-export async function imageOf(store: ImageStore, dir: string, name: string, content: Uint8Array): Promise<Built> {
+export async function imageOf(store: ImageStore, dir: string, name: string, content: Uint8Array): Promise<BuiltImage> {
   const path = join(dir, `content-${files++}`)
   await writeFile(path, content)
   const request = { path, name, version: 'v1', kind: 'file', labels: {}, provenance: {} } as const

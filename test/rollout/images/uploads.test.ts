@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { type ChunkRef, encodeIndex, type Millis, sha256, UPLOAD_LIMITS } from '../../../protocol/index.ts'
-import { decideCollection, type ImageStore, openStore, Uploads } from '../../../rollout/index.ts'
+import { decideCollection, type ImageStore, openStore, ImageUploads } from '../../../rollout/index.ts'
 import { manifestOf } from '../../support/manifest.ts'
 import { memoryMetadata, noise, type Scratch, scratch } from './support.ts'
 
@@ -12,11 +12,11 @@ const record = (position: number, bytes = CHUNKS[position]!): Buffer =>
 
 let box: Scratch
 let store: ImageStore
-let uploads: Uploads
+let uploads: ImageUploads
 beforeEach(async () => {
   box = await scratch()
   store = await openStore(box.dir, memoryMetadata())
-  uploads = new Uploads(store)
+  uploads = new ImageUploads(store)
 })
 afterEach(async () => {
   vi.useRealTimers()

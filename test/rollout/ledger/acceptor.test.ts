@@ -1,13 +1,13 @@
 import { describe, expect, test } from 'vitest'
 import {
-  type Action,
+  type LedgerAction,
   apply,
   type Ballot,
   genesis,
   isRefusal,
   type LedgerValue,
-  type Reply,
-  type Request,
+  type VoterReply,
+  type VoterRequest,
   successor,
   type VoterContext,
   type VoterState,
@@ -22,14 +22,14 @@ const context: VoterContext = {
   self,
   plan: () => undefined,
   genesisVoters: () => voters,
-  objection: () => undefined,
+  planRejection: () => undefined,
   recovered: () => undefined,
   now: () => NOW,
 }
 const ballot = (round: number, node = other): Ballot => ({ round, node })
 const p = plan()
-const start: Action = { type: 'start', plan: p, now: NOW }
-const made = (value: LedgerValue, action: Action): LedgerValue => {
+const start: LedgerAction = { type: 'start', plan: p, now: NOW }
+const made = (value: LedgerValue, action: LedgerAction): LedgerValue => {
   const result = apply(value, action, p.body)
   if (isRefusal(result)) throw new Error(result.reason)
   return result
@@ -44,9 +44,9 @@ const huge: LedgerValue = {
 const accept = (
   at: Ballot,
   from: LedgerValue,
-  action: Action,
-  rest: Partial<Extract<Request, { type: 'accept' }>> = {},
-): Request => ({
+  action: LedgerAction,
+  rest: Partial<Extract<VoterRequest, { type: 'accept' }>> = {},
+): VoterRequest => ({
   type: 'accept',
   group: 'web',
   epoch: from.epoch,
@@ -56,10 +56,10 @@ const accept = (
   plan: null,
   ...rest,
 })
-const prepare = (at: Ballot, epoch = 1): Request => ({ type: 'prepare', group: 'web', epoch, ballot: at })
+const prepare = (at: Ballot, epoch = 1): VoterRequest => ({ type: 'prepare', group: 'web', epoch, ballot: at })
 
 /** A voter, asked one thing after another. */
-function voter(state: VoterState | null = null): { ask(request: Request): Reply; state(): VoterState | null } {
+function voter(state: VoterState | null = null): { ask(request: VoterRequest): VoterReply; state(): VoterState | null } {
   let now = state
   return {
     ask(request) {
@@ -112,7 +112,7 @@ describe('ballots', () => {
 })
 
 describe('a voter has no illegal transition on its disk', () => {
-  test.each<[string, Request]>([
+  test.each<[string, VoterRequest]>([
     [
       'a value that the reducer does not make of the action',
       accept(ballot(1), first, start, { value: { ...made(first, start), nextToken: 9 } }),
@@ -138,7 +138,7 @@ describe('a voter has no illegal transition on its disk', () => {
   })
 
   test('a plan that this node objects to does not begin, and one that has expired by its clock goes no further', () => {
-    const grant: Action = { type: 'grant', node: self, zone: 'z', unavailable: [], now: NOW }
+    const grant: LedgerAction = { type: 'grant', node: self, zone: 'z', unavailable: [], now: NOW }
     const strict = { ...context, objection: () => 'plan 1 would have too many down at once' }
     const late = { ...context, now: () => later(86_400_001) }
     const one = installed()
@@ -153,18 +153,18 @@ describe('a voter has no illegal transition on its disk', () => {
       reason: expect.stringContaining("this voter's clock"),
     })
     // Others may have accepted it under the policy before: what is only written again is not judged again.
-    const again = { ...begin, change: null, plan: p } as Request
+    const again = { ...begin, change: null, plan: p } as VoterRequest
     expect(vote(one.state(), again, strict).reply).toEqual({ type: 'accepted' })
   })
 
   test('a plan that the voter does not know is asked for first', () => {
     const one = installed()
-    const grant: Action = { type: 'grant', node: self, zone: 'z', unavailable: [], now: NOW }
+    const grant: LedgerAction = { type: 'grant', node: self, zone: 'z', unavailable: [], now: NOW }
     const request = accept(ballot(1), made(first, start), grant)
     expect(one.ask(request)).toEqual({ type: 'need-plan' })
-    expect(one.ask({ ...request, plan: p } as Request)).toEqual({ type: 'accepted' })
+    expect(one.ask({ ...request, plan: p } as VoterRequest)).toEqual({ type: 'accepted' })
     // From then on it has it.
-    expect(one.ask({ ...request, ballot: ballot(2) } as Request)).toEqual({ type: 'accepted' })
+    expect(one.ask({ ...request, ballot: ballot(2) } as VoterRequest)).toEqual({ type: 'accepted' })
   })
 })
 

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { NodeId, Plan, Statement } from '../../../protocol/index.ts'
 import {
-  type Action,
+  type LedgerAction,
   apply,
   genesis,
   hasBit,
@@ -17,27 +17,27 @@ const [a, b, c] = NODES as [NodeId, NodeId, NodeId]
 const first = genesis('web', NODES.slice(0, 3))
 
 /** Applies actions that must all be allowed. */
-function applied(value: LedgerValue, under: Statement<Plan>, ...actions: Action[]): LedgerValue {
+function applied(value: LedgerValue, under: Statement<Plan>, ...actions: LedgerAction[]): LedgerValue {
   return actions.reduce((before, action) => {
     const result = apply(before, action, under.body)
     if (isRefusal(result)) throw new Error(`${action.type}: ${result.reason}`)
     return result
   }, value)
 }
-const refused = (value: LedgerValue, under: Statement<Plan>, action: Action): string => {
+const refused = (value: LedgerValue, under: Statement<Plan>, action: LedgerAction): string => {
   const result = apply(value, action, under.body)
   return isRefusal(result) ? result.refused : 'allowed'
 }
 
-const start = (of: Statement<Plan>): Action => ({ type: 'start', plan: of, now: NOW })
-const grant = (node = a, down: readonly NodeId[] = []): Action => ({
+const start = (of: Statement<Plan>): LedgerAction => ({ type: 'start', plan: of, now: NOW })
+const grant = (node = a, down: readonly NodeId[] = []): LedgerAction => ({
   type: 'grant',
   node,
   zone: 'z',
   unavailable: down.map(other => ({ node: other, zone: 'z' })),
   now: NOW,
 })
-const release = (node: NodeId, token: number, outcome: 'ok' | 'rolledback' | 'skipped' = 'ok'): Action => ({
+const release = (node: NodeId, token: number, outcome: 'ok' | 'rolledback' | 'skipped' = 'ok'): LedgerAction => ({
   type: 'release',
   node,
   token,
@@ -45,19 +45,19 @@ const release = (node: NodeId, token: number, outcome: 'ok' | 'rolledback' | 'sk
   reason: 'because',
   now: NOW,
 })
-const order = (type: 'pause' | 'resume' | 'promote' | 'abort' | 'undo' | 'stall'): Action => ({
+const order = (type: 'pause' | 'resume' | 'promote' | 'abort' | 'undo' | 'stall'): LedgerAction => ({
   type,
   reason: 'because',
   now: NOW,
 })
-const writeOff = (node: NodeId): Action => ({ type: 'write-off', node, reason: 'it burnt down', now: NOW })
+const writeOff = (node: NodeId): LedgerAction => ({ type: 'write-off', node, reason: 'it burnt down', now: NOW })
 
 describe('a restart of a host', () => {
-  const reboot = (node: NodeId, holder = 'zincati', down: readonly NodeId[] = []): Action =>
+  const reboot = (node: NodeId, holder = 'zincati', down: readonly NodeId[] = []): LedgerAction =>
     ({
       ...grant(node, down),
       reboot: holder,
-    }) as Action
+    }) as LedgerAction
   const over = plan({ roster: [a], maxUnavailable: 2 })
   const done = (of = over): LedgerValue => applied(first, of, start(of), grant(a), release(a, 1))
 
@@ -75,7 +75,7 @@ describe('a restart of a host', () => {
     const value = applied(done(), over, reboot(a))
     expect(refused(value, over, reboot(a))).toBe('unchanged')
     expect(refused(value, over, reboot(a, 'another'))).toBe('turn')
-    expect(refused(value, over, { ...grant(a), renew: true } as Action)).toBe('turn')
+    expect(refused(value, over, { ...grant(a), renew: true } as LedgerAction)).toBe('turn')
     const back = applied(value, over, release(a, value.nextToken - 1))
     expect([back.permits, back.ok, back.phase]).toEqual([[], done().ok, 'done'])
   })
@@ -101,8 +101,8 @@ test('a canary that is written off under its permit has failed; whoever comes la
 })
 
 describe('a drain of a host', () => {
-  const drain = (node: NodeId, down: readonly NodeId[] = []): Action =>
-    ({ ...grant(node, down), drain: true }) as Action
+  const drain = (node: NodeId, down: readonly NodeId[] = []): LedgerAction =>
+    ({ ...grant(node, down), drain: true }) as LedgerAction
   const roster = [a, b, c]
   const p = plan({ roster, maxUnavailable: 2, previous: image('v1') })
   const began = applied({ ...first, targets: { app: image('v1') } }, p, start(p))
@@ -145,7 +145,7 @@ describe('a drain of a host', () => {
 
   test('says nothing of the image: a drained host that is not well is no failure', () => {
     const value = applied(began, p, grant(a), release(a, 1), drain(a))
-    const unwell: Action = { type: 'unwell', node: a, generation: 1, reason: 'stopped', now: NOW }
+    const unwell: LedgerAction = { type: 'unwell', node: a, generation: 1, reason: 'stopped', now: NOW }
     expect(refused(value, p, unwell)).toBe('turn')
     expect(refused(applied(value, p, release(a, 2)), p, unwell)).toBe('allowed')
   })
@@ -198,7 +198,7 @@ describe('start', () => {
 
 describe('renew', () => {
   const p = plan()
-  const renew = (node = a): Action => ({ ...grant(node), renew: true }) as Action
+  const renew = (node = a): LedgerAction => ({ ...grant(node), renew: true }) as LedgerAction
   const done = NODES.slice(0, 5).reduce(
     (value, node) => applied(value, p, { type: 'already', node, generation: 1, image: image('v2'), now: NOW }),
     applied(first, p, start(p)),
@@ -373,7 +373,7 @@ describe('orders', () => {
 
   test('an order that was carried out before, or came too late, changes nothing: it says what it is for', () => {
     const meant = { generation: 1, wave: 0 }
-    const meaning = (type: 'pause' | 'resume' | 'promote' | 'abort'): Action => ({ ...order(type), meant }) as Action
+    const meaning = (type: 'pause' | 'resume' | 'promote' | 'abort'): LedgerAction => ({ ...order(type), meant }) as LedgerAction
     const aborted = applied(rolling, p, meaning('abort'))
     expect(aborted.phase).toBe('aborted')
     expect(refused(aborted, p, meaning('abort'))).toBe('unchanged')
@@ -447,7 +447,7 @@ describe('orders', () => {
   })
 
   test('that a node runs its image already counts for the generation and the direction that it was said in, and no other', () => {
-    const word = (generation: number, name: string): Action => ({
+    const word = (generation: number, name: string): LedgerAction => ({
       ...{ type: 'already', node: a, generation, image: image(name), now: NOW },
     })
     const went = applied(rolling, p, grant(a), release(a, rolling.nextToken), order('undo'))
@@ -488,7 +488,7 @@ const plans = [
   plan({ generation: 4, previous: image('v2'), image: image('v3') }),
 ]
 const node = fc.constantFrom(...NODES)
-const anyAction: fc.Arbitrary<Action> = fc.oneof(
+const anyAction: fc.Arbitrary<LedgerAction> = fc.oneof(
   { weight: 6, arbitrary: node.chain(n => fc.subarray([...NODES], { maxLength: 2 }).map(down => grant(n, down))) },
   {
     weight: 6,
@@ -499,7 +499,7 @@ const anyAction: fc.Arbitrary<Action> = fc.oneof(
   { weight: 2, arbitrary: fc.constantFrom(...plans).map(start) },
   {
     weight: 1,
-    arbitrary: node.map((n): Action => ({ type: 'already', node: n, generation: 1, image: image('v2'), now: NOW })),
+    arbitrary: node.map((n): LedgerAction => ({ type: 'already', node: n, generation: 1, image: image('v2'), now: NOW })),
   },
   { weight: 1, arbitrary: fc.constantFrom('pause', 'resume', 'promote', 'abort', 'undo', 'stall' as const).map(order) },
   { weight: 1, arbitrary: node.map(writeOff) },
@@ -509,7 +509,7 @@ test('a rollout is paused for standing still by who sees that it does, and not b
   const of = plan()
   const begun = applied(first, of, start(of))
   const patience = of.body.deadline + of.body.progressDeadline
-  const stall = (after: number): Action => ({ type: 'stall', reason: 'nothing has moved', now: later(after) })
+  const stall = (after: number): LedgerAction => ({ type: 'stall', reason: 'nothing has moved', now: later(after) })
   expect(refused(begun, of, stall(patience - 1))).toBe('unchanged')
   expect(refused({ ...begun, progressAt: later(patience) }, of, stall(patience))).toBe('unchanged')
   expect(applied(begun, of, stall(patience)).phase).toBe('paused')

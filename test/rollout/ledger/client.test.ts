@@ -1,13 +1,13 @@
 import { getEventListeners } from 'node:events'
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../../protocol/index.ts'
-import { createLedgerClient, genesis, type Request } from '../../../rollout/index.ts'
+import { createLedgerClient, genesis, type VoterRequest } from '../../../rollout/index.ts'
 import { NODES, NOW } from './fixtures.ts'
 
 const pause = { type: 'pause', reason: '', now: NOW, meant: { generation: 1, wave: 0 } } as const
 
 test('a proposal whose caller gives up waits no longer for the one before it, and lets nobody past that one', async () => {
-  const asked: Request[] = []
+  const asked: VoterRequest[] = []
   const client = createLedgerClient({
     self: NODES[0]!,
     genesis: genesis('web', NODES.slice(0, 3)),

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { generateKeyPair, LIMITS, openPlan, PHASES, PLAN, sign } from '../../../protocol/index.ts'
 import {
-  type Action,
+  type LedgerAction,
   apply,
   decodeReply,
   decodeRequest,
@@ -15,8 +15,8 @@ import {
   genesis,
   isRefusal,
   type LedgerValue,
-  type Reply,
-  type Request,
+  type VoterReply,
+  type VoterRequest,
   type VoterState,
 } from '../../../rollout/index.ts'
 import { FLEET, image, NODES, NOW, plan } from './fixtures.ts'
@@ -84,8 +84,8 @@ const value: fc.Arbitrary<LedgerValue> = fc.record({
 const ballot = fc.record({ round: count, node })
 const p = plan()
 const ordered = fc.constantFrom('stall', 'pause', 'resume', 'promote', 'abort', 'undo')
-const action: fc.Arbitrary<Action> = fc.oneof(
-  fc.constant<Action>({ type: 'start', plan: p, now: NOW }),
+const action: fc.Arbitrary<LedgerAction> = fc.oneof(
+  fc.constant<LedgerAction>({ type: 'start', plan: p, now: NOW }),
   fc.record({
     type: fc.constant('grant'),
     node,
@@ -119,10 +119,10 @@ const action: fc.Arbitrary<Action> = fc.oneof(
     now: fc.constant(NOW),
   }),
   fc.record({ type: fc.constant('already'), node, generation: count, image: digest, now: fc.constant(NOW) }),
-  ordered.map((type): Action => ({ type, reason: 'x', now: NOW })),
+  ordered.map((type): LedgerAction => ({ type, reason: 'x', now: NOW })),
   fc.record({ type: fc.constant('write-off'), node, reason: fc.string({ maxLength: 50 }), now: fc.constant(NOW) }),
   fc.record({ type: fc.constant('reconfigure'), voters: fc.shuffledSubarray([...NODES], { minLength: 1 }), of: count }),
-) as fc.Arbitrary<Action>
+) as fc.Arbitrary<LedgerAction>
 const head = { group: fc.constant('web'), epoch: count }
 const request = fc.oneof(
   fc.record({ type: fc.constant('read'), ...head }),
@@ -136,7 +136,7 @@ const request = fc.oneof(
     plan: fc.option(fc.constant(p)),
   }),
   fc.record({ type: fc.constant('install'), group: fc.constant('web'), first: value }),
-) as fc.Arbitrary<Request>
+) as fc.Arbitrary<VoterRequest>
 const reply = fc.oneof(
   fc.record({ type: fc.constant('state'), ballot, value }),
   fc.record({ type: fc.constant('promised'), accepted: ballot, value }),
@@ -144,7 +144,7 @@ const reply = fc.oneof(
   fc.record({ type: fc.constant('rejected'), promised: ballot }),
   fc.record({ type: fc.constant('moved'), first: value }),
   fc.record({ type: fc.constant('illegal'), reason: fc.string({ maxLength: 100 }) }),
-) as fc.Arbitrary<Reply>
+) as fc.Arbitrary<VoterReply>
 
 /** What is left of a decoded message when a plan is put down to its bytes, as it travels. */
 const plain = (message: unknown): unknown =>
@@ -219,10 +219,10 @@ describe('what is no message is refused, and never more than that', () => {
   test('a plan that no operator signed', () => {
     const forged = sign(PLAN, FLEET.id, NOW, p.body, [generateKeyPair()])
     const first = genesis('web', NODES.slice(0, 3))
-    const action: Action = { type: 'start', plan: forged, now: NOW }
+    const action: LedgerAction = { type: 'start', plan: forged, now: NOW }
     const made = apply(first, action, p.body)
     if (isRefusal(made)) throw new Error(made.reason)
-    const message: Request = {
+    const message: VoterRequest = {
       type: 'accept',
       group: 'web',
       epoch: 1,

@@ -1,14 +1,14 @@
 import { expect, test } from 'vitest'
 import { ERA, type Recovery, recoverySchema, seededRandom } from '../../../protocol/index.ts'
 import {
-  type Action,
+  type LedgerAction,
   apply,
   createReplacement,
   draftRecovery,
   genesis,
   isRefusal,
   type LedgerValue,
-  type Request,
+  type VoterRequest,
   recovered,
   type VoterContext,
   type VoterState,
@@ -18,14 +18,14 @@ import { image, later, NODES, NOW, plan } from './fixtures.ts'
 
 const voters = NODES.slice(0, 3)
 const p = plan({ maxUnavailable: 2, roster: NODES.slice(2, 6) })
-const act = (value: LedgerValue, ...actions: Action[]): LedgerValue =>
+const act = (value: LedgerValue, ...actions: LedgerAction[]): LedgerValue =>
   actions.reduce((before, action) => {
     const result = apply(before, action, p.body)
     if (isRefusal(result)) throw new Error(result.reason)
     return result
   }, value)
-const start: Action = { type: 'start', plan: p, now: NOW }
-const grant = (at: number): Action => ({ type: 'grant', node: NODES[at]!, zone: 'z', unavailable: [], now: NOW })
+const start: LedgerAction = { type: 'start', plan: p, now: NOW }
+const grant = (at: number): LedgerAction => ({ type: 'grant', node: NODES[at]!, zone: 'z', unavailable: [], now: NOW })
 const base = act(genesis('web', voters), start, grant(2))
 const draft: Recovery = draftRecovery(base, {
   voters: [NODES[2]!, NODES[3]!, NODES[4]!],
@@ -55,8 +55,8 @@ test('a recovery goes on above everything that is known, with a permit for every
 
 test('nothing is granted before all but K-1 have given their permit back, and theirs is for nothing else', () => {
   const next = plan({ maxUnavailable: 2, roster: NODES.slice(2, 6), generation: first.generation + 1 })
-  const step = (value: LedgerValue, action: Action) => apply(value, action, next.body)
-  const ok = (value: LedgerValue, action: Action): LedgerValue => {
+  const step = (value: LedgerValue, action: LedgerAction) => apply(value, action, next.body)
+  const ok = (value: LedgerValue, action: LedgerAction): LedgerValue => {
     const result = step(value, action)
     if (isRefusal(result)) throw new Error(result.reason)
     return result
@@ -77,7 +77,7 @@ test('nothing is granted before all but K-1 have given their permit back, and th
 })
 
 test('voters of a recovered ledger are none of those that were lost', () => {
-  const lost: Action = { type: 'reconfigure', voters: [NODES[0]!, NODES[2]!, NODES[3]!] }
+  const lost: LedgerAction = { type: 'reconfigure', voters: [NODES[0]!, NODES[2]!, NODES[3]!] }
   expect(apply(first, lost, undefined)).toMatchObject({ refused: 'fenced' })
 })
 
@@ -85,7 +85,7 @@ const context = (self: number, known: LedgerValue | undefined): VoterContext => 
   self: NODES[self]!,
   plan: () => undefined,
   genesisVoters: () => voters,
-  objection: () => undefined,
+  planRejection: () => undefined,
   recovered: () => known,
   now: () => NOW,
 })
@@ -93,8 +93,8 @@ const old: VoterState = (() => {
   const { state } = vote(null, { type: 'install', group: 'web', first: genesis('web', voters) }, context(0, undefined))
   return state!
 })()
-const read = (epoch: number): Request => ({ type: 'read', group: 'web', epoch })
-const prepare = (epoch: number): Request => ({
+const read = (epoch: number): VoterRequest => ({ type: 'read', group: 'web', epoch })
+const prepare = (epoch: number): VoterRequest => ({
   type: 'prepare',
   group: 'web',
   epoch,
@@ -127,8 +127,8 @@ test('a voter that the operator named is one as soon as it has heard of it, what
 })
 
 test('an epoch that begins with an operator’s word is opened nowhere without it', () => {
-  const install: Request = { type: 'install', group: 'web', first }
-  const after: Request = { type: 'install', group: 'web', first: { ...first, epoch: first.epoch + 1 } }
+  const install: VoterRequest = { type: 'install', group: 'web', first }
+  const after: VoterRequest = { type: 'install', group: 'web', first: { ...first, epoch: first.epoch + 1 } }
   expect(vote(null, install, context(3, undefined))).toMatchObject({ state: null, reply: { type: 'illegal' } })
   expect(vote(null, after, context(3, undefined))).toMatchObject({ state: null, reply: { type: 'illegal' } })
   expect(vote(null, after, context(3, first)).reply).toEqual({ type: 'installed' })

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import {
-  type Action,
+  type LedgerAction,
   apply,
   countSettled,
   genesis,
@@ -14,18 +14,18 @@ import { image, NODES, NOW, plan } from './fixtures.ts'
 
 const p = plan({ previous: image('v1'), roster: NODES.slice(0, 2), maxFailed: 1 })
 const [old, other, fresh] = NODES as [(typeof NODES)[number], (typeof NODES)[number], (typeof NODES)[number]]
-const tried = (value: LedgerValue, action: Action) => apply(value, action, p.body)
-const act = (value: LedgerValue, ...actions: Action[]): LedgerValue =>
+const tried = (value: LedgerValue, action: LedgerAction) => apply(value, action, p.body)
+const act = (value: LedgerValue, ...actions: LedgerAction[]): LedgerValue =>
   actions.reduce((before, action) => {
     const result = tried(before, action)
     if (isRefusal(result)) throw new Error(result.reason)
     return result
   }, value)
-const grant = (node: typeof old, seat?: typeof old): Action => ({
+const grant = (node: typeof old, seat?: typeof old): LedgerAction => ({
   ...{ type: 'grant', node, zone: 'z', unavailable: [], now: NOW },
   ...(seat === undefined ? {} : { seat }),
 })
-const release = (node: typeof old, token: number): Action => ({
+const release = (node: typeof old, token: number): LedgerAction => ({
   ...{ type: 'release', node, token, outcome: 'ok', reason: '', now: NOW },
 })
 const begun = act(
@@ -37,7 +37,7 @@ test('while the old host holds the permit of its place, nobody else has a say ab
   const held = act(begun, grant(old))
   const { generation } = held
   expect(tried(held, grant(fresh, old))).toMatchObject({ refused: 'turn' })
-  const already: Action = { type: 'already', node: fresh, seat: old, generation, image: p.body.image, now: NOW }
+  const already: LedgerAction = { type: 'already', node: fresh, seat: old, generation, image: p.body.image, now: NOW }
   expect(tried(held, already)).toMatchObject({ refused: 'unchanged' })
   expect(tried(held, grant(fresh))).toMatchObject({ refused: 'not-in-roster' })
 })

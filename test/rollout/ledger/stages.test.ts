@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { type Millis, NO_GATES, type Plan, type Statement } from '../../../protocol/index.ts'
 import {
-  type Action,
+  type LedgerAction,
   apply,
   crowdedZones,
   genesis,
@@ -24,7 +24,7 @@ const MINUTE = 60_000
 /** A ledger under one plan, to which things happen one after another. */
 function ledger(under: Statement<Plan>) {
   let value = under.body.previous === null ? genesis('web', NODES.slice(0, 3)) : ran
-  const act = (action: Action): LedgerValue | Refusal => {
+  const act = (action: LedgerAction): LedgerValue | Refusal => {
     const result = apply(value, action, under.body)
     if (!isRefusal(result)) {
       expect(invariants(result)).toEqual([])
@@ -32,15 +32,15 @@ function ledger(under: Statement<Plan>) {
     }
     return result
   }
-  const did = (action: Action): void => {
+  const did = (action: LedgerAction): void => {
     const result = act(action)
     if (isRefusal(result)) throw new Error(`${action.type}: ${result.reason}`)
   }
-  const refused = (action: Action): Refusal | undefined => {
+  const refused = (action: LedgerAction): Refusal | undefined => {
     const result = apply(value, action, under.body)
     return isRefusal(result) ? result : undefined
   }
-  const grant = (at: number, now = NOW, unavailable: number[] = []): Action => ({
+  const grant = (at: number, now = NOW, unavailable: number[] = []): LedgerAction => ({
     ...{
       type: 'grant',
       node: NODES[at]!,
@@ -63,15 +63,15 @@ function ledger(under: Statement<Plan>) {
     },
   }
 }
-const unwell = (at: number): Action => ({
+const unwell = (at: number): LedgerAction => ({
   type: 'unwell',
   node: NODES[at]!,
   generation: 1,
   reason: 'it answers no more',
   now: NOW,
 })
-const soaked = (now: Millis): Action => ({ type: 'soaked', now })
-const order = (type: 'pause' | 'resume' | 'promote' | 'undo'): Action => ({ type, reason: 'because', now: NOW })
+const soaked = (now: Millis): LedgerAction => ({ type: 'soaked', now })
+const order = (type: 'pause' | 'resume' | 'promote' | 'undo'): LedgerAction => ({ type, reason: 'because', now: NOW })
 
 describe('waves', () => {
   test('go one after another, each after the one before has soaked', () => {
@@ -185,7 +185,7 @@ describe('the cap on zones', () => {
     const l = ledger(plan({ zones, maxUnavailable: 3 }))
     l.did(l.grant(0))
     expect(l.refused(l.grant(1))).toMatchObject({ refused: 'zone', reason: expect.stringContaining('zone a') })
-    expect(l.refused({ ...l.grant(1), zone: 'elsewhere' } as Action)).toMatchObject({ refused: 'zone' })
+    expect(l.refused({ ...l.grant(1), zone: 'elsewhere' } as LedgerAction)).toMatchObject({ refused: 'zone' })
     l.did(l.grant(2))
     expect(crowdedZones(l.value(), plan({ zones }).body)).toEqual([])
     expect(crowdedZones({ ...l.value(), permits: [0, 1].map(at => permit(at)) }, plan({ zones }).body)).toEqual(['a'])
@@ -198,7 +198,7 @@ describe('the cap on zones', () => {
     const l = ledger(plan({ zones, maxUnavailable: 3 }))
     expect(l.refused(l.grant(2, NOW, [3]))).toMatchObject({ refused: 'zone' })
     expect(l.refused(l.grant(2, NOW, [1]))).toBeUndefined()
-    const beside = (zone: string): Action => ({ ...l.grant(2), unavailable: [{ node: NODES[6]!, zone }] }) as Action
+    const beside = (zone: string): LedgerAction => ({ ...l.grant(2), unavailable: [{ node: NODES[6]!, zone }] }) as LedgerAction
     expect(l.refused(beside('b'))).toMatchObject({ refused: 'zone' })
     expect(l.refused(beside('c'))).toBeUndefined()
   })
@@ -233,7 +233,7 @@ test('the ledger remembers what became of each generation, and the oldest is for
       previous: value.targets.app!,
       image: image(`i${generation}`),
     })
-    const actions: Action[] = [
+    const actions: LedgerAction[] = [
       { type: 'start', plan: p, now: NOW },
       generation % 2 === 0
         ? { type: 'abort', reason: 'no', now: NOW }
@@ -332,7 +332,7 @@ type Step =
   | { do: 'unwell' | 'already' | 'write-off'; at: number }
   | { do: 'soaked' | 'promote' | 'pause' | 'resume' | 'undo' }
 
-function actionOf(step: Step, value: LedgerValue, now: Millis): Action {
+function actionOf(step: Step, value: LedgerValue, now: Millis): LedgerAction {
   switch (step.do) {
     case 'grant':
       return {

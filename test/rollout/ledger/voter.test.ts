@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
-import { createVoter, genesis, type Request, type VoterStore } from '../../../rollout/index.ts'
+import { createVoter, genesis, type VoterRequest, type VoterStore } from '../../../rollout/index.ts'
 import { NODES, NOW } from './fixtures.ts'
 
 const voters = NODES.slice(0, 3)
-const install: Request = { type: 'install', group: 'web', first: genesis('web', voters) }
-const prepare = (round: number): Request => ({
+const install: VoterRequest = { type: 'install', group: 'web', first: genesis('web', voters) }
+const prepare = (round: number): VoterRequest => ({
   type: 'prepare',
   group: 'web',
   epoch: 1,

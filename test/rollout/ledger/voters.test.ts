@@ -1,10 +1,10 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { NodeId } from '../../../protocol/index.ts'
-import { type Candidate, nextVoters } from '../../../rollout/index.ts'
+import { type VoterCandidate, nextVoters } from '../../../rollout/index.ts'
 import { NODES } from './fixtures.ts'
 
-const steady = (index: number, zone = 'z', group = 'web'): Candidate => ({
+const steady = (index: number, zone = 'z', group = 'web'): VoterCandidate => ({
   node: NODES[index]!,
   zone,
   group,
@@ -15,10 +15,10 @@ const one = NODES.slice(0, 1)
 const grow = (
   group: string,
   voters: readonly NodeId[],
-  candidates: readonly Candidate[],
+  candidates: readonly VoterCandidate[],
   gone: readonly number[] = [],
 ) => nextVoters(group, voters, candidates, node => gone.some(index => NODES[index] === node))
-const all = (...indices: number[]): Candidate[] => indices.map(index => steady(index))
+const all = (...indices: number[]): VoterCandidate[] => indices.map(index => steady(index))
 const nodes = (...indices: number[]): NodeId[] => indices.map(index => NODES[index]!)
 
 test('one voter becomes three and then five as members appear', () => {

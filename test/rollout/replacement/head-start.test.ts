@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
 import { millis, seededRandom } from '../../../protocol/index.ts'
-import { type Action, apply, createReplacement, genesis, isRefusal, type LedgerValue } from '../../../rollout/index.ts'
+import { type LedgerAction, apply, createReplacement, genesis, isRefusal, type LedgerValue } from '../../../rollout/index.ts'
 import { image, NODES, NOW, plan } from '../ledger/fixtures.ts'
 
 // Two may be down at a time and have to be healthy for 40 s, so that seven hosts go in four waves.
 const p = plan({ previous: image('v1'), roster: [...NODES], maxUnavailable: 2, minHealthy: 40_000 })
-const act = (value: LedgerValue, action: Action): LedgerValue => {
+const act = (value: LedgerValue, action: LedgerAction): LedgerValue => {
   const result = apply(value, action, p.body)
   if (isRefusal(result)) throw new Error(result.reason)
   return result

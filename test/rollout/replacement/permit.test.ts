@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { type Millis, millis, seededRandom } from '../../../protocol/index.ts'
 import {
-  ACT_WITHIN,
-  type Action,
+  PERMIT_READ_VALID_MS,
+  type LedgerAction,
   apply,
   createReplacement,
   genesis,
@@ -18,14 +18,14 @@ import { image, NODES, NOW, plan } from '../ledger/fixtures.ts'
 // A permit outlives what it was granted for: before it goes down, a node looks whether that is still wanted.
 
 const p = plan({ previous: image('v1'), maxFailed: 1 })
-const act = (value: LedgerValue, action: Action): LedgerValue => {
+const act = (value: LedgerValue, action: LedgerAction): LedgerValue => {
   const result = apply(value, action, action.type === 'start' ? action.plan.body : p.body)
   if (isRefusal(result)) throw new Error(result.reason)
   return result
 }
 const ran: LedgerValue = { ...genesis('web', NODES.slice(0, 3)), targets: { app: image('v1') } }
-const order = (type: 'pause' | 'abort' | 'undo'): Action => ({ type, reason: 'because', now: NOW })
-const grant = (at: number): Action => ({ type: 'grant', node: NODES[at]!, zone: 'z', unavailable: [], now: NOW })
+const order = (type: 'pause' | 'abort' | 'undo'): LedgerAction => ({ type, reason: 'because', now: NOW })
+const grant = (at: number): LedgerAction => ({ type: 'grant', node: NODES[at]!, zone: 'z', unavailable: [], now: NOW })
 const granted = act(act(ran, { type: 'start', plan: p, now: NOW }), grant(0))
 const next = plan({ previous: image('v1'), generation: 2, image: image('v3') })
 
@@ -83,12 +83,12 @@ test('an answer to what it asked before it was drained lets no node go down, how
   })
   expect(machine.step(later, { type: 'reread', asked: NOW, value: granted })).toEqual([])
   const flip = machine.step(millis(later + 10), { type: 'reread', asked: later, value: granted })
-  expect(flip).toContainEqual({ type: 'flip', image: image('v2'), actBy: later + ACT_WITHIN })
+  expect(flip).toContainEqual({ type: 'flip', image: image('v2'), actBy: later + PERMIT_READ_VALID_MS })
 })
 
 const failed = act(act(granted, grant(1)), {
   ...{ type: 'release', node: NODES[1]!, token: 2, outcome: 'rolledback', reason: 'http 500', now: NOW },
-} as Action)
+} as LedgerAction)
 test.each<[string, LedgerValue, RegExp]>([
   ['undone', act(granted, order('undo')), /rolling back/],
   ['undone, though that is paused', act(act(granted, order('undo')), order('pause')), /rolling back/],

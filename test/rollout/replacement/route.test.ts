@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import type { Digest } from '../../../protocol/index.ts'
-import { nextOnRoute } from '../../../rollout/index.ts'
+import { nextOnUpgradePath } from '../../../rollout/index.ts'
 import { createWorld, image, planFor, type World } from './world.ts'
 
 const [v1, v2, v3, v4, v5] = ['v1', 'v2', 'v3', 'v4', 'v5'].map(image) as [Digest, Digest, Digest, Digest, Digest]
@@ -10,7 +10,7 @@ const lineage = [past(v1), past(v2, true), past(v3), past(v4, true)]
 const calm = { noQuorum: 0, crash: 0, flipFails: 0 }
 
 describe('the way from one image to another', () => {
-  const way = (from: Digest | null, to: Digest): Digest => nextOnRoute({ image: to, version: 'x', lineage }, from).image
+  const way = (from: Digest | null, to: Digest): Digest => nextOnUpgradePath({ image: to, version: 'x', lineage }, from).image
   it.each([
     ['goes by the first barrier ahead', v1, v5, v2],
     ['and then by the next', v2, v5, v4],

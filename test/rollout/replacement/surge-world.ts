@@ -10,7 +10,7 @@ import {
   seededRandom,
 } from '../../../protocol/index.ts'
 import {
-  type Action,
+  type LedgerAction,
   apply,
   createReplacement,
   genesis,
@@ -55,7 +55,7 @@ export interface Cloud {
   /** The most that were there at any time. */
   most: number
   submit(plan: Statement<Plan>): void
-  act(action: Action): ReturnType<typeof apply>
+  act(action: LedgerAction): ReturnType<typeof apply>
   serving(): Instance[]
   run(done: () => boolean, seconds: number): boolean
 }

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { millis } from '../../../protocol/index.ts'
 import { genesis } from '../../../rollout/index.ts'
-import { next } from '../../../rollout/replacement/target.ts'
+import { nextMove } from '../../../rollout/replacement/target.ts'
 import { image, NODES, NOW, plan } from '../ledger/fixtures.ts'
 
 test('a host that joined after a rollout that was undone since is told why it stays on its image', () => {
@@ -17,7 +17,7 @@ test('a host that joined after a rollout that was undone since is told why it st
   }
   const situation = { now: NOW, node, seat: node, layer: late.body.layer, value, plan: late, mark: null, consent: null }
   const reasonOf = (current: typeof late.body.image) =>
-    (next({ ...situation, current } as never) as { reason: string }).reason
+    (nextMove({ ...situation, current } as never) as { reason: string }).reason
   expect(reasonOf(late.body.image)).toMatch(/was later rolled back; the layer's next rollout will update it/)
   expect(reasonOf(image('v1'))).toBe('the canary failed')
 })
@@ -33,7 +33,7 @@ test.each([
     const node = NODES.at(-1)!
     const value = { ...genesis('web', NODES.slice(0, 3)), plan: update.id, phase }
     const now = millis(update.body.notAfter + 1)
-    const move = next({
+    const move = nextMove({
       now,
       node,
       seat: node,

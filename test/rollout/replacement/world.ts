@@ -16,7 +16,7 @@ import {
   sign,
 } from '../../../protocol/index.ts'
 import {
-  type Action,
+  type LedgerAction,
   apply,
   applyLocally,
   type Conditions,
@@ -28,7 +28,7 @@ import {
   type LedgerValue,
   localGenesis,
   type Mark,
-  partOf,
+  singleNodePlan,
   type Replacement,
   type ReplacementEffect,
   type ReplacementInput,
@@ -84,7 +84,7 @@ export interface World {
   consent(host: Host, consent: Consent): void
   /** Another layer of the host runs this from now on. */
   beside(host: Host, layer: string, image: Digest): void
-  act(action: Action): ReturnType<typeof apply>
+  act(action: LedgerAction): ReturnType<typeof apply>
   /** Runs until `done`, at most so many virtual seconds. True when it came to be. */
   run(done: () => boolean, seconds: number): boolean
   setFaults(faults: Faults): void
@@ -164,7 +164,7 @@ export function createWorld(
       const result = options.alone === true ? applyAlone(action) : applied(action)
       if (!isRefusal(result)) {
         world.value = result
-        if (action.type === 'start') plan = options.alone === true ? partOf(action.plan, self) : action.plan
+        if (action.type === 'start') plan = options.alone === true ? singleNodePlan(action.plan, self) : action.plan
         for (const host of hosts) after(1 + random.int(50), () => observe(host))
       }
       return result
@@ -184,9 +184,9 @@ export function createWorld(
     },
   }
 
-  const applied = (action: Action): ReturnType<typeof apply> =>
+  const applied = (action: LedgerAction): ReturnType<typeof apply> =>
     apply(world.value, action, action.type === 'start' ? action.plan.body : plan?.body)
-  const applyAlone = (action: Action): ReturnType<typeof apply> => {
+  const applyAlone = (action: LedgerAction): ReturnType<typeof apply> => {
     const { plan: named } = world.value
     const result = applyLocally({ value: world.value, plan: named === null ? null : plans.get(named)! }, action, self)
     return isRefusal(result) ? result : result.value

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { LONGEST_RUN } from '../../../daemon/images/transfer/wire.ts'
+import { MAX_RUN_BYTES } from '../../../daemon/images/transfer/wire.ts'
 import { CHUNK, type ChunkRef, type Digest } from '../../../protocol/index.ts'
 import { HEADROOM } from '../../../rollout/index.ts'
 import { segmentsOf } from '../../../rollout/swarm/segments.ts'
@@ -19,7 +19,7 @@ test('segments follow each other without a gap, none could take the next chunk, 
         const isRight = at === 0 ? begins : begins ? bytes + length > longest : firsts[at] === firsts[at - 1]
         bytes = (begins ? 0 : bytes) + length
         const frame = bytes + HEADROOM * (at - firsts[at]! + 1)
-        return !isRight || frame > LONGEST_RUN || (!begins && bytes > longest)
+        return !isRight || frame > MAX_RUN_BYTES || (!begins && bytes > longest)
       })
       expect(broken).toBe(-1)
     }),

@@ -1,14 +1,14 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { millis, type NodeId, seededRandom } from '../../../protocol/index.ts'
-import { createHandouts, createSwarm } from '../../../rollout/index.ts'
+import { createSuperSeeder, createSwarm } from '../../../rollout/index.ts'
 import { someChunks } from '../../sim/swarm-world.ts'
 
 test('a first copy goes to one taker, any other to whoever asks, and nobody is left without an answer', () => {
   const asking = fc.record({ by: fc.nat(2), indexes: fc.uniqueArray(fc.nat(24)), firstCopy: fc.boolean() })
   fc.assert(
     fc.property(fc.array(asking), askings => {
-      const superSeeder = createHandouts(20)
+      const superSeeder = createSuperSeeder(20)
       const downloaders = [superSeeder.join(), superSeeder.join(), superSeeder.join()]
       const first = new Map<number, number>()
       for (const { by, indexes, firstCopy } of askings) {
@@ -27,7 +27,7 @@ test('a first copy goes to one taker, any other to whoever asks, and nobody is l
 
 test('a downloader whose seed has given everything to somebody out of reach loses one round trip', () => {
   const chunks = someChunks(1, 2 ** 24)
-  const superSeeder = createHandouts(chunks.length)
+  const superSeeder = createSuperSeeder(chunks.length)
   superSeeder.join().ask([...chunks.keys()], true)
   const taker = superSeeder.join()
   const peer = 'seed' as NodeId

@@ -1,5 +1,5 @@
 import { HOST } from '../../../daemon/rollout/host-lock.ts'
-import { type Action, createDrain, type DrainEffect, type DrainInput, type Permit } from '../../../rollout/index.ts'
+import { type LedgerAction, createDrain, type DrainEffect, type DrainInput, type Permit } from '../../../rollout/index.ts'
 import { propose } from './proposals.ts'
 import type { Host, World } from './types.ts'
 import { pauseFor } from './world.ts'
@@ -63,7 +63,7 @@ function perform(world: World, host: Host, effect: DrainEffect): void {
           host.kill()
         })
       const { node } = host
-      const action: Action = {
+      const action: LedgerAction = {
         ...{ type: 'release', node, token: effect.token, outcome: 'ok', reason: '', now: host.clock() },
       }
       return propose(world, host, action, answer => {
@@ -86,7 +86,7 @@ function askPermit(world: World, host: Host): void {
     return world.at(host, 0, () => drainInput(world, host, { type: 'granted', permit }))
   }
   const unavailable = world.all.filter(other => other !== host && !other.alive).map(({ node }) => ({ node, zone: 'z' }))
-  const action: Action = { type: 'grant', node, zone: 'z', unavailable, drain: true, now: host.clock() }
+  const action: LedgerAction = { type: 'grant', node, zone: 'z', unavailable, drain: true, now: host.clock() }
   propose(world, host, action, outcome => {
     const permit =
       outcome.type === 'no-quorum'

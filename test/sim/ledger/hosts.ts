@@ -1,10 +1,10 @@
-import { createTurns } from '../../../daemon/rollout/host-lock.ts'
+import { createHostLock } from '../../../daemon/rollout/host-lock.ts'
 import type { Millis, Plan, Statement } from '../../../protocol/index.ts'
 import {
-  type Action,
+  type LedgerAction,
   createReplacement,
   type Intent,
-  isOfHost,
+  isHostPermit,
   type LedgerValue,
   type Permit,
   type ReplacementEffect,
@@ -140,7 +140,7 @@ function perform(world: World, host: Host, effect: ReplacementEffect): void {
           kill(world, host)
         })
       if (ownPermit(world, host) !== undefined) return later(1, () => ({ type: 'released' }))
-      const action: Action = { type: 'release', node: host.node, token, outcome, reason: '', now: host.clock() }
+      const action: LedgerAction = { type: 'release', node: host.node, token, outcome, reason: '', now: host.clock() }
       return propose(world, host, action, answer => {
         if (answer.type === 'no-quorum') return input(world, host, { type: 'not-released', gone: false, reason: '' })
         const gone = !answer.value.permits.some(permit => permit.token === token)
@@ -171,12 +171,12 @@ function askPermit(world: World, host: Host): void {
   if (world.broken === 'turn-by-gossip')
     return world.at(host, 1, () => input(world, host, { type: 'not-granted', refusal: 'no-quorum', reason: '' }))
   const unavailable = world.all.filter(other => other !== host && !other.alive).map(({ node }) => ({ node, zone: 'z' }))
-  const action: Action = { type: 'grant', node: host.node, zone: 'z', unavailable, now: host.clock() }
+  const action: LedgerAction = { type: 'grant', node: host.node, zone: 'z', unavailable, now: host.clock() }
   propose(world, host, action, outcome => {
     const permit =
       outcome.type === 'no-quorum'
         ? undefined
-        : outcome.value.permits.find(held => held.node === host.node && !isOfHost(held))
+        : outcome.value.permits.find(held => held.node === host.node && !isHostPermit(held))
     if (permit === undefined) return input(world, host, { type: 'not-granted', refusal: 'no-quorum', reason: '' })
     input(world, host, { type: 'granted', permit })
   })
@@ -227,7 +227,7 @@ export function boot(world: World, host: Host): void {
   host.memory = world.broken === 'voters-forget' ? null : host.disk
   host.disk = host.memory
   host.diskFreeAt = 0
-  host.turns = createTurns()
+  host.turns = createHostLock()
   host.asking = false
   if (host.intent !== null) host.turns.resume('app')
   host.machine = createReplacement({
@@ -264,7 +264,7 @@ function look(world: World, host: Host, value: LedgerValue): void {
   const reason = plan === undefined ? undefined : stalled(value, plan.body, host.clock())
   if (reason !== undefined) propose(world, host, { type: 'stall', reason, now: host.clock() }, () => undefined)
   const permit = value.permits.find(held => held.node === host.node)
-  if (permit !== undefined && !isOfHost(permit) && host.turns.take('app') === undefined)
+  if (permit !== undefined && !isHostPermit(permit) && host.turns.take('app') === undefined)
     input(world, host, { type: 'forgotten', permit })
 }
 

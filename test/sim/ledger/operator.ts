@@ -1,5 +1,5 @@
 import { type Digest, millis, type Plan, type Statement } from '../../../protocol/index.ts'
-import { ACT_WITHIN, type Action, hasFailed, isOver } from '../../../rollout/index.ts'
+import { PERMIT_READ_VALID_MS, type LedgerAction, hasFailed, isOver } from '../../../rollout/index.ts'
 import { drainInput } from './drains.ts'
 import { NODES, planOf, type Shape, V1, V2 } from './fleet.ts'
 import { mend } from './hosts.ts'
@@ -10,10 +10,10 @@ import type { World } from './types.ts'
 // is quiet they see to it that the rollout comes to an end.
 
 /** How long a host has to be away before anybody writes it off: longer than an act under an old re-read may take. */
-const AWAY = ACT_WITHIN + 1_000
+const AWAY = PERMIT_READ_VALID_MS + 1_000
 
 /** Proposes something at any host that is up. */
-function at(world: World, action: Action): void {
+function at(world: World, action: LedgerAction): void {
   const host = world.all[world.random.int(world.all.length)]!
   if (host.alive) propose(world, host, action, () => undefined)
 }

@@ -1,13 +1,13 @@
 import { eraOf, type Plan } from '../../../protocol/index.ts'
 import {
-  type Action,
+  type LedgerAction,
   createProposer,
   isDelegated,
   type LedgerValue,
   type ProposerInput,
   type ProposerOutcome,
-  type Reply,
-  refusedInVain,
+  type VoterReply,
+  fastReject,
 } from '../../../rollout/index.ts'
 import { asJudged } from './planted.ts'
 import type { Host, World } from './types.ts'
@@ -25,7 +25,7 @@ const PASSED_OVER = 20_000
 export function propose(
   world: World,
   host: Host,
-  action: Action | null,
+  action: LedgerAction | null,
   done: (outcome: ProposerOutcome) => void,
   inTurn = action !== null,
 ): void {
@@ -50,7 +50,7 @@ export function propose(
   world.deliver(host, delegate, () => {
     world.tally.delegated += 1
     const planOf = ({ plan }: LedgerValue): Plan | undefined => judged(world, world.plan(plan))?.body
-    const vain = refusedInVain(delegate.committed, action, planOf, delegate.clock())
+    const vain = fastReject(delegate.committed, action, planOf, delegate.clock())
     if (vain !== undefined) {
       world.tally['refused-in-vain'] += 1
       return answer(vain)
@@ -81,7 +81,7 @@ function delegateOf(world: World, host: Host): Host | undefined {
 function drive(
   world: World,
   host: Host,
-  action: Action | null,
+  action: LedgerAction | null,
   done: (outcome: ProposerOutcome) => void,
   inTurn = action !== null,
 ): void {
@@ -102,7 +102,7 @@ function drive(
   let over = false
   let wake = 0
   const ask = (voter: Host, serial: number, request: Parameters<typeof answer>[2]): void => {
-    const hear = (reply: Reply) => (): void => {
+    const hear = (reply: VoterReply) => (): void => {
       // Of a recovery it has to have heard from an operator.
       if (reply.type === 'moved' && !isOfEra(host, reply.first)) return
       input({ type: 'reply', from: voter.node, serial, reply })

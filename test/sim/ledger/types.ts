@@ -1,4 +1,4 @@
-import type { Turns } from '../../../daemon/rollout/host-lock.ts'
+import type { HostLock } from '../../../daemon/rollout/host-lock.ts'
 import type { Digest, Millis, NodeId, Plan, Random, Statement } from '../../../protocol/index.ts'
 import type { Drain, DrainIntent, Intent, LedgerValue, Replacement, VoterState } from '../../../rollout/index.ts'
 import type { Agenda } from '../heap.ts'
@@ -27,7 +27,7 @@ export interface Host {
   drainIntent: DrainIntent | null
   drainWakes: number
   /** Who of the two may ask for the host's permit, and whether the layer does so now. */
-  turns: Turns
+  turns: HostLock
   asking: boolean
   current: Digest
   /** Its operators have seen to it: it is well with whatever it runs. */

@@ -1,5 +1,5 @@
 import { openPlan, type Plan, type Statement } from '../../../protocol/index.ts'
-import { objectionTo, type Reply, type Request, vote } from '../../../rollout/index.ts'
+import { validatePlan, type VoterReply, type VoterRequest, vote } from '../../../rollout/index.ts'
 import { AUTHORITY } from './fleet.ts'
 import { asJudged, withoutExpired } from './planted.ts'
 import type { Host, World } from './types.ts'
@@ -18,7 +18,7 @@ function isSigned(plan: Statement<Plan>): boolean {
 }
 
 /** The voter of a host: the real one, on a disk that is slow and may refuse. */
-export function answer(world: World, voter: Host, request: Request, reply: (reply: Reply) => void): void {
+export function answer(world: World, voter: Host, request: VoterRequest, reply: (reply: VoterReply) => void): void {
   const { broken, faulty, random, now } = world
   if (voter.silent) return
   const begins =
@@ -29,11 +29,11 @@ export function answer(world: World, voter: Host, request: Request, reply: (repl
     self: voter.node,
     plan: id => judged(world, world.plan(id)),
     genesisVoters: () => world.begin.voters,
-    objection: plan => objectionAt(world, voter, plan),
+    planRejection: plan => objectionAt(world, voter, plan),
     recovered: () => voter.recovered,
     now: voter.clock,
   })
-  const said: Reply =
+  const said: VoterReply =
     broken === 'permits-expire' && (result.reply.type === 'state' || result.reply.type === 'promised')
       ? { ...result.reply, value: withoutExpired(result.reply.value, now) }
       : result.reply
@@ -58,7 +58,7 @@ export function answer(world: World, voter: Host, request: Request, reply: (repl
 function objectionAt(world: World, host: Host, plan: Statement<Plan>): string | undefined {
   if (world.broken === 'unsigned-path') return undefined
   const members = world.all.map(({ node }, at) => ({ id: node, name: `n${at}`, group: 'web' }))
-  return objectionTo(plan, { now: host.clock(), policy: AUTHORITY.policy, members, value: undefined })?.reason
+  return validatePlan(plan, { now: host.clock(), policy: AUTHORITY.policy, members, value: undefined })?.reason
 }
 
 export const judged = (world: World, plan: Statement<Plan> | undefined): Statement<Plan> | undefined =>

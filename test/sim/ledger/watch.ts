@@ -1,5 +1,5 @@
 import { type Digest, eraOf, millis, type NodeId, type Plan, type Statement } from '../../../protocol/index.ts'
-import { ACT_WITHIN, countBits, hasFailed, invariants, isOver, type LedgerValue } from '../../../rollout/index.ts'
+import { PERMIT_READ_VALID_MS, countBits, hasFailed, invariants, isOver, type LedgerValue } from '../../../rollout/index.ts'
 import type { Watch } from './types.ts'
 
 /** Faults over, a generation must come to its end within ⌈N/K⌉ · (two deadlines: the new image's, and its way back) and this. */
@@ -99,7 +99,7 @@ export function createWatch(begin: LedgerValue, k: number): Watch {
         }
       newest = value
       recent.push({ at: now, value })
-      while (recent.length > 1 && recent[1]!.at < now - 2 * ACT_WITHIN) recent.shift()
+      while (recent.length > 1 && recent[1]!.at < now - 2 * PERMIT_READ_VALID_MS) recent.shift()
     },
 
     flips(host, intent, plan, now) {
@@ -107,7 +107,7 @@ export function createWatch(begin: LedgerValue, k: number): Watch {
       const held = (value: LedgerValue): boolean =>
         value.permits.some(permit => permit.node === host.node && permit.token === intent.token)
       const current = recent
-        .filter((_, at) => (recent[at + 1]?.at ?? now) >= now - ACT_WITHIN)
+        .filter((_, at) => (recent[at + 1]?.at ?? now) >= now - PERMIT_READ_VALID_MS)
         .map(({ value }) => value)
       if (!current.some(held))
         return found(`I2: a host goes down under token ${intent.token}, which the register does not have`)
@@ -116,7 +116,7 @@ export function createWatch(begin: LedgerValue, k: number): Watch {
       if (under.length === 0) return found('I3: a host goes down for a plan that is not the newest')
       if (intent.kind === 'revert') return
       const { body } = plan
-      if (host.clock() > body.notAfter + ACT_WITHIN)
+      if (host.clock() > body.notAfter + PERMIT_READ_VALID_MS)
         found('I3: a host goes down for a plan that has expired by its own clock')
       if (under.every(value => hasFailed(value, body))) found('I7: a host goes forward past the failure limit')
       if (under.every(value => value.denied.includes(body.image) && !body.force))

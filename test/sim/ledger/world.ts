@@ -1,5 +1,5 @@
 import { createClock } from '../../../daemon/base/clock.ts'
-import { createTurns } from '../../../daemon/rollout/host-lock.ts'
+import { createHostLock } from '../../../daemon/rollout/host-lock.ts'
 import { eraOf, type Millis, type NodeId, type Random } from '../../../protocol/index.ts'
 import { genesis, type LedgerValue, type VoterState } from '../../../rollout/index.ts'
 import { createAgenda } from '../heap.ts'
@@ -116,7 +116,7 @@ function newHost(node: NodeId, begin: LedgerValue): Host {
     drain: undefined as never,
     drainIntent: null,
     drainWakes: 0,
-    turns: createTurns(),
+    turns: createHostLock(),
     asking: false,
     current: V1,
     mended: false,

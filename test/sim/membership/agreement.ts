@@ -1,4 +1,4 @@
-import type { Membership, MemberView } from '../../../membership/index.ts'
+import type { Membership, MemberSnapshot } from '../../../membership/index.ts'
 import type { Host, World } from './types.ts'
 
 /** Whether all are of one mind: M1. `loss`: the share that is lost now. */
@@ -7,10 +7,10 @@ export function createAgreement(
   loss: () => number,
 ): Pick<World, 'agreed' | 'disagreements' | 'running' | 'view'> {
   const running = (): Host[] => hosts.filter(host => host.process !== undefined)
-  const view = (host: Host, of: Host): MemberView | undefined => host.process?.machine.member(of.id)
+  const view = (host: Host, of: Host): MemberSnapshot | undefined => host.process?.machine.member(of.id)
   /** Where they differed last: most likely they still do, and those before agree still. */
   let differed = 0
-  const describe = (view: MemberView | undefined): string => {
+  const describe = (view: MemberSnapshot | undefined): string => {
     if (view === undefined) return 'unknown'
     const { status, epoch, addresses, tags } = view
     // While much is lost somebody is always in question somewhere, and refutes it.

@@ -1,4 +1,4 @@
-import type { MemberEvent, Membership, MembershipInput, MemberView, Profile } from '../../../membership/index.ts'
+import type { MemberEvent, Membership, MembershipInput, MemberSnapshot, Profile } from '../../../membership/index.ts'
 import type { Address, NodeId, NodeRecord } from '../../../protocol/index.ts'
 import type { HostSet } from './host-set.ts'
 
@@ -128,7 +128,7 @@ export interface World {
   deafen(host: Host, deaf: boolean): void
   /** From now on this share of frames, gossip hops and dials is lost by chance. */
   lose(share: number): void
-  view(host: Host, of: Host): MemberView | undefined
+  view(host: Host, of: Host): MemberSnapshot | undefined
   running(): Host[]
   /** Everybody who runs agrees on everybody, and those who run are alive to all: M1. */
   agreed(): boolean

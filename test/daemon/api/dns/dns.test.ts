@@ -9,19 +9,19 @@ import { answer } from '../../../../daemon/api/dns/answer.ts'
 import { createDns, type Dns } from '../../../../daemon/api/dns/index.ts'
 import { respond } from '../../../../daemon/api/dns/packets.ts'
 import { runCommand } from '../../../../daemon/base/command.ts'
-import type { MemberView } from '../../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../../membership/index.ts'
 import { type Address, type Millis, seededRandom } from '../../../../protocol/index.ts'
 import { member } from '../../host/handlers/support.ts'
 
 const WEB = { name: 'web', port: 8080, protocol: 'tcp', health: 'passing', weight: 10 } as const
-const host = (n: number, more: Partial<MemberView> = {}): MemberView =>
+const host = (n: number, more: Partial<MemberSnapshot> = {}): MemberSnapshot =>
   member(`n${n}`, {
     addresses: [`/ip4/192.0.2.${n}/tcp/7946`, `/ip6/2001:db8::${n}/tcp/7946`] as Address[],
     services: [WEB],
     ...more,
   })
 const random = seededRandom(1)
-const ask = (name: string, type: string, members: readonly MemberView[]) =>
+const ask = (name: string, type: string, members: readonly MemberSnapshot[]) =>
   answer({ name, type: type as 'A', class: 'IN' }, members, random)
 const data = ({ answers }: { answers: readonly object[] }) =>
   answers.map(each => (each as { data: unknown }).data).sort()

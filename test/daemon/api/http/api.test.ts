@@ -22,7 +22,7 @@ const log = pino({ level: 'silent' })
 beforeEach(async () => {
   dir = await mkdtemp(join(tmpdir(), 'fleetd-api-'))
   fake = fakeService()
-  api = createApi({ service: fake.service, log, metrics: new Registry() })
+  api = createApi({ handlers: fake.handlers, log, metrics: new Registry() })
 })
 afterEach(async () => {
   await api.close()
@@ -32,7 +32,7 @@ afterEach(async () => {
 const socket = (): string => `unix:${join(dir, 'api.sock')}`
 
 test('whoever says how long it waits is told before that what is lacking, though garbage is collected meanwhile', async () => {
-  fake.service['GET /v1/ledger/:group'] = (_request, signal) =>
+  fake.handlers['GET /v1/ledger/:group'] = (_request, signal) =>
     new Promise((_, fail) =>
       signal.addEventListener('abort', () => fail(new FleetError('no-quorum', 'too few voters answer')), {
         once: true,
@@ -60,7 +60,7 @@ test('a socket that a killed daemon left behind is replaced', async () => {
 
 test('a socket on which a daemon answers is left alone, and the error says so', async () => {
   await api.listen(socket())
-  const second = createApi({ service: fake.service, log })
+  const second = createApi({ handlers: fake.handlers, log })
   await expect(second.listen(socket())).rejects.toMatchObject({
     code: 'conflict',
     message: expect.stringContaining('another daemon'),
@@ -157,7 +157,7 @@ test('a stream that fails before its first word answers with a plain status, and
   const address = await api.listen(socket())
   const early = await post(address, '/v1/images/nothing/fetch', {})
   expect(early.status).toBe(404)
-  await fake.service['POST /v1/images/build'](
+  await fake.handlers['POST /v1/images/build'](
     { body: { path: '/x', name: 'a', version: '1', kind: 'tree', labels: {}, provenance: {} } },
     async () => undefined,
     AbortSignal.timeout(1_000),

@@ -166,7 +166,7 @@ const CASES = {
     works: { params: SHOP },
     refuses: {
       params: SHOP,
-      before: fake => void fake.service['POST /v1/images/:ref/pin']({ params: SHOP }, AbortSignal.timeout(1_000)),
+      before: fake => void fake.handlers['POST /v1/images/:ref/pin']({ params: SHOP }, AbortSignal.timeout(1_000)),
       code: 'refused',
     },
   },
@@ -253,12 +253,12 @@ const service = new Proxy({} as ApiHandlers, {
     const error = fake.failNext
     fake.failNext = undefined
     if (error !== undefined) throw error
-    return fake.service[name]
+    return fake.handlers[name]
   },
 })
 beforeAll(async () => {
   dir = await mkdtemp(join(tmpdir(), 'fleetd-api-'))
-  api = createApi({ service, log: pino({ level: 'silent' }), metrics: new Registry() })
+  api = createApi({ handlers: service, log: pino({ level: 'silent' }), metrics: new Registry() })
   address = await api.listen(`unix:${join(dir, 'api.sock')}`)
 })
 afterAll(async () => {
@@ -270,7 +270,7 @@ beforeEach(async () => {
   fake.authority = { ...AUTHORITY, policy: { ...AUTHORITY.policy, publishers: [OPERATOR.publicKey] } }
   fake.members.push(member('delta', { id: NODE }))
   const build = { path: '/srv', name: 'shop', version: 'v1', kind: 'tree', labels: {}, provenance: {} } as const
-  await fake.service['POST /v1/images/build']({ body: build }, async () => undefined, AbortSignal.timeout(1_000))
+  await fake.handlers['POST /v1/images/build']({ body: build }, async () => undefined, AbortSignal.timeout(1_000))
   const tail = { seq: 0, hash: auditGenesis(fake.id) }
   const what = { kind: 'activated', text: 'shop:v1 runs', subject: 'web', by: '', detail: {} } as const
   fake.log.push(nextEntry(tail, 1_700_000_000_000 as Millis, what).line)
@@ -359,7 +359,7 @@ describe('every route', () => {
 
   test('no route is served that is not in the table, described and tested', async () => {
     const { createApp } = await import('../../../../daemon/api/http/app.ts')
-    const app = await createApp({ service, log: pino({ level: 'silent' }), metrics: new Registry() })
+    const app = await createApp({ handlers: service, log: pino({ level: 'silent' }), metrics: new Registry() })
     expect(app.routes.toSorted()).toEqual([...Object.keys(CASES), ...Object.keys(UNFAKED_ROUTES), ...OTHERS].toSorted())
     const description = (await ask(address, '/v1/openapi.json')).json() as unknown as { paths: Record<string, object> }
     const described = Object.entries(description.paths).flatMap(([path, methods]) =>

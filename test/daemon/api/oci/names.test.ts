@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { isReference, type Place, placeOf, sha256Of } from '../../../../daemon/api/oci/names.ts'
+import { isReference, type OciResource, parseResourcePath, sha256Of } from '../../../../daemon/api/oci/names.ts'
 
 // Names of repositories may be made of the words of the API itself.
 const part = fc.oneof(
@@ -10,7 +10,7 @@ const part = fc.oneof(
 const repository = fc.array(part, { minLength: 1, maxLength: 6 }).map(parts => parts.join('/'))
 const tag = fc.stringMatching(/^[A-Za-z0-9_][A-Za-z0-9._-]{0,30}$/)
 const digest = fc.stringMatching(/^sha256:[0-9a-f]{64}$/)
-const place: fc.Arbitrary<Place> = fc.oneof(
+const place: fc.Arbitrary<OciResource> = fc.oneof(
   fc.record({ type: fc.constant('manifest' as const), repository, reference: fc.oneof(tag, digest) }),
   fc.record({ type: fc.constant('blob' as const), repository, digest }),
   fc.record({ type: fc.constant('uploads' as const), repository }),
@@ -19,7 +19,7 @@ const place: fc.Arbitrary<Place> = fc.oneof(
   fc.record({ type: fc.constant('referrers' as const), repository, digest }),
 )
 
-function pathOf(to: Place): string {
+function pathOf(to: OciResource): string {
   switch (to.type) {
     case 'base':
       return '/v2/'
@@ -43,7 +43,7 @@ function pathOf(to: Place): string {
 test('a path is read as what it was written for, whatever words the repository is made of', () => {
   fc.assert(
     fc.property(place, to => {
-      expect(placeOf(pathOf(to))).toEqual(to)
+      expect(parseResourcePath(pathOf(to))).toEqual(to)
     }),
   )
 })
@@ -52,13 +52,13 @@ test('a mirror reads the same path as that of the other registry', () => {
   fc.assert(
     fc.property(place, fc.constantFrom('docker.io', 'ghcr.io', 'registry.local:5000'), (to, ns) => {
       fc.pre(to.type !== 'base' && to.repository.length < 100)
-      expect(placeOf(pathOf(to), ns)).toEqual({ ...to, repository: `${ns.replace(':', '_')}/${to.repository}` })
+      expect(parseResourcePath(pathOf(to), ns)).toEqual({ ...to, repository: `${ns.replace(':', '_')}/${to.repository}` })
     }),
   )
 })
 
 test('what can be written into a path encoded is the same', () => {
-  expect(placeOf(`/v2/team/shop/blobs/sha256%3A${'a'.repeat(64)}`)).toEqual({
+  expect(parseResourcePath(`/v2/team/shop/blobs/sha256%3A${'a'.repeat(64)}`)).toEqual({
     type: 'blob',
     repository: 'team/shop',
     digest: `sha256:${'a'.repeat(64)}`,
@@ -69,7 +69,7 @@ test('no path is read as a name that is none', () => {
   fc.assert(
     fc.property(fc.oneof(fc.string(), fc.webPath()), text => {
       try {
-        const found = placeOf(`/v2/${text}`)
+        const found = parseResourcePath(`/v2/${text}`)
         if (found.type !== 'base') expect(found.repository).toMatch(/^[a-z0-9][a-z0-9._/-]*$/)
       } catch (error) {
         expect(error).toMatchObject({ name: 'OciError' })

@@ -5,8 +5,8 @@ import { join } from 'node:path'
 import { createRegistry, type Registry } from '../../../../daemon/api/oci/index.ts'
 import { UPLOAD_LIMITS, type UploadLimits } from '../../../../daemon/api/oci/uploads.ts'
 import { createImages, type Images } from '../../../../daemon/images/index.ts'
-import { createKeeper, type Keeper } from '../../../../daemon/images/replicas/index.ts'
-import { COPIES, createPushes, type Pushes } from '../../../../daemon/images/tags/index.ts'
+import { createReplicator, type Replicator } from '../../../../daemon/images/replicas/index.ts'
+import { PUSH_REPLICAS, createPushes, type Pushes } from '../../../../daemon/images/tags/index.ts'
 import { dispatchEvents } from '../../../../daemon/network/events-topic.ts'
 import type { Network } from '../../../../daemon/network/index.ts'
 import {
@@ -47,7 +47,7 @@ export interface RegistryNode {
   readonly store: ImageStore
   readonly images: Images
   readonly pushes: Pushes
-  readonly keeper: Keeper
+  readonly keeper: Replicator
   readonly registry: Registry
 }
 
@@ -112,13 +112,13 @@ export async function registryWorld(
       log: quiet,
       onChange: () => keeper.consider(),
     })
-    const keeper: Keeper = createKeeper({
+    const keeper: Replicator = createReplicator({
       self: id,
       wanted: () =>
         pushes.live().map(({ body: { pushed, repository, node } }) => ({
           image: pushed.image,
           name: repository,
-          copies: options.copies === false ? 0 : COPIES,
+          copies: options.copies === false ? 0 : PUSH_REPLICAS,
           origin: node,
         })),
       images,

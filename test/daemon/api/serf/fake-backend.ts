@@ -6,16 +6,16 @@ import type {
   SerfLogLine,
   SerfQuery,
 } from '../../../../daemon/api/serf/index.ts'
-import { createHappenings, type Happenings, type IncomingQuery } from '../../../../daemon/cluster/event-bus.ts'
-import type { MemberView } from '../../../../membership/index.ts'
+import { createEventBus, type EventBus, type IncomingQuery } from '../../../../daemon/cluster/event-bus.ts'
+import type { MemberSnapshot } from '../../../../membership/index.ts'
 import { FleetError, millis, type NodeId } from '../../../../protocol/index.ts'
 import { memberView } from '../../../support/members.ts'
 
 /** A fleet in memory, for the protocol to be tried on. */
 export interface Fake {
   readonly backend: SerfBackend
-  readonly happenings: Happenings
-  readonly members: MemberView[]
+  readonly happenings: EventBus
+  readonly members: MemberSnapshot[]
   readonly coordinates: Map<string, SerfCoordinate>
   /** What it was asked to do, in order. */
   readonly calls: unknown[][]
@@ -25,8 +25,8 @@ export interface Fake {
   logListeners(): number
 }
 
-export function fakeBackend(members: MemberView[] = [memberView('alpha')]): Fake {
-  const happenings = createHappenings(error => {
+export function fakeBackend(members: MemberSnapshot[] = [memberView('alpha')]): Fake {
+  const happenings = createEventBus(error => {
     throw error
   })
   const listeners = new Set<(line: SerfLogLine) => void>()
@@ -72,7 +72,7 @@ export function fakeBackend(members: MemberView[] = [memberView('alpha')]): Fake
         return fake.answer(query, on, signal)
       },
       coordinate: node => fake.coordinates.get(node),
-      listen: listener => happenings.listen(listener),
+      listen: listener => happenings.subscribe(listener),
       logs(_level, listener) {
         listeners.add(listener)
         return () => void listeners.delete(listener)

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
 import { filterOf, type MemberFilter, memberRecord, recordsOf } from '../../../../daemon/api/serf/members.ts'
-import type { MemberView } from '../../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../../membership/index.ts'
 import { type Address, generateKeyPair, nodeIdOf } from '../../../../protocol/index.ts'
 import { memberView } from '../../../support/members.ts'
 
-const filtered = async (members: MemberView[], filter: MemberFilter): Promise<MemberView[]> =>
+const filtered = async (members: MemberSnapshot[], filter: MemberFilter): Promise<MemberSnapshot[]> =>
   members.filter(await filterOf(filter))
 const names = (list: { name: string }[]): string[] => list.map(({ name }) => name)
 const node = nodeIdOf(generateKeyPair().publicKey)

@@ -1,20 +1,20 @@
 import { expect, test } from 'vitest'
 import { matchesFilters, parseFilters } from '../../../../daemon/api/serf/stream-events.ts'
-import type { Happening } from '../../../../daemon/cluster/event-bus.ts'
+import type { BusEvent } from '../../../../daemon/cluster/event-bus.ts'
 import { type Millis, millis, type NodeId } from '../../../../protocol/index.ts'
 import { memberView } from '../../../support/members.ts'
 import { incoming } from './fake-backend.ts'
 
-const joined: Happening = { type: 'members', event: 'join', members: [memberView('a')] }
-const event = (name: string): Happening => ({
+const joined: BusEvent = { type: 'members', event: 'join', members: [memberView('a')] }
+const event = (name: string): BusEvent => ({
   type: 'event',
   event: {
     ...{ cursor: 1, author: '12D3Koo' as NodeId, seq: 1, ltime: 2, name, payload: new Uint8Array(), coalesce: false },
     at: millis(0) as Millis,
   },
 })
-const query = (name: string): Happening => ({ type: 'query', query: incoming(name, new Uint8Array(), []) })
-const told = (filter: string, happening: Happening): boolean => matchesFilters(parseFilters(filter)!, happening)
+const query = (name: string): BusEvent => ({ type: 'query', query: incoming(name, new Uint8Array(), []) })
+const told = (filter: string, happening: BusEvent): boolean => matchesFilters(parseFilters(filter)!, happening)
 
 test('a stream tells of the types that were asked for, and of all when none was named', () => {
   for (const filter of ['', '*', 'member-join', 'user,member-join']) expect(told(filter, joined)).toBe(true)

@@ -27,7 +27,7 @@ describeInBrowser('every part of the page, with 5 and with 600 members', () => {
   beforeAll(async () => {
     served = await servePage()
     browser = await startBrowser()
-    const { service } = served.fake
+    const { handlers: service } = served.fake
     const build = { path: '/srv/shop', name: 'shop', version: 'v2', kind: 'tree', labels: {}, provenance: {} } as const
     await service['POST /v1/images/build']({ body: build }, async () => undefined, AbortSignal.timeout(1_000))
     served.fake.deliver('deploy', Buffer.from('v2'))

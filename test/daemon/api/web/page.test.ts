@@ -2,7 +2,7 @@ import type { Browser, Page } from 'playwright-core'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import {
   authorityFrom,
-  foundFleet,
+  createFleetGenesis,
   generateKeyPair,
   type KeyPair,
   type Millis,
@@ -203,7 +203,7 @@ describeInBrowser('the page in a browser', () => {
 
   test('a signed document is read, handed in and judged by the daemon; nothing else changes anything', async () => {
     const operator = generateKeyPair()
-    served.fake.authority = authorityFrom(foundFleet(operator, served.fake.id, Date.now() as Millis).chain)
+    served.fake.authority = authorityFrom(createFleetGenesis(operator, served.fake.id, Date.now() as Millis).chain)
     const { generation } = served.fake.status
     const order = { group: 'web', generation, verb: 'pause', reason: 'too many errors' } as const
     const signedBy = (key: KeyPair) => ({

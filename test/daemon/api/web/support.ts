@@ -13,7 +13,7 @@ import {
   authorityFrom,
   type Digest,
   type Divergence,
-  foundFleet,
+  createFleetGenesis,
   generateKeyPair,
   type MemberView,
   type Millis,
@@ -75,9 +75,9 @@ export async function servePage(): Promise<Served> {
   await bundlePage(directory)
   const log = pino({ level: 'silent' })
   const fake = fakeService()
-  fake.authority = authorityFrom(foundFleet(generateKeyPair(), fake.id, Date.now() as Millis).chain)
-  Object.assign(fake.service, simulatedAppHandlers(fake))
-  const api: Api = createApi({ service: fake.service, log })
+  fake.authority = authorityFrom(createFleetGenesis(generateKeyPair(), fake.id, Date.now() as Millis).chain)
+  Object.assign(fake.handlers, simulatedAppHandlers(fake))
+  const api: Api = createApi({ handlers: fake.handlers, log })
   const web: Web = (await serveWeb({ address: '127.0.0.1:0', api, directory, log }))!
   return {
     fake,

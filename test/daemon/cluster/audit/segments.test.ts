@@ -5,7 +5,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import {
   type AuditSegments,
   openSegments,
-  type Place,
+  type AuditPosition,
   SEGMENT_BYTES,
 } from '../../../../daemon/cluster/audit/segments.ts'
 import {
@@ -38,7 +38,7 @@ async function write(log: AuditSegments, count: number, text = 'x', at = 1): Pro
   }
   await log.append(lines, after)
 }
-async function lines(log: AuditSegments, from: Place = { entry: 1, line: 0 }): Promise<string[]> {
+async function lines(log: AuditSegments, from: AuditPosition = { entry: 1, line: 0 }): Promise<string[]> {
   const found: string[] = []
   for await (const { line } of log.read(from)) found.push(line)
   return found
@@ -126,8 +126,8 @@ describe('the files of an audit log', () => {
     const again = await openSegments(folder, node)
     const all = await lines(again)
     const pieces: string[] = []
-    for (let place: Place | undefined = { entry: 1, line: 0 }; place !== undefined; ) {
-      let next: Place | undefined
+    for (let place: AuditPosition | undefined = { entry: 1, line: 0 }; place !== undefined; ) {
+      let next: AuditPosition | undefined
       for await (const { line, next: behind } of again.read(place)) {
         pieces.push(line)
         next = behind

@@ -44,7 +44,7 @@ test('a member is knocked at where its own record says, at most once a second', 
   const knocked: (readonly Address[])[] = []
   const answer = serveCheckup({
     network: {
-      async knock(addresses) {
+      async tcpProbe(addresses) {
         knocked.push(addresses)
         return 'refused'
       },
@@ -73,7 +73,7 @@ test('of a large fleet some are examined, who is gone among them, and one that s
     network: {
       self: SELF,
       links: () => [],
-      knock: async () => 'open',
+      tcpProbe: async () => 'open',
       async request(node) {
         if (others.find(({ id }) => id === node)!.status === 'failed') throw new FleetError('unavailable', 'gone')
         return new Uint8Array([1, 2, 3])

@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
-import { createMemberWords } from '../../../../daemon/cluster/members/serf-events.ts'
-import type { MemberEvent, MemberView } from '../../../../membership/index.ts'
+import { createSerfEventMapper } from '../../../../daemon/cluster/members/serf-events.ts'
+import type { MemberEvent, MemberSnapshot } from '../../../../membership/index.ts'
 import { millis } from '../../../../protocol/index.ts'
 
 const told = (...events: MemberEvent[]): (string | undefined)[] => {
-  const words = createMemberWords(millis(0))
+  const words = createSerfEventMapper(millis(0))
   return events.map((event, index) =>
-    words(event, { id: 'x', tags: { turn: event === 'update' ? String(index) : 'first' } } as unknown as MemberView),
+    words(event, { id: 'x', tags: { turn: event === 'update' ? String(index) : 'first' } } as unknown as MemberSnapshot),
   )
 }
 
@@ -15,8 +15,8 @@ test('a member that comes, changes, fails, is given up and forgotten is told so 
 })
 
 test('news that changes no label and no address is no update', () => {
-  const words = createMemberWords(millis(0))
-  const member = (health: string, zone: string): MemberView => ({ id: 'x', health, zone }) as unknown as MemberView
+  const words = createSerfEventMapper(millis(0))
+  const member = (health: string, zone: string): MemberSnapshot => ({ id: 'x', health, zone }) as unknown as MemberSnapshot
   expect(words('join', member('unknown', 'a'))).toBe('join')
   expect(words('update', member('passing', 'a'))).toBeUndefined()
   expect(words('update', member('passing', 'b'))).toBe('update')
@@ -39,8 +39,8 @@ test('who is first heard of when it is doubted or away is a member all the same'
 })
 
 test('who failed before this daemon was started is no news, and its return is', () => {
-  const words = createMemberWords(millis(100))
-  const member = (since: number): MemberView => ({ id: 'x', since }) as unknown as MemberView
+  const words = createSerfEventMapper(millis(100))
+  const member = (since: number): MemberSnapshot => ({ id: 'x', since }) as unknown as MemberSnapshot
   expect(words('failed', member(99))).toBeUndefined()
   expect(words('reap', member(99))).toBeUndefined()
   // That an operator sends it away after that is.

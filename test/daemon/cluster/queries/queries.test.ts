@@ -8,8 +8,8 @@ import {
 } from '../../../../daemon/cluster/queries/index.ts'
 import { BATCHES, encodeBatch } from '../../../../daemon/cluster/queries/wire.ts'
 import { dispatchEvents, encodeEvents } from '../../../../daemon/network/events-topic.ts'
-import type { Network, Verdict } from '../../../../daemon/network/index.ts'
-import type { MemberView } from '../../../../membership/index.ts'
+import type { Network, GossipVerdict } from '../../../../daemon/network/index.ts'
+import type { MemberSnapshot } from '../../../../membership/index.ts'
 import {
   ANSWER,
   type Digest,
@@ -39,24 +39,24 @@ interface Peer {
   readonly network: Network
   readonly queries: Queries
   readonly incoming: IncomingQuery[]
-  readonly verdicts: Verdict[]
-  hear(message: Uint8Array): Verdict
+  readonly verdicts: GossipVerdict[]
+  hear(message: Uint8Array): GossipVerdict
 }
 
 const now = () => millis(Date.now())
 let hub: MemoryHub
 let of: TestFleet
 let peers: Peer[]
-let listed: MemberView[]
+let listed: MemberSnapshot[]
 
-const view = (network: Network, name: string): MemberView =>
+const view = (network: Network, name: string): MemberSnapshot =>
   memberView(name, { id: network.self, addresses: network.addresses(), zone: `z-${name}`, group: 'g', tags: { name } })
 
 async function peer(name: string): Promise<Peer> {
   const key = generateKeyPair()
   const network = hub.createNetwork({ key, admission: admissionOf(key, 'fleet') })
   const incoming: IncomingQuery[] = []
-  const verdicts: Verdict[] = []
+  const verdicts: GossipVerdict[] = []
   const queries = createQueries({
     network,
     trust: { demand: () => of.authority, sign: (kind, body) => sign(kind, of.id, now(), body, [key]) },
@@ -73,12 +73,12 @@ async function peer(name: string): Promise<Peer> {
         certificate: new Uint8Array(),
       }),
     }),
-    tell: query => void incoming.push(query),
+    onQuery: query => void incoming.push(query),
     now,
     random: seededRandom(1),
     log: quiet,
   })
-  const hear = (message: Uint8Array, from = peers[0]!.network.self): Verdict =>
+  const hear = (message: Uint8Array, from = peers[0]!.network.self): GossipVerdict =>
     dispatchEvents(message, { ...queries.gossip, query: statement => queries.gossip.query(statement, from) })
   await network.start({
     linkUp: () => undefined,

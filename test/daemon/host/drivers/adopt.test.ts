@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { type Driver, endForgotten } from '../../../../daemon/host/drivers/index.ts'
+import { type Driver, stopOrphanedPrograms } from '../../../../daemon/host/drivers/index.ts'
 import { seededRandom } from '../../../../protocol/index.ts'
 import { freePort } from '../../../support/daemons.ts'
 import { eventually } from '../../../support/wait.ts'
@@ -176,7 +176,7 @@ describe('a daemon that was killed', () => {
       await driver.flip(image('v1'), never)
       await driver.stop({ leaveRunning: true })
     }
-    await endForgotten(place.directory, new Set(['kept']), { random: seededRandom(1), log: quiet })
+    await stopOrphanedPrograms(place.directory, new Set(['kept']), { random: seededRandom(1), log: quiet })
     expect(runningIn(join(place.directory, 'old'))).toEqual([])
     expect(runningIn(join(place.directory, 'kept'))).toHaveLength(1)
   })

@@ -1,14 +1,14 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { createDriver, type Driver, type Kin } from '../../../../daemon/host/drivers/index.ts'
+import { createDriver, type Driver, type Succession } from '../../../../daemon/host/drivers/index.ts'
 import { type Digest, seededRandom } from '../../../../protocol/index.ts'
 import { eventually } from '../../../support/wait.ts'
 import { hostIn, image, type Lab, lab, never, node, parse, quiet } from './support.ts'
 
 let place: Lab
 let driver: Driver
-let members: NonNullable<ReturnType<Kin['find']>>[]
+let members: NonNullable<ReturnType<Succession['find']>>[]
 let forgotten: string[]
 beforeEach(() => {
   place = lab()
@@ -25,15 +25,15 @@ const said = async (): Promise<string[]> =>
 const says = (name: string, then = 'true'): string =>
   `echo "${name} $FLEET_HOST" >> ${join(place.directory, 'said')}; ${then}`
 
-async function started(config: Record<string, unknown> = {}, launched?: Kin['launched']): Promise<void> {
-  const kin: Kin = {
+async function started(config: Record<string, unknown> = {}, launched?: Succession['launched']): Promise<void> {
+  const kin: Succession = {
     name: 'web-1',
     launched,
-    ask: ({ host }) => `for ${host}`,
+    createToken: ({ host }) => `for ${host}`,
     find: host => (host.startsWith('web-1-') ? members[0] : undefined),
     forget: host => void forgotten.push(host),
     fetch: async () => undefined,
-    story: async () => 'what it did',
+    auditTail: async () => 'what it did',
   }
   const whole = {
     driver: 'instance',
@@ -81,7 +81,7 @@ test('a host that was about to be launched when the daemon was killed is ended w
   expect(ended).toBe(launched!.replace('launch', 'terminate'))
   expect(rest).toEqual([])
   expect(forgotten).toEqual([launched!.split(' ')[1]])
-  expect(driver.surge!.heir()).toBeUndefined()
+  expect(driver.surge!.successor()).toBeUndefined()
 })
 
 test('the new host is well once it is a member, runs its image, and says so', async () => {
@@ -92,20 +92,20 @@ test('the new host is well once it is a member, runs its image, and says so', as
   })
   await stage('v2')
   await driver.flip(image('v2'), never)
-  expect(driver.surge!.heir()).toMatchObject({ health: 'unknown', reason: expect.stringMatching(/has not joined yet/) })
+  expect(driver.surge!.successor()).toMatchObject({ health: 'unknown', reason: expect.stringMatching(/has not joined yet/) })
   joins(image('v1'))
-  expect(driver.surge!.heir()).toMatchObject({
+  expect(driver.surge!.successor()).toMatchObject({
     health: 'unknown',
     reason: expect.stringMatching(/has not yet reported/),
   })
   joins(image('v2'), 'unknown')
-  expect(driver.surge!.heir()).toMatchObject({ health: 'unknown' })
+  expect(driver.surge!.successor()).toMatchObject({ health: 'unknown' })
   const before = told
   joins(image('v2'))
-  expect(driver.surge!.heir()).toMatchObject({ health: 'passing', node })
+  expect(driver.surge!.successor()).toMatchObject({ health: 'passing', node })
   await eventually('it to be told', () => told > before)
   members = [{ ...members[0]!, status: 'failed' }]
-  expect(driver.surge!.heir()).toMatchObject({ health: 'failing' })
+  expect(driver.surge!.successor()).toMatchObject({ health: 'failing' })
 })
 
 test('what was drained is put back in service before the new host is ended, and retiring ends this one', async () => {

@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import type { Happening } from '../../../../daemon/cluster/event-bus.ts'
+import type { BusEvent } from '../../../../daemon/cluster/event-bus.ts'
 import { loadConfig } from '../../../../daemon/config/index.ts'
 import { runScript } from '../../../../daemon/host/handlers/script.ts'
 import { stdinOf, variablesOf } from '../../../../daemon/host/handlers/script-input.ts'
@@ -41,7 +41,7 @@ it('documents example scripts that work', async () => {
     '1',
   ))!
   const self = { id: 'me' as NodeId, name: 'me', class: 'cloud', group: 'web', zone: 'z1', tags: {} }
-  const happenings: Happening[] = [
+  const happenings: BusEvent[] = [
     { type: 'query', query: query('load') },
     { type: 'members', event: 'join', members: [member('a'), member('b')] },
     { type: 'event', event: userEvent(1, 'deploy', 'v2') },

@@ -3,23 +3,23 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { createHappenings, type Happenings } from '../../../../daemon/cluster/event-bus.ts'
+import { createEventBus, type EventBus } from '../../../../daemon/cluster/event-bus.ts'
 import { QUEUE_LIMIT } from '../../../../daemon/host/handlers/handler.ts'
-import { createHandlers, type Handlers, type HandlersConfig } from '../../../../daemon/host/handlers/index.ts'
+import { createHandlers, type EventHandlers, type HandlersConfig } from '../../../../daemon/host/handlers/index.ts'
 import { parseHandlerSpec } from '../../../../daemon/host/handlers/spec.ts'
 import type { Millis, NodeId } from '../../../../protocol/index.ts'
 import { eventually } from '../../../support/wait.ts'
 import { eventLog, member, query, userEvent } from './support.ts'
 
 let dir: string
-let happenings: Happenings
+let happenings: EventBus
 let files: Map<string, Uint8Array>
 let warnings: string[]
-const running: Handlers[] = []
+const running: EventHandlers[] = []
 
 beforeEach(() => {
   dir = mkdtempSync(join(tmpdir(), 'fleetd-handlers-'))
-  happenings = createHappenings(error => {
+  happenings = createEventBus(error => {
     throw error
   })
   files = new Map()
@@ -44,7 +44,7 @@ const start = async (
   specs: string[],
   more: Partial<HandlersConfig> = {},
   broken?: () => boolean,
-): Promise<Handlers> => {
+): Promise<EventHandlers> => {
   const handlers = await createHandlers({
     config: configOf(specs, more),
     happenings,
@@ -84,7 +84,7 @@ describe('queries', () => {
       'query:mute=true',
     ])
     const queries = [query('up', 'how'), query('bad'), query('mute'), query('_up'), query('other')]
-    for (const each of queries) happenings.tell({ type: 'query', query: each })
+    for (const each of queries) happenings.publish({ type: 'query', query: each })
     await eventually('three runs to have ended', () => handlers.stats().started === 3 && handlers.stats().running === 0)
     expect(queries.map(({ responses }) => responses.map(String))).toEqual([
       [String(Buffer.from('how\nup\n'))],
@@ -96,7 +96,7 @@ describe('queries', () => {
 
   it('whose time is over are not run', async () => {
     const handlers = await start([`query=echo ran >> ${dir}/ran`])
-    happenings.tell({ type: 'query', query: query('late', '', Date.now() - 1) })
+    happenings.publish({ type: 'query', query: query('late', '', Date.now() - 1) })
     await eventually('it to be dropped', () => handlers.stats().dropped === 1)
     expect(linesOf('ran')).toEqual([])
   })
@@ -106,7 +106,7 @@ describe('a slow script', () => {
   it('delays no other handler, and its own runs keep their order', async () => {
     await start([`query:slow=${held()}; cat >> ${dir}/slow`, `query=cat >> ${dir}/all`])
     const names = ['1', '2', '3', '4', '5']
-    for (const name of names) happenings.tell({ type: 'query', query: query('slow', name) })
+    for (const name of names) happenings.publish({ type: 'query', query: query('slow', name) })
     await until('all', names)
     expect(linesOf('slow')).toEqual([])
     writeFileSync(join(dir, 'go'), '')
@@ -117,16 +117,16 @@ describe('a slow script', () => {
     const handlers = await start([`query=read x; echo $x >> ${dir}/out; [ $x = 2 ] || sleep 600`], {
       handlerTimeout: 500,
     })
-    for (const name of ['1', '2']) happenings.tell({ type: 'query', query: query('q', name) })
+    for (const name of ['1', '2']) happenings.publish({ type: 'query', query: query('q', name) })
     await until('out', ['1', '2'])
     expect(handlers.stats()).toMatchObject({ started: 2, timedOut: 1, failed: 1 })
   })
 
   it('has the oldest of what waits for it dropped, which is said once and counted', async () => {
     const handlers = await start([`query=${held()}; cat >> ${dir}/out`], { handlerConcurrency: 1 })
-    happenings.tell({ type: 'query', query: query('q', 'first') })
+    happenings.publish({ type: 'query', query: query('q', 'first') })
     await eventually('the first to run', () => handlers.stats().running === 1)
-    for (let i = 0; i < QUEUE_LIMIT + 3; i++) happenings.tell({ type: 'query', query: query('q', `${i}`) })
+    for (let i = 0; i < QUEUE_LIMIT + 3; i++) happenings.publish({ type: 'query', query: query('q', `${i}`) })
     expect(handlers.stats()).toMatchObject({ queued: QUEUE_LIMIT, dropped: 3 })
     expect(warnings).toEqual([expect.stringMatching(/too slow: 256 events are queued/)])
     writeFileSync(join(dir, 'go'), '')
@@ -137,7 +137,7 @@ describe('a slow script', () => {
   it('runs beside a few others at most', async () => {
     const specs = ['a', 'b', 'c', 'd'].map(name => `query=echo ${name} >> ${dir}/begun; ${held()}`)
     const handlers = await start(specs, { handlerConcurrency: 2 })
-    happenings.tell({ type: 'query', query: query('q') })
+    happenings.publish({ type: 'query', query: query('q') })
     await eventually('two to run', () => linesOf('begun').length === 2)
     expect(handlers.stats().running).toBe(2)
     writeFileSync(join(dir, 'go'), '')
@@ -148,9 +148,9 @@ describe('a slow script', () => {
 describe('member events', () => {
   it('come for many members at once, and a join stays a join when tags follow it', async () => {
     await start([`member-join,member-failed=cat > ${dir}/x; echo "$FLEET_EVENT $FLEET_MEMBERS" >> ${dir}/out`])
-    for (const name of ['a', 'b']) happenings.tell({ type: 'members', event: 'join', members: [member(name)] })
-    happenings.tell({ type: 'members', event: 'update', members: [member('b', { tags: { k: 'v' } })] })
-    happenings.tell({ type: 'members', event: 'failed', members: [member('c')] })
+    for (const name of ['a', 'b']) happenings.publish({ type: 'members', event: 'join', members: [member(name)] })
+    happenings.publish({ type: 'members', event: 'update', members: [member('b', { tags: { k: 'v' } })] })
+    happenings.publish({ type: 'members', event: 'failed', members: [member('c')] })
     await until('out', ['member-join 2', 'member-failed 1'])
   })
 })
@@ -277,12 +277,12 @@ describe('user events', () => {
 it('lets a handler that stays go on when others are taken away and added', async () => {
   const kept = `query=${held()}; cat >> ${dir}/kept`
   const handlers = await start([kept, `query=cat >> ${dir}/gone`])
-  happenings.tell({ type: 'query', query: query('q', '1') })
+  happenings.publish({ type: 'query', query: query('q', '1') })
   await until('gone', ['1'])
-  happenings.tell({ type: 'query', query: query('q', '2') })
+  happenings.publish({ type: 'query', query: query('q', '2') })
   await until('gone', ['1', '2'])
   handlers.configure(configOf([kept, `query=cat >> ${dir}/added`]))
-  happenings.tell({ type: 'query', query: query('q', '3') })
+  happenings.publish({ type: 'query', query: query('q', '3') })
   await until('added', ['3'])
   writeFileSync(join(dir, 'go'), '')
   await until('kept', ['1', '2', '3'])

@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import type { Happening } from '../../../../daemon/cluster/event-bus.ts'
+import type { BusEvent } from '../../../../daemon/cluster/event-bus.ts'
 import { MAX_STDOUT_BYTES, runScript } from '../../../../daemon/host/handlers/script.ts'
 import { type HandlerNode, stdinOf, variablesOf } from '../../../../daemon/host/handlers/script-input.ts'
 import type { Address, NodeId } from '../../../../protocol/index.ts'
@@ -25,7 +25,7 @@ beforeEach(() => {
 })
 afterEach(() => rmSync(dir, { recursive: true, force: true }))
 
-const run = (script: string, happening: Happening, timeout = 20_000) =>
+const run = (script: string, happening: BusEvent, timeout = 20_000) =>
   runScript({
     script,
     variables: { ...variablesOf(happening, self, node => (node === 'id-of-author' ? 'alpha' : undefined)), DIR: dir },
@@ -46,7 +46,7 @@ it('gives a script of member events a line for each, as Serf does', async () => 
 })
 
 it('gives a script the variables of a user event, and its payload with a newline at the end', async () => {
-  const happening: Happening = { type: 'event', event: userEvent(5, 'deploy', 'v1.2') }
+  const happening: BusEvent = { type: 'event', event: userEvent(5, 'deploy', 'v1.2') }
   const { stdout } = await run('env | grep -E "^(SERF|FLEET)_" | LC_ALL=C sort; cat', happening)
   expect(Buffer.from(stdout).toString()).toBe(
     `${[
@@ -94,7 +94,7 @@ it.each([
   expect(Buffer.from(stdinOf({ type: 'event', event: userEvent(1, 'x', payload) })).toString()).toBe(wanted)
 })
 
-const event: Happening = { type: 'event', event: userEvent(1, 'x', 'y'.repeat(300_000)) }
+const event: BusEvent = { type: 'event', event: userEvent(1, 'x', 'y'.repeat(300_000)) }
 
 it('is no trouble when a script does not read what it is given', async () => {
   expect(await run('exec true', event)).toMatchObject({ ok: true })

@@ -1,10 +1,10 @@
-import type { Happenings, IncomingQuery, UserEvent } from '../../../../daemon/cluster/event-bus.ts'
+import type { EventBus, IncomingQuery, UserEvent } from '../../../../daemon/cluster/event-bus.ts'
 import type { EventLog } from '../../../../daemon/host/handlers/index.ts'
-import type { MemberView } from '../../../../membership/index.ts'
+import type { MemberSnapshot } from '../../../../membership/index.ts'
 import { FleetError, type Millis, type NodeId } from '../../../../protocol/index.ts'
 import { memberView } from '../../../support/members.ts'
 
-export const member = (name: string, more: Partial<MemberView> = {}): MemberView =>
+export const member = (name: string, more: Partial<MemberSnapshot> = {}): MemberSnapshot =>
   memberView(name, { zone: 'z1', group: 'web', ...more })
 
 export const userEvent = (cursor: number, name: string, payload = '', coalesce = false): UserEvent => ({
@@ -40,7 +40,7 @@ export const query = (name: string, payload = '', deadline = Date.now() + 60_000
 
 /** A log of user events in memory, which tells of each as the daemon's does. */
 export function eventLog(
-  happenings: () => Happenings,
+  happenings: () => EventBus,
 ): EventLog & { fire(event: UserEvent): void; forget(): void; recall(event: UserEvent): void } {
   let all: UserEvent[] = []
   /** From before this node's time. */
@@ -50,7 +50,7 @@ export function eventLog(
     fire(event) {
       all.push(event)
       for (const wake of waiting) wake()
-      happenings().tell({ type: 'event', event })
+      happenings().publish({ type: 'event', event })
     },
     recall(event) {
       recalled.add(event)

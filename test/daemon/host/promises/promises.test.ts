@@ -4,14 +4,14 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import pino from 'pino'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import type { Note } from '../../../../daemon/cluster/audit/index.ts'
-import { createPromises, type Promises, promisesOf, promisesSchema } from '../../../../daemon/host/promises/index.ts'
+import type { NewAuditEntry } from '../../../../daemon/cluster/audit/index.ts'
+import { createHostPromises, type HostPromises, promisesOf, promisesSchema } from '../../../../daemon/host/promises/index.ts'
 import { encode, FleetError, type Millis } from '../../../../protocol/index.ts'
 import { eventually } from '../../../support/wait.ts'
 import { member } from '../handlers/support.ts'
 
 let dir: string
-let running: Promises[]
+let running: HostPromises[]
 beforeEach(async () => {
   dir = await mkdtemp(join(tmpdir(), 'promises-test-'))
   running = []
@@ -26,10 +26,10 @@ async function host(
   repair: string | object,
   change: { disk?: 'full'; kept?: Uint8Array; config?: object; suspended?: string } = {},
 ) {
-  const notes: Note[] = []
+  const notes: NewAuditEntry[] = []
   const marks: string[] = []
   const state = { suspended: change.suspended ?? null, file: change.kept, written: 0 }
-  const promises = await createPromises({
+  const promises = await createHostPromises({
     config: promisesSchema.parse({
       it: { exec: `test -e ${dir}/well`, interval: '20ms', timeout: '10s', failures: 1, repair, ...change.config },
     }),

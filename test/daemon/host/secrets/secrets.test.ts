@@ -1,7 +1,7 @@
 import { mkdir, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { type Entry, openNewEntry } from '../../../../daemon/host/secrets/index.ts'
+import { type SecretEntry, openNewEntry } from '../../../../daemon/host/secrets/index.ts'
 import {
   type Digest,
   decode,
@@ -26,16 +26,16 @@ beforeEach(async () => {
 })
 afterEach(() => site.close())
 
-async function published(...args: Parameters<Site['entry']>): Promise<Entry> {
+async function published(...args: Parameters<Site['entry']>): Promise<SecretEntry> {
   const entry = site.entry(...args)
   await a.secrets.publish(entry, never)
   return entry
 }
-const outcomes = async (through: Host, entry: Entry) =>
+const outcomes = async (through: Host, entry: SecretEntry) =>
   Object.fromEntries((await through.secrets.publish(entry, never)).map(({ name, outcome }) => [name, outcome]))
 const request = async (from: Host, to: Host, service: string, body: unknown): Promise<unknown> =>
   decode(await from.network.request(to.id, service, encode(body), { signal: never }), LIMITS.rpcMessage)
-const fetchAs = (from: Host, { statement }: Entry, certificate = from.certificate) =>
+const fetchAs = (from: Host, { statement }: SecretEntry, certificate = from.certificate) =>
   request(from, a, 'secret-fetch', { certificate, versions: [statement.id] })
 
 describe('who gets a secret', () => {
@@ -80,7 +80,7 @@ describe('who gets a secret', () => {
 
   test('a receiver refuses what it may not hold, what no operator signed, and a changed value', async () => {
     const claimer = await site.add('claimer', undefined)
-    const store = (to: Host, { statement, payload }: Entry) =>
+    const store = (to: Host, { statement, payload }: SecretEntry) =>
       request(to === a ? claimer : a, to, 'secret-store', [statement.bytes, payload])
     await expect(store(claimer, site.entry('x'))).rejects.toEqual(refusal('unauthorized', /not admitted/))
     await expect(store(a, site.entry('x', { group: 'db' }))).rejects.toEqual(refusal('unauthorized', /not admitted/))

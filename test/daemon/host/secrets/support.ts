@@ -2,10 +2,10 @@ import { randomBytes } from 'node:crypto'
 import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { Note } from '../../../../daemon/cluster/audit/index.ts'
-import { createSecrets, type Entry, type Secrets } from '../../../../daemon/host/secrets/index.ts'
-import { addressed, type Network } from '../../../../daemon/network/index.ts'
-import type { MemberView } from '../../../../membership/index.ts'
+import type { NewAuditEntry } from '../../../../daemon/cluster/audit/index.ts'
+import { createSecrets, type SecretEntry, type Secrets } from '../../../../daemon/host/secrets/index.ts'
+import { withAddressLookup, type Network } from '../../../../daemon/network/index.ts'
+import type { MemberSnapshot } from '../../../../membership/index.ts'
 import {
   type KeyPair,
   type NodeId,
@@ -25,7 +25,7 @@ export const never = new AbortController().signal
 export interface Host extends Node {
   readonly name: string
   readonly dir: string
-  readonly notes: Note[]
+  readonly notes: NewAuditEntry[]
   group: string
   network: Network
   secrets: Secrets
@@ -37,7 +37,7 @@ export class Site {
   authority = this.fleet.authority
   private readonly hub = createMemoryHub()
   private readonly hosts: Host[] = []
-  private readonly members = new Map<NodeId, MemberView>()
+  private readonly members = new Map<NodeId, MemberSnapshot>()
   private clock = 0
 
   /** `invitedTo` is the group of its invite. */
@@ -52,7 +52,7 @@ export class Site {
 
   /** As far as a daemon gets before its network starts. */
   async open(host: Host): Promise<void> {
-    host.network = addressed(
+    host.network = withAddressLookup(
       this.hub.createNetwork({ key: host.key, admission: admissionOf(host.key, 'fleet') }),
       id => this.members.get(id)?.addresses ?? [],
     )
@@ -87,7 +87,7 @@ export class Site {
   }
 
   /** Of secret TOKEN in group web, an hour after the one before. A null value is a removal. */
-  entry(value: string | null, rest: Partial<Secret> = {}, by: KeyPair = this.fleet.operator): Entry {
+  entry(value: string | null, rest: Partial<Secret> = {}, by: KeyPair = this.fleet.operator): SecretEntry {
     const payload = value === null ? null : Buffer.concat([randomBytes(SECRET_SALT_BYTES), Buffer.from(value)])
     const body = { group: 'web', name: 'TOKEN', payload: payload && sha256(payload), hosts: [], keep: [], ...rest }
     this.clock = Math.min(this.clock + HOUR, 99 * HOUR)
@@ -108,5 +108,5 @@ export async function holds(host: Host, value: string): Promise<boolean> {
   return contents.some(content => content.includes(value))
 }
 
-export const resolved = async (host: Host, { statement }: Entry): Promise<string | undefined> =>
+export const resolved = async (host: Host, { statement }: SecretEntry): Promise<string | undefined> =>
   (await host.secrets.resolve({ [statement.body.name]: statement.id }, never))[statement.body.name]

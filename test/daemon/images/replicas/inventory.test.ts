@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { createKeeper, type Keeper } from '../../../../daemon/images/replicas/index.ts'
+import { createReplicator, type Replicator } from '../../../../daemon/images/replicas/index.ts'
 import { type Digest, FleetError, LIMITS, sha256 } from '../../../../protocol/index.ts'
 import type { StoredImage, WantedCopies } from '../../../../rollout/index.ts'
 import { memberView } from '../../../support/members.ts'
@@ -22,9 +22,9 @@ function start(
   name: 'server' | 'laptop',
   wanted: readonly WantedCopies[],
   lacking: readonly WantedCopies[] = [],
-): Keeper {
+): Replicator {
   const unavailable = () => Promise.reject(new FleetError('unavailable', 'nobody answers'))
-  const keeper = createKeeper({
+  const keeper = createReplicator({
     self: memberView(name).id,
     wanted: () => wanted,
     images: {
@@ -43,7 +43,7 @@ function start(
   })
   return keeper
 }
-async function keptBy(keeper: Keeper): Promise<readonly Digest[]> {
+async function keptBy(keeper: Replicator): Promise<readonly Digest[]> {
   await vi.advanceTimersByTimeAsync(6_000)
   return keeper.kept()
 }

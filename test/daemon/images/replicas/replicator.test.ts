@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { createKeeper, type Keeper } from '../../../../daemon/images/replicas/index.ts'
-import type { MemberView } from '../../../../membership/index.ts'
+import { createReplicator, type Replicator } from '../../../../daemon/images/replicas/index.ts'
+import type { MemberSnapshot } from '../../../../membership/index.ts'
 import { FleetError, millis, type NodeId, sha256 } from '../../../../protocol/index.ts'
 import type { StoredImage, WantedCopies } from '../../../../rollout/index.ts'
 import { member } from '../../host/handlers/support.ts'
@@ -18,10 +18,10 @@ const STORED = {
 
 interface Node {
   readonly id: NodeId
-  readonly keeper: Keeper
+  readonly keeper: Replicator
   has: boolean
   room: number
-  view: MemberView
+  view: MemberSnapshot
 }
 
 let nodes: Node[]
@@ -38,7 +38,7 @@ afterEach(async () => {
   vi.useRealTimers()
 })
 
-function add(name: string, change: Partial<MemberView> = {}): Node {
+function add(name: string, change: Partial<MemberSnapshot> = {}): Node {
   const view = member(name, change)
   const isKnown = (): boolean => nodes.some(other => other.has)
   const node: Node = {
@@ -46,7 +46,7 @@ function add(name: string, change: Partial<MemberView> = {}): Node {
     has: false,
     room: 1_000,
     view,
-    keeper: createKeeper({
+    keeper: createReplicator({
       self: view.id,
       wanted: () => wanted,
       images: {

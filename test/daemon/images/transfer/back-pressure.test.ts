@@ -4,12 +4,12 @@ import { download } from '../../../../daemon/images/transfer/download.ts'
 import { createReceivedHints } from '../../../../daemon/images/transfer/received-delta-hints.ts'
 import { createTraffic } from '../../../../daemon/images/transfer/traffic.ts'
 import { type PeerUpload, serve } from '../../../../daemon/images/transfer/upload.ts'
-import { decodeMessage, encodeMessage, MAX_INDEXES, type Message } from '../../../../daemon/images/transfer/wire.ts'
+import { decodeMessage, encodeMessage, MAX_INDEXES, type SwarmMessage } from '../../../../daemon/images/transfer/wire.ts'
 import { createWriteWindow } from '../../../../daemon/images/transfer/write-window.ts'
-import { ordinaryMemory } from '../../../../daemon/network/frame-memory.ts'
+import { unpooledMemory } from '../../../../daemon/network/frame-memory.ts'
 import type { Channel, Network } from '../../../../daemon/network/index.ts'
 import { type ChunkRef, type Digest, millis, seededRandom, sha256 } from '../../../../protocol/index.ts'
-import { createHandouts, type ImageStore, type StoredImage } from '../../../../rollout/index.ts'
+import { createSuperSeeder, type ImageStore, type StoredImage } from '../../../../rollout/index.ts'
 import { nodeNumber } from '../../../membership/support.ts'
 import { eventually } from '../../../support/wait.ts'
 import { quiet } from '../../network/support.ts'
@@ -21,13 +21,13 @@ const index: readonly ChunkRef[] = contents.map(bytes => ({ digest: sha256(bytes
 const image = { digest: sha256(Buffer.from('image')), index, manifest: { name: 'shop', version: '1' } } as StoredImage
 
 /** A channel whose other end says `messages`, and whose frames are taken when `take` says so. */
-function channel(messages: AsyncIterable<Message>, take: () => Promise<void>) {
-  const sent: Message[] = []
+function channel(messages: AsyncIterable<SwarmMessage>, take: () => Promise<void>) {
+  const sent: SwarmMessage[] = []
   let read = 0
   const made: Channel = {
     peer: PEER,
     receivedBytes: 0,
-    memory: ordinaryMemory,
+    memory: unpooledMemory,
     frames: (async function* () {
       for await (const message of messages) {
         read += 1
@@ -108,7 +108,7 @@ test.each([
       throttle: unthrottled,
       hints: createReceivedHints(() => millis(Date.now())),
       log: quiet,
-      superSeederOf: ({ index }) => createHandouts(index.length),
+      superSeederOf: ({ index }) => createSuperSeeder(index.length),
       opened: () => () => {},
     })
     expect(bad.read()).toBe(open ? 2 : 1)
@@ -132,7 +132,7 @@ test('a peer that does not read is told of new chunks in one message, when it re
     throttle: unthrottled,
     hints: createReceivedHints(() => millis(Date.now())),
     log: quiet,
-    superSeederOf: ({ index }) => createHandouts(index.length),
+    superSeederOf: ({ index }) => createSuperSeeder(index.length),
     opened(given) {
       upload = given
       return () => {}

@@ -6,7 +6,7 @@ import { createChunkSender } from '../../../../daemon/images/transfer/chunk-send
 import { createPartSender } from '../../../../daemon/images/transfer/parts.ts'
 import { createReceivedHints } from '../../../../daemon/images/transfer/received-delta-hints.ts'
 import { type Accepted, decodeMessage } from '../../../../daemon/images/transfer/wire.ts'
-import { ordinaryMemory } from '../../../../daemon/network/frame-memory.ts'
+import { unpooledMemory } from '../../../../daemon/network/frame-memory.ts'
 import type { Channel } from '../../../../daemon/network/index.ts'
 import { millis, sha256 } from '../../../../protocol/index.ts'
 import { type ImageStore, verifyChunk, verifyRun } from '../../../../rollout/index.ts'
@@ -29,7 +29,7 @@ function sending(accepts: readonly Accepted[], taken = Promise.resolve()) {
   }
   const channel = {
     peer: nodeNumber(2),
-    memory: { ...ordinaryMemory, take },
+    memory: { ...unpooledMemory, take },
     send(frame) {
       const message = decodeMessage(frame)
       const run = message.type === 'chunk' && verifyRun(index, message.index, message.bytes, message.checksums)

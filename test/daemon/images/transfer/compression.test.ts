@@ -8,11 +8,11 @@ import { download } from '../../../../daemon/images/transfer/download.ts'
 import { createReceivedHints } from '../../../../daemon/images/transfer/received-delta-hints.ts'
 import { createTraffic } from '../../../../daemon/images/transfer/traffic.ts'
 import { serve } from '../../../../daemon/images/transfer/upload.ts'
-import { decodeMessage, encodeMessage, type Message } from '../../../../daemon/images/transfer/wire.ts'
+import { decodeMessage, encodeMessage, type SwarmMessage } from '../../../../daemon/images/transfer/wire.ts'
 import { createWriteWindow } from '../../../../daemon/images/transfer/write-window.ts'
 import type { Channel, Network } from '../../../../daemon/network/index.ts'
 import { CHUNK, encode, millis, seededRandom, sha256 } from '../../../../protocol/index.ts'
-import { createHandouts, type ImageStore, type StoredImage, verifyChunk } from '../../../../rollout/index.ts'
+import { createSuperSeeder, type ImageStore, type StoredImage, verifyChunk } from '../../../../rollout/index.ts'
 import { nodeNumber } from '../../../membership/support.ts'
 import { memoryChannel } from '../../../support/memory-channel.ts'
 import { eventually } from '../../../support/wait.ts'
@@ -180,7 +180,7 @@ describe('chunks on a channel', () => {
       throttle: unthrottled,
       hints: createReceivedHints(() => millis(Date.now())),
       log: quiet,
-      superSeederOf: ({ index }) => createHandouts(index.length),
+      superSeederOf: ({ index }) => createSuperSeeder(index.length),
       opened: () => () => {},
     })
     const { held, store } = storeOf([])
@@ -202,12 +202,12 @@ describe('chunks on a channel', () => {
       throttle: unthrottled,
       hints: createReceivedHints(() => millis(Date.now())),
       log: quiet,
-      superSeederOf: ({ index }) => createHandouts(index.length),
+      superSeederOf: ({ index }) => createSuperSeeder(index.length),
       opened: () => () => {},
     })
     await ours.send(encode(['open', image.digest]))
     await ours.send(encodeMessage({ type: 'request', indexes: [0, 1, 2] }))
-    const types: Message['type'][] = []
+    const types: SwarmMessage['type'][] = []
     for await (const frame of ours.frames) if (types.push(decodeMessage(frame).type) === 4) break
     expect(types).toEqual(['bitmap', 'chunk', 'chunk', 'chunk'])
   })

@@ -6,12 +6,12 @@ import { download } from '../../../../daemon/images/transfer/download.ts'
 import { createReceivedHints } from '../../../../daemon/images/transfer/received-delta-hints.ts'
 import { createTraffic } from '../../../../daemon/images/transfer/traffic.ts'
 import { serve } from '../../../../daemon/images/transfer/upload.ts'
-import { decodeMessage, encodeMessage, MAX_HINTS, type Message } from '../../../../daemon/images/transfer/wire.ts'
+import { decodeMessage, encodeMessage, MAX_HINTS, type SwarmMessage } from '../../../../daemon/images/transfer/wire.ts'
 import { createWriteWindow } from '../../../../daemon/images/transfer/write-window.ts'
-import { ordinaryMemory } from '../../../../daemon/network/frame-memory.ts'
+import { unpooledMemory } from '../../../../daemon/network/frame-memory.ts'
 import type { Channel, Network } from '../../../../daemon/network/index.ts'
 import { type Digest, decode, encode, LIMITS, millis, seededRandom, sha256 } from '../../../../protocol/index.ts'
-import { createHandouts, type ImageStore, type StoredImage, verifyChunk } from '../../../../rollout/index.ts'
+import { createSuperSeeder, type ImageStore, type StoredImage, verifyChunk } from '../../../../rollout/index.ts'
 import { nodeNumber } from '../../../membership/support.ts'
 import { bytesNamed } from '../../../support/bytes.ts'
 import { memoryChannel } from '../../../support/memory-channel.ts'
@@ -54,12 +54,12 @@ function storeOf(images: readonly StoredImage[], chunks: readonly Uint8Array[]) 
 /** Fetches the second version onto a host that has `before`; `change` stands between the two ends. */
 async function fetchNext(
   before: readonly Uint8Array[],
-  change: (message: Message) => Message = message => message,
+  change: (message: SwarmMessage) => SwarmMessage = message => message,
   after: readonly Uint8Array[] = next,
   local = storeOf([imageOf('1', before), imageOf('2', after)], before),
 ) {
   const warnings: string[] = []
-  const said: Message[] = []
+  const said: SwarmMessage[] = []
   const [ours, theirs] = memoryChannel(SELF, PEER, (_from, _to, action) => setImmediate(action))
   const tapped = (channel: Channel): Channel => ({
     ...channel,
@@ -77,7 +77,7 @@ async function fetchNext(
       ...shared,
       store: storeOf([image], after).store,
       traffic: createTraffic(),
-      superSeederOf: ({ index }) => createHandouts(index.length),
+      superSeederOf: ({ index }) => createSuperSeeder(index.length),
       opened: () => () => {},
     },
     hints: createReceivedHints(() => millis(Date.now())),
@@ -150,7 +150,7 @@ test('what was compared with may be gone when the patch comes', async () => {
 })
 
 /** The patch with one byte of the rest changed: it makes as many bytes, but others. */
-const spoilt = (message: Message): Message => {
+const spoilt = (message: SwarmMessage): SwarmMessage => {
   if (message.type !== 'patch' || message.length > 0) return message
   const [steps, rest] = decode(message.bytes, LIMITS.channelFrame) as [number[], Uint8Array]
   const other = Buffer.from(rest)
@@ -199,8 +199,8 @@ describe('a peer that answers nothing', () => {
   const never = new Promise<never>(() => {})
 
   /** `answer`: what it says once it was asked, after which it reads nothing more. */
-  function ask(answer: (indexes: readonly number[]) => readonly Message[]) {
-    const said: Message[] = []
+  function ask(answer: (indexes: readonly number[]) => readonly SwarmMessage[]) {
+    const said: SwarmMessage[] = []
     let read = 0
     let asked: (indexes: readonly number[]) => void
     const request = new Promise<readonly number[]>(resolve => {
@@ -210,7 +210,7 @@ describe('a peer that answers nothing', () => {
     const channel: Channel = {
       peer: PEER,
       receivedBytes: 0,
-      memory: ordinaryMemory,
+      memory: unpooledMemory,
       frames: (async function* () {
         yield encodeMessage({ type: 'bitmap', has: new Uint8Array(100).fill(255), patches: true })
         for (const message of answer(await request)) {

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import { type DownloadInit, download } from '../../../../daemon/images/transfer/download.ts'
 import { createTraffic } from '../../../../daemon/images/transfer/traffic.ts'
-import { encodeMessage, type Message } from '../../../../daemon/images/transfer/wire.ts'
+import { encodeMessage, type SwarmMessage } from '../../../../daemon/images/transfer/wire.ts'
 import { createWriteWindow } from '../../../../daemon/images/transfer/write-window.ts'
-import { ordinaryMemory } from '../../../../daemon/network/frame-memory.ts'
+import { unpooledMemory } from '../../../../daemon/network/frame-memory.ts'
 import type { Channel, Network } from '../../../../daemon/network/index.ts'
 import { type Digest, millis, type NodeId, seededRandom, sha256 } from '../../../../protocol/index.ts'
 import type { ImageStore, StoredImage, VerifiedChunk } from '../../../../rollout/index.ts'
@@ -16,7 +16,7 @@ import { unpaced, unthrottled } from './support.ts'
 const [SELF, PEER] = [nodeNumber(1), nodeNumber(2)]
 
 /** Fetches an image of these contents from a peer that says this much. `here` is the disk, `told` what others hear of. */
-function fetched(contents: readonly string[], says: readonly Message[], more: Partial<DownloadInit> = {}) {
+function fetched(contents: readonly string[], says: readonly SwarmMessage[], more: Partial<DownloadInit> = {}) {
   const here = new Set<Digest>()
   const cached = new Set<Digest>()
   const told: number[] = []
@@ -24,7 +24,7 @@ function fetched(contents: readonly string[], says: readonly Message[], more: Pa
   const channel: Channel = {
     peer: PEER,
     receivedBytes: 0,
-    memory: ordinaryMemory,
+    memory: unpooledMemory,
     frames: (async function* () {
       for (const message of says) yield encodeMessage(message)
       await new Promise<never>(() => {})
@@ -74,8 +74,8 @@ test('a fetch that nobody serves ends when a bundle has brought the image', asyn
 })
 
 test('a chunk that an image has twice comes once, and others are told of both places', async () => {
-  const chunk = (index: number, text: string): Message => ({ type: 'chunk', index, bytes: Buffer.from(text) })
-  const whole: Message = { type: 'bitmap', has: Uint8Array.of(0xff), patches: false }
+  const chunk = (index: number, text: string): SwarmMessage => ({ type: 'chunk', index, bytes: Buffer.from(text) })
+  const whole: SwarmMessage = { type: 'bitmap', has: Uint8Array.of(0xff), patches: false }
   const { done, told } = fetched(['zeros', 'b', 'zeros'], [whole, chunk(0, 'zeros'), chunk(1, 'b')])
   await done
   expect(told.toSorted()).toEqual([0, 1, 2])
@@ -86,7 +86,7 @@ test.each([
   ['a peer', { downloaders: () => [PEER] }, 1],
   ['whoever wants this part', { wanted: () => true }, 1],
 ])('where %s is about to read a chunk, the system is told so', async (_, more, inCache) => {
-  const whole: Message = { type: 'bitmap', has: Uint8Array.of(0xff), patches: false }
+  const whole: SwarmMessage = { type: 'bitmap', has: Uint8Array.of(0xff), patches: false }
   const { done, cached } = fetched(['a'], [whole, { type: 'chunk', index: 0, bytes: Buffer.from('a') }], more)
   await done
   expect(cached.size).toBe(inCache)

@@ -1,12 +1,12 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { createHaveSender } from '../../../../daemon/images/transfer/have-messages.ts'
-import { decodeMessage, type Message } from '../../../../daemon/images/transfer/wire.ts'
+import { decodeMessage, type SwarmMessage } from '../../../../daemon/images/transfer/wire.ts'
 
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
 function listener() {
-  const heard: Message[] = []
+  const heard: SwarmMessage[] = []
   const news = createHaveSender({ send: async frame => void heard.push(decodeMessage(frame)), close: () => undefined })
   return { heard, news }
 }

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { expect, test } from 'vitest'
 import { createManifestFetcher } from '../../../../daemon/images/transfer/manifest-fetch.ts'
 import { indexResponse } from '../../../../daemon/images/transfer/manifest-serve.ts'
-import { decodeQuestion, encodeDescription, type Question } from '../../../../daemon/images/transfer/wire.ts'
+import { decodeManifestRequest, encodeManifestResponse, type ManifestRequest } from '../../../../daemon/images/transfer/wire.ts'
 import type { Network } from '../../../../daemon/network/index.ts'
 import {
   type ChunkRef,
@@ -32,15 +32,15 @@ async function learn(
   answer: typeof indexResponse = indexResponse,
 ) {
   const manifest = encodeManifest(manifestOf(next))
-  const questions: Question[] = []
+  const questions: ManifestRequest[] = []
   let bytes = 0
   const network = {
     self: nodeNumber(1),
     links: () => [],
     async request(_peer, _service, body) {
-      const question = decodeQuestion(body)
+      const question = decodeManifestRequest(body)
       questions.push(question)
-      const description = encodeDescription({ manifest, endorsement: new Uint8Array(9), ...answer(next, question) })
+      const description = encodeManifestResponse({ manifest, endorsement: new Uint8Array(9), ...answer(next, question) })
       bytes += description.byteLength
       return description
     },
@@ -136,10 +136,10 @@ test('a host that cannot take it in says so at once, and blames nobody', async (
       links: () => [],
       async request(_peer, _service, body) {
         asked += 1
-        return encodeDescription({
+        return encodeManifestResponse({
           manifest,
           endorsement: new Uint8Array(9),
-          ...indexResponse(old, decodeQuestion(body)),
+          ...indexResponse(old, decodeManifestRequest(body)),
         })
       },
     } as Partial<Network> as Network,

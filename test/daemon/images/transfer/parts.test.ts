@@ -8,11 +8,11 @@ import { createReceivedHints } from '../../../../daemon/images/transfer/received
 import type { Throttle, ThrottleLimits } from '../../../../daemon/images/transfer/throttle.ts'
 import { createTraffic } from '../../../../daemon/images/transfer/traffic.ts'
 import { serve } from '../../../../daemon/images/transfer/upload.ts'
-import { decodeMessage, encodeMessage, type Message } from '../../../../daemon/images/transfer/wire.ts'
+import { decodeMessage, encodeMessage, type SwarmMessage } from '../../../../daemon/images/transfer/wire.ts'
 import { createWriteWindow } from '../../../../daemon/images/transfer/write-window.ts'
 import type { Channel, Network } from '../../../../daemon/network/index.ts'
 import { CHUNK, type ChunkRef, millis, seededRandom, sha256 } from '../../../../protocol/index.ts'
-import { createHandouts, type ImageStore, type StoredImage, verifyChunk } from '../../../../rollout/index.ts'
+import { createSuperSeeder, type ImageStore, type StoredImage, verifyChunk } from '../../../../rollout/index.ts'
 import { nodeNumber } from '../../../membership/support.ts'
 import { memoryChannel } from '../../../support/memory-channel.ts'
 import { quiet } from '../../network/support.ts'
@@ -44,7 +44,7 @@ async function transfer(
   const image = {
     ...{ digest: sha256(Buffer.from('image')), index: indexOf(chunks), manifest: { name: 'shop', version: '1' } },
   } as StoredImage
-  const said: Message[] = []
+  const said: SwarmMessage[] = []
   const [ours, theirs] = memoryChannel(SELF, PEER, (_from, _to, action) => setImmediate(action))
   const tapped = (channel: Channel): Channel => ({
     ...channel,
@@ -59,7 +59,7 @@ async function transfer(
     store: storeOf(image, chunks).store,
     throttle: up,
     hints: createReceivedHints(() => millis(Date.now())),
-    superSeederOf: ({ index }) => createHandouts(index.length),
+    superSeederOf: ({ index }) => createSuperSeeder(index.length),
     opened: () => () => {},
   })
   const { held, store } = storeOf(image, [])

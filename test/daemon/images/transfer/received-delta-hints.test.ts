@@ -2,11 +2,11 @@ import { randomBytes } from 'node:crypto'
 import { expect, test } from 'vitest'
 import { createReceivedHints } from '../../../../daemon/images/transfer/received-delta-hints.ts'
 import { MAX_HINT_BYTES, MAX_HINTS } from '../../../../daemon/images/transfer/wire.ts'
-import { millis, namesOf, piecesOf, SALT } from '../../../../protocol/index.ts'
+import { millis, namesOf, piecesOf, SALT_BYTES } from '../../../../protocol/index.ts'
 import { nodeNumber } from '../../../membership/support.ts'
 
 const [PEER, OTHER] = [nodeNumber(2), nodeNumber(3)]
-const salt = Buffer.alloc(SALT, 7)
+const salt = Buffer.alloc(SALT_BYTES, 7)
 const chunk = randomBytes(80_000)
 const names = namesOf(salt, piecesOf(chunk))
 const long = Buffer.concat([names, Buffer.alloc(MAX_HINT_BYTES - names.byteLength)])

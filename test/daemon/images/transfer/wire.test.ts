@@ -4,7 +4,7 @@ import {
   decodeMessage,
   encodeMessage,
   encodeRunInPlace,
-  type Message,
+  type SwarmMessage,
   RUN_HEAD_BYTES,
   runTail,
 } from '../../../../daemon/images/transfer/wire.ts'
@@ -39,7 +39,7 @@ test('whatever is done to such a run, it is taken for a chunk only where msgpack
     fc.property(changes, lengths, (some, length) => {
       const frame = Buffer.concat([made], length)
       for (const [at, byte] of some) frame[at] = byte
-      let message: Message
+      let message: SwarmMessage
       try {
         message = decodeMessage(frame)
       } catch (error) {

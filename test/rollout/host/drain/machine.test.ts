@@ -9,7 +9,7 @@ import {
   genesis,
   type LedgerValue,
   type Permit,
-  UNWELL_FOR,
+  UNHEALTHY_HOLD_MS,
 } from '../../../../rollout/index.ts'
 import { NODES, NOW } from '../../ledger/fixtures.ts'
 
@@ -80,7 +80,7 @@ test('who is in service again and stays ill gives its permit back all the same: 
   expect(later(0)).toEqual(['return'])
   expect(give({ type: 'returned' })).toEqual(['look'])
   expect(give({ type: 'looked', well: false, reason: 'layer app: refused' })).toEqual([])
-  expect(later(UNWELL_FOR - 1)).toEqual(['look'])
+  expect(later(UNHEALTHY_HOLD_MS - 1)).toEqual(['look'])
   expect(give({ type: 'looked', well: false, reason: 'layer app: refused' })).toEqual([])
   expect(later(1_000)).toEqual(['look'])
   expect(give({ type: 'looked', well: false, reason: 'layer app: refused' })).toEqual(['release'])

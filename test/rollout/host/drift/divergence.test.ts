@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { Digest, NodeId } from '../../../../protocol/index.ts'
-import { divergenceOf, genesis, type LedgerValue, type Runner } from '../../../../rollout/index.ts'
+import { divergenceOf, genesis, type LedgerValue, type MemberImages } from '../../../../rollout/index.ts'
 import { image, NODES, NOW, plan } from '../../ledger/fixtures.ts'
 
 const [v1, v2, v3] = [image('v1'), image('v2'), image('v3')] as [Digest, Digest, Digest]
@@ -12,7 +12,7 @@ const done: LedgerValue = {
   ...genesis('web', NODES.slice(0, 3)),
   ...{ phase: 'done', generation: 2, targets: { app: v2 }, history: [past(1, v1, 100), past(2, v2, 200)] },
 }
-const runs = (at: number, digest: Digest | null, status = 'alive'): Runner => ({
+const runs = (at: number, digest: Digest | null, status = 'alive'): MemberImages => ({
   ...{ id: NODES[at] as NodeId, name: `n${at}`, status },
   layers: [{ layer: 'app', digest, version: digest === null ? null : 'shop:x' }],
 })

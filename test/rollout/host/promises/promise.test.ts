@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import type { Health, Millis } from '../../../../protocol/index.ts'
 import {
   createPromise,
-  PROMISE_TIMES,
+  PROMISE_TIMES_MS,
   type PromiseEffect,
   type PromiseInput,
   type PromiseMemory,
@@ -98,7 +98,7 @@ test('a repair that helps is the last, and the outage is over when the promise w
   const it = host({ repair: { takes: 1_000, helps: true } })
   it.seen('failing')
   it.pass(HOUR)
-  expect([it.when('repair'), it.when('mended')]).toEqual([[0], [1 + PROMISE_TIMES.settled / 1000]])
+  expect([it.when('repair'), it.when('mended')]).toEqual([[0], [1 + PROMISE_TIMES_MS.settled / 1000]])
   // A new outage has all its attempts, at once.
   it.seen('failing')
   expect(it.when('repair')).toEqual([0, 3600])
@@ -169,7 +169,7 @@ test('a slot that could not be marked is marked a minute later', () => {
   it.seen('failing')
   it.step({ type: 'not-replaced' })
   it.pass(HOUR)
-  expect(it.when('exhausted')).toEqual([0, PROMISE_TIMES.mark / 1_000])
+  expect(it.when('exhausted')).toEqual([0, PROMISE_TIMES_MS.mark / 1_000])
 })
 
 test('a clock that was ahead puts off neither a repair nor a report that is late', () => {
@@ -249,7 +249,7 @@ test('the fleet is told at once that a promise is broken, and of its share every
     it.seen('failing', `request ${second} was not answered`)
     it.pass(1_000)
   }
-  expect(it.when('changed').length - before).toBeLessThanOrEqual(1 + HOUR / PROMISE_TIMES.share)
+  expect(it.when('changed').length - before).toBeLessThanOrEqual(1 + HOUR / PROMISE_TIMES_MS.share)
   expect(it.vitals().reason).toBe('it answered 503')
 })
 

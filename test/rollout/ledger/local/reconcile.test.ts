@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Digest, Plan, Statement } from '../../../../protocol/index.ts'
 import {
-  type Action,
+  type LedgerAction,
   apply,
   applyLocally,
   decodeLocal,
@@ -13,9 +13,9 @@ import {
   type LedgerValue,
   type LocalLedger,
   localGenesis,
-  nextCourse,
+  nextReconcileStep,
   refusalOf,
-  type Situation,
+  type ReconcileInput,
   settled,
 } from '../../../../rollout/index.ts'
 import { image, later, NODES, NOW, plan } from '../fixtures.ts'
@@ -36,13 +36,13 @@ function fleet() {
   let group = genesis('web', [VOTER])
   let time = 0
 
-  const act = (action: Action): boolean => {
+  const act = (action: LedgerAction): boolean => {
     const named = group.plan === null ? undefined : plans.get(group.plan)?.body
     const result = apply(group, action, action.type === 'start' ? action.plan.body : named)
     if (!isRefusal(result)) group = result
     return !isRefusal(result)
   }
-  const locally = (action: Action): boolean => {
+  const locally = (action: LedgerAction): boolean => {
     const result = applyLocally(device.own, action, DEVICE)
     if (isRefusal(result)) return false
     // What is on its disk is all that it knows after a restart.
@@ -50,13 +50,13 @@ function fleet() {
     expect(invariants(device.own.value)).toEqual([])
     return true
   }
-  const situation = (certain: boolean): Situation => ({
+  const situation = (certain: boolean): ReconcileInput => ({
     ...{ node: DEVICE, own: device.own, group: device.heard, certain, now: later(time) },
     plans: [...device.seen].sort((a, b) => b.body.generation - a.body.generation),
   })
   /** One step that brings the ledgers closer; false when there was none. */
   const step = (certain: boolean): boolean => {
-    const course = nextCourse(situation(certain))
+    const course = nextReconcileStep(situation(certain))
     switch (course?.type) {
       case undefined:
         return false
@@ -78,7 +78,7 @@ function fleet() {
     pass(ms: number): void {
       time += ms
     },
-    act: (action: Action) => act(action),
+    act: (action: LedgerAction) => act(action),
     order: (type: 'pause' | 'resume' | 'abort' | 'undo') => act({ type, reason: 'an operator', now: later(time) }),
     /** A plan that the group's ledger has taken. */
     start(local: boolean, version: string, layer = 'app'): void {

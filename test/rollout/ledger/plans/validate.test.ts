@@ -2,12 +2,12 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { budgetOf, type Plan, type Policy, type Statement } from '../../../../protocol/index.ts'
 import {
-  type Action,
+  type LedgerAction,
   apply,
   genesis,
   isRefusal,
   type LedgerValue,
-  objectionTo,
+  validatePlan,
   overPolicy,
 } from '../../../../rollout/index.ts'
 import { FLEET, later, NODES, NOW, plan } from '../fixtures.ts'
@@ -26,7 +26,7 @@ const policy = (maxUnavailable?: number | string): Policy => ({
 })
 const members = NODES.map((id, at) => ({ id, name: `n${at}`, group: at < 6 ? 'web' : 'db' }))
 const fresh = genesis('web', NODES.slice(0, 3))
-const did = (value: LedgerValue, action: Action, under?: Statement<Plan>): LedgerValue => {
+const did = (value: LedgerValue, action: LedgerAction, under?: Statement<Plan>): LedgerValue => {
   const result = apply(value, action, under?.body)
   if (isRefusal(result)) throw new Error(result.reason)
   return result
@@ -37,7 +37,7 @@ const second = plan({ generation: 2 })
 const later2 = did(did(aborted, { type: 'start', plan: second, now: NOW }), { type: 'abort', reason: '', now: NOW })
 
 const judge = (p: Statement<Plan>, value: LedgerValue | undefined, budget?: number | string, now = NOW) =>
-  objectionTo(p, { now, policy: policy(budget), members, value })?.refused
+  validatePlan(p, { now, policy: policy(budget), members, value })?.refused
 
 describe('a plan that operators have signed', () => {
   test('is taken where nothing speaks against it, also by who has heard nothing of the ledger', () => {
@@ -54,14 +54,14 @@ describe('a plan that operators have signed', () => {
     ['wrong-group', plan({ roster: [NODES[0]!, NODES[6]!] }), fresh, 0],
     ['over-budget', plan({ maxUnavailable: 3 }), fresh, 2],
   ])('is refused as %s', (refused, p, value, budget) => {
-    const found = objectionTo(p, { now: NOW, policy: policy(budget === 0 ? undefined : budget), members, value })
+    const found = validatePlan(p, { now: NOW, policy: policy(budget === 0 ? undefined : budget), members, value })
     expect(found?.refused).toBe(refused)
     expect(found?.reason).toMatch(/(plan|generation) [12] /)
   })
 
   test('is refused when the policy has changed since and demands other signatures', () => {
     const changed = { ...policy(), operators: [...policy().operators, 'b' as never], threshold: 2 }
-    const judged = (value: LedgerValue) => objectionTo(plan(), { now: NOW, policy: changed, members, value })?.refused
+    const judged = (value: LedgerValue) => validatePlan(plan(), { now: NOW, policy: changed, members, value })?.refused
     expect(judged(fresh)).toBe('unsigned')
     // The ledger is at work on it, and whoever stopped that would leave its hosts half way.
     expect(judged(started)).toBeUndefined()

@@ -1,4 +1,4 @@
-import type { ImagePeers, Images, ImageView } from '../../../../../protocol/index.ts'
+import type { ImagePeers, ImageList, ImageView } from '../../../../../protocol/index.ts'
 import type { Fleet } from '../fleet.ts'
 import { bytesOf, plural, short } from '../format.ts'
 import { useAnswer } from '../live.ts'
@@ -7,7 +7,7 @@ import { imageLink, memberLink } from '../route.ts'
 
 /** The images that this daemon has or fetches, and how many members run each. */
 export function ImagesView({ fleet }: { fleet: Fleet }) {
-  const answer = useAnswer<Images>('v1/images', 2_000)
+  const answer = useAnswer<ImageList>('v1/images', 2_000)
   return (
     <>
       <h1>Images</h1>
@@ -66,7 +66,7 @@ const runBy = (fleet: Fleet, digest: string): number => {
 
 /** One image's details and its transfers to and from peers. */
 export function Image({ fleet, digest }: { fleet: Fleet; digest: string }) {
-  const images = useAnswer<Images>('v1/images', 2_000)
+  const images = useAnswer<ImageList>('v1/images', 2_000)
   const peers = useAnswer<ImagePeers>(`v1/images/${encodeURIComponent(digest)}/peers`, 2_000)
   const running = runBy(fleet, digest)
   const image = images.state === 'answered' ? images.value.images.find(each => each.digest === digest) : undefined

@@ -1,4 +1,4 @@
-import type { EvidenceList, KeptLayer, KeptView, Why } from '../../../../../protocol/index.ts'
+import type { EvidenceList, LayerDrift, DriftReportView, Why } from '../../../../../protocol/index.ts'
 import { ageOf, bytesOf, keysOf, plural, stampOf } from '../format.ts'
 import { useAnswer, useNow } from '../live.ts'
 import { Answered, Section } from '../parts.tsx'
@@ -10,7 +10,7 @@ import { auditLink } from '../route.ts'
  */
 export function Kept({ node }: { node: string }) {
   const of = encodeURIComponent(node)
-  const kept = useAnswer<KeptView>(`v1/drift?node=${of}`, 10_000)
+  const kept = useAnswer<DriftReportView>(`v1/drift?node=${of}`, 10_000)
   const why = useAnswer<Why>(`v1/why/${of}`)
   const evidence = useAnswer<EvidenceList>(`v1/evidence?node=${of}`, 30_000)
   return (
@@ -37,7 +37,7 @@ export function Kept({ node }: { node: string }) {
   )
 }
 
-function Layer({ layer, image, since, until, marks, compared }: KeptLayer) {
+function Layer({ layer, image, since, until, marks, compared }: LayerDrift) {
   const now = useNow()
   if (image === null)
     return (
@@ -73,7 +73,7 @@ function Layer({ layer, image, since, until, marks, compared }: KeptLayer) {
   )
 }
 
-function comparison(compared: KeptLayer['compared'], now: number): string {
+function comparison(compared: LayerDrift['compared'], now: number): string {
   if (compared === null) return 'it was not compared yet'
   const { error, total, files, bytes, at } = compared
   if (error !== null) return `it could not be compared: ${error}`

@@ -1,8 +1,8 @@
 import type { ApiHandlers } from '../../../../../daemon/api/http/index.ts'
 import type {
-  Ask,
+  QueryRequest,
   Authority,
-  Checkup,
+  CheckupResult,
   CopiesOrder,
   Digest,
   Divergence,
@@ -12,10 +12,10 @@ import type {
   ImageDetail,
   Info,
   InviteToken,
-  KeptPromise,
+  HostPromiseView,
   MarkOrder,
   MemberView,
-  Monitored,
+  MonitorItem,
   NodeId,
   Order,
   Plan,
@@ -30,12 +30,12 @@ import type {
 /** A daemon's state without a daemon: signatures are really checked, everything else is set by the test. */
 export interface Fake {
   /** A test may replace any handler. */
-  readonly service: { -readonly [N in keyof ApiHandlers]: ApiHandlers[N] }
+  readonly handlers: { -readonly [N in keyof ApiHandlers]: ApiHandlers[N] }
   readonly id: NodeId
   authority: Authority | undefined
   members: MemberView[]
   services: ServiceInstance[]
-  promises: KeptPromise[]
+  promises: HostPromiseView[]
   /** What was reported, as `name` or `name: problem`. */
   reports: string[]
   images: Map<Digest, ImageDetail>
@@ -44,7 +44,7 @@ export interface Fake {
   /** What `watch` and `rollout` tell, newest last; `push` adds to it. */
   status: RolloutStatusView
   history: RolloutHistory['generations']
-  checkup: Checkup
+  checkup: CheckupResult
   push(change: Partial<RolloutStatusView>): void
   events: EventRecord[]
   /** Delivers an event, to those that follow too. */
@@ -59,12 +59,12 @@ export interface Fake {
   token: InviteToken | undefined
   damaged: Digest[]
   /** Queries that were asked, and what they are answered with. */
-  asked: Ask[]
+  asked: QueryRequest[]
   answers: QueryAnswerView[]
   /** Nodes that were made to leave: `name`, or `name pruned`. */
   dismissed: string[]
   /** What `monitor` tells at once; it then goes on until its caller is gone. */
-  happened: Monitored[]
+  happened: MonitorItem[]
   /** Orders about what nodes run. */
   marks: MarkOrder[]
   /** What `divergence` tells instead of the usual. */

@@ -1,12 +1,12 @@
 import {
   type Address,
-  type Checkup,
+  type CheckupResult,
   type Digest,
   type Divergence,
   type Evidence,
   generateKeyPair,
-  type KeptLayer,
-  type KeptPromise,
+  type LayerDrift,
+  type HostPromiseView,
   type MemberView,
   type Millis,
   type NodeId,
@@ -42,7 +42,7 @@ export function member(name: string, change: Partial<MemberView> = {}): MemberVi
   }
 }
 
-export const keptPromise = (promise: string, change: Partial<KeptPromise> = {}): KeptPromise => ({
+export const keptPromise = (promise: string, change: Partial<HostPromiseView> = {}): HostPromiseView => ({
   ...{ promise, node: nodeId(), nodeName: 'beta', status: 'alive', state: 'kept', reason: '', kept: 0.9994 },
   ...{ brokenAt: 1_700_000_000_000 as Millis, repairedAt: null, ...change },
 })
@@ -63,7 +63,7 @@ export const IDLE: RolloutStatusView = {
 }
 
 /** A host with which all is well. */
-export const CHECKUP: Checkup = {
+export const CHECKUP: CheckupResult = {
   at: 1_700_000_000_000 as Millis,
   wall: 1_700_000_000_000 as Millis,
   disk: { path: '/var/lib/fleetd', used: 2 ** 30, quota: 2 ** 33, free: 2 ** 34, minFree: 2 ** 30 },
@@ -83,7 +83,7 @@ export const RECOVERED: Recovery = {
 }
 
 /** A layer that is open for a hotfix, and differs in one place. */
-export const KEPT: KeptLayer = {
+export const KEPT: LayerDrift = {
   layer: 'app',
   image: 'ab'.repeat(32) as Digest,
   version: 'shop:v1',
