@@ -15,7 +15,10 @@ export async function readToken(path: string): Promise<string> {
   const handle = await open(path).catch(failed)
   try {
     const { mode, size } = await handle.stat()
-    return bearerIn({ path, mode, text: size > MAX_TOKEN_FILE_BYTES ? '' : await handle.readFile('utf8').catch(failed) }, API)
+    return bearerIn(
+      { path, mode, text: size > MAX_TOKEN_FILE_BYTES ? '' : await handle.readFile('utf8').catch(failed) },
+      API,
+    )
   } finally {
     await handle.close()
   }

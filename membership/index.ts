@@ -43,4 +43,4 @@ export type {
   SelfVitals,
   VerifiedStatement,
 } from './state/types.ts'
-export { type TokenBucket, createTokenBucket } from './token-bucket.ts'
+export { createTokenBucket, type TokenBucket } from './token-bucket.ts'

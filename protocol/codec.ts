@@ -1,6 +1,6 @@
 import { Packr } from 'msgpackr'
 import { FleetError } from './errors.ts'
-import { assertPlain } from './plain.ts'
+import { assertPlain } from './msgpack-guard.ts'
 
 // Plain msgpack: no records, no shared structures, no extension types beyond the standard ones. A peer written
 // in another language can speak it, and no state is carried from one frame to the next.

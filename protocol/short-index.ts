@@ -13,7 +13,8 @@ export const SHORT_NAME_BYTES = 6
 export function shortNames(refs: readonly ChunkRef[], from = 0, to = refs.length): Uint8Array {
   const some = refs.slice(from, to)
   const names = Buffer.alloc(some.length * SHORT_NAME_BYTES)
-  for (const [at, { digest }] of some.entries()) names.write(digest.slice(0, 2 * SHORT_NAME_BYTES), at * SHORT_NAME_BYTES, 'hex')
+  for (const [at, { digest }] of some.entries())
+    names.write(digest.slice(0, 2 * SHORT_NAME_BYTES), at * SHORT_NAME_BYTES, 'hex')
   return names
 }
 

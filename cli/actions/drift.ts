@@ -1,5 +1,5 @@
 // Read-only commands for drift, hotfixes and evidence.
-import type { Divergence, EvidenceList, Hotfixes, LayerDrift, DriftReportView } from '../../protocol/api/index.ts'
+import type { Divergence, DriftReportView, EvidenceList, Hotfixes, LayerDrift } from '../../protocol/api/index.ts'
 import type { Context } from '../context.ts'
 import { fields, type TableColumn, table } from '../table.ts'
 import { plain, plural, short, size, span, stamp } from '../text.ts'

@@ -1,4 +1,4 @@
-import { assertPath, type SourceEntry, MAX_ENTRIES, quote, type PathSelection } from '../../protocol/tree/index.ts'
+import { assertPath, MAX_ENTRIES, type PathSelection, quote, type SourceEntry } from '../../protocol/tree/index.ts'
 
 /** A member that an image cannot hold. The message is complete but for the name of the archive. */
 export class MemberError extends Error {

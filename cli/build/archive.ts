@@ -1,5 +1,5 @@
 import { FleetError } from '../../protocol/index.ts'
-import { type FileEntry, headOf, openTree, quote, type PathSelection, Warnings } from '../../protocol/tree/index.ts'
+import { type FileEntry, headOf, openTree, type PathSelection, quote, Warnings } from '../../protocol/tree/index.ts'
 import { Listing, MemberError } from './archive-listing.ts'
 import { isTar, readTar, type Unpacking } from './archive-tar.ts'
 import { isZip, readZip } from './archive-zip.ts'

@@ -1,6 +1,6 @@
 import pLimit from 'p-limit'
 import * as z from 'zod'
-import { check, FleetError, LIMITS, issueText } from '../../protocol/index.ts'
+import { check, FleetError, issueText, LIMITS } from '../../protocol/index.ts'
 import type { BlobStore } from './container-blobs.ts'
 import type { ContentBlob } from './content.ts'
 

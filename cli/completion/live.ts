@@ -37,7 +37,8 @@ export async function liveNames(client: ApiClient, what: Live, group: string | u
   }
 }
 
-const members = async (client: ApiClient): Promise<readonly MemberView[]> => (await client.call('GET /v1/members')).members
+const members = async (client: ApiClient): Promise<readonly MemberView[]> =>
+  (await client.call('GET /v1/members')).members
 
 /** Completes nodes by name, or by id if the name is not unique. */
 function nodes(all: readonly MemberView[]): Completion[] {

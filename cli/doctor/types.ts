@@ -1,4 +1,11 @@
-import type { CheckupResult, Info, HostPromiseView, LedgerView, MemberView, RolloutStatusView } from '../../protocol/api/index.ts'
+import type {
+  CheckupResult,
+  HostPromiseView,
+  Info,
+  LedgerView,
+  MemberView,
+  RolloutStatusView,
+} from '../../protocol/api/index.ts'
 
 /** The input of all checks, as fetched from the daemon. */
 export interface Facts {

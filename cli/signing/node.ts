@@ -1,5 +1,5 @@
 import { setTimeout as wait } from 'node:timers/promises'
-import { FleetError, type DriftReportView, type MarkOrder, type MemberView } from '../../protocol/index.ts'
+import { type DriftReportView, FleetError, type MarkOrder, type MemberView } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { findNode } from '../nodes.ts'
 import { plain, stamp } from '../text.ts'

@@ -48,7 +48,8 @@ export function createLiveConfig(
       if (directory.members() !== undefined || trust.authority() === undefined) return labels
       return boundWith(await loadTags(store, labels.tags))
     },
-    assertAllowedBy: token => assertNoConflict(labels.tags, applyInviteLabels(token.invite.body, labels, DEFAULT_LABELS).tags),
+    assertAllowedBy: token =>
+      assertNoConflict(labels.tags, applyInviteLabels(token.invite.body, labels, DEFAULT_LABELS).tags),
     async bind(check) {
       const tags = await loadTags(store, labels.tags)
       const bound = boundWith(tags)

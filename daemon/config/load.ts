@@ -3,7 +3,7 @@ import { fromCommandLine } from './command-line.ts'
 import { checkOnlyOf, filesOf, fromEnvironment } from './environment.ts'
 import { fromFile } from './file.ts'
 import { type Config, complete } from './schema.ts'
-import { check, type ConfigSource } from './source.ts'
+import { type ConfigSource, check } from './source.ts'
 
 export interface LoadedConfig {
   readonly config: Config

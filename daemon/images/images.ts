@@ -58,7 +58,10 @@ export interface ImageFetchProgress {
 
 /** Adds images from local sources: builds, uploads and bundles. */
 export interface ImageIntake {
-  build(request: BuildRequest, options: { signal: AbortSignal; onProgress?: (bytes: number) => void }): Promise<BuiltImage>
+  build(
+    request: BuildRequest,
+    options: { signal: AbortSignal; onProgress?: (bytes: number) => void },
+  ): Promise<BuiltImage>
   /** Adds an unsigned image whose chunks are all in the store. */
   add(manifest: Uint8Array, index: Uint8Array): Promise<StoredImage>
   endorse(image: Digest, endorsement: Uint8Array): Promise<void>

@@ -4,16 +4,16 @@
 
 export {
   createImages,
-  type ImageFetchProgress,
   type ImageContent,
   type ImageFetcher,
+  type ImageFetchProgress,
   type ImageIntake,
   type ImageLookup,
   type Images,
   type TransferStats,
 } from './images.ts'
 export { openPins, type Pins } from './pins.ts'
-export { createRetention, type RetentionReason, type Retention } from './retention.ts'
+export { createRetention, type Retention, type RetentionReason } from './retention.ts'
 export { createScrub, type Scrub } from './scrub.ts'
 export { createThrottles, type Throttles } from './transfer/limits.ts'
 export type { PeerTraffic } from './transfer/traffic.ts'

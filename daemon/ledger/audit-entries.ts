@@ -36,7 +36,12 @@ export function planAccepted(note: AuditWriter, plan: Statement<Plan>): void {
 }
 
 /** `plan` is undefined if it failed verification. Then only its digest is recorded. */
-export function planRefused(note: AuditWriter, bytes: Uint8Array, plan: Statement<Plan> | undefined, error: unknown): void {
+export function planRefused(
+  note: AuditWriter,
+  bytes: Uint8Array,
+  plan: Statement<Plan> | undefined,
+  error: unknown,
+): void {
   const { code, message } = toFleetError(error)
   note({
     kind: 'plan-refused',

@@ -18,16 +18,16 @@ import {
   type Statement,
 } from '../../protocol/index.ts'
 import {
-  type LedgerAction,
   decodeValue,
   encodeValue,
   isOver,
+  type LedgerAction,
   type LedgerValue,
   type ProposerOutcome,
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { Trust } from '../cluster/trust/index.ts'
-import type { Network, GossipVerdict } from '../network/index.ts'
+import type { GossipVerdict, Network } from '../network/index.ts'
 import type { LedgerMembers } from './members.ts'
 import { alreadyRecoveredError } from './refusal-error.ts'
 import { isNewer, type Registers } from './registers.ts'

@@ -1,15 +1,15 @@
 import pLimit from 'p-limit'
 import { type Address, FleetError, type Millis, type NodeId, type Plan, toFleetError } from '../../protocol/index.ts'
 import {
-  type LedgerAction,
   decodeOutcome,
   decodeProposal,
   encodeOutcome,
   encodeProposal,
+  fastReject,
   isDelegated,
+  type LedgerAction,
   type LedgerValue,
   type ProposerOutcome,
-  fastReject,
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { Network } from '../network/index.ts'
@@ -57,7 +57,12 @@ export function createForwarder(init: {
   /** By group, the last value that a forwarded proposal returned. */
   const committed = new Map<string, { readonly value: LedgerValue; readonly at: Millis }>()
 
-  const proposeFor = async (group: string, action: LedgerAction, since: Millis, signal: AbortSignal): Promise<Uint8Array> => {
+  const proposeFor = async (
+    group: string,
+    action: LedgerAction,
+    since: Millis,
+    signal: AbortSignal,
+  ): Promise<Uint8Array> => {
     const rejection = fastReject(committed.get(group), action, init.planOf, now())
     if (rejection !== undefined) return encodeOutcome(rejection)
     if (now() - since > QUEUE_TIMEOUT_MS) return encodeOutcome(BUSY)

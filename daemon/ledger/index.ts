@@ -2,6 +2,7 @@
 // of a host that cannot reach its voters. ledger.ts puts them behind one object. This folder stores and orders
 // decisions; daemon/rollout acts on them. The rules for granting a permit are in the top-level rollout/ledger.
 
+export { planRefused } from './audit-entries.ts'
 export type { GroupLedgers } from './cache.ts'
 export { createLedger, type Ledger } from './ledger.ts'
 export type { EffectiveLedger, HostLedger } from './local.ts'

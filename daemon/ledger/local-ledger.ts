@@ -1,10 +1,10 @@
 import { type FleetId, type NodeId, open, PLAN, toFleetError } from '../../protocol/index.ts'
 import {
-  type LedgerAction,
   applyLocally,
   decodeLocal,
   encodeLocal,
   isRefusal,
+  type LedgerAction,
   type LocalLedger,
   localGenesis,
   type ProposerOutcome,

@@ -1,17 +1,17 @@
 import type { Digest, Plan, Statement } from '../../protocol/index.ts'
 import {
-  type LedgerAction,
-  type ReconcileStep,
   effectiveLedger,
   isLocalToken,
+  type LedgerAction,
   type LedgerValue,
   type LocalLedger,
   nextReconcileStep,
   type ProposerOutcome,
-  singleNodePlan,
+  type ReconcileInput,
+  type ReconcileStep,
   refusalOf,
   refuse,
-  type ReconcileInput,
+  singleNodePlan,
 } from '../../rollout/index.ts'
 import { createListeners } from '../base/listeners.ts'
 import { timeLimit } from '../base/time-limit.ts'
@@ -163,7 +163,8 @@ export function createHostLedger(
   const reconcileOnce = async (): Promise<void> => {
     const ledger = await own.load()
     const heard = groups.known(ownGroup())
-    const wanted = nextReconcileStep(situation(ledger, heard, true)) ?? nextReconcileStep(situation(ledger, heard, false))
+    const wanted =
+      nextReconcileStep(situation(ledger, heard, true)) ?? nextReconcileStep(situation(ledger, heard, false))
     // The voters have not learned of the local plan, or this node's copy of their value is stale.
     const ahead = ledger.plan !== null && (heard?.generation ?? 0) < ledger.value.generation
     const known = situation(ledger, heard, false)

@@ -17,7 +17,6 @@ import {
   toFleetError,
 } from '../../protocol/index.ts'
 import {
-  type LedgerAction,
   createLedgerClient,
   createVoter,
   decodeReply,
@@ -25,12 +24,13 @@ import {
   encodeReply,
   encodeRequest,
   genesis,
+  type LedgerAction,
   type LedgerClient,
   type LedgerValue,
   type ProposerOutcome,
+  recovered,
   type VoterReply,
   type VoterRequest,
-  recovered,
   type VoterStore,
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
@@ -194,7 +194,11 @@ export function createRegisters(init: RegistersInit): Registers {
     now,
   })
   /** Undefined if this node must propose by itself, which includes an answer from an era that it does not know. */
-  const forward = async (group: string, action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome | undefined> => {
+  const forward = async (
+    group: string,
+    action: LedgerAction,
+    signal: AbortSignal,
+  ): Promise<ProposerOutcome | undefined> => {
     const outcome = await forwarder.propose(client(group).believed(), action, signal)
     return outcome === undefined || outcome.type === 'no-quorum' || isKnownEra(outcome.value) ? outcome : undefined
   }

@@ -1,6 +1,6 @@
 import type { MemberSnapshot } from '../../membership/index.ts'
 import { FleetError, type Millis, type NodeId } from '../../protocol/index.ts'
-import { type VoterCandidate, fillVoters, type LedgerValue, nextVoters } from '../../rollout/index.ts'
+import { fillVoters, type LedgerValue, nextVoters, type VoterCandidate } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { MemberDirectory } from '../cluster/members/directory.ts'
 import type { NodeContext } from '../cluster/node-context.ts'

@@ -6,7 +6,7 @@ import { type StreamHandler, StrictNoSign, TopicValidatorResult, type Topology }
 import type { Logger } from 'pino'
 import { FleetError, LIMITS, type NodeId } from '../../protocol/index.ts'
 import { announceToNewSubscribers } from './latecomers.ts'
-import type { Topic, GossipVerdict } from './network.ts'
+import type { GossipVerdict, Topic } from './network.ts'
 import type { Libp2pNode, NodeComponents } from './node.ts'
 import type { Session, SessionHandler, Sessions } from './sessions.ts'
 import { silentLogger } from './silent-logger.ts'

@@ -10,7 +10,7 @@ import type { Logger } from 'pino'
 import { type Address, FleetError, type KeyPair, LIMITS } from '../../protocol/index.ts'
 import { addressOf, type Endpoint, endpointOf, expandWildcard, isLocalHost, parseAddress } from './address.ts'
 import { sharedPort } from './bulk/port-multiplexer.ts'
-import { rawSocketProtector, directNoise } from './encryption.ts'
+import { directNoise, rawSocketProtector } from './encryption.ts'
 import { guardedYamux } from './muxer.ts'
 import { silentLogger } from './silent-logger.ts'
 
@@ -103,7 +103,11 @@ function withConnectTimeout(transport: Transport): Transport {
  * Listens on each address and returns the bound endpoints. Rejects with `unavailable` if one fails, except for a
  * missing IPv6 address when another address works.
  */
-export async function listen(node: Libp2pNode, addresses: readonly string[], log: Logger): Promise<readonly Endpoint[]> {
+export async function listen(
+  node: Libp2pNode,
+  addresses: readonly string[],
+  log: Logger,
+): Promise<readonly Endpoint[]> {
   let failure: FleetError | undefined
   const bound: Endpoint[] = []
   for (const address of addresses.map(parseAddress)) {

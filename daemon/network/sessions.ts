@@ -7,12 +7,12 @@ import { frames } from './frames.ts'
 import {
   ADMISSION_FRAME,
   ADMISSION_PROTOCOL,
-  type LocalCredentials,
   introduceAsDialer,
   introduceAsListener,
+  type LocalCredentials,
   type PeerCredentials,
 } from './handshake.ts'
-import { type MuxerGuard, guardOf } from './muxer.ts'
+import { guardOf, type MuxerGuard } from './muxer.ts'
 import type { Admission } from './network.ts'
 
 /** A connection whose peer has been admitted. All other protocols run over one. */
@@ -195,7 +195,13 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
     admit(entry, peer, shown, guard, () => heardAt)
   }
 
-  function admit(entry: Entry, peer: NodeId, shown: PeerCredentials, guard: MuxerGuard | undefined, heardAt: () => number): void {
+  function admit(
+    entry: Entry,
+    peer: NodeId,
+    shown: PeerCredentials,
+    guard: MuxerGuard | undefined,
+    heardAt: () => number,
+  ): void {
     const { connection } = entry
     let endedByUs = false
     const session: Session = {

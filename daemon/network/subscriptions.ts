@@ -1,6 +1,6 @@
 import type { NodeId } from '../../protocol/index.ts'
 import { dispatchEvents, type EventsKind } from './events-topic.ts'
-import type { NetworkEvents, Topic, GossipVerdict } from './network.ts'
+import type { GossipVerdict, NetworkEvents, Topic } from './network.ts'
 
 export type LinkListener = Partial<Omit<NetworkEvents, 'gossip'>>
 

@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
 import type { Millis, NodeId } from '../../protocol/index.ts'
-import type { UnavailableMember, LedgerValue, Permit, ProposerOutcome } from '../../rollout/index.ts'
+import type { LedgerValue, Permit, ProposerOutcome, UnavailableMember } from '../../rollout/index.ts'
 import type { AuditWriter } from '../cluster/audit/index.ts'
 import type { GroupLedgers } from '../ledger/cache.ts'
 import type { LayerView } from './layer.ts'

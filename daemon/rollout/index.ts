@@ -2,7 +2,6 @@
 // folder feeds them ledger values and performs their effects. Start with layer.ts (one layer's replacement),
 // observer.ts (how ledger values reach the layers) and rollouts.ts (what operators submit).
 
-export { planRefused } from '../ledger/audit-entries.ts'
 export { createHostAvailability } from './availability.ts'
 export { askForConfirmation } from './confirmation.ts'
 export { type Consents, createConsents } from './consents.ts'

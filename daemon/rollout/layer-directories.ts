@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { LAYERS, share, shareWithPrograms } from '../base/state/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
-import { stopOrphanedPrograms, isRoot, type LayerConfig } from '../host/drivers/index.ts'
+import { isRoot, type LayerConfig, stopOrphanedPrograms } from '../host/drivers/index.ts'
 import { storedReleaseLayers } from './apps/release-layers.ts'
 
 /** The layers' directories in the data directory. */

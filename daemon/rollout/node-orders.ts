@@ -1,16 +1,16 @@
 import * as z from 'zod'
 import {
+  type DriftReport,
   decode,
   encode,
   FleetError,
   fields,
-  type DriftReport,
-  parseDriftReport,
   LIMITS,
   type MarkOrder,
   type Millis,
   type NodeId,
   openMarkOrder,
+  parseDriftReport,
   type Statement,
   toFleetError,
 } from '../../protocol/index.ts'

@@ -3,7 +3,7 @@ import { decode, encode, FleetError, LIMITS, type Millis, type NodeId } from '..
 import { UNHEALTHY_HOLD_MS } from '../../rollout/index.ts'
 import type { DataDir } from '../base/state/index.ts'
 import type { GroupLedgers } from '../ledger/cache.ts'
-import { RESTART, type HostLock } from './host-lock.ts'
+import { type HostLock, RESTART } from './host-lock.ts'
 import { type HostPermits, permitFor, unhealthyLayer } from './host-permits.ts'
 import type { LayerView } from './layer.ts'
 

@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
 import { type Digest, type Millis, millis, type Plan, type Random, type Statement } from '../../protocol/index.ts'
-import { type LedgerAction, awaited, isOver, type LedgerValue, soakOf, stalled } from '../../rollout/index.ts'
+import { awaited, isOver, type LedgerAction, type LedgerValue, soakOf, stalled } from '../../rollout/index.ts'
 import type { MemberLookup } from '../cluster/members/lookup.ts'
 import type { GroupLedgers } from '../ledger/cache.ts'
 

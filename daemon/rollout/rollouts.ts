@@ -6,10 +6,10 @@ import {
   type Millis,
   type NodeId,
   type Order,
-  openStoredPlan,
   openOrder,
   openPlan,
   openSentPlan,
+  openStoredPlan,
   type Plan,
   type RolloutHistory,
   type RolloutStatusView,
@@ -70,7 +70,9 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     refused !== 'replayed' && (now() <= plan.body.notAfter || now() - plan.clock < RECENT_MS)
 
   const acceptPlan = (bytes: Uint8Array, fromDisk: boolean): Statement<Plan> => {
-    const plan = fromDisk ? openStoredPlan(trust.demand(), bytes) : openSentPlan(trust.demand(), bytes, ledger.isCurrent)
+    const plan = fromDisk
+      ? openStoredPlan(trust.demand(), bytes)
+      : openSentPlan(trust.demand(), bytes, ledger.isCurrent)
     const value = ledger.known(plan.body.group)
     // While stored plans are loaded, there is no member list to check them against.
     const shouldCheck = plans.get(plan.id) === undefined && members.all().length > 0

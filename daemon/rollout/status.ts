@@ -1,12 +1,12 @@
 import type { NodeId, Plan, RolloutHistory, RolloutStatusView, Statement, WaveView } from '../../protocol/index.ts'
 import {
   activePhase,
-  stageStart,
   countBits,
   countSettled,
   endOf,
   hasBit,
   type LedgerValue,
+  stageStart,
   stagesOf,
 } from '../../rollout/index.ts'
 

@@ -6,8 +6,8 @@ import { dismissalOf } from '../state/dismissals.ts'
 import {
   createMemberStore,
   type Member,
-  type MemberStore,
   type MemberSnapshot,
+  type MemberStore,
   type Status,
   viewOf,
 } from '../state/members.ts'

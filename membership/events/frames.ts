@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { check, decode, encode, FleetError, LIMITS, type NodeId, issueText } from '../../protocol/index.ts'
+import { check, decode, encode, FleetError, issueText, LIMITS, type NodeId } from '../../protocol/index.ts'
 
 /** A node's state for one author: events up to `upTo` are done, and those from `from` on are still buffered. */
 export type Have = readonly [node: NodeId, upTo: number, from: number]
@@ -106,7 +106,6 @@ export function decodeEventFrame(frame: Uint8Array): EventFrame {
   const type: unknown = Array.isArray(raw) ? raw[0] : undefined
   if (typeof type !== 'string' || !Object.hasOwn(SCHEMAS, type)) throw new FleetError('corrupt', 'not an event frame')
   const parsed = check<EventFrame>(SCHEMAS[type as EventFrame['type']], raw)
-  if (!parsed.success)
-    throw new FleetError('corrupt', `malformed ${type} event frame: ${issueText(parsed.objection)}`)
+  if (!parsed.success) throw new FleetError('corrupt', `malformed ${type} event frame: ${issueText(parsed.objection)}`)
   return parsed.data
 }

@@ -7,7 +7,7 @@ import {
   type Query,
   type Statement,
 } from '../../protocol/index.ts'
-import { type TokenBucket, createTokenBucket } from '../token-bucket.ts'
+import { createTokenBucket, type TokenBucket } from '../token-bucket.ts'
 
 /** Size of the per-author replay window. Queries older than that count as already seen. */
 const REPLAY_WINDOW = 512

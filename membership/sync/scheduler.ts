@@ -4,7 +4,7 @@ import { type Frame, type Item, MAX_WANTED } from '../state/frames.ts'
 import { isOutdated, subjectOf } from '../state/statements.ts'
 import type { MembershipTable } from '../state/table.ts'
 import type { MembershipInit, VerifiedStatement } from '../state/types.ts'
-import { type TokenBucket, createTokenBucket } from '../token-bucket.ts'
+import { createTokenBucket, type TokenBucket } from '../token-bucket.ts'
 import { answerDigests, answerParts, createPuller, itemFrames, lackedBy, offerFor } from './anti-entropy.ts'
 
 /** Up to this many new statements from a sync are gossiped on. More spread through further syncs. */

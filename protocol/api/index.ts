@@ -4,23 +4,23 @@
 export * from './apps.ts'
 export type * from './audit.ts'
 export type * from './checkup.ts'
+export {
+  type ConsentView,
+  type Divergence,
+  type DrainView,
+  type DriftReport,
+  type DriftReportView,
+  type Hotfixes,
+  type LayerDrift,
+  type MarkView,
+  parseDriftReport,
+} from './drift.ts'
 export type * from './events.ts'
 export type * from './evidence.ts'
 export { toDocument } from './fields.ts'
 export type * from './fleet.ts'
 export { readinessSchema } from './fleet.ts'
 export type * from './images.ts'
-export {
-  type ConsentView,
-  type Divergence,
-  type DrainView,
-  type Hotfixes,
-  type DriftReport,
-  type LayerDrift,
-  type DriftReportView,
-  parseDriftReport,
-  type MarkView,
-} from './keep.ts'
 export { describeKeyFile, formatKeyFile, parseKeyFile } from './key-file.ts'
 export { KEY_SCHEME, proveKey, provenKey, type TlsSession } from './key-proof.ts'
 export * from './logs.ts'

@@ -1,4 +1,4 @@
-import { type SourceEntry, type FileEntry, headOf } from './entry.ts'
+import { type FileEntry, headOf, type SourceEntry } from './entry.ts'
 import type { Warnings } from './warnings.ts'
 
 /** `DIR/__pycache__/NAME.TAG[.opt-N].pyc` is compiled from `DIR/NAME.py` (PEP 3147, PEP 488). */

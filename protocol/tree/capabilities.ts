@@ -3,7 +3,7 @@ import type { Readable, Writable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
 import { extract } from 'tar-stream'
-import { type SourceEntry, headOf } from './entry.ts'
+import { headOf, type SourceEntry } from './entry.ts'
 import type { Warnings } from './warnings.ts'
 
 // Node cannot read extended attributes, so getcap is asked, or tar where getcap is not installed.

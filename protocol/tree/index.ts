@@ -2,16 +2,16 @@
 // builds it. It is the only part of protocol/ that does I/O, and protocol/index.ts does not export it.
 
 export { warnOfAttributes } from './capabilities.ts'
-export { readDirectory, type PathSelection } from './directory.ts'
+export { type PathSelection, readDirectory } from './directory.ts'
 export {
   assertPath,
-  type SourceEntry,
   type FileEntry,
   headOf,
   isPrivate,
   MAX_ENTRIES,
   MAX_NAME_BYTES,
   MAX_PATH_BYTES,
+  type SourceEntry,
 } from './entry.ts'
 export { cannotRead, readFileEntry } from './file.ts'
 export { isExecutable, readExecutable, readPlainFile } from './single-file.ts'

@@ -1,4 +1,4 @@
-import { type SourceEntry, headOf } from './entry.ts'
+import { headOf, type SourceEntry } from './entry.ts'
 import type { Warnings } from './warnings.ts'
 
 const SHEBANG_BYTES = 1024

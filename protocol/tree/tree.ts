@@ -3,7 +3,7 @@ import { pipeline } from 'node:stream/promises'
 import { pack } from 'tar-stream'
 import { FleetError } from '../errors.ts'
 import { mtimesToKeep } from './bytecode.ts'
-import { type SourceEntry, type FileEntry, headOf, isPrivate, MAX_PATH_BYTES } from './entry.ts'
+import { type FileEntry, headOf, isPrivate, MAX_PATH_BYTES, type SourceEntry } from './entry.ts'
 import { quote, type Warnings } from './warnings.ts'
 
 export interface Tree {
@@ -24,7 +24,11 @@ type Header = Parameters<Pack['entry']>[0]
  * Owners are zero. Modes are 0644 or 0755, or 0600 or 0700 for what others cannot read. Times are zero, except for
  * Python sources with bytecode. Hard links are separate files. `entries` must hold the directories of every entry.
  */
-export async function openTree(entries: readonly SourceEntry[], warnings: Warnings, signal: AbortSignal): Promise<Tree> {
+export async function openTree(
+  entries: readonly SourceEntry[],
+  warnings: Warnings,
+  signal: AbortSignal,
+): Promise<Tree> {
   const sorted = entries
     .map(entry => ({ entry, key: Buffer.from(entry.path.replaceAll('/', '\0')) }))
     .sort((a, b) => Buffer.compare(a.key, b.key))

@@ -18,7 +18,7 @@ export { type Collection, type CollectOptions, decideCollection, RECENT_USE_MS, 
 export { differenceOf, type ImageChange, type ImageDifference, MAX_CHANGES } from './difference.ts'
 export { type Difference, type Drift, driftOf } from './drift.ts'
 export { addOciImage, type OciBlob, type Span, spansOf, unpackLayout } from './oci.ts'
-export { type OciDescriptor, MAX_DOCUMENT_BYTES, MEDIA_TYPE, type OciDocument, parseDocument } from './oci-document.ts'
+export { MAX_DOCUMENT_BYTES, MEDIA_TYPE, type OciDescriptor, type OciDocument, parseDocument } from './oci-document.ts'
 export { type Amount, createSpace, mib, type Space, type SpaceInit, type SpaceLimits, type SpaceUse } from './space.ts'
 export {
   type ChunkReader,
@@ -34,5 +34,5 @@ export {
   type StoreMaintenance,
 } from './store.ts'
 export { unpackFile, unpackTree } from './unpack.ts'
-export { parseIndexPart, ImageUploads } from './uploads.ts'
+export { ImageUploads, parseIndexPart } from './uploads.ts'
 export { type VerifiedChunk, verifyChunk, verifyRun } from './verify-chunk.ts'

@@ -64,7 +64,10 @@ export interface OciDocument {
 /** Parses an OCI manifest or index. Throws `bad-input` or `too-large`. */
 export function parseDocument(bytes: Uint8Array): OciDocument {
   if (bytes.byteLength > MAX_DOCUMENT_BYTES)
-    throw new FleetError('too-large', `a manifest of ${bytes.byteLength} bytes is over the limit of ${MAX_DOCUMENT_BYTES}`)
+    throw new FleetError(
+      'too-large',
+      `a manifest of ${bytes.byteLength} bytes is over the limit of ${MAX_DOCUMENT_BYTES}`,
+    )
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   assertWithinLimits(buffer)
   let raw: unknown

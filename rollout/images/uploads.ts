@@ -101,7 +101,10 @@ export class ImageUpload {
 export function parseIndexPart(bytes: Uint8Array): ChunkRef[] {
   const refs = decodeEntries(bytes)
   if (bytes.byteLength % INDEX_ENTRY_BYTES !== 0 || refs.some(({ length }) => length < 1 || length > CHUNK.max))
-    throw new FleetError('bad-input', `expected index entries of ${INDEX_ENTRY_BYTES} bytes: a SHA-256 and a chunk's length`)
+    throw new FleetError(
+      'bad-input',
+      `expected index entries of ${INDEX_ENTRY_BYTES} bytes: a SHA-256 and a chunk's length`,
+    )
   return refs
 }
 

@@ -9,7 +9,14 @@ import {
   type Statement,
 } from '../../protocol/index.ts'
 import { apply } from './apply.ts'
-import { type Ballot, compareBallots, encodeValue, type VoterReply, type VoterRequest, ZERO_BALLOT } from './messages.ts'
+import {
+  type Ballot,
+  compareBallots,
+  encodeValue,
+  type VoterReply,
+  type VoterRequest,
+  ZERO_BALLOT,
+} from './messages.ts'
 import { isRefusal } from './refusal.ts'
 import type { LedgerAction, LedgerValue } from './value.ts'
 

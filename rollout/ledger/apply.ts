@@ -1,6 +1,6 @@
 import type { Digest, Millis, NodeId, Plan } from '../../protocol/index.ts'
 import { clearBit, countBits, emptyBits, hasBit, setBit } from './bits.ts'
-import { grantPermit } from './grant.ts'
+import { grantPermit } from './grant-permit.ts'
 import { appendHistory } from './history.ts'
 import { isRefusal, refuse } from './refusal.ts'
 import { seatOf } from './seat.ts'
@@ -20,7 +20,7 @@ import {
   storedNoRollbackText,
 } from './stages.ts'
 import { stalled } from './stall.ts'
-import { type LedgerAction, isHostPermit, type LedgerValue, type Permit, type Refusal } from './value.ts'
+import { isHostPermit, type LedgerAction, type LedgerValue, type Permit, type Refusal } from './value.ts'
 
 /** How many failed images a group remembers. The oldest is dropped first. */
 const MAX_DENIED = 64

@@ -1,5 +1,5 @@
 import type { NodeId, Plan } from '../../protocol/index.ts'
-import type { UnavailableMember, LedgerValue, Refusal } from './value.ts'
+import type { LedgerValue, Refusal, UnavailableMember } from './value.ts'
 
 /**
  * The most permits held at once, whatever the budget. Each takes up to 150 bytes of the value, which is gossiped on

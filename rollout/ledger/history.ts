@@ -1,6 +1,6 @@
 import type { Millis, Plan, Statement } from '../../protocol/index.ts'
 import { countSettled } from './stages.ts'
-import type { LedgerValue, HistoryEntry } from './value.ts'
+import type { HistoryEntry, LedgerValue } from './value.ts'
 
 /** How many generations a ledger remembers. The oldest is dropped first. */
 export const MAX_HISTORY = 16

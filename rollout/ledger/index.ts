@@ -35,17 +35,27 @@ export {
 } from './proposer.ts'
 export { draftRecovery, recovered } from './recovery.ts'
 export { isRefusal, refuse } from './refusal.ts'
-export { activePhase, stageStart, countSettled, hasFailed, isBehind, isOver, settled, soakOf, stagesOf } from './stages.ts'
+export {
+  activePhase,
+  countSettled,
+  hasFailed,
+  isBehind,
+  isOver,
+  settled,
+  soakOf,
+  stageStart,
+  stagesOf,
+} from './stages.ts'
 export { awaited, stalled } from './stall.ts'
 export {
-  type LedgerAction,
-  type UnavailableMember,
-  isHostPermit,
-  type LedgerValue,
   type HistoryEntry,
+  isHostPermit,
+  type LedgerAction,
+  type LedgerValue,
   type Permit,
   type PermitKind,
   type Refusal,
+  type UnavailableMember,
 } from './value.ts'
 export { createVoter, decodeState, encodeState, type Voter, type VoterStore } from './voter.ts'
-export { type VoterCandidate, fillVoters, nextVoters } from './voters.ts'
+export { fillVoters, nextVoters, type VoterCandidate } from './voter-selection.ts'

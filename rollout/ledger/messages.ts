@@ -1,6 +1,6 @@
 import * as z from 'zod'
 import type { Millis, Plan, Statement } from '../../protocol/index.ts'
-import { check, decode, encode, FleetError, fields, LIMITS, issueText, PHASES } from '../../protocol/index.ts'
+import { check, decode, encode, FleetError, fields, issueText, LIMITS, PHASES } from '../../protocol/index.ts'
 import { MAX_HISTORY } from './history.ts'
 import { type LedgerAction, type LedgerValue, REFUSALS, type Refusal } from './value.ts'
 

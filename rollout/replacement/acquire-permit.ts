@@ -97,7 +97,11 @@ export function reconcile(m: ReplacementState, now: Millis): void {
   }
 }
 
-function headStartOfOthers({ plan, seat }: ReplacementState, value: LedgerValue, { kind, minHealthy }: ReplacementTarget): number {
+function headStartOfOthers(
+  { plan, seat }: ReplacementState,
+  value: LedgerValue,
+  { kind, minHealthy }: ReplacementTarget,
+): number {
   if (plan === undefined || kind !== 'replace' || value.local) return 0
   const { roster, maxUnavailable } = plan.body
   const settled = countSettled(value)

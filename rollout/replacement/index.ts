@@ -1,7 +1,6 @@
 // The pure state machine that replaces one layer's image on one node, under a permit. Start with machine.ts.
-export { PERMIT_READ_VALID_MS } from './disruption.ts'
+export { PERMIT_READ_VALID_MS } from './drain-and-flip.ts'
 export { createReplacement, type Replacement, type ReplacementInit } from './machine.ts'
-export { nextOnUpgradePath } from './route.ts'
 export { type Move, nextMove, type ReplacementTarget } from './target.ts'
 export type {
   Conditions,
@@ -11,3 +10,4 @@ export type {
   ReplacementEffect,
   ReplacementInput,
 } from './types.ts'
+export { nextOnUpgradePath } from './upgrade-path.ts'

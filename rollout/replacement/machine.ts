@@ -8,9 +8,9 @@ import {
   reconcile,
   schedulePermitRequest,
 } from './acquire-permit.ts'
-import { drain, onReread, reread, returnToService } from './disruption.ts'
+import { drain, onReread, reread, returnToService } from './drain-and-flip.ts'
 import { onHealth, reportIfUnhealthy } from './health.ts'
-import { proposeRelease, release, released } from './release.ts'
+import { proposeRelease, release, released } from './release-permit.ts'
 import { hasBegun, onResumeRead } from './resume.ts'
 import {
   backoff,

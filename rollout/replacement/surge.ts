@@ -1,6 +1,6 @@
 import type { Millis } from '../../protocol/index.ts'
 import type { LedgerValue } from '../ledger/value.ts'
-import { PERMIT_READ_VALID_MS, returnToService } from './disruption.ts'
+import { PERMIT_READ_VALID_MS, returnToService } from './drain-and-flip.ts'
 import { backoff, heldPermit, POLL_MS, type ReplacementState, setStatus } from './state.ts'
 import type { ReplaceIntent } from './types.ts'
 import { succeed, verify } from './verify-health.ts'

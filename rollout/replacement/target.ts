@@ -4,8 +4,8 @@ import { MAX_PERMITS, zoneIn } from '../ledger/budget.ts'
 import { seatOf } from '../ledger/seat.ts'
 import { activePhase, isBehind, stageEnd, stagesOf } from '../ledger/stages.ts'
 import type { LedgerValue, PermitKind } from '../ledger/value.ts'
-import { nextOnUpgradePath } from './route.ts'
 import type { Consent, Mark } from './types.ts'
+import { nextOnUpgradePath } from './upgrade-path.ts'
 
 /** A node this many places beyond the free permits counts as far back in the queue. */
 export const FAR = 8

@@ -1,6 +1,6 @@
 import { type Millis, millis } from '../../protocol/index.ts'
 import { activePhase } from '../ledger/stages.ts'
-import { release } from './release.ts'
+import { release } from './release-permit.ts'
 import { type ReplacementState, save, setStatus } from './state.ts'
 import type { ReplaceIntent } from './types.ts'
 

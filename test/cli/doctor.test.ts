@@ -18,7 +18,10 @@ import { fakeService, keptPromise, member } from '../daemon/api/http/fake/index.
 const fake = fakeService()
 const ALPHA = member('alpha', { id: fake.id })
 const [BETA, GAMMA, DELTA] = [member('beta'), member('gamma'), member('delta')]
-const INFO: Info = { ...((await fake.handlers['GET /v1/info']({}, AbortSignal.timeout(1_000))) as Info), fleet: 'ab'.repeat(32) as Info['fleet'] }
+const INFO: Info = {
+  ...((await fake.handlers['GET /v1/info']({}, AbortSignal.timeout(1_000))) as Info),
+  fleet: 'ab'.repeat(32) as Info['fleet'],
+}
 const LEDGER = await fake.handlers['GET /v1/ledger/:group']({ params: { group: 'web' } }, AbortSignal.timeout(1_000))
 const VOTERS = [ALPHA, BETA, GAMMA].map(({ id: node, name }) => ({ node, name }))
 

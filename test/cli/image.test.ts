@@ -75,7 +75,8 @@ test('nothing is built that could not be signed, or from what is not there', asy
 
 test('a daemon without uploads that builds other content than the caller has gets no signature', async () => {
   const buildThere = fake.handlers['POST /v1/images/build']
-  fake.handlers['POST /v1/images/build'] = ({ body }, ...rest) => buildThere({ body: { ...body, path: join(ctl.dir, 'bin') } }, ...rest)
+  fake.handlers['POST /v1/images/build'] = ({ body }, ...rest) =>
+    buildThere({ body: { ...body, path: join(ctl.dir, 'bin') } }, ...rest)
   const { code, stderr } = await ctl.run(build())
   expect(code).toBe(5)
   expect(stderr).toContain('it found other content')

@@ -167,7 +167,9 @@ test('a deployer is added by flags, shown, kept by other changes and removed', a
   const add = ['policy', 'edit', '--add-deployer', key, '--apps', 'shop, cart', '--groups', 'web']
   const members = fake.handlers['GET /v1/members']
   const announce = (features: string[]): void => {
-    fake.handlers['GET /v1/members'] = async (...args) => ({ members: (await members(...args)).members.map(each => ({ ...each, features })) })
+    fake.handlers['GET /v1/members'] = async (...args) => ({
+      members: (await members(...args)).members.map(each => ({ ...each, features })),
+    })
   }
   announce([])
   expect((await ctl.run(add)).stderr).toMatch(/cannot add a deployer: fleetd on \w.* is too old/)

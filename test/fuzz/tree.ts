@@ -1,5 +1,5 @@
 import { Packr } from 'msgpackr'
-import { assertPlain } from '../../protocol/plain.ts'
+import { assertPlain } from '../../protocol/msgpack-guard.ts'
 
 /** A msgpack value as mutations see it: maps keep every key, whatever it is called, and numbers their size. */
 export type Tree = null | boolean | number | bigint | string | Uint8Array | Tree[] | Map<Tree, Tree>

@@ -220,9 +220,7 @@ describe.skipIf(skipped('doctor.long.ts'))('the doctor of three hosts', () => {
     for (const daemon of [n2, copy])
       expect(await one(daemon, 'identity')).toMatchObject({
         severity: 'problem',
-        what: expect.stringMatching(
-          /^another daemon.* uses this node's key: the data directory \(.*\) was copied/,
-        ),
+        what: expect.stringMatching(/^another daemon.* uses this node's key: the data directory \(.*\) was copied/),
         mend: expect.stringMatching(/^Stop the copy/),
         run: 'fleetctl invite',
       })

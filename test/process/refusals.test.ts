@@ -5,10 +5,10 @@ import { connect } from 'node:net'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import {
+  createFleetGenesis,
   type Digest,
   type FleetId,
   formatToken,
-  createFleetGenesis,
   generateKeyPair,
   INVITE,
   type KeyPair,

@@ -300,7 +300,9 @@ test('a certificate that was renewed is shown after a reload, and one that is da
   expect((await remote('info')).code).toBe(0)
   writeFileSync(certFile(), 'none')
   daemon.kill('SIGHUP')
-  await eventually('the log to say so', () => /failed to reload the API certificate; keeping the old one/.test(daemon.log()))
+  await eventually('the log to say so', () =>
+    /failed to reload the API certificate; keeping the old one/.test(daemon.log()),
+  )
   expect((await remote('info')).code).toBe(0)
   writeFileSync(certFile(), cert)
 })

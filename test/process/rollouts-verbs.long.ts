@@ -58,7 +58,10 @@ test('a plan is read from a file, flags win, and what is no strategy is refused 
   expect(soaking.waves[0]).toMatchObject({ nodes: 2, state: 'soaking' })
   await shop.verb('abort')
   writeFileSync(file, 'layer: app\nimage: shop:v2\nstrategy: surge\n')
-  expect(await start()).toMatchObject({ code: 5, stderr: expect.stringMatching(/instance driver.*n0.*use --strategy rolling/) })
+  expect(await start()).toMatchObject({
+    code: 5,
+    stderr: expect.stringMatching(/instance driver.*n0.*use --strategy rolling/),
+  })
   writeFileSync(file, 'layer: app\nimage: shop:v2\nstrategy: blue-green\n')
   expect(await start()).toMatchObject({ code: 2, stderr: expect.stringMatching(/plan\.yaml:3: .*rolling, canary/) })
 }, 60_000)

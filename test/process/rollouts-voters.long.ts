@@ -151,7 +151,10 @@ describe('three voters of five that will not come back', () => {
     for (const name of gone) await all.lose(name)
     expect(await all.daemons.get('n0')!.ctl('ledger', 'show', 'web')).toMatchObject({ code: 7 })
     const unnamed = await recover('--lost', 'n1')
-    expect(unnamed).toMatchObject({ code: 5, stderr: expect.stringContaining('do not answer; confirm that each is powered off') })
+    expect(unnamed).toMatchObject({
+      code: 5,
+      stderr: expect.stringContaining('do not answer; confirm that each is powered off'),
+    })
     for (const name of gone) expect(unnamed.stderr).toContain(`--lost ${name}`)
     const alive = await recover(...named(), '--lost', 'n0')
     expect(alive).toMatchObject({ code: 5, stderr: expect.stringContaining('n0 is not an unreachable voter') })

@@ -2,8 +2,8 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import {
   AUDIT_KINDS,
-  type AuditReport,
   type AuditEntryInput,
+  type AuditReport,
   auditGenesis,
   createAuditCheck,
   generateKeyPair,

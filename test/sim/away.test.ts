@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
 import { type Millis, millis, type NodeId, seededRandom } from '../../protocol/index.ts'
 import {
-  type LedgerAction,
   apply,
   createReplacement,
   genesis,
   isRefusal,
+  type LedgerAction,
   type LedgerValue,
   type Refusal,
   type ReplacementInput,

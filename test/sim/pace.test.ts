@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { type Millis, millis, seededRandom } from '../../protocol/index.ts'
-import { createCongestionControl, type CongestionControl } from '../../rollout/index.ts'
+import { type CongestionControl, createCongestionControl } from '../../rollout/index.ts'
 
 /*
  * One link, behind it senders that send what they may at once, in virtual time: bytes wait in front of it in the order in which they
@@ -29,7 +29,12 @@ const CHUNK = 80_000
  * Brings in `total` bytes from four senders, chunk by chunk; `mute` of them have accepted a request and never answer. Chunks come packed to
  * `packed` of what they were asked for as; who has sent one is asked for nothing for a second.
  */
-function run(pace: CongestionControl<number>, { rate, roundTrip, burst }: Link, total: number, { mute = 0, packed = 1 } = {}): Run {
+function run(
+  pace: CongestionControl<number>,
+  { rate, roundTrip, burst }: Link,
+  total: number,
+  { mute = 0, packed = 1 } = {},
+): Run {
   const random = seededRandom(1)
   const agenda: { at: number; what: () => void }[] = []
   const at = (time: number, what: () => void): void => {

@@ -114,7 +114,17 @@ function addressesOf(
 }
 
 /** The TXT record of a member: `key=value` strings (RFC 1464), each cut to the limit of 255 bytes. */
-function textOf({ id, status, class: nodeClass, zone, group, health, taint, drained, layers }: MemberSnapshot): string[] {
+function textOf({
+  id,
+  status,
+  class: nodeClass,
+  zone,
+  group,
+  health,
+  taint,
+  drained,
+  layers,
+}: MemberSnapshot): string[] {
   const pairs = { id, status, class: nodeClass, zone, group, health, taint: taint.join(','), drained: drained ?? '' }
   const versions = layers.map(({ layer, version }) => [`layer.${layer}`, version ?? ''] as const)
   return [...Object.entries(pairs), ...versions].map(([key, value]) => `${key}=${value}`.slice(0, 255))

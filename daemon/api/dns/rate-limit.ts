@@ -1,4 +1,4 @@
-import { type TokenBucket, createTokenBucket } from '../../../membership/index.ts'
+import { createTokenBucket, type TokenBucket } from '../../../membership/index.ts'
 import type { Millis } from '../../../protocol/index.ts'
 import { clientKeyOf } from '../../base/client-key.ts'
 import { isLoopback } from '../../network/address.ts'

@@ -1,7 +1,7 @@
 import { createHash, timingSafeEqual } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 import type { Logger } from 'pino'
-import { type TokenBucket, createTokenBucket } from '../../../membership/index.ts'
+import { createTokenBucket, type TokenBucket } from '../../../membership/index.ts'
 import { FleetError } from '../../../protocol/index.ts'
 import { clientKeyOf } from '../../base/client-key.ts'
 import type { Access } from './access.ts'

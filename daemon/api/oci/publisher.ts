@@ -3,11 +3,11 @@ import type { Readable } from 'node:stream'
 import { type Digest, FleetError, type NodeId, type Pushed, sha256, toFleetError } from '../../../protocol/index.ts'
 import {
   addOciImage,
-  type OciBlob,
-  type OciDescriptor,
   type Hold,
   type ImageStore,
   MEDIA_TYPE,
+  type OciBlob,
+  type OciDescriptor,
   parseDocument,
   storeContent,
 } from '../../../rollout/index.ts'

@@ -9,7 +9,8 @@ import {
   openPlan,
   POLICY,
 } from '../../../protocol/index.ts'
-import { findImage, planRefused } from '../../rollout/index.ts'
+import { planRefused } from '../../ledger/index.ts'
+import { findImage } from '../../rollout/index.ts'
 import type { ClusterDeps, ImageDeps, RolloutDeps } from '../deps.ts'
 import type { Deployers } from '../http/index.ts'
 

@@ -10,7 +10,7 @@ import {
 } from '../../../protocol/index.ts'
 import { isOver, type LedgerValue } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import { type SecretEntry, isByOperator, openNewEntry, versionsToKeep } from '../../host/secrets/index.ts'
+import { isByOperator, openNewEntry, type SecretEntry, versionsToKeep } from '../../host/secrets/index.ts'
 import type { ClusterDeps, HostDeps, NodeDeps, RolloutDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'

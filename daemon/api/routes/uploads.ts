@@ -7,7 +7,7 @@ import {
   sha256,
   type UPLOAD_ROUTES,
 } from '../../../protocol/index.ts'
-import { mib, parseIndexPart, type StoredImage, ImageUploads } from '../../../rollout/index.ts'
+import { ImageUploads, mib, parseIndexPart, type StoredImage } from '../../../rollout/index.ts'
 import type { Retention } from '../../images/index.ts'
 import type { ClusterDeps, ImageDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'

@@ -12,7 +12,7 @@ import type { NodeContext } from '../../cluster/node-context.ts'
 import { openTrust } from '../../cluster/trust/open.ts'
 import type { Config } from '../../config/index.ts'
 import { createLiveConfig, type LiveConfig } from '../../config/live-config.ts'
-import { withAddressLookup, createLibp2pNetwork, type Network } from '../../network/index.ts'
+import { createLibp2pNetwork, type Network, withAddressLookup } from '../../network/index.ts'
 import { createSubscriptions } from '../../network/subscriptions.ts'
 import { createHealthReporter, type HealthReporter } from '../../rollout/index.ts'
 

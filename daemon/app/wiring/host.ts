@@ -12,14 +12,14 @@ import {
   createConsents,
   createDrains,
   createHostAvailability,
+  createHostLock,
   createHostPermits,
   createReboots,
-  createHostLock,
   type Drains,
+  type HostLock,
   type LayerSet,
   prepareLayerDirectories,
   type Reboots,
-  type HostLock,
 } from '../../rollout/index.ts'
 import type { DaemonContext } from './context.ts'
 import { createHostServices, type HostServices } from './host-services.ts'

@@ -14,7 +14,7 @@ import {
   type Images,
   openPins,
 } from '../../images/index.ts'
-import { createReplicator, createReplicaOrders, type Replicator } from '../../images/replicas/index.ts'
+import { createReplicaOrders, createReplicator, type Replicator } from '../../images/replicas/index.ts'
 import { createPushes, type Pushes } from '../../images/tags/index.ts'
 import { imageTagged } from '../../images/tags/reference.ts'
 import type { DaemonContext } from './context.ts'

@@ -10,10 +10,10 @@ import {
   createLayerMembers,
   createRosterPosition,
   createSuccession,
+  type HostLock,
   type Layer,
   type LayerSet,
   openIntentStore,
-  type HostLock,
 } from '../../rollout/index.ts'
 import type { LayerDirectories } from '../../rollout/layer-directories.ts'
 import type { DaemonContext } from './context.ts'

@@ -37,7 +37,13 @@ export async function startServers(deps: ServerDeps, { eventHandlers, random, lo
   const service = createApiHandlers(deps)
   const gc = startPeriodicGc()
   const access = await configuredAccess(node)
-  const api = createApi({ handlers: service, log, metrics: createMetrics(deps, gc), access, deployers: createDeployers(deps) })
+  const api = createApi({
+    handlers: service,
+    log,
+    metrics: createMetrics(deps, gc),
+    access,
+    deployers: createDeployers(deps),
+  })
   for (const address of apiAddresses(node)) await api.listen(address)
   const web = await serveWeb({ address: node.config.web, api, log })
   const serf = await serveSerf({ node, cluster: deps.cluster, eventHandlers }, log)

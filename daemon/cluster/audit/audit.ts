@@ -2,8 +2,8 @@ import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { createTokenBucket } from '../../../membership/index.ts'
 import {
-  type AuditTail,
   type AuditEntryInput,
+  type AuditTail,
   type Millis,
   millis,
   type NodeId,
@@ -27,7 +27,9 @@ const RETENTION = { time: 400 * 86_400_000, bytes: 256 * 1024 * 1024 }
 /** How often retention is applied. */
 const TRIM_INTERVAL_MS = 6 * 60 * 60_000
 
-export interface NewAuditEntry extends Partial<Omit<AuditEntryInput, 'kind' | 'text'>>, Pick<AuditEntryInput, 'kind' | 'text'> {
+export interface NewAuditEntry
+  extends Partial<Omit<AuditEntryInput, 'kind' | 'text'>>,
+    Pick<AuditEntryInput, 'kind' | 'text'> {
   /** Another party can trigger this entry at will, so it is rate-limited. */
   readonly outsider?: true
 }

@@ -19,13 +19,13 @@ import type { Trust } from '../trust/index.ts'
 import type { Audit } from './audit.ts'
 import type { AuditPosition } from './segments.ts'
 import {
+  type AuditLogPage,
   decodeFrom,
   decodeHeads,
   decodePage,
   encodeFrom,
   encodeNode,
   encodePage,
-  type AuditLogPage,
   pageOf,
   SERVICE,
 } from './wire.ts'
@@ -40,7 +40,8 @@ const REQUEST_TIMEOUT_MS = 5_000
 const PAGE_RATE = { burst: 512, rate: 16 }
 
 const BEGINNING: AuditPosition = { entry: 1, line: 0 }
-const isAfter = (a: AuditPosition, b: AuditPosition): boolean => a.entry > b.entry || (a.entry === b.entry && a.line > b.line)
+const isAfter = (a: AuditPosition, b: AuditPosition): boolean =>
+  a.entry > b.entry || (a.entry === b.entry && a.line > b.line)
 
 /** The result of verifying one log. `error` is set if it could not be read to the end. */
 export interface VerifiedLog {

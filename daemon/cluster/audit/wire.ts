@@ -9,7 +9,7 @@ import {
   MAX_AUDIT_LINE_BYTES,
   type NodeId,
 } from '../../../protocol/index.ts'
-import type { AuditSegments, AuditPosition } from './segments.ts'
+import type { AuditPosition, AuditSegments } from './segments.ts'
 
 /**
  * RPC services: `log` returns a page of the callee's own log, and `heads` the heads that it holds of any node's log.

@@ -14,11 +14,11 @@ import {
   type Random,
   toFleetError,
 } from '../../../protocol/index.ts'
-import { type HeadList, type StoredHead, NO_HEADS, takeHead } from '../../../rollout/index.ts'
+import { type HeadList, NO_HEADS, type StoredHead, takeHead } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { Database } from '../../base/state/index.ts'
 import { encodeEvents } from '../../network/events-topic.ts'
-import type { Network, GossipVerdict } from '../../network/index.ts'
+import type { GossipVerdict, Network } from '../../network/index.ts'
 import type { Trust } from '../trust/index.ts'
 import type { Audit } from './audit.ts'
 import { decodeNode, encodeHeads, SERVICE } from './wire.ts'

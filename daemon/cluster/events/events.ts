@@ -28,7 +28,7 @@ import {
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import { createWakeTimer } from '../../base/wake-timer.ts'
 import { encodeEvents } from '../../network/events-topic.ts'
-import type { Network, NetworkEvents, GossipVerdict } from '../../network/index.ts'
+import type { GossipVerdict, Network, NetworkEvents } from '../../network/index.ts'
 import type { EventBus, UserEvent } from '../event-bus.ts'
 import type { Trust } from '../trust/index.ts'
 import { openJournal } from './journal.ts'

@@ -1,22 +1,22 @@
 import { setMaxListeners } from 'node:events'
 import type { Logger } from 'pino'
 import {
-  type TokenBucket,
-  createTokenBucket,
   createMembership,
+  createTokenBucket,
   decodeFrame,
   decodeGossip,
   encodeFrame,
   type Frame,
   type GossipKind,
   type MemberEvent,
+  type MemberSnapshot,
   type Membership,
   type MembershipEffect,
   type MembershipInput,
-  type MemberSnapshot,
   type Profile,
   type SelfRecord,
   type SelfVitals,
+  type TokenBucket,
   type VerifiedStatement,
 } from '../../../membership/index.ts'
 import {
@@ -38,7 +38,7 @@ import {
 } from '../../../protocol/index.ts'
 import type { Stores } from '../../base/state/index.ts'
 import { pause } from '../../base/time-limit.ts'
-import { DialError, type Network, type NetworkEvents, type GossipVerdict } from '../../network/index.ts'
+import { DialError, type GossipVerdict, type Network, type NetworkEvents } from '../../network/index.ts'
 import type { Trust } from '../trust/index.ts'
 import { checkDocument } from './documents.ts'
 import { watchLoopDelay } from './loop-delay.ts'

@@ -9,7 +9,9 @@ import type { MembersEvent } from '../event-bus.ts'
  * `overdue` is reported as `failed`. A member that returns is a `join` only if its absence was reported. An `update`
  * needs changed labels or addresses. Failures from before `since` are not reported, because handlers may page people.
  */
-export function createSerfEventMapper(since: Millis): (event: MemberEvent, member: MemberSnapshot) => MembersEvent | undefined {
+export function createSerfEventMapper(
+  since: Millis,
+): (event: MemberEvent, member: MemberSnapshot) => MembersEvent | undefined {
   /** Members last reported as present, with their labels at that time. */
   const present = new Map<NodeId, string>()
   /** Members last reported as failed or left. */

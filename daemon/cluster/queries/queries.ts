@@ -18,7 +18,7 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import { encodeEvents } from '../../network/events-topic.ts'
-import type { Network, GossipVerdict } from '../../network/index.ts'
+import type { GossipVerdict, Network } from '../../network/index.ts'
 import type { IncomingQuery } from '../event-bus.ts'
 import type { LocalMember, MemberReader } from '../members/index.ts'
 import type { Trust } from '../trust/index.ts'
@@ -64,7 +64,10 @@ export interface Queries {
   /** The Lamport clock of queries. */
   ltime(): number
   /** Handlers for gossiped queries, and for answers that could not be delivered directly. */
-  readonly gossip: { query(statement: Uint8Array, from: NodeId): GossipVerdict; answer(statement: Uint8Array): GossipVerdict }
+  readonly gossip: {
+    query(statement: Uint8Array, from: NodeId): GossipVerdict
+    answer(statement: Uint8Array): GossipVerdict
+  }
   stop(): void
 }
 

@@ -7,8 +7,8 @@ import {
   encode,
   FleetError,
   fields,
-  LIMITS,
   issueText,
+  LIMITS,
 } from '../../../protocol/index.ts'
 
 /** The RPC service on which an asker receives one answer directly from its author. */

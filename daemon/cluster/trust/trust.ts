@@ -18,9 +18,9 @@ import {
   type StatementKind,
   sign,
   toFleetError,
-  withStoredRevocation,
   withPolicy,
   withRevocation,
+  withStoredRevocation,
 } from '../../../protocol/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { Admission } from '../../network/index.ts'

@@ -1,8 +1,8 @@
 import type { Logger } from 'pino'
 import {
+  type DriftReport,
   type Evidence,
   FleetError,
-  type DriftReport,
   type LayerDrift,
   type MarkOrder,
   type Millis,
@@ -17,7 +17,7 @@ import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'
 import type { DriverHealth, DriverSlots, DriverSteps } from '../drivers/index.ts'
 import { LOG_TAIL_BYTES, shrinkToLimit, withContent } from '../evidence/index.ts'
-import { createReadPace } from './pace.ts'
+import { createReadPace } from './read-limiter.ts'
 
 /** The read rate of a drift scan. It takes about 1% of a disk and of a core. */
 const SCAN_BYTES_PER_SECOND = 8 * 1024 * 1024

@@ -1,9 +1,9 @@
 import { basename, resolve } from 'node:path'
 import { FleetError } from '../../../protocol/index.ts'
+import { createBaseDriver, type DriverInit } from './base-driver.ts'
 import type { AgentConfig } from './config.ts'
 import type { Driver } from './driver.ts'
-import { createLauncherFiles, type LauncherRollback } from './launch.ts'
-import { createBaseDriver, type DriverInit } from './slotted.ts'
+import { createLauncherFiles, type LauncherRollback } from './launcher-files.ts'
 
 /**
  * The `agent` driver, with which fleetd replaces itself. A flip points the launcher at the other slot and exits; the

@@ -3,11 +3,11 @@ import { join } from 'node:path'
 import * as z from 'zod'
 import { type Digest, FleetError, parseDigest } from '../../../protocol/index.ts'
 import { writeDurably } from '../../base/state/index.ts'
+import { createBaseDriver, type DriverInit } from './base-driver.ts'
 import type { ExecConfig } from './config.ts'
 import { type Driver, flipFailure } from './driver.ts'
-import { createProgramRecord } from './program-record.ts'
-import { createBaseDriver, type DriverInit } from './slotted.ts'
-import { runInstallCommand } from './step.ts'
+import { runInstallCommand } from './install-command.ts'
+import { createProgramRecord } from './process/program-record.ts'
 
 /**
  * The `exec` driver: the operator's commands install the image, for example by switching partitions, setting a

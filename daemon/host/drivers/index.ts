@@ -12,7 +12,7 @@ import { createServiceDriver } from './service.ts'
 import { createSupervisedDriver, type SupervisedInit } from './supervised.ts'
 import { configuredWorkload } from './workload.ts'
 
-export { isRoot } from './accounts.ts'
+export type { DriverInit, Succession } from './base-driver.ts'
 export { type LayerConfig, layerSchema } from './config.ts'
 export {
   type ActiveSettings,
@@ -27,14 +27,14 @@ export {
   type ProgramState,
   type SlotInfo,
 } from './driver.ts'
-export { stopOrphanedPrograms } from './forgotten.ts'
 export { describeCommandEnd } from './hooks.ts'
-export { LOG_FILE, type LogView, withLog } from './log-view.ts'
-export { PINNED_SETTINGS, readPins } from './pinned-settings.ts'
+export { LOG_FILE, type LogView, withLog } from './logs/log-view.ts'
+export { isRoot } from './process/accounts.ts'
+export { stopOrphanedPrograms } from './process/orphans.ts'
 export type { ProgramHost } from './runtime.ts'
 export { createRuntimes } from './runtimes.ts'
-export type { DriverInit, Succession } from './slotted.ts'
-export { unitIn } from './unit.ts'
+export { PINNED_SETTINGS, readPins } from './slots/pinned-settings.ts'
+export { unitIn } from './systemd-unit.ts'
 export { releaseWorkload } from './workload.ts'
 
 /** Without `config` the layer runs releases, which bring their own settings. */

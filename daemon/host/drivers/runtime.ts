@@ -1,7 +1,7 @@
 import type { Logger } from 'pino'
 import type { Digest, Manifest, NodeId, RunSettings } from '../../../protocol/index.ts'
 import type { Shell } from '../../base/command.ts'
-import type { Invocation } from './program.ts'
+import type { Invocation } from './process/program.ts'
 import type { Workload } from './workload.ts'
 
 /** What the host gives to the programs that it supervises, and what it allows them. */

@@ -1,6 +1,6 @@
 import { type Digest, FleetError } from '../../../protocol/index.ts'
-import { createContainerRuntime } from './container-runtime.ts'
-import { createProcessRuntime } from './process-runtime.ts'
+import { createContainerRuntime } from './container/container-runtime.ts'
+import { createProcessRuntime } from './process/process-runtime.ts'
 import type { ProgramInstance, Runtime, RuntimeInit } from './runtime.ts'
 import { expandRun, missingTags, type Workload } from './workload.ts'
 

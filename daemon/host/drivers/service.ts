@@ -3,10 +3,10 @@ import { readlink, rename, rm, symlink } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { syncDirectory, writeDurably } from '../../base/state/index.ts'
 import { pause } from '../../base/time-limit.ts'
+import { createBaseDriver, type DriverInit } from './base-driver.ts'
 import type { ServiceConfig } from './config.ts'
 import type { Driver } from './driver.ts'
-import { createBaseDriver, type DriverInit } from './slotted.ts'
-import { createUnit, type UnitState } from './unit.ts'
+import { createUnit, type UnitState } from './systemd-unit.ts'
 
 /** How often the unit's state is polled. Each poll runs systemctl for a few milliseconds. */
 const POLL_INTERVAL_MS = 2_000

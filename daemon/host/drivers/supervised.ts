@@ -3,19 +3,19 @@ import { join } from 'node:path'
 import { type Digest, FleetError, type Health } from '../../../protocol/index.ts'
 import type { Shell } from '../../base/command.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import type { Driver, FlipOptions } from './driver.ts'
-import { createPinnedSettings, PINNED_SETTINGS, type Pin } from './pinned-settings.ts'
-import { createProgram, type Program, type ProgramSpec } from './program.ts'
-import type { ProgramHost, ProgramInstance } from './runtime.ts'
-import { createRuntimes, type Runtimes } from './runtimes.ts'
-import { unseal } from './slot-tree.ts'
 import {
   createBaseDriver,
   type DriverInit,
   type DriverRunner,
   type PerImageSettings,
   type RunnerContext,
-} from './slotted.ts'
+} from './base-driver.ts'
+import type { Driver, FlipOptions } from './driver.ts'
+import { createProgram, type Program, type ProgramSpec } from './process/program.ts'
+import type { ProgramHost, ProgramInstance } from './runtime.ts'
+import { createRuntimes, type Runtimes } from './runtimes.ts'
+import { createPinnedSettings, PINNED_SETTINGS, type Pin } from './slots/pinned-settings.ts'
+import { unseal } from './slots/seal.ts'
 import { DEFAULT_RUN, isSameWorkload, releaseWorkload, type Workload, withImmediate } from './workload.ts'
 
 /** After this long in good health, a program's settings count as proven. */

@@ -8,12 +8,12 @@ import {
   decode,
   encode,
   FleetError,
+  issueText,
   LIMITS,
   type LogTotals,
   type LogUpdate,
   type Millis,
   type NodeId,
-  issueText,
 } from '../../../protocol/index.ts'
 import { withDeadline } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'

@@ -21,7 +21,7 @@ import {
 import type { DataDir } from '../../base/state/index.ts'
 import { createWakeTimer, type WakeTimer } from '../../base/wake-timer.ts'
 import type { Audit } from '../../cluster/audit/index.ts'
-import { type Checks, createChecks } from '../drivers/checks.ts'
+import { type Checks, createChecks } from '../drivers/checks/checks.ts'
 import { runHook } from '../drivers/hooks.ts'
 import type { PromisesConfig } from './config.ts'
 

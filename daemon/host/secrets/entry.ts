@@ -56,7 +56,12 @@ export function entryOf(statement: Statement<Secret>, payload: Uint8Array | null
 }
 
 /** Verifies a newly submitted entry. Only an operator of the current policy may sign one. */
-export function openNewEntry(authority: Authority, bytes: Uint8Array, payload: Uint8Array | null, now: Millis): SecretEntry {
+export function openNewEntry(
+  authority: Authority,
+  bytes: Uint8Array,
+  payload: Uint8Array | null,
+  now: Millis,
+): SecretEntry {
   const statement = openStatement(authority, bytes)
   if (!isByOperator(authority, statement)) throw notByOperator()
   assertNotFromTheFuture(statement, now)
@@ -65,4 +70,5 @@ export function openNewEntry(authority: Authority, bytes: Uint8Array, payload: U
 
 export const textOf = (payload: Uint8Array): string => Buffer.from(payload.subarray(SECRET_SALT_BYTES)).toString()
 
-export const sizeOf = ({ statement, payload }: SecretEntry): number => statement.bytes.byteLength + (payload?.byteLength ?? 0)
+export const sizeOf = ({ statement, payload }: SecretEntry): number =>
+  statement.bytes.byteLength + (payload?.byteLength ?? 0)

@@ -8,7 +8,7 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import type { Audit, NewAuditEntry } from '../../cluster/audit/index.ts'
-import { type SecretEntry, entryOf, openStatement, sizeOf } from './entry.ts'
+import { entryOf, openStatement, type SecretEntry, sizeOf } from './entry.ts'
 import type { PeersInit, SecretPeers } from './peers.ts'
 import type { SecretStore } from './store.ts'
 import { type PackedEntry, pageOf, type RequestOf, type ResponseOf } from './wire.ts'

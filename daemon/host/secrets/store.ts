@@ -14,7 +14,7 @@ import {
 } from '../../../protocol/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import { diskError, syncDirectory, writeDurably } from '../../base/state/index.ts'
-import { type SecretEntry, entryOf, sizeOf } from './entry.ts'
+import { entryOf, type SecretEntry, sizeOf } from './entry.ts'
 import { versionsInSlots } from './slots.ts'
 import { fatesOf, isRemoval } from './versions.ts'
 import { packedEntry, parse } from './wire.ts'

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { type Health, type LayerStatus, LIMITS, type Service, type ServiceVitals } from '../../../protocol/index.ts'
-import { type Checks, createChecks } from '../drivers/checks.ts'
+import { type Checks, createChecks } from '../drivers/checks/checks.ts'
 import type { ActiveSettings } from '../drivers/index.ts'
 import type { ServicesConfig } from './config.ts'
 

@@ -2,4 +2,4 @@
 // Each node computes by itself whether it is a holder (rollout/swarm/replicas) and downloads through the swarm.
 
 export { createReplicaOrders, type ReplicaOrders } from './orders.ts'
-export { createReplicator, type Replicator, type ReplicaStatus } from './replicator.ts'
+export { createReplicator, type ReplicaStatus, type Replicator } from './replicator.ts'

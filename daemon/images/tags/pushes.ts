@@ -21,15 +21,15 @@ import type { Database } from '../../base/state/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Trust } from '../../cluster/trust/index.ts'
 import { encodeEvents } from '../../network/events-topic.ts'
-import type { Network, GossipVerdict } from '../../network/index.ts'
+import type { GossipVerdict, Network } from '../../network/index.ts'
 import { createPushRateLimiter } from './rate-limit.ts'
 import {
   decodeIds,
-  decodeSyncRequest,
   decodeStatements,
+  decodeSyncRequest,
   encodeIds,
-  encodeSyncRequest,
   encodeStatements,
+  encodeSyncRequest,
   MAX_STATEMENTS,
   SERVICE,
 } from './wire.ts'

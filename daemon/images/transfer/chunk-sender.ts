@@ -11,9 +11,9 @@ import {
   encodeMessage,
   encodeRunInPlace,
   MAX_RUN_BYTES,
-  type SwarmMessage,
   RUN_HEAD_BYTES,
   runTail,
+  type SwarmMessage,
 } from './wire.ts'
 
 /** A patch is sent only if it is at most this share of its chunk's size. */

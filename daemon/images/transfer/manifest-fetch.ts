@@ -22,12 +22,12 @@ import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
 import { linkedFirst } from './neighbours.ts'
 import {
-  type ManifestResponse,
   decodeManifestResponse,
   encodeManifestRequest,
   INDEX_PART_BYTES,
   MAX_RUNS,
   type ManifestRequest,
+  type ManifestResponse,
   SERVICE,
   SHORT_NAMES_PER_PART,
 } from './wire.ts'

@@ -1,5 +1,5 @@
 import { type ChunkRef, encodeIndex, INDEX_ENTRY_BYTES, indexPart, shortNames } from '../../../protocol/index.ts'
-import { type ManifestResponse, INDEX_PART_BYTES, type ManifestRequest, SHORT_NAMES_PER_PART } from './wire.ts'
+import { INDEX_PART_BYTES, type ManifestRequest, type ManifestResponse, SHORT_NAMES_PER_PART } from './wire.ts'
 
 /** Returns the requested portion of an index, at most INDEX_PART_BYTES. */
 export function indexResponse(

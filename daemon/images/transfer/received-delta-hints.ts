@@ -1,4 +1,4 @@
-import { type TokenBucket, createTokenBucket } from '../../../membership/index.ts'
+import { createTokenBucket, type TokenBucket } from '../../../membership/index.ts'
 import { type Millis, makePatch, type NodeId } from '../../../protocol/index.ts'
 import { MAX_HINTS, type SwarmMessage } from './wire.ts'
 

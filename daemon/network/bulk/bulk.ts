@@ -13,8 +13,8 @@ import type { Channel } from '../network.ts'
 import { isRelayed } from '../relay/index.ts'
 import type { SessionRequestHandler } from '../rpc.ts'
 import type { Session } from '../sessions.ts'
-import { BULK_SERVICE, decodeOffer, encodeOffer, OFFER_LIFETIME, type BulkOffer, SIZES } from './offer.ts'
-import { bulkConnect, bulkServer, type TlsEndpoint, HANDSHAKE_TIMEOUT, socketFrames } from './tls.ts'
+import { BULK_SERVICE, type BulkOffer, decodeOffer, encodeOffer, OFFER_LIFETIME, SIZES } from './offer.ts'
+import { bulkConnect, bulkServer, HANDSHAKE_TIMEOUT, socketFrames, type TlsEndpoint } from './tls.ts'
 
 /** Unused offers per peer, which also limits its pending connections. */
 const MAX_OFFERS = 32

@@ -71,7 +71,11 @@ export function bulkServer(
 let secureContext: SecureContext | undefined
 
 /** Connects with the offer's pre-shared key. Rejects if the server is unreachable or does not know the key. */
-export async function bulkConnect({ host, port }: Endpoint, offer: BulkOffer, signal: AbortSignal): Promise<TlsEndpoint> {
+export async function bulkConnect(
+  { host, port }: Endpoint,
+  offer: BulkOffer,
+  signal: AbortSignal,
+): Promise<TlsEndpoint> {
   secureContext ??= createSecureContext(SUITES)
   const { onread, of } = piecesFor()
   // Node.js takes `onread` as for any socket (net.md, "new net.Socket"); its declared type lacks it.

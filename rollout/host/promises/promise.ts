@@ -7,7 +7,7 @@ import {
   type PromiseState,
   type PromiseVitals,
 } from '../../../protocol/index.ts'
-import { counted, hoursSchema, keptShare } from './hours.ts'
+import { counted, hoursSchema, keptShare } from './uptime.ts'
 
 export const PROMISE_TIMES_MS = {
   /** The interval of uptime accounting. A much longer gap means that the host slept, and is not counted. */

@@ -2,11 +2,11 @@
 export {
   applyLocally,
   decodeLocal,
-  encodeLocal,
   effectiveLedger,
+  encodeLocal,
   isLocalToken,
   type LocalLedger,
   localGenesis,
 } from './ledger.ts'
-export { singleNodePlan } from './part.ts'
-export { type ReconcileStep, nextReconcileStep, refusalOf, type ReconcileInput } from './reconcile.ts'
+export { nextReconcileStep, type ReconcileInput, type ReconcileStep, refusalOf } from './reconcile.ts'
+export { singleNodePlan } from './single-node-plan.ts'

@@ -4,7 +4,7 @@ import { decodeValue, encodeValue } from '../messages.ts'
 import { isRefusal } from '../refusal.ts'
 import { isOver } from '../stages.ts'
 import type { LedgerAction, LedgerValue, Refusal } from '../value.ts'
-import { singleNodePlan } from './part.ts'
+import { singleNodePlan } from './single-node-plan.ts'
 
 /**
  * A node's local ledger. The node is its only voter and proposer, so its own disk is the quorum. It uses the same
@@ -60,7 +60,11 @@ function begin(
  * Which ledger the node follows. The group's takes over once it has a later generation, unless that one is also local.
  * `newest` is the plan that the group's ledger names, if known.
  */
-export function effectiveLedger(own: LedgerValue, group: LedgerValue | undefined, newest: Plan | undefined): 'own' | 'group' {
+export function effectiveLedger(
+  own: LedgerValue,
+  group: LedgerValue | undefined,
+  newest: Plan | undefined,
+): 'own' | 'group' {
   if (own.generation === 0) return 'group'
   if (group === undefined || group.generation <= own.generation) return 'own'
   return newest?.coordination === 'local' ? 'own' : 'group'

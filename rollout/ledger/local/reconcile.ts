@@ -49,7 +49,10 @@ export function nextReconcileStep(situation: ReconcileInput): ReconcileStep | un
 }
 
 /** Why this node will not start a local plan, if there is a reason. The signatures have already been verified. */
-export function refusalOf(plan: Statement<Plan>, { node, own, group, plans, now }: ReconcileInput): Refusal | undefined {
+export function refusalOf(
+  plan: Statement<Plan>,
+  { node, own, group, plans, now }: ReconcileInput,
+): Refusal | undefined {
   const { generation, layer, coordination, roster, notAfter } = plan.body
   if (coordination !== 'local') return refuse('phase', `plan ${generation} needs permits from the group's ledger`)
   if (!roster.includes(node)) return refuse('not-in-roster', `plan ${generation} does not name this node`)
@@ -83,7 +86,12 @@ export function refusalOf(plan: Statement<Plan>, { node, own, group, plans, now 
  * Whether the current local plan must finish before a plan for another layer starts. It need not if it is stalled (it
  * may be waiting for that very plan) or if the group has moved on.
  */
-function mustFinishFirst({ value, plan }: LocalLedger, plans: ReconcileInput['plans'], node: NodeId, now: Millis): boolean {
+function mustFinishFirst(
+  { value, plan }: LocalLedger,
+  plans: ReconcileInput['plans'],
+  node: NodeId,
+  now: Millis,
+): boolean {
   if (plan === null || isOver(value.phase) || value.phase === 'paused') return false
   if (value.phase !== 'reversing' && now > plan.body.notAfter) return false
   const isFollowed = plans.some(
@@ -102,8 +110,16 @@ function phaseIn(group: LedgerValue | undefined, { id, body }: Statement<Plan>):
   return group.history.find(({ plan }) => plan === id)?.end?.phase ?? 'aborted'
 }
 
-function commandToApply({ value }: LocalLedger, phase: RolloutPhase, { reason }: LedgerValue): ReconcileStep | undefined {
-  const order = (action: Extract<ReconcileStep, { type: 'obey' }>['action']): ReconcileStep => ({ type: 'obey', action, reason })
+function commandToApply(
+  { value }: LocalLedger,
+  phase: RolloutPhase,
+  { reason }: LedgerValue,
+): ReconcileStep | undefined {
+  const order = (action: Extract<ReconcileStep, { type: 'obey' }>['action']): ReconcileStep => ({
+    type: 'obey',
+    action,
+    reason,
+  })
   switch (phase) {
     case 'paused':
       return value.phase === 'rolling' || value.phase === 'soaking' ? order('pause') : undefined

@@ -69,7 +69,10 @@ export function validatePlan(plan: Statement<Plan>, around: PlanValidationContex
   return overPolicy(plan.body, around) ?? overGrant(plan, around)
 }
 
-function overGrant(plan: Statement<Plan>, { policy, members, value, isCurrent }: PlanValidationContext): PlanRejection | undefined {
+function overGrant(
+  plan: Statement<Plan>,
+  { policy, members, value, isCurrent }: PlanValidationContext,
+): PlanRejection | undefined {
   if (!isDeployerPlan(policy, plan)) return undefined
   const { generation, group } = plan.body
   const ids = members.map(({ id }) => id)

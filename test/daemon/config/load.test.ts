@@ -301,7 +301,10 @@ describe('what is refused', () => {
       'layers:\n  app:\n    driver: docker',
       'f.yaml:3: layers.app.driver: expected one of process, container, service, exec, agent, instance, found "docker"',
     ],
-    ['layers:\n  app:\n    driver: process', 'f.yaml:2: layers.app.command: expected a command line, or a list of the program and its arguments, found nothing'],
+    [
+      'layers:\n  app:\n    driver: process',
+      'f.yaml:2: layers.app.command: expected a command line, or a list of the program and its arguments, found nothing',
+    ],
   ])('names what was found and what was expected: %j', async (yaml, message) => {
     expect(await refusalOf(yaml)).toBe(message)
   })

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import { createForwarder, type Forwarder } from '../../../daemon/ledger/forwarder.ts'
 import type { Network } from '../../../daemon/network/index.ts'
 import { encode, generateKeyPair, type Millis, type NodeId, nodeIdOf } from '../../../protocol/index.ts'
-import { type LedgerAction, genesis, type ProposerOutcome } from '../../../rollout/index.ts'
+import { genesis, type LedgerAction, type ProposerOutcome } from '../../../rollout/index.ts'
 import { createMemoryHub, type MemoryHub } from '../../support/memory-network.ts'
 import { admissionOf, soon } from '../network/support.ts'
 

@@ -6,7 +6,7 @@ import type { MultiaddrConnection } from '@libp2p/interface'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import fc from 'fast-check'
 import { afterEach, expect, test } from 'vitest'
-import { rawSocketProtector, directNoise } from '../../../daemon/network/encryption.ts'
+import { directNoise, rawSocketProtector } from '../../../daemon/network/encryption.ts'
 import { silentLogger } from '../../../daemon/network/silent-logger.ts'
 import { soon } from './support.ts'
 

@@ -18,7 +18,10 @@ test('a frame that comes in crumbs is given up before they fill the memory, howe
   const frame = encode.single(new Uint8Array(64 * 1024)).subarray()
   const byByte = (bytes: Uint8Array): Uint8Array[] => Array.from(bytes, byte => Uint8Array.of(byte))
   const whole = frames(streamOf(...byByte(frame)), 64 * 1024)
-  await expect(whole.incoming.next()).rejects.toMatchObject({ code: 'corrupt', message: 'frame arrived in too many fragments' })
+  await expect(whole.incoming.next()).rejects.toMatchObject({
+    code: 'corrupt',
+    message: 'frame arrived in too many fragments',
+  })
   // What is small may be as crumbled as it likes, for ever: each frame is counted anew.
   const small = encode.single(new Uint8Array(200)).subarray()
   let read = 0

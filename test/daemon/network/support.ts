@@ -1,5 +1,5 @@
 import pino from 'pino'
-import type { Admission, NetworkEvents, Topic, GossipVerdict } from '../../../daemon/network/index.ts'
+import type { Admission, GossipVerdict, NetworkEvents, Topic } from '../../../daemon/network/index.ts'
 import { type Address, generateKeyPair, type KeyPair, type NodeId, nodeIdOf } from '../../../protocol/index.ts'
 
 export const quiet = pino({ level: process.env.TEST_LOG ?? 'silent' })

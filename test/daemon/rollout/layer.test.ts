@@ -1,9 +1,9 @@
 import { pino } from 'pino'
 import { afterEach, expect, test } from 'vitest'
 import type { Driver } from '../../../daemon/host/drivers/index.ts'
-import { createLayer, createHostLock, type Layer } from '../../../daemon/rollout/index.ts'
+import { createHostLock, createLayer, type Layer } from '../../../daemon/rollout/index.ts'
 import { type Digest, type Millis, seededRandom } from '../../../protocol/index.ts'
-import { type LedgerAction, apply, genesis, type Intent, isRefusal, type LedgerValue } from '../../../rollout/index.ts'
+import { apply, genesis, type Intent, isRefusal, type LedgerAction, type LedgerValue } from '../../../rollout/index.ts'
 import { image, NODES, NOW, plan } from '../../rollout/ledger/fixtures.ts'
 import { eventually } from '../../support/wait.ts'
 

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { createRolloutTimers } from '../../../daemon/rollout/rollout-timers.ts'
 import { millis, type Plan, type Statement, seededRandom } from '../../../protocol/index.ts'
-import { type LedgerAction, apply, isRefusal, type LedgerValue } from '../../../rollout/index.ts'
+import { apply, isRefusal, type LedgerAction, type LedgerValue } from '../../../rollout/index.ts'
 import { quiet } from '../network/support.ts'
 
 const MINUTE = 60_000

@@ -1,13 +1,13 @@
 import {
-  type ManifestResponse,
+  decodeManifestRequest,
   decodeManifestResponse,
   decodeMessage,
-  decodeManifestRequest,
+  encodeManifestRequest,
   encodeManifestResponse,
   encodeMessage,
-  encodeManifestRequest,
-  type SwarmMessage,
   type ManifestRequest,
+  type ManifestResponse,
+  type SwarmMessage,
 } from '../../../daemon/images/transfer/wire.ts'
 import {
   applyPatch,

@@ -1,4 +1,5 @@
 import {
+  type AuditLogPage,
   decodeFrom,
   decodeHeads,
   decodeNode,
@@ -7,21 +8,20 @@ import {
   encodeHeads,
   encodeNode,
   encodePage,
-  type AuditLogPage,
 } from '../../../daemon/cluster/audit/wire.ts'
 import {
   auditGenesis,
   createAuditCheck,
+  type DriftReport,
   decode,
   type Evidence,
   encode,
   encodeEvidence,
   FleetError,
-  type DriftReport,
-  parseDriftReport,
   LIMITS,
   nextEntry,
   openEvidence,
+  parseDriftReport,
 } from '../../../protocol/index.ts'
 import { image } from '../../rollout/ledger/fixtures.ts'
 import { assertSame, crowd, HOSTILE, nils, type Target } from '../target.ts'
@@ -101,7 +101,8 @@ export const keptReport: Target = {
     encode(crowd(60_000)),
   ],
   run: input => parseDriftReport(decode(input, LIMITS.rpcMessage)),
-  verify: (value: DriftReport) => assertSame('a report', value, parseDriftReport(decode(encode(value), LIMITS.rpcMessage))),
+  verify: (value: DriftReport) =>
+    assertSame('a report', value, parseDriftReport(decode(encode(value), LIMITS.rpcMessage))),
 }
 
 const evidence: Evidence = {

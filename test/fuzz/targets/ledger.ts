@@ -1,6 +1,5 @@
 import { encode, LIMITS, openPlan } from '../../../protocol/index.ts'
 import {
-  type LedgerAction,
   apply,
   decodeOutcome,
   decodeProposal,
@@ -14,6 +13,7 @@ import {
   encodeValue,
   genesis,
   isRefusal,
+  type LedgerAction,
   type LedgerValue,
   type ProposerOutcome,
   type VoterReply,

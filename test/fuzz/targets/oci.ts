@@ -3,11 +3,11 @@ import { isReference, type OciResource, parseResourcePath, sha256Of } from '../.
 import { parseContentRange, parseRange } from '../../../daemon/api/oci/ranges.ts'
 import {
   decodeIds,
-  decodeSyncRequest,
   decodeStatements,
+  decodeSyncRequest,
   encodeIds,
-  encodeSyncRequest,
   encodeStatements,
+  encodeSyncRequest,
   type PushSyncRequest,
 } from '../../../daemon/images/tags/wire.ts'
 import { encode, FleetError, LIMITS } from '../../../protocol/index.ts'

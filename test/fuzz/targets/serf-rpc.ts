@@ -1,5 +1,5 @@
 import { encode } from '@msgpack/msgpack'
-import { decodeMap, headerSchema, type RequestHeader, parseMessage } from '../../../daemon/api/serf/codec.ts'
+import { decodeMap, headerSchema, parseMessage, type RequestHeader } from '../../../daemon/api/serf/codec.ts'
 import { COMMANDS, type Command } from '../../../daemon/api/serf/commands/index.ts'
 import { createFramer } from '../../../daemon/api/serf/framer.ts'
 import { SERF_LIMITS } from '../../../daemon/api/serf/limits.ts'

@@ -94,7 +94,9 @@ describe.skipIf(!isPossible)('a container', { timeout: TIMEOUT_MS }, () => {
     await hosts[1]!.exited()
     expect(await answers(port)).toEqual(['v2', 'v2'])
     hosts[1] = await hosts[1]!.restart()
-    await eventually('the adoption', () => hosts[1]!.log().includes('adopted the program that was running before fleetd restarted'))
+    await eventually('the adoption', () =>
+      hosts[1]!.log().includes('adopted the program that was running before fleetd restarted'),
+    )
     await untilAlive(hosts[0], 2)
     expect(await containersOf('archive')).toBe(before)
 

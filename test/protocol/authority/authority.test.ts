@@ -21,9 +21,9 @@ import {
   SUSPICION,
   sign,
   VITALS,
-  withStoredRevocation,
   withPolicy,
   withRevocation,
+  withStoredRevocation,
 } from '../../../protocol/index.ts'
 import { at, fleet, HOUR, keys, NOW, nextPolicy, node, policy, refusal, signedRecord, thrown } from '../fleet.ts'
 

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { LIMITS, type Millis, sha256 } from '../../../protocol/index.ts'
-import { type StoredHead, NO_HEADS, takeHead } from '../../../rollout/index.ts'
+import { NO_HEADS, type StoredHead, takeHead } from '../../../rollout/index.ts'
 
 /** Entry `seq` of one of two logs that are the same up to, and without, `from`. */
 const head = (seq: number, log = 'a', from = 0, epoch = 1): StoredHead => ({

@@ -1,7 +1,7 @@
 import { chmodSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { seal, unseal } from '../../../daemon/host/drivers/slot-tree.ts'
+import { seal, unseal } from '../../../daemon/host/drivers/slots/seal.ts'
 import type { Digest } from '../../../protocol/index.ts'
 import {
   buildImage,

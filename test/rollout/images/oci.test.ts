@@ -6,9 +6,9 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import { decode, encode, encodeManifest, openManifest, sha256 } from '../../../protocol/index.ts'
 import {
   addOciImage,
-  type OciBlob,
   type ImageStore,
   MAX_DOCUMENT_BYTES,
+  type OciBlob,
   openStore,
   parseDocument,
   spansOf,

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { type ChunkRef, encodeIndex, type Millis, sha256, UPLOAD_LIMITS } from '../../../protocol/index.ts'
-import { decideCollection, type ImageStore, openStore, ImageUploads } from '../../../rollout/index.ts'
+import { decideCollection, type ImageStore, ImageUploads, openStore } from '../../../rollout/index.ts'
 import { manifestOf } from '../../support/manifest.ts'
 import { memoryMetadata, noise, type Scratch, scratch } from './support.ts'
 

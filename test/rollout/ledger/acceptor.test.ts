@@ -1,15 +1,15 @@
 import { describe, expect, test } from 'vitest'
 import {
-  type LedgerAction,
   apply,
   type Ballot,
   genesis,
   isRefusal,
+  type LedgerAction,
   type LedgerValue,
-  type VoterReply,
-  type VoterRequest,
   successor,
   type VoterContext,
+  type VoterReply,
+  type VoterRequest,
   type VoterState,
   vote,
 } from '../../../rollout/index.ts'
@@ -59,7 +59,10 @@ const accept = (
 const prepare = (at: Ballot, epoch = 1): VoterRequest => ({ type: 'prepare', group: 'web', epoch, ballot: at })
 
 /** A voter, asked one thing after another. */
-function voter(state: VoterState | null = null): { ask(request: VoterRequest): VoterReply; state(): VoterState | null } {
+function voter(state: VoterState | null = null): {
+  ask(request: VoterRequest): VoterReply
+  state(): VoterState | null
+} {
   let now = state
   return {
     ask(request) {

@@ -2,12 +2,12 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { NodeId, Plan, Statement } from '../../../protocol/index.ts'
 import {
-  type LedgerAction,
   apply,
   genesis,
   hasBit,
   invariants,
   isRefusal,
+  type LedgerAction,
   type LedgerValue,
   successor,
 } from '../../../rollout/index.ts'
@@ -373,7 +373,8 @@ describe('orders', () => {
 
   test('an order that was carried out before, or came too late, changes nothing: it says what it is for', () => {
     const meant = { generation: 1, wave: 0 }
-    const meaning = (type: 'pause' | 'resume' | 'promote' | 'abort'): LedgerAction => ({ ...order(type), meant }) as LedgerAction
+    const meaning = (type: 'pause' | 'resume' | 'promote' | 'abort'): LedgerAction =>
+      ({ ...order(type), meant }) as LedgerAction
     const aborted = applied(rolling, p, meaning('abort'))
     expect(aborted.phase).toBe('aborted')
     expect(refused(aborted, p, meaning('abort'))).toBe('unchanged')
@@ -499,7 +500,9 @@ const anyAction: fc.Arbitrary<LedgerAction> = fc.oneof(
   { weight: 2, arbitrary: fc.constantFrom(...plans).map(start) },
   {
     weight: 1,
-    arbitrary: node.map((n): LedgerAction => ({ type: 'already', node: n, generation: 1, image: image('v2'), now: NOW })),
+    arbitrary: node.map(
+      (n): LedgerAction => ({ type: 'already', node: n, generation: 1, image: image('v2'), now: NOW }),
+    ),
   },
   { weight: 1, arbitrary: fc.constantFrom('pause', 'resume', 'promote', 'abort', 'undo', 'stall' as const).map(order) },
   { weight: 1, arbitrary: node.map(writeOff) },

@@ -2,7 +2,6 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { generateKeyPair, LIMITS, openPlan, PHASES, PLAN, sign } from '../../../protocol/index.ts'
 import {
-  type LedgerAction,
   apply,
   decodeReply,
   decodeRequest,
@@ -14,6 +13,7 @@ import {
   encodeValue,
   genesis,
   isRefusal,
+  type LedgerAction,
   type LedgerValue,
   type VoterReply,
   type VoterRequest,

@@ -1,16 +1,16 @@
 import { expect, test } from 'vitest'
 import { ERA, type Recovery, recoverySchema, seededRandom } from '../../../protocol/index.ts'
 import {
-  type LedgerAction,
   apply,
   createReplacement,
   draftRecovery,
   genesis,
   isRefusal,
+  type LedgerAction,
   type LedgerValue,
-  type VoterRequest,
   recovered,
   type VoterContext,
+  type VoterRequest,
   type VoterState,
   vote,
 } from '../../../rollout/index.ts'

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
 import {
-  type LedgerAction,
   apply,
   countSettled,
   genesis,
   hasBit,
   isRefusal,
+  type LedgerAction,
   type LedgerValue,
 } from '../../../rollout/index.ts'
 import { image, NODES, NOW, plan } from './fixtures.ts'

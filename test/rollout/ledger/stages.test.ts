@@ -2,13 +2,13 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { type Millis, NO_GATES, type Plan, type Statement } from '../../../protocol/index.ts'
 import {
-  type LedgerAction,
   apply,
   crowdedZones,
   genesis,
   hasBit,
   invariants,
   isRefusal,
+  type LedgerAction,
   type LedgerValue,
   type Refusal,
   stalled,
@@ -198,7 +198,8 @@ describe('the cap on zones', () => {
     const l = ledger(plan({ zones, maxUnavailable: 3 }))
     expect(l.refused(l.grant(2, NOW, [3]))).toMatchObject({ refused: 'zone' })
     expect(l.refused(l.grant(2, NOW, [1]))).toBeUndefined()
-    const beside = (zone: string): LedgerAction => ({ ...l.grant(2), unavailable: [{ node: NODES[6]!, zone }] }) as LedgerAction
+    const beside = (zone: string): LedgerAction =>
+      ({ ...l.grant(2), unavailable: [{ node: NODES[6]!, zone }] }) as LedgerAction
     expect(l.refused(beside('b'))).toMatchObject({ refused: 'zone' })
     expect(l.refused(beside('c'))).toBeUndefined()
   })

@@ -1,6 +1,13 @@
 import { expect, test } from 'vitest'
 import { millis, seededRandom } from '../../../protocol/index.ts'
-import { type LedgerAction, apply, createReplacement, genesis, isRefusal, type LedgerValue } from '../../../rollout/index.ts'
+import {
+  apply,
+  createReplacement,
+  genesis,
+  isRefusal,
+  type LedgerAction,
+  type LedgerValue,
+} from '../../../rollout/index.ts'
 import { image, NODES, NOW, plan } from '../ledger/fixtures.ts'
 
 // Two may be down at a time and have to be healthy for 40 s, so that seven hosts go in four waves.

@@ -1,14 +1,14 @@
 import { expect, test } from 'vitest'
 import { type Millis, millis, seededRandom } from '../../../protocol/index.ts'
 import {
-  PERMIT_READ_VALID_MS,
-  type LedgerAction,
   apply,
   createReplacement,
   genesis,
   type Intent,
   isRefusal,
+  type LedgerAction,
   type LedgerValue,
+  PERMIT_READ_VALID_MS,
   type Permit,
   type ReplacementEffect,
   type ReplacementInput,

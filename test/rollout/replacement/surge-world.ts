@@ -10,12 +10,12 @@ import {
   seededRandom,
 } from '../../../protocol/index.ts'
 import {
-  type LedgerAction,
   apply,
   createReplacement,
   genesis,
   type Intent,
   isRefusal,
+  type LedgerAction,
   type LedgerValue,
   type Replacement,
   type ReplacementEffect,

@@ -16,7 +16,6 @@ import {
   sign,
 } from '../../../protocol/index.ts'
 import {
-  type LedgerAction,
   apply,
   applyLocally,
   type Conditions,
@@ -25,13 +24,14 @@ import {
   genesis,
   type Intent,
   isRefusal,
+  type LedgerAction,
   type LedgerValue,
   localGenesis,
   type Mark,
-  singleNodePlan,
   type Replacement,
   type ReplacementEffect,
   type ReplacementInput,
+  singleNodePlan,
 } from '../../../rollout/index.ts'
 
 // Many hosts with the real replacement machine and the real reducer, under a virtual clock. The register is one

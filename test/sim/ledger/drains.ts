@@ -1,5 +1,11 @@
 import { HOST } from '../../../daemon/rollout/host-lock.ts'
-import { type LedgerAction, createDrain, type DrainEffect, type DrainInput, type Permit } from '../../../rollout/index.ts'
+import {
+  createDrain,
+  type DrainEffect,
+  type DrainInput,
+  type LedgerAction,
+  type Permit,
+} from '../../../rollout/index.ts'
 import { propose } from './proposals.ts'
 import type { Host, World } from './types.ts'
 import { pauseFor } from './world.ts'

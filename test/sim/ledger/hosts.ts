@@ -1,10 +1,10 @@
 import { createHostLock } from '../../../daemon/rollout/host-lock.ts'
 import type { Millis, Plan, Statement } from '../../../protocol/index.ts'
 import {
-  type LedgerAction,
   createReplacement,
   type Intent,
   isHostPermit,
+  type LedgerAction,
   type LedgerValue,
   type Permit,
   type ReplacementEffect,

@@ -1,5 +1,5 @@
 import { type Digest, millis, type Plan, type Statement } from '../../../protocol/index.ts'
-import { PERMIT_READ_VALID_MS, type LedgerAction, hasFailed, isOver } from '../../../rollout/index.ts'
+import { hasFailed, isOver, type LedgerAction, PERMIT_READ_VALID_MS } from '../../../rollout/index.ts'
 import { drainInput } from './drains.ts'
 import { NODES, planOf, type Shape, V1, V2 } from './fleet.ts'
 import { mend } from './hosts.ts'

@@ -1,13 +1,13 @@
 import { eraOf, type Plan } from '../../../protocol/index.ts'
 import {
-  type LedgerAction,
   createProposer,
+  fastReject,
   isDelegated,
+  type LedgerAction,
   type LedgerValue,
   type ProposerInput,
   type ProposerOutcome,
   type VoterReply,
-  fastReject,
 } from '../../../rollout/index.ts'
 import { asJudged } from './planted.ts'
 import type { Host, World } from './types.ts'

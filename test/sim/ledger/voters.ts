@@ -1,5 +1,5 @@
 import { openPlan, type Plan, type Statement } from '../../../protocol/index.ts'
-import { validatePlan, type VoterReply, type VoterRequest, vote } from '../../../rollout/index.ts'
+import { type VoterReply, type VoterRequest, validatePlan, vote } from '../../../rollout/index.ts'
 import { AUTHORITY } from './fleet.ts'
 import { asJudged, withoutExpired } from './planted.ts'
 import type { Host, World } from './types.ts'

@@ -1,5 +1,12 @@
 import { type Digest, eraOf, millis, type NodeId, type Plan, type Statement } from '../../../protocol/index.ts'
-import { PERMIT_READ_VALID_MS, countBits, hasFailed, invariants, isOver, type LedgerValue } from '../../../rollout/index.ts'
+import {
+  countBits,
+  hasFailed,
+  invariants,
+  isOver,
+  type LedgerValue,
+  PERMIT_READ_VALID_MS,
+} from '../../../rollout/index.ts'
 import type { Watch } from './types.ts'
 
 /** Faults over, a generation must come to its end within ⌈N/K⌉ · (two deadlines: the new image's, and its way back) and this. */

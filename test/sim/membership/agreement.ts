@@ -1,4 +1,4 @@
-import type { Membership, MemberSnapshot } from '../../../membership/index.ts'
+import type { MemberSnapshot, Membership } from '../../../membership/index.ts'
 import type { Host, World } from './types.ts'
 
 /** Whether all are of one mind: M1. `loss`: the share that is lost now. */

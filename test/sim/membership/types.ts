@@ -1,4 +1,4 @@
-import type { MemberEvent, Membership, MembershipInput, MemberSnapshot, Profile } from '../../../membership/index.ts'
+import type { MemberEvent, MemberSnapshot, Membership, MembershipInput, Profile } from '../../../membership/index.ts'
 import type { Address, NodeId, NodeRecord } from '../../../protocol/index.ts'
 import type { HostSet } from './host-set.ts'
 

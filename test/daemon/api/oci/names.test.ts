@@ -52,7 +52,10 @@ test('a mirror reads the same path as that of the other registry', () => {
   fc.assert(
     fc.property(place, fc.constantFrom('docker.io', 'ghcr.io', 'registry.local:5000'), (to, ns) => {
       fc.pre(to.type !== 'base' && to.repository.length < 100)
-      expect(parseResourcePath(pathOf(to), ns)).toEqual({ ...to, repository: `${ns.replace(':', '_')}/${to.repository}` })
+      expect(parseResourcePath(pathOf(to), ns)).toEqual({
+        ...to,
+        repository: `${ns.replace(':', '_')}/${to.repository}`,
+      })
     }),
   )
 })

@@ -6,7 +6,7 @@ import { createRegistry, type Registry } from '../../../../daemon/api/oci/index.
 import { UPLOAD_LIMITS, type UploadLimits } from '../../../../daemon/api/oci/uploads.ts'
 import { createImages, type Images } from '../../../../daemon/images/index.ts'
 import { createReplicator, type Replicator } from '../../../../daemon/images/replicas/index.ts'
-import { PUSH_REPLICAS, createPushes, type Pushes } from '../../../../daemon/images/tags/index.ts'
+import { createPushes, PUSH_REPLICAS, type Pushes } from '../../../../daemon/images/tags/index.ts'
 import { dispatchEvents } from '../../../../daemon/network/events-topic.ts'
 import type { Network } from '../../../../daemon/network/index.ts'
 import {

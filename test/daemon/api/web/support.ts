@@ -11,9 +11,9 @@ import { serveWeb, type Web } from '../../../../daemon/api/web/index.ts'
 import {
   auditGenesis,
   authorityFrom,
+  createFleetGenesis,
   type Digest,
   type Divergence,
-  createFleetGenesis,
   generateKeyPair,
   type MemberView,
   type Millis,

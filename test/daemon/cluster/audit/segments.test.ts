@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import {
+  type AuditPosition,
   type AuditSegments,
   openSegments,
-  type AuditPosition,
   SEGMENT_BYTES,
 } from '../../../../daemon/cluster/audit/segments.ts'
 import {

@@ -6,7 +6,10 @@ import { millis } from '../../../../protocol/index.ts'
 const told = (...events: MemberEvent[]): (string | undefined)[] => {
   const words = createSerfEventMapper(millis(0))
   return events.map((event, index) =>
-    words(event, { id: 'x', tags: { turn: event === 'update' ? String(index) : 'first' } } as unknown as MemberSnapshot),
+    words(event, {
+      id: 'x',
+      tags: { turn: event === 'update' ? String(index) : 'first' },
+    } as unknown as MemberSnapshot),
   )
 }
 
@@ -16,7 +19,8 @@ test('a member that comes, changes, fails, is given up and forgotten is told so 
 
 test('news that changes no label and no address is no update', () => {
   const words = createSerfEventMapper(millis(0))
-  const member = (health: string, zone: string): MemberSnapshot => ({ id: 'x', health, zone }) as unknown as MemberSnapshot
+  const member = (health: string, zone: string): MemberSnapshot =>
+    ({ id: 'x', health, zone }) as unknown as MemberSnapshot
   expect(words('join', member('unknown', 'a'))).toBe('join')
   expect(words('update', member('passing', 'a'))).toBeUndefined()
   expect(words('update', member('passing', 'b'))).toBe('update')

@@ -2,14 +2,14 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { chmodSync, copyFileSync, existsSync, openSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { findAccount } from '../../../../daemon/host/drivers/accounts.ts'
-import { processInfo } from '../../../../daemon/host/drivers/process-table.ts'
+import { findAccount } from '../../../../daemon/host/drivers/process/accounts.ts'
+import { processInfo } from '../../../../daemon/host/drivers/process/process-table.ts'
 import {
   createProgram,
   type Invocation,
   type Program,
   type ProgramSpec,
-} from '../../../../daemon/host/drivers/program.ts'
+} from '../../../../daemon/host/drivers/process/program.ts'
 import { seededRandom } from '../../../../protocol/index.ts'
 import { freePort } from '../../../support/daemons.ts'
 import { eventually } from '../../../support/wait.ts'

@@ -3,7 +3,7 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { type Driver, flipFailure } from '../../../../daemon/host/drivers/index.ts'
-import { unseal } from '../../../../daemon/host/drivers/slot-tree.ts'
+import { unseal } from '../../../../daemon/host/drivers/slots/seal.ts'
 import { eventually } from '../../../support/wait.ts'
 import { driverOf, image, type Lab, lab, never } from './support.ts'
 
@@ -61,7 +61,10 @@ test('a switch that fails leaves what was current, one that is busy is to be ask
     reason: 'command switch: exit 1: no such disk',
   })
   expect(await tried('exit 75')).toMatchObject({ why: 'busy' })
-  expect(await tried('sleep 10')).toMatchObject({ why: 'failed', reason: expect.stringContaining('timed out after 0.1 s') })
+  expect(await tried('sleep 10')).toMatchObject({
+    why: 'failed',
+    reason: expect.stringContaining('timed out after 0.1 s'),
+  })
   expect(driver.current().digest).toBeUndefined()
   expect(await tried('exit 0')).toBeUndefined()
   expect(driver.current().digest).toBe(image('v1'))

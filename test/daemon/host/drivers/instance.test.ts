@@ -92,7 +92,10 @@ test('the new host is well once it is a member, runs its image, and says so', as
   })
   await stage('v2')
   await driver.flip(image('v2'), never)
-  expect(driver.surge!.successor()).toMatchObject({ health: 'unknown', reason: expect.stringMatching(/has not joined yet/) })
+  expect(driver.surge!.successor()).toMatchObject({
+    health: 'unknown',
+    reason: expect.stringMatching(/has not joined yet/),
+  })
   joins(image('v1'))
   expect(driver.surge!.successor()).toMatchObject({
     health: 'unknown',

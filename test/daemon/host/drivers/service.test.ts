@@ -3,7 +3,7 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { Driver } from '../../../../daemon/host/drivers/index.ts'
-import { unitState } from '../../../../daemon/host/drivers/unit.ts'
+import { unitState } from '../../../../daemon/host/drivers/systemd-unit.ts'
 import { eventually } from '../../../support/wait.ts'
 import { driverOf, image, type Lab, lab, never } from './support.ts'
 

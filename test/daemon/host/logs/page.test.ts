@@ -2,7 +2,7 @@ import { appendFileSync, closeSync, openSync, statSync, utimesSync, writeFileSyn
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { withLog } from '../../../../daemon/host/drivers/index.ts'
-import { createProgramLog, MAX_LOG_BYTES } from '../../../../daemon/host/drivers/program-log.ts'
+import { createProgramLog, MAX_LOG_BYTES } from '../../../../daemon/host/drivers/logs/program-log.ts'
 import {
   type LogPage,
   MAX_PAGE_BYTES,

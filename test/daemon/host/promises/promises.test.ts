@@ -5,7 +5,12 @@ import { join } from 'node:path'
 import pino from 'pino'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { NewAuditEntry } from '../../../../daemon/cluster/audit/index.ts'
-import { createHostPromises, type HostPromises, promisesOf, promisesSchema } from '../../../../daemon/host/promises/index.ts'
+import {
+  createHostPromises,
+  type HostPromises,
+  promisesOf,
+  promisesSchema,
+} from '../../../../daemon/host/promises/index.ts'
 import { encode, FleetError, type Millis } from '../../../../protocol/index.ts'
 import { eventually } from '../../../support/wait.ts'
 import { member } from '../handlers/support.ts'

@@ -1,7 +1,7 @@
 import { mkdir, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { type SecretEntry, openNewEntry } from '../../../../daemon/host/secrets/index.ts'
+import { openNewEntry, type SecretEntry } from '../../../../daemon/host/secrets/index.ts'
 import {
   type Digest,
   decode,

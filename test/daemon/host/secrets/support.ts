@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { NewAuditEntry } from '../../../../daemon/cluster/audit/index.ts'
 import { createSecrets, type SecretEntry, type Secrets } from '../../../../daemon/host/secrets/index.ts'
-import { withAddressLookup, type Network } from '../../../../daemon/network/index.ts'
+import { type Network, withAddressLookup } from '../../../../daemon/network/index.ts'
 import type { MemberSnapshot } from '../../../../membership/index.ts'
 import {
   type KeyPair,

@@ -4,7 +4,12 @@ import { download } from '../../../../daemon/images/transfer/download.ts'
 import { createReceivedHints } from '../../../../daemon/images/transfer/received-delta-hints.ts'
 import { createTraffic } from '../../../../daemon/images/transfer/traffic.ts'
 import { type PeerUpload, serve } from '../../../../daemon/images/transfer/upload.ts'
-import { decodeMessage, encodeMessage, MAX_INDEXES, type SwarmMessage } from '../../../../daemon/images/transfer/wire.ts'
+import {
+  decodeMessage,
+  encodeMessage,
+  MAX_INDEXES,
+  type SwarmMessage,
+} from '../../../../daemon/images/transfer/wire.ts'
 import { createWriteWindow } from '../../../../daemon/images/transfer/write-window.ts'
 import { unpooledMemory } from '../../../../daemon/network/frame-memory.ts'
 import type { Channel, Network } from '../../../../daemon/network/index.ts'

@@ -2,7 +2,11 @@ import { randomBytes } from 'node:crypto'
 import { expect, test } from 'vitest'
 import { createManifestFetcher } from '../../../../daemon/images/transfer/manifest-fetch.ts'
 import { indexResponse } from '../../../../daemon/images/transfer/manifest-serve.ts'
-import { decodeManifestRequest, encodeManifestResponse, type ManifestRequest } from '../../../../daemon/images/transfer/wire.ts'
+import {
+  decodeManifestRequest,
+  encodeManifestResponse,
+  type ManifestRequest,
+} from '../../../../daemon/images/transfer/wire.ts'
 import type { Network } from '../../../../daemon/network/index.ts'
 import {
   type ChunkRef,
@@ -40,7 +44,11 @@ async function learn(
     async request(_peer, _service, body) {
       const question = decodeManifestRequest(body)
       questions.push(question)
-      const description = encodeManifestResponse({ manifest, endorsement: new Uint8Array(9), ...answer(next, question) })
+      const description = encodeManifestResponse({
+        manifest,
+        endorsement: new Uint8Array(9),
+        ...answer(next, question),
+      })
       bytes += description.byteLength
       return description
     },

@@ -4,9 +4,9 @@ import {
   decodeMessage,
   encodeMessage,
   encodeRunInPlace,
-  type SwarmMessage,
   RUN_HEAD_BYTES,
   runTail,
+  type SwarmMessage,
 } from '../../../../daemon/images/transfer/wire.ts'
 import { decode, encode, FleetError } from '../../../../protocol/index.ts'
 import { HEADROOM } from '../../../../rollout/index.ts'

@@ -2,7 +2,6 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Digest, Plan, Statement } from '../../../../protocol/index.ts'
 import {
-  type LedgerAction,
   apply,
   applyLocally,
   decodeLocal,
@@ -10,12 +9,13 @@ import {
   genesis,
   invariants,
   isRefusal,
+  type LedgerAction,
   type LedgerValue,
   type LocalLedger,
   localGenesis,
   nextReconcileStep,
-  refusalOf,
   type ReconcileInput,
+  refusalOf,
   settled,
 } from '../../../../rollout/index.ts'
 import { image, later, NODES, NOW, plan } from '../fixtures.ts'

@@ -2,13 +2,13 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { budgetOf, type Plan, type Policy, type Statement } from '../../../../protocol/index.ts'
 import {
-  type LedgerAction,
   apply,
   genesis,
   isRefusal,
+  type LedgerAction,
   type LedgerValue,
-  validatePlan,
   overPolicy,
+  validatePlan,
 } from '../../../../rollout/index.ts'
 import { FLEET, later, NODES, NOW, plan } from '../fixtures.ts'
 

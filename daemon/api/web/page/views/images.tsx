@@ -1,4 +1,4 @@
-import type { ImagePeers, ImageList, ImageView } from '../../../../../protocol/index.ts'
+import type { ImageList, ImagePeers, ImageView } from '../../../../../protocol/index.ts'
 import type { Fleet } from '../fleet.ts'
 import { bytesOf, plural, short } from '../format.ts'
 import { useAnswer } from '../live.ts'

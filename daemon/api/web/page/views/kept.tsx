@@ -1,4 +1,4 @@
-import type { EvidenceList, LayerDrift, DriftReportView, Why } from '../../../../../protocol/index.ts'
+import type { DriftReportView, EvidenceList, LayerDrift, Why } from '../../../../../protocol/index.ts'
 import { ageOf, bytesOf, keysOf, plural, stampOf } from '../format.ts'
 import { useAnswer, useNow } from '../live.ts'
 import { Answered, Section } from '../parts.tsx'

@@ -1,6 +1,5 @@
 import type { ApiHandlers } from '../../../../../daemon/api/http/index.ts'
 import type {
-  QueryRequest,
   Authority,
   CheckupResult,
   CopiesOrder,
@@ -9,10 +8,10 @@ import type {
   DrainView,
   EventRecord,
   FleetError,
+  HostPromiseView,
   ImageDetail,
   Info,
   InviteToken,
-  HostPromiseView,
   MarkOrder,
   MemberView,
   MonitorItem,
@@ -20,6 +19,7 @@ import type {
   Order,
   Plan,
   QueryAnswerView,
+  QueryRequest,
   Recovery,
   RolloutHistory,
   RolloutStatusView,

@@ -1,0 +1,289 @@
+import { mkdir, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { Logger } from 'pino'
+import {
+  type Digest,
+  FleetError,
+  type Health,
+  type Launch,
+  type LayerStatus,
+  type NodeId,
+  type Random,
+} from '../../../protocol/index.ts'
+import type { Shell } from '../../base/command.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
+import { writeDurably } from '../../base/state/index.ts'
+import { type Checks, createChecks } from './checks/checks.ts'
+import type { CommonConfig } from './config.ts'
+import type { ActiveSettings, Driver, FlipOptions, HookAnswer, ProgramState } from './driver.ts'
+import { fixedSettings } from './driver.ts'
+import { runLayerHook } from './hooks.ts'
+import { makeWritable } from './slots/seal.ts'
+import { createSlots, type Slots } from './slots/slots.ts'
+
+export interface DriverInit {
+  readonly layer: string
+  /** The layer's own directory. */
+  readonly directory: string
+  readonly node: NodeId
+  readonly random: Random
+  readonly log: Logger
+  /** A monotonic clock in milliseconds. Defaults to `performance.now`. */
+  readonly now?: () => number
+  /** Exits the daemon so that the launcher starts another. Supervised programs keep running. */
+  readonly restart?: () => void
+  /** Only for the `instance` driver. */
+  readonly kin?: Succession
+}
+
+/** What the `instance` driver needs to know about this host's predecessor and successor. */
+export interface Succession {
+  /** This host's name for the launch and terminate commands (FLEET_HOST). */
+  readonly name: string
+  /** The launch that created this host. Undefined if fleetd did not launch it. */
+  readonly launched: Pick<Launch, 'image' | 'previous'> | undefined
+  /** Creates the token (`FLEET_REPLACES`) with which the new host proves that it is the successor. */
+  createToken(launch: Pick<Launch, 'host' | 'image' | 'previous'>): string
+  /** The member that was launched under this name to replace this host. */
+  find(host: string): SuccessorMember | undefined
+  /** Reports that a successor was terminated, so that its absence is not treated as a failure. */
+  forget(host: string): void
+  /** Downloads an image to this host. */
+  fetch(image: Digest, signal: AbortSignal): Promise<void>
+  /** The end of this host's audit log, which will be lost with its disks. */
+  auditTail(): Promise<string>
+}
+
+export interface SuccessorMember {
+  readonly id: NodeId
+  readonly status: string
+  readonly health: Health
+  readonly reason: string
+  readonly layers: readonly LayerStatus[]
+}
+
+/** The part that differs between drivers. Its steps are serialized, and must be idempotent. */
+export interface DriverRunner {
+  /** Adopts or starts the current slot's program. Stops leftovers if nothing should run. */
+  start(): Promise<void>
+  /** The runner is not used afterwards. */
+  stop(leaveRunning: boolean): Promise<void>
+  /** Restarts the current slot's program. */
+  restart(): Promise<void>
+  /** Makes the image's slot current, with `slots.use`, and runs it. The image is already staged. */
+  flip(image: Digest, signal: AbortSignal, options: FlipOptions): Promise<void>
+  /** For a runner whose settings depend on the image. Without it, the layer's configuration always applies. */
+  readonly perImage?: PerImageSettings
+  settle?(failed: boolean): Promise<void>
+  /** Cleans up after an incomplete flip, returning to `image`, which is still current. */
+  resume?(image: Digest): Promise<void>
+  /** Prepares an image after it is unpacked and before its slot is sealed. */
+  prepare?(image: Digest, directory: string, signal: AbortSignal): Promise<void>
+  /** `run` changes with each start, so that check results of an earlier run are discarded. */
+  state(): ProgramState & { readonly run: number }
+  output(bytes: number): Promise<string>
+}
+
+export interface PerImageSettings {
+  /** The settings of the current slot. */
+  active(): ActiveSettings & Pick<CommonConfig, 'checks' | 'hooks' | 'keep'>
+  /** How hooks and checks about `image` run. Undefined until the program's user and secrets were found. */
+  shell(image: Digest): Shell | undefined
+  /** Rejects if this host cannot run the image, before a slot is given up for it. */
+  verify(image: Digest, signal: AbortSignal): Promise<void>
+  restore(): Promise<void>
+  healthChanged(health: Health): void
+}
+
+/** What the base driver provides to a runner. */
+export interface RunnerContext {
+  readonly slots: Slots
+  /** The FLEET_ variables that describe the layer, for commands about an image. */
+  variables(image: Digest | undefined): Record<string, string>
+  /** The same, and the `env` of the layer's configuration. */
+  environment(image: Digest | undefined): Record<string, string>
+  /** Call when the runner's `state` has changed. */
+  changed(): void
+  /** Queues a step that the runner starts by itself behind the pending ones. */
+  inTurn(step: () => Promise<void>): Promise<void>
+}
+
+/** Builds a driver from a runner, adding what drivers share: slots, staging, hooks, checks and serialized steps. */
+export function createBaseDriver(
+  config: CommonConfig,
+  init: DriverInit,
+  createRunner: (context: RunnerContext) => DriverRunner,
+): Driver {
+  const { directory, layer, log } = init
+  const slots = createSlots(directory, () => active().keep)
+  const life = new AbortController()
+  // Staging has its own queue: it may take an hour, and a rollback must not wait for it.
+  const staging = createSerialQueue()
+  const steps = createSerialQueue()
+  let listener: () => void = () => undefined
+  let checkedRun: number | undefined
+
+  const restartFile = join(directory, 'restarted-for')
+  let restartedFor: Digest | undefined
+
+  const variables = (image: Digest | undefined): Record<string, string> => ({
+    FLEET_NODE: init.node,
+    FLEET_LAYER: layer,
+    FLEET_IMAGE: image ?? '',
+    FLEET_IMAGE_CURRENT: slots.current().digest ?? '',
+    FLEET_SLOT: slots.current().slot ?? '',
+  })
+  const environment = (image: Digest | undefined): Record<string, string> => ({ ...config.env, ...variables(image) })
+
+  const configured = { ...config, ...fixedSettings(config) }
+  const active: PerImageSettings['active'] = () => runner.perImage?.active() ?? configured
+  const shellFor = (image: Digest, cwd: string): Shell | undefined =>
+    runner.perImage === undefined ? { cwd, env: environment(image) } : runner.perImage.shell(image)
+
+  const health: Driver['health'] = () => {
+    if (slots.current().digest === undefined) return { health: 'unknown', reason: 'nothing is installed' }
+    const { state, reason } = runner.state()
+    if (state !== 'running') return { health: 'failing', reason }
+    return checks?.health() ?? { health: 'unknown', reason: "its checks cannot run; see the daemon's log" }
+  }
+  const notify = (): void => {
+    runner.perImage?.healthChanged(health().health)
+    listener()
+  }
+
+  let checks: Checks | undefined
+  const runner = createRunner({
+    slots,
+    variables,
+    environment,
+    inTurn: step => inTurn(undefined, step),
+    changed() {
+      const { state, run } = runner.state()
+      const { directory: cwd, digest } = slots.current()
+      // The results of an earlier run say nothing about this one.
+      if (state !== 'running' || run !== checkedRun) {
+        checks?.stop()
+        checks = undefined
+        checkedRun = undefined
+      }
+      const shell = cwd === undefined || digest === undefined ? undefined : shellFor(digest, cwd)
+      if (state === 'running' && checks === undefined && shell !== undefined) {
+        checkedRun = run
+        checks = createChecks(active().checks, notify)
+        checks.reset(shell)
+      }
+      notify()
+    },
+  })
+
+  /** Serializes the steps that affect the running program. */
+  const inTurn = <T>(signal: AbortSignal | undefined, step: () => Promise<T>): Promise<T> =>
+    steps(async () => {
+      if (life.signal.aborted) throw new FleetError('unavailable', `layer ${layer}: the daemon is stopping`)
+      signal?.throwIfAborted()
+      return step()
+    })
+
+  const hook = async (name: 'ready' | 'drain' | 'undrain', image: Digest, signal: AbortSignal): Promise<HookAnswer> => {
+    const { directory: cwd } = slots.current()
+    if (cwd === undefined) return { answer: 'ok', reason: 'nothing is installed yet' }
+    const shell = shellFor(image, cwd)
+    if (shell === undefined) return { answer: 'ok', reason: 'the program cannot be started, so it has no hooks' }
+    return runLayerHook(name, active().hooks, { ...shell, signal }, log)
+  }
+
+  return {
+    start: () =>
+      inTurn(undefined, async () => {
+        await mkdir(directory, { recursive: true, mode: 0o755 })
+        restartedFor = (await readFile(restartFile, 'utf8').catch(() => undefined)) as Digest | undefined
+        for (const slot of await slots.load()) {
+          log.error({ slot }, `slot ${slot} of layer ${layer} is missing from ${directory}; treating it as empty`)
+        }
+        await runner.start()
+        for (const path of await slots.sweep())
+          log.warn({ path }, `cannot delete unused ${path}, which belongs to another user; delete it as root`)
+      }),
+
+    async stop({ leaveRunning }) {
+      life.abort()
+      await staging(async () => undefined)
+      await steps(async () => {
+        checks?.stop()
+        await runner.stop(leaveRunning)
+      })
+    },
+
+    stage: ({ digest }, unpack, signal) =>
+      staging(async () => {
+        const either = new AbortController()
+        const abort = (): void => either.abort()
+        const ends = [signal, life.signal]
+        for (const end of ends) end.addEventListener('abort', abort, { once: true })
+        try {
+          for (const end of ends) end.throwIfAborted()
+          await runner.perImage?.verify(digest, either.signal)
+          const fill = async (target: string): Promise<void> => {
+            await unpack(target, either.signal)
+            await runner.prepare?.(digest, target, either.signal)
+          }
+          await slots.fill(digest, fill, either.signal)
+        } finally {
+          for (const end of ends) end.removeEventListener('abort', abort)
+        }
+      }),
+
+    ready: (image, signal) => hook('ready', image, signal),
+    drain: (image, signal) => hook('drain', image, signal),
+
+    undrain: signal =>
+      inTurn(signal, async () => {
+        const { digest } = slots.current()
+        if (digest !== undefined) await runner.resume?.(digest)
+        const { hooks } = active()
+        if (hooks.undrain !== undefined && digest !== undefined) {
+          const { answer, reason } = await hook('undrain', digest, signal)
+          if (answer !== 'ok') throw new FleetError('unavailable', reason)
+        } else if (hooks.drain !== undefined && digest !== undefined) await runner.restart()
+      }),
+
+    flip: (image, signal, options = {}) =>
+      inTurn(signal, async () => {
+        if (slots.find(image) === undefined) {
+          const name = `image ${image.slice(0, 12)}`
+          throw new FleetError('not-found', `no slot of layer ${layer} holds ${name}; stage it first`)
+        }
+        const { keepSettings = false, restartFor = restartedFor } = options
+        const runs = slots.current().slot === slots.find(image) && runner.state().state === 'running'
+        if (!runs || (active().changed && !keepSettings)) await runner.flip(image, signal, options)
+        else if (restartFor !== restartedFor) await runner.restart()
+        if (restartFor === undefined || restartFor === restartedFor) return
+        await writeDurably(restartFile, restartFor)
+        restartedFor = restartFor
+      }),
+    restoreSettings: () => inTurn(undefined, async () => runner.perImage?.restore()),
+    settings: active,
+    restartedFor: () => restartedFor,
+    settle: (failed = false) => inTurn(undefined, async () => runner.settle?.(failed)),
+
+    current: () => slots.current(),
+    output: bytes => runner.output(bytes),
+    mark: change => slots.mark(change),
+    async open() {
+      const { directory } = slots.current()
+      if (directory === undefined) throw new FleetError('not-found', `nothing is installed in layer ${layer} yet`)
+      await makeWritable(directory)
+    },
+    slots: () => slots.list(),
+    holds: () => slots.list().flatMap(({ digest }) => digest ?? []),
+    state: () => {
+      const { state, reason, pid } = runner.state()
+      return { state, reason, pid }
+    },
+    health,
+    onHealth(next) {
+      listener = next
+      next()
+    },
+  }
+}

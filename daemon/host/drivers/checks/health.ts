@@ -1,0 +1,49 @@
+import type { Health } from '../../../../protocol/index.ts'
+
+/** The results of one check since the program started. */
+export interface CheckTally {
+  /** Consecutive failures. */
+  readonly failures: number
+  /** Consecutive successes. */
+  readonly successes: number
+  readonly verdict: 'waiting' | 'passing' | 'failing'
+  /** Why the check last failed. Empty once it passes. */
+  readonly problem: string
+}
+
+export interface Thresholds {
+  /** Consecutive failures after which a check is failing. At least 1. */
+  readonly failures: number
+  /** Consecutive successes after which a check is passing. At least 1. */
+  readonly successes: number
+}
+
+export const UNKNOWN: CheckTally = { failures: 0, successes: 0, verdict: 'waiting', problem: '' }
+
+/** Adds one result to a tally. `problem` is undefined if the check passed. */
+export function addResult(before: CheckTally, problem: string | undefined, thresholds: Thresholds): CheckTally {
+  if (problem === undefined) {
+    const successes = before.successes + 1
+    const verdict = successes >= thresholds.successes ? 'passing' : before.verdict
+    // Keep the last problem until the check is passing again.
+    return { failures: 0, successes, verdict, problem: verdict === 'passing' ? '' : before.problem }
+  }
+  const failures = before.failures + 1
+  const verdict = failures >= thresholds.failures ? 'failing' : before.verdict
+  return { failures, successes: 0, verdict, problem }
+}
+
+/** Combines the checks of a running program: passing if all have passed and none is failing, or if there are none. */
+export function healthOf(checks: readonly { readonly name: string; readonly tally: CheckTally }[]): {
+  health: Health
+  reason: string
+} {
+  const failing = checks.find(({ tally }) => tally.verdict === 'failing')
+  if (failing !== undefined) return { health: 'failing', reason: `check ${failing.name}: ${failing.tally.problem}` }
+  const waiting = checks.find(({ tally }) => tally.verdict === 'waiting')
+  if (waiting !== undefined) {
+    const why = waiting.tally.problem === '' ? '' : `: ${waiting.tally.problem}`
+    return { health: 'unknown', reason: `check ${waiting.name} has not passed yet${why}` }
+  }
+  return { health: 'passing', reason: checks.length === 0 ? 'the program is running' : 'every check passes' }
+}

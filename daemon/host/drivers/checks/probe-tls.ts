@@ -1,0 +1,75 @@
+import { X509Certificate } from 'node:crypto'
+import { readFile, stat } from 'node:fs/promises'
+import type { RequestOptions } from 'node:https'
+import { isIP } from 'node:net'
+import { resolve } from 'node:path'
+import { checkServerIdentity, type PeerCertificate } from 'node:tls'
+import type { CheckConfig } from '../../../../protocol/index.ts'
+
+/** Several times the size of a distribution's whole bundle. */
+const MAX_CA_BYTES = 1024 * 1024
+const MAX_NAMES_LENGTH = 120
+
+/** The options of an https request for a check's `tls`. Throws if the CA file is of no use. */
+export async function tlsOptionsOf(tls: CheckConfig['tls'], cwd: string): Promise<RequestOptions> {
+  if (tls === undefined) return {}
+  const { ca, serverName, skipVerify = false } = tls
+  return {
+    rejectUnauthorized: !skipVerify,
+    // The file is read for each check, so that a renewed one is picked up.
+    ...(ca === undefined || skipVerify ? {} : { ca: await readCa(resolve(cwd, ca)) }),
+    ...(serverName === undefined
+      ? {}
+      : {
+          // RFC 6066, 3: an address is not sent as a server name.
+          servername: isIP(serverName) === 0 ? serverName : '',
+          checkServerIdentity: (_host, certificate) => checkServerIdentity(serverName, certificate),
+        }),
+  }
+}
+
+async function readCa(path: string): Promise<string> {
+  let content: Buffer
+  try {
+    const info = await stat(path)
+    if (!info.isFile() || info.size > MAX_CA_BYTES) throw new Error('it is not a file of at most 1 MiB')
+    content = await readFile(path)
+  } catch (error) {
+    const { code, message } = error as NodeJS.ErrnoException
+    throw new Error(`cannot read tls.ca ${path}: ${code === 'ENOENT' ? 'there is no such file' : (code ?? message)}`)
+  }
+  try {
+    const first = new X509Certificate(content)
+    return content.includes('-----BEGIN') ? content.toString() : first.toString()
+  } catch {
+    throw new Error(`tls.ca ${path} holds no certificate; expected a PEM file with "BEGIN CERTIFICATE"`)
+  }
+}
+
+/** The cause of a failed TLS handshake, and the setting that helps. Undefined for other errors. */
+export function explainTlsError(
+  error: NodeJS.ErrnoException & { cert?: PeerCertificate; host?: string },
+  tls: CheckConfig['tls'],
+): string | undefined {
+  const { code = '', message } = error
+  if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') {
+    const names =
+      error.cert?.subjectaltname?.replaceAll(/DNS:|IP Address:/g, '') ?? error.cert?.subject?.CN ?? 'no name'
+    const shown = String(names).slice(0, MAX_NAMES_LENGTH)
+    return `the certificate is for ${shown}, not for ${error.host}; set tls.serverName to a name in it`
+  }
+  if (/SELF_SIGNED|UNABLE_TO_(GET_ISSUER|VERIFY_LEAF)|CERT_UNTRUSTED|CERT_SIGNATURE_FAILURE|INVALID_CA/.test(code))
+    return tls?.ca === undefined
+      ? `the certificate is not from a trusted CA (${code}); set tls.ca to its CA's file, or tls.skipVerify: true`
+      : `the certificate is not from a CA in tls.ca ${tls.ca} (${code}); add its CA and any intermediates to that file`
+  if (code === 'CERT_HAS_EXPIRED') return 'the certificate has expired; renew it, or set tls.skipVerify: true'
+  if (code === 'CERT_NOT_YET_VALID')
+    return "the certificate is not valid yet; check this host's clock, or set tls.skipVerify: true"
+  if (/wrong version number|packet length too long/.test(message))
+    return 'the server does not speak TLS on this port; use an http:// URL'
+  if (/unrecognized name/.test(message)) return 'the server does not know the requested name; set tls.serverName'
+  if (/certificate required/.test(message))
+    return 'the server requires a client certificate; use a tcp or an exec check'
+  const alert = /SSL routines:[^:]*:([^:]+)/.exec(message)?.[1]
+  return alert && `the TLS handshake failed (${alert}); if the server selects by name, set tls.serverName`
+}

@@ -1,0 +1,98 @@
+import { execFile } from 'node:child_process'
+import type { Readable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import { setTimeout as delay } from 'node:timers/promises'
+import { FleetError } from '../../../../protocol/index.ts'
+import { environmentWith } from '../../../base/environment.ts'
+
+const CALL_TIMEOUT_MS = 60_000
+const MAX_OUTPUT_BYTES = 4 * 1024 * 1024
+const REMOVAL_WAIT_MS = 5_000
+const REMOVAL_POLL_MS = 200
+
+/** The engines in order of preference, each with a command that succeeds only if the engine works. */
+const PROBES = {
+  podman: '--format={{.Host.Security.Rootless}}',
+  docker: '--format={{json .SecurityOptions}}',
+} as const
+
+export interface Engine {
+  readonly name: keyof typeof PROBES
+  readonly isRootless: boolean
+}
+
+interface CallOptions {
+  readonly stdin?: Readable
+  readonly signal?: AbortSignal | undefined
+  readonly timeoutMs?: number
+}
+
+/** Runs the engine's client with the daemon's own environment. Throws `unavailable` with the client's error. */
+export function call(
+  engine: Pick<Engine, 'name'>,
+  args: readonly string[],
+  options: CallOptions = {},
+): Promise<Buffer> {
+  const { stdin, signal, timeoutMs = CALL_TIMEOUT_MS } = options
+  const limits = { timeout: timeoutMs, maxBuffer: MAX_OUTPUT_BYTES, killSignal: 'SIGKILL', signal } as const
+  const setting = { ...limits, cwd: '/', env: environmentWith({}), encoding: 'buffer' } as const
+  return new Promise((resolve, reject) => {
+    const child = execFile(engine.name, args, setting, (error, stdout, stderr) => {
+      if (error === null) return resolve(stdout)
+      if (signal?.aborted) return reject(signal.reason)
+      const said = stderr.toString().trim().split('\n').slice(-3).join(' ').slice(-1000)
+      const why = error.killed ? `no answer within ${timeoutMs / 1000} s` : said || `it ended with ${error.code}`
+      reject(new FleetError('unavailable', `"${engine.name} ${args[0]}" failed: ${why}`, { cause: error }))
+    })
+    // If the input breaks off, the client fails and says so.
+    if (stdin !== undefined && child.stdin) pipeline(stdin, child.stdin).catch(() => undefined)
+    else child.stdin?.end()
+  })
+}
+
+export const succeeds = (work: Promise<unknown>): Promise<boolean> =>
+  work.then(
+    () => true,
+    () => false,
+  )
+
+/** The first engine that works, `preferred` before the other. Throws `refused` if there is none. */
+export async function findEngine(preferred: string | undefined): Promise<Engine> {
+  const problems: string[] = []
+  for (const name of preferred === 'docker' ? (['docker', 'podman'] as const) : (['podman', 'docker'] as const)) {
+    try {
+      const answer = (await call({ name }, ['info', PROBES[name]])).toString().trim()
+      // Docker clients before version 23 exit with 0 when their daemon is down.
+      if (answer !== '' && answer !== 'null') return { name, isRootless: /^true$|name=rootless/.test(answer) }
+      problems.push(`the ${name} daemon does not answer`)
+    } catch (error) {
+      const isMissing = ((error as Error).cause as NodeJS.ErrnoException | undefined)?.code === 'ENOENT'
+      problems.push(isMissing ? `${name} is not installed` : (error as Error).message)
+    }
+  }
+  throw new FleetError(
+    'refused',
+    `this host has no working container engine (${problems.join('; ')}); install podman or docker for fleetd's user`,
+  )
+}
+
+/** Stops a container within `graceMs` and removes it. Throws if it may still be there. */
+export async function removeContainer(engine: Engine, name: string, graceMs: number): Promise<void> {
+  const exists = async (): Promise<boolean> =>
+    (await call(engine, ['ps', '--all', '--quiet', `--filter=name=^/?${name}$`])).toString().trim() !== ''
+  if (!(await exists())) return
+  // Both can fail because the container is removing itself just now.
+  const seconds = String(Math.ceil(graceMs / 1000))
+  await succeeds(call(engine, ['stop', '-t', seconds, name], { timeoutMs: graceMs + CALL_TIMEOUT_MS }))
+  const deadline = performance.now() + REMOVAL_WAIT_MS
+  for (;;) {
+    try {
+      await call(engine, ['rm', '--force', '--volumes', name])
+      return
+    } catch (error) {
+      if (!(await exists())) return
+      if (performance.now() > deadline) throw error
+      await delay(REMOVAL_POLL_MS)
+    }
+  }
+}

@@ -1,0 +1,56 @@
+import { FleetError } from '../../../../protocol/index.ts'
+import type { ProgramInstance } from '../runtime.ts'
+
+/** Both engines read an env file with a line buffer of 64 KiB. */
+const MAX_LINE_BYTES = 65_000
+
+/**
+ * A secret that an env file cannot hold has to pass through the environment of the engine's client. That is safe only
+ * for a name that means nothing to the client, the dynamic loader or the engine's helpers, hence an allowlist.
+ */
+const SECRET_ENDINGS = ['KEY', 'CERT', 'CERTIFICATE', 'CA', 'PEM', 'JSON', 'SECRET', 'TOKEN', 'PASSWORD', 'CREDENTIALS']
+const ENGINE_PREFIX = /^(_|(BUILDAH|BUILDKIT|CONTAINERS?|DOCKER|FLEET|LD|OTEL|PODMAN|REGISTRY|SSH|STORAGE|XDG)_)/
+
+const mayPassThroughClient = (name: string): boolean =>
+  SECRET_ENDINGS.includes(name.split('_').at(-1)!) && !ENGINE_PREFIX.test(name) && process.env[name] === undefined
+
+/** How variables reach the container. No secret is among the flags, which anybody on the host can read. */
+export interface ContainerEnvironment {
+  /** The content of the env file. */
+  readonly file: string
+  readonly flags: readonly string[]
+  /** Added to the environment of the engine's client. */
+  readonly client: Readonly<Record<string, string>>
+}
+
+/** An engine would read other names as a comment or a pattern. */
+export function assertVariableName(name: string): void {
+  if (/^[A-Za-z_][\w.-]*$/.test(name)) return
+  throw new FleetError(
+    'refused',
+    `a container cannot have the variable ${JSON.stringify(name)}; use letters, digits, "_", "." and "-" in its name`,
+  )
+}
+
+export function containerEnvironment({ env, run }: Pick<ProgramInstance, 'env' | 'run'>): ContainerEnvironment {
+  let file = ''
+  const flags: string[] = []
+  const client: Record<string, string> = {}
+  for (const [name, value] of Object.entries(env)) {
+    assertVariableName(name)
+    const line = `${name}=${value}`
+    const isSecret = run.env[name] !== value && !name.startsWith('FLEET_TAG_')
+    if (!/[\r\n]/.test(value) && Buffer.byteLength(line) < MAX_LINE_BYTES) file += `${line}\n`
+    else if (!isSecret) flags.push(`--env=${line}`)
+    else if (mayPassThroughClient(name)) {
+      flags.push(`--env=${name}`)
+      client[name] = value
+    } else
+      throw new FleetError(
+        'refused',
+        `secret ${name} has several lines or is very long, and cannot reach a container safely under that name; ` +
+          `give it a name such as APP_TLS_KEY (ending in ${SECRET_ENDINGS.join(', ')}), or encode it with base64 -w0`,
+      )
+  }
+  return { file, flags, client }
+}

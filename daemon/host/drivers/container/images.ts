@@ -1,0 +1,79 @@
+import { existsSync } from 'node:fs'
+import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { basename, join } from 'node:path'
+import type { Logger } from 'pino'
+import { type Digest, FleetError } from '../../../../protocol/index.ts'
+import { call, type Engine, succeeds } from './engine.ts'
+import { type LayoutImage, readLayout, savedArchive } from './layout.ts'
+
+const LOAD_TIMEOUT_MS = 3_600_000
+
+/** One layer's images in the engine's store. */
+export class EngineImages {
+  /** `records`: a directory with a file per slot, which names the image that was loaded from it. */
+  constructor(
+    private readonly repository: string,
+    private readonly slots: string,
+    private readonly records: string,
+    private readonly log: Logger,
+  ) {}
+
+  nameOf(image: string): string {
+    return `localhost/${this.repository}:${image}`
+  }
+
+  /** Loads the image unless the engine has it. */
+  async ensure(engine: Engine, image: Digest, slot: string, signal?: AbortSignal): Promise<LayoutImage> {
+    const layout = await readLayout(slot)
+    if (await this.has(engine, image)) return layout
+    const stdin = savedArchive(slot, layout, this.nameOf(image))
+    const said = await call(engine, ['load', '--quiet'], { stdin, signal, timeoutMs: LOAD_TIMEOUT_MS })
+    if (await this.has(engine, image)) return layout
+    throw new FleetError('unavailable', `${engine.name} did not load the image: ${said.toString().trim().slice(-500)}`)
+  }
+
+  /** Loads the image of a slot that was just unpacked, and removes what the slot held before. */
+  async stage(engine: Engine, image: Digest, slot: string, signal: AbortSignal): Promise<void> {
+    await mkdir(this.records, { recursive: true, mode: 0o700 })
+    const before = (await this.recorded()).get(slot)
+    await writeFile(this.recordOf(slot), image)
+    await this.ensure(engine, image, slot, signal)
+    if (before && ![...(await this.recorded()).values()].includes(before)) await this.remove(engine, before)
+  }
+
+  /** Also removes the images of slots that are gone: the driver forgets one that was staged and never started. */
+  async unload(engine: Engine, image: Digest): Promise<void> {
+    const recorded = [...(await this.recorded())]
+    const held = recorded.filter(([slot, each]) => each !== image && existsSync(join(slot, 'index.json')))
+    for (const each of new Set([image, ...recorded.map(([, each]) => each)]))
+      if (!held.some(([, other]) => other === each)) await this.remove(engine, each)
+  }
+
+  /** Removes our name. The layers stay while another name or a container uses them. Never throws. */
+  private async remove(engine: Engine, image: string): Promise<void> {
+    try {
+      if (await this.has(engine, image)) await call(engine, ['rmi', this.nameOf(image)])
+      for (const [slot, held] of await this.recorded()) if (held === image) await rm(this.recordOf(slot))
+    } catch (error) {
+      this.log.warn({ err: error, image }, 'cannot remove a container image from the engine')
+    }
+  }
+
+  private has(engine: Engine, image: string): Promise<boolean> {
+    return succeeds(call(engine, ['image', 'inspect', '--format={{.Id}}', this.nameOf(image)]))
+  }
+
+  private recordOf(slot: string): string {
+    return join(this.records, basename(slot))
+  }
+
+  /** The image that was loaded from each slot, by the slot's path. */
+  private async recorded(): Promise<Map<string, string>> {
+    const held = new Map<string, string>()
+    for (const name of await readdir(this.records).catch(() => [])) {
+      const image = await readFile(join(this.records, name), 'utf8').catch(() => '')
+      if (image !== '') held.set(join(this.slots, name), image)
+    }
+    return held
+  }
+}

@@ -1,0 +1,104 @@
+import { createReadStream } from 'node:fs'
+import { readFile, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { Readable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import tar from 'tar-stream'
+import * as z from 'zod'
+import { check, FleetError, issueText } from '../../../../protocol/index.ts'
+
+const MAX_DOCUMENT_BYTES = 4 * 1024 * 1024
+const MAX_MANIFESTS = 1024
+
+/** Where Node's name for a processor differs from the image specification's. */
+const ARCHITECTURES: Record<string, string> = { x64: 'amd64', ia32: '386', ppc64: 'ppc64le' }
+
+const descriptor = z.object({ digest: z.string().regex(/^sha256:[0-9a-f]{64}$/) })
+const documentSchema = z.union([
+  z.object({ config: descriptor, layers: z.array(descriptor) }),
+  z.object({ manifests: z.array(descriptor) }),
+])
+const word = z.string().regex(/^[\w.-]{0,32}$/)
+const configSchema = z.object({
+  os: word.default('unknown'),
+  architecture: word.default('unknown'),
+  variant: word.default(''),
+  config: z
+    .object({
+      User: z.string().max(256).optional(),
+      // Podman fills an entry without a value from its own environment, which is the daemon's.
+      Env: z.array(z.string().regex(/^[^=]+=/, 'expected NAME=VALUE')).nullish(),
+    })
+    .nullish(),
+})
+
+/** The image for this host in an OCI layout. Paths are relative to the layout. */
+export interface LayoutImage {
+  readonly config: string
+  readonly layers: readonly string[]
+  /** The image's USER. Empty: root. */
+  readonly user: string
+}
+
+const pathOf = ({ digest }: z.infer<typeof descriptor>): string => `blobs/${digest.replace(':', '/')}`
+
+async function readDocument<T>(schema: z.ZodType<T>, path: string): Promise<T | undefined> {
+  const info = await stat(path).catch(() => undefined)
+  if (info === undefined) return undefined
+  const refusal = (why: string): FleetError =>
+    new FleetError('refused', `the container image is malformed (${why}); build it again`)
+  if (info.size > MAX_DOCUMENT_BYTES) throw refusal('a manifest or configuration is too large')
+  const raw: unknown = await readFile(path, 'utf8')
+    .then(JSON.parse)
+    .catch((error: Error) => Promise.reject(error instanceof SyntaxError ? refusal('it has invalid JSON') : error))
+  const parsed = check(schema, raw)
+  if (!parsed.success) throw refusal(issueText(parsed.objection))
+  return parsed.data
+}
+
+/** Throws `refused` if the layout has no image for this host's processor. */
+export async function readLayout(slot: string): Promise<LayoutImage> {
+  const architecture = ARCHITECTURES[process.arch] ?? process.arch
+  const armVersion = `v${(process.config.variables as { arm_version?: string }).arm_version ?? 7}`
+  const others = new Set<string>()
+  const paths = new Set(['index.json'])
+  for (const path of paths) {
+    // An index may list platforms that were not copied.
+    const document = await readDocument(documentSchema, join(slot, path))
+    if (document === undefined) continue
+    if ('manifests' in document) {
+      for (const entry of document.manifests) if (paths.size < MAX_MANIFESTS) paths.add(pathOf(entry))
+      continue
+    }
+    const config = pathOf(document.config)
+    const found = await readDocument(configSchema, join(slot, config))
+    if (found === undefined || found.os === 'unknown') continue
+    const isTooNew = architecture === 'arm' && found.variant > armVersion
+    if (found.os === 'linux' && found.architecture === architecture && !isTooNew)
+      return { config, layers: document.layers.map(pathOf), user: found.config?.User ?? '' }
+    others.add([found.os, found.architecture, found.variant].filter(Boolean).join('/'))
+  }
+  throw new FleetError(
+    'refused',
+    `the container image is for ${[...others].join(', ') || 'no platform'}, and this host is linux/${architecture}; ` +
+      'deploy an image for that platform',
+  )
+}
+
+/**
+ * The image as `docker save` writes it, which every version of both engines loads. It carries only our name, so an
+ * image cannot replace another one in the engine's store.
+ */
+export function savedArchive(slot: string, { config, layers }: LayoutImage, name: string): Readable {
+  const pack = tar.pack()
+  const fill = async (): Promise<void> => {
+    pack.entry({ name: 'manifest.json' }, JSON.stringify([{ Config: config, RepoTags: [name], Layers: layers }]))
+    for (const path of new Set([config, ...layers])) {
+      const { size } = await stat(join(slot, path))
+      await pipeline(createReadStream(join(slot, path)), pack.entry({ name: path, size }) as NodeJS.WritableStream)
+    }
+    pack.finalize()
+  }
+  fill().catch((error: Error) => pack.destroy(error))
+  return Readable.from(pack, { objectMode: false })
+}

@@ -1,0 +1,145 @@
+import { chmod, lchown, lstat, mkdir, realpath, rm } from 'node:fs/promises'
+import { join, posix } from 'node:path'
+import { FleetError, settings } from '../../../../protocol/index.ts'
+import { isRoot } from '../process/accounts.ts'
+import { prepareData } from '../slots/permissions.ts'
+import { unseal } from '../slots/seal.ts'
+import type { Workload } from '../workload.ts'
+import type { Engine } from './engine.ts'
+import type { ContainerUser } from './user.ts'
+
+/** Named volumes are directories in this one, below FLEET_DATA. */
+const VOLUMES = 'volumes'
+
+/** `source` is below FLEET_DATA for `data`, absolute for `host`, and empty for the others. */
+export interface Mount {
+  readonly kind: 'data' | 'host' | 'scratch' | 'anonymous'
+  readonly source: string
+  readonly target: string
+  readonly options: readonly string[]
+}
+
+const clean = (path: string): string => posix.join('/', path).replace(/(.)\/$/, '$1')
+
+/** What the container mounts, FLEET_DATA included. Throws `refused` for what this host does not allow. */
+export function planMounts(
+  { run, fromRelease }: Pick<Workload, 'run' | 'fromRelease'>,
+  data: string,
+  releaseUsers: readonly string[] | undefined,
+): Mount[] {
+  const mounts: Mount[] = [
+    { kind: 'data', source: '', target: clean(data), options: [] },
+    ...run.volumes.map(volume => mountOf(volume, clean(data))),
+    ...run.writable.map((path): Mount => ({ kind: 'scratch', source: '', target: clean(path), options: [] })),
+  ]
+  const targets = new Set<string>()
+  for (const { kind, source, target } of mounts) {
+    if (target.includes(':')) throw new FleetError('refused', `cannot mount ${target}; use a path without a colon`)
+    if (targets.has(target))
+      throw new FleetError('refused', `${target} is mounted twice; keep one volume or writable path`)
+    targets.add(target)
+    if (kind === 'host' && fromRelease && releaseUsers?.includes('root') !== true)
+      throw new FleetError(
+        'refused',
+        `this host does not let releases mount its path ${source}; ` +
+          'use a named volume, or add root to releaseUsers on the host',
+      )
+  }
+  return mounts
+}
+
+function mountOf(volume: string, data: string): Mount {
+  const problem = settings.volumeProblem(volume)
+  if (problem !== undefined)
+    throw new FleetError('refused', `volume ${JSON.stringify(volume)} on this host: ${problem}`)
+  const { source, ...rest } = settings.splitVolume(volume)
+  const mount = { target: clean(rest.target), options: rest.options.filter(option => /^(ro|z|Z)$/.test(option)) }
+  if (source === undefined) return { ...mount, kind: 'anonymous', source: '' }
+  const path = source.startsWith('/') ? clean(source) : posix.join(data, source.startsWith('.') ? '' : VOLUMES, source)
+  return `${path}/`.startsWith(`${data}/`)
+    ? { ...mount, kind: 'data', source: path.slice(data.length) }
+    : { ...mount, kind: 'host', source: path }
+}
+
+export interface MountPlaces {
+  readonly data: string
+  /** A directory that only the daemon can enter, for `writable` paths. */
+  readonly scratch: string
+}
+
+/** Throws `refused` for a host path that is missing, or a link on the way to a volume. Touches nothing. */
+export async function checkSources(mounts: readonly Mount[], data: string): Promise<void> {
+  for (const { kind, source } of mounts) {
+    if (kind === 'host' && settings.variablesIn(source).length === 0)
+      await lstat(source).catch((error: NodeJS.ErrnoException) => {
+        if (error.code === 'ENOENT')
+          throw new FleetError('refused', `there is no ${source} to mount on this host; create it`)
+      })
+    for (const path of kind === 'data' ? stepsTo(data, source) : [])
+      if ((await lstat(path).catch(() => undefined))?.isSymbolicLink())
+        throw new FleetError('refused', `cannot mount through the symbolic link ${path}; replace it with a directory`)
+  }
+}
+
+const stepsTo = (data: string, source: string): string[] =>
+  source
+    .split('/')
+    .filter(Boolean)
+    .map((_, depth, parts) => join(data, ...parts.slice(0, depth + 1)))
+
+/**
+ * Creates the directories and returns the engine's flags. No container of the layer may run meanwhile: it could swap a
+ * checked directory for a link.
+ */
+export async function prepareMounts(
+  mounts: readonly Mount[],
+  places: MountPlaces,
+  engine: Engine,
+  user: ContainerUser,
+): Promise<string[]> {
+  const access = accessFor(engine, user)
+  await prepareData(places.data, access.owner)
+  const data = await realpath(places.data)
+  if (access.mode !== undefined) await chmod(data, access.mode)
+  await checkSources(mounts, data)
+  await clearScratch(places.scratch)
+  const flags = [...access.flags]
+  for (const [position, { kind, source, target, options }] of mounts.entries()) {
+    const path =
+      kind === 'data' ? join(data, source) : kind === 'scratch' ? join(places.scratch, `${position}`) : source
+    if (kind === 'data') for (const step of stepsTo(data, source)) await createDirectory(step, access)
+    if (kind === 'scratch') await createDirectory(path, { mode: 0o1777 })
+    // `z` lets the container use our directories under SELinux, and does nothing elsewhere.
+    const all = kind === 'host' ? options : [...options.filter(option => option === 'ro'), 'z']
+    flags.push(`--volume=${kind === 'anonymous' ? target : [path, target, all.join(',')].filter(Boolean).join(':')}`)
+  }
+  return flags
+}
+
+/** What a container wrote as another user may not be ours to delete. It then stays for the next container. */
+export async function clearScratch(scratch: string): Promise<void> {
+  await unseal(scratch)
+    .then(() => rm(scratch, { recursive: true, force: true }))
+    .catch(() => undefined)
+}
+
+interface Access {
+  readonly owner?: ContainerUser
+  readonly mode?: number
+}
+
+/** How the container's user gets to write to directories that the daemon creates. */
+function accessFor(engine: Engine, user: ContainerUser): Access & { readonly flags: readonly string[] } {
+  // An image that starts as root hands its directories to its service user itself, and that must not be undone.
+  if (user.uid === 0) return { flags: [] }
+  if (isRoot()) return { owner: user, flags: [] }
+  if (engine.name === 'podman') return { flags: [`--userns=keep-id:uid=${user.uid},gid=${user.gid}`] }
+  return { mode: 0o2770, flags: [`--group-add=${engine.isRootless ? 0 : process.getegid?.()}`] }
+}
+
+async function createDirectory(path: string, { owner, mode = 0o755 }: Access): Promise<void> {
+  if ((await lstat(path).catch(() => undefined)) !== undefined) return
+  await mkdir(path, { recursive: true })
+  await chmod(path, mode)
+  if (owner !== undefined) await lchown(path, owner.uid, owner.gid)
+}

@@ -1,0 +1,73 @@
+import { randomUUID } from 'node:crypto'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Logger } from 'pino'
+import { FleetError } from '../../../protocol/index.ts'
+import { identify, isAlive, type ProcessIdentity } from '../../base/state/index.ts'
+import type { InstallCommandConfig } from './config.ts'
+import { busy } from './driver.ts'
+import { type HookRun, runHook } from './hooks.ts'
+import { signalGroup } from './process/process-group.ts'
+import { type ProgramRecord, RUN_VARIABLE } from './process/program-record.ts'
+
+/** How often a command that an earlier daemon started is polled until it exits. */
+const POLL_INTERVAL_MS = 250
+
+/** The files of a command that outlives the daemon. The record keeps the next daemon from running a second copy. */
+export interface DetachedFiles {
+  readonly record: ProgramRecord
+  readonly outputFile: string
+}
+
+/**
+ * Runs one of the operator's install commands, if it is configured. Throws `busy()` on exit 75 and `unavailable` on
+ * failure. Without a signal only its timeout kills it, so that the host is not left half changed.
+ */
+export async function runInstallCommand(
+  step: InstallCommandConfig | undefined,
+  options: {
+    readonly name: string
+    readonly cwd: string
+    readonly env: Readonly<Record<string, string>>
+    readonly log: Logger
+    readonly signal?: AbortSignal
+    readonly detached?: DetachedFiles
+  },
+): Promise<void> {
+  if (step === undefined) return
+  const { name, cwd, env, log, signal = new AbortController().signal, detached } = options
+  const run = { command: step.run, cwd, env, timeout: step.timeout, signal }
+  const { answer, reason, output } = await (detached === undefined ? runHook(run) : runDetached(run, detached))
+  log[answer === 'failed' ? 'warn' : 'info']({ command: name, answer, output }, `command ${name}: ${reason}`)
+  if (answer === 'busy') throw busy(`command ${name} is busy: ${reason}`)
+  if (answer === 'failed') throw new FleetError('unavailable', `command ${name}: ${reason}`)
+}
+
+async function runDetached(run: HookRun, { record, outputFile }: DetachedFiles): ReturnType<typeof runHook> {
+  const earlier = await record.find()
+  if (earlier !== undefined) await waitForExit(earlier.process, run.timeout)
+  const name = randomUUID()
+  await record.begin(name, run.cwd)
+  let written: Promise<void> | undefined
+  try {
+    return await runHook({
+      ...run,
+      outputFile,
+      env: { ...run.env, [RUN_VARIABLE]: name },
+      onStart(pid) {
+        written = identify(pid).then(found => (found === undefined ? undefined : record.complete(name, run.cwd, found)))
+      },
+    })
+  } finally {
+    await written?.catch(() => undefined)
+    await record.clear()
+  }
+}
+
+/** Waits for an earlier daemon's command and enforces its timeout, whose timer ended with that daemon. */
+async function waitForExit(command: ProcessIdentity, timeout: number): Promise<void> {
+  const end = performance.now() + timeout
+  while (await isAlive(command)) {
+    if (performance.now() > end) await signalGroup(command, 'SIGKILL')
+    await sleep(POLL_INTERVAL_MS)
+  }
+}

@@ -1,0 +1,66 @@
+import { execFile } from 'node:child_process'
+import { promisify } from 'node:util'
+import { FleetError } from '../../../../protocol/index.ts'
+
+export interface Account {
+  readonly name: string
+  readonly uid: number
+  readonly gid: number
+}
+
+/** What a release runs as under a root daemon when it names no user. */
+export const DEFAULT_USER = 'nobody'
+
+/** A directory service that is down can make a lookup hang. */
+const LOOKUP_TIMEOUT_MS = 10_000
+
+export const isRoot = (): boolean => process.geteuid?.() === 0
+
+/** `id` and `getent` ask NSS, so they also find users that are not in /etc/passwd. */
+async function lookUp(program: string, ...args: string[]): Promise<string | undefined> {
+  try {
+    return (await promisify(execFile)(program, args, { timeout: LOOKUP_TIMEOUT_MS })).stdout.trim()
+  } catch {
+    return undefined
+  }
+}
+
+const numeric = (text: string | undefined): number | undefined =>
+  /^\d{1,9}$/.test(text ?? '') ? Number(text) : undefined
+
+/** `USER` or `USER:GROUP`, each a name or an id. Throws `refused` for a name that this host does not know. */
+export async function findAccount(text: string): Promise<Account> {
+  const [name = '', group] = text.split(':')
+  const uid = numeric(name) ?? numeric(await lookUp('id', '-u', '--', name))
+  if (uid === undefined)
+    throw new FleetError('refused', `there is no user ${name} on this host; create it, or choose another "user"`)
+  if (group === undefined) return { name, uid, gid: numeric(await lookUp('id', '-g', '--', name)) ?? uid }
+  const gid = numeric(group) ?? numeric((await lookUp('getent', 'group', group))?.split(':')[2])
+  if (gid === undefined)
+    throw new FleetError('refused', `there is no group ${group} on this host; create it, or choose another "user"`)
+  return { name, uid, gid }
+}
+
+/** Groups whose members can make themselves root. */
+const PRIVILEGED_GROUPS = ['root', 'sudo', 'wheel', 'admin', 'docker', 'lxd', 'disk', 'shadow']
+
+/**
+ * The account that a release runs as. Throws `refused` unless the host allows it. `allowed` is the setting
+ * `releaseUsers`, whose entries match `user` as it is written. Without it, any user is allowed that is not root or as
+ * good as root.
+ */
+export async function releaseAccount(user: string, allowed: readonly string[] | undefined): Promise<Account> {
+  const account = await findAccount(user)
+  if (allowed === undefined ? !(await isPrivileged(account)) : allowed.includes(user)) return account
+  const rule = allowed === undefined ? 'it is privileged' : `releaseUsers is ${allowed.join(', ') || 'empty'}`
+  throw new FleetError(
+    'refused',
+    `this host does not let releases run as ${user} (${rule}); choose another "user", or add it to releaseUsers on the host`,
+  )
+}
+
+async function isPrivileged({ uid, gid }: Account): Promise<boolean> {
+  if (uid === 0 || gid === 0) return true
+  const [group = ''] = (await lookUp('getent', 'group', String(gid)))?.split(':') ?? []
+  return PRIVILEGED_GROUPS.includes(group)
+}

@@ -1,0 +1,23 @@
+import type { ProcessIdentity } from '../../../base/state/index.ts'
+import { hasVariable, listProcesses, processInfo, sendSignal } from './process-table.ts'
+
+/**
+ * Signals the process group of `leader`, even if that has exited. POSIX does not reuse the id of a group that has
+ * members, so if another process has the pid now, the group is empty and nothing is signalled.
+ */
+export async function signalGroup(leader: ProcessIdentity, signal: NodeJS.Signals): Promise<void> {
+  const holder = processInfo(leader.pid)
+  if (holder === undefined || holder.startTime === leader.startTime) sendSignal(-leader.pid, signal)
+}
+
+/** Finds the oldest process group leader whose environment has `name=value`. */
+export async function findByEnvironment(name: string, value: string): Promise<ProcessIdentity | undefined> {
+  let oldest: ProcessIdentity | undefined
+  for (const pid of listProcesses()) {
+    const info = processInfo(pid)
+    if (info === undefined || info.hasEnded || info.group !== pid || !(await hasVariable(pid, name, value))) continue
+    if (oldest === undefined || Number(info.startTime) < Number(oldest.startTime))
+      oldest = { pid, startTime: info.startTime }
+  }
+  return oldest
+}

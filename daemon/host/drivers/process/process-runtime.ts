@@ -1,0 +1,73 @@
+import { existsSync } from 'node:fs'
+import { dirname } from 'node:path'
+import { FleetError } from '../../../../protocol/index.ts'
+import type { Shell } from '../../../base/command.ts'
+import type { ProgramInstance, Runtime, RuntimeInit } from '../runtime.ts'
+import { assertReachable, handOverPrivateFiles, openPaths, prepareData } from '../slots/permissions.ts'
+import type { Workload } from '../workload.ts'
+import { type Account, DEFAULT_USER, findAccount, isRoot, releaseAccount } from './accounts.ts'
+
+const SETPRIV = '/usr/bin/setpriv'
+
+/**
+ * What goes before a release's command so that setuid files give it nothing. A container could have left one in
+ * FLEET_DATA.
+ */
+const confinement = ({ fromRelease }: ProgramInstance, account: Shell['account']): string[] =>
+  fromRelease && account !== undefined && existsSync(SETPRIV) ? [SETPRIV, '--no-new-privs', '--'] : []
+
+/** Runs the program in the slot directly. Only a root daemon can run it as another user. */
+export function createProcessRuntime({ layer, host }: RuntimeInit): Runtime {
+  const data = host.dataDirectory(layer)
+
+  async function accountOf({ run, fromRelease }: Pick<Workload, 'run' | 'fromRelease'>): Promise<Account | undefined> {
+    if (!isRoot()) return undefined
+    if (fromRelease) return releaseAccount(run.user ?? DEFAULT_USER, host.releaseUsers)
+    return run.user === undefined ? undefined : findAccount(run.user)
+  }
+
+  async function shell(instance: ProgramInstance): Promise<Shell> {
+    const account = await accountOf(instance)
+    const isolated = instance.fromRelease || account !== undefined
+    const defaults = {
+      ...(isolated ? { HOME: data } : {}),
+      ...(account === undefined ? {} : { USER: account.name, LOGNAME: account.name }),
+      // Root can write to a sealed slot, and Python would cache its bytecode there, which is drift.
+      ...((account?.uid ?? process.geteuid?.()) === 0 ? { PYTHONDONTWRITEBYTECODE: '1' } : {}),
+    }
+    return {
+      cwd: instance.slot,
+      env: { ...defaults, ...instance.env },
+      isolated,
+      account,
+      interpreter: [...confinement(instance, account), '/bin/sh', '-c'],
+    }
+  }
+
+  return {
+    async verify(workload) {
+      if (workload.run.command === undefined) throw new FleetError('refused', 'the release has no run.command')
+      const account = await accountOf(workload)
+      if (account !== undefined) await assertReachable(dirname(dirname(data)), account)
+    },
+    load: async () => undefined,
+    async activate(instance) {
+      const account = await accountOf(instance)
+      if (account !== undefined) await handOverPrivateFiles(instance.slot, account)
+    },
+    async invocation(instance) {
+      const { command = [], writable, drift } = instance.run
+      const { cwd: _cwd, interpreter: _interpreter, ...context } = await shell(instance)
+      await openPaths(instance.slot, { writable, ignored: drift.ignore }, context.account)
+      // A full disk must not keep down a program that may not need the directory.
+      await prepareData(data, context.account).catch((error: NodeJS.ErrnoException) => {
+        if (error.code !== 'ENOSPC') throw error
+      })
+      const argv = typeof command === 'string' ? ['/bin/sh', '-c', command] : command
+      return { ...context, command: [...confinement(instance, context.account), ...argv] }
+    },
+    shell,
+    stopped: async () => undefined,
+    unload: async () => undefined,
+  }
+}

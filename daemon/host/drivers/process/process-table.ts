@@ -1,0 +1,53 @@
+import { readdirSync, readFileSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import type { ProcessIdentity } from '../../../base/state/index.ts'
+
+/** Fields of /proc/PID/stat, proc(5). */
+export interface ProcessInfo extends ProcessIdentity {
+  readonly name: string
+  readonly parent: number
+  readonly group: number
+  readonly session: number
+  /** A zombie whose threads have all ended. In a container without an init it may never be reaped. */
+  readonly hasEnded: boolean
+}
+
+export const listProcesses = (): number[] => readdirSync('/proc').map(Number).filter(Number.isInteger)
+
+/** Synchronous, because the kernel answers from memory in a tenth of the time that the thread pool would take. */
+export function processInfo(pid: number): ProcessInfo | undefined {
+  let stat: string
+  try {
+    stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
+  } catch {
+    return undefined
+  }
+  // The name may hold spaces and parentheses itself.
+  const nameEnd = stat.lastIndexOf(')')
+  const fields = stat.slice(nameEnd + 2).split(' ')
+  return {
+    pid,
+    name: stat.slice(stat.indexOf('(') + 1, nameEnd),
+    hasEnded: (fields[0] === 'Z' || fields[0] === 'X') && Number(fields[17]) <= 1,
+    parent: Number(fields[1]),
+    group: Number(fields[2]),
+    session: Number(fields[3]),
+    startTime: fields[19]!,
+  }
+}
+
+/** Empty if the process is gone or belongs to another user. */
+export const procFile = (pid: number, name: string): Promise<string> =>
+  readFile(`/proc/${pid}/${name}`, 'latin1').catch(() => '')
+
+export const hasVariable = async (pid: number, name: string, value: string): Promise<boolean> =>
+  `\0${await procFile(pid, 'environ')}`.includes(`\0${name}=${value}\0`)
+
+/** False if there is no such process or group (a negative number), or it is not ours to signal. */
+export function sendSignal(target: number, signal: NodeJS.Signals | 0): boolean {
+  try {
+    return process.kill(target, signal)
+  } catch {
+    return false
+  }
+}

@@ -1,0 +1,68 @@
+import { readFile, rm } from 'node:fs/promises'
+import * as z from 'zod'
+import { isAlive, type ProcessIdentity, writeDurably } from '../../../base/state/index.ts'
+import { findByEnvironment } from './process-group.ts'
+import { RUN_VARIABLE } from './run-markers.ts'
+
+export { RUN_VARIABLE }
+
+const schema = z.object({
+  /** The boot id. A pid and start time are valid only within one boot. */
+  boot: z.string(),
+  run: z.string(),
+  /** The program's working directory. */
+  cwd: z.string(),
+  /** Null from the decision to start the program until its pid is known. */
+  process: z.object({ pid: z.number().int().positive(), startTime: z.string() }).nullable(),
+})
+type Entry = z.infer<typeof schema>
+
+/** Records the program's process on disk, so that the next daemon can adopt it and never mistakes another for it. */
+export interface ProgramRecord {
+  /** Call before spawning the program. */
+  begin(run: string, cwd: string): Promise<void>
+  /** Call once the program has a pid. */
+  complete(run: string, cwd: string, process: ProcessIdentity): Promise<void>
+  clear(): Promise<void>
+  /** The program that an earlier daemon started and that still runs. */
+  find(): Promise<{ readonly process: ProcessIdentity; readonly cwd: string; readonly run: string } | undefined>
+  /** The last run that was started since the host booted, whether or not its first process still runs. */
+  last(): Promise<{ readonly process: ProcessIdentity | null; readonly run: string } | undefined>
+}
+
+export function createProgramRecord(path: string): ProgramRecord {
+  const write = async (entry: Omit<Entry, 'boot'>): Promise<void> =>
+    writeDurably(path, `${JSON.stringify({ boot: await bootId(), ...entry })}\n`)
+
+  const last = async (): Promise<Entry | undefined> => {
+    const entry = await read(path)
+    return entry?.boot === (await bootId()) ? entry : undefined
+  }
+
+  return {
+    last,
+    begin: (run, cwd) => write({ run, cwd, process: null }),
+    complete: (run, cwd, process) => write({ run, cwd, process }),
+    clear: () => rm(path, { force: true }),
+    async find() {
+      const entry = await last()
+      if (entry === undefined) return undefined
+      const { cwd, run } = entry
+      const process = entry.process ?? (await findByEnvironment(RUN_VARIABLE, run))
+      return process !== undefined && (await isAlive(process)) ? { process, cwd, run } : undefined
+    },
+  }
+}
+
+/** A record that is missing or damaged names no process, and so none is adopted. */
+async function read(path: string): Promise<Entry | undefined> {
+  try {
+    return schema.parse(JSON.parse(await readFile(path, 'utf8')))
+  } catch {
+    return undefined
+  }
+}
+
+/** The kernel's random id for this boot (random(4)). Empty if the system has none. */
+const bootId = async (): Promise<string> =>
+  (await readFile('/proc/sys/kernel/random/boot_id', 'utf8').catch(() => '')).trim()

@@ -1,0 +1,307 @@
+import { type ChildProcess, spawn } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
+import { join } from 'node:path'
+import type { Logger } from 'pino'
+import { millis, type Random } from '../../../../protocol/index.ts'
+import type { Shell } from '../../../base/command.ts'
+import { environmentWith } from '../../../base/environment.ts'
+import type { Redact } from '../../../base/redaction.ts'
+import { isAlive, type ProcessIdentity } from '../../../base/state/index.ts'
+import { pause } from '../../../base/time-limit.ts'
+import { createWakeTimer } from '../../../base/wake-timer.ts'
+import type { ProgramState } from '../driver.ts'
+import { LOG_FILE } from '../logs/log-view.ts'
+import { createProgramLog } from '../logs/program-log.ts'
+import { processInfo } from './process-table.ts'
+import { createProgramRecord } from './program-record.ts'
+import { RUN_VARIABLE, withDescriptors } from './run-markers.ts'
+import { RunProcesses } from './run-processes.ts'
+import { createSupervisor, type SupervisorEffect, type SupervisorInput } from './supervisor.ts'
+
+/** How often an adopted process is polled. It is not our child, so it sends no exit event. */
+const ADOPTED_POLL_MS = 250
+/** The waits between the scans of a new run. They find unmarked children while those still have a parent. */
+const EARLY_SCANS_MS = [500, 4_500, 25_000]
+const DEFAULT_STOP_TIMEOUT_MS = 10_000
+
+export interface Invocation extends Pick<Shell, 'env' | 'isolated' | 'account'> {
+  /** The program and its arguments. */
+  readonly command: readonly string[]
+}
+
+export interface ProgramSpec {
+  readonly cwd: string
+  /** Milliseconds between SIGTERM and SIGKILL for what a crash leaves behind. The default is the last `grace`. */
+  readonly stopTimeout?: number
+  /** Called before each start. If it rejects, the start has failed and is retried. */
+  invocation(): Promise<Invocation>
+}
+
+/** A supervised program. */
+export interface Program {
+  /**
+   * Adopts the program that an earlier daemon left running, or starts it. One from another directory is stopped first.
+   */
+  adoptOrStart(spec: ProgramSpec, grace: number): Promise<void>
+  /** Stops whatever an earlier daemon left running, and starts nothing. */
+  endLeftover(grace: number): Promise<void>
+  /** Resolves when the program runs, or when its first start has failed and a retry is scheduled. */
+  start(spec: ProgramSpec): Promise<void>
+  /** SIGTERM to all its processes, after `grace` milliseconds SIGKILL. Resolves when none is left. */
+  stop(grace: number): Promise<void>
+  /** Stops supervising and leaves the program running. */
+  release(): Promise<void>
+  /** The last `bytes` bytes of output, across runs. */
+  output(bytes: number, redact?: Redact): Promise<string>
+  /** `run` increases with each start of the program. */
+  state(): ProgramState & { readonly run: number; readonly cwd: string | undefined }
+}
+
+interface Live {
+  readonly run: number
+  readonly process: ProcessIdentity
+  readonly processes: RunProcesses
+}
+
+/**
+ * Performs the supervisor machine's effects. The program has its own process group and writes to a file, so it outlives
+ * the daemon. Its pid is recorded on disk for the next daemon.
+ */
+export function createProgram(init: {
+  readonly directory: string
+  readonly random: Random
+  readonly now: () => number
+  readonly log: Logger
+  readonly onChange: () => void
+}): Program {
+  const { directory, log, now } = init
+  const machine = createSupervisor(init.random)
+  const record = createProgramRecord(join(directory, 'program.json'))
+  const logFile = join(directory, LOG_FILE)
+  const output = createProgramLog(logFile, log)
+  const life = new AbortController()
+  const tasks = new Set<Promise<void>>()
+  const waiting = new Set<() => void>()
+  let spec: ProgramSpec | undefined
+  let live: Live | undefined
+  const timer = createWakeTimer(now, () => input({ type: 'wake' }))
+  let scanTimer: NodeJS.Timeout | undefined
+  let lastGrace = DEFAULT_STOP_TIMEOUT_MS
+  /** Set while the processes that a crashed run left behind are being stopped. */
+  let sweep: { readonly processes: RunProcesses; readonly done: Promise<void> } | undefined
+
+  const input = (next: SupervisorInput): void => {
+    if (life.signal.aborted) return
+    for (const effect of machine.step(millis(now()), next)) perform(effect)
+  }
+
+  /** Tracks background work, so that `release` can wait for it. */
+  const own = (work: Promise<void>): void => {
+    const task = work
+      .catch(error => log.error({ err: error }, 'unexpected error in the program supervisor'))
+      .finally(() => tasks.delete(task))
+    tasks.add(task)
+  }
+
+  const perform = (effect: SupervisorEffect): void => {
+    switch (effect.type) {
+      case 'spawn':
+        return own(launch(effect.run, spec!))
+      case 'terminate':
+        return own(terminate(effect.run))
+      case 'kill':
+        if (live?.run === effect.run) live.processes.kill()
+        return
+      case 'sweep':
+        if (live?.run === effect.run) beginSweep(live.processes, spec?.stopTimeout ?? lastGrace)
+        return
+      case 'wakeAt':
+        return timer.set(effect.at)
+      case 'changed':
+        return changed()
+      default:
+        return effect satisfies never
+    }
+  }
+
+  const changed = (): void => {
+    const { state, reason } = machine.view()
+    if (state === 'backoff') log.warn(reason)
+    else log.info({ pid: live?.process.pid }, reason)
+    init.onChange()
+    for (const recheck of [...waiting]) recheck()
+  }
+
+  const settled = (done: () => boolean): Promise<void> =>
+    new Promise(resolve => {
+      const recheck = (): void => {
+        if (!done()) return
+        waiting.delete(recheck)
+        resolve()
+      }
+      waiting.add(recheck)
+      recheck()
+    })
+
+  const launch = async (run: number, { invocation, cwd }: ProgramSpec): Promise<void> => {
+    // Keep the previous run's record until all its processes are gone.
+    await sweep?.done
+    if (life.signal.aborted) return
+    if (machine.view().state === 'stopping') return input({ type: 'ended', run, why: 'it was stopped' })
+    const name = randomUUID()
+    // A full disk must not keep the program down, so start it anyway. Without a record, the next daemon cannot adopt
+    // it.
+    const recorded = (work: Promise<void>): Promise<void> =>
+      work.catch(error =>
+        log.error({ err: error }, "failed to record the program's pid; a restarted fleetd cannot adopt it"),
+      )
+    await recorded(record.begin(name, cwd))
+    let child: ChildProcess
+    try {
+      const { command, env, isolated, account } = await invocation()
+      const [file, ...args] = command
+      child = withDescriptors({ name, directory, log: await output.open(account?.uid) }, stdio =>
+        spawn(file!, args, {
+          cwd,
+          env: environmentWith({ ...env, [RUN_VARIABLE]: name }, isolated),
+          uid: account?.uid,
+          gid: account?.gid,
+          stdio,
+          detached: true,
+        }),
+      )
+    } catch (error) {
+      return input({ type: 'ended', run, why: (error as Error).message })
+    }
+    child.unref()
+    const ended = new Promise<string>(resolve => {
+      child.once('exit', (code, signal) => resolve(signal ?? `exit ${code}`))
+      child.once('error', error => resolve(error.message))
+    })
+    if (child.pid === undefined) return input({ type: 'ended', run, why: await ended })
+    // Even if the child has exited, it is not reaped before the event loop turns, so /proc still has it.
+    const process = { pid: child.pid, startTime: processInfo(child.pid)?.startTime ?? '' }
+    const { processes } = track(run, name, process)
+    await recorded(record.complete(name, cwd, process))
+    input({ type: 'spawned', run })
+    void ended.then(async why => {
+      const isUnasked = why === 'exit 0' && machine.view().state === 'running'
+      const detached = isUnasked && (await processes.scan().catch(() => [])).length > 0
+      input({ type: 'ended', run, why, detached })
+    })
+  }
+
+  const track = (run: number, name: string, process: ProcessIdentity): Live => {
+    const processes = new RunProcesses({ name, logFile, leader: process })
+    const scanAfter = ([wait, ...later]: readonly number[]): void => {
+      clearTimeout(scanTimer)
+      if (wait === undefined) return
+      scanTimer = setTimeout(() => {
+        if (machine.view().state === 'running') own(processes.scan().then(() => undefined))
+        scanAfter(later)
+      }, wait).unref()
+    }
+    scanAfter(EARLY_SCANS_MS)
+    live = { run, process, processes }
+    return live
+  }
+
+  const terminate = async (run: number): Promise<void> => {
+    await live?.processes.end(life.signal)
+    input({ type: 'gone', run })
+  }
+
+  const beginSweep = (processes: RunProcesses, grace: number): void => {
+    const done = processes
+      .endWithin(grace, life.signal)
+      .catch(error => log.error({ err: error }, 'cannot end the processes that the program left behind'))
+      .finally(() => {
+        sweep = undefined
+      })
+    sweep = { processes, done }
+    own(done)
+  }
+
+  /** Watches a process that is not our child. */
+  const watch = async ({ run, process }: Live): Promise<void> => {
+    while (!life.signal.aborted && live?.run === run) {
+      if (!(await isAlive(process))) return input({ type: 'ended', run, why: 'it is gone' })
+      await pause(ADOPTED_POLL_MS, life.signal)
+    }
+  }
+
+  /** Makes a process that an earlier daemon started the current run. */
+  const adopt = ({ run: name, process }: { run: string; process: ProcessIdentity }): void => {
+    const adopted = track(machine.view().run + 1, name, process)
+    input({ type: 'adopt' })
+    own(watch(adopted))
+  }
+
+  /** Finds the program that an earlier daemon left running. If it has exited, stops its orphaned children. */
+  const recover = async (grace: number): ReturnType<typeof record.find> => {
+    lastGrace = grace
+    const found = await record.find()
+    const last = found === undefined ? await record.last() : undefined
+    if (last === undefined) return found
+    const orphans = new RunProcesses({ name: last.run, logFile, leader: last.process ?? undefined, isOrphaned: true })
+    const pids = (await orphans.scan()).map(({ pid }) => pid)
+    if (pids.length === 0) return undefined
+    log.warn({ pids }, 'the program exited and left child processes running; stopping them first')
+    await orphans.endWithin(grace, life.signal)
+    return undefined
+  }
+
+  const program: Program = {
+    async adoptOrStart(next, grace) {
+      const found = await recover(grace)
+      if (found === undefined) return program.start(next)
+      if (found.cwd !== next.cwd) {
+        await program.endLeftover(grace)
+        return program.start(next)
+      }
+      spec = next
+      output.watch()
+      log.info({ pid: found.process.pid }, 'adopted the program that was running before fleetd restarted')
+      adopt(found)
+    },
+    async endLeftover(grace) {
+      const found = await recover(grace)
+      if (found === undefined) return
+      adopt(found)
+      await program.stop(grace)
+    },
+    async start(next) {
+      spec = next
+      output.watch()
+      input({ type: 'start' })
+      await settled(() => life.signal.aborted || !['starting', 'stopping'].includes(machine.view().state))
+    },
+    async stop(grace) {
+      lastGrace = grace
+      const hurry = setTimeout(() => sweep?.processes.kill(), grace)
+      input({ type: 'stop', grace })
+      await settled(() => life.signal.aborted || machine.view().state === 'stopped')
+      await sweep?.done
+      timer.cancel()
+      for (const each of [hurry, scanTimer]) clearTimeout(each)
+      live = undefined
+      await Promise.all([output.unwatch(), life.signal.aborted ? undefined : record.clear()])
+    },
+    async release() {
+      // Let a pending start finish, so that the next daemon finds its pid on disk.
+      await settled(() => machine.view().state !== 'starting' || sweep !== undefined)
+      life.abort()
+      timer.cancel()
+      clearTimeout(scanTimer)
+      await Promise.all([...tasks, output.unwatch()])
+      for (const recheck of [...waiting]) recheck()
+    },
+    output: (bytes, redact) => output.tail(bytes, redact),
+    state: () => {
+      const { state, reason, run } = machine.view()
+      const pid = state === 'running' || state === 'stopping' ? live?.process.pid : undefined
+      return { state, reason, run, pid, cwd: spec?.cwd }
+    },
+  }
+  return program
+}

@@ -1,0 +1,58 @@
+// What the processes of one run inherit, and by which they are recognized wherever they go. Each marker can be lost:
+// nginx and Redis overwrite their environment and redirect their output, and Python's subprocess closes descriptors.
+import { closeSync, openSync, rmSync } from 'node:fs'
+import { readlink, realpath } from 'node:fs/promises'
+import { join } from 'node:path'
+import { INHERITED_FLAG } from '../logs/program-log.ts'
+import { hasVariable, procFile } from './process-table.ts'
+
+/** In the program's environment: names one start of it. */
+export const RUN_VARIABLE = 'FLEET_RUN'
+/** Far from the numbers that shell scripts and socket activation use. */
+const MARKER_FD = 47
+
+const markerName = (run: string): string => `fleet-run-${run}`
+
+/** Calls `spawn` with the descriptors of a new run: its log, and an empty deleted file that is named after it. */
+export function withDescriptors<T>(
+  run: { readonly name: string; readonly directory: string; readonly log: number },
+  spawn: (stdio: ('ignore' | number)[]) => T,
+): T {
+  const marker = openMarker(join(run.directory, markerName(run.name)))
+  const stdio: ('ignore' | number)[] = ['ignore', run.log, run.log]
+  try {
+    return spawn(marker === undefined ? stdio : [...stdio, ...Array(MARKER_FD - stdio.length).fill('ignore'), marker])
+  } finally {
+    closeSync(run.log)
+    if (marker !== undefined) closeSync(marker)
+  }
+}
+
+function openMarker(path: string): number | undefined {
+  try {
+    closeSync(openSync(path, 'wx', 0o600))
+    const marker = openSync(path, 'r')
+    rmSync(path)
+    return marker
+  } catch {
+    // A full disk must not keep the program down.
+    return undefined
+  }
+}
+
+/** Whether a process carries a marker of the run. */
+export async function isMarked(
+  pid: number,
+  run: { readonly name: string; readonly logFile: string },
+): Promise<boolean> {
+  const targetOf = (fd: number): Promise<string> => readlink(`/proc/${pid}/fd/${fd}`).catch(() => '')
+  if ((await targetOf(MARKER_FD)).includes(markerName(run.name))) return true
+  if (await hasVariable(pid, RUN_VARIABLE, run.name)) return true
+  const logFile = await realpath(run.logFile).catch(() => undefined)
+  for (const fd of [1, 2]) {
+    if ((await targetOf(fd)) !== logFile) continue
+    const flags = /^flags:\s*(\d+)/m.exec(await procFile(pid, `fdinfo/${fd}`))?.[1] ?? '0'
+    if ((Number.parseInt(flags, 8) & INHERITED_FLAG) !== 0) return true
+  }
+  return false
+}

@@ -1,0 +1,152 @@
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import type { ProcessIdentity } from '../../../base/state/index.ts'
+import { pause } from '../../../base/time-limit.ts'
+import { listProcesses, type ProcessInfo, processInfo, procFile, sendSignal } from './process-table.ts'
+import { isMarked } from './run-markers.ts'
+
+/** The poll interval for signalled processes. It starts short, because most exit at once. */
+const GONE_POLL_MS = { first: 5, last: 100 }
+/** A scan lets the event loop turn after this many processes. */
+const SCAN_BATCH = 128
+/** A scan lists /proc again for processes that were forked meanwhile, at most this often. */
+const MAX_LISTINGS = 4
+
+/**
+ * What a container engine starts on the side. These may serve other layers too, and the engine ends them and the
+ * containers below them. The kernel keeps 15 characters of a name.
+ */
+const ENGINE_HELPER =
+  /^(conmon(rs)?|containerd-shim|aardvark-dns|slirp4netns|pasta(\.avx2)?|passt(\.avx2)?|fuse-overlayfs|rootlessport.*|podman pause)$/
+
+export interface ProgramRun {
+  /** The value of FLEET_RUN. */
+  readonly name: string
+  readonly logFile: string
+  /** The process that was started. Undefined if its pid never reached the disk. */
+  readonly leader: ProcessIdentity | undefined
+  /** The leader exited while no daemon ran, so its session id may have been reused. */
+  readonly isOrphaned?: boolean
+}
+
+/** All processes of one run of a program, also those that have left its process group or lost their parent. */
+export class RunProcesses {
+  /** As of the last scan. They stay members when the parent that tied them to the run ends. */
+  private known: readonly ProcessInfo[] = []
+  private isKilling = false
+
+  constructor(private readonly run: ProgramRun) {}
+
+  /** Reads one small file for each process of the host, and a few more for those that are younger than the run. */
+  async scan(): Promise<readonly ProcessInfo[]> {
+    const { all, marked, helpers } = await this.survey()
+    const { leader, isOrphaned } = this.run
+    const isPresent = ({ pid, startTime }: ProcessIdentity): boolean => all.get(pid)?.startTime === startTime
+    const members = new Set([...marked, ...this.known.filter(isPresent).map(({ pid }) => pid)])
+    const sessions = new Set<number>()
+    if (leader !== undefined && (isPresent(leader) || (isOrphaned !== true && !all.has(leader.pid))))
+      sessions.add(leader.pid)
+    const candidates = [...all.values()].filter(info => this.mayBelong(info, all, helpers))
+    const found = new Set<ProcessInfo>()
+    for (let size = -1; size !== found.size; ) {
+      size = found.size
+      for (const info of candidates) {
+        const parent = all.get(info.parent)
+        if (!members.has(info.pid) && !sessions.has(info.session) && !(parent && found.has(parent))) continue
+        found.add(info)
+        // Do not claim a session whose leader is a live process outside the run.
+        if (info.session === info.pid || all.get(info.session)?.hasEnded !== false) sessions.add(info.session)
+      }
+    }
+    this.known = [...found].filter(isRunning)
+    return this.known
+  }
+
+  /** Sends SIGTERM, or SIGKILL once `kill` was called, and resolves when no process is left or the signal aborts. */
+  async end(signal: AbortSignal): Promise<void> {
+    const terminated = new Set<number>()
+    // Each pass finds what the processes of the pass before have started in the meantime.
+    while (!signal.aborted && (await this.scan()).length > 0) {
+      this.terminate(terminated)
+      for (let wait = GONE_POLL_MS.first; !signal.aborted; wait = Math.min(GONE_POLL_MS.last, wait * 2)) {
+        const left = this.known.filter(isRunning)
+        if (left.length === 0) break
+        if (this.isKilling) for (const { pid } of await this.scan()) sendSignal(pid, 'SIGKILL')
+        await pause(wait, signal)
+      }
+    }
+  }
+
+  /** Makes `end` use SIGKILL from now on. */
+  kill(): void {
+    this.isKilling = true
+  }
+
+  /** SIGTERM, and SIGKILL after `graceMs`. */
+  async endWithin(graceMs: number, signal: AbortSignal): Promise<void> {
+    const timer = setTimeout(() => this.kill(), graceMs)
+    await this.end(signal).finally(() => clearTimeout(timer))
+  }
+
+  private terminate(terminated: Set<number>): void {
+    // Once for each group: many servers take a second SIGTERM as the order to drop their connections, and the commands
+    // that a program runs to clean up must not get one.
+    const targets = this.known.filter(({ group }) => !terminated.has(group))
+    const ownGroup = this.run.leader?.pid
+    // The program's own group gets it in one call, which also reaches a child that is being forked.
+    if (targets.some(({ group }) => group === ownGroup)) sendSignal(-ownGroup!, 'SIGTERM')
+    for (const { pid, group } of targets) {
+      terminated.add(group)
+      if (group !== ownGroup) sendSignal(pid, 'SIGTERM')
+    }
+  }
+
+  private isOlder({ startTime }: ProcessIdentity): boolean {
+    return Number(startTime) < Number(this.run.leader?.startTime ?? 0)
+  }
+
+  private mayBelong(info: ProcessInfo, all: ReadonlyMap<number, ProcessInfo>, helpers: ReadonlySet<number>): boolean {
+    if (this.isOlder(info) || info.pid === process.pid || info.session === 0) return false
+    if (info.group === this.run.leader?.pid) return true
+    // No process can join a session that was there before: this one has only copied a marker.
+    const sessionLeader = all.get(info.session)
+    if (sessionLeader !== undefined && this.isOlder(sessionLeader)) return false
+    let above: ProcessInfo | undefined = info
+    for (let depth = 0; above !== undefined && depth < all.size; depth++, above = all.get(above.parent))
+      if (helpers.has(above.pid)) return false
+    return true
+  }
+
+  private async survey(): Promise<{ all: Map<number, ProcessInfo>; marked: Set<number>; helpers: Set<number> }> {
+    const all = new Map<number, ProcessInfo>()
+    const [seen, marked, helpers] = [new Set<number>(), new Set<number>(), new Set<number>()]
+    for (let listing = 0; listing < MAX_LISTINGS; listing++) {
+      const pids = listProcesses().filter(pid => !seen.has(pid))
+      if (pids.length === 0) break
+      const young: ProcessInfo[] = []
+      for (const pid of pids) {
+        if (seen.add(pid).size % SCAN_BATCH === 0) await nextTurn()
+        const info = processInfo(pid)
+        if (info === undefined) continue
+        all.set(pid, info)
+        if (!this.isOlder(info) && !info.hasEnded && info.session !== 0) young.push(info)
+      }
+      const classify = async (info: ProcessInfo): Promise<void> => {
+        if (info.group !== this.run.leader?.pid && (await isEngineHelper(info))) helpers.add(info.pid)
+        else if (await isMarked(info.pid, this.run)) marked.add(info.pid)
+      }
+      for (let at = 0; at < young.length; at += SCAN_BATCH)
+        await Promise.all(young.slice(at, at + SCAN_BATCH).map(classify))
+    }
+    return { all, marked, helpers }
+  }
+}
+
+/** A process that we may not signal, such as one under sudo, does not count: waiting for it could take for ever. */
+function isRunning({ pid, startTime }: ProcessIdentity): boolean {
+  const info = processInfo(pid)
+  return info?.startTime === startTime && !info.hasEnded && sendSignal(pid, 0)
+}
+
+/** Rootless podman keeps its user namespace open with `catatonit -P`. */
+const isEngineHelper = async ({ pid, name }: ProcessInfo): Promise<boolean> =>
+  ENGINE_HELPER.test(name) || (name === 'catatonit' && (await procFile(pid, 'cmdline')).includes('\0-P'))

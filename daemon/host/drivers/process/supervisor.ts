@@ -1,0 +1,221 @@
+import { type Millis, millis, type Random } from '../../../../protocol/index.ts'
+import { failuresAfter, RESTART_MS, restartDelay } from './backoff.ts'
+
+const FOREGROUND =
+  ' and left processes in the background, but it must stay in the foreground (no "&", and no daemon mode)'
+
+/** `run` counts the starts of the program. Inputs about an earlier run are ignored. */
+export type SupervisorInput =
+  | { readonly type: 'start' }
+  /** A program that an earlier daemon started is still running. Valid only in the `stopped` state. */
+  | { readonly type: 'adopt' }
+  /** `grace`: milliseconds between SIGTERM and SIGKILL. */
+  | { readonly type: 'stop'; readonly grace: number }
+  | { readonly type: 'spawned'; readonly run: number }
+  /** It could not be started, or its first process ended. `detached`: with exit 0, and other processes are left. */
+  | { readonly type: 'ended'; readonly run: number; readonly why: string; readonly detached?: boolean }
+  /** Answer to `terminate`: no process of the run is left. */
+  | { readonly type: 'gone'; readonly run: number }
+  | { readonly type: 'wake' }
+
+export type SupervisorEffect =
+  | { readonly type: 'spawn'; readonly run: number }
+  /** Send SIGTERM to the run's processes, and answer with `gone` when none is left. */
+  | { readonly type: 'terminate'; readonly run: number }
+  /** SIGKILL to whatever is left of the run. */
+  | { readonly type: 'kill'; readonly run: number }
+  /** End what the first process has left behind. The next `spawn` has to wait for that. */
+  | { readonly type: 'sweep'; readonly run: number }
+  | { readonly type: 'wakeAt'; readonly at: Millis }
+  /** `view` has changed. */
+  | { readonly type: 'changed' }
+
+type State =
+  | { readonly at: 'stopped'; readonly reason: string }
+  | { readonly at: 'starting'; readonly failures: number; readonly after: string | undefined }
+  | { readonly at: 'running'; readonly failures: number; readonly since: Millis }
+  | { readonly at: 'backoff'; readonly failures: number; readonly until: Millis; readonly reason: string }
+  /** `killAt` is null while the spawn is still pending, and after SIGKILL was sent. */
+  | {
+      readonly at: 'stopping'
+      readonly stage: 'spawning' | 'terminating' | 'killing'
+      readonly grace: number
+      readonly killAt: Millis | null
+      readonly again: boolean
+    }
+
+export interface Supervisor {
+  step(now: Millis, input: SupervisorInput): SupervisorEffect[]
+  view(): { readonly state: State['at']; readonly reason: string; readonly run: number }
+}
+
+/**
+ * The state machine that starts, stops and restarts one program. It guarantees that runs never overlap, that none
+ * starts between `stop` and `start`, and that a program that exits is restarted with backoff. `now` must be monotonic.
+ */
+export function createSupervisor(random: Random): Supervisor {
+  let state: State = { at: 'stopped', reason: 'the program has not been started' }
+  let run = 0
+  let lastEnd: string | undefined
+  let effects: SupervisorEffect[] = []
+
+  const enter = (next: State): void => {
+    state = next
+    effects.push({ type: 'changed' })
+  }
+
+  const spawn = (failures: number): void => {
+    run += 1
+    enter({ at: 'starting', failures, after: failures > 0 ? lastEnd : undefined })
+    effects.push({ type: 'spawn', run })
+  }
+
+  const retire = (again: boolean): void => {
+    if (again) spawn(0)
+    else enter({ at: 'stopped', reason: 'the program was stopped' })
+  }
+
+  const terminate = (now: Millis, grace: number, again: boolean): void => {
+    const killAt = millis(now + grace)
+    enter({ at: 'stopping', stage: 'terminating', grace, killAt, again })
+    effects.push({ type: 'terminate', run }, { type: 'wakeAt', at: killAt })
+  }
+
+  const start = (): void => {
+    switch (state.at) {
+      case 'stopped':
+      case 'backoff':
+        return spawn(0)
+      case 'starting':
+      case 'running':
+        return
+      case 'stopping':
+        state = { ...state, again: true }
+        return
+      default:
+        return state satisfies never
+    }
+  }
+
+  const stop = (now: Millis, grace: number): void => {
+    switch (state.at) {
+      case 'stopped':
+        return
+      case 'backoff':
+        return retire(false)
+      case 'starting':
+        return enter({ at: 'stopping', stage: 'spawning', grace, killAt: null, again: false })
+      case 'running':
+        return terminate(now, grace, false)
+      case 'stopping': {
+        // A second stop can shorten the grace period but never extend it.
+        const killAt = state.killAt === null ? null : millis(Math.min(state.killAt, now + grace))
+        state = { ...state, grace: Math.min(state.grace, grace), killAt, again: false }
+        if (killAt !== null) effects.push({ type: 'wakeAt', at: killAt })
+        return
+      }
+      default:
+        return state satisfies never
+    }
+  }
+
+  const spawned = (now: Millis): void => {
+    if (state.at === 'starting') enter({ at: 'running', failures: state.failures, since: now })
+    else if (state.at === 'stopping' && state.stage === 'spawning') terminate(now, state.grace, state.again)
+  }
+
+  const ended = (now: Millis, why: string, detached: boolean): void => {
+    switch (state.at) {
+      case 'starting':
+      case 'running': {
+        lastEnd = why
+        const ranFor = state.at === 'running' ? now - state.since : 0
+        const failures = failuresAfter(state.failures, ranFor)
+        const delay = restartDelay(failures, random)
+        const until = millis(now + delay)
+        // Leftover processes may hold the port that the next run needs.
+        effects.push({ type: 'sweep', run }, { type: 'wakeAt', at: until })
+        const advice = detached && ranFor < RESTART_MS.settledAfter ? FOREGROUND : ''
+        const reason = `the program ended (${why})${advice}; restarting in ${(delay / 1000).toFixed(1)} s`
+        return enter({ at: 'backoff', failures, until, reason })
+      }
+      case 'stopping':
+        if (state.stage === 'spawning') {
+          effects.push({ type: 'sweep', run })
+          retire(state.again)
+        }
+        return
+      case 'stopped':
+      case 'backoff':
+        return
+      default:
+        return state satisfies never
+    }
+  }
+
+  const wake = (now: Millis): void => {
+    if (state.at === 'backoff') {
+      if (now >= state.until) spawn(state.failures)
+      else effects.push({ type: 'wakeAt', at: state.until })
+    } else if (state.at === 'stopping' && state.killAt !== null) {
+      if (now < state.killAt) effects.push({ type: 'wakeAt', at: state.killAt })
+      else {
+        enter({ ...state, stage: 'killing', killAt: null })
+        effects.push({ type: 'kill', run })
+      }
+    }
+  }
+
+  const take = (now: Millis, input: SupervisorInput): void => {
+    switch (input.type) {
+      case 'start':
+        return start()
+      case 'adopt':
+        if (state.at !== 'stopped') return
+        run += 1
+        return enter({ at: 'running', failures: 0, since: now })
+      case 'stop':
+        return stop(now, input.grace)
+      case 'spawned':
+        return input.run === run ? spawned(now) : undefined
+      case 'ended':
+        return input.run === run ? ended(now, input.why, input.detached === true) : undefined
+      case 'gone':
+        if (input.run === run && state.at === 'stopping' && state.stage !== 'spawning') retire(state.again)
+        return
+      case 'wake':
+        return wake(now)
+      default:
+        return input satisfies never
+    }
+  }
+
+  return {
+    step(now, input) {
+      effects = []
+      take(now, input)
+      return effects
+    },
+    view: () => ({ state: state.at, reason: reasonOf(state), run }),
+  }
+}
+
+function reasonOf(state: State): string {
+  switch (state.at) {
+    case 'stopped':
+    case 'backoff':
+      return state.reason
+    case 'starting':
+      return state.after === undefined
+        ? 'the program is being started'
+        : `the program ended (${state.after}) and is being restarted`
+    case 'running':
+      return 'the program is running'
+    case 'stopping':
+      return state.stage === 'killing'
+        ? `the program did not end within ${state.grace / 1000} s and is being killed`
+        : 'the program is being stopped'
+    default:
+      return state satisfies never
+  }
+}

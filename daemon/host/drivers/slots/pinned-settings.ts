@@ -1,0 +1,66 @@
+import { readFile } from 'node:fs/promises'
+import type { Digest } from '../../../../protocol/index.ts'
+import { createSerialQueue } from '../../../base/serial-queue.ts'
+import { writeDurably } from '../../../base/state/index.ts'
+import { DEFAULT_RUN, type Workload } from '../workload.ts'
+
+/** The file's name in the directory of a layer. */
+export const PINNED_SETTINGS = 'settings.json'
+
+export interface Pin {
+  readonly workload: Workload
+  /** The image has stayed healthy with these settings for a while. */
+  readonly proven: boolean
+  /** What this replaced when only the settings changed, to go back to if it fails. */
+  readonly before?: Workload | undefined
+}
+
+/**
+ * The run settings that each image in a slot was started with, so that going back to an image goes back to them too.
+ */
+export interface PinnedSettings {
+  load(): Promise<void>
+  get(image: Digest): Pin | undefined
+  /** On disk when it resolves. */
+  set(image: Digest, pin: Pin): Promise<void>
+  /** Forgets all other images, and returns what they had. */
+  retain(images: readonly Digest[]): Promise<[Digest, Pin][]>
+}
+
+export function createPinnedSettings(file: string): PinnedSettings {
+  const inTurn = createSerialQueue()
+  let pins = new Map<Digest, Pin>()
+  const save = (): Promise<void> =>
+    inTurn(() => writeDurably(file, `${JSON.stringify(Object.fromEntries(pins), null, 2)}\n`))
+  return {
+    async load() {
+      pins = await readPins(file)
+    },
+    get: image => pins.get(image),
+    set(image, pin) {
+      pins.set(image, pin)
+      return save()
+    },
+    async retain(images) {
+      const dropped = [...pins].filter(([image]) => !images.includes(image))
+      for (const [image] of dropped) pins.delete(image)
+      if (dropped.length > 0) await save()
+      return dropped
+    },
+  }
+}
+
+/** A missing or damaged file pins nothing. The settings then come from the configuration or the manifest again. */
+export async function readPins(file: string): Promise<Map<Digest, Pin>> {
+  try {
+    const stored = Object.entries(JSON.parse(await readFile(file, 'utf8')) as Record<string, Pin>)
+    return new Map(
+      stored.map(([image, pin]) => [
+        image as Digest,
+        { ...pin, workload: { ...pin.workload, run: { ...DEFAULT_RUN, ...pin.workload.run } } },
+      ]),
+    )
+  } catch {
+    return new Map()
+  }
+}

@@ -1,0 +1,124 @@
+import type { Plan } from '../../protocol/index.ts'
+import { hasBit } from './bits.ts'
+import { budgetOutsideRollout, overBudget } from './budget.ts'
+import { refuse } from './refusal.ts'
+import { seatOf } from './seat.ts'
+import { advance, hasFailed, isBehind, isOver, limitReached, settled, stageEnd, stagesOf } from './stages.ts'
+import { isHostPermit, type LedgerAction, type LedgerValue, type Permit, type Refusal } from './value.ts'
+
+/**
+ * Grants a permit or refuses it. This is the only place where a request for a permit is decided. Each request is
+ * checked on its own: releasing a permit never picks the next holder.
+ */
+export function grantPermit(
+  value: LedgerValue,
+  action: Extract<LedgerAction, { type: 'grant' }>,
+  plan: Plan | undefined,
+): LedgerValue | Refusal {
+  const { node, seat = node, zone, now } = action
+  const held = value.permits.find(permit => permit.node === node)
+  const whole = hostPermitOf(action)
+  // The host was drained when the ledger was recovered. Turn its `recover` permit back into a `drain` permit, so that
+  // rollouts skip the host.
+  if (held?.kind === 'recover' && whole?.kind === 'drain' && action.renew === true) {
+    const known: LedgerValue = {
+      ...value,
+      permits: value.permits.map(permit => (permit === held ? { ...held, kind: 'drain' } : permit)),
+      progressAt: now,
+    }
+    return plan === undefined ? known : advance(known, plan)
+  }
+  if (held !== undefined) {
+    const same =
+      whole === undefined
+        ? !isHostPermit(held) && held.kind !== 'recover'
+        : held.kind === whole.kind && held.holder === whole.holder
+    return same
+      ? refuse('unchanged', 'the node already holds a permit')
+      : refuse(
+          'turn',
+          `the host holds permit ${held.token} for another operation (${held.kind}${held.holder === undefined ? '' : ` for client ${JSON.stringify(held.holder)}`}) until it finishes`,
+        )
+  }
+  if (value.fenced.includes(node)) return refuse('fenced', 'this node was written off; it must rejoin as a new node')
+  if (whole !== undefined) return grantHost(value, action, whole, plan)
+  if (plan === undefined) return refuse('phase', 'the ledger has no plan')
+  const index = plan.roster.indexOf(seat)
+  if (index < 0) return refuse('not-in-roster', `plan ${plan.generation} does not name this node`)
+  const other = value.permits.find(permit => seatOf(permit) === seat)
+  if (other !== undefined) return refuse('turn', `another host holds permit ${other.token} for this roster position`)
+  const kind = action.renew === true ? renewal(value) : permitKindFor(value, plan, index)
+  if (typeof kind !== 'string') return kind
+  if (kind !== 'renew' && value.local)
+    return refuse('turn', `plan ${plan.generation} uses local coordination: each node grants its own permit`)
+  if (kind === 'replace' && hasFailed(value, plan)) return refuse('denied', limitReached(plan))
+  if (kind === 'replace' && now > plan.notAfter)
+    return refuse('expired', `plan ${plan.generation} expired on ${new Date(plan.notAfter).toISOString()}`)
+  const over = overBudget(value, plan, action, kind === 'renew' ? budgetOutsideRollout(plan) : plan.maxUnavailable)
+  return over ?? withPermit(value, { node, zone, kind, since: now, ...(seat === node ? {} : { seat }) })
+}
+
+/** The kind and holder of a whole-host permit; undefined if the request is for a layer. */
+function hostPermitOf({
+  reboot,
+  drain,
+}: Extract<LedgerAction, { type: 'grant' }>): Pick<Permit, 'kind' | 'holder'> | undefined {
+  if (reboot !== undefined) return { kind: 'reboot', holder: reboot }
+  return drain === true ? { kind: 'drain' } : undefined
+}
+
+/**
+ * Grants a reboot or drain permit. A reboot waits for the rollout to end, because it would look like a failure of the
+ * new image. A drain need not wait: the rollout skips drained hosts (see `forward` in stages.ts).
+ */
+function grantHost(
+  value: LedgerValue,
+  { node, zone, unavailable, now }: Extract<LedgerAction, { type: 'grant' }>,
+  whole: Pick<Permit, 'kind' | 'holder'>,
+  plan: Plan | undefined,
+): LedgerValue | Refusal {
+  if (whole.kind === 'reboot' && !isOver(settled(value).phase))
+    return refuse('phase', `generation ${value.generation} is ${value.phase}: reboots wait until the rollout ends`)
+  const over = overBudget(value, plan, { node, zone, unavailable }, budgetOutsideRollout(plan))
+  return over ?? withPermit(value, { node, zone, since: now, ...whole })
+}
+
+const withPermit = (value: LedgerValue, permit: Omit<Permit, 'token' | 'generation'>): LedgerValue => ({
+  ...value,
+  nextToken: value.nextToken + 1,
+  permits: [...value.permits, { token: value.nextToken, generation: value.generation, ...permit }],
+  progressAt: permit.since,
+})
+
+/** A tainted node is reinstalled only between generations. During one, the rollout replaces it anyway. */
+function renewal(value: LedgerValue): 'renew' | Refusal {
+  return value.phase === 'done' || value.phase === 'rolled-back'
+    ? 'renew'
+    : refuse('phase', `generation ${value.generation} is ${value.phase}`)
+}
+
+/** The kind of permit that this roster member may have in the current phase, or the refusal. */
+function permitKindFor(value: LedgerValue, plan: Plan, index: number): Permit['kind'] | Refusal {
+  switch (value.phase) {
+    case 'canary':
+    case 'rolling':
+      if (hasBit(value.ok, index)) return refuse('unchanged', 'the node is already updated in this generation')
+      if (hasBit(value.failed, index)) return refuse('turn', 'the node failed in this generation')
+      if (index < stageEnd(value, plan)) return 'replace'
+      return refuse(
+        'turn',
+        value.phase === 'canary'
+          ? 'the canaries go first'
+          : `wave ${value.wave + 1} of ${stagesOf(plan).length} is in progress, and this node is in a later wave`,
+      )
+    case 'soaking':
+      return refuse('turn', value.reason)
+    case 'reversing':
+      return hasBit(value.ok, index) ? 'revert' : refuse('unchanged', 'the node has nothing to roll back')
+    case 'paused':
+      return refuse('phase', `the rollout is paused: ${value.reason}`)
+    default:
+      if (isBehind(value, plan, index)) return value.phase === 'done' ? 'replace' : 'revert'
+      return refuse('phase', `generation ${value.generation} is ${value.phase}`)
+  }
+}

@@ -1,0 +1,245 @@
+import { type ChildProcess, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync } from 'node:fs'
+import { mkdir, mkdtemp, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import pino from 'pino'
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
+import { environmentWith } from '../../../../../daemon/base/environment.ts'
+import { createContainerRuntime } from '../../../../../daemon/host/drivers/container/container-runtime.ts'
+import { runHook } from '../../../../../daemon/host/drivers/hooks.ts'
+import type { ProgramInstance, Runtime } from '../../../../../daemon/host/drivers/runtime.ts'
+import { type NodeId, settings, sha256 } from '../../../../../protocol/index.ts'
+import {
+  busyboxImage,
+  canRun,
+  Layout,
+  PODMAN_NEEDS,
+  privatePodman,
+  run,
+  writeFiles,
+} from '../../../../support/containers.ts'
+
+const signal = new AbortController().signal
+const image = sha256(Buffer.from('v1'))
+let dir: string
+let data: string
+let slot: string
+
+beforeEach(async () => {
+  dir = await mkdtemp(join(tmpdir(), 'fleetd-container-'))
+  data = join(dir, 'data')
+  slot = join(dir, 'slots/a')
+})
+
+afterEach(async () => {
+  vi.unstubAllEnvs()
+  vi.restoreAllMocks()
+  await rm(dir, { recursive: true, force: true })
+})
+
+function runtimeOf({ node = 'n1', releaseUsers = undefined as string[] | undefined } = {}): Runtime {
+  const host = {
+    variables: async () => ({}),
+    dataDirectory: () => data,
+    manifestOf: () => undefined,
+    releaseUsers,
+    secrets: { resolve: async () => ({}), redact: (output: string) => output },
+  }
+  const log = pino({ level: 'silent' })
+  return createContainerRuntime({ node: node as NodeId, layer: 'shop', directory: dir, host, log })
+}
+
+function instanceOf(written: object, secrets: Record<string, string> = {}): ProgramInstance {
+  const run = settings.runSchema.parse(written)
+  return { image, slot, run, fromRelease: true, env: { FLEET_DATA: data, ...run.env, ...secrets } }
+}
+
+describe.skipIf(!canRun('containers under podman', PODMAN_NEEDS, { asRoot: true }))('under podman', () => {
+  let close: () => Promise<void>
+  beforeAll(async () => {
+    close = await privatePodman()
+  })
+  afterAll(() => close())
+  beforeEach(async () => writeFiles(slot, await busyboxImage({ 'var/cache/old': '' }, { User: 'app', Cmd: ['id'] })))
+
+  async function start(runtime: Runtime, instance: ProgramInstance): Promise<ChildProcess> {
+    const { command, env } = await runtime.invocation(instance)
+    return spawn(command[0]!, command.slice(1), { env: environmentWith(env), stdio: ['ignore', 'pipe', 'inherit'] })
+  }
+  const outputOf = async (runtime: Runtime, instance: ProgramInstance): Promise<string> =>
+    text((await start(runtime, instance)).stdout!)
+  const containers = (): Promise<string> => run('podman', 'ps', '--all', '--quiet')
+
+  it("lets the image's user write to FLEET_DATA, volumes and writable paths", async () => {
+    const command = 'id -u; touch $FLEET_DATA/a /db/b /up/c /var/cache/d && echo written; touch /ro/e 2>&- || echo not'
+    const volumes = ['db:/db', './files/up:/up', 'ro:/ro:ro', '/anonymous']
+    const instance = instanceOf({ command, volumes, writable: ['var/cache'] })
+    expect(await outputOf(runtimeOf(), instance)).toBe('1234\nwritten\nnot\n')
+    for (const path of ['a', 'volumes/db/b', 'files/up/c']) expect((await stat(join(data, path))).uid).toBe(1234)
+    expect((await stat(data)).mode & 0o777).toBe(0o700)
+  })
+
+  it('looks up `user` in the image', async () => {
+    const runtime = runtimeOf()
+    expect(await outputOf(runtime, instanceOf({ user: 'app:staff' }))).toMatch(/^uid=1234\(app\) gid=50/)
+    await expect(runtime.activate(instanceOf({ user: 'www-data' }))).rejects.toThrow(/image has no user "www-data"/)
+  })
+
+  it("passes values exactly, and keeps the daemon's environment out", async () => {
+    vi.stubEnv('http_proxy', 'http://ann:pw@127.0.0.1:1')
+    const env = { CONTAINERS_CONF: '/none', NOTE: 'a\nb' }
+    const secrets = { DB_URL: ' "a" #$b \\n ', TLS_KEY: 'one\r\ntwo\n' }
+    const command = 'printf "%s|" "$CONTAINERS_CONF" "$NOTE" "$DB_URL" "$TLS_KEY" "$http_proxy"'
+    expect(await outputOf(runtimeOf(), instanceOf({ command, env, user: '0' }, secrets))).toBe(
+      `/none|a\nb|${secrets.DB_URL}|${secrets.TLS_KEY}||`,
+    )
+  })
+
+  it('runs hooks inside the container, and removes a container whose client was killed', async () => {
+    const runtime = runtimeOf()
+    const instance = instanceOf({ command: 'echo up; sleep 100', env: { A: 'b' }, stopTimeout: '100ms' })
+    const crash = async (): Promise<string> => {
+      const client = await start(runtime, instance)
+      await once(client.stdout!, 'data')
+      client.kill('SIGKILL')
+      await once(client, 'exit')
+      return containers()
+    }
+    const first = await crash()
+    const command = 'echo $(id -u) $A $FLEET_IMAGE; exit 75'
+    const answer = await runHook({ ...(await runtime.shell(instance)), command, timeout: 20_000, signal })
+    expect(answer).toMatchObject({ answer: 'busy', output: `1234 b ${image}\n` })
+    const second = await crash()
+    expect(second).toMatch(/^\w+$/)
+    expect(second).not.toBe(first)
+    await runtimeOf().stopped()
+    expect(await containers()).toBe('')
+    expect(existsSync(join(dir, 'container/env'))).toBe(false)
+  })
+
+  it('loads a pruned image again, and unloads only its own name', async () => {
+    const [mine, other] = [runtimeOf(), runtimeOf({ node: 'n2' })]
+    const names = (): Promise<string> => run('podman', 'images', '--format={{.Repository}}:{{.Tag}}')
+    await mine.load(image, slot, signal)
+    await run('podman', 'rmi', '--all')
+    expect(await outputOf(mine, instanceOf({ user: '7' }))).toMatch(/^uid=7/)
+    await other.activate(instanceOf({ user: '7' }))
+    await mine.unload(image)
+    expect(await names()).toMatch(/^\S+$/)
+    await other.load(image, slot, signal)
+    expect(await names()).toMatch(new RegExp(`^localhost/fleetd-shop-\\w+:${image}$`))
+    const next = sha256(Buffer.from('v2'))
+    await other.load(next, slot, signal)
+    expect(await names()).toMatch(new RegExp(`^localhost/fleetd-shop-\\w+:${next}$`))
+    await other.unload(image)
+    expect(await names()).toContain(next)
+    await rm(slot, { recursive: true })
+    await other.unload(image)
+    expect(await names()).toBe('')
+  })
+})
+
+/** Answers as Docker's client is documented to. Its engine is not needed. */
+const FAKE_DOCKER = `#!/bin/sh
+PATH=/usr/bin:/bin; cd "$(dirname "$0")"; echo "$*" >> calls
+case $1 in
+  info) [ -e down ] && { echo 'Cannot connect to the Docker daemon' >&2; exit 1; }; echo '["name=seccomp"]' ;;
+  image) [ -e loaded.tar ] ;;
+  load) cat > loaded.tar ;;
+  rmi) rm loaded.tar ;;
+  ps) [ ! -e running ] || echo 0123abcd ;;
+  rm) rm running ;;
+esac`
+
+describe('under a fake docker', () => {
+  const inBin = (name: string): string => join(dir, 'bin', name)
+  const commandOf = async (instance: ProgramInstance, runtime = runtimeOf()) =>
+    (await runtime.invocation(instance)).command
+
+  beforeEach(async () => {
+    const layout = new Layout()
+    const images = [await layout.image([{ a: '1' }], {}, 'linux/mips'), await layout.image([{ b: '2' }])]
+    await writeFiles(slot, layout.files(layout.index(images)))
+    await mkdir(join(dir, 'bin'))
+    await writeFile(inBin('docker'), FAKE_DOCKER, { mode: 0o755 })
+    vi.stubEnv('PATH', join(dir, 'bin'))
+  })
+
+  it('says why the host has no working engine', async () => {
+    await writeFile(inBin('down'), '')
+    await expect(runtimeOf().verify(instanceOf({}))).rejects.toThrow(
+      /no working container engine \(podman is not installed; .*Cannot connect.*\); install podman or docker/,
+    )
+    await runtimeOf().stopped()
+  })
+
+  it("loads the host's platform under our name, and refuses an image without it", async () => {
+    await runtimeOf().load(image, slot, signal)
+    const member = (name: string): Promise<string> => run('/bin/tar', '-xOf', inBin('loaded.tar'), name)
+    const [saved] = JSON.parse(await member('manifest.json'))
+    expect(saved.RepoTags).toEqual([expect.stringMatching(`^localhost/fleetd-shop-\\w{12}:${image}$`)])
+    expect(await member(saved.Config)).not.toContain('mips')
+    await runtimeOf().unload(image)
+    expect(existsSync(inBin('loaded.tar'))).toBe(false)
+    const layout = new Layout()
+    await writeFiles(slot, layout.files(await layout.image([], {}, 'linux/mips')))
+    await expect(runtimeOf().load(image, slot, signal)).rejects.toThrow(/is for linux\/mips, and this host is linux\//)
+    await writeFiles(slot, layout.files(await layout.image([], { Env: ['AWS_*'] })))
+    await expect(runtimeOf().load(image, slot, signal)).rejects.toThrow(/expected NAME=VALUE/)
+  })
+
+  it('stops a stale container first, and puts the command after the image', async () => {
+    await writeFile(inBin('running'), '')
+    const command = await commandOf(instanceOf({ command: ['--privileged'], ports: [80, '::1:81:80/UDP'] }))
+    expect(await readFile(inBin('calls'), 'utf8')).toMatch(/^stop -t 10 (\S+)\nrm --force --volumes \1$/m)
+    expect(command.slice(0, 2)).toEqual(['docker', 'run'])
+    expect(command).toEqual(expect.arrayContaining(['--pull=never', '--publish=80', '--publish=[::1]:81:80/udp']))
+    expect(command).not.toContain('--http-proxy=false')
+    expect(command.slice(-2)).toEqual([expect.stringMatching(/^localhost\//), '--privileged'])
+  })
+
+  it('keeps variables away from the client, and secrets out of its arguments', async () => {
+    const env = { LD_PRELOAD: 'a\nb', DOCKER_HOST: 'x', PATH: '/opt' }
+    const invocation = await runtimeOf().invocation(instanceOf({ env }, { DB: 's3cret', TLS_KEY: 's3cret\n' }))
+    expect(invocation.env).toEqual({ TLS_KEY: 's3cret\n' })
+    expect(invocation.isolated).toBeUndefined()
+    expect(invocation.command.join(' ')).not.toContain('s3cret')
+    expect((await stat(join(dir, 'container/env'))).mode & 0o777).toBe(0o600)
+    for (const name of ['LD_PRELOAD', 'DOCKER_CERT', 'PATH'])
+      await expect(runtimeOf().activate(instanceOf({}, { [name]: 'a\nb' }))).rejects.toThrow(/has several lines/)
+    await expect(runtimeOf().verify(instanceOf({ env: { 'A*': 'b' } }))).rejects.toThrow(/variable "A\*"/)
+  })
+
+  it("mounts a host path only for the host's own layers, or where releases may be root", async () => {
+    await mkdir(`${data}-other`)
+    const instance = instanceOf({ volumes: [`${data}-other:/host:ro`] })
+    await expect(runtimeOf().verify(instance)).rejects.toThrow(/add root to releaseUsers/)
+    await expect(commandOf(instance, runtimeOf({ releaseUsers: ['app'] }))).rejects.toThrow(/add root to releaseUsers/)
+    expect(await commandOf(instance, runtimeOf({ releaseUsers: ['root'] }))).toContain(
+      `--volume=${data}-other:/host:ro`,
+    )
+    await runtimeOf().verify({ ...instance, fromRelease: false })
+    const missing = { ...instanceOf({ volumes: [`${dir}/none:/host`] }), fromRelease: false }
+    await expect(runtimeOf().verify(missing)).rejects.toThrow(/there is no .*none to mount/)
+  })
+
+  it('refuses a volume that leaves FLEET_DATA through a link or the value of a variable', async () => {
+    await mkdir(data)
+    for (const name of ['link', 'volumes']) await symlink(dir, join(data, name))
+    for (const volume of ['./link:/x', './link/new:/x', `${data}/link:/x`, 'db:/x'])
+      await expect(commandOf(instanceOf({ volumes: [volume] }))).rejects.toThrow(/symbolic link/)
+    expect(existsSync(join(dir, 'new'))).toBe(false)
+    const instance = instanceOf({})
+    for (const expanded of [{ volumes: [`${data}/../..:/x`] }, { volumes: ['./a:/x:U'] }, { ports: ['80 --rm'] }])
+      await expect(commandOf({ ...instance, run: { ...instance.run, ...expanded } })).rejects.toThrow(/on this host/)
+  })
+
+  it("shares FLEET_DATA with the container's user through a group when the daemon is not root", async () => {
+    vi.spyOn(process, 'geteuid').mockReturnValue(1000)
+    expect(await commandOf(instanceOf({ user: '7' }))).toContain(`--group-add=${process.getegid!()}`)
+    expect((await stat(data)).mode & 0o7777).toBe(0o2770)
+  })
+})

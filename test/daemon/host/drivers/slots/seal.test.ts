@@ -1,0 +1,19 @@
+import { chmod, mkdir, mkdtemp, rm, stat, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { seal, unseal } from '../../../../../daemon/host/drivers/slots/seal.ts'
+
+test('a directory that has its group from the one above it is sealed like any other, or each comparison would find drift', async () => {
+  const root = await mkdtemp(join(tmpdir(), 'fleetd-'))
+  try {
+    await mkdir(join(root, 'sub'))
+    await writeFile(join(root, 'sub/file'), 'x')
+    await chmod(join(root, 'sub'), 0o2755)
+    await seal(root, new AbortController().signal)
+    expect((await stat(join(root, 'sub'))).mode & 0o7777).toBe(0o555)
+  } finally {
+    await unseal(root)
+    await rm(root, { recursive: true })
+  }
+})
