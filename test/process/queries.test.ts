@@ -18,7 +18,7 @@ let daemons: Daemon[]
 
 beforeAll(async () => {
   const program = resolve(import.meta.dirname, '../../dist/test/answering-fleetd.js')
-  await bundleDaemon(program, { 'daemon/cluster/event-bus.ts': 'test/process/answering-happenings.ts' })
+  await bundleDaemon(program, { 'daemon/cluster/event-bus.ts': 'test/process/answering-event-bus.ts' })
   box = await sandbox()
   daemons = await box.fleet(5, index => ({
     program,

@@ -41,7 +41,7 @@ export interface CheckupRunner {
 }
 
 export interface CheckupInit {
-  readonly network: Pick<Network, 'self' | 'links' | 'knock' | 'request' | 'serve'>
+  readonly network: Pick<Network, 'self' | 'links' | 'tcpProbe' | 'request' | 'serve'>
   readonly members: () => readonly Peer[]
   readonly disk: () => Promise<CheckupReport['disk']>
   readonly healthScore: () => number

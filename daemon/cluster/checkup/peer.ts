@@ -42,7 +42,7 @@ export function clockOf(asked: Millis, heard: Millis, [came, went]: PeerAnswer):
 
 /** Probes only the addresses in the caller's own record, so that the service cannot be used to scan other hosts. */
 export function serveCheckup(init: {
-  readonly network: Pick<Network, 'knock'>
+  readonly network: Pick<Network, 'tcpProbe'>
   readonly addressesOf: (node: NodeId) => readonly Address[]
   readonly now: () => Millis
 }): RequestHandler {

@@ -44,8 +44,8 @@ export interface Interval {
   readonly end: number
 }
 
-/** A re-read of the permit is good for this long (`ACT_WITHIN` of rollout/replacement). */
-const ACT_WITHIN = 5_000
+/** A re-read of the permit is good for this long (`PERMIT_READ_VALID_MS` of rollout/replacement). */
+const PERMIT_READ_VALID_MS = 5_000
 
 /** What is wrong with a trace, in sentences that begin with the name of what is violated. */
 export function examine(trace: Trace): string[] {
@@ -146,7 +146,7 @@ function* outages(trace: Trace): Generator<string> {
     }
     const done = trace.happenings.find(h => h.what === 'activated' && h.token === within.token && h.at >= begin)
     if (done?.what !== 'activated') continue
-    const later = trace.sightings.find(s => s.generation > done.generation && s.answered < begin - ACT_WITHIN)
+    const later = trace.sightings.find(s => s.generation > done.generation && s.answered < begin - PERMIT_READ_VALID_MS)
     if (later !== undefined)
       yield `I3: ${node} goes down at ${begin} for generation ${done.generation}, and ${later.by} knew of generation ${later.generation} at ${later.answered}`
   }

@@ -1,4 +1,5 @@
-import type { NodeContext } from '../../../daemon/cluster/node-context.ts'\nimport { createRollouts as createHonestly, type Rollouts, type RolloutsInit } from '../../../daemon/rollout/rollouts.ts'
+import type { NodeContext } from '../../../daemon/cluster/node-context.ts'
+import { createRollouts as createHonestly, type Rollouts, type RolloutsInit } from '../../../daemon/rollout/rollouts.ts'
 
 import { open, PLAN, type Plan, type Statement } from '../../../protocol/index.ts'
 

@@ -142,7 +142,7 @@ describe('a voter has no illegal transition on its disk', () => {
 
   test('a plan that this node objects to does not begin, and one that has expired by its clock goes no further', () => {
     const grant: LedgerAction = { type: 'grant', node: self, zone: 'z', unavailable: [], now: NOW }
-    const strict = { ...context, objection: () => 'plan 1 would have too many down at once' }
+    const strict = { ...context, planRejection: () => 'plan 1 would have too many down at once' }
     const late = { ...context, now: () => later(86_400_001) }
     const one = installed()
     const begin = accept(ballot(1), first, start)

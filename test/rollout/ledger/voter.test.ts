@@ -14,7 +14,7 @@ const context = {
   self: NODES[0]!,
   plan: () => undefined,
   genesisVoters: () => voters,
-  objection: () => undefined,
+  planRejection: () => undefined,
   recovered: () => undefined,
   now: () => NOW,
 }

@@ -83,7 +83,7 @@ export interface Fake {
 }
 
 /** All of it but the service, which reads and changes it. */
-export type State = Omit<Fake, 'service'>
+export type State = Omit<Fake, 'handlers'>
 
 /** What the parts of the service share. */
 export interface Ground {
