@@ -31,7 +31,7 @@ try {
   const rss = daemons.map(daemon => residentBytes(daemon.process.pid!) / 1e6)
   const mean = (values: readonly number[]): number => values.reduce((sum, value) => sum + value, 0) / values.length
   report('idle', [
-    { what: `${COUNT} daemons: resident, mean`, value: mean(rss), unit: 'MB' },
+    { what: `${COUNT} daemons: resident memory, mean`, value: mean(rss), unit: 'MB' },
     {
       what: `${COUNT} daemons: resident, largest`,
       value: Math.max(...rss),

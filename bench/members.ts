@@ -44,8 +44,8 @@ try {
   const worst = Math.max(...detected)
   report('members', [
     figure('twenty seen by all, after the last start', converged),
-    { what: `kill -9 to failed at all, mean of ${KILLS}`, value: mean(detected), unit: 's' },
-    figure(`kill -9 to failed at all, longest of ${KILLS}`, worst),
+    { what: `kill -9 detected by every member, mean of ${KILLS}`, value: mean(detected), unit: 's' },
+    figure(`kill -9 detected by every member, longest of ${KILLS}`, worst),
     { what: 'alive at all again, after a stop of 3 s', value: refuted, unit: 's' },
   ])
 } finally {

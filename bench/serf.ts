@@ -91,22 +91,22 @@ function figures(ours: Measured, theirs: Measured, lossSeconds: number): Figure[
     { what: `${what}, serf`, value: of(theirs), unit },
   ]
   return [
-    ...times('all see all after the last is started', ({ joined }) => joined, 0),
-    ...times('kill -9 to failed at all, mean', ({ crash }) => mean(crash), 3),
-    ...times('silent host to failed at all, mean', ({ silent }) => mean(silent), 3),
-    ...times('event handed out, p50', ({ events }) => quantile(events, 0.5), 0),
-    ...times('event handed out, p99', ({ events }) => quantile(events, 0.99), 2),
+    ...times('full membership after the last start', ({ joined }) => joined, 0),
+    ...times('kill -9 detected by every member, mean', ({ crash }) => mean(crash), 3),
+    ...times('silent host detected by every member, mean', ({ silent }) => mean(silent), 3),
+    ...times('event delivery, p50', ({ events }) => quantile(events, 0.5), 0),
+    ...times('event delivery, p99', ({ events }) => quantile(events, 0.99), 2),
     {
-      what: `falsely failed in ${lossSeconds} s of loss and stops, fleetd`,
+      what: `false failures in ${lossSeconds} s of loss and stops, fleetd`,
       value: ours.falselyFailed,
       unit: '',
       target: 'at most a tenth',
       held: ours.falselyFailed <= theirs.falselyFailed / 10,
     },
-    { what: `falsely failed in ${lossSeconds} s of loss and stops, serf`, value: theirs.falselyFailed, unit: '' },
-    ...both('members among them', '', ({ membersFalselyFailed }) => membersFalselyFailed),
-    ...aim('resident, mean', 'MB', ({ residentMb }) => residentMb, 75),
-    ...aim('processor when idle, mean', '% of a core', ({ processorPercent }) => processorPercent, 0.5),
+    { what: `false failures in ${lossSeconds} s of loss and stops, serf`, value: theirs.falselyFailed, unit: '' },
+    ...both('members affected', '', ({ membersFalselyFailed }) => membersFalselyFailed),
+    ...aim('resident memory, mean', 'MB', ({ residentMb }) => residentMb, 75),
+    ...aim('CPU when idle, mean', '% of a core', ({ processorPercent }) => processorPercent, 0.5),
     ...both('sent when idle, mean', 'B/s', ({ bytesPerSecond }) => bytesPerSecond),
   ]
 }

@@ -49,7 +49,7 @@ try {
   const figuresOf = (what: string, whose: 'https' | 'limit' | 'ours'): Figure[] => [
     { what, value: median(rounds.map(round => round[whose].megabytesPerSecond)), unit: 'MB/s' },
     {
-      what: `${what}: processor, both ends`,
+      what: `${what}: CPU time, both ends`,
       value: median(rounds.map(round => round[whose].cpuSeconds)),
       unit: 's a GiB',
     },
@@ -60,7 +60,7 @@ try {
     ...figuresOf('node:https', 'https'),
     { what: 'the disk alone, through the cache', value: await written(), unit: 'MB/s' },
     ...figuresOf('fleetd, verified and stored', 'ours'),
-    { what: 'fleetd of the limit', value: share, unit: 'x', target: `at least ${TARGET}`, held: share >= TARGET },
+    { what: 'fleetd / raw TCP', value: share, unit: 'x', target: `at least ${TARGET}`, held: share >= TARGET },
   ])
 } finally {
   await box.close()

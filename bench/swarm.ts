@@ -52,7 +52,7 @@ try {
       figure('slowest receiver', slowest / limit, 'T*', ` (${slowest.toFixed(1)} s)`, TARGET.slowest)
       figure('sent by the seed', upload / size, 'F', '', TARGET.upload)
       // Near 100 it is this machine that was measured, which plays all hosts and their links.
-      figures.push({ what: `${what}, processors busy`, value: 100 * busy, unit: `% of ${cpus().length}` })
+      figures.push({ what: `${what}, CPU use`, value: 100 * busy, unit: `% of ${cpus().length}` })
     }
   }
 } finally {

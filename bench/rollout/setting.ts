@@ -56,15 +56,15 @@ export function figuresOf(setting: Setting, rolled: Rolled, target?: number): Fi
       ...(target === undefined ? {} : { target: `at most ${target}`, held: ratio <= target }),
     },
     {
-      what: 'most at once',
+      what: 'most hosts down at once',
       value: rolled.atOnce,
       unit: '',
       target: `at most ${budget}`,
       held: rolled.atOnce <= budget,
     },
-    { what: 'requests of clients', value: rolled.asked, unit: '' },
-    { what: 'failed at the first host', value: rolled.failed, unit: '' },
-    { what: 'failed at another host too', value: rolled.failedTwice, unit: '' },
+    { what: 'client requests', value: rolled.asked, unit: '' },
+    { what: 'requests that needed a retry', value: rolled.failed, unit: '' },
+    { what: 'requests that failed after a retry', value: rolled.failedTwice, unit: '' },
   ]
 }
 

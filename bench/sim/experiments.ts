@@ -100,7 +100,7 @@ const load: Experiment = nodes => {
   return [
     { what: 'frames sent, quiet', value: frames.count / length / nodes, unit: '/s/node' },
     { what: 'bytes sent, quiet', value: frames.bytes / length / nodes, unit: 'B/s/node' },
-    { what: 'one tag changed, known at all', value: updates.last - began, unit: 'ms' },
+    { what: 'one tag changed, known to every member', value: updates.last - began, unit: 'ms' },
     { what: 'copies sent for it', value: (world.sent.gossip - before.gossip) / nodes, unit: '/node' },
     { what: 'bytes sent for it', value: (world.sent.gossipBytes - before.gossipBytes) / nodes, unit: 'B/node' },
   ]
@@ -126,10 +126,10 @@ const crashOne: Experiment = nodes => {
   it.world.run(2_000)
   const [silentFirst, silentLast] = end(it, [second], 'powerOff', 180_000) as [number, number]
   return [
-    { what: 'one killed, failed at the first', value: firstAt, unit: 's' },
-    { what: 'one killed, failed at all', value: lastAt, unit: 's' },
-    { what: 'one silent, failed at the first', value: silentFirst, unit: 's' },
-    { what: 'one silent, failed at all', value: silentLast, unit: 's' },
+    { what: 'one killed, first detection', value: firstAt, unit: 's' },
+    { what: 'one killed, detected by every member', value: lastAt, unit: 's' },
+    { what: 'one silent, first detection', value: silentFirst, unit: 's' },
+    { what: 'one silent, detected by every member', value: silentLast, unit: 's' },
     { what: 'healthy members failed meanwhile', value: it.wronged.size, unit: 'members' },
   ]
 }
@@ -141,8 +141,8 @@ const crashTenth: Experiment = nodes => {
   const [firstAt, lastAt] = end(it, victims, 'crash', 120_000) as [number, number]
   const { bytes, gossipBytes } = it.world.sent
   return [
-    { what: '10 % killed, failed at the first', value: firstAt, unit: 's' },
-    { what: '10 % killed, all failed at all', value: lastAt, unit: 's' },
+    { what: '10 % killed, first detection', value: firstAt, unit: 's' },
+    { what: '10 % killed, all detected by every member', value: lastAt, unit: 's' },
     {
       what: 'bytes sent by each meanwhile',
       value: (bytes + gossipBytes - before.bytes - before.gossipBytes) / (nodes - victims.length),
@@ -160,15 +160,15 @@ const lossy =
     const before = { ...it.world.sent }
     it.world.run(LOSS_LASTS * 1_000)
     const { bytes, gossipBytes, statements } = it.world.sent
-    const percent = `${share * 100} % of all lost`
+    const percent = `${share * 100} % packet loss`
     return [
       {
-        what: `${percent}, healthy members failed at somebody`,
+        what: `${percent}, healthy members marked failed`,
         value: it.wronged.size,
         unit: `members in ${LOSS_LASTS} s`,
       },
       { what: `${percent}, false failures`, value: it.wrong.both, unit: `pairs in ${LOSS_LASTS} s` },
-      { what: `${percent}, statements to everybody`, value: (statements - before.statements) / LOSS_LASTS, unit: '/s' },
+      { what: `${percent}, broadcasts`, value: (statements - before.statements) / LOSS_LASTS, unit: '/s' },
       {
         what: `${percent}, bytes sent`,
         value: (bytes + gossipBytes - before.bytes - before.gossipBytes) / LOSS_LASTS / nodes,
@@ -253,8 +253,8 @@ const partition: Experiment = nodes => {
   world.heal()
   const healed = world.until('healed', () => held(0), 300_000)
   return [
-    { what: 'halves apart: the other half failed at all', value: seconds(split), unit: 's' },
-    { what: 'halves together again: all alive at all', value: seconds(healed), unit: 's' },
+    { what: 'partition: detected by every member', value: seconds(split), unit: 's' },
+    { what: 'partition healed: full membership restored', value: seconds(healed), unit: 's' },
   ]
 }
 
@@ -270,7 +270,7 @@ const joined =
     const took = world.until('joined', world.agreed, 300_000)
     const { bytes, gossipBytes } = world.sent
     return [
-      { what: 'started 1 ms apart, all at all after the last start', value: seconds(took), unit: 's' },
+      { what: 'started 1 ms apart, full membership after the last start', value: seconds(took), unit: 's' },
       {
         what: 'bytes sent by each meanwhile',
         value: (bytes + gossipBytes - before.bytes - before.gossipBytes) / nodes,

@@ -14,9 +14,9 @@ export interface Run {
 
 /** One line for each of these figures, over the size of the fleet; both axes logarithmic. */
 const LINES: readonly { experiment: string; figure: number; label: string; colour: string }[] = [
-  { experiment: 'crash-one', figure: 1, label: 'one killed, failed at all', colour: '#1f6f54' },
-  { experiment: 'crash-10', figure: 1, label: '10 % killed, all failed at all', colour: '#a01f4f' },
-  { experiment: 'crash-one', figure: 3, label: 'one silent, failed at all', colour: '#2b5fa8' },
+  { experiment: 'crash-one', figure: 1, label: 'one killed, detected by every member', colour: '#1f6f54' },
+  { experiment: 'crash-10', figure: 1, label: '10 % killed, all detected by every member', colour: '#a01f4f' },
+  { experiment: 'crash-one', figure: 3, label: 'one silent, detected by every member', colour: '#2b5fa8' },
   { experiment: 'partition', figure: 1, label: 'halves healed', colour: '#7a3f98' },
   { experiment: 'join-10', figure: 0, label: '10 % joined, after the last start', colour: '#8a6d00' },
 ]

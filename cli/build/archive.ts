@@ -4,7 +4,7 @@ import { Listing, MemberError } from './archive-listing.ts'
 import { isTar, readTar, type Unpacking } from './archive-tar.ts'
 import { isZip, readZip } from './archive-zip.ts'
 import type { Content } from './content.ts'
-import { type Compression, compressionOf, decompress } from './decompress.ts'
+import { type ArchiveCompression, compressionOf, decompress } from './decompress.ts'
 import { Spool } from './spool.ts'
 
 const HEAD_BYTES = 512
@@ -46,7 +46,7 @@ function readerOf(location: string, head: Buffer): ((unpacking: Unpacking) => Pr
   return compression && (unpacking => readTar(compressedTar(location, compression), unpacking))
 }
 
-async function* compressedTar(location: string, compression: Compression): AsyncGenerator<Uint8Array> {
+async function* compressedTar(location: string, compression: ArchiveCompression): AsyncGenerator<Uint8Array> {
   let head = Buffer.alloc(0)
   for await (const piece of decompress(location, compression)) {
     if (head.byteLength < HEAD_BYTES) {

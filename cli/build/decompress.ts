@@ -2,14 +2,14 @@ import { closeSync, createReadStream, openSync, readSync } from 'node:fs'
 import { pipeline, Readable } from 'node:stream'
 import { createGunzip } from 'node:zlib'
 
-export type Compression = 'gzip' | 'zstd' | 'xz'
+export type ArchiveCompression = 'gzip' | 'zstd' | 'xz'
 
 const PIECE_BYTES = 64 * 1024
 /** Each frame that ends may give one empty result, and a frame has at least 8 bytes. */
 const MAX_EMPTY_RESULTS = PIECE_BYTES / 8 + 2
 
 /** Tells the compression from a file's first bytes. */
-export function compressionOf(head: Buffer): Compression | undefined {
+export function compressionOf(head: Buffer): ArchiveCompression | undefined {
   const magic = head.toString('hex', 0, 6)
   if (magic.startsWith('1f8b')) return 'gzip'
   // pzstd starts with a skippable frame.
@@ -18,7 +18,7 @@ export function compressionOf(head: Buffer): Compression | undefined {
 }
 
 /** The content of a file. Throws if it is truncated or fails its checksum. */
-export function decompress(path: string, compression: Compression | undefined): AsyncIterable<Uint8Array> {
+export function decompress(path: string, compression: ArchiveCompression | undefined): AsyncIterable<Uint8Array> {
   if (compression === 'zstd') return unzstd(path)
   if (compression === 'xz') return unxz(path)
   const input = createReadStream(path)

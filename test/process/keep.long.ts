@@ -153,7 +153,7 @@ describe('the audit log', () => {
     writeFileSync(newest(n1), content)
     const { code, stdout } = await daemons[0]!.ctl('audit', 'verify')
     expect(code).toBe(1)
-    expect(stdout).toContain(`n1: entry ${chosen.seq}: it is not what was written`)
+    expect(stdout).toContain(`n1: entry ${chosen.seq}: the entry was modified`)
     expect(stdout).toContain('n2: good')
     content[at]! ^= 4
     writeFileSync(newest(n1), content)

@@ -67,6 +67,8 @@ const READING: Readonly<Record<string, Reading>> = {
     table: true,
     shortHead: true,
   },
+  status: { args: of('status'), json: ['apps'] },
+  'secret list': { args: of('secret', 'list', ...group), json: ['secrets'] },
   promises: { args: of('promises'), json: ['promises'] },
   'image inspect': { args: of('image', 'inspect', NEWER), json: ['manifest.labels.team', 'digest'] },
   'image diff': { args: of('image', 'diff', NEWER, NEWER), json: ['changes', 'total', 'lacking.bytes'] },
@@ -93,7 +95,7 @@ const READING: Readonly<Record<string, Reading>> = {
 
 /** Those that change something, or print what a program reads or somebody copies. */
 const OTHERS =
-  'init invite join leave revoke force-leave event monitor taint report completion|image build fetch replicate export import pin unpin rm|rollout start approve pause resume promote abort undo|node write-off drain undrain replace consent|ledger recover|hotfix start extend clear|audit export|policy edit apply approve|key new'
+  'deploy restart rollback undeploy logs init invite join leave revoke force-leave event monitor taint report completion|secret set rm|image build sign fetch replicate export import pin unpin rm|rollout start approve pause resume promote abort undo|node write-off drain undrain replace consent|ledger recover|hotfix start extend clear|audit export|policy edit apply approve|key new'
     .split('|')
     .flatMap((words, at) => {
       const [first, ...rest] = words.split(' ')

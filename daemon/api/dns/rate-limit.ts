@@ -3,7 +3,7 @@ import type { Millis } from '../../../protocol/index.ts'
 import { clientKeyOf } from '../../base/client-key.ts'
 import { isLoopback } from '../../network/address.ts'
 
-export interface RateLimits {
+export interface DnsRateLimits {
   /** The rate and burst of queries for each client. */
   readonly each: { readonly perSecond: number; readonly burst: number }
   /** The rate and burst for all clients together. */
@@ -16,7 +16,7 @@ export interface RateLimits {
  * Limits queries per client and in total, so that one client cannot starve the others. Loopback has only the total
  * limit: a local resolver queries for the whole host, and local users are trusted with more than DNS anyway.
  */
-export function createRateLimiter({ each, all, maxClients }: RateLimits): {
+export function createRateLimiter({ each, all, maxClients }: DnsRateLimits): {
   take(now: Millis, address: string): boolean
 } {
   const total = createTokenBucket(all.perSecond, all.burst)

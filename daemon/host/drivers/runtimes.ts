@@ -10,10 +10,10 @@ export interface Runtimes {
   of(workload: Workload): Runtime | undefined
   /** Throws `refused`, with the remedy, if this host cannot or may not run it. Changes nothing. */
   verify(workload: Workload): Promise<void>
-  instance(workload: Workload, place: Placement, signal: AbortSignal): Promise<ProgramInstance>
+  instance(workload: Workload, place: RuntimePlacement, signal: AbortSignal): Promise<ProgramInstance>
 }
 
-export interface Placement {
+export interface RuntimePlacement {
   readonly image: Digest
   readonly slot: string
   /** The FLEET_ variables that describe the layer. */

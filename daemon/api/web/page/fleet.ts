@@ -63,10 +63,10 @@ export interface Filter {
 
 export const EVERYBODY: Filter = { text: '', condition: '', zone: '', group: '' }
 
-export type Order = 'name' | 'condition' | 'zone' | 'group' | 'since'
+export type SortOrder = 'name' | 'condition' | 'zone' | 'group' | 'since'
 
 /** The members that match the filter, in the given order and then by name. */
-export function select(fleet: Fleet, filter: Filter, order: Order): MemberView[] {
+export function select(fleet: Fleet, filter: Filter, order: SortOrder): MemberView[] {
   const text = filter.text.trim().toLowerCase()
   const found = [...fleet.members.values()].filter(
     member =>

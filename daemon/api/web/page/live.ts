@@ -78,7 +78,7 @@ export function useFleet(): { fleet: Fleet; connection: Connection } {
   return { fleet, connection }
 }
 
-export type Answer<T> =
+export type RequestState<T> =
   | { readonly state: 'asking' }
   | { readonly state: 'answered'; readonly value: T }
   | { readonly state: 'refused'; readonly reason: string }
@@ -91,8 +91,8 @@ export function useAnswer<T>(
   path: string,
   everyMs?: number,
   grown?: { readonly rest: (known: T) => string; readonly join: (known: T, more: T) => T },
-): Answer<T> {
-  const [answer, setAnswer] = useState<Answer<T>>({ state: 'asking' })
+): RequestState<T> {
+  const [answer, setAnswer] = useState<RequestState<T>>({ state: 'asking' })
   useEffect(() => {
     setAnswer({ state: 'asking' })
     const gone = new AbortController()
@@ -127,7 +127,7 @@ export function useAnswer<T>(
 }
 
 /** `patience` is the daemon's time limit in seconds, or undefined for none. */
-async function askOnce<T>(path: string, gone: AbortSignal, patience: number | undefined): Promise<Answer<T>> {
+async function askOnce<T>(path: string, gone: AbortSignal, patience: number | undefined): Promise<RequestState<T>> {
   try {
     const limited = patience === undefined ? [] : [AbortSignal.timeout(patience * 1_000 + SILENCE)]
     const headers: HeadersInit = patience === undefined ? {} : { prefer: `wait=${patience}` }

@@ -4,7 +4,7 @@ import type { Info } from '../../../../protocol/index.ts'
 import type { Fleet } from './fleet.ts'
 import { short } from './format.ts'
 import { type Connection, useAnswer, useFleet } from './live.ts'
-import { parseRoute, type Route } from './route.ts'
+import { type PageRoute, parseRoute } from './route.ts'
 import { App, AppsView } from './views/apps.tsx'
 import { Audit } from './views/audit.tsx'
 import { DivergenceView } from './views/divergence.tsx'
@@ -101,7 +101,7 @@ function Page() {
   )
 }
 
-function View({ route, fleet, info }: { route: Route; fleet: Fleet; info: Info | undefined }) {
+function View({ route, fleet, info }: { route: PageRoute; fleet: Fleet; info: Info | undefined }) {
   switch (route.view) {
     case 'fleet':
       return <Overview fleet={fleet} />
@@ -134,7 +134,7 @@ function View({ route, fleet, info }: { route: Route; fleet: Fleet; info: Info |
   }
 }
 
-function useRoute(): Route {
+function useRoute(): PageRoute {
   const [route, setRoute] = useState(() => parseRoute(location.hash))
   useEffect(() => {
     const onChange = (): void => setRoute(parseRoute(location.hash))

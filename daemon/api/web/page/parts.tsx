@@ -3,7 +3,7 @@ import type { RolloutPhase } from '../../../../protocol/index.ts'
 import { CONDITION_WORDS, CONDITIONS, type Condition } from './fleet.ts'
 import { numberOf } from './format.ts'
 import { type LayerHealth, LOOKS, type Part } from './health.ts'
-import type { Answer } from './live.ts'
+import type { RequestState } from './live.ts'
 import { membersLink } from './route.ts'
 import type { Counts } from './summary.ts'
 
@@ -173,7 +173,13 @@ export function Section({
 }
 
 /** Renders a response, or its loading or error state. */
-export function Answered<T>({ answer, children }: { answer: Answer<T>; children: (value: T) => ComponentChildren }) {
+export function Answered<T>({
+  answer,
+  children,
+}: {
+  answer: RequestState<T>
+  children: (value: T) => ComponentChildren
+}) {
   if (answer.state === 'asking') return <p class="quiet">Asking …</p>
   if (answer.state === 'refused') return <p class="problem">{answer.reason}</p>
   return <>{children(answer.value)}</>

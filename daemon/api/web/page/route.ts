@@ -1,7 +1,7 @@
 import { EVERYBODY, type Filter } from './fleet.ts'
 
 /** The current view. It is kept in the URL fragment, so that links and the back button work. */
-export type Route =
+export type PageRoute =
   | { readonly view: 'fleet' | 'apps' | 'rollouts' | 'images' | 'divergence' | 'events' }
   | { readonly view: 'members'; readonly filter: Filter }
   | { readonly view: 'member' | 'rollout' | 'image'; readonly name: string }
@@ -9,7 +9,7 @@ export type Route =
   /** `node` is empty for this daemon's own. */
   | { readonly view: 'audit'; readonly node: string }
 
-export function parseRoute(hash: string): Route {
+export function parseRoute(hash: string): PageRoute {
   const [path = '', query = ''] = hash.replace(/^#\/?/, '').split('?') as [string, string?]
   const [view, encoded = '', inner = ''] = path.split('/') as [string, string?, string?]
   const name = decoded(encoded)

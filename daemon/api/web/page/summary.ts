@@ -62,7 +62,7 @@ export function mapOf(fleet: Fleet): FleetMap {
 
 const rank = (member: MemberView): number => CONDITIONS.indexOf(conditionOf(member))
 
-export interface Divergence {
+export interface LayerImages {
   readonly layer: string
   /** How many members have the layer. */
   readonly members: number
@@ -71,7 +71,7 @@ export interface Divergence {
 }
 
 /** The images that each layer runs across the live members. */
-export function divergenceOf(fleet: Fleet): Divergence[] {
+export function divergenceOf(fleet: Fleet): LayerImages[] {
   const layers = new Map<string, Map<string, { digest: string | null; version: string; count: number }>>()
   for (const member of fleet.members.values()) {
     if (member.status === 'left') continue

@@ -7,7 +7,7 @@ import {
   conditionOf,
   type Filter,
   type Fleet,
-  type Order,
+  type SortOrder,
   select,
   TROUBLE,
 } from '../fleet.ts'
@@ -17,7 +17,7 @@ import { useNow } from '../live.ts'
 import { Mark } from '../parts.tsx'
 import { memberLink, membersLink } from '../route.ts'
 
-const ORDERS: Readonly<Record<Order, string>> = {
+const ORDERS: Readonly<Record<SortOrder, string>> = {
   name: 'name',
   condition: 'worst first',
   zone: 'zone',
@@ -26,7 +26,7 @@ const ORDERS: Readonly<Record<Order, string>> = {
 }
 
 export function MembersView({ fleet, filter }: { fleet: Fleet; filter: Filter }) {
-  const [order, setOrder] = useState<Order>('name')
+  const [order, setOrder] = useState<SortOrder>('name')
   const found = useMemo(() => select(fleet, filter, order), [fleet, filter, order])
   const change = (part: Partial<Filter>): void => {
     // Replace the history entry, so that the back button does not step through keystrokes.
@@ -66,7 +66,7 @@ export function MembersView({ fleet, filter }: { fleet: Fleet; filter: Filter })
         />
         <label>
           Order
-          <select value={order} onChange={event => setOrder(event.currentTarget.value as Order)}>
+          <select value={order} onChange={event => setOrder(event.currentTarget.value as SortOrder)}>
             {Object.entries(ORDERS).map(([value, word]) => (
               <option key={value} value={value}>
                 {word}
