@@ -46,7 +46,7 @@ try {
     figure('twenty seen by all, after the last start', converged),
     { what: `kill -9 detected by every member, mean of ${KILLS}`, value: mean(detected), unit: 's' },
     figure(`kill -9 detected by every member, longest of ${KILLS}`, worst),
-    { what: 'alive at all again, after a stop of 3 s', value: refuted, unit: 's' },
+    { what: 'alive at every member again, after a stop of 3 s', value: refuted, unit: 's' },
   ])
 } finally {
   await box.close()

@@ -318,7 +318,7 @@ describe('what is refused', () => {
   })
 
   it('refuses what is no word of the host that is replaced', async () => {
-    expect(await refusal(['--replaces', 'launch1.abc'])).toMatch(/^--replaces: expected .*FLEET_REPLACES/)
+    expect(await refusal(['--replaces', 'launch1.abc'])).toMatch(/^--replaces: invalid launch token: .*FLEET_REPLACES/)
   })
 
   it('says where YAML is broken', async () => {

@@ -127,7 +127,7 @@ export function fakeService(): Fake {
     aborted: 0,
   }
   const ground: Ground = { fake, tags, listeners, trip, demand, find, info }
-  const service: ApiHandlers = {
+  const handlers: ApiHandlers = {
     // These routes are tested against real daemons. Here they only have to exist.
     ...(Object.fromEntries(Object.keys(UNFAKED_ROUTES).map(name => [name, notFaked(name)])) as Record<
       keyof typeof UNFAKED_ROUTES,
@@ -140,5 +140,5 @@ export function fakeService(): Fake {
     ...rolloutCalls(ground),
     ...keepingCalls(ground),
   }
-  return Object.assign(fake, { service })
+  return Object.assign(fake, { handlers })
 }
