@@ -7,8 +7,8 @@ export const LIMITS = {
   /** One frame on a bulk channel: about 1 MiB of chunks and their framing. */
   channelFrame: 2 * 1024 * 1024,
   /**
-   * The lowest rate limit for chunk transfers, in bytes per second. Below it, one useful message would use over a
-   * tenth.
+   * The lowest rate limit for chunk transfers, in bytes per second. The rate limiter's smallest grant must fit within
+   * its 10% tolerance, and the transfer timeouts assume at least this rate.
    */
   lowestRate: 10_000,
   /** One gossiped envelope. */

@@ -131,7 +131,7 @@ export const ROLLOUT: Group = {
       example: 'fleetctl rollout history --group web',
       load: async () => rolloutHistory,
     },
-    order('pause', 'Pause a rollout', 'hosts that are down finish their upgrade; no other host starts until resume'),
+    order('pause', 'Pause a rollout', 'upgrades in progress finish; no new ones start until the rollout is resumed'),
     order('resume', 'Resume a paused rollout', 'continues in the phase in which it was paused'),
     order(
       'promote',

@@ -8,7 +8,7 @@ export function describe({ body, signers }: Statement<Plan>, names: readonly str
   const lines = [
     `plan ${body.generation} for group ${body.group}: layer ${body.layer} to ${body.version} (${body.image.slice(0, 12)})`,
     `  ${plural(body.roster.length, 'node')}, at most ${body.maxUnavailable} down at once; ${body.strategy}; rolls back after ${plural(body.maxFailed, 'failure')}`,
-    `  each healthy for ${span(body.minHealthy)} within ${span(body.deadline)}; expires on ${stamp(body.notAfter)}`,
+    `  each host must stay healthy for ${span(body.minHealthy)}, with a deadline of ${span(body.deadline)}; expires on ${stamp(body.notAfter)}`,
     ...(body.force ? ['  even if this image failed before (--force)'] : []),
     ...(body.reason === '' ? [] : [`  reason: ${body.reason}`]),
     `  ${names.join(', ')}`,

@@ -81,7 +81,7 @@ export function createFleetDocuments(init: {
         await handlers.get(kind)!(statement, fromDisk)
       } catch (error) {
         if (isDiskError(error)) throw error
-        log.error({ err: error }, 'failed to apply a document')
+        log.error({ err: error }, 'failed to decode or apply a signed fleet document; skipping it')
       }
     },
     acceptPolicy,

@@ -139,7 +139,10 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
     return credentials && { self, boot, ...credentials }
   }
 
-  /** The dialer's side. Without credentials it waits for `reconsider`, and the admission timer. */
+  /**
+   * Starts admission on a connection that this node dialled. Without credentials it does nothing: `reconsider` retries
+   * later, unless the admission timer closes the connection first.
+   */
   async function introduce(entry: Entry): Promise<void> {
     const us = introduction()
     if (us === undefined || entry.begun) return

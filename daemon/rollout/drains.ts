@@ -266,12 +266,12 @@ export function drainText({ act, token, since, reason, failure, waitingFor }: Dr
   const waits = waitingFor === '' ? '' : `; ${waitingFor}`
   switch (act) {
     case 'leave':
-      return `it is being drained: ${why}${waits}`
+      return `the host is being drained: ${why}${waits}`
     case 'stay':
-      return `it is drained: ${why}; rollouts skip it, and it catches up after "fleetctl node undrain"${waits}`
+      return `the host is drained: ${why}; rollouts skip it, and it catches up after "fleetctl node undrain"${waits}`
     case 'return':
     case 'release':
-      return `it is returning to service; it was drained: ${why}${failure === '' ? '' : `; ${failure}`}${waits}`
+      return `the host is returning to service after being drained: ${why}${failure === '' ? '' : `; ${failure}`}${waits}`
     default:
       return act satisfies never
   }

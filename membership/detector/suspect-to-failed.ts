@@ -15,8 +15,9 @@ import { MAX_CONFIRMATIONS, suspicionTimeout, unassignedTimeout } from './suspic
  */
 const RECHECK_MS = 1_000
 /**
- * Observers that must report a host as unreachable, if it has that many unsuspected ones. Three of five, because two
- * may be wrong at once on a lossy network. Chosen by judgement; no other value has been simulated.
+ * How many observers must report a host as unreachable for it to fail early; fewer if it has fewer unsuspected
+ * observers. Three of five, because two may be wrong at once on a lossy network. Chosen by judgement; no other value
+ * has been simulated.
  */
 const UNREACHABLE_QUORUM = 3
 /**

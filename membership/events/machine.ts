@@ -61,7 +61,8 @@ export interface EventsMachine {
 }
 
 /**
- * Beyond this many authors, events from non-members are dropped. Per-author state is kept forever, and keys are free.
+ * Beyond this many authors, events from non-members are dropped. Per-author state is kept forever, and anyone can
+ * generate new author keys.
  */
 const MAX_AUTHORS = 10_000
 

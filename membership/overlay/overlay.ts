@@ -14,7 +14,7 @@ const FULL_MESH_SIZE = 2 * RINGS + 1
 const ATTACHMENTS = 3
 const BOTH_WAYS: readonly Direction[] = [-1, 1]
 
-/** Decides which members observe and connect to each other: K hash rings over the live members, as seen by `self`. */
+/** Decides which members observe and connect to each other: hash rings over the live members, as seen by `self`. */
 export interface Overlay {
   /** Sets a node's role on the rings: live, lost or none. */
   put(node: NodeId, role: Role): void
@@ -34,15 +34,16 @@ export interface Overlay {
   attachments(): readonly NodeId[]
   /**
    * Lost members that would be neighbours if they came back; this node keeps redialling them. Every lost member is
-   * redialled by at least one and at most 2K live ones, at any fleet size. A node that is alone gets all of them.
+   * redialled by at least one and at most `2 * RINGS` live ones, at any fleet size. A node that is alone gets all of
+   * them.
    */
   lostNearby(): readonly NodeId[]
   /**
-   * The subject's predecessor on each ring. A ring is skipped if a lost member for which `isGone` is true lies in
-   * between.
+   * The subject's predecessor on each ring. A ring is skipped if a lost member for which `isGone` is true lies between
+   * that predecessor and the subject.
    */
   observersOf(subject: NodeId, isGone?: (lost: IndexedNode) => boolean): readonly IndexedNode[]
-  /** True if `observer` may be assigned to `subject` in its own view. Either may have left the rings since. */
+  /** True if the observer's view of the rings could assign it to `subject`. Either may have left the rings since. */
   mayObserve(observer: NodeId, subject: NodeId): boolean
   /** The role of every node. */
   readonly rings: Rings

@@ -9,7 +9,7 @@ export type Role = 'none' | 'live' | 'lost'
 export type Direction = 1 | -1
 
 /**
- * Nodes on K hash rings. The node index holds the order and this holds each node's role. Nearly all nodes are live, so
+ * Nodes on hash rings. The node index holds the order and this holds each node's role. Nearly all nodes are live, so
  * the next live one is a few steps away.
  */
 export interface Rings {

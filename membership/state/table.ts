@@ -9,7 +9,10 @@ import { strength } from './suspicion-cause.ts'
 export const MAX_MEMBERS = 20_000
 export const MAX_DOCUMENTS = 20_000
 const MAX_DOCUMENT_BYTES = 64 * 1024 * 1024
-/** Suspicions kept per subject: K rings of 2K predecessors, plus slack. Beyond it the smallest observer ids win. */
+/**
+ * Suspicions kept per subject: enough for `2 * RINGS` possible observers on each hash ring, plus slack. Over this
+ * limit, those with the smallest observer ids are kept.
+ */
 const MAX_SUSPICIONS = 64
 /** Limit on nodes whose statements are held while their record has not arrived. */
 const MAX_ORPHANS = 1_024

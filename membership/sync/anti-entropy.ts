@@ -154,13 +154,13 @@ export const claimItems = (entry: MemberEntry): Item[] => [
   ...entry.dismissals.map(dismissal => ['dismissal', dismissal.bytes] as const),
 ]
 
-/** Requests each name from one neighbour at a time, with one bounded `want` in flight per neighbour. */
+/** Requests each missing member or document from one neighbour at a time, with one bounded `want` per neighbour. */
 export interface Puller {
-  /** Queues the names that are not requested yet. Returns the `want` to send, unless one to this peer is in flight. */
+  /** Queues the ids that are not requested yet. Returns the `want` to send, unless one to this peer is in flight. */
   ask(now: Millis, peer: NodeId, names: Names): Frame | undefined
   /** The peer has answered its `want` in full. Returns the next one. */
   answered(now: Millis, peer: NodeId): Frame | undefined
-  /** The link is down: its pending names may be requested from other peers. */
+  /** The link is down: its pending members and documents may be requested from other peers. */
   drop(peer: NodeId): void
   /** Expires overdue requests. True if any request was abandoned since the last call. */
   missed(now: Millis): boolean

@@ -49,8 +49,8 @@ export function overBudget(
 }
 
 /**
- * The budget outside a rollout: the last plan's K, or 1 without a plan. It is also 1 after `at-once`, which applies to
- * that rollout only, and after `surge`, whose K counts extra hosts instead of unavailable ones.
+ * The budget outside a rollout: the last plan's, or 1 without a plan. It is also 1 after `at-once`, which applies to
+ * that rollout only, and after `surge`, whose budget counts extra hosts instead of unavailable ones.
  */
 export const budgetOutsideRollout = (plan: Plan | undefined): number =>
   plan === undefined || plan.strategy === 'at-once' || plan.strategy === 'surge' ? 1 : plan.maxUnavailable

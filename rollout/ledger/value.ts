@@ -118,7 +118,7 @@ export type LedgerAction =
   /** A new plan begins. Refused while another generation is active. */
   | { readonly type: 'start'; readonly plan: Statement<Plan>; readonly now: Millis }
   /**
-   * A node requests a permit. `unavailable` lists the group members that it sees as down, which count against K.
+   * A node requests a permit. `unavailable` lists the group members that it sees as down, which use up the budget.
    * Repeating the request yields the same permit.
    */
   | (Seated & {
@@ -183,7 +183,7 @@ export type LedgerAction =
 export const REFUSALS = [
   'conflict', // another generation is active, or the plan was drafted against an older state
   'stale', // of an older generation, or the token is not held
-  'budget', // K are down already
+  'budget', // The maximum number of hosts is already down
   'zone', // the zone cap is reached
   'turn', // not this node's turn: canaries first, then wave by wave
   'expired', // the plan has expired

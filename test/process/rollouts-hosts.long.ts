@@ -88,7 +88,7 @@ test('a host is drained under the budget until it is undrained, whatever restart
 
   expect((await rollout('v3', '--max-unavailable', '2')).code).toBe(0)
   expect(await status()).toMatchObject({ phase: 'done', ok: 2, pending: 1 })
-  expect(await explain('n2')).toMatch(/it is drained: new disk .*rollouts skip it/)
+  expect(await explain('n2')).toMatch(/the host is drained: new disk .*rollouts skip it/)
   expect((await member('n2')).layers[0]!.version).toBe('shop:v2')
 
   expect(await node('undrain', 'n2')).toMatchObject({

@@ -9,7 +9,7 @@ import type { Cursors } from './cursors.ts'
 import type { ScriptResult } from './script.ts'
 import { type HandlerSpec, kindOf, matches } from './spec.ts'
 
-/** The most member events and queries queued for one handler. Beyond it the oldest is dropped. */
+/** The most member events and queries queued for one handler. Over this limit, the oldest is dropped. */
 export const QUEUE_LIMIT = 256
 /** The delay before reading the event log again after an error. */
 const RETRY_MS = 1_000

@@ -16,7 +16,7 @@ export interface ReaderInit {
 export class HostReader {
   /** Fetched, and not yet passed on. */
   lines: LogLine[] = []
-  /** The host has more for this round. */
+  /** True while the host has unfetched lines that it logged before the current round of reading began. */
   hasMore = false
   hasAnswered = false
   private cursor: number | null = null

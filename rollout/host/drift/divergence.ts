@@ -97,8 +97,8 @@ function reasonOf(value: LedgerValue, { id, status }: MemberImages, digest: Dige
   const permit = value.permits.find(({ node }) => node === id)
   if (value.fenced.includes(id)) return 'the node was written off; it must rejoin as a new node'
   if (status !== 'alive' && status !== 'suspect') return `it is ${status}`
-  if (permit !== undefined) return `it is being updated under permit ${permit.token}`
+  if (permit !== undefined) return `the node is being updated under permit ${permit.token}`
   if (digest === null) return 'its slot is empty'
-  if (value.denied.includes(digest)) return 'it runs an image that failed in its group'
-  return 'it missed the rollout; run "fleetctl rollout explain" to see why'
+  if (value.denied.includes(digest)) return 'the node runs an image that failed a rollout in its group'
+  return 'the node missed the rollout; run "fleetctl rollout explain" to see why'
 }

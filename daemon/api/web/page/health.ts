@@ -43,7 +43,7 @@ export const isUnhealthy = (health: LayerHealth): boolean => health === 'failing
 export function healthParts(healths: readonly LayerHealth[], total: number = healths.length): Part[] {
   return [
     ...LAYER_HEALTHS.map(health => ({ ...LOOKS[health], count: healths.filter(each => each === health).length })),
-    { kind: 'rest' as const, count: total - healths.length, word: 'do not run it' },
+    { kind: 'rest' as const, count: total - healths.length, word: 'not running this image' },
   ].filter(({ count }) => count > 0)
 }
 

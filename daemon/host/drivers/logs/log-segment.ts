@@ -162,7 +162,7 @@ function encodeHeader({ base, start, headLength, midLine, headHash }: Header): B
   return header
 }
 
-/** Writes the header and the newest stamp. */
+/** Writes the index file's header and its newest entry: the segment's end position and the time. */
 function writeIndex(segment: LogSegment): Promise<void> {
   const { path, base, end, at, stampCount } = segment
   const flags = constants.O_WRONLY | constants.O_CREAT | (stampCount <= 1 ? constants.O_TRUNC : 0)

@@ -32,9 +32,9 @@ test('who runs something else than the last generation brought is named, with si
     ].sort(([a, m], [b, n]) => Number(n) - Number(m) || (String(a ?? '') < String(b ?? '') ? -1 : 1)),
   )
   expect(app?.stragglers.map(({ name, since, reason }) => `${name} ${since} ${reason}`)).toEqual([
-    'n2 200 it missed the rollout; run "fleetctl rollout explain" to see why',
+    'n2 200 the node missed the rollout; run "fleetctl rollout explain" to see why',
     'n3 200 it is failed',
-    'n4 200 it runs an image that failed in its group',
+    'n4 200 the node runs an image that failed a rollout in its group',
     'n6 200 its slot is empty',
   ])
 })
