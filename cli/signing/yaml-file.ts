@@ -69,6 +69,9 @@ export function plainValue(document: Document, file: string): unknown {
 
 function causeOf({ code, message, pos }: YAMLError, text: string): string {
   if (code === 'TAB_AS_INDENT') return 'indent with spaces, not tabs'
+  const line = text.slice(text.lastIndexOf('\n', pos[0]) + 1).split('\n', 1)[0]!
+  if (line.startsWith('```')) return 'remove the Markdown code fence (```)'
+  if (line.includes('\u00a0')) return 'replace the no-break space (U+00A0) with an ordinary space'
   if (text.startsWith('${', pos[0] - 1)) return 'inside { } or [ ], put a value with ${...} in quotes'
   return message.split('\n')[0]!.replace(/ at line \d+, column \d+:$/, '')
 }

@@ -84,6 +84,8 @@ test.each([
   ],
   [`${CLEAN}exclude: [*.map]\n`, 'put a value that starts with * in quotes'],
   ['name: shop\nrun:\n\tcommand: x\n', 'deploy.yaml:3: not valid YAML: indent with spaces, not tabs'],
+  [`\`\`\`yaml\n${CLEAN}\`\`\`\n`, 'deploy.yaml:1: not valid YAML: remove the Markdown code fence'],
+  ['name:\u00a0shop\nsource: .\n', 'deploy.yaml:1: not valid YAML: replace the no-break space'],
   [Buffer.from(CLEAN, 'latin1'), 'it is not UTF-8'],
 ])('%j is refused with its cause', async (content, message) => {
   expect((await problemsIn(content))[0]).toContain(message)

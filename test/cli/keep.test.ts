@@ -50,7 +50,7 @@ test('verify names node and entry and exits with 1, with a daemon and without on
   for (const args of [['audit', 'verify'], away])
     expect(await ctl.run(args)).toMatchObject({
       code: 1,
-      stdout: expect.stringMatching(/^alpha: entry 2: it is not what/),
+      stdout: expect.stringMatching(/^alpha: entry 2: the entry was modified/),
     })
   writeFileSync(file, 'something else')
   expect(await ctl.run(away)).toMatchObject({ code: 2, stderr: expect.stringContaining('not an exported audit log') })

@@ -108,9 +108,9 @@ describe('the question whether its asker can be dialled', () => {
     })
     const [first, ...others] = Array.from({ length: 9 }, peer) as [NodeId, ...NodeId[]]
     void handler(first, body, forever)
-    await expect(handler(first, body, forever)).rejects.toThrow('enough')
+    await expect(handler(first, body, forever)).rejects.toThrow('too many reachability checks')
     for (const other of others.slice(0, 7)) void handler(other, body, forever)
-    await expect(handler(others[7]!, body, forever)).rejects.toThrow('enough')
+    await expect(handler(others[7]!, body, forever)).rejects.toThrow('too many reachability checks')
     expect(dialled).toEqual([first, ...others.slice(0, 7)])
   })
 
