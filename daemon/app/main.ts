@@ -118,19 +118,19 @@ function printNextSteps(fleetd: RunningDaemon, log: Logger): void {
     trust.authority() === undefined
       ? [
           'this daemon belongs to no fleet yet',
-          `  make one:        ${ctl} init`,
+          `  create one:      ${ctl} init`,
           `  or join one:     ${ctl} join TOKEN     (from "fleetctl invite" on a member)`,
         ]
       : [
           `node ${network.self} of fleet ${trust.demand().fleet.slice(0, 12)}, reached at ${network.addresses().join(' ')}`,
           `  deploy an app:   ${ctl} deploy ${existsSync(EXAMPLE) ? `${EXAMPLE}     then: curl localhost:8080` : '--init'}`,
-          `  who is here:     ${ctl} members`,
-          `  a second host:   ${ctl} invite          then there: fleetd --join TOKEN`,
+          `  list members:    ${ctl} members`,
+          `  add a host:      ${ctl} invite          then on it: fleetd --join TOKEN`,
         ]
   const page = servers.web()
   const places = [
     `  API:             ${servers.api().join(' ')}`,
-    ...(fingerprint === undefined ? [] : [`  its certificate: ${fingerprint}   (fleetctl --api-fingerprint)`]),
+    ...(fingerprint === undefined ? [] : [`  certificate:     ${fingerprint}   (fleetctl --api-fingerprint)`]),
     ...(page === undefined ? [] : [`  web page:        http://${page}/`]),
   ]
   for (const line of [...lines, ...places]) {

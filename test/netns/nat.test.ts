@@ -68,7 +68,7 @@ describe.skipIf(skipped('nat.test.ts'))(
       expect(code, stderr).toBe(0)
       const acks = stdout.split('\n').filter(line => line.includes('"ack"'))
       expect(acks.map(line => (JSON.parse(line) as { name: string }).name).sort()).toEqual(['n0', 'n1', 'n2', 'n3'])
-      expect(daemons[3].log()).not.toContain('goes along the overlay')
+      expect(daemons[3].log()).not.toContain('failed to send query answer to peer')
     }, 60_000)
 
     test('give each other images, which those between never have', async () => {

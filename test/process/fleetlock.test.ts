@@ -150,7 +150,7 @@ test('what is not the protocol is refused with a reason, and nothing is held for
   expect(await ask(2, 'pre-reboot', 'x', { headers: {} })).toMatchObject({ status: 400, kind: 'bad_input' })
   expect(await ask(2, 'pre-reboot', 'x', { group: 'default' })).toMatchObject({
     status: 400,
-    value: expect.stringMatching(/of group web, not default/),
+    value: expect.stringMatching(/in group web, not default/),
   })
   expect(await ask(2, 'pre-reboot', '')).toMatchObject({
     status: 400,

@@ -208,7 +208,7 @@ test('plain HTTP gets no answer from the port, and fleetctl says what to use', a
 test('a certificate that nobody vouches for is refused with its fingerprint, and taken from an authority of this host', async () => {
   const unknown = await fleetctl(['--api', address, '--api-token-file', tokenFile, 'info'])
   expect(unknown.code).toBe(5)
-  expect(unknown.stderr).toContain(`give --api-fingerprint ${info.apiFingerprint}`)
+  expect(unknown.stderr).toContain(`pass --api-fingerprint ${info.apiFingerprint}`)
   const trusted = await fleetctl(['--api', address, '--api-token-file', tokenFile, 'info'], {
     NODE_EXTRA_CA_CERTS: certFile(),
   })
@@ -267,7 +267,7 @@ test('an address for other hosts is refused without a token, in a sentence that 
   const refused = await refusedStart('--api', '0.0.0.0:0')
   expect(refused.code).toBe(2)
   expect(refused.stderr).toMatch(
-    /^fleetd: api: 0\.0\.0\.0:0 can be reached from other hosts.*--api-token-file FILE.*loopback.*\n$/,
+    /^fleetd: api: 0\.0\.0\.0:0 can be reached from other hosts.*loopback.*--api-token-file FILE.*\n$/,
   )
 }, 60_000)
 

@@ -35,7 +35,7 @@ export const CONDITION_WORDS: Readonly<Record<Condition, string>> = {
   suspect: 'suspect',
   changing: 'changing',
   unknown: 'no checks',
-  well: 'well',
+  well: 'healthy',
   away: 'away',
   left: 'left',
 }

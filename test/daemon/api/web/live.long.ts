@@ -36,7 +36,7 @@ describeInBrowser('the page of a daemon whose group rolls', () => {
   const holds = (name: string): Promise<void> =>
     page.getByRole('row', { name: new RegExp(`^${name} replace`) }).waitFor()
   const reason = (text: RegExp): Promise<void> => page.locator('.whys dd', { hasText: text }).first().waitFor()
-  const nobodyHolds = (): Promise<void> => page.getByText('No host holds one').waitFor()
+  const nobodyHolds = (): Promise<void> => page.getByText('No host holds a permit').waitFor()
 
   test('it shows waves, who holds a permit, and what the others wait for, as it happens', async () => {
     await phase('done')

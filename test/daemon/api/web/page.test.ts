@@ -155,7 +155,7 @@ describeInBrowser('the page in a browser', () => {
     visit('#/members', async page => {
       await page.getByLabel('Find').fill('store-14')
       const row = page.getByRole('row', { name: /store-14 / })
-      await row.getByText('well').waitFor()
+      await row.getByText('healthy').waitFor()
       served.fake.members = served.fake.members.map(each =>
         each.name === 'store-14' ? { ...each, status: 'failed' } : each,
       )
