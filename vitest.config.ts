@@ -1,15 +1,16 @@
 import { defineConfig } from 'vitest/config'
+import type { ProjectConfig } from 'vitest/node'
 
 const testsIn = (...folders: string[]): string[] => folders.map(folder => `test/${folder}/**/*.test.ts`)
 
-/** State machines, codecs and simulations. They wait for no process, socket or clock. */
-const PURE = testsIn('protocol', 'membership', 'rollout', 'sim', 'fuzz')
+/** State machines, codecs and simulations, which can share a module cache. The image store uses the disk. */
+const PURE = testsIn('protocol', 'membership', 'rollout/!(images)', 'sim')
 /** Fleets of real daemons. */
 const PROCESS = testsIn('process', 'netns', 'compat')
 
 /** Projects run one after the other, so that a busy simulation never starves a test that has timeouts. */
-const project = (name: string, groupOrder: number, maxWorkers: number, include: string[], exclude: string[] = []) => ({
-  test: { name, include, exclude, maxWorkers, sequence: { groupOrder }, testTimeout: 30_000, hookTimeout: 60_000 },
+const project = (name: string, groupOrder: number, options: ProjectConfig): { test: ProjectConfig } => ({
+  test: { name, maxWorkers: 2, sequence: { groupOrder }, testTimeout: 30_000, hookTimeout: 60_000, ...options },
 })
 
 export default defineConfig({
@@ -17,10 +18,10 @@ export default defineConfig({
     projects:
       process.env.LONG_TESTS === undefined
         ? [
-            project('pure', 0, 2, PURE),
-            project('unit', 1, 2, ['test/**/*.test.ts'], [...PURE, ...PROCESS]),
-            project('process', 2, 2, PROCESS),
+            project('pure', 0, { include: PURE, isolate: false }),
+            project('unit', 1, { include: ['test/**/*.test.ts'], exclude: [...PURE, ...PROCESS] }),
+            project('process', 2, { include: PROCESS }),
           ]
-        : [project('long', 0, 1, ['test/**/*.long.ts'])],
+        : [project('long', 0, { include: ['test/**/*.long.ts'], maxWorkers: 1 })],
   },
 })
