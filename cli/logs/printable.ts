@@ -1,5 +1,5 @@
 /** Color and cursor sequences, and short title and link sequences (ECMA-48, 5.4 and 5.6). */
-// biome-ignore lint/suspicious/noControlCharactersInRegex: these are what it is there to find
+// biome-ignore lint/suspicious/noControlCharactersInRegex: this pattern matches control characters
 const SEQUENCE = /\x1b\[[0-?]{0,64}[ -/]{0,4}[@-~]|\x1b\][^\x07\x1b]{0,2048}(?:\x07|\x1b\\)/g
 /** Control characters but the tab, and those that reverse or break a line. */
 const CONTROL = /[^\P{Cc}\t]|[\u2028\u2029\u202a-\u202e\u2066-\u2069]/gu

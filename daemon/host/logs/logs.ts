@@ -33,7 +33,7 @@ export interface LogQuery extends LogSelection {
 }
 
 export interface Logs {
-  /** Sends a layer's output from many hosts, merged by time. A follower goes on until it or the daemon stops. */
+  /** Sends a layer's output from many hosts, merged by time. Following lasts until the client or daemon stops. */
   stream(query: LogQuery, send: (update: LogUpdate) => Promise<void>, signal: AbortSignal): Promise<LogTotals>
   stop(): Promise<void>
 }

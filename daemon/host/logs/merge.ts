@@ -45,7 +45,7 @@ export async function mergeLogs(init: MergeInit): Promise<LogTotals> {
     const wanted = isLate ? { ...selection, tail: null, since: Math.max(selection.since ?? 0, init.now) } : selection
     const active = hosts.map(host => {
       const reader = readers.get(host.id) ?? new HostReader(host, wanted, { fetch: init.fetch, notice })
-      // The readers of hosts that are gone are kept for a while: a host that returns goes on where it was.
+      // Keep a lost host's reader for a while, so that it resumes at the same position if the host returns.
       readers.delete(host.id)
       readers.set(host.id, reader)
       reader.begin(host, wanted, pageBytes)

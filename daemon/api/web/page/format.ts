@@ -67,7 +67,7 @@ export function stampOf(at: number): string {
 /** Abbreviates signing keys to their first digits. */
 export const keysOf = (by: string): string => by.replaceAll(/\b([0-9a-f]{12})[0-9a-f]{52}\b/g, '$1')
 
-// biome-ignore lint/suspicious/noControlCharactersInRegex: these are what it removes
+// biome-ignore lint/suspicious/noControlCharactersInRegex: this pattern matches control characters
 const TERMINAL_STYLE = /\u001b\[[0-9;?]*[A-Za-z]|\r(?=\n|$)/g
 const UNPRINTABLE = /(?![\n\t])[\p{Cc}\p{Bidi_Control}]/gu
 

@@ -19,7 +19,7 @@ export function FleetMapView({ fleet }: { fleet: Fleet }) {
   const pitch = map.most <= 24 ? 18 : map.most <= 150 ? 11 : 7
   return (
     <>
-      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: what scrolls has to be reached with the keyboard */}
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: a scrolling region must be focusable */}
       <section class={named ? 'map' : 'map pictures'} tabIndex={0} aria-label="Members by zone and group">
         <table>
           <thead>

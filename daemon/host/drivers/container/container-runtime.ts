@@ -94,7 +94,7 @@ class ContainerRuntime implements Runtime {
 
   async shell({ slot, image }: ProgramInstance): Promise<Shell> {
     const { name } = await this.engine()
-    // The container has every other variable already. A hook is told which image it is asked about.
+    // The container has every other variable already. A hook also gets the image that it concerns.
     const interpreter = [name, 'exec', '--env=FLEET_IMAGE', this.name, '/bin/sh', '-c'] as const
     return { cwd: slot, env: { FLEET_IMAGE: image }, interpreter }
   }

@@ -31,7 +31,7 @@ export class LogView {
     return segment.base + (bytes.indexOf(NEWLINE) + 1 || bytes.length)
   }
 
-  /** The stretch without a gap that a position lies in. */
+  /** The contiguous range that contains a position. */
   stretchAt(position: number): { from: number; to: number } {
     const first = this.segments[0]!
     if (first.end === this.current.base) return { from: first.base, to: this.end }

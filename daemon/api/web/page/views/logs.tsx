@@ -83,7 +83,7 @@ function Output({ rows, label }: { rows: readonly Row[]; label: string }) {
     isFollowing.current = scrollHeight - scrollTop - clientHeight < FOLLOWING_PX
   }
   return (
-    // biome-ignore lint/a11y/noNoninteractiveTabindex: what scrolls has to be reached with the keyboard
+    // biome-ignore lint/a11y/noNoninteractiveTabindex: a scrolling region must be focusable
     <section class="output logs" ref={box} tabIndex={0} aria-label={label} onScroll={onScroll}>
       {rows.length === 0 && <div class="quiet">No output yet.</div>}
       {rows.map(({ key, source, text }) => (
