@@ -14,13 +14,13 @@ test('three daemons on one host know how near they are, those that they measured
     const [first, second, third] = await box.fleet(3)
     const between = async (...names: string[]): Promise<Rtt> =>
       eventually(`a round trip of ${names.join(' and ')}`, async () => first!.json<Rtt>('rtt', ...names))
-    let seen: Rtt | undefined
-    // It is asked for again every ten seconds at the latest, and a busy machine may lose some of them.
+    let seen: Rtt[] = []
+    // A node measures only its successors on the rings. Which of the other two those are depends on the random keys.
     const measured = await eventually(
       'a measured one',
       async () => {
-        seen = await between(second!.name)
-        return seen.measured && seen.estimatedRttMs !== null && seen
+        seen = [await between(second!.name), await between(third!.name)]
+        return seen.find(({ measured, estimatedRttMs }) => measured && estimatedRttMs !== null)
       },
       { seconds: 90, seen: () => seen },
     )
