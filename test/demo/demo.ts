@@ -66,7 +66,7 @@ async function story(): Promise<void> {
   record(
     'members converged',
     `${NODES} of ${NODES} at every node, ${seconds(performance.now() - up)} after the last start (${seconds(up - began)} to start them)`,
-    'all see all',
+    'on every host',
     true,
   )
 
@@ -78,7 +78,7 @@ async function story(): Promise<void> {
   record(
     'v1 answers',
     bodies.join(' '),
-    'v1 at all',
+    'v1 on every host',
     bodies.every(body => body === 'v1'),
   )
 
@@ -94,7 +94,7 @@ async function story(): Promise<void> {
   record(
     'v2 rollout',
     `${seconds(performance.now() - v2Began)}, ${v2.requests} requests, ${[...v2.answers].map(([body, count]) => `${body} ${count}`).join(', ')}`,
-    'v2 at all',
+    'v2 on every host',
     (await answersOf(ports)).every(body => body === 'v2'),
   )
   record('most down at once during v2', String(v2.maxDown), `at most ${K}`, v2.maxDown <= K)
@@ -106,7 +106,7 @@ async function story(): Promise<void> {
   )
   await imageBytes(daemons, 'shop:v2', 'the rest it had from v1')
 
-  act('4. v3 answers 500: its canary fails, and it is undone by itself')
+  act('4. v3 answers 500: its canary fails, and it is rolled back automatically')
   const v3Began = performance.now()
   await deploy(first, 'v3', '--detach')
   let detected = Number.NaN
@@ -131,13 +131,13 @@ async function story(): Promise<void> {
     'rolled back',
     true,
   )
-  record('nodes that v3 touched', `most down at once ${v3.maxDown}`, 'the canary alone', v3.maxDown <= 1)
+  record('nodes that v3 touched', `most down at once ${v3.maxDown}`, 'only the canary', v3.maxDown <= 1)
   record('failed requests during v3', String(v3.failed), '0', v3.failed === 0)
   const after = await answersOf(ports)
   record(
     'after the undo',
     after.join(' '),
-    'v2 at all',
+    'v2 on every host',
     after.every(body => body === 'v2'),
   )
 
@@ -194,7 +194,7 @@ async function story(): Promise<void> {
   record(
     'v1 again',
     `${end.join(' ')}, most down at once ${last.maxDown}`,
-    `v1 at all, at most ${K} down`,
+    `v1 on every host, at most ${K} down`,
     end.every(body => body === 'v1') && last.maxDown <= K,
   )
   await client.stop()
