@@ -77,7 +77,7 @@ function votersToPropose(
 ): readonly NodeId[] | undefined {
   const alive = new Set(candidates.filter(({ node, here }) => here && !isGone(node)).map(({ node }) => node))
   if (value.successors !== null || value.voters.find(node => alive.has(node)) !== self) return undefined
-  return nextVoters(value.group, value.voters, candidates, isGone)
+  return nextVoters({ ...value, candidates, isGone, absentMs: () => 0, replaceAfterMs: REPLACE_AFTER_MS })
 }
 
 /**

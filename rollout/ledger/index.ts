@@ -58,4 +58,11 @@ export {
   type UnavailableMember,
 } from './value.ts'
 export { createVoter, decodeState, encodeState, type Voter, type VoterStore } from './voter.ts'
-export { fillVoters, nextVoters, type VoterCandidate } from './voter-selection.ts'
+export {
+  type Electorate,
+  fillVoters,
+  majorityOf,
+  nextVoters,
+  type VoterCandidate,
+  votersAfterLeave,
+} from './voter-selection.ts'

@@ -10,33 +10,85 @@ export interface VoterCandidate {
    * Reachable and not of class intermittent, so eligible to become a voter. Existing voters stay, whatever their class.
    */
   readonly steady: boolean
+  /** Expected to be away at times. */
+  readonly intermittent?: boolean
+}
+
+/** What one host knows about a group's voters and the members that could replace them. */
+export interface Electorate {
+  readonly group: string
+  readonly voters: readonly NodeId[]
+  /** The members of all groups. A voter that is not listed is unreachable. */
+  readonly candidates: readonly VoterCandidate[]
+  /** Whether the node has left, is leaving, or was written off or revoked. */
+  readonly isGone: (node: NodeId) => boolean
+  /** How long an unreachable voter has been so. */
+  readonly absentMs: (node: NodeId) => number
+  /** How long a voter may be unreachable before another member replaces it. */
+  readonly replaceAfterMs: number
 }
 
 const TARGET_VOTERS = 5
+/** The part of `replaceAfterMs` that is waited when one more failure would lose the majority. */
+const URGENT_FACTOR = 1 / 4
+/** The multiple of `replaceAfterMs` for which an unreachable voter keeps a seat that no other member can take. */
+const VACANT_FACTOR = 5
 
-const majority = (count: number): number => (count >> 1) + 1
+export const majorityOf = (count: number): number => (count >> 1) + 1
+
+const reachable = ({ candidates }: Electorate): Set<NodeId> =>
+  new Set(candidates.filter(({ here }) => here).map(({ node }) => node))
 
 /**
- * A better set of voters for a group, or undefined if there is none. The set grows 1 -> 3 -> 5 as eligible members
- * appear, and permanently lost voters are replaced, preferring group members and then the zones with fewest voters.
- *
- * The set changes only if it then tolerates more failures. It never changes while a voter is unreachable but may
- * return, because a change needs a majority of the current voters.
+ * The voters that a group should change to now, or undefined. The set grows 1 -> 3 -> 5 as eligible members appear, and
+ * shrinks as they go. A voter that is gone is dropped at once, and an unreachable one after a delay that lets it reboot.
+ * A change needs a majority of the current voters, and never lowers the number of failures that the set survives.
  */
-export function nextVoters(
-  group: string,
-  voters: readonly NodeId[],
-  candidates: readonly VoterCandidate[],
-  isGone: (node: NodeId) => boolean,
-): readonly NodeId[] | undefined {
-  const present = new Set(candidates.filter(({ here, node }) => here && !isGone(node)).map(({ node }) => node))
-  const staying = voters.filter(voter => !isGone(voter))
-  if (staying.length < majority(voters.length) || staying.some(voter => !present.has(voter))) return undefined
-  const chosen = fillVoters(group, staying, candidates, isGone)
-  const failuresTolerated = (here: number, all: number): number => here - majority(all)
-  return failuresTolerated(chosen.length, chosen.length) > failuresTolerated(staying.length, voters.length)
-    ? chosen
-    : undefined
+export function nextVoters(electorate: Electorate): readonly NodeId[] | undefined {
+  const { voters, isGone, absentMs, replaceAfterMs } = electorate
+  const here = reachable(electorate)
+  if (voters.filter(voter => here.has(voter)).length < majorityOf(voters.length)) return undefined
+  const next = bestVoters(electorate)
+  if (next.length === 0 || (next.length === voters.length && next.every(node => voters.includes(node))))
+    return undefined
+  const absent = voters.filter(voter => !here.has(voter))
+  if (absent.length === 0 || voters.some(isGone)) return next
+  const isUrgent = voters.length - absent.length === majorityOf(voters.length)
+  const delayMs = isUrgent ? replaceAfterMs * URGENT_FACTOR : replaceAfterMs
+  return absent.some(voter => absentMs(voter) >= delayMs) ? next : undefined
+}
+
+/**
+ * The voters to which `leaver` hands its vote. If no member is eligible, any reachable one is better than losing the
+ * ledger. Undefined if there is none.
+ */
+export function votersAfterLeave(electorate: Electorate, leaver: NodeId): readonly NodeId[] | undefined {
+  const isGone = (node: NodeId): boolean => node === leaver || electorate.isGone(node)
+  const next = bestVoters({ ...electorate, isGone })
+  if (next.length > 0) return next
+  const anyReachable = electorate.candidates.map(candidate => ({ ...candidate, steady: candidate.here }))
+  const [heir] = fillVoters(electorate.group, [], anyReachable, isGone)
+  return heir === undefined ? undefined : [heir]
+}
+
+/**
+ * The reachable voters and eligible members. An even number of them survives no more failures than one fewer, so an
+ * unreachable voter that may return keeps the odd seat. An intermittent one always does: it would never get it back.
+ */
+function bestVoters(electorate: Electorate): readonly NodeId[] {
+  const { group, voters, candidates, isGone, absentMs, replaceAfterMs } = electorate
+  const here = reachable(electorate)
+  const remaining = voters.filter(voter => !isGone(voter))
+  const staying = remaining.filter(voter => here.has(voter))
+  const chosen = withCandidates(group, staying, candidates, isGone)
+  const mayReturn = (voter: NodeId): boolean =>
+    absentMs(voter) < replaceAfterMs * VACANT_FACTOR ||
+    candidates.some(({ node, intermittent }) => node === voter && intermittent === true)
+  const [awaited] = remaining
+    .filter(voter => !here.has(voter) && mayReturn(voter))
+    .sort((a, b) => absentMs(a) - absentMs(b))
+  if (awaited !== undefined && chosen.length > 0 && chosen.length % 2 === 0) return [...chosen, awaited]
+  return madeOdd(group, chosen, candidates)
 }
 
 /** Adds eligible candidates to `staying`, up to five voters, and keeps the count odd. */
@@ -46,23 +98,43 @@ export function fillVoters(
   candidates: readonly VoterCandidate[],
   isGone: (node: NodeId) => boolean,
 ): readonly NodeId[] {
-  const steady = candidates.filter(candidate => candidate.steady && !isGone(candidate.node))
-  const zoneOf = new Map(candidates.map(candidate => [candidate.node, candidate.zone]))
+  return madeOdd(group, withCandidates(group, staying, candidates, isGone), candidates)
+}
+
+/** Prefers members of the group, and then the zones with the fewest voters. */
+function withCandidates(
+  group: string,
+  staying: readonly NodeId[],
+  candidates: readonly VoterCandidate[],
+  isGone: (node: NodeId) => boolean,
+): readonly NodeId[] {
   const chosen = [...staying]
-  const zones = new Map<string, number>()
-  for (const voter of chosen) zones.set(zoneOf.get(voter) ?? '', (zones.get(zoneOf.get(voter) ?? '') ?? 0) + 1)
-  const rest = steady.filter(candidate => !staying.includes(candidate.node))
+  const rest = candidates.filter(({ node, steady }) => steady && !isGone(node) && !staying.includes(node))
   while (chosen.length < TARGET_VOTERS && rest.length > 0) {
+    const zones = candidates.filter(({ node }) => chosen.includes(node)).map(({ zone }) => zone)
+    const votersIn = (zone: string): number => zones.filter(each => each === zone).length
     rest.sort(
       (a, b) =>
         Number(b.group === group) - Number(a.group === group) ||
-        (zones.get(a.zone) ?? 0) - (zones.get(b.zone) ?? 0) ||
+        votersIn(a.zone) - votersIn(b.zone) ||
         (a.node < b.node ? -1 : 1),
     )
-    const next = rest.shift()!
-    chosen.push(next.node)
-    zones.set(next.zone, (zones.get(next.zone) ?? 0) + 1)
+    chosen.push(rest.shift()!.node)
   }
-  if (chosen.length % 2 === 0) chosen.pop()
   return chosen
+}
+
+/** Drops one of an even number: an intermittent host, else one of another group, else the last of the fullest zone. */
+function madeOdd(group: string, chosen: readonly NodeId[], candidates: readonly VoterCandidate[]): readonly NodeId[] {
+  if (chosen.length % 2 === 1) return chosen
+  const members = chosen.flatMap(voter => candidates.find(({ node }) => node === voter) ?? [])
+  const votersIn = (zone: string): number => members.filter(member => member.zone === zone).length
+  const ranked = members.toSorted(
+    (a, b) =>
+      Number(a.intermittent === true) - Number(b.intermittent === true) ||
+      Number(b.group === group) - Number(a.group === group) ||
+      votersIn(a.zone) - votersIn(b.zone),
+  )
+  const dropped = ranked.at(-1)?.node ?? chosen.at(-1)
+  return chosen.filter(voter => voter !== dropped)
 }

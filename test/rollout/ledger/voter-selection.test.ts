@@ -1,7 +1,13 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { NodeId } from '../../../protocol/index.ts'
-import { nextVoters, type VoterCandidate } from '../../../rollout/index.ts'
+import {
+  type Electorate,
+  majorityOf,
+  nextVoters,
+  type VoterCandidate,
+  votersAfterLeave,
+} from '../../../rollout/index.ts'
 import { NODES } from './fixtures.ts'
 
 const steady = (index: number, zone = 'z', group = 'web'): VoterCandidate => ({
@@ -17,7 +23,22 @@ const grow = (
   voters: readonly NodeId[],
   candidates: readonly VoterCandidate[],
   gone: readonly number[] = [],
-) => nextVoters(group, voters, candidates, node => gone.some(index => NODES[index] === node))
+) => nextVoters({ ...electorate(voters, candidates, gone), group })
+const DELAY_MS = 120_000
+/** `absent` gives, by node index, how long a voter has been unreachable. */
+const electorate = (
+  voters: readonly NodeId[],
+  candidates: readonly VoterCandidate[],
+  gone: readonly number[] = [],
+  absent: Readonly<Record<number, number>> = {},
+): Electorate => ({
+  group: 'web',
+  voters,
+  candidates,
+  isGone: node => gone.includes(NODES.indexOf(node)),
+  absentMs: node => absent[NODES.indexOf(node)] ?? 0,
+  replaceAfterMs: DELAY_MS,
+})
 const all = (...indices: number[]): VoterCandidate[] => indices.map(index => steady(index))
 const nodes = (...indices: number[]): NodeId[] => indices.map(index => NODES[index]!)
 
@@ -63,11 +84,8 @@ test('a voter that is gone for good gives its place to another, whether it is th
   expect(grow('web', nodes(0, 1, 2, 3, 4), all(0, 1, 2, 5, 6), [3, 4])).toEqual(nodes(0, 1, 2, 5, 6))
 })
 
-test('nothing is changed for no gain, without a majority of those who vote now, or while another is away', () => {
-  expect(grow('web', nodes(0, 1, 2), all(0, 1), [2])).toBeUndefined()
-  expect(grow('web', nodes(0, 1, 2, 3, 4), all(0, 1, 2, 3), [4])).toBeUndefined()
+test('nothing changes without a majority of the current voters', () => {
   expect(grow('web', nodes(0, 1, 2), all(0, 3, 4, 5), [1, 2])).toBeUndefined()
-  expect(grow('web', nodes(0, 1, 2, 3, 4), all(0, 1, 2, 5, 6), [4])).toBeUndefined()
   expect(grow('web', one, all(1, 2, 3), [0])).toBeUndefined()
 })
 
@@ -101,4 +119,90 @@ test('while nobody is gone it only adds, always to an odd number, and never a me
 test('a voter that is expected to be away at times, and is here, keeps nobody from voting beside it', () => {
   const laptop = { ...steady(0), steady: false }
   expect(grow('web', one, [laptop, steady(1), steady(2)])).toEqual(NODES.slice(0, 3))
+})
+
+const THREE = nodes(0, 1, 2)
+const FIVE = nodes(0, 1, 2, 3, 4)
+
+test('the set shrinks when a voter is gone and no member can replace it', () => {
+  expect(grow('web', FIVE, all(0, 1, 2, 3), [4])).toEqual(THREE)
+  expect(grow('web', THREE, all(0, 1), [2])).toEqual(one)
+})
+
+test('a shrinking set drops an intermittent host, then one of another group, then one of the fullest zone', () => {
+  expect(grow('web', THREE, [{ ...steady(0), intermittent: true }, steady(1, 'z', 'db')], [2])).toEqual(nodes(1))
+  expect(grow('web', THREE, [steady(0, 'z', 'db'), steady(1)], [2])).toEqual(nodes(1))
+  const zoned = [steady(0, 'a'), steady(1, 'a'), steady(2, 'b'), steady(3, 'c')]
+  expect(grow('web', FIVE, zoned, [4])).toEqual(nodes(0, 2, 3))
+})
+
+test('an unreachable voter does not block the replacement of one that is gone', () => {
+  expect(grow('web', FIVE, all(0, 1, 2, 5, 6), [4])).toEqual(nodes(0, 1, 2, 5, 6))
+  expect(grow('web', FIVE, all(0, 1, 2, 5), [4])).toEqual(nodes(0, 1, 2, 5, 3))
+  expect(grow('web', FIVE, all(0, 1, 2), [4])).toEqual(THREE)
+})
+
+test('a failed voter is replaced after the delay, and sooner if one more failure would lose the majority', () => {
+  const ofFive = (ms: number) => nextVoters(electorate(FIVE, all(0, 1, 2, 3, 5), [], { 4: ms }))
+  expect([ofFive(DELAY_MS - 1), ofFive(DELAY_MS)]).toEqual([undefined, nodes(0, 1, 2, 3, 5)])
+  const ofThree = (ms: number) => nextVoters(electorate(THREE, all(0, 1, 3), [], { 2: ms }))
+  expect([ofThree(DELAY_MS / 4 - 1), ofThree(DELAY_MS / 4)]).toEqual([undefined, nodes(0, 1, 3)])
+})
+
+test('a failed voter that no member can replace keeps its seat longer, and an intermittent one always', () => {
+  const after = (ms: number, ...more: VoterCandidate[]) =>
+    nextVoters(electorate(THREE, [...all(0, 1), ...more], [], { 2: ms }))
+  expect([after(5 * DELAY_MS - 1), after(5 * DELAY_MS)]).toEqual([undefined, one])
+  expect(after(99 * DELAY_MS, { ...steady(2), here: false, steady: false, intermittent: true })).toBeUndefined()
+})
+
+test('a leaving voter hands its vote to reachable members that are not leaving too', () => {
+  const after = (...args: Parameters<typeof electorate>) => votersAfterLeave(electorate(...args), NODES[0]!)
+  expect(after(one, all(0, 1))).toEqual(nodes(1))
+  expect(after(FIVE, all(0, 1, 2, 3, 4))).toEqual(nodes(1, 2, 3))
+  expect(after(THREE, all(0, 1, 2), [1])).toEqual(nodes(2))
+  expect(after(THREE, all(0, 2))).toEqual(nodes(2))
+  expect(after(one, [steady(0), steady(1, 'z', 'db')])).toEqual(nodes(1))
+  expect(after(one, [steady(0), { ...steady(1), steady: false, intermittent: true }])).toEqual(nodes(1))
+  expect(after(one, all(0, 1), [1])).toBeUndefined()
+})
+
+test('a change never lowers the number of failures that the set survives, and is not followed by another', () => {
+  const state = fc.record({ here: fc.boolean(), gone: fc.boolean(), ms: fc.nat(6 * DELAY_MS) })
+  fc.assert(
+    fc.property(fc.constantFrom(1, 3, 5, 7), fc.array(state, { minLength: 7, maxLength: 7 }), (count, states) => {
+      const where = (wanted: (each: (typeof states)[number]) => boolean): number[] =>
+        states.flatMap((each, index) => (wanted(each) ? [index] : []))
+      const absent = Object.fromEntries(states.map(({ ms }, index) => [index, ms]))
+      const before = electorate(
+        NODES.slice(0, count),
+        all(...where(each => each.here)),
+        where(each => each.gone),
+        absent,
+      )
+      const next = nextVoters(before)
+      if (next === undefined) return
+      const live = nodes(...where(each => each.here && !each.gone))
+      const margin = (set: readonly NodeId[]) => set.filter(node => live.includes(node)).length - majorityOf(set.length)
+      expect(next.length % 2).toBe(1)
+      expect(next.some(before.isGone)).toBe(false)
+      expect(margin(next)).toBeGreaterThanOrEqual(Math.max(0, margin(before.voters)))
+      expect(nextVoters({ ...before, voters: next })).toBeUndefined()
+    }),
+    { numRuns: 2_000 },
+  )
+})
+
+test.each([5, 50, 100])('five hosts, one killed a minute and replaced after %i s, keep a majority', bootSeconds => {
+  const id = (index: number) => `host-${index}` as NodeId
+  const killedAt = (node: NodeId): number => (Number(node.slice(5)) + 1) * 60
+  let voters: readonly NodeId[] = [0, 1, 2, 3, 4].map(id)
+  for (let second = 0; second < 3_600; second += 2) {
+    const launched = 5 + Math.max(0, Math.floor((second - bootSeconds) / 60))
+    const alive = Array.from({ length: launched }, (_, index) => id(index)).filter(node => killedAt(node) > second)
+    expect(voters.filter(voter => alive.includes(voter)).length).toBeGreaterThanOrEqual(majorityOf(voters.length))
+    const candidates = alive.map(node => ({ ...steady(0), node }))
+    const absentMs = (node: NodeId): number => (second - killedAt(node)) * 1_000
+    voters = nextVoters({ ...electorate(voters, candidates), absentMs }) ?? voters
+  }
 })
