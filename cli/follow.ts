@@ -140,24 +140,36 @@ function createView(context: Context): View {
 const permitLabel = (strategy: RolloutStatusView['strategy']): string =>
   strategy === 'surge' ? 'being replaced now' : 'down now'
 
+/** The hosts that a rollout went on without, as a continuation of its other counts. */
+const skippedText = ({ passedOver = 0, writtenOff = 0 }: RolloutStatusView): string =>
+  `${passedOver === 0 ? '' : `, ${passedOver} passed over`}${writtenOff === 0 ? '' : `, ${writtenOff} written off`}`
+
+/** The reason for a rollout's phase, and the hosts that hold it up. A stall's reason already names them. */
+export function reasonsOf({ reason, blocked }: Pick<RolloutStatusView, 'reason' | 'blocked'>): string {
+  if (blocked === undefined || reason.includes(blocked.message)) return reason
+  return reason === '' ? blocked.message : `${reason}; ${blocked.message}`
+}
+
 export function oneLine(status: RolloutStatusView): string {
-  const { group, generation, phase, image, total, ok, failed, pending, permits, reason, strategy } = status
+  const { group, generation, phase, image, total, ok, failed, pending, permits, strategy } = status
+  const reason = reasonsOf(status)
   const down =
     permits.length === 0 ? '' : `; ${permitLabel(strategy)}: ${permits.map(permit => permit.name).join(', ')}`
   const why = reason === '' ? '' : `; ${reason}`
   return plain(
-    `${group} generation ${generation} ${phase}: ${image?.version ?? '-'} on ${ok} of ${total}, ${failed} failed, ${pending} pending${down}${why}`,
+    `${group} generation ${generation} ${phase}: ${image?.version ?? '-'} on ${ok} of ${total}, ${failed} failed, ${pending} pending${skippedText(status)}${down}${why}`,
   )
 }
 
 /** A rollout's status as lines that fit the terminal. The live view counts them to move the cursor back up. */
 export function draw(status: RolloutStatusView, { paint, width }: Context): string[] {
-  const { group, generation, phase, image, total, ok, failed, pending, permits, waves, reason } = status
+  const { group, generation, phase, image, total, ok, failed, pending, permits, waves } = status
+  const reason = reasonsOf(status)
   const head = plain(`${group}  generation ${generation}  ${image?.version ?? '-'}`)
   const down = permits.map(permit => `${permit.name} (permit ${permit.token})`).join(', ')
   const lines = [
     `${head}  ${paint(phaseTint(phase), phase)}`,
-    `${paint(failed > 0 ? 'yellow' : 'green', bar(total === 0 ? 0 : ok / total))} ${ok} of ${total} ok, ${failed} failed, ${pending} pending`,
+    `${paint(failed > 0 ? 'yellow' : 'green', bar(total === 0 ? 0 : ok / total))} ${ok} of ${total} ok, ${failed} failed, ${pending} pending${skippedText(status)}`,
     ...waves.map((wave, at) =>
       plain(`wave ${at + 1}: ${wave.ok} of ${wave.nodes} ok, ${wave.state}${untilText(wave.until)}`),
     ),
@@ -187,10 +199,11 @@ function conclude(
   for (const line of failures.flatMap(describeFailure)) terminal.stderr.write(`${line}\n`)
   if (json) return code
   if (code === 0) {
-    if (live) print(`done: ${image?.version ?? 'the image'} runs on ${ok} of ${total}`)
+    if (live) print(`done: ${image?.version ?? 'the image'} runs on ${ok} of ${total}${skippedText(status)}`)
     return code
   }
-  const why = status.reason === '' ? '' : `: ${status.reason}`
+  const reason = reasonsOf(status)
+  const why = reason === '' ? '' : `: ${reason}`
   terminal.stderr.write(plain(`fleetctl: rollout: generation ${generation} of group ${group} is ${phase}${why}`) + '\n')
   if (code === PAUSED)
     hint(

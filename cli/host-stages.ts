@@ -62,7 +62,7 @@ export function watchHostStages({ client }: Context, group: string, print: (line
     const detail = problem ?? (isStuck && current?.reason ? `${LABELS[current.stage]}: ${current.reason}` : last.detail)
     if (detail !== last.detail) say(problem === null ? detail : `${problem}; retrying`)
     last.detail = detail
-    if (outcome !== last.outcome) say(outcome === 'ok' ? 'done' : outcome === 'pending' ? 'rolled back' : outcome)
+    if (outcome !== last.outcome) say(outcomeText(host))
     last.outcome = outcome
     if (failure !== null && outcome === 'failed') failures.set(node, { name, ...failure })
   }
@@ -89,6 +89,11 @@ export function watchHostStages({ client }: Context, group: string, print: (line
       clearTimeout(timer)
     },
   }
+}
+
+function outcomeText({ outcome, passedOver }: RolloutHost): string {
+  if (passedOver === true) return 'passed over, as it left or stayed down'
+  return outcome === 'ok' ? 'done' : outcome === 'pending' ? 'rolled back' : outcome
 }
 
 export function describeFailure({ name, reason, output }: Failure): string[] {

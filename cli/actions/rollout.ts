@@ -2,7 +2,7 @@
 
 import type { RolloutHistory, RolloutStatusView } from '../../protocol/api/index.ts'
 import type { Context } from '../context.ts'
-import { draw, follow, oneLine, phaseTint } from '../follow.ts'
+import { draw, follow, oneLine, phaseTint, reasonsOf } from '../follow.ts'
 import { grantText } from '../grant-text.ts'
 import { findNode, groupOr, hintAtGroups } from '../nodes.ts'
 import { fields, type TableColumn, table } from '../table.ts'
@@ -37,7 +37,7 @@ const ROLLOUT_LIST_COLUMNS: readonly TableColumn<RolloutStatusView>[] = [
   { head: 'OK', cell: status => `${status.ok}/${status.total}`, align: 'right' },
   { head: 'FAILED', cell: status => String(status.failed), align: 'right' },
   { head: 'DOWN', cell: status => status.permits.map(permit => permit.name).join(' ') },
-  { head: 'REASON', cell: status => status.reason },
+  { head: 'REASON', cell: reasonsOf },
 ]
 
 export async function rolloutList(context: Context): Promise<undefined> {

@@ -157,7 +157,7 @@ export const ROLLOUT: Group = {
         { flags: '--detach', help: 'with --to: do not follow the rollout' },
         {
           flags: '--force',
-          help: 'with --to: allow going back past an irreversible image, or to one that failed in this group',
+          help: 'with --to, or after a repeat: go back past an irreversible image, or to one that failed in this group',
         },
         SIGN_ORDER,
       ],

@@ -5,6 +5,7 @@ import { follow } from '../follow.ts'
 import { findNode } from '../nodes.ts'
 import { assertMayDeploy } from '../signing/authority.ts'
 import type { RolloutStartOptions } from '../signing/rollout-start.ts'
+import { abortRepeat, assertReversible, findRepeat } from '../signing/undo-repeat.ts'
 import { plural, short } from '../text.ts'
 import { demandApp, findApp } from './group.ts'
 import { preflight } from './preflight.ts'
@@ -75,9 +76,12 @@ export async function rollback(
   const app = await demandApp(context, name, flags.group)
   const { group, rollout, target } = app
   const signer = await signerFor(context, app)
-  if (to === undefined && isUnderWay(rollout) && target !== null) {
+  const isUndo = to === undefined && isUnderWay(rollout) && target !== null
+  const repeat = isUndo ? await findRepeat(context, group) : undefined
+  if (isUndo && repeat === undefined) {
     const { generation } = rollout
-    announce(context, `undoing the rollout of ${rollout.image.version}, back to ${target.version}`)
+    const back = rollout.image.digest === target.digest ? '' : `, back to ${target.version}`
+    announce(context, `undoing the rollout of ${rollout.image.version}${back}`)
     await giveOrder(context, signer, { group, generation, verb: 'undo', reason: flags.reason ?? '' })
     return flags.detach === true ? 0 : follow(context, { group, generation, untilPaused: true, wanted: 'rolled-back' })
   }
@@ -90,7 +94,10 @@ export async function rollback(
     return 0
   }
   const manifest = await demandManifest(context, image)
+  if (target !== null && image.digest !== target.digest && flags.force !== true)
+    await assertReversible(context, target, image)
   const hosts = await preflight(context, { group, layer: name }, manifest)
+  if (repeat !== undefined && flags.sign === undefined) await abortRepeat(context, repeat, flags.reason ?? '')
   announce(context, `rolling back to ${labelOf(manifest)} on ${plural(hosts.length, 'host')} of group ${group}`)
   return rollOut(context, signer, {
     group,

@@ -1,5 +1,6 @@
 import type { AppHost, AppView } from '../../protocol/api/index.ts'
 import type { Context } from '../context.ts'
+import { reasonsOf } from '../follow.ts'
 import { type TableColumn, table } from '../table.ts'
 import { plain } from '../text.ts'
 import { demandApp, readApps } from './group.ts'
@@ -49,9 +50,9 @@ function detailsOf({ app, group, rollout, hosts }: AppView, most: number): strin
   const troubled = hosts.filter(({ problem }) => problem !== null)
   const line = ({ name, problem }: AppHost): string => `${app} on ${name}: ${problem}`
   return [
-    ...(rollout === null || rollout.reason === ''
+    ...(rollout === null || reasonsOf(rollout) === ''
       ? []
-      : [`${app} in ${group}: ${rollout.image.version} ${rollout.phase}: ${rollout.reason}`]),
+      : [`${app} in ${group}: ${rollout.image.version} ${rollout.phase}: ${reasonsOf(rollout)}`]),
     ...troubled.slice(0, most).map(line),
     ...(troubled.length > most ? [`${app}: ${troubled.length - most} more hosts; see "fleetctl status ${app}"`] : []),
   ]

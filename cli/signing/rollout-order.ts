@@ -39,7 +39,8 @@ export const orders =
     return
   }
 
-type OrderRequest = Omit<Order, 'generation'>
+/** Without a generation, an order is for the newest. */
+type OrderRequest = Omit<Order, 'generation'> & { readonly generation?: number }
 
 /** Signs an order about the group's newest generation and submits it. */
 export async function giveOrder(context: Context, order: OrderRequest): Promise<RolloutStatusView> {
@@ -72,6 +73,6 @@ async function signOrder(context: Context, order: OrderRequest): Promise<Stateme
   // A write-off needs no rollout: restarts and drains also take permits, and those hosts may never come back.
   if (generation === 0 && order.verb !== 'write-off')
     throw new FleetError('conflict', `group ${order.group} has had no rollout yet`)
-  const body = checked(orderSchema, { ...order, generation })
+  const body = checked(orderSchema, { generation, ...order })
   return sign(ORDER, authority.fleet, Date.now() as Millis, body, [operator])
 }

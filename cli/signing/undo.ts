@@ -4,6 +4,7 @@ import { oneLine } from '../follow.ts'
 import { groupOr } from '../nodes.ts'
 import { giveOrder, saveOrder } from './rollout-order.ts'
 import { run as start } from './rollout-start.ts'
+import { findRepeat, undoRepeat } from './undo-repeat.ts'
 
 interface Options {
   readonly group?: string
@@ -16,11 +17,13 @@ interface Options {
 
 /**
  * Rolls back the newest generation with an undo order. With `--to`, starts a new plan without canaries for an earlier
- * generation's image. Both respect the budget.
+ * generation's image, as it does for a repeat (see undo-repeat.ts). All of them respect the budget.
  */
 export async function run(context: Context, options: Options): Promise<number | undefined> {
   const group = await groupOr(context, options.group)
   if (options.to !== undefined) return backTo(context, group, options.to, options)
+  const repeat = await findRepeat(context, group)
+  if (repeat !== undefined) return undoRepeat(context, repeat, options)
   const order = { group, verb: 'undo', reason: options.reason ?? '' } as const
   if (options.sign !== undefined) return saveOrder(context, order, options.sign)
   const status = await giveOrder(context, order)

@@ -1,8 +1,17 @@
-import { decode, encode, FleetError, LIMITS, type NodeId } from '../../protocol/index.ts'
+import {
+  type Digest,
+  decode,
+  encode,
+  FleetError,
+  LIMITS,
+  type NodeId,
+  type Plan,
+  type Statement,
+} from '../../protocol/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
-import type { MemberLookup } from '../cluster/members/lookup.ts'
 import type { GroupLedgers } from '../ledger/cache.ts'
 import type { Network } from '../network/index.ts'
+import { type BlockerLookup, memberBlockers } from './blockers.ts'
 import { type Drains, drainText } from './drains.ts'
 import type { LayerView } from './layer.ts'
 
@@ -16,11 +25,12 @@ const REQUEST_TIMEOUT_MS = 3_000
 export function createExplanations(init: {
   readonly network: Network
   readonly groups: GroupLedgers
-  readonly members: MemberLookup
+  readonly plans: { get(id: Digest): Statement<Plan> | undefined }
+  readonly members: BlockerLookup
   readonly layers: readonly LayerView[]
   readonly drains: Pick<Drains, 'report'>
 }): (node: NodeId, signal: AbortSignal) => Promise<string> {
-  const { network, groups, members, layers, drains } = init
+  const { network, groups, plans, members, layers, drains } = init
   const explainSelf = (): string => {
     const drain = drains.report()
     if (drain !== null) return drainText(drain)
@@ -31,8 +41,23 @@ export function createExplanations(init: {
   }
   network.serve(SERVICE, () => encode(explainSelf()))
 
+  /** Names the hosts that a waiting node waits for. The ledger's refusal only counts them. */
+  const blockersOf = (node: NodeId): string => {
+    const member = members.find(node)
+    const statuses = node === network.self ? layers.map(layer => layer.status()) : (member?.layers ?? [])
+    const layer = statuses.find(({ state }) => state === 'waiting')?.layer
+    const value = member && groups.known(member.group)
+    const plan = value?.plan ? plans.get(value.plan) : undefined
+    if (layer === undefined || value === undefined || plan === undefined) return ''
+    return memberBlockers(value, plan.body, members, { node, layer })?.message ?? ''
+  }
+  const withBlockers = (node: NodeId, text: string): string => {
+    const blockers = blockersOf(node)
+    return text.includes(blockers) ? text : `${text}; ${blockers}`
+  }
+
   return async (node, signal) => {
-    if (node === network.self) return explainSelf()
+    if (node === network.self) return withBlockers(node, explainSelf())
     const member = members.find(node)
     if (member === undefined) throw new FleetError('not-found', `no member ${node}`)
     const permit = groups.known(member.group)?.permits.find(held => held.node === node)
@@ -49,7 +74,7 @@ export function createExplanations(init: {
       })
       const text = decode(answer, LIMITS.rpcMessage)
       if (typeof text !== 'string') throw new FleetError('corrupt', 'invalid explain response')
-      return text
+      return withBlockers(node, text)
     } catch (error) {
       return `it does not answer (${(error as Error).message})${holding}`
     }

@@ -1,8 +1,16 @@
 import type { Logger } from 'pino'
-import { type Digest, type Millis, millis, type Plan, type Random, type Statement } from '../../protocol/index.ts'
+import {
+  type Digest,
+  LIMITS,
+  type Millis,
+  millis,
+  type Plan,
+  type Random,
+  type Statement,
+} from '../../protocol/index.ts'
 import { awaited, isOver, type LedgerAction, type LedgerValue, soakOf, stalled } from '../../rollout/index.ts'
-import type { MemberLookup } from '../cluster/members/lookup.ts'
 import type { GroupLedgers } from '../ledger/cache.ts'
+import { type BlockerLookup, rolloutBlockers } from './blockers.ts'
 
 /** The longest delay of one timer. setTimeout overflows after 24 days. */
 const MAX_DELAY_MS = 60 * 60_000
@@ -37,7 +45,7 @@ interface LastProgress {
 
 export function createRolloutTimers(init: {
   readonly groups: Pick<GroupLedgers, 'propose'>
-  readonly members: Pick<MemberLookup, 'find'>
+  readonly members: BlockerLookup
   readonly now: () => Millis
   readonly random: Random
   readonly log: Logger
@@ -94,8 +102,10 @@ export function createRolloutTimers(init: {
     )
   }
 
-  /** Names the hosts that the rollout waits for. Those that are not alive come first, as they may never return. */
+  /** Names the hosts that hold up the rollout, or else those that it waits for, starting with any that are down. */
   const waitingFor = (value: LedgerValue, plan: Plan): string => {
+    const blocked = rolloutBlockers(value, plan, members)
+    if (blocked !== undefined) return `; ${blocked.message}`
     const all = awaited(value, plan).map(node => ({
       name: node as string,
       status: 'not a member',
@@ -124,7 +134,7 @@ export function createRolloutTimers(init: {
         if (reason !== undefined)
           void propose(value.group, {
             type: 'stall',
-            reason: `${reason}${waitingFor(value, plan)}`,
+            reason: `${reason}${waitingFor(value, plan)}`.slice(0, LIMITS.reason),
             now: at,
           })
         awaitStall(value, plan, current)

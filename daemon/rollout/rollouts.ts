@@ -15,17 +15,24 @@ import {
   type RolloutStatusView,
   type Statement,
 } from '../../protocol/index.ts'
-import type { LedgerAction, LedgerValue, PlanRejection, ProposerOutcome } from '../../rollout/index.ts'
+import {
+  isOver,
+  type LedgerAction,
+  type LedgerValue,
+  type PlanRejection,
+  type ProposerOutcome,
+} from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { orderAccepted, orderRefused, planRefused } from '../ledger/audit-entries.ts'
 import { type EffectiveLedger, refusalError } from '../ledger/index.ts'
+import { rolloutBlockers } from './blockers.ts'
 import { serveConfirmations } from './confirmation.ts'
 import { type Draft, type DraftScope, draftOf } from './draft.ts'
 import { createExplanations } from './explain.ts'
 import { createLedgerObserver, type LedgerObserverInit } from './observer.ts'
 import { positionVacatedBy } from './predecessors.ts'
-import { historyOf, statusOf } from './status.ts'
+import { historyOf, repeatOf, statusOf } from './status.ts'
 
 /** A plan that arrives expired is audited only if it was signed this recently. */
 const RECENT_MS = 60 * 60_000
@@ -101,8 +108,11 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
   const view = (value: LedgerValue): RolloutStatusView =>
     viewOf({ value, plan: value.plan === null ? undefined : plans.get(value.plan) })
 
-  const viewOf = ({ value, plan }: EffectiveLedger): RolloutStatusView =>
-    statusOf(value, plan, node => members.find(node)?.name ?? node)
+  const viewOf = ({ value, plan }: EffectiveLedger): RolloutStatusView => {
+    const status = statusOf(value, plan, node => members.find(node)?.name ?? node)
+    const blocked = plan && rolloutBlockers(value, plan.body, members)
+    return blocked === undefined ? status : { ...status, blocked }
+  }
 
   /** Reads the group's ledger. Falls back to the local one if that is effective and no voter can be reached. */
   const readEffective = async (group: string, signal: AbortSignal): Promise<EffectiveLedger> => {
@@ -175,11 +185,13 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
       )
     }
     assertMayOrder(trust.demand(), order, value.history.find(past => past.generation === generation)?.layer)
+    const plan = value.plan === null ? undefined : plans.get(value.plan)?.body
+    if (verb === 'undo' && plan !== undefined) assertUndoable(value, plan)
     const action = actionOf(order, value, now())
     const what = `${verb} of generation ${generation}`
     const done = statusOrThrow(await ledger.propose(group, action, signal), what)
-    const roster = value.plan === null ? undefined : plans.get(value.plan)?.body.roster
-    const vacated = action.type === 'write-off' ? positionVacatedBy(action.node, roster ?? [], members) : undefined
+    const vacated =
+      action.type === 'write-off' ? positionVacatedBy(action.node, plan?.roster ?? [], members) : undefined
     if (vacated === undefined) return done
     return statusOrThrow(await ledger.propose(group, { ...action, node: vacated } as LedgerAction, signal), what)
   }
@@ -242,8 +254,27 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     history: async (group, signal) => historyOf((await readEffective(group, signal)).value),
     stop: observer.stop,
 
-    explain: createExplanations({ network, groups: ledger, members, layers: layers.all, drains }),
+    explain: createExplanations({ network, groups: ledger, plans, members, layers: layers.all, drains }),
   }
+}
+
+/** Throws `refused` for a repeat: the ledger would call it rolled back while every host stays on its image. */
+function assertUndoable(value: LedgerValue, plan: Plan): void {
+  if (repeatOf(value, plan) === null) return
+  const { group, generation, history } = value
+  const earlier = history.findLast(
+    ({ layer, image, end }) => layer === plan.layer && image !== plan.image && end?.phase === 'done',
+  )
+  const undo = `fleetctl rollout undo --group ${group}`
+  const abort = isOver(value.phase) ? '' : `"fleetctl rollout abort --group ${group}", then `
+  const remedy =
+    earlier === undefined
+      ? `run "${undo}" with a current fleetctl, which looks for an earlier image`
+      : `to go back to ${earlier.version}, run ${abort}"${undo} --to ${earlier.generation}"`
+  throw new FleetError(
+    'refused',
+    `cannot undo generation ${generation} by an order: it repeats ${plan.version}, so every host would stay on that image; ${remedy}`,
+  )
 }
 
 function actionOf(order: Statement<Order>, { generation, wave }: LedgerValue, now: Millis): LedgerAction {

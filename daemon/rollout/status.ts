@@ -1,7 +1,6 @@
 import type { NodeId, Plan, RolloutHistory, RolloutStatusView, Statement, WaveView } from '../../protocol/index.ts'
 import {
   activePhase,
-  countBits,
   countSettled,
   endOf,
   hasBit,
@@ -18,6 +17,9 @@ export function statusOf(
 ): RolloutStatusView {
   const total = plan?.body.roster.length ?? 0
   const { ok, failed } = countSettled(value)
+  const skipped = (plan?.body.roster ?? []).filter((_, at) => isSkipped(value, at))
+  const writtenOff = skipped.filter(node => value.fenced.includes(node)).length
+  const passedOver = skipped.length - writtenOff
   return {
     group: value.group,
     generation: value.generation,
@@ -27,7 +29,9 @@ export function statusOf(
     total,
     ok,
     failed,
-    pending: Math.max(0, total - ok - failed - countBits(value.writtenOff)),
+    pending: Math.max(0, total - ok - failed - skipped.length),
+    ...(passedOver === 0 ? {} : { passedOver }),
+    ...(writtenOff === 0 ? {} : { writtenOff }),
     permits: value.permits.map(permit => ({
       token: permit.token,
       node: permit.node,
@@ -35,10 +39,21 @@ export function statusOf(
       kind: permit.kind,
       since: permit.since,
     })),
-    ...(plan === undefined ? {} : { strategy: plan.body.strategy }),
+    ...(plan === undefined ? {} : { strategy: plan.body.strategy, repeat: repeatOf(value, plan.body) }),
     waves: plan === undefined ? [] : wavesOf(value, plan.body),
     reason: plan === undefined ? value.reason : withHostName(value, plan.body, nameOf),
   }
+}
+
+/** Whether the rollout went on without a host. One that left after its update still counts as updated or failed. */
+const isSkipped = ({ ok, failed, writtenOff }: LedgerValue, index: number): boolean =>
+  hasBit(writtenOff, index) && !hasBit(ok, index) && !hasBit(failed, index)
+
+/** Null unless an undo order would leave the plan's image in place. For an unfinished restart, that is its purpose. */
+export function repeatOf({ phase }: LedgerValue, plan: Plan): NonNullable<RolloutStatusView['repeat']> | null {
+  const { image, previous, purpose, layer, coordination, maxUnavailable, zones, minHealthy, deadline } = plan
+  if (image !== previous || (purpose === 'restart' && phase !== 'done' && phase !== 'aborted')) return null
+  return { layer, coordination, maxUnavailable, maxPerZone: zones?.cap ?? null, minHealthy, deadline }
 }
 
 /**

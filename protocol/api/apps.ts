@@ -6,6 +6,7 @@ import { releaseSchema } from '../release.ts'
 import { counter, digest, label, nodeId, time } from '../statements/fields.ts'
 import { health } from '../statements/member.ts'
 import { list } from './fields.ts'
+import { blockedSchema } from './rollouts.ts'
 import type { Route } from './route.ts'
 
 /** Steps that a host remembers of one rollout, and characters of a failed program's output. */
@@ -33,6 +34,8 @@ const rolloutHostSchema = hostProgressSchema.extend({
   node: nodeId,
   name: z.string(),
   outcome: z.enum(['pending', 'ok', 'failed', 'written-off']),
+  /** With `written-off`: it left or stayed down, and is not fenced. It catches up if it returns. */
+  passedOver: z.literal(true).optional(),
 })
 export type RolloutHost = z.infer<typeof rolloutHostSchema>
 
@@ -56,7 +59,15 @@ const appSchema = z.object({
   /** The image of the last rollout that completed; null before the first. */
   target: image.nullable(),
   /** The group's newest rollout, if it is of this app and has not completed. */
-  rollout: z.object({ generation: counter, phase: z.enum(PHASES), image, reason: z.string() }).nullable(),
+  rollout: z
+    .object({
+      generation: counter,
+      phase: z.enum(PHASES),
+      image,
+      reason: z.string(),
+      blocked: blockedSchema.optional(),
+    })
+    .nullable(),
   /** Other images whose rollout completed, newest first. */
   earlier: list(image),
   /** How its last deploy was paced; null if that plan is not known here. */

@@ -29,6 +29,32 @@ export const waveSchema = z.object({
 })
 export type WaveView = z.infer<typeof waveSchema>
 
+/** The layer and the limits of a plan that rolls out the image which the layer already had. */
+const repeatSchema = z.object({
+  layer: label,
+  coordination,
+  maxUnavailable: counter,
+  maxPerZone: counter.nullable(),
+  minHealthy: counter,
+  deadline: counter,
+})
+
+/** The hosts that hold up a rollout or a member. `message` names the first few, each with its remedy. */
+export const blockedSchema = z.object({
+  hosts: list(
+    z.object({
+      node: nodeId,
+      name: z.string(),
+      /** `down`, `unhealthy`, `drained` or `rebooting`. */
+      cause: z.string(),
+      problem: z.string(),
+      remedy: z.string(),
+    }),
+  ),
+  message: z.string(),
+})
+export type Blocked = z.infer<typeof blockedSchema>
+
 export const rolloutStatusSchema = z.object({
   group: label,
   generation: counter,
@@ -41,6 +67,10 @@ export const rolloutStatusSchema = z.object({
   ok: counter,
   failed: counter,
   pending: counter,
+  /** The rest of the roster: hosts that left or stayed down, and catch up if they return. Absent if there are none. */
+  passedOver: counter.optional(),
+  /** The rest of the roster: hosts that an operator wrote off. Absent if there are none. */
+  writtenOff: counter.optional(),
   permits: list(permitSchema),
   /**
    * With `surge`, a permit holder keeps serving until its replacement takes over. Absent if the plan is unknown here.
@@ -50,6 +80,13 @@ export const rolloutStatusSchema = z.object({
   waves: list(waveSchema),
   /** Why it is in this phase. */
   reason: z.string(),
+  /**
+   * Set if the generation repeats the image before it, so that only a new plan can take it back. Null if an undo order
+   * applies. Absent if the plan is unknown here.
+   */
+  repeat: repeatSchema.nullable().optional(),
+  /** Set while no host can move because of hosts that do not serve. */
+  blocked: blockedSchema.optional(),
 })
 export type RolloutStatusView = z.infer<typeof rolloutStatusSchema>
 export const rolloutsSchema = z.object({ rollouts: list(rolloutStatusSchema) })

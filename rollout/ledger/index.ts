@@ -3,7 +3,7 @@
 export { type VoterContext, type VoterState, vote } from './acceptor.ts'
 export { apply, genesis, successor } from './apply.ts'
 export { countBits, hasBit } from './bits.ts'
-export { crowdedZones } from './budget.ts'
+export { budgetOutsideRollout, crowdedZones, overBudget } from './budget.ts'
 export { createLedgerClient, type LedgerClient } from './client.ts'
 export { fastReject } from './fast-reject.ts'
 export { endOf } from './history.ts'

@@ -28,7 +28,7 @@ const NO_PROGRESS: HostProgress = { steps: [], problem: null, failure: null }
 
 interface Deps {
   readonly cluster: Pick<ClusterDeps, 'trust' | 'members'>
-  readonly rollouts: Pick<RolloutDeps, 'groups' | 'plans' | 'appPeers'>
+  readonly rollouts: Pick<RolloutDeps, 'groups' | 'plans' | 'appPeers' | 'rollouts'>
 }
 
 export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof APP_ROUTES> {
@@ -66,8 +66,9 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
           if (value === undefined) return undefined
           const inGroup = listed.filter(({ id, group }) => group === name && !value.fenced.includes(id))
           const { reason } = statusOf(value, planOf(value), nameOf)
+          const blocked = rollouts.rollouts.list().find(({ group }) => group === name)?.blocked
           return appStatuses(
-            { value, members: inGroup, reason, plan: plans.get },
+            { value, members: inGroup, reason, blocked, plan: plans.get },
             { app: query.app, undeployed: query.undeployed === 'true' },
             appPeers,
             signal,
@@ -112,7 +113,7 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
       const plan = value && planOf(value)
       if (value === undefined || plan === undefined) return { generation: value?.generation ?? 0, hosts: [] }
       const hosts = plan.body.roster.map(
-        (node, at): RolloutHost => ({ node, name: nameOf(node), outcome: outcomeOf(value, at), ...NO_PROGRESS }),
+        (node, at): RolloutHost => ({ node, name: nameOf(node), ...outcomeOf(value, node, at), ...NO_PROGRESS }),
       )
       const urgency = ({ node, outcome }: RolloutHost): number =>
         value.permits.some(permit => permit.node === node)
@@ -130,8 +131,10 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
   }
 }
 
-function outcomeOf({ ok, failed, writtenOff }: LedgerValue, index: number): RolloutHost['outcome'] {
-  if (hasBit(failed, index)) return 'failed'
-  if (hasBit(writtenOff, index)) return 'written-off'
-  return hasBit(ok, index) ? 'ok' : 'pending'
+function outcomeOf(value: LedgerValue, node: NodeId, index: number): Pick<RolloutHost, 'outcome' | 'passedOver'> {
+  if (hasBit(value.failed, index)) return { outcome: 'failed' }
+  const outcome = hasBit(value.ok, index) ? 'ok' : 'pending'
+  if (!hasBit(value.writtenOff, index)) return { outcome }
+  if (value.fenced.includes(node)) return { outcome: 'written-off' }
+  return outcome === 'ok' ? { outcome } : { outcome: 'written-off', passedOver: true }
 }

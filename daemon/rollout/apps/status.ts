@@ -1,8 +1,17 @@
 import pLimit from 'p-limit'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import type { AppHost, AppView, Digest, Health, LayerStatus, Plan, Statement } from '../../../protocol/index.ts'
+import type {
+  AppHost,
+  AppView,
+  Blocked,
+  Digest,
+  Health,
+  LayerStatus,
+  Plan,
+  Statement,
+} from '../../../protocol/index.ts'
 import { UNDEPLOY_VERSIONS } from '../../../protocol/index.ts'
-import type { LedgerValue } from '../../../rollout/index.ts'
+import type { HistoryEntry, LedgerValue } from '../../../rollout/index.ts'
 import { type AppPeers, canBeAsked, isReachable, type LayerReport } from './peers.ts'
 import { type Selector, selectorOf } from './selector.ts'
 
@@ -15,6 +24,7 @@ export interface GroupState {
   readonly members: readonly MemberSnapshot[]
   /** The reason for the ledger's phase, with host names filled in. */
   readonly reason: string
+  readonly blocked: Blocked | undefined
   readonly plan: (id: Digest) => Statement<Plan> | undefined
 }
 
@@ -87,8 +97,9 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
             phase: value.phase,
             image: { digest: rollout.image, version: rollout.version },
             reason: group.reason,
+            ...(group.blocked === undefined ? {} : { blocked: group.blocked }),
           },
-    earlier: earlierOf(app, value, involved),
+    earlier: earlierOf(app, group, involved),
     pace: paceOf(app, group),
     onTarget: onTarget.length,
     healthy: onTarget.filter(({ health }) => health === 'passing').length,
@@ -134,19 +145,16 @@ function observe(
 }
 
 /**
- * The app's earlier images. The ledger keeps only a few generations for all apps, so this falls back to the hosts'
- * spare slots.
+ * The app's earlier images, newest first. The ledger keeps only a few generations for all apps, so this adds the
+ * lineages of their plans, and falls back to the hosts' spare slots.
  */
-function earlierOf(app: string, value: LedgerValue, hosts: readonly Observed[]): AppView['earlier'] {
+function earlierOf(app: string, { value, plan }: GroupState, hosts: readonly Observed[]): AppView['earlier'] {
   const target = value.targets[app]
-  const completed = value.history
-    .filter(
-      past =>
-        past.layer === app &&
-        (past.end ?? value).phase === 'done' &&
-        past.image !== target &&
-        !isUndeployment(past.version),
-    )
+  const own = value.history.filter(({ layer }) => layer === app)
+  const isDone = (past: HistoryEntry): boolean => (past.end ?? value).phase === 'done'
+  // A lineage lists only generations that stayed done, since nothing can undo one after the next has started.
+  const completed = [...own.flatMap(past => plan(past.plan)?.body.lineage ?? []), ...own.filter(isDone)]
+    .filter(({ image, version }) => image !== target && !isUndeployment(version))
     .map(({ image, version }) => [image, { digest: image, version }] as const)
   const hasForgotten = (value.history[0]?.generation ?? 1) > 1
   if (completed.length > 0 || !hasForgotten) return [...new Map(completed.toReversed()).values()]

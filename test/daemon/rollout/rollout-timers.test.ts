@@ -11,7 +11,7 @@ beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
 const body = {
-  ...{ roster: ['a', 'b'], canary: 1, waves: [], windows: [], soak: 10 * MINUTE, analysis: 0 },
+  ...{ roster: ['a', 'b'], canary: 1, waves: [], windows: [], zones: null, soak: 10 * MINUTE, analysis: 0 },
   ...{ deadline: 5 * MINUTE, progressDeadline: 10 * MINUTE },
 } as unknown as Plan
 const plan = { body } as Statement<Plan>
@@ -36,7 +36,10 @@ function host(ahead = 0) {
         return { type: 'no-quorum', reason: 'nobody answers' }
       },
     },
-    members: { find: node => (node === 'a' ? ({ name: 'web-1', status: 'alive' } as never) : undefined) },
+    members: {
+      find: node => (node === 'a' ? ({ name: 'web-1', status: 'alive' } as never) : undefined),
+      ...{ all: () => [], down: () => [] },
+    },
     now: () => millis(Date.now() + ahead),
     random: seededRandom(1),
     log: quiet,

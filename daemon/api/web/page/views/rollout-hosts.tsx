@@ -35,6 +35,7 @@ function stageOf(host: RolloutHost, { healths, isOver, isUndone }: Props, now: n
   const health = healths.get(host.node)
   if (host.outcome === 'failed' || host.failure !== null)
     return { kind: 'bad', word: 'failed', detail: host.failure?.reason ?? '' }
+  if (host.passedOver === true) return { kind: 'unsure', word: 'passed over', detail: 'it left or stayed down' }
   if (host.outcome === 'written-off') return { kind: 'unsure', word: 'written off', detail: '' }
   if (health !== undefined && host.outcome === 'ok' && isUnhealthy(health))
     return { ...LOOKS[health], detail: 'it passed its checks during the rollout' }

@@ -66,8 +66,14 @@ export function RolloutLine({ fleet, status }: { fleet: Fleet; status: RolloutSt
         {unhealthy > 0 && <span class="problem"> · {numberOf(unhealthy)} unhealthy now</span>}
         {reason !== '' && ` · ${reason}`}
       </p>
+      <Blockers status={status} />
     </li>
   )
+}
+
+/** The hosts that hold up a rollout, unless its reason already names them. */
+function Blockers({ status: { blocked, reason } }: { status: RolloutStatusView }) {
+  return blocked === undefined || reason.includes(blocked.message) ? null : <p class="problem">{blocked.message}</p>
 }
 
 const isUndone = ({ phase }: RolloutStatusView): boolean => phase === 'reversing' || phase === 'rolled-back'
@@ -85,12 +91,14 @@ const passedParts = (status: RolloutStatusView, ok: number, unhealthy: number): 
 ]
 
 function partsOf(status: RolloutStatusView, unhealthy: number): Part[] {
-  const { ok, failed, pending, permits, phase } = status
+  const { ok, failed, pending, passedOver = 0, writtenOff = 0, permits, phase } = status
   const holding = Math.min(permits.length, pending)
   return [
     ...passedParts(status, ok, unhealthy),
     { kind: 'busy', count: holding, word: 'being replaced' },
     { kind: 'bad', count: failed, word: 'failed' },
+    ...(passedOver > 0 ? [{ kind: 'unsure', count: passedOver, word: 'passed over' } as const] : []),
+    ...(writtenOff > 0 ? [{ kind: 'unsure', count: writtenOff, word: 'written off' } as const] : []),
     { kind: 'rest', count: pending - holding, word: isUnderWay(phase) ? 'to go' : 'not replaced' },
   ]
 }
@@ -146,6 +154,7 @@ function Status({ fleet, status }: { fleet: Fleet; status: RolloutStatusView }) 
         <span class="quiet">generation {generation}</span>
       </p>
       {reason !== '' && <p class="why">{reason}</p>}
+      <Blockers status={status} />
       <Bar label="Progress" parts={parts} />
       <Legend parts={parts} />
       {status.waves.length > 0 && <Waves status={status} passed={passed} />}

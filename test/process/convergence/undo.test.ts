@@ -1,0 +1,78 @@
+import { readFileSync } from 'node:fs'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { createClient } from '../../../cli/client.ts'
+import { type Millis, ORDER, parseKeyFile, sign, toDocument } from '../../../protocol/index.ts'
+import { type Sandbox, sandbox } from '../../support/daemons.ts'
+import { expectExit } from '../deploy/fleet.ts'
+import { type Group, startGroup } from './group.ts'
+
+const LONG = { timeout: 90_000 }
+
+let box: Sandbox
+let group: Group
+beforeAll(async () => {
+  box = await sandbox()
+  group = await startGroup(box, 2)
+}, 60_000)
+afterAll(() => box.close())
+
+test('undo is refused if a repeat has no other image before it', LONG, async () => {
+  await group.roll('v1')
+  await group.roll('v1')
+  const undo = await group.ctl('rollout', 'undo')
+  expectExit(undo, 5)
+  expect(undo.stderr).toContain('it repeats shop:v1, and there is no previous image')
+})
+
+test('after v2 is rolled out twice, an undo order is refused and undo goes back to v1', LONG, async () => {
+  await group.roll('v2')
+  await group.roll('v2')
+  await expect(sendUndoOrder(4)).rejects.toThrow(
+    'to go back to shop:v1, run "fleetctl rollout undo --group web --to 2"',
+  )
+
+  const undo = await group.ctl('--format', 'json', 'rollout', 'undo')
+  expectExit(undo, 0)
+  expect(JSON.parse(undo.stdout)).toMatchObject({ generation: 5, image: { version: 'shop:v1' } })
+  await group.untilPhase('done')
+  await group.untilRunning('v1', 'v1')
+})
+
+test.each([
+  ['rollout', 'undo'],
+  ['rollback', 'app'],
+])('%s %s takes back all --select stages of an image while the last is active', LONG, async (...command) => {
+  await group.roll('v2', '--select', 'place=0')
+  await group.roll('v2', '--select', 'place=1', '--analysis', '1h', '--detach')
+  await group.untilPhase('soaking')
+  expectExit(await group.ctl(...command), 0)
+  await group.untilPhase('done')
+  await group.untilRunning('v1', 'v1')
+})
+
+test('undo only ends an active restart, and goes to the earlier image after a finished one', LONG, async () => {
+  await group.roll('v3')
+  // The drained host uses up the budget, which keeps the restart active.
+  expectExit(await group.ctl('node', 'drain', 'n1', '--reason', 'new disk'), 0)
+  expectExit(await group.ctl('restart', 'app', '--detach'), 0)
+  expectExit(await group.ctl('rollout', 'undo'), 0)
+  expect(await group.untilPhase('rolled-back')).toMatchObject({ image: { version: 'shop:v3' } })
+  expectExit(await group.ctl('node', 'undrain', 'n1'), 0)
+
+  expectExit(await group.ctl('restart', 'app', '--node', 'n1'), 0)
+  expectExit(await group.ctl('rollout', 'undo'), 0)
+  await group.untilRunning('v1', 'v1')
+})
+
+/** Sends what the web page and an older fleetctl send. */
+async function sendUndoOrder(generation: number): Promise<unknown> {
+  const client = createClient({
+    endpoint: { address: `unix:${group.hosts[0]!.socket}` },
+    timeout: 30_000,
+    signal: AbortSignal.timeout(30_000),
+  })
+  const { fleet } = await client.call('GET /v1/policy')
+  const key = parseKeyFile(readFileSync(box.operatorKey, 'utf8'))
+  const order = sign(ORDER, fleet, Date.now() as Millis, { group: 'web', generation, verb: 'undo', reason: '' }, [key])
+  return client.call('POST /v1/orders', { body: { statement: toDocument(order.bytes) } })
+}
