@@ -6,6 +6,7 @@ import type { MembersResult, MemberView } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 import type { Tint } from '../paint.ts'
+import { voteWarnings } from '../quorum.ts'
 import { fields, type TableCell, type TableColumn, table } from '../table.ts'
 import { hostPort, layer, plain, short, stamp } from '../text.ts'
 import { VERSION } from '../version.ts'
@@ -211,8 +212,10 @@ const MAX_SHUTDOWN_MS = 185_000
 export async function leave(context: Context): Promise<undefined> {
   const { client, signal } = context
   const { pid } = await client.call('GET /v1/info')
-  await client.call('POST /v1/leave')
-  context.show({ left: true }, () => 'this node has left the fleet; its daemon is stopping')
+  const votes = await client.call('POST /v1/leave')
+  context.show({ left: true, ...votes }, () =>
+    ['this node has left the fleet; its daemon is stopping', ...voteWarnings(votes)].join('\n'),
+  )
   if (!client.address.startsWith('unix:') || !canWaitFor(pid)) return
   context.hint('waiting for the daemon and its programs to exit')
   // Wait, because a script's next step may delete the data directory.

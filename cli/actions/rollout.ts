@@ -5,6 +5,7 @@ import type { Context } from '../context.ts'
 import { draw, follow, oneLine, phaseTint, reasonsOf } from '../follow.ts'
 import { grantText } from '../grant-text.ts'
 import { findNode, groupOr, hintAtGroups } from '../nodes.ts'
+import { assertQuorum, lostQuorums, showAfterQuorumLoss } from '../quorum.ts'
 import { fields, type TableColumn, table } from '../table.ts'
 import { plain, short, stamp } from '../text.ts'
 
@@ -15,6 +16,7 @@ interface RolloutStatusOptions {
 
 export async function rolloutStatus(context: Context, options: RolloutStatusOptions): Promise<number> {
   const group = await groupOr(context, options.group)
+  await assertQuorum(context, group)
   // Read it even with --watch, so that a lost quorum is reported as an error instead of an empty view.
   const status = await context.client.call('GET /v1/rollouts/:group', { params: { group } })
   if (options.watch === true) {
@@ -79,10 +81,11 @@ export async function rolloutExplain(
   options: { readonly group?: string },
 ): Promise<undefined> {
   const member = await findNode(context, node)
+  const lost = lostQuorums(context, member.group)
   const explanation = await context.client.call('GET /v1/rollouts/:group/explain/:node', {
     params: { group: options.group ?? member.group, node: member.id },
   })
-  context.show(explanation, () => plain(`${member.name}: ${explanation.reason}`))
+  showAfterQuorumLoss(context, await lost, explanation, () => plain(`${member.name}: ${explanation.reason}`))
   return
 }
 

@@ -1,6 +1,7 @@
 import type { AppHost, AppView } from '../../protocol/api/index.ts'
 import type { Context } from '../context.ts'
 import { reasonsOf } from '../follow.ts'
+import { lostQuorums, quorumError, showAfterQuorumLoss } from '../quorum.ts'
 import { type TableColumn, table } from '../table.ts'
 import { plain } from '../text.ts'
 import { demandApp, readApps } from './group.ts'
@@ -28,9 +29,13 @@ export async function status(
   app: string | undefined,
   { group }: { readonly group?: string },
 ): Promise<undefined> {
-  const answer = await readApps(context, { app, group })
-  if (app !== undefined && answer.apps.length === 0) await demandApp(context, app, group)
-  context.show(answer, () => {
+  const [answer, lost] = await Promise.all([readApps(context, { app, group }), lostQuorums(context, group)])
+  if (app !== undefined && answer.apps.length === 0) {
+    const unreadable = lost.find(each => answer.unknown.includes(each.group))
+    if (unreadable !== undefined) throw quorumError(unreadable)
+    await demandApp(context, app, group)
+  }
+  showAfterQuorumLoss(context, lost, answer, () => {
     const { apps, unknown } = answer
     const unreadable = unknown.map(name => `group ${name}: its ledger cannot be read; see "fleetctl doctor"`)
     if (apps.length === 0) return unreadable.join('\n') || 'nothing is deployed; start with "fleetctl deploy --init"'

@@ -23,8 +23,12 @@ export function diagnose(facts: Facts): CheckResult[] {
   })
 }
 
+/** A lost quorum comes before other problems, because it blocks their remedies. */
+const rankOf = ({ severity, check }: Finding & { readonly check: string }): number =>
+  severity === 'warning' ? 2 : check === 'quorum' ? 0 : 1
+
 /** Problems first. */
 export const bySeverity = (all: readonly CheckResult[]): (Finding & { readonly check: string })[] =>
   all
     .flatMap(({ check, findings }) => findings.map(finding => ({ check, ...finding })))
-    .sort((a, b) => Number(b.severity === 'problem') - Number(a.severity === 'problem'))
+    .sort((a, b) => rankOf(a) - rankOf(b))

@@ -4,6 +4,7 @@ import type { Context } from '../context.ts'
 import { VERSION } from '../version.ts'
 import { gatherReleases } from './release-facts.ts'
 import type { Facts, LedgerFact } from './types.ts'
+import { gatherVoters } from './voters.ts'
 
 /** Limited because each ledger read contacts several members. */
 const MAX_CONCURRENT_LEDGER_READS = 8
@@ -31,10 +32,11 @@ export async function gather({ client }: Context): Promise<Facts> {
     }
   }
   const groups = [...new Set(members.filter(({ status }) => status !== 'left').map(({ group }) => group))].sort()
-  const [checkup, releases, ...ledgers] = await Promise.all([
+  const [checkup, releases, voters, ...ledgers] = await Promise.all([
     client.call('GET /v1/checkup'),
     gatherReleases(client, members),
+    gatherVoters(client),
     ...groups.map(group => limit(() => ledgerOf(group))),
   ])
-  return { fleetctl, info, checkup, members, rollouts, ledgers, promises, ...releases }
+  return { fleetctl, info, checkup, members, rollouts, ledgers, promises, ...releases, ...voters }
 }

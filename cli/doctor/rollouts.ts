@@ -1,53 +1,6 @@
 import { plural } from '../text.ts'
-import { type Check, type Facts, type Finding, isAre, names } from './types.ts'
-
-const failedIn = ({ members }: Facts, group: string): string[] =>
-  members.filter(member => member.group === group && member.status === 'failed').map(({ name }) => name)
-
-const QUORUM: Check = {
-  name: 'quorum',
-  inspect(facts) {
-    const { members, ledgers, info } = facts
-    const statuses = new Map(members.map(({ id, status }) => [id, status]))
-    const isLive = (node: (typeof members)[number]['id']): boolean =>
-      ['alive', 'suspect'].includes(statuses.get(node) ?? '')
-    return ledgers.flatMap((fact): Finding[] => {
-      const { group } = fact
-      if (fact.ledger === null) {
-        const failed = failedIn(facts, group)
-        return [
-          {
-            severity: 'problem',
-            what: `the ledger of group ${group} cannot be read from a majority of its voters, so none of its hosts can be replaced: ${fact.error}`,
-            mend:
-              failed.length === 0
-                ? 'No host of the group is down. A voter whose disk filled up stops voting until it is restarted: free space and restart fleetd on each host whose log reports this.'
-                : `Bring back the hosts of the group that are down (${names(failed)}): they include its voters. If they will never come back: fleetctl ledger recover ${group}.`,
-            on: failed[0] ?? info.name,
-            run: failed.length === 0 ? 'systemctl restart fleetd' : 'systemctl start fleetd',
-          },
-        ]
-      }
-      const { voters } = fact.ledger
-      const gone = voters.filter(({ node }) => !isLive(node))
-      if (gone.length === 0) return []
-      const spare = voters.length - gone.length - (Math.floor(voters.length / 2) + 1)
-      return [
-        {
-          severity: 'warning',
-          what: `${names(gone.map(({ name }) => name))}, of the ${voters.length} voters of group ${group}, ${isAre(gone.length)} down${spare > 0 ? '' : '; one more failure loses the quorum and blocks rollouts'}`,
-          mend: 'Bring the voter back with its data directory. If it will never come back, write it off so that another host replaces it.',
-          on: gone[0]!.name,
-          run: 'systemctl start fleetd',
-        },
-      ]
-    })
-  },
-  good: ({ ledgers }) =>
-    ledgers.length === 0
-      ? 'no ledger to read'
-      : `the ledgers of ${plural(ledgers.length, 'group')} can be read from a majority`,
-}
+import { type Check, type Finding, isAre, names } from './types.ts'
+import { QUORUM } from './voters.ts'
 
 const ROLLOUTS: Check = {
   name: 'rollouts',

@@ -1,5 +1,6 @@
 import type {
   CheckupResult,
+  GroupVoters,
   HostPromiseView,
   Info,
   LedgerView,
@@ -18,6 +19,9 @@ export interface Facts {
   readonly members: readonly MemberView[]
   readonly rollouts: readonly RolloutStatusView[]
   readonly ledgers: readonly LedgerFact[]
+  /** What each voter answered, or why the voters could not be asked. */
+  readonly voters?: readonly GroupVoters[]
+  readonly votersError?: string
   readonly promises: readonly HostPromiseView[]
   /** Empty with an older daemon. */
   readonly releases: readonly ReleaseFact[]

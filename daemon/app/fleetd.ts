@@ -49,7 +49,7 @@ export async function startFleetd(
   const { network, now, random } = node
   const handlers = await wireHandlers(context)
   const layers = createLayerSet()
-  const ledger = createLedger(node, layers.holdsPermit)
+  const ledger = createLedger(node, layers.holdsPermit, config.voterTimeout)
   const imageServices = await createImageServices(context, {
     inUse: layers.imagesInUse,
     isBeingRolledOut: image => isBeingRolledOut(ledger, image, now()),
@@ -62,6 +62,7 @@ export async function startFleetd(
     ...{ config, version, dataDir, logTap, now, requestStop },
     startedAt: now(),
     labels: node.labels,
+    handOffVotes: ledger.voters.leave,
     api: () => servers?.api() ?? [],
     apiFingerprint: () => servers?.apiFingerprint(),
   }
@@ -93,6 +94,7 @@ export async function startFleetd(
     },
     async stop({ leave }) {
       ledger.voters.stop()
+      if (leave) await ledger.voters.leave()
       const handlersStopped = handlers.stop()
       // Leaving takes half a second, which also lets the API's response get out.
       if (leave) await (node.directory.members()?.leave() ?? sleep(RESPONSE_GRACE_MS))

@@ -124,6 +124,12 @@ export const OPTIONS = {
       kind: 'text',
       help: 'Set the timing profile: lan, wan or local (default: lan)',
     },
+    {
+      key: 'voterTimeout',
+      flags: '--voter-timeout <time>',
+      kind: 'text',
+      help: 'Replace a failed voter after this time, or a quarter of it if the next failure would lose the quorum (default: 2m)',
+    },
   ],
   'Event handlers': [
     {

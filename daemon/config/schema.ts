@@ -219,6 +219,7 @@ export const configSchema = z.strictObject({
   lanOnly: z.boolean().default(false),
   relay: z.boolean().default(true),
   profile: z.enum(['lan', 'wan', 'local']).default('lan'),
+  voterTimeout: duration.default(120_000),
   eventHandler: z
     .array(handlerSpec)
     .max(MAX_HANDLERS)

@@ -207,10 +207,17 @@ export function createLedgerCache(init: LedgerCacheInit): LedgerCache {
     if (reported !== undefined) learn(reported, [peer!])
   }
 
-  /** Asks neighbours who the voters are. An answer may be stale, so it only directs requests and is not cached. */
-  const discoverVoters = async (group: string, signal: AbortSignal, onFound: () => void = () => {}): Promise<void> => {
+  const someOf = (nodes: readonly NodeId[]): NodeId[] => random.shuffle(nodes).slice(0, DISCOVERY_FANOUT)
+
+  /** Asks peers who the voters are. An answer may be stale, so it only directs requests and is not cached. */
+  const discoverVoters = async (
+    group: string,
+    signal: AbortSignal,
+    onFound: () => void = () => {},
+    others: readonly NodeId[] = [],
+  ): Promise<void> => {
     const known = values.get(group) ?? NO_POSITION
-    const asked = random.shuffle(members.neighbours()).slice(0, DISCOVERY_FANOUT)
+    const asked = [...new Set([...someOf(members.neighbours()), ...others])]
     await Promise.any(
       asked.map(async peer => {
         const reported = await ask(peer, group, known, signal)
@@ -225,13 +232,15 @@ export function createLedgerCache(init: LedgerCacheInit): LedgerCache {
 
   /**
    * Reads from the last known voters, which may all have been replaced, and restarts the read if a neighbour names
-   * newer ones. Both run concurrently, because busy neighbours could use up the whole timeout.
+   * newer ones. Both run concurrently, because busy neighbours could use up the whole timeout. After a restart
+   * of the whole fleet only the voters know, so later attempts also ask members that are not neighbours.
    */
   const readWithDiscovery = async (group: string, signal: AbortSignal): Promise<LedgerValue | null> => {
-    for (const timeoutMs of DISCOVERY_TIMEOUTS_MS) {
+    for (const [attempt, timeoutMs] of DISCOVERY_TIMEOUTS_MS.entries()) {
       if (signal.aborted) break
       const found = new AbortController()
-      void discoverVoters(group, signal, () => found.abort())
+      const others = attempt === 0 ? [] : [...someOf(members.alive(group)), ...someOf(members.alive())]
+      void discoverVoters(group, signal, () => found.abort(), others)
       const value = await registers.read(group, timeLimit(timeoutMs, signal, found.signal))
       if (value !== null) return value
     }
@@ -239,7 +248,8 @@ export function createLedgerCache(init: LedgerCacheInit): LedgerCache {
   }
 
   const read = async (group: string, signal: AbortSignal): Promise<LedgerValue | null> => {
-    const needsDiscovery = unverified.delete(group) || values.get(group) === undefined
+    const needsDiscovery =
+      unverified.delete(group) || values.get(group) === undefined || !registers.isMajorityAlive(group)
     const value = await (needsDiscovery ? readWithDiscovery(group, signal) : registers.read(group, signal))
     if (value !== null) learn(value)
     // The voters may have been replaced. Find out for the next read.
@@ -289,6 +299,13 @@ export function createLedgerCache(init: LedgerCacheInit): LedgerCache {
       }, wait),
     )
   }
+
+  // A new voter must follow the ledger even if the notice of the change never arrives.
+  registers.onInstalled(({ group, epoch }) => {
+    if ((values.get(group)?.epoch ?? 0) >= epoch) return
+    verifySoon(group)
+    if (!timers.has(group)) schedule(group)
+  })
 
   return {
     known: group => values.get(group),

@@ -9,6 +9,7 @@ import { createPlanValidator, type PlanValidator } from './plan-validator.ts'
 import { createPlans, type Plans } from './plans.ts'
 import { createRecoveries, type Recoveries } from './recovery.ts'
 import { createRegisters } from './registers.ts'
+import { createVoterReport, type VoterReport } from './voter-report.ts'
 import { createVoterUpkeep, type VoterUpkeep } from './voters.ts'
 
 /** This node's access to the ledgers of all groups. */
@@ -22,6 +23,7 @@ export interface Ledger extends GroupLedgers {
   readonly plans: Plans
   readonly validator: PlanValidator
   readonly voters: VoterUpkeep
+  readonly reportVoters: VoterReport
   readonly recoveries: Recoveries
   /** Follows this node's group and those that it votes for. Stored plans and recoveries must be applied first. */
   start(group: string): Promise<void>
@@ -29,10 +31,9 @@ export interface Ledger extends GroupLedgers {
 }
 
 /** `holdsPermit`: whether a layer of this host holds a permit. */
-export function createLedger(node: NodeContext, holdsPermit: () => boolean): Ledger {
+export function createLedger(node: NodeContext, holdsPermit: () => boolean, voterTimeoutMs: number): Ledger {
   const { network, trust, directory, subscriptions, now, latest, random, log } = node
   const values = createListeners<[LedgerValue]>()
-  const members = ledgerMembersOf(node)
   const validator = createPlanValidator(node)
   const plans: Plans = createPlans({
     onAdded(plan) {
@@ -44,6 +45,7 @@ export function createLedger(node: NodeContext, holdsPermit: () => boolean): Led
     // At startup no ledger is known and no document can be dropped, so keep all. The next new plan evicts the excess.
     isNeeded: plan => directory.members() === undefined || cache.isCurrent(plan),
   })
+  const members = ledgerMembersOf(node, plans)
   const registers = createRegisters({
     ...{ network, trust, members, validator, now, latest, random, log },
     store: node.dataDir.ledger,
@@ -69,7 +71,8 @@ export function createLedger(node: NodeContext, holdsPermit: () => boolean): Led
     host,
     plans,
     validator,
-    voters: createVoterUpkeep(node, registers, cache),
+    voters: createVoterUpkeep(node, { registers, groups: cache, members, replaceAfterMs: voterTimeoutMs }),
+    reportVoters: createVoterReport(node, { registers, cache, isLocal: () => host.local() !== undefined }),
     recoveries: createRecoveries(node, registers, cache, plans),
     async start(group) {
       await host.start()

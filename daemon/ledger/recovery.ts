@@ -10,7 +10,7 @@ import {
   type RecoveryDraft,
   type Statement,
 } from '../../protocol/index.ts'
-import { draftRecovery, fillVoters, type LedgerValue } from '../../rollout/index.ts'
+import { draftRecovery, fillVoters, type LedgerValue, majorityOf } from '../../rollout/index.ts'
 import type { MemberLookup } from '../cluster/members/lookup.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { LedgerCache } from './cache.ts'
@@ -112,13 +112,25 @@ export function recoveryOf(
   })
 }
 
+const hasMajority = (voters: readonly NodeId[], { silent }: VoterSurvey): boolean =>
+  voters.filter(node => !silent.has(node)).length >= majorityOf(voters.length)
+
+/** The voters, or the successors of a closed epoch if the ledger is stuck because too few of those answer. */
+export function decidingVoters(survey: VoterSurvey): readonly NodeId[] {
+  const { voters, successors } = survey.newest
+  return successors === null || hasMajority(successors, survey) ? voters : successors
+}
+
+export const isLost = (survey: VoterSurvey): boolean => !hasMajority(decidingVoters(survey), survey)
+
 /** Throws `refused` while a majority of the voters answers: they could grant permits that the recovery would miss. */
-function assertLost({ newest: { group, voters }, silent }: VoterSurvey): void {
-  const answering = voters.filter(node => !silent.has(node)).length
-  if (answering <= voters.length >> 1) return
+function assertLost(survey: VoterSurvey): void {
+  if (isLost(survey)) return
+  const { group, voters } = survey.newest
+  const answering = voters.filter(node => !survey.silent.has(node)).length
   throw new FleetError(
     'refused',
-    `${answering} of the ${voters.length} voters of group ${group} answer, so its ledger is not lost; to replace a lost voter, run: fleetctl node write-off NODE`,
+    `${answering} of the ${voters.length} voters of group ${group} answer, so its ledger is not lost; a failed voter is replaced within minutes, or at once after: fleetctl node write-off NODE`,
   )
 }
 

@@ -27,12 +27,14 @@ import {
   type LedgerAction,
   type LedgerClient,
   type LedgerValue,
+  majorityOf,
   type ProposerOutcome,
   recovered,
   type VoterReply,
   type VoterRequest,
   type VoterStore,
 } from '../../rollout/index.ts'
+import { createListeners } from '../base/listeners.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { Trust } from '../cluster/trust/index.ts'
 import type { Network } from '../network/index.ts'
@@ -55,7 +57,16 @@ export interface Registers {
   epochStart(group: string): LedgerValue | undefined
   /** Loads this node's stored voter state, and returns the groups that it votes or voted for. */
   restore(): Promise<readonly string[]>
-  genesisVoters(group: string): readonly NodeId[]
+  /** The groups whose last known voters include this node, among `groups` and those that it has used. */
+  votedGroups(groups: Iterable<string>): readonly string[]
+  /** Whether a majority of the last known voters is alive according to the member list. */
+  isMajorityAlive(group: string): boolean
+  /** Throws unless the node answers and is able to vote, whether or not it is a voter now. */
+  probe(node: NodeId, group: string, signal: AbortSignal): Promise<void>
+  /** Gives a committed value to each live voter that it names and that lacks its epoch. Failures are only logged. */
+  install(value: LedgerValue, signal: AbortSignal): Promise<void>
+  /** The listener is called when a peer has made this node a voter of an epoch. */
+  onInstalled(listener: (first: LedgerValue) => void): void
   /** Applies an operator's recovery, which must be stored already. False if it is not new. */
   acceptRecovery(recovery: Recovery): boolean
   /** Each recovery begins an era. A value of a later era is unusable until this node has stored that recovery. */
@@ -105,6 +116,7 @@ export function createRegisters(init: RegistersInit): Registers {
   const { network, trust, members, plans, validator, random, now, log } = init
   const clients = new Map<string, LedgerClient>()
   const recoveries = new Map<string, LedgerValue>()
+  const installs = createListeners<[LedgerValue]>()
   const isKnownEra = ({ group, epoch }: LedgerValue): boolean =>
     eraOf(epoch) <= eraOf(recoveries.get(group)?.epoch ?? 0)
   const votersOf = (group: string): readonly NodeId[] => genesisVoters(trust.demand(), group)
@@ -150,7 +162,13 @@ export function createRegisters(init: RegistersInit): Registers {
       log.warn({ from, group: request.group }, `refused node ${from}'s request to vote for an unknown group`)
       throw new FleetError('refused', `unknown group ${request.group}: it has no members, and no policy names it`)
     }
-    return encodeReply(await voter.answer(request))
+    const reply = await voter.answer(request)
+    if (request.type === 'install' && reply.type === 'installed') {
+      // The sender may be a voter that leaves before its notice of the change arrives.
+      if (lastVoters(request.group).includes(from)) client(request.group).believe(request.first)
+      installs.emit(request.first)
+    }
+    return encodeReply(reply)
   })
 
   const askAnyEra = async (to: NodeId, request: VoterRequest, signal: AbortSignal): Promise<VoterReply> => {
@@ -184,6 +202,13 @@ export function createRegisters(init: RegistersInit): Registers {
     return known
   }
 
+  /** Empty if no policy names voters for the group. */
+  const lastVoters = (group: string): readonly NodeId[] => {
+    const authority = trust.authority()
+    const first = clients.get(group)?.believed() ?? recoveries.get(group)
+    return first?.voters ?? (authority && genesisVotersOf(authority, group)) ?? []
+  }
+
   const forwarder = createForwarder({
     network,
     isAlive: members.isAlive,
@@ -210,7 +235,26 @@ export function createRegisters(init: RegistersInit): Registers {
       const outcome = await client(group).read(signal)
       return outcome.type === 'committed' ? outcome.value : null
     },
-    genesisVoters: votersOf,
+    votedGroups: groups =>
+      [...new Set([...groups, ...clients.keys()])].filter(group => lastVoters(group).includes(network.self)),
+    isMajorityAlive(group) {
+      const voters = lastVoters(group)
+      return voters.filter(members.isAlive).length >= majorityOf(voters.length)
+    },
+    probe: async (to, group, signal) => void (await ask(to, { type: 'read', group, epoch: 1 }, signal)),
+    async install(first, signal) {
+      const { group } = first
+      await Promise.all(
+        first.voters
+          .filter(members.isAlive)
+          .map(to =>
+            ask(to, { type: 'install', group, first }, signal).catch(error =>
+              log.debug({ group, voter: to, err: error }, 'failed to give the ledger to a new voter'),
+            ),
+          ),
+      )
+    },
+    onInstalled: installs.subscribe,
     useVotersOf(value) {
       if (isKnownEra(value)) client(value.group).believe(value)
     },

@@ -18,6 +18,7 @@ import { type Route, sized } from './route.ts'
 import { SECRET_ROUTES } from './secrets.ts'
 import * as services from './services.ts'
 import { UPLOAD_ROUTES } from './uploads.ts'
+import { leftSchema, VOTER_ROUTES } from './voters.ts'
 
 const image = z.strictObject({ ref: imageRef })
 const group = z.strictObject({ group: label })
@@ -75,7 +76,7 @@ export const ROUTES = {
     maxBody: MIB,
     result: fleet.joinedSchema,
   },
-  'POST /v1/leave': { summary: 'Leave the fleet and stop the daemon', result: z.object({}) },
+  'POST /v1/leave': { summary: "Hand on this node's votes, leave the fleet and stop the daemon", result: leftSchema },
   'POST /v1/force-leave': {
     summary: 'Mark a failed node as left',
     body: queries.forceLeaveSchema,
@@ -310,6 +311,7 @@ export const ROUTES = {
   ...LOG_ROUTES,
   ...SECRET_ROUTES,
   ...UPLOAD_ROUTES,
+  ...VOTER_ROUTES,
 } as const satisfies Record<string, Route>
 
 export type Routes = typeof ROUTES

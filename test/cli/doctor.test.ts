@@ -5,6 +5,7 @@ import { createProgram } from '../../cli/program.ts'
 import type {
   Address,
   CheckupResult,
+  GroupVoters,
   Info,
   LedgerView,
   MemberView,
@@ -85,7 +86,7 @@ test('a fleet with which all is well has no findings, and every check says what 
     'images: no damaged chunk',
     'load: the daemon answers its neighbours in time',
     'health: checks pass on 4 members',
-    'quorum: the ledgers of 1 group can be read from a majority',
+    'quorum: every voter of 1 group can vote',
     'rollouts: none yet',
     'versions: 0.1.0 everywhere',
     'taints: no member is tainted',
@@ -112,6 +113,11 @@ const UNPRIVILEGED = { user: { uid: 998, name: 'fleetd' } }
 const reconfigured = (of: MemberView): MemberView => ({
   ...of,
   layers: of.layers.map(layer => ({ ...layer, settingsChanged: true })),
+})
+
+const asked = (problems: readonly (string | null)[], recover: string | null): GroupVoters => ({
+  ...{ group: 'web', epoch: 2, recover, local: false },
+  voters: VOTERS.map((voter, at) => ({ ...voter, problem: problems[at]! })),
 })
 
 const CASES: readonly (readonly [name: string, given: Facts, expected: readonly (string | RegExp)[]])[] = [
@@ -285,16 +291,27 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
       checkup: { peers: [] },
     }),
     [
-      /^members problem: beta, gamma have failed/,
       /^quorum problem: the ledger of group web cannot be read from a majority .*: too few voters answer \| .*\(beta, gamma\).*\| on beta: systemctl start fleetd$/,
+      /^members problem: beta, gamma have failed/,
     ],
   ],
+  [
+    'a voter that is alive and cannot vote',
+    facts({ voters: [asked([null, 'disk full', null], null)] }),
+    [/^quorum warning: beta \(disk full\), of the 3 voters .* cannot vote.*on beta: systemctl restart fleetd$/],
+  ],
+  [
+    'a majority that does not answer, with the command that recovers',
+    facts({ voters: [asked([null, 'failed', 'left'], 'fleetctl ledger recover web --lost beta --reason "lost"')] }),
+    [/^quorum problem: group web has lost its quorum.*beta \(failed\), gamma \(left\).*on alpha: fleetctl ledger rec/],
+  ],
+  ['voters that could not be asked', facts({ votersError: 'timed out' }), [/^quorum warning: .*asked.*timed out/]],
   [
     'a quorum that hangs on one more',
     facts({ members: [ALPHA, BETA, dead(GAMMA), DELTA], checkup: { peers: [] } }),
     [
       /^members problem: gamma has failed/,
-      /^quorum warning: gamma, of the 3 voters of group web, is down; one more failure loses the quorum/,
+      /^quorum warning: gamma \(failed\), of the 3 voters of group web, cannot vote; one more failure loses the quorum/,
     ],
   ],
   [

@@ -187,7 +187,7 @@ describe.skipIf(skipped('doctor.long.ts'))('the doctor of three hosts', () => {
   test('two of three voters that are down are a lost quorum, one is a warning, none is all well', async () => {
     expect(await one(n0, 'quorum')).toMatchObject({
       severity: 'warning',
-      what: 'n2, of the 3 voters of group default, is down; one more failure loses the quorum and blocks rollouts',
+      what: 'n2 (failed), of the 3 voters of group default, cannot vote; one more failure loses the quorum and blocks rollouts',
     })
     n1.kill('SIGKILL')
     const lost = await eventually(
@@ -195,17 +195,15 @@ describe.skipIf(skipped('doctor.long.ts'))('the doctor of three hosts', () => {
       async () => {
         const [finding] = (await found(n0, 'quorum')).of
         // Which hosts it is for is known once both are seen to have failed.
-        return finding?.severity === 'problem' && finding.mend.includes('(n1, n2)') && finding
+        return finding?.severity === 'problem' && finding.what.includes('n1 (failed)') && finding
       },
       { seconds: 60 },
     )
     expect(lost).toMatchObject({
-      what: expect.stringMatching(
-        /^the ledger of group default cannot be read from a majority of its voters, so none of its hosts can be replaced/,
-      ),
-      mend: expect.stringMatching(/^Bring back the hosts of the group that are down \(n1, n2\)/),
-      on: 'n1',
-      run: 'systemctl start fleetd',
+      what: expect.stringMatching(/^group default has lost its quorum.*2 of its 3 voters cannot vote/),
+      mend: expect.stringMatching(/^Start those voters again/),
+      on: 'n0',
+      run: 'fleetctl ledger recover default --lost n1 --lost n2 --reason "voters lost"',
     })
     n1 = await n1.restart()
     expect(await one(n0, 'quorum')).toMatchObject({ severity: 'warning', on: 'n2', run: 'systemctl start fleetd' })

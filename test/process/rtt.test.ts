@@ -59,7 +59,7 @@ async function examined(first: Daemon, second: Daemon, third: Daemon): Promise<v
     ports: '2 other members reachable from this node',
     reachable: '2 other members can connect to this node',
     answers: '2 other members answered',
-    quorum: 'the ledgers of 1 group can be read from a majority',
+    quorum: 'every voter of 1 group can vote',
   })
   third.kill('SIGKILL')
   const ill = await eventually('the third to be missed', async () => {

@@ -6,7 +6,7 @@ import { auditRefusal } from './refusals.ts'
 
 interface Deps {
   readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'audit' | 'spread'>
-  readonly rollouts: Pick<RolloutDeps, 'groups' | 'draftRecovery' | 'assertLost' | 'acceptRecovery'>
+  readonly rollouts: Pick<RolloutDeps, 'groups' | 'draftRecovery' | 'assertLost' | 'acceptRecovery' | 'reportVoters'>
 }
 
 /** Routes that read a group's ledger and recover it after it has lost its quorum. */
@@ -37,6 +37,9 @@ export function ledgerHandlers({ cluster, rollouts }: Deps) {
         progressAt: value.progressAt,
       }
     },
+    'GET /v1/voters': async ({ query: { group, lost } }, signal) => ({
+      groups: await rollouts.reportVoters({ group, onlyLost: lost === 'true' }, signal),
+    }),
     async 'GET /v1/ledger/:group/recovery'({ params }, signal) {
       trust.demand()
       return rollouts.draftRecovery(params.group, signal)

@@ -1,6 +1,10 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import { FleetError, type Info, parseToken } from '../../../protocol/index.ts'
 import type { ClusterDeps, HostDeps, NodeDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
+
+/** A leave is answered within fleetctl's time limit for a request, even if the votes take longer. */
+const HAND_OFF_WAIT_MS = 8_000
 
 interface Deps {
   readonly node: Omit<NodeDeps, 'logTap'>
@@ -48,9 +52,11 @@ export function nodeHandlers({ node, cluster, host }: Deps) {
       await cluster.enter(parsed)
       return info()
     },
-    'POST /v1/leave'() {
+    async 'POST /v1/leave'() {
       node.requestStop({ leave: true })
-      return {}
+      const kept = await Promise.race([node.handOffVotes(), sleep(HAND_OFF_WAIT_MS, undefined, { ref: false })])
+      if (kept === undefined) return { handingOff: true }
+      return kept.length === 0 ? {} : { keptVotes: kept }
     },
   } satisfies Partial<ApiHandlers>
 }

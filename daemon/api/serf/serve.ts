@@ -18,7 +18,7 @@ const SERF = 'Serf clients'
 const DEFAULT_PORT = 7946
 
 export interface SerfBackendInit {
-  readonly node: Pick<NodeDeps, 'config' | 'dataDir' | 'logTap' | 'labels' | 'now' | 'requestStop'>
+  readonly node: Pick<NodeDeps, 'config' | 'dataDir' | 'logTap' | 'labels' | 'now' | 'requestStop' | 'handOffVotes'>
   readonly cluster: MemberActionDeps['cluster'] & Pick<ClusterDeps, 'events' | 'queries' | 'happenings'>
   /** The current event handlers, each as `[type[,type][:name]=]script`. */
   eventHandlers(): readonly string[]
@@ -59,7 +59,11 @@ function createSerfBackend(init: SerfBackendInit): SerfBackend {
       if (addresses.length > 0) reached += (await joinFleet(init, { addresses }, signal)).reached.length
       return reached
     },
-    leave: () => members().leave(),
+    async leave() {
+      const joined = members()
+      await self.handOffVotes()
+      await joined.leave()
+    },
     stop: () => self.requestStop({ leave: true }),
     forceLeave: async (node, prune) => forceLeave(init, node, prune),
     async changeTags(set, remove) {

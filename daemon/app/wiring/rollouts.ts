@@ -31,6 +31,7 @@ export async function createRolloutServices(
     reboots: host.reboots,
     keepOrders: nodeOrders,
     appPeers: host.appPeers,
+    reportVoters: ledger.reportVoters,
     acceptRecovery: ledger.recoveries.accept,
     draftRecovery: ledger.recoveries.draft,
     assertLost: ledger.recoveries.assertLost,

@@ -1,24 +1,75 @@
 import { expect, test } from 'vitest'
-import { isGivenUp } from '../../../daemon/ledger/voters.ts'
-import type { Millis } from '../../../protocol/index.ts'
+import { electorateOf } from '../../../daemon/ledger/electorate.ts'
+import { createVoterOffers, type Declined, type VoterOffers } from '../../../daemon/ledger/voter-offers.ts'
+import type { Network } from '../../../daemon/network/index.ts'
+import type { MemberSnapshot, Status } from '../../../membership/index.ts'
+import { millis, type NodeId } from '../../../protocol/index.ts'
+import { votersAfterLeave } from '../../../rollout/index.ts'
+import { NODES } from '../../rollout/ledger/fixtures.ts'
 
-test('a voter is given up when somebody said that it is gone, or when it has been failed or unheard of for an hour', () => {
-  const hour = 3_600_000
-  const given = (
-    status: 'alive' | 'away' | 'failed' | 'left' | undefined,
-    since: number,
-    now: number,
-    more = {},
-  ): boolean => {
-    const member = status === undefined ? undefined : { status, since: since as Millis }
-    return isGivenUp({ removed: false, member, startedAt: 0 as Millis, ...more }, now as Millis)
-  }
-  expect(given('alive', 0, 9 * hour)).toBe(false)
-  expect(given('alive', 0, 1, { removed: true })).toBe(true)
-  expect(given('left', 5, 6)).toBe(true)
-  expect([given('failed', 5, hour), given('failed', 5, hour + 5)]).toEqual([false, true])
-  expect([given('away', 5, hour), given('away', 5, hour + 5)]).toEqual([false, true])
-  expect([given(undefined, 0, hour - 1), given(undefined, 0, hour)]).toEqual([false, true])
-  // What was so before this daemon began it cannot know.
-  expect(given('failed', 5, hour + 5, { startedAt: 10 })).toBe(false)
+const [A, B, C, D] = NODES as unknown as [NodeId, NodeId, NodeId, NodeId]
+const NOW = 100_000
+
+function electorate(statuses: readonly Status[], { since = 0, startedAt = 0, fenced = [] as NodeId[] } = {}) {
+  const all = statuses.map(
+    (status, at) => ({ id: NODES[at], status, since, group: 'web', zone: 'z', class: 'server' }) as MemberSnapshot,
+  )
+  const directory = { all: () => all, find: (node: NodeId) => all.find(({ id }) => id === node), isSpare: () => false }
+  const times = { startedAt: millis(startedAt), replaceAfterMs: 1, now: () => millis(NOW) }
+  return electorateOf({ directory, isRevoked: node => node === D, ...times }, { group: 'web', voters: [A], fenced })
+}
+
+test('a voter is gone once it has left, was written off or was revoked, and not because it failed', () => {
+  const { isGone } = electorate(['failed', 'left', 'alive', 'alive'], { fenced: [C] })
+  expect([A, B, C, D].map(isGone)).toEqual([false, true, true, true])
+})
+
+test('an absence counts from the failure, or from the start of this daemon if that is later', () => {
+  expect(electorate(['failed'], { since: 40_000 }).absentMs(A)).toBe(60_000)
+  expect(electorate(['failed'], { since: 40_000, startedAt: 90_000 }).absentMs(A)).toBe(10_000)
+  expect(electorate([], { startedAt: 90_000 }).absentMs(A)).toBe(10_000)
+})
+
+/** The offers of A, B and C, which call each other directly. */
+function connected(broken: readonly NodeId[] = []) {
+  const clock = { now: NOW }
+  const handlers = new Map<NodeId, Parameters<Network['serve']>[1]>()
+  const offersOf = (self: NodeId): VoterOffers =>
+    createVoterOffers({
+      network: {
+        self,
+        serve: (_, handler) => void handlers.set(self, handler),
+        request: async (to, _, body, { signal }) => handlers.get(to)!(self, body, signal),
+      },
+      registers: {
+        probe: node => (broken.includes(node) ? Promise.reject(new Error('disk full')) : Promise.resolve()),
+      },
+      members: { addresses: () => [], isGroup: () => true },
+      takesOffers: () => true,
+      now: () => millis(clock.now),
+    })
+  const [a, b, c] = [offersOf(A), offersOf(B), offersOf(C)]
+  const declined = new Map<NodeId, Declined>()
+  const members = { ...electorate(['alive', 'alive', 'alive']), epoch: 4 }
+  const heirs = () => a.agree(members, each => votersAfterLeave(each, A), declined, AbortSignal.timeout(5_000))
+  return { b, c, clock, declined, heirs }
+}
+
+test('a vote is not handed to a member that is leaving or cannot write', async () => {
+  const leaving = connected()
+  leaving.b.setLeaving(true)
+  expect(await leaving.heirs()).toEqual([C])
+  const neither = connected([C])
+  neither.b.setLeaving(true)
+  expect(await neither.heirs()).toBeUndefined()
+  expect([B, C].map(node => neither.declined.get(node)?.answered)).toEqual([true, false])
+})
+
+test('a member that accepted an offer remembers it for as long as the change may take', async () => {
+  const { b, c, clock, heirs } = connected()
+  c.setLeaving(true)
+  await heirs()
+  expect([...b.accepted()]).toEqual([['web', 4]])
+  clock.now += 60_000
+  expect(b.accepted().size).toBe(0)
 })

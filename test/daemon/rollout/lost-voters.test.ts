@@ -56,6 +56,7 @@ async function start(at: number, disk?: Uint8Array): Promise<Peer> {
   const key = keys[at]!
   const network = hub.createNetwork({ key, admission: admissionOf(key, 'fleet') })
   const trust = {
+    authority: () => of.authority,
     demand: () => of.authority,
     sign: (kind: never, body: never) => sign(kind, of.id, now(), body, [key]),
   }

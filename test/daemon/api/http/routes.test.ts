@@ -233,6 +233,7 @@ const CASES = {
     refuses: { params: { group: 'web', node: PEER }, code: 'not-found' },
   },
   'GET /v1/ledger/:group': { works: { params: WEB }, refuses: { params: WEB, ...fail('no-quorum') } },
+  'GET /v1/voters': { works: { query: {} }, refuses: { query: {}, ...fail('refused') } },
   'GET /v1/ledger/:group/recovery': { works: { params: WEB }, refuses: { params: WEB, ...fail('refused') } },
   'POST /v1/recoveries': {
     works: { body: statement(signed(RECOVERY, RECOVERED, OPERATOR).bytes) },

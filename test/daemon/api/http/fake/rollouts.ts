@@ -119,6 +119,11 @@ export const rolloutCalls = ({ fake, trip, demand, find, listeners }: Ground) =>
         progressAt: 1_700_000_000_000 as Millis,
       }
     },
+    async 'GET /v1/voters'({ query: { group = 'web', lost } }) {
+      if (lost === undefined) trip()
+      const voters = [{ node: fake.id, name: 'alpha', problem: null }]
+      return { groups: lost === 'true' ? [] : [{ group, epoch: 2, voters, recover: null, local: false }] }
+    },
     async 'GET /v1/ledger/:group/recovery'({ params: { group } }) {
       trip()
       return {

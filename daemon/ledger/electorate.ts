@@ -1,0 +1,52 @@
+import type { Millis, NodeId } from '../../protocol/index.ts'
+import type { Electorate, LedgerValue, VoterCandidate } from '../../rollout/index.ts'
+import type { NodeContext } from '../cluster/node-context.ts'
+
+/** How long a member must have been alive before it may become a voter. */
+const MIN_ALIVE_MS = 2_000
+
+export interface ElectorateInit extends Pick<NodeContext, 'now'> {
+  readonly directory: Pick<NodeContext['directory'], 'all' | 'find' | 'isSpare'>
+  readonly isRevoked: (node: NodeId) => boolean
+  /** When this daemon began to watch the voters. It cannot know how long one was absent before. */
+  readonly startedAt: Millis
+  readonly replaceAfterMs: number
+}
+
+/**
+ * A group's voters and possible voters according to the member list. A host that is being replaced may not become a
+ * voter. Nor may its replacement, except `successor`, which took over.
+ */
+export function electorateOf(
+  { directory, isRevoked, startedAt, replaceAfterMs, now }: ElectorateInit,
+  { group, voters, fenced }: Pick<LedgerValue, 'group' | 'voters' | 'fenced'>,
+  successor?: NodeId,
+): Electorate {
+  const all = directory.all()
+  const replaced = new Set(all.flatMap(member => (directory.isSpare(member) ? [member.replaces!.node] : [])))
+  const candidates = all.map(
+    (member): VoterCandidate => ({
+      node: member.id,
+      zone: member.zone,
+      group: member.group,
+      here: member.status === 'alive',
+      intermittent: member.class === 'intermittent',
+      steady:
+        member.class !== 'intermittent' &&
+        member.status === 'alive' &&
+        !replaced.has(member.id) &&
+        (member.id === successor || (!directory.isSpare(member) && now() - member.since >= MIN_ALIVE_MS)),
+    }),
+  )
+  return {
+    ...{ group, voters, candidates, replaceAfterMs },
+    isGone: node => fenced.includes(node) || isRevoked(node) || directory.find(node)?.status === 'left',
+    absentMs: node => now() - Math.max(directory.find(node)?.since ?? 0, startedAt),
+  }
+}
+
+/** The groups that have a ledger, or will need one: those of the members, and those that a policy names. */
+export function groupsOf({ directory, trust }: Pick<NodeContext, 'directory' | 'trust'>): Set<string> {
+  const named = trust.authority()?.chain.flatMap(({ body }) => Object.keys(body.groups)) ?? []
+  return new Set([...directory.all().map(({ group }) => group), ...named.filter(group => group !== '*')])
+}

@@ -1,0 +1,64 @@
+import type { Logger } from 'pino'
+import { FleetError, type NodeId } from '../../protocol/index.ts'
+import { type Electorate, type LedgerValue, votersAfterLeave } from '../../rollout/index.ts'
+import { pause, timeLimit } from '../base/time-limit.ts'
+import type { GroupLedgers } from './cache.ts'
+import type { Registers } from './registers.ts'
+import { CHANGE_TIMEOUT_MS, type Declined, type VoterOffers } from './voter-offers.ts'
+
+const READ_TIMEOUT_MS = 3_000
+const RETRY_MS = 200
+/** How often members that look alive and do not answer are asked, if no other member can take the vote. */
+const MAX_OFFERS = 3
+
+export interface HandOffInit {
+  readonly self: NodeId
+  readonly groups: Pick<GroupLedgers, 'read' | 'propose'>
+  readonly registers: Pick<Registers, 'install' | 'isMajorityAlive'>
+  readonly offers: VoterOffers
+  readonly electorate: (value: LedgerValue) => Electorate
+  readonly nameOf: (node: NodeId) => string
+  readonly log: Logger
+}
+
+/**
+ * Returns once this node is no voter of the group, cannot become one, and the voters have the ledger. Throws
+ * `no-quorum`, or `refused` if no other member can vote.
+ */
+export async function handOffVote(init: HandOffInit, group: string, signal: AbortSignal): Promise<void> {
+  const { self, groups, registers, offers } = init
+  for (; !signal.aborted; await pause(RETRY_MS, signal)) {
+    const value = await groups.read(group, timeLimit(READ_TIMEOUT_MS, signal))
+    if (value === null && !registers.isMajorityAlive(group)) break
+    if (value === null) continue
+    const newest = value.voters.includes(self) ? await proposeWithoutSelf(init, value, signal) : value
+    if (newest.voters.includes(self) || newest.epoch <= (offers.accepted().get(group) ?? 0)) continue
+    // An epoch opens with a majority of its voters. The rest need the state too, or the next failure could lose it.
+    return registers.install(newest, signal)
+  }
+  throw new FleetError('no-quorum', `too few voters of group ${group} answer`)
+}
+
+/** Returns the newest known value, which still names this node if the proposal failed. */
+async function proposeWithoutSelf(init: HandOffInit, value: LedgerValue, signal: AbortSignal): Promise<LedgerValue> {
+  const { group, epoch } = value
+  const voters = await heirsOf(init, value, signal)
+  init.log.info({ group, voters }, `changing the voters of group ${group}, because this host is leaving`)
+  const change = { type: 'reconfigure', voters, of: epoch } as const
+  const outcome = await init.groups.propose(group, change, timeLimit(CHANGE_TIMEOUT_MS, signal))
+  return outcome.type === 'no-quorum' ? value : outcome.value
+}
+
+async function heirsOf(init: HandOffInit, value: LedgerValue, signal: AbortSignal): Promise<readonly NodeId[]> {
+  const choose = (electorate: Electorate) => votersAfterLeave(electorate, init.self)
+  for (let attempt = 1; ; attempt++) {
+    const declined = new Map<NodeId, Declined>()
+    const voters = await init.offers.agree({ ...init.electorate(value), epoch: value.epoch }, choose, declined, signal)
+    if (voters !== undefined) return voters
+    if (attempt === MAX_OFFERS || [...declined.values()].every(({ answered }) => answered)) {
+      const why = [...declined].slice(0, 3).map(([node, { reason }]) => ` (${init.nameOf(node)}: ${reason})`)
+      throw new FleetError('refused', `no other member can vote for group ${value.group}${why.join('')}`)
+    }
+    await pause(RETRY_MS, signal)
+  }
+}

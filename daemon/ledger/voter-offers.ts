@@ -1,0 +1,120 @@
+import * as z from 'zod'
+import {
+  check,
+  decode,
+  encode,
+  FleetError,
+  fields,
+  LIMITS,
+  type Millis,
+  type NodeId,
+  toFleetError,
+} from '../../protocol/index.ts'
+import type { Electorate } from '../../rollout/index.ts'
+import { timeLimit } from '../base/time-limit.ts'
+import type { Network } from '../network/index.ts'
+import type { LedgerMembers } from './members.ts'
+import type { Registers } from './registers.ts'
+
+/** Request: a group and the epoch that is about to be closed. Response: whether the node will vote in the next one. */
+const SERVICE = 'voter-offer'
+const requestSchema = z.tuple([fields.label, fields.counter])
+const REQUEST_TIMEOUT_MS = 2_000
+/** How long a proposal to change the voters may take. */
+export const CHANGE_TIMEOUT_MS = 5_000
+/** How long a node that accepted an offer waits for that change before it leaves. */
+const ACCEPTED_FOR_MS = REQUEST_TIMEOUT_MS + CHANGE_TIMEOUT_MS
+
+/** A member that cannot be a voter of the next epoch. */
+export interface Declined {
+  /** False if it gave no answer, so that asking again may help. */
+  readonly answered: boolean
+  readonly reason: string
+}
+
+/**
+ * Asks members before they are made voters. The member list is not enough: an epoch whose voters are leaving, have just
+ * died or cannot write would never open, and the one before it is closed by then.
+ */
+export interface VoterOffers {
+  /**
+   * Calls `choose` until all the reachable voters that it picks accept. Those that do not are added to `declined`, and
+   * count as gone.
+   */
+  agree(
+    electorate: Electorate & { readonly epoch: number },
+    choose: (electorate: Electorate) => readonly NodeId[] | undefined,
+    declined: Map<NodeId, Declined>,
+    signal: AbortSignal,
+  ): Promise<readonly NodeId[] | undefined>
+  /** While it is leaving, this node declines all offers. */
+  setLeaving(isLeaving: boolean): void
+  isLeaving(): boolean
+  /** For each group, the epoch whose closing may still make this node a voter. */
+  accepted(): ReadonlyMap<string, number>
+}
+
+export interface VoterOffersInit {
+  readonly network: Pick<Network, 'self' | 'serve' | 'request'>
+  readonly registers: Pick<Registers, 'probe'>
+  readonly members: Pick<LedgerMembers, 'addresses' | 'isGroup'>
+  /** False for fleetd 0.1, which can only be asked whether its voter works. */
+  readonly takesOffers: (node: NodeId) => boolean
+  readonly now: () => Millis
+}
+
+export function createVoterOffers({ network, registers, members, takesOffers, now }: VoterOffersInit): VoterOffers {
+  const accepted = new Map<string, { readonly epoch: number; readonly until: number }>()
+  let isLeaving = false
+
+  network.serve(SERVICE, (_from, body) => {
+    const offer = check(requestSchema, decode(body, LIMITS.name * 2))
+    if (!offer.success) throw new FleetError('corrupt', 'invalid voter-offer request')
+    const [group, epoch] = offer.data
+    if (!members.isGroup(group)) throw new FleetError('refused', `it does not know group ${group}`)
+    if (isLeaving) return encode(false)
+    const before = accepted.get(group)
+    const newest = before !== undefined && before.until > now() ? Math.max(before.epoch, epoch) : epoch
+    accepted.set(group, { epoch: newest, until: now() + ACCEPTED_FOR_MS })
+    return encode(true)
+  })
+
+  async function ask(node: NodeId, group: string, epoch: number, outer: AbortSignal): Promise<Declined | undefined> {
+    const signal = timeLimit(REQUEST_TIMEOUT_MS, outer)
+    try {
+      await registers.probe(node, group, signal)
+      if (node === network.self || !takesOffers(node)) return undefined
+      const options = { signal, addresses: members.addresses(node) }
+      const answer = await network.request(node, SERVICE, encode([group, epoch]), options)
+      return decode(answer, LIMITS.name) === true ? undefined : { answered: true, reason: 'it is leaving too' }
+    } catch (error) {
+      return { answered: false, reason: toFleetError(error).message }
+    }
+  }
+
+  return {
+    async agree(electorate, choose, declined, signal) {
+      const { group, epoch, candidates } = electorate
+      const isGone = (node: NodeId): boolean => declined.has(node) || electorate.isGone(node)
+      for (;;) {
+        signal.throwIfAborted()
+        const voters = choose({ ...electorate, isGone })
+        if (voters === undefined) return undefined
+        const asked = candidates.filter(({ node, here }) => here && voters.includes(node))
+        await Promise.all(
+          asked.map(async ({ node }) => {
+            const refusal = await ask(node, group, epoch, signal)
+            if (refusal !== undefined) declined.set(node, refusal)
+          }),
+        )
+        if (!voters.some(node => declined.has(node))) return voters
+      }
+    },
+    setLeaving(leaving) {
+      isLeaving = leaving
+    },
+    isLeaving: () => isLeaving,
+    accepted: () =>
+      new Map([...accepted].filter(([, { until }]) => until > now()).map(([group, { epoch }]) => [group, epoch])),
+  }
+}

@@ -1,0 +1,63 @@
+import pLimit from 'p-limit'
+import { type GroupVoters, genesisVotersOf, type NodeId } from '../../protocol/index.ts'
+import { timeLimit } from '../base/time-limit.ts'
+import type { NodeContext } from '../cluster/node-context.ts'
+import type { LedgerCache } from './cache.ts'
+import { decidingVoters, isLost } from './recovery.ts'
+import type { Registers } from './registers.ts'
+
+/** For the quorum read, and again for asking the members. The report must fit in fleetctl's 10 s with the survey. */
+const STEP_TIMEOUT_MS = 2_000
+const MAX_CONCURRENT_GROUPS = 32
+
+export interface VoterQuery {
+  /** Defaults to every group that has members. */
+  readonly group?: string | undefined
+  /** Leaves out the groups that have a majority, which spares waiting for their silent voters. */
+  readonly onlyLost: boolean
+}
+
+/** Asks each voter whether it can vote. */
+export type VoterReport = (query: VoterQuery, signal: AbortSignal) => Promise<GroupVoters[]>
+
+export function createVoterReport(
+  { directory, trust, labels }: NodeContext,
+  { registers, cache, isLocal }: { registers: Registers; cache: LedgerCache; isLocal: () => boolean },
+): VoterReport {
+  const nameOf = (node: NodeId): string => directory.find(node)?.name ?? node
+
+  async function reportOn(group: string, onlyLost: boolean, signal: AbortSignal): Promise<GroupVoters[]> {
+    const read = await cache.read(group, timeLimit(STEP_TIMEOUT_MS, signal))
+    if (read !== null && onlyLost) return []
+    const heard = read ?? (await cache.gather(group, timeLimit(STEP_TIMEOUT_MS, signal)))
+    if (heard !== undefined) registers.useVotersOf(heard)
+    const survey = await registers.survey(group, heard, signal)
+    const hasMajority = read !== null || !isLost(survey)
+    if (hasMajority && onlyLost) return []
+    const problemOf = (node: NodeId): string | null => {
+      const status = directory.find(node)?.status ?? 'no longer a member'
+      if (!survey.silent.has(node)) return null
+      return status === 'alive' ? survey.silent.get(node)! : status
+    }
+    const lost = [...survey.silent.keys()].map(node => `--lost ${nameOf(node)}`).sort()
+    return [
+      {
+        group,
+        epoch: survey.newest.epoch,
+        voters: decidingVoters(survey).map(node => ({ node, name: nameOf(node), problem: problemOf(node) })),
+        recover: hasMajority ? null : `fleetctl ledger recover ${group} ${lost.join(' ')} --reason "voters lost"`,
+        local: group === labels().group && isLocal(),
+      },
+    ]
+  }
+
+  return async ({ group, onlyLost }, signal) => {
+    const authority = trust.demand()
+    const present = directory.all().flatMap(member => (member.status === 'left' ? [] : [member.group]))
+    const groups = [...new Set(group === undefined ? present : [group])]
+      .filter(name => genesisVotersOf(authority, name) !== undefined)
+      .sort()
+    const limit = pLimit(MAX_CONCURRENT_GROUPS)
+    return (await Promise.all(groups.map(name => limit(reportOn, name, onlyLost, signal)))).flat()
+  }
+}

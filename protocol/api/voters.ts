@@ -1,0 +1,35 @@
+import * as z from 'zod'
+import { counter, label, nodeId } from '../statements/fields.ts'
+import { list } from './fields.ts'
+import type { Route } from './route.ts'
+
+const groupVotersSchema = z.object({
+  group: label,
+  epoch: counter,
+  /** `name` is the id of a voter that is no longer listed. `problem` says why it cannot vote; null if it can. */
+  voters: list(z.object({ node: nodeId, name: z.string(), problem: z.string().nullable() })),
+  /** The command that recovers the ledger. Null while a majority of the voters answers. */
+  recover: z.string().nullable(),
+  /** This host follows a plan under its local ledger, which needs no voter. */
+  local: z.boolean(),
+})
+export type GroupVoters = z.infer<typeof groupVotersSchema>
+
+const keptVoteSchema = z.object({ group: label, reason: z.string() })
+/** A vote that a leaving node could not hand on. */
+export type KeptVote = z.infer<typeof keptVoteSchema>
+
+/** Empty if every vote was handed on. */
+export const leftSchema = z.object({
+  keptVotes: list(keptVoteSchema).optional(),
+  /** The daemon is still trying, and logs the outcome. */
+  handingOff: z.boolean().optional(),
+})
+
+export const VOTER_ROUTES = {
+  'GET /v1/voters': {
+    summary: 'Ask the voters of each group whether they can vote; with lost, list only groups without a majority',
+    query: z.strictObject({ group: label.optional(), lost: z.literal('true').optional() }),
+    result: z.object({ groups: list(groupVotersSchema) }),
+  },
+} as const satisfies Record<string, Route>
