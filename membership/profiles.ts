@@ -72,6 +72,8 @@ export interface Profile {
    * absence sooner, but each announcement goes to every member and wakes the node's radio.
    */
   readonly announceInterval: number
+  /** How long failed and left members stay listed. A failed member counts against its group's budget until then. */
+  readonly reapAfter: number
 }
 
 /** Members on one network, with round trips of a few milliseconds. */
@@ -91,6 +93,7 @@ export function lan(): Profile {
     unwantedGrace: 30_000,
     vitalsInterval: 2_000,
     announceInterval: 60_000,
+    reapAfter: 24 * 3_600_000,
   }
 }
 

@@ -14,6 +14,8 @@ export const LIMITS = {
   /** One gossiped envelope. */
   gossip: 256 * 1024,
   record: 8 * 1024,
+  /** Ids of past and present members that a daemon keeps, so that they can return after their invites expire. */
+  roll: 100_000,
   vitals: 16 * 1024,
   suspicion: 1024,
   dismissal: 1024,

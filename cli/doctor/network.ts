@@ -1,5 +1,7 @@
 import type { PeerCheck } from '../../protocol/api/index.ts'
+import { withoutSuperseded } from '../../protocol/namesakes.ts'
 import { hostPort, plural } from '../text.ts'
+import { IDENTITY, lockedOut } from './members.ts'
 import { type Check, type Facts, type Finding, isAre, names } from './types.ts'
 
 const isLive = ({ status }: Pick<PeerCheck, 'status'>): boolean => status === 'alive' || status === 'suspect'
@@ -15,7 +17,8 @@ const LISTENING = 'ss -ltn'
 
 const FLEET: Check = {
   name: 'fleet',
-  inspect({ info, members, checkup }) {
+  inspect(facts) {
+    const { info, members, checkup } = facts
     if (info.fleet === null)
       return [
         {
@@ -26,6 +29,8 @@ const FLEET: Check = {
           run: 'fleetctl init',
         },
       ]
+    const refused = lockedOut(facts)
+    if (refused !== undefined) return [refused]
     const others = members.filter(({ id, status }) => id !== info.id && status !== 'left')
     if (others.length > 0 && checkup.links === 0)
       return [
@@ -41,29 +46,6 @@ const FLEET: Check = {
   },
   good: ({ info, members, checkup }) =>
     `one of ${plural(members.length, 'member')} of ${info.fleet!.slice(0, 12)}, with ${plural(checkup.links, 'open link')}`,
-}
-
-/** Daemons that share a key notice each other every few seconds, so a duplicate this long silent has stopped. */
-const DUPLICATE_GONE_MS = 10 * 60_000
-
-const IDENTITY: Check = {
-  name: 'identity',
-  inspect({ info, checkup: { at, twin } }) {
-    if (twin === null || at - twin.at > DUPLICATE_GONE_MS) return []
-    const where = twin.addresses.map(hostPort).join(', ')
-    const other =
-      where === '' || twin.addresses.every(address => info.addresses.includes(address)) ? '' : ` at ${where}`
-    return [
-      {
-        severity: 'problem',
-        what: `another daemon${other} uses this node's key: the data directory (${info.dataDir}) was copied, and the fleet treats both as one node`,
-        mend: 'Stop the copy, empty its data directory and rejoin it with a new invite. If both have run for a while, revoke the node and rejoin both.',
-        on: info.name,
-        run: 'fleetctl invite',
-      },
-    ]
-  },
-  good: () => "no other daemon uses this node's key",
 }
 
 const PORTS: Check = {
@@ -147,7 +129,7 @@ const MEMBERS: Check = {
   name: 'members',
   inspect({ members, checkup, info }) {
     const tried = new Map(checkup.peers.map(peer => [peer.node, peer.port]))
-    const failed = members.filter(({ status }) => status === 'failed')
+    const failed = withoutSuperseded(members).filter(({ status }) => status === 'failed')
     const found: Finding[] = []
     const report = (some: readonly { readonly name: string }[], how: string): void => {
       if (some.length === 0) return
@@ -166,7 +148,7 @@ const MEMBERS: Check = {
     report(of('none'), ': the host does not answer')
     // The daemon probes only a sample of the failed members.
     report(of(undefined), '')
-    const overdue = members.filter(({ status }) => status === 'overdue')
+    const overdue = withoutSuperseded(members).filter(({ status }) => status === 'overdue')
     if (overdue.length > 0)
       found.push({
         severity: 'problem',

@@ -1,6 +1,6 @@
 import { FleetError, type NodeId, parseNodeId } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
-import { findNode, groupOr } from '../nodes.ts'
+import { findNodeStrictly, groupOr } from '../nodes.ts'
 
 /** The node that a revocation or write-off applies to. */
 export interface TargetNode {
@@ -16,7 +16,7 @@ export interface TargetNode {
  */
 export async function findTargetNode(context: Context, text: string): Promise<TargetNode> {
   try {
-    const member = await findNode(context, text)
+    const member = await findNodeStrictly(context, text)
     if (member.name === text || member.id.startsWith(text)) return member
     // A revoked node is no longer listed, so repeating the command must not hit a node with a longer name.
     throw new FleetError('not-found', `no member is called ${text}; did you mean ${member.name}? Give the full name`)

@@ -91,6 +91,12 @@ export const OPTIONS = {
       help: 'Discover members of the same fleet on the LAN with mDNS (default)',
     },
     { key: 'mdns', flags: '--no-mdns', kind: 'switch', help: 'Disable mDNS discovery' },
+    {
+      key: 'reapAfter',
+      flags: '--reap-after <time>',
+      kind: 'text',
+      help: "List failed and left members for this long; a failed member counts against its group's disruption budget while it is listed (default: 24h)",
+    },
   ],
   Network: [
     {

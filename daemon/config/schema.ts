@@ -220,6 +220,7 @@ export const configSchema = z.strictObject({
   relay: z.boolean().default(true),
   profile: z.enum(['lan', 'wan', 'local']).default('lan'),
   voterTimeout: duration.default(120_000),
+  reapAfter: settings.longDuration(1_000).default(24 * 3_600_000),
   eventHandler: z
     .array(handlerSpec)
     .max(MAX_HANDLERS)

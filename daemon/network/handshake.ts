@@ -1,6 +1,17 @@
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto'
-import { decode, encode, FleetError, LIMITS, type NodeId } from '../../protocol/index.ts'
+import {
+  decode,
+  encode,
+  FleetError,
+  LIMITS,
+  type NodeId,
+  REFUSAL_TEXTS,
+  REFUSALS,
+  type Refusal,
+} from '../../protocol/index.ts'
+import { timeLimit } from '../base/time-limit.ts'
 import { type Frames, nextFrame } from './frames.ts'
+import type { Admission } from './network.ts'
 
 /*
  * The admission protocol, `/fleetd/admit/1`. Neither side reveals anything about its fleet until the other has proved
@@ -10,7 +21,7 @@ import { type Frames, nextFrame } from './frames.ts'
  *   dialer   -> [nonce, proof]
  *   listener -> [nonce, proof over both nonces]      or an abort
  *   dialer   -> [certificate, boot]
- *   listener -> [certificate, boot]                  or an abort
+ *   listener -> [certificate, boot]                  or ['refused', code]
  *   dialer   -> an empty frame: you are admitted too or an abort
  */
 
@@ -33,7 +44,29 @@ export interface PeerCredentials {
   readonly boot: string
 }
 
-/** Throws if the peer must not be admitted. The reason is logged locally and never sent. */
+/** How long a refused dialer gets to read the reason before the connection is reset. */
+const REFUSAL_LINGER_MS = 1_000
+
+/** An admission policy that tells refused peers why, and wants to know when this node is refused. */
+export interface ExplainedAdmission extends Admission {
+  judge(
+    ...peer: Parameters<Admission['judge']>
+  ): { admitted: true } | { admitted: false; reason: string; refusal?: Refusal }
+  refusedBy?(peer: NodeId, refusal: Refusal): void
+}
+
+/** The listener refused this node. */
+export class RefusedError extends FleetError {
+  readonly refusal: Refusal
+
+  constructor(refusal: Refusal) {
+    const { cause, remedy } = REFUSAL_TEXTS[refusal]
+    super('unauthorized', `the member refused to admit this node: ${cause}; ${remedy}`)
+    this.refusal = refusal
+  }
+}
+
+/** Throws if the peer must not be admitted. Of the error, only `detail.refusal` is sent to the peer. */
 type Judge = (certificate: Uint8Array) => void
 
 /** The dialer's part. Resolves when both sides have admitted each other. */
@@ -49,7 +82,7 @@ export async function introduceAsDialer(
   const [theirNonce, theirProof] = twoBinaries(await read(over, signal))
   assertProof(theirProof, proof(us.fleet, ['listener', us.self, peer, nonce, theirNonce]))
   await over.send(encode([us.certificate, us.boot]))
-  const shown = parseShown(await read(over, signal))
+  const shown = parseShown(await readVerdict(over, signal))
   judge(shown.certificate)
   await over.send(new Uint8Array())
   return shown
@@ -68,10 +101,31 @@ export async function introduceAsListener(
   const ours = randomBytes(32)
   await over.send(encode([ours, proof(us.fleet, ['listener', peer, us.self, nonce, ours])]))
   const shown = parseShown(await read(over, signal))
-  judge(shown.certificate)
+  try {
+    judge(shown.certificate)
+  } catch (error) {
+    if (error instanceof FleetError) await explain(over, error.detail.refusal, signal)
+    throw error
+  }
   await over.send(encode([us.certificate, us.boot]))
   await read(over, signal)
   return shown
+}
+
+/** Sends the code of a refusal, and waits briefly for the dialer to hang up: a reset could overtake the frame. */
+async function explain(over: Frames, refusal: unknown, signal: AbortSignal): Promise<void> {
+  if (typeof refusal !== 'string') return
+  const hungUp = nextFrame(over, timeLimit(REFUSAL_LINGER_MS, signal))
+  await Promise.allSettled([over.send(encode(['refused', refusal])), hungUp])
+}
+
+/** Reads the listener's answer to this node's certificate. Throws RefusedError unless that is its own certificate. */
+async function readVerdict(over: Frames, signal: AbortSignal): Promise<Uint8Array> {
+  const frame = await nextFrame(over, signal).catch(() => undefined)
+  if (frame === undefined) throw new RefusedError('unexplained')
+  const value = decode(frame, ADMISSION_FRAME)
+  if (!Array.isArray(value) || value[0] !== 'refused') return frame
+  throw new RefusedError(REFUSALS.find(known => known === value[1]) ?? 'unexplained')
 }
 
 function proof(fleet: string, parts: readonly (string | Uint8Array)[]): Uint8Array {

@@ -2,5 +2,6 @@
 // payloads as bytes and asks an `Admission` who belongs to the fleet. Only this folder imports libp2p.
 export { addressOf, endpointOf, expandWildcard, isLocalHost, parseAddress, primaryEndpoint } from './address.ts'
 export { withAddressLookup } from './addressed.ts'
+export { type ExplainedAdmission, RefusedError } from './handshake.ts'
 export { createLibp2pNetwork, type Libp2pNetworkOptions } from './libp2p.ts'
 export * from './network.ts'

@@ -7,13 +7,14 @@ import { frames } from './frames.ts'
 import {
   ADMISSION_FRAME,
   ADMISSION_PROTOCOL,
+  type ExplainedAdmission,
   introduceAsDialer,
   introduceAsListener,
   type LocalCredentials,
   type PeerCredentials,
+  RefusedError,
 } from './handshake.ts'
 import { guardOf, type MuxerGuard } from './muxer.ts'
-import type { Admission } from './network.ts'
 
 /** A connection whose peer has been admitted. All other protocols run over one. */
 export interface Session extends PeerCredentials {
@@ -71,7 +72,7 @@ interface Options {
   readonly libp2p: Libp2p
   readonly self: NodeId
   readonly boot: string
-  readonly admission: Admission
+  readonly admission: ExplainedAdmission
   readonly log: Logger
   readonly heard: (peer: NodeId) => void
 }
@@ -156,6 +157,7 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
         introduceAsDialer,
       )
     } catch (error) {
+      if (error instanceof RefusedError) admission.refusedBy?.(entry.peer!, error.refusal)
       refuse(entry, error)
     }
   }
@@ -240,7 +242,9 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
 
   function assertAdmitted({ peer, connection }: Entry, certificate: Uint8Array): void {
     const verdict = admission.judge(peer!, certificate, connection.direction === 'outbound')
-    if (!verdict.admitted) throw new FleetError('unauthorized', verdict.reason)
+    if (verdict.admitted) return
+    const { reason, refusal } = verdict
+    throw new FleetError('unauthorized', reason, { detail: refusal === undefined ? {} : { refusal } })
   }
 
   function refuse(entry: Entry, cause: unknown): void {

@@ -16,15 +16,14 @@ import type { MembershipTable } from '../state/table.ts'
 import type { MemberEvent } from '../state/types.ts'
 import type { SuspicionTimers } from './suspect-to-failed.ts'
 
-/** How long failed and left members stay listed (Serf: 24 h). */
-const REAP_AFTER_MS = 24 * 3_600_000
-/** How long they stay in the table, unlisted, so that late gossip does not bring them back. */
-const FORGET_AFTER_MS = 7 * REAP_AFTER_MS
+const DAY_MS = 24 * 3_600_000
+/** How long reaped members stay in the table, unlisted, so that late gossip does not bring them back. */
+const REMEMBERED_MS = 6 * DAY_MS
 const MAX_REAPED = 2_000
 /** An overdue intermittent member stays listed this much longer: it may be in storage or at sea. */
-const OVERDUE_LISTED_MS = 90 * REAP_AFTER_MS
+const OVERDUE_LISTED_MS = 90 * DAY_MS
 /** How long an intermittent member may be away before it is overdue, unless its record sets a deadline. */
-const CONTACT_DEADLINE_MS = 24 * 3_600_000
+const CONTACT_DEADLINE_MS = DAY_MS
 const SWEEP_INTERVAL_MS = 15_000
 
 /** Which of a member's own statements a merge replaced. */
@@ -82,7 +81,8 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
   const members = createMemberStore(init.nodeIndex, table)
   /** Members that are expected to be away at times. */
   const intermittent = new Set<NodeId>()
-  let sweepAt = init.start + SWEEP_INTERVAL_MS
+  const sweepIntervalMs = Math.min(SWEEP_INTERVAL_MS, profile.reapAfter / 2)
+  let sweepAt = init.start + sweepIntervalMs
 
   const notify = (event: MemberEvent, member: Member): void => {
     if (member.id !== self && !member.reaped) init.notify(event, viewOf(member))
@@ -123,7 +123,7 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
     if (isGone(member)) timers.cancel(member)
     if (status === 'left' && goodbye) book.forget(now, member.id)
     // Skip a member that failed long ago and that a peer merely still lists.
-    if (member.missing && !known && status !== 'overdue' && now - since < REAP_AFTER_MS) init.failed(member.id)
+    if (member.missing && !known && status !== 'overdue' && now - since < profile.reapAfter) init.failed(member.id)
   }
   /** Unlists a member that was dismissed with `prune`. It stays in the table like a reaped one. */
   const prune = (member: Member): void => {
@@ -150,7 +150,7 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
     const began = { left: leftAt, overdue: signedAt, failed: failsAt, alive: now, suspect: now, away: now }
     const since = millis(Math.min(now, began[status]))
     setStatus(now, member, status, since)
-    const isOver = now - since - extraListedMs(status) >= REAP_AFTER_MS
+    const isOver = now - since - extraListedMs(status) >= profile.reapAfter
     member.reaped = isGone(member) ? isOver || dismissal(member)?.body.prune === true : status === 'overdue' && isOver
     place(member)
     notify(EVENT_OF[status], member)
@@ -170,15 +170,15 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
   }
 
   const sweep = (now: Millis): void => {
-    sweepAt = now + SWEEP_INTERVAL_MS
+    sweepAt = now + sweepIntervalMs
     const reaped: Member[] = []
     for (const member of members.having('failed', 'left', 'overdue')) {
       const absence = now - member.since - extraListedMs(member.status)
-      if (!member.reaped && absence >= REAP_AFTER_MS) {
+      if (!member.reaped && absence >= profile.reapAfter) {
         notify('reap', member)
         member.reaped = true
       }
-      if (member.reaped && absence >= FORGET_AFTER_MS) forgetMember(member)
+      if (member.reaped && absence >= profile.reapAfter + REMEMBERED_MS) forgetMember(member)
       else if (member.reaped) reaped.push(member)
     }
     if (reaped.length > MAX_REAPED) {

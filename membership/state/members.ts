@@ -268,6 +268,8 @@ export interface MemberSnapshot {
   readonly promises: readonly PromiseVitals[]
   /** For a replacement host: the node that it replaces and the host name that it was launched under. Otherwise null. */
   readonly replaces: { readonly node: NodeId; readonly host: string } | null
+  /** The member reports that a second daemon runs with its key. */
+  readonly duplicated?: boolean
   /** Smoothed round-trip time of probes; null if none was measured. */
   readonly rttMs: number | null
   /** The member's network coordinate (see `rttBetween`); null until it has published one. */
@@ -316,6 +318,7 @@ export function viewOf(member: Member): MemberSnapshot {
     services: servicesOf(member.entry),
     promises: vitals?.body.promises ?? NONE,
     replaces: record.body.replaces ?? null,
+    duplicated: record.body.duplicated === true,
     rttMs: member.rtt ?? null,
     coordinate: member.coordinate ?? null,
     since: millis(Math.floor(member.since)),

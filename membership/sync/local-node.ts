@@ -21,6 +21,8 @@ import type { SelfRecord, SelfVitals } from '../state/types.ts'
  * the shortest suspicion timeout, so that a refutation arrives in time.
  */
 const RECORD_INTERVAL_MS = 200
+/** How long the record reports a duplicate after its last sign. Longer than a redial and an anti-entropy round. */
+const DUPLICATED_FOR_MS = 3 * 60_000
 
 /** This node's own record, health report and incarnation, and when to sign new ones. */
 export interface LocalNode {
@@ -40,6 +42,8 @@ export interface LocalNode {
    * signed, as after restoring the data directory from an old copy.
    */
   bumpEpoch(now: Millis, epoch: number): void
+  /** Reports in the record, for a while, that a second daemon runs with this node's key. */
+  reportDuplicate(now: Millis): void
   leave(now: Millis): void
   /** Signs and returns the statements that are due. */
   signDue(now: Millis): { record: Statement<NodeRecord> | undefined; vitals: Statement<Vitals> | undefined }
@@ -61,6 +65,7 @@ export function createLocalNode(init: {
   const publisher = createCoordinatePublisher()
   let recordAt: number = init.now
   let recordDue: number = init.now
+  let duplicatedUntil = never
   let vitalsAt = Number.NEGATIVE_INFINITY
   let vitalsDue = init.record.class === 'intermittent' ? init.now + profile.announceInterval : never
 
@@ -94,6 +99,10 @@ export function createLocalNode(init: {
       dueRecord(now)
       if (vitalsSeq > 0) vitalsDue = Math.min(vitalsDue, Math.max(now, vitalsAt + profile.vitalsInterval))
     },
+    reportDuplicate(now) {
+      duplicatedUntil = now + DUPLICATED_FOR_MS
+      dueRecord(now)
+    },
     leave(now) {
       localNode.leaving = true
       recordDue = now
@@ -104,12 +113,17 @@ export function createLocalNode(init: {
         record: undefined,
         vitals: undefined,
       }
+      if (now >= duplicatedUntil) {
+        duplicatedUntil = never
+        dueRecord(now)
+      }
       if (now >= recordDue) {
         localNode.seq += 1
         recordAt = now
         recordDue = never
         const presence = leaving ? ('left' as const) : ('here' as const)
-        signed.record = init.sign(RECORD, { ...record, node: self, epoch, seq: localNode.seq, presence })
+        const flags = duplicatedUntil === never ? {} : { duplicated: true as const }
+        signed.record = init.sign(RECORD, { ...record, ...flags, node: self, epoch, seq: localNode.seq, presence })
       }
       if (now >= vitalsDue && !leaving) {
         vitalsSeq += 1
@@ -126,7 +140,7 @@ export function createLocalNode(init: {
       }
       return signed
     },
-    nextAt: () => millis(Math.min(recordDue, localNode.leaving ? never : vitalsDue)),
+    nextAt: () => millis(Math.min(recordDue, duplicatedUntil, localNode.leaving ? never : vitalsDue)),
   }
   return localNode
 }

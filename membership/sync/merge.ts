@@ -123,7 +123,9 @@ export function createMerger(init: MergerInit): Merger {
     outbids = hasBumped && epoch <= localNode.epoch + 1 ? outbids + 1 : 0
     hasBumped = true
     localNode.bumpEpoch(now, epoch)
-    if (outbids >= DUPLICATE_AFTER_OUTBIDS) init.twin(addresses)
+    if (outbids < DUPLICATE_AFTER_OUTBIDS) return
+    localNode.reportDuplicate(now)
+    init.twin(addresses)
   }
   const handleOwn = (now: Millis, item: VerifiedStatement): void => {
     if (localNode.leaving) return

@@ -75,6 +75,8 @@ export const memberSchema = z.object({
   rttMs: z.number().nullable(),
   /** The node that this one was launched to replace. */
   replaces: nodeId.optional(),
+  /** The member reports that a second daemon runs with its key. */
+  duplicated: z.literal(true).optional(),
   /** The round-trip time estimated from network coordinates. Null for this node, and without coordinates. */
   estimatedRttMs: z.number().nullable(),
   version: z.string(),

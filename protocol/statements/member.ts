@@ -51,6 +51,8 @@ export const recordSchema = z.object({
   services: byName(serviceSchema, LIMITS.services).optional(),
   /** The node that this one replaces, and the host name it requested. `claim` is the LAUNCH_CLAIM that proves it. */
   replaces: z.object({ node: nodeId, host: label, claim: bytes(LIMITS.claim) }).optional(),
+  /** The node has recently noticed a second daemon that runs with its key. */
+  duplicated: z.literal(true).optional(),
 })
 export type NodeRecord = z.infer<typeof recordSchema>
 export const RECORD: StatementKind<NodeRecord> = {

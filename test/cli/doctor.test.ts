@@ -76,7 +76,7 @@ test('a fleet with which all is well has no findings, and every check says what 
   expect(checked.flatMap(({ findings }) => findings)).toEqual([])
   expect(checked.map(({ check, good }) => `${check}: ${good}`)).toEqual([
     `fleet: one of 4 members of abababababab, with 2 open links`,
-    "identity: no other daemon uses this node's key",
+    'identity: no two live members share a name or a key',
     'members: 4 alive, none failed',
     'ports: 3 other members reachable from this node',
     'reachable: 3 other members can connect to this node',
@@ -455,5 +455,8 @@ test('a name of another node is an id to nobody: findings go by id', () => {
       }),
     ],
   })
-  expect(found(given)).toEqual([expect.stringMatching(/^members problem: beta has failed/)])
+  const { id } = given.members.find(({ status }) => status === 'failed')!
+  expect(found(given)).toEqual([
+    expect.stringMatching(`^identity problem: beta runs under a new key.*force-leave ${id}$`),
+  ])
 })

@@ -47,6 +47,19 @@ test('what an earlier life said, which the directory does not know because it is
   expect(at.machine.member(at.self)!.epoch).toBe(9)
 })
 
+test('the record reports a duplicate until it has been silent for three minutes', () => {
+  const at = bench()
+  for (const epoch of [3, 5, 7]) {
+    expect(at.machine.member(at.self)!.duplicated).toBe(false)
+    at.hear({ kind: 'record', statement: record(at.self, { epoch }) })
+    at.pass(2_000)
+  }
+  at.pass(170_000)
+  expect(at.machine.member(at.self)!.duplicated).toBe(true)
+  at.pass(10_000)
+  expect(at.machine.member(at.self)!.duplicated).toBe(false)
+})
+
 test('neither is an echo of what this life said itself', () => {
   const at = bench()
   const { epoch } = at.machine.member(at.self)!

@@ -1,7 +1,9 @@
 // Membership changes that both the HTTP API and the Serf RPC server offer.
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
   type Address,
   FleetError,
+  isLiving,
   isToken,
   type Join,
   type Joined,
@@ -10,7 +12,7 @@ import {
   type TagsChange,
 } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import { DialError, parseAddress } from '../../network/index.ts'
+import { DialError, parseAddress, RefusedError } from '../../network/index.ts'
 import type { ClusterDeps, NodeDeps } from '../deps.ts'
 import { isAlive, memberFinder } from './member-finder.ts'
 
@@ -43,11 +45,7 @@ export async function joinFleet({ node, cluster }: MemberActionDeps, join: Join,
         await cluster.network.connect(undefined, [address], timeLimit(JOIN_TIMEOUT_MS, signal))
         reached.push(address)
       } catch (error) {
-        const isStranger = error instanceof DialError && error.failure === 'stranger'
-        failed.push({
-          address,
-          reason: isStranger ? 'the peer at this address is not a member of this fleet' : (error as Error).message,
-        })
+        failed.push({ address, reason: whyNotReached(error) })
       }
     }),
   )
@@ -60,14 +58,24 @@ export async function joinFleet({ node, cluster }: MemberActionDeps, join: Join,
   return { fleet: cluster.trust.demand().fleet, reached, failed }
 }
 
+function whyNotReached(error: unknown): string {
+  for (let cause = error; cause instanceof Error; cause = cause.cause)
+    if (cause instanceof RefusedError) return cause.message
+  const isStranger = error instanceof DialError && error.failure === 'stranger'
+  return isStranger ? 'the peer at this address is not a member of this fleet' : (error as Error).message
+}
+
 /** Marks a failed or overdue node as left; `prune` also unlists it. Throws `refused` if it is alive or away. */
 export function forceLeave({ cluster }: MemberActionDeps, reference: string, prune: boolean): void {
   const { members, find } = memberFinder(cluster)
-  // A reinstalled host reuses its name, so prefer the member of that name that is gone.
+  // A rebuilt host reuses its name, so the name stands for all of its bearers that are gone.
   const gone = members()
     .members()
-    .filter(member => member.name === reference && ['failed', 'overdue', 'left'].includes(member.status))
-  const { id, name, status } = gone.length === 1 ? gone[0]! : find(reference)
+    .filter(member => member.name === reference && !isLiving(member))
+  for (const member of gone.length > 0 ? gone : [find(reference)]) dismiss(cluster, member, prune)
+}
+
+function dismiss(cluster: MemberActionDeps['cluster'], { id, name, status }: MemberSnapshot, prune: boolean): void {
   const revoke = `revoke it permanently ("fleetctl revoke ${name} --reason ...")`
   if (isAlive(status)) throw new FleetError('refused', `${name} is alive; run "fleetctl leave" on it, or ${revoke}`)
   if (status === 'away')
@@ -76,7 +84,7 @@ export function forceLeave({ cluster }: MemberActionDeps, reference: string, pru
       `${name} is away, which is normal for class intermittent; wait until it is overdue, or ${revoke}`,
     )
   if (status === 'left' && !prune) return
-  members().dismiss(id, prune)
+  memberFinder(cluster).members().dismiss(id, prune)
   cluster.audit.note({
     kind: 'force-leave',
     subject: id,

@@ -1,5 +1,5 @@
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { FleetError, type NodeId } from '../../../protocol/index.ts'
+import { FleetError, membersCalled, type NodeId } from '../../../protocol/index.ts'
 import type { Members } from '../../cluster/members/index.ts'
 import type { ClusterDeps } from '../deps.ts'
 
@@ -8,7 +8,10 @@ export type MemberFinderDeps = Pick<ClusterDeps, 'trust' | 'members'>
 export interface MemberFinder {
   /** Throws `unclaimed` until the daemon has joined a fleet. */
   members(): Members
-  /** Finds a member by name, id, or a prefix of either. Throws `not-found`, or `conflict` if several match. */
+  /**
+   * Finds a member by name, id, or a prefix of either. A name means its living bearer, if it has one. Throws
+   * `not-found`, or `conflict` if several match.
+   */
   find(reference: string): MemberSnapshot
   /** Falls back to the id for an unknown node. */
   nameOf(node: NodeId): string
@@ -20,12 +23,7 @@ export function memberFinder(cluster: MemberFinderDeps): MemberFinder {
     return cluster.members()!
   }
   const find = (reference: string): MemberSnapshot => {
-    const all = members().members()
-    const exact = all.filter(member => member.name === reference || member.id === reference)
-    const found =
-      exact.length > 0
-        ? exact
-        : all.filter(member => member.id.startsWith(reference) || member.name.startsWith(reference))
+    const found = membersCalled(members().members(), reference)
     if (found.length === 0)
       throw new FleetError('not-found', `no member ${JSON.stringify(reference)}; see "fleetctl members"`)
     if (found.length > 1)

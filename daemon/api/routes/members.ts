@@ -41,6 +41,7 @@ export function memberHandlers(deps: Deps) {
         drained: member.drained,
         rttMs: member.id === network.self ? null : member.rttMs,
         ...(member.replaces === null ? {} : { replaces: member.replaces.node }),
+        ...(member.duplicated ? { duplicated: true } : {}),
         estimatedRttMs: estimatedRtt(me, member),
         version: member.version,
         features: member.features,

@@ -1,6 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { multiaddr } from '@multiformats/multiaddr'
 import type { MemberSnapshot, Status } from '../../../membership/index.ts'
+import { withoutSuperseded } from '../../../protocol/index.ts'
 import { matcherOf } from '../../cluster/queries/patterns.ts'
 import { addressOf, primaryEndpoint } from '../../network/index.ts'
 import { SERF_LIMITS } from './limits.ts'
@@ -81,13 +82,16 @@ export async function filterOf({ tags, status, name }: MemberFilter): Promise<(m
     (name === '' || matches(name, member.name))
 }
 
-/** Encodes the members that pass the filter. It yields between batches, so a large fleet does not delay probes. */
+/**
+ * Encodes the members that pass the filter, without the old identities of rebuilt hosts: Serf's clients know members by
+ * name. It yields between batches, so a large fleet does not delay probes.
+ */
 export async function recordsOf(
   members: readonly MemberSnapshot[],
   passes: (member: MemberSnapshot) => boolean = () => true,
 ): Promise<SerfMember[]> {
   const records: SerfMember[] = []
-  for (const [i, member] of members.entries()) {
+  for (const [i, member] of withoutSuperseded(members).entries()) {
     if (i % SERF_LIMITS.batch === SERF_LIMITS.batch - 1) await nextTurn()
     if (passes(member)) records.push(memberRecord(member))
   }

@@ -2,6 +2,7 @@ import { PROFILES } from '../../../membership/index.ts'
 import type { ClusterDeps } from '../../api/deps.ts'
 import { createCheckup } from '../../cluster/checkup/index.ts'
 import { createJoinLifecycle, type JoinLifecycle } from '../../cluster/join.ts'
+import { withNamesakeFilter } from '../../cluster/members/namesake-filter.ts'
 import { createQueries } from '../../cluster/queries/index.ts'
 import type { EventHandlers } from '../../host/handlers/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
@@ -42,13 +43,19 @@ export function createCluster(
     damagedChunks: () => imageServices.scrub.stats().lacking,
     twin: () => directory.members()?.twin() ?? null,
     now,
+    refusal: context.refusals.last,
     wall: Date.now,
     random,
   })
   const lifecycle = createJoinLifecycle(node, {
-    ...{ version, launched, exactNow, eventBus },
+    ...{ version, launched, exactNow },
+    eventBus: withNamesakeFilter(eventBus, {
+      self: { id: network.self, name: config.name },
+      find: directory.find,
+      now,
+    }),
     name: config.name,
-    profile: PROFILES[config.profile],
+    profile: () => ({ ...PROFILES[config.profile](), reapAfter: config.reapAfter }),
     labels: live,
     plans: { isCurrent: ledger.isCurrent, auditForged: ledger.validator.auditForged },
     hooks: {

@@ -10,6 +10,9 @@ import { createFleetDocuments } from '../../cluster/fleet-documents.ts'
 import { createMemberDirectory } from '../../cluster/members/directory.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import { openTrust } from '../../cluster/trust/open.ts'
+import { createRefusalLog, type RefusalLog } from '../../cluster/trust/refusal-log.ts'
+import { openRoll } from '../../cluster/trust/roll.ts'
+import { createRollSync } from '../../cluster/trust/roll-sync.ts'
 import type { Config } from '../../config/index.ts'
 import { createLiveConfig, type LiveConfig } from '../../config/live-config.ts'
 import { createLibp2pNetwork, type Network, withAddressLookup } from '../../network/index.ts'
@@ -27,6 +30,7 @@ export interface DaemonContext {
   readonly exactNow: () => Millis
   /** `node.network`, dialling members at the addresses in their records. It reaches members that are not neighbours. */
   readonly memberNetwork: Network
+  readonly refusals: RefusalLog
   readonly witness: Witness
   readonly auditor: Auditor
   readonly eventBus: EventBus
@@ -46,7 +50,14 @@ export async function createDaemonContext(
   const latest = await createTrustedClock(dataDir, now, log)
   const random = seededRandom(randomInt(2 ** 31))
   const directory = createMemberDirectory(random)
-  const trust = await openTrust({ dataDir, directory, now, latest, onChange: () => network.reconsider() })
+  const roll = await openRoll(dataDir, log)
+  const refusals = createRefusalLog(now, log)
+  const trust = await openTrust({
+    ...{ dataDir, directory, roll, now, latest },
+    onChange: () => network.reconsider(),
+    onUnknown: () => syncRoll(),
+    onRefused: refusals.note,
+  })
   const network: Network = createLibp2pNetwork({
     key: dataDir.key,
     listen: config.listen,
@@ -58,6 +69,8 @@ export async function createDaemonContext(
     log,
   })
   const subscriptions = createSubscriptions()
+  const syncRoll = createRollSync({ roll, network, random, log })
+  subscriptions.links({ linkUp: syncRoll })
   let witness: Witness | undefined
   const { epoch } = dataDir
   const audit = await openAudit({
@@ -94,6 +107,7 @@ export async function createDaemonContext(
     version,
     exactNow,
     memberNetwork: withAddressLookup(network, node => directory.find(node)?.addresses ?? []),
+    refusals,
     witness,
     auditor: createAuditor({ network, trust, audit, witness, alive: directory.alivePeers, now }),
     eventBus: createEventBus(error => log.error({ err: error }, 'event listener threw')),

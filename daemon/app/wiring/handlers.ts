@@ -15,6 +15,7 @@ export async function wireHandlers({ node, config, live, eventBus }: DaemonConte
       tags: directory.members()?.record().tags ?? labels().tags,
     }),
     nameOf: id => directory.find(id)?.name,
+    members: directory.all,
     now,
     log,
   })

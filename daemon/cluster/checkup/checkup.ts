@@ -47,6 +47,7 @@ export interface CheckupInit {
   readonly healthScore: () => number
   readonly damagedChunks: () => number
   readonly twin: () => CheckupReport['twin']
+  readonly refusal?: () => CheckupReport['refusal']
   readonly now: () => Millis
   readonly wall: () => number
   readonly random: Random
@@ -92,6 +93,7 @@ export function createCheckup(init: CheckupInit): CheckupRunner {
       init.disk(),
       ...[...there.slice(0, MAX_LIVE_PEERS), ...gone.slice(0, MAX_FAILED_PEERS)].map(checkPeer),
     ])
+    const refusal = init.refusal?.()
     return {
       at: now(),
       wall: Math.floor(init.wall()) as Millis,
@@ -100,6 +102,7 @@ export function createCheckup(init: CheckupInit): CheckupRunner {
       damagedChunks: init.damagedChunks(),
       links: network.links().length,
       twin: init.twin(),
+      ...(refusal === undefined ? {} : { refusal }),
       user: ownUser(),
       peers: peers.sort((a, b) => (a.name < b.name ? -1 : 1)),
     }

@@ -297,6 +297,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
         )
         return
       case 'event':
+        trust.remember(effect.member.id)
         init.onEvent(effect.event, effect.member)
         return
       case 'document':

@@ -2,20 +2,23 @@ import { type Millis, nodeIdOf } from '../../../protocol/index.ts'
 import type { DataDir } from '../../base/state/index.ts'
 import type { TrustedClock } from '../../base/trusted-clock.ts'
 import type { MemberDirectory } from '../members/directory.ts'
-import { createTrust, type Trust } from './trust.ts'
+import type { Roll } from './roll.ts'
+import { createTrust, type Trust, type TrustInit } from './trust.ts'
 
 /** Loads this node's membership and revocations, and advances the trusted clock to the newest stored policy. */
-export async function openTrust(init: {
-  readonly dataDir: DataDir
-  readonly directory: MemberDirectory
-  readonly now: () => Millis
-  readonly latest: TrustedClock
-  readonly onChange: () => void
-}): Promise<Trust> {
-  const { dataDir, directory, now, latest, onChange } = init
+export async function openTrust(
+  init: Pick<TrustInit, 'onChange' | 'onUnknown' | 'onRefused'> & {
+    readonly dataDir: DataDir
+    readonly directory: MemberDirectory
+    readonly now: () => Millis
+    readonly latest: TrustedClock
+    readonly roll: Roll
+  },
+): Promise<Trust> {
+  const { dataDir, directory, roll, now, latest, ...listeners } = init
   const self = nodeIdOf(dataDir.key.publicKey)
-  // Stored peers count as known: after a power cut they all come back at once, with invites that have long expired.
-  const storedPeers = new Set((await dataDir.peers.load()).map(([node]) => node))
+  // A data directory of fleetd 0.1 has no roll, only the addresses of its peers.
+  roll.merge([self, ...(await dataDir.peers.load()).map(([node]) => node)])
   const trust = createTrust({
     key: dataDir.key,
     store: {
@@ -25,9 +28,10 @@ export async function openTrust(init: {
     membership: await dataDir.fleet.load(),
     revocations: await dataDir.revocations.load(),
     now,
-    known: node => directory.knows(node) || storedPeers.has(node),
+    known: node => directory.knows(node) || roll.has(node),
+    remember: roll.add,
     alone: () => directory.all().every(({ id }) => id === self),
-    onChange,
+    ...listeners,
   })
   for (const policy of trust.authority()?.chain ?? []) latest.signed(policy.clock)
   return trust

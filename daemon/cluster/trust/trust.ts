@@ -14,6 +14,7 @@ import {
   type NodeId,
   type NodeRecord,
   nodeIdOf,
+  type Refusal,
   type Statement,
   type StatementKind,
   sign,
@@ -23,7 +24,7 @@ import {
   withStoredRevocation,
 } from '../../../protocol/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
-import type { Admission } from '../../network/index.ts'
+import type { ExplainedAdmission } from '../../network/index.ts'
 
 /** The stored proof that a node belongs to a fleet: the policy chain and its certificate. */
 export interface StoredMembership {
@@ -44,7 +45,7 @@ export type NodeLabels = Pick<NodeRecord, 'class' | 'group' | 'zone' | 'tags'>
  * Holds this node's credentials, admits peers, and owns the `Authority`. A node is unclaimed until it is given an
  * invite token, and never changes fleets after that.
  */
-export interface Trust extends Admission {
+export interface Trust extends ExplainedAdmission {
   readonly self: NodeId
   /** Undefined while the daemon belongs to no fleet. */
   authority(): Authority | undefined
@@ -62,6 +63,8 @@ export interface Trust extends Admission {
   acceptPolicy(bytes: Uint8Array): Promise<boolean>
   /** Applies a revocation. Returns the revoked node if it was new. */
   acceptRevocation(bytes: Uint8Array): Promise<NodeId | undefined>
+  /** Records that a node is a member, so that it is admitted after its invite has expired. */
+  remember(node: NodeId): void
   /** Signs a statement as this node. */
   sign<T>(kind: StatementKind<T>, body: T): Statement<T>
 }
@@ -76,7 +79,12 @@ export interface TrustInit {
   readonly known: (node: NodeId) => boolean
   /** True if this node has met no member in this run. */
   readonly alone: () => boolean
+  readonly remember?: (node: NodeId) => void
   readonly onChange: () => void
+  /** A peer with an expired invite was refused as unknown. Other members may know it. */
+  readonly onUnknown?: () => void
+  /** A member refused this node. */
+  readonly onRefused?: (peer: NodeId, refusal: Refusal) => void
 }
 
 export function createTrust(init: TrustInit): Trust {
@@ -115,17 +123,28 @@ export function createTrust(init: TrustInit): Trust {
       try {
         const admitted = checkCertificate(authority, shown, now())
         if (admitted.node !== node)
-          return { admitted: false, reason: 'the peer presented the certificate of another node' }
+          return { admitted: false, refusal: 'invalid', reason: 'the peer presented the certificate of another node' }
         // A node that has just joined knows no members, and the older ones have expired invites, so it admits the peers
         // that it dials. It does not admit inbound ones: an attacker with an old invite could be waiting for such a
         // node.
-        if (!admitted.fresh && !known(node) && !(dialled && alone()))
-          return { admitted: false, reason: "the peer's invite has expired and it is not a known member" }
-        return { admitted: true }
+        if (admitted.fresh || known(node) || (dialled && alone())) return { admitted: true }
+        init.onUnknown?.()
+        return {
+          admitted: false,
+          refusal: 'expired',
+          reason: "the peer's invite has expired and it is not a known member",
+        }
       } catch (error) {
-        return { admitted: false, reason: toFleetError(error).message }
+        const refusal = authority.revoked.has(node) ? 'revoked' : 'invalid'
+        return { admitted: false, refusal, reason: toFleetError(error).message }
       }
     },
+
+    refusedBy(peer, refusal) {
+      // Connections also break for other reasons, so guess at a refusal only while this node is shut out.
+      if (refusal !== 'unexplained' || alone()) init.onRefused?.(peer, refusal)
+    },
+    remember: node => init.remember?.(node),
 
     enter: (token, labels) =>
       inTurn(async () => {

@@ -47,6 +47,8 @@ export interface HandlerInit {
   readonly log: Logger
   /** Kills the running script. */
   readonly kill: AbortSignal
+  /** Brings an event that has waited up to date. Undefined if nothing of it is left to report. */
+  refresh(occurrence: BusEvent): BusEvent | undefined
   run(spec: HandlerSpec, occurrence: BusEvent, signal: AbortSignal): Promise<ScriptResult>
 }
 
@@ -98,9 +100,11 @@ export function createHandler(init: HandlerInit): EventHandler {
           log.debug({ handler: spec.text, query: occurrence.query.name }, 'dropped a query whose deadline has passed')
           return
         }
+        const current = init.refresh(occurrence)
+        if (current === undefined) return
         await first?.()
         counts.started++
-        await handle(occurrence)
+        await handle(current)
       }),
     )
 

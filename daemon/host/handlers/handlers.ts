@@ -1,10 +1,11 @@
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
+import type { MemberSnapshot } from '../../../membership/index.ts'
 import type { Millis, NodeId } from '../../../protocol/index.ts'
 import type { BusEvent, EventBus } from '../../cluster/event-bus.ts'
 import { type CursorStore, openCursors } from './cursors.ts'
 import { createHandler, type EventHandler, type EventLog, type HandlerCounts } from './handler.ts'
-import { createMemberEventBatcher } from './member-events.ts'
+import { createMemberEventBatcher, withoutStaleAbsences } from './member-events.ts'
 import { runScript } from './script.ts'
 import { type HandlerNode, stdinOf, variablesOf } from './script-input.ts'
 import { type HandlerSpec, isInternal, kindOf, matches, readsEvents } from './spec.ts'
@@ -26,6 +27,7 @@ export interface HandlersInit {
   readonly store: CursorStore
   readonly self: () => HandlerNode
   readonly nameOf: (node: NodeId) => string | undefined
+  readonly members: () => readonly MemberSnapshot[]
   readonly now: () => Millis
   readonly log: Logger
 }
@@ -64,6 +66,7 @@ export async function createHandlers(init: HandlersInit): Promise<EventHandlers>
       now,
       log,
       kill: kill.signal,
+      refresh: occurrence => withoutStaleAbsences(occurrence, init.members),
       run: ({ script }, occurrence, signal) =>
         runScript({
           script,

@@ -5,10 +5,25 @@ import {
   lastOfMember,
   type MemberSnapshot,
 } from '../../../membership/index.ts'
-import type { Millis } from '../../../protocol/index.ts'
+import { isLiving, type Millis } from '../../../protocol/index.ts'
 import type { BusEvent, MembersEvent } from '../../cluster/event-bus.ts'
 
 type MemberBatch = Extract<BusEvent, { type: 'members' }>
+
+/**
+ * Drops from a failure, leave or reap the members whose name another living member has taken while the event waited in
+ * a batch or a queue. Undefined if none remains.
+ */
+export function withoutStaleAbsences(occurrence: BusEvent, all: () => readonly MemberSnapshot[]): BusEvent | undefined {
+  if (occurrence.type !== 'members' || occurrence.event === 'join' || occurrence.event === 'update') return occurrence
+  const bearers = new Map(
+    all()
+      .filter(isLiving)
+      .map(({ name, id }) => [name, id]),
+  )
+  const members = occurrence.members.filter(({ name, id }) => (bearers.get(name) ?? id) === id)
+  return members.length === 0 ? undefined : { ...occurrence, members }
+}
 
 /** Batches member events, so that a failed rack runs a script once and not forty times. */
 export interface MemberEventBatcher {

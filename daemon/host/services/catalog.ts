@@ -1,6 +1,6 @@
 import { isIPv4 } from 'node:net'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { type Address, FleetError, type ServiceInstance } from '../../../protocol/index.ts'
+import { type Address, FleetError, type ServiceInstance, withoutSuperseded } from '../../../protocol/index.ts'
 import { endpointOf } from '../../network/index.ts'
 
 /** The first IPv4 and the first IPv6 address that a member advertises. */
@@ -31,7 +31,10 @@ export const isAvailable = ({
 }: Pick<ServiceInstance, 'status' | 'health' | 'weight'>): boolean =>
   (status === 'alive' || status === 'suspect') && health === 'passing' && weight > 0
 
-/** All service instances, available or not, of members that have not left. Cached for each member list. */
+/**
+ * All service instances, available or not, of members that have neither left nor lost their name to a living member.
+ * Cached for each member list.
+ */
 export function instancesOf(members: readonly MemberSnapshot[]): readonly ServiceInstance[] {
   const known = found.get(members) ?? findInstances(members)
   found.set(members, known)
@@ -40,7 +43,7 @@ export function instancesOf(members: readonly MemberSnapshot[]): readonly Servic
 const found = new WeakMap<readonly MemberSnapshot[], readonly ServiceInstance[]>()
 
 function findInstances(members: readonly MemberSnapshot[]): ServiceInstance[] {
-  return members
+  return withoutSuperseded(members)
     .filter(({ status }) => status !== 'left')
     .flatMap(member => {
       if (member.services.length === 0) return []

@@ -114,6 +114,7 @@ describe('where a setting comes from', () => {
         { text: './all', filters: [{ type: '*' }], script: './all' },
       ],
       voterTimeout: 90_000,
+      reapAfter: 3 * 86_400_000,
       handlerTimeout: 5_000,
       handlerConcurrency: 3,
       api: ['unix:/run/fleetd.sock', '127.0.0.1:8000'],
@@ -138,6 +139,7 @@ describe('where a setting comes from', () => {
       ...['--voter-timeout', '90s'],
       ...['--handler-timeout', '5s', '--handler-concurrency', '3', '--quota', '10GiB', '--min-free', '5%'],
       ...['--upload-limit', '4MiB/s', '--download-limit', '1.5MB', '--zone-budget', '500MiB/24h'],
+      ...['--reap-after', '3d'],
       ...['--zone-upload-limit', 'ship=20kB', '--zone-upload-limit', 'z2=1MiB', '--zone-download-limit', 'ship=64KiB'],
     ]
     const env = {
@@ -168,6 +170,7 @@ describe('where a setting comes from', () => {
       FLEETD_ZONE_DOWNLOAD_LIMIT: 'ship=64KiB',
       FLEETD_ZONE_BUDGET: '500MiB/24h',
       FLEETD_PROFILE: 'local',
+      FLEETD_REAP_AFTER: '3d',
       FLEETD_API: 'unix:/run/fleetd.sock,127.0.0.1:8000',
       FLEETD_LOG_LEVEL: 'debug',
       FLEETD_LOG_FORMAT: 'json',
@@ -176,6 +179,7 @@ describe('where a setting comes from', () => {
       ...wanted,
       eventHandler: wanted.eventHandler?.map(({ text }) => text),
       voterTimeout: '90s',
+      reapAfter: '3d',
       handlerTimeout: '5s',
       quota: '10GiB',
       minFree: '5%',

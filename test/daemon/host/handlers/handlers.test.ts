@@ -7,6 +7,7 @@ import { createEventBus, type EventBus } from '../../../../daemon/cluster/event-
 import { QUEUE_LIMIT } from '../../../../daemon/host/handlers/handler.ts'
 import { createHandlers, type EventHandlers, type HandlersConfig } from '../../../../daemon/host/handlers/index.ts'
 import { parseHandlerSpec } from '../../../../daemon/host/handlers/spec.ts'
+import type { MemberSnapshot } from '../../../../membership/index.ts'
 import type { Millis, NodeId } from '../../../../protocol/index.ts'
 import { eventually } from '../../../support/wait.ts'
 import { eventLog, member, query, userEvent } from './support.ts'
@@ -15,6 +16,7 @@ let dir: string
 let happenings: EventBus
 let files: Map<string, Uint8Array>
 let warnings: string[]
+let listed: MemberSnapshot[]
 const running: EventHandlers[] = []
 
 beforeEach(() => {
@@ -24,6 +26,7 @@ beforeEach(() => {
   })
   files = new Map()
   warnings = []
+  listed = []
 })
 afterEach(async () => {
   writeFileSync(join(dir, 'go'), '')
@@ -57,6 +60,7 @@ const start = async (
     },
     self: () => ({ id: 'me' as NodeId, name: 'me', class: 'cloud', group: 'web', zone: 'z1', tags: {} }),
     nameOf: () => undefined,
+    members: () => listed,
     now: () => Date.now() as Millis,
     log,
   })
@@ -152,6 +156,14 @@ describe('member events', () => {
     happenings.publish({ type: 'members', event: 'update', members: [member('b', { tags: { k: 'v' } })] })
     happenings.publish({ type: 'members', event: 'failed', members: [member('c')] })
     await until('out', ['member-join 2', 'member-failed 1'])
+  })
+
+  it('leave out a failed member whose name was taken while the event waited', async () => {
+    await start([`member-failed=cut -f1 >> ${dir}/out`])
+    const failed = ['web', 'db'].map(name => member(name, { status: 'failed' }))
+    happenings.publish({ type: 'members', event: 'failed', members: failed })
+    listed = [...failed, member('web', { id: 'rebuilt' as NodeId })]
+    await until('out', ['db'])
   })
 })
 

@@ -1,0 +1,91 @@
+import type { MemberView } from '../../protocol/api/index.ts'
+import { REFUSAL_TEXTS } from '../../protocol/authority/refusals.ts'
+import { isLiving, withoutSuperseded } from '../../protocol/namesakes.ts'
+import { hostPort } from '../text.ts'
+import { type Check, type Facts, type Finding, names } from './types.ts'
+
+/** Daemons that share a key notice each other every few seconds, so a duplicate this long silent has stopped. */
+const DUPLICATE_GONE_MS = 10 * 60_000
+/** A refused host redials about once a minute. */
+const REFUSAL_STALE_MS = 5 * 60_000
+const SEPARATE_COPIES =
+  'Stop the copy, empty its data directory and rejoin it with a new invite. If both have run for a while, revoke the node and rejoin both.'
+
+const located = ({ id, addrs }: MemberView): string => (addrs[0] === undefined ? id : `${id} at ${hostPort(addrs[0])}`)
+
+function ownKeyShared({ info, checkup: { at, twin } }: Facts): Finding[] {
+  if (twin === null || at - twin.at > DUPLICATE_GONE_MS) return []
+  const where = twin.addresses.map(hostPort).join(', ')
+  const other = where === '' || twin.addresses.every(address => info.addresses.includes(address)) ? '' : ` at ${where}`
+  return [
+    {
+      severity: 'problem',
+      what: `another daemon${other} uses this node's key: the data directory (${info.dataDir}) was copied, and the fleet treats both as one node`,
+      mend: SEPARATE_COPIES,
+      on: info.name,
+      run: 'fleetctl invite',
+    },
+  ]
+}
+
+const otherKeysShared = ({ info, members }: Facts): Finding[] =>
+  members
+    .filter(member => member.duplicated === true && member.id !== info.id && isLiving(member))
+    .map(member => ({
+      severity: 'problem',
+      what: `two daemons use the key of ${member.name} (${located(member)}): its data directory or disk image was copied, and the fleet treats both as one node`,
+      mend: `Run doctor on that host to see the address of the other. ${SEPARATE_COPIES}`,
+      on: member.name,
+      run: 'fleetctl doctor',
+    }))
+
+function sharedNames({ members }: Facts): Finding[] {
+  // DNS does not tell names apart by case.
+  const bearers = new Map<string, MemberView[]>()
+  for (const member of members.filter(isLiving)) {
+    const key = member.name.toLowerCase()
+    bearers.set(key, [...(bearers.get(key) ?? []), member])
+  }
+  return [...bearers.values()]
+    .filter(sharing => sharing.length > 1)
+    .map(sharing => ({
+      severity: 'problem',
+      what: `${sharing.length} live members are named ${sharing[0]!.name} (${names(sharing.map(located))}), so handlers, DNS and commands cannot tell them apart`,
+      mend: 'Give each host a name of its own (--name, or its host name) and restart fleetd, or run "fleetctl leave" on the one that was replaced.',
+      on: sharing[0]!.name,
+      run: 'fleetctl info',
+    }))
+}
+
+function oldIdentities({ info, members }: Facts): Finding[] {
+  const current = new Set(withoutSuperseded(members))
+  return members
+    .filter(member => !current.has(member) && member.status !== 'left')
+    .map(({ id, name, status }) => ({
+      severity: 'problem',
+      what: `${name} runs under a new key, and its old identity ${id} is still listed as ${status}${status === 'failed' ? " and counts against its group's budget" : ''}`,
+      mend: 'If the host was rebuilt, mark the old identity as left. The running host is not affected.',
+      on: info.name,
+      run: `fleetctl force-leave ${id}`,
+    }))
+}
+
+/** Why members refuse this node. Undefined if they do not, or if it has a link after all. */
+export function lockedOut({ info, members, checkup: { at, links, refusal } }: Facts): Finding | undefined {
+  if (refusal === undefined || links > 0 || at - refusal.at > REFUSAL_STALE_MS) return undefined
+  const { cause, remedy } = REFUSAL_TEXTS[refusal.reason]
+  return {
+    severity: 'problem',
+    what: `member ${members.find(({ id }) => id === refusal.by)?.name ?? refusal.by} refused to admit this node: ${cause}`,
+    mend: `${remedy[0]!.toUpperCase()}${remedy.slice(1)}.`,
+    ...(refusal.reason === 'invalid'
+      ? { on: info.name, run: 'fleetctl policy show' }
+      : { on: 'a member', run: 'fleetctl invite' }),
+  }
+}
+
+export const IDENTITY: Check = {
+  name: 'identity',
+  inspect: facts => [ownKeyShared, otherKeysShared, sharedNames, oldIdentities].flatMap(find => find(facts)),
+  good: () => 'no two live members share a name or a key',
+}

@@ -1,0 +1,113 @@
+import type { MemberSnapshot } from '../../../membership/index.ts'
+import type { Millis, NodeId } from '../../../protocol/index.ts'
+import type { EventBus, MembersEvent } from '../event-bus.ts'
+
+/**
+ * A daemon that starts learns the members in no particular order. So a member that is first seen as failed is reported
+ * only once no new member has appeared for `quietMs`, or after `longestMs`: its successor may still be on the way.
+ */
+const HOLD = { quietMs: 3_000, longestMs: 60_000 }
+
+export interface MemberReport {
+  readonly event: MembersEvent
+  readonly member: MemberSnapshot
+}
+
+/** Listeners know members by name, so this withholds the absence of a member whose name a living member bears. */
+export interface NamesakeFilter {
+  /** Returns what to report at once. */
+  take(now: Millis, report: MemberReport): MemberReport[]
+  /** Returns the held failures that are due. */
+  due(now: Millis): MemberReport[]
+  /** Infinity if nothing is held. */
+  nextAt(): number
+}
+
+export interface NamesakeFilterInit {
+  readonly self: Pick<MemberSnapshot, 'id' | 'name'>
+  find(node: NodeId): MemberSnapshot | undefined
+}
+
+export function createNamesakeFilter({ self, find }: NamesakeFilterInit): NamesakeFilter {
+  const nameOf = new Map([[self.id, self.name]])
+  /** The living members of each name. Listeners have the address of the last one. */
+  const bearers = new Map<string, readonly NodeId[]>([[self.name, [self.id]]])
+  const held = new Map<NodeId, MemberReport>()
+  let heldSince = 0
+  let sightedAt = 0
+
+  const remove = (id: NodeId): void => {
+    const name = nameOf.get(id)
+    if (name === undefined) return
+    nameOf.delete(id)
+    const rest = bearers.get(name)!.filter(other => other !== id)
+    if (rest.length > 0) bearers.set(name, rest)
+    else bearers.delete(name)
+  }
+  const isUnclaimed = ({ member }: MemberReport): boolean => !bearers.has(member.name)
+
+  const present = (now: Millis, report: MemberReport): MemberReport[] => {
+    const { id, name } = report.member
+    if (!nameOf.has(id)) sightedAt = now
+    held.delete(id)
+    remove(id)
+    nameOf.set(id, name)
+    bearers.set(name, [...(bearers.get(name) ?? []), id])
+    return [report]
+  }
+  const hold = (now: Millis, report: MemberReport): MemberReport[] => {
+    if (held.size === 0) heldSince = now
+    sightedAt = now
+    held.set(report.member.id, report)
+    return []
+  }
+  const absent = (report: MemberReport): MemberReport[] => {
+    const { id, name } = report.member
+    const wasLast = bearers.get(name)?.at(-1) === id
+    const earlier = held.get(id)
+    held.delete(id)
+    remove(id)
+    if (isUnclaimed(report)) return earlier === undefined ? [report] : [earlier, report]
+    // Listeners have the address of the member that is gone, so announce the survivor again.
+    const survivor = wasLast ? find(bearers.get(name)!.at(-1)!) : undefined
+    return survivor === undefined ? [] : [{ event: 'join', member: survivor }]
+  }
+  const nextAt = (): number =>
+    held.size === 0 ? Number.POSITIVE_INFINITY : Math.min(sightedAt + HOLD.quietMs, heldSince + HOLD.longestMs)
+
+  return {
+    take(now, report) {
+      if (report.event === 'join' || report.event === 'update') return present(now, report)
+      return report.event === 'failed' && !nameOf.has(report.member.id) ? hold(now, report) : absent(report)
+    },
+    due(now) {
+      if (now < nextAt()) return []
+      const reports = [...held.values()].filter(isUnclaimed)
+      held.clear()
+      return reports
+    },
+    nextAt,
+  }
+}
+
+/** The same bus, except that member events that are published through the result pass the filter first. */
+export function withNamesakeFilter(bus: EventBus, init: NamesakeFilterInit & { now(): Millis }): EventBus {
+  const filter = createNamesakeFilter(init)
+  let timer: NodeJS.Timeout | undefined
+  const emit = (reports: readonly MemberReport[]): void => {
+    for (const { event, member } of reports) bus.publish({ type: 'members', event, members: [member] })
+    if (timer !== undefined || filter.nextAt() === Number.POSITIVE_INFINITY) return
+    timer = setTimeout(wake, Math.max(1, filter.nextAt() - init.now())).unref()
+  }
+  const wake = (): void => {
+    timer = undefined
+    emit(filter.due(init.now()))
+  }
+  return {
+    subscribe: bus.subscribe,
+    publish(published) {
+      if (published.type !== 'members') return bus.publish(published)
+      for (const member of published.members) emit(filter.take(init.now(), { event: published.event, member }))
+    },
+  }
+}

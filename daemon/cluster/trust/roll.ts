@@ -1,0 +1,116 @@
+import type { Logger } from 'pino'
+import * as z from 'zod'
+import { check, decode, encode, LIMITS, type NodeId, toFleetError } from '../../../protocol/index.ts'
+import type { Files } from '../../base/state/files.ts'
+
+const FILE = 'roll'
+export const BUCKETS = 256
+/** Checks only the form: an id on the roll admits nobody without its key and a certificate. */
+export const rollSchema = z.array(z.string().regex(/^[1-9A-HJ-NP-Za-km-z]{52}$/)).max(LIMITS.roll)
+/** Changes are saved at once, but after a save the next waits this long plus 1 ms per node, to keep writes rare. */
+const SAVE_PAUSE_MS = 50
+const SAVE_RETRY_MS = 10_000
+
+/**
+ * The ids of all nodes that have ever been members. A certificate cannot show whether it was made before its invite
+ * expired, since the invited host signs it, so this is what tells a member that returns from a new host.
+ */
+export interface Roll {
+  has(node: NodeId): boolean
+  /** Adds a node that this daemon lists as a member. If the roll is full, the oldest entry makes room. */
+  add(node: NodeId): void
+  /** Adds nodes from a peer's roll while there is room, so that a peer cannot displace any. Returns how many. */
+  merge(nodes: readonly NodeId[]): number
+  /** One checksum for each bucket of ids. */
+  summary(): readonly number[]
+  /** The ids in the buckets whose checksum differs from the one in `summary`, by bucket. */
+  differing(summary: readonly number[]): NodeId[][]
+}
+
+export async function openRoll(store: Pick<Files, 'readFile' | 'writeDurably'>, log: Logger): Promise<Roll> {
+  const nodes = new Set<NodeId>()
+  const sums = new Uint32Array(BUCKETS)
+  const toggle = (node: NodeId): void => {
+    sums[bucketOf(node)]! ^= checksumOf(node)
+  }
+  const insert = (node: NodeId): boolean => {
+    if (nodes.has(node) || nodes.size >= LIMITS.roll) return false
+    nodes.add(node)
+    toggle(node)
+    return true
+  }
+  for (const node of await load(store, log)) insert(node)
+  const changed = createSaver(store, nodes, log)
+
+  return {
+    has: node => nodes.has(node),
+    add(node) {
+      if (nodes.has(node)) return
+      if (nodes.size >= LIMITS.roll) {
+        const [oldest] = nodes
+        nodes.delete(oldest!)
+        toggle(oldest!)
+      }
+      insert(node)
+      changed()
+    },
+    merge(theirs) {
+      const added = theirs.filter(insert).length
+      if (added > 0) changed()
+      return added
+    },
+    summary: () => [...sums],
+    differing(summary) {
+      const buckets = new Map<number, NodeId[]>()
+      for (const [bucket, sum] of sums.entries()) if (sum !== summary[bucket]) buckets.set(bucket, [])
+      if (buckets.size > 0) for (const node of nodes) buckets.get(bucketOf(node))?.push(node)
+      return [...buckets.values()]
+    },
+  }
+}
+
+/** 32-bit FNV-1a. It only has to reveal differences: a peer could just as well withhold an id as hide it. */
+function checksumOf(node: NodeId): number {
+  let sum = 0x811c9dc5
+  for (let index = 0; index < node.length; index++) sum = Math.imul(sum ^ node.charCodeAt(index), 0x01000193)
+  return sum >>> 0
+}
+const bucketOf = (node: NodeId): number => checksumOf(node) % BUCKETS
+
+/** A damaged file does not stop the daemon, because every peer has a copy. */
+async function load(store: Pick<Files, 'readFile'>, log: Logger): Promise<readonly NodeId[]> {
+  try {
+    const bytes = await store.readFile(FILE)
+    if (bytes === undefined) return []
+    const parsed = check(rollSchema, decode(bytes, Number.MAX_SAFE_INTEGER))
+    if (parsed.success) return parsed.data as NodeId[]
+  } catch (error) {
+    if (toFleetError(error).code !== 'corrupt') throw error
+  }
+  log.warn(`state/${FILE}, the list of past members, is damaged; fetching it again from peers`)
+  return []
+}
+
+/** Returns the function to call after each change. */
+function createSaver(store: Pick<Files, 'writeDurably'>, nodes: ReadonlySet<NodeId>, log: Logger): () => void {
+  let isDirty = false
+  let isBusy = false
+  const save = async (): Promise<void> => {
+    isBusy = isDirty
+    if (!isDirty) return
+    isDirty = false
+    let pauseMs = SAVE_PAUSE_MS + nodes.size
+    try {
+      await store.writeDurably(FILE, encode([...nodes]))
+    } catch (error) {
+      log.warn({ err: error }, 'failed to save the list of past members; retrying')
+      isDirty = true
+      pauseMs += SAVE_RETRY_MS
+    }
+    setTimeout(save, pauseMs).unref()
+  }
+  return () => {
+    isDirty = true
+    if (!isBusy) void save()
+  }
+}

@@ -1,0 +1,33 @@
+// A rebuilt host joins with a new key under its old name, while its old identity is still listed.
+
+interface Named {
+  readonly name: string
+  readonly status: string
+}
+
+/** `away` is normal for an intermittent member, so it still bears its name. */
+export const isLiving = ({ status }: Pick<Named, 'status'>): boolean =>
+  status === 'alive' || status === 'suspect' || status === 'away'
+
+/** Drops the failed, overdue and left members whose name a living member bears. */
+export function withoutSuperseded<T extends Named>(members: readonly T[]): readonly T[] {
+  if (members.every(isLiving)) return members
+  const borne = new Set(members.filter(isLiving).map(({ name }) => name))
+  return members.filter(member => isLiving(member) || !borne.has(member.name))
+}
+
+/**
+ * The members that a name, an id, or a prefix of either refers to. An id finds any member. A name finds its living
+ * bearer if there is one, and a running one before one that is away.
+ */
+export function membersCalled<T extends Named & { readonly id: string }>(
+  members: readonly T[],
+  reference: string,
+): readonly T[] {
+  const running = new Set(members.filter(each => isLiving(each) && each.status !== 'away').map(({ name }) => name))
+  const bearers = new Set(withoutSuperseded(members).filter(each => each.status !== 'away' || !running.has(each.name)))
+  const matching = (test: (text: string) => boolean): readonly T[] =>
+    members.filter(member => test(member.id) || (bearers.has(member) && test(member.name)))
+  const exact = matching(text => text === reference)
+  return exact.length > 0 ? exact : matching(text => text.startsWith(reference))
+}

@@ -1,0 +1,49 @@
+import { expect, test } from 'vitest'
+import type { MembersEvent } from '../../../../daemon/cluster/event-bus.ts'
+import { createNamesakeFilter, type MemberReport } from '../../../../daemon/cluster/members/namesake-filter.ts'
+import { millis, type NodeId } from '../../../../protocol/index.ts'
+import { memberView } from '../../../support/members.ts'
+
+/** `web1` and `web2` are both named `web`. */
+const member = (id: string) => memberView(id.replace(/\d$/, ''), { id: id as NodeId })
+
+/** Feeds one event a second, then lets a minute pass. */
+function reported(...events: `${MembersEvent} ${string}`[]): string[] {
+  const filter = createNamesakeFilter({ self: member('self1'), find: member })
+  const reports: MemberReport[] = events.flatMap((text, second) => {
+    const [event, id] = text.split(' ') as [MembersEvent, string]
+    const now = millis(second * 1_000)
+    return [...filter.due(now), ...filter.take(now, { event, member: member(id) })]
+  })
+  reports.push(...filter.due(millis((events.length + 60) * 1_000)))
+  return reports.map(({ event, member }) => `${event} ${member.id}`)
+}
+
+test('an old identity that fails after its successor joined is never reported', () => {
+  expect(reported('join web1', 'join web2', 'failed web1', 'leave web1', 'reap web1', 'failed web2')).toEqual([
+    ...['join web1', 'join web2', 'failed web2'],
+  ])
+})
+
+test('an old identity that failed first is reported once, and not when it is reaped', () => {
+  expect(reported('join web1', 'failed web1', 'join web2', 'reap web1')).toEqual([
+    ...['join web1', 'failed web1', 'join web2'],
+  ])
+})
+
+test('the survivor is announced again if listeners have the address of the member that went', () => {
+  expect(reported('join web1', 'join web2', 'leave web2')).toEqual(['join web1', 'join web2', 'join web1'])
+})
+
+test('a daemon that starts reports a failure only once it has heard of all members', () => {
+  const others = ['join a', 'join b', 'join c', 'join d'] as const
+  expect(reported('failed web1', 'failed db1', ...others, 'join web2')).toEqual([...others, 'join web2', 'failed db1'])
+})
+
+test('a held failure is reported before the leave that follows it', () => {
+  expect(reported('failed db1', 'leave db1')).toEqual(['failed db1', 'leave db1'])
+})
+
+test('a rebuilt host does not report its own predecessor', () => {
+  expect(reported('failed self2', 'reap self2')).toEqual([])
+})
