@@ -61,13 +61,20 @@ export async function rollOut(context: Context, signer: Signer, rollout: Rollout
     { hosts, forceIfDenied: purpose !== undefined },
   )
   if (draft.down.length > 0) warn(context, alreadyDown(plan, draft.down))
-  const code = await signAndSubmit(context, signer, purpose === undefined ? plan : { ...plan, purpose }, options)
+  const code = await signAndSubmit(context, signer, withPurpose(plan, purpose), options)
   if (code !== PAUSED || !(await endFailedFirstRollout(context, signer, group, layer))) return code
   warn(
     context,
     `there is no earlier release to go back to, so the rollout was aborted; deploy a fixed release, or run "fleetctl undeploy ${layer}"`,
   )
   return 1
+}
+
+/** A restart binds only its roster, and leaves it to earlier plans which hosts must run the image. */
+function withPurpose(plan: Plan, purpose: Plan['purpose']): Plan {
+  if (purpose === undefined) return plan
+  const { select: _, ...rosterOnly } = plan
+  return { ...(purpose === 'restart' ? rosterOnly : plan), purpose }
 }
 
 /** A failed first rollout has nothing to go back to. It pauses, and would block every other rollout of its group. */

@@ -83,6 +83,7 @@ export function composePlan(draft: RolloutDraft, request: PlanRequest, context: 
     lineage: draft.lineage.map(({ image, version, barrier }) => ({ image, version, barrier })),
     reversible: draft.image.reversible,
     roster: roster.map(({ node }) => node),
+    ...(draft.select === undefined ? {} : { select: draft.select }),
     strategy,
     coordination: request.coordination ?? NO_GATES.coordination,
     canary: strategy === 'canary' ? Math.min(request.canary ?? 1, size) : 0,
@@ -255,9 +256,10 @@ function assertPossible(draft: RolloutDraft, request: PlanRequest): void {
 }
 
 /**
- * Orders the roster. Drained hosts go last, since a drained canary proves nothing. The rest are sorted by the
- * --order-by tag (numerically, untagged last), then tainted first. Zones alternate, so that canaries and waves span
- * zones. Ties go by sha256(image|generation|node), so that each plan starts with different hosts.
+ * Orders the roster. Drained hosts go last, since a drained canary proves nothing, and failing hosts first, since they
+ * cost no capacity. The rest are sorted by the --order-by tag (numerically, untagged last), then tainted first. Zones
+ * alternate, so that canaries and waves span zones. Ties go by sha256(image|generation|node), so that each plan starts
+ * with different hosts.
  */
 function orderRoster(
   { image, generation, roster }: RolloutDraft,
@@ -272,9 +274,10 @@ function orderRoster(
       const key = JSON.stringify([tag, entry.zone])
       const turn = turns.get(key) ?? 0
       turns.set(key, turn + 1)
-      return { entry, tag, turn, at, clean: Number(entry.taint.length === 0), drained: Number(entry.drained) }
+      const rank = entry.drained ? 2 : entry.failing === true ? 0 : 1
+      return { entry, tag, turn, at, rank, clean: Number(entry.taint.length === 0) }
     })
-    .sort((a, b) => a.drained - b.drained || byTag(a.tag, b.tag) || a.clean - b.clean || a.turn - b.turn || a.at - b.at)
+    .sort((a, b) => a.rank - b.rank || byTag(a.tag, b.tag) || a.clean - b.clean || a.turn - b.turn || a.at - b.at)
     .map(({ entry }) => entry)
 }
 

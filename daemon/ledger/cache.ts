@@ -24,6 +24,7 @@ import {
   type LedgerAction,
   type LedgerValue,
   type ProposerOutcome,
+  refersTo,
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { Trust } from '../cluster/trust/index.ts'
@@ -61,7 +62,7 @@ export interface GroupLedgers {
   read(group: string, signal: AbortSignal): Promise<LedgerValue | null>
   /** The last known value, which may be stale. Undefined until one is known. */
   known(group: string): LedgerValue | undefined
-  /** Whether the last known value of the plan's group names this plan. */
+  /** Whether the last known value of the plan's group refers to this plan, now or in its history. */
   isCurrent(plan: Statement<Plan>): boolean
   /** Starts to poll this group's ledger. False if it is polled already. */
   follow(group: string): boolean
@@ -309,7 +310,7 @@ export function createLedgerCache(init: LedgerCacheInit): LedgerCache {
 
   return {
     known: group => values.get(group),
-    isCurrent: ({ id, body }) => values.get(body.group)?.plan === id,
+    isCurrent: ({ id, body }) => values.has(body.group) && refersTo(values.get(body.group)!, id),
     read,
     async propose(group, action, signal) {
       const began = now()

@@ -38,8 +38,8 @@ export function createLedger(node: NodeContext, holdsPermit: () => boolean, vote
   const plans: Plans = createPlans({
     onAdded(plan) {
       const value = cache.known(plan.body.group)
-      if (value?.plan === plan.id) values.emit(value)
-      else host.reconcile()
+      if (value !== undefined && cache.isCurrent(plan)) values.emit(value)
+      if (value?.plan !== plan.id) host.reconcile()
     },
     onEvicted: plan => directory.members()?.dropDocument(encodeDocument('plan', plan.bytes)),
     // At startup no ledger is known and no document can be dropped, so keep all. The next new plan evicts the excess.

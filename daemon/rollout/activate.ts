@@ -99,9 +99,9 @@ export function createActivation(
 }
 
 /** Only a step forward applies the configured run settings. A rollback or a repair keeps those that the image had. */
-function flipOptions({ intent, plan }: Readonly<SharedLayerState>, layer: string): FlipOptions {
+function flipOptions({ intent, planOf }: Readonly<SharedLayerState>, layer: string): FlipOptions {
   if (intent?.act !== 'replace') return {}
-  const own = plan?.id === intent.plan ? plan : undefined
+  const own = planOf(intent.plan)
   const isForward = intent.kind === 'replace' && intent.failure === null
   return {
     within: intent.deadline,

@@ -1,5 +1,6 @@
 import type { Coordination, Digest, LayerStatus, NodeId } from '../../protocol/index.ts'
 import { type LedgerValue, settled } from '../../rollout/index.ts'
+import { failingLayers } from '../cluster/members/directory.ts'
 import type { MemberLookup } from '../cluster/members/lookup.ts'
 
 type Member = ReturnType<MemberLookup['all']>[number]
@@ -20,6 +21,7 @@ export interface Draft {
     digest: Digest | null
     version: string | null
     taint: readonly string[]
+    failing: boolean
     drained: boolean
     /** The host is replaced by launching a successor first. */
     surges: boolean
@@ -93,6 +95,7 @@ export function draftOf(
         digest: running!.digest,
         version: running!.version,
         taint: member.taint,
+        failing: failingLayers(member).includes(layer),
         drained,
         surges: running!.surges === true,
         layers: Object.fromEntries(member.layers.map(status => [status.layer, status.digest])),

@@ -1,9 +1,9 @@
 import type { Logger } from 'pino'
 import type { Digest, Millis, NodeId, Plan, Random, Statement } from '../../protocol/index.ts'
-import type { Intent } from '../../rollout/index.ts'
+import type { Intent, KnownPlans } from '../../rollout/index.ts'
 import type { AuditWriter } from '../cluster/audit/index.ts'
 import type { Driver } from '../host/drivers/index.ts'
-import type { HostLedger } from '../ledger/index.ts'
+import type { EffectiveLedger, HostLedger } from '../ledger/index.ts'
 import type { Consents } from './consents.ts'
 import type { HostLock } from './host-lock.ts'
 import type { IntentStore } from './intent-store.ts'
@@ -45,12 +45,22 @@ export interface LayerHost {
   onRetired(): void
 }
 
+/** The ledger that a host follows, as its layers get it. */
+export interface ObservedLedger extends EffectiveLedger {
+  /** Absent for a local ledger, under which the host follows only the current plan. */
+  readonly plans?: KnownPlans
+  /** The roster entry of a host that is gone, if this one is to try the image in its place. */
+  readonly standsIn?: NodeId | undefined
+}
+
 /** State that the parts of a layer share. Only layer.ts writes it. */
 export interface SharedLayerState {
   /** The stored intent: what the layer does under its permit. */
   intent: Intent | null
   /** The ledger's current plan. */
   plan: Statement<Plan> | undefined
-  /** Added to proposals. `seat` is the predecessor whose roster position this node has inherited. */
+  /** Looks up a plan of the ledger's generations. */
+  planOf(id: Digest): Statement<Plan> | undefined
+  /** Added to proposals. `seat` is the roster position that this node has inherited or stands in for. */
   position: { readonly seat?: NodeId }
 }

@@ -1,19 +1,20 @@
 import { isDeepStrictEqual } from 'node:util'
 import { LIMITS, type Millis, toFleetError } from '../../protocol/index.ts'
-import { isHostPermit, type ReplacementEffect, type ReplacementInput } from '../../rollout/index.ts'
+import { isHostPermit, type LedgerAction, type ReplacementEffect, type ReplacementInput } from '../../rollout/index.ts'
 import { pause } from '../base/time-limit.ts'
 import type { LayerAudit } from './layer-audit.ts'
 import type { LayerInit, SharedLayerState } from './layer-init.ts'
 
 type Effect<Type extends ReplacementEffect['type']> = Extract<ReplacementEffect, { type: Type }>
 
+export type PermitRequest = Effect<'ask-permit'>
 type Report = Effect<'already' | 'unwell'>
 
 const REPORT_RETRY_MS = 30_000
 
 /** Turns a replacement machine's effects into ledger proposals, and their outcomes into inputs. */
 export interface LayerLedger {
-  askPermit(renewing: boolean): Promise<ReplacementInput>
+  askPermit(request: PermitRequest): Promise<ReplacementInput>
   /** Reads the permit by quorum, to check that it is still held. */
   reread(token: number | null, asked: Millis): Promise<ReplacementInput>
   release(release: Effect<'release'>): Promise<ReplacementInput>
@@ -33,10 +34,13 @@ export function createLayerLedger(
   let loggedToken: number | undefined
   let pending: Report | undefined
   return {
-    async askPermit(renewing) {
-      const unavailable = init.members.unavailable(renewing)
-      const renew = renewing ? ({ renew: true } as const) : {}
-      const grant = { type: 'grant', node, ...shared.position, zone, unavailable, ...renew, now: now() } as const
+    async askPermit({ converges, failing }) {
+      const grant: LedgerAction = {
+        ...{ type: 'grant', node, zone, now: now() },
+        unavailable: failing ? [] : init.members.unavailable(driver),
+        ...(converges ? { converge: layer } : shared.position),
+        ...(failing ? { failing } : {}),
+      }
       // Turn every error into an answer: the machine retries only after it gets one.
       const answer = await ledger
         .propose(grant, signal)

@@ -2,8 +2,8 @@ import type { Digest } from '../../protocol/index.ts'
 import { createListeners } from '../base/listeners.ts'
 import type { Driver } from '../host/drivers/index.ts'
 import type { RetentionReason } from '../images/index.ts'
-import type { EffectiveLedger } from '../ledger/index.ts'
 import type { Layer } from './layer.ts'
+import type { ObservedLedger } from './layer-init.ts'
 
 /** The layers of this host with their drivers. It grows when a release creates a layer. */
 export interface LayerSet {
@@ -14,8 +14,8 @@ export interface LayerSet {
   /** Call when all layers that exist at startup have been added. */
   markLoaded(): void
   /** Passes the effective ledger to every layer, and then to the subscribers. */
-  observe(effective: EffectiveLedger): void
-  subscribe(listener: (effective: EffectiveLedger) => void): void
+  observe(effective: ObservedLedger): void
+  subscribe(listener: (effective: ObservedLedger) => void): void
   /** Passes the last observed ledger to a layer that was added after it. */
   catchUp(layer: Layer): void
   consentChanged(): void
@@ -33,8 +33,8 @@ export interface LayerSet {
 export function createLayerSet(): LayerSet {
   const all: Layer[] = []
   const drivers = new Map<string, Driver>()
-  const observations = createListeners<[EffectiveLedger]>()
-  let last: EffectiveLedger | undefined
+  const observations = createListeners<[ObservedLedger]>()
+  let last: ObservedLedger | undefined
   let isLoaded = false
   const others = (name: string): Layer[] => all.filter(layer => layer.name !== name)
 
@@ -63,12 +63,12 @@ export function createLayerSet(): LayerSet {
     },
     observe(effective) {
       last = effective
-      for (const layer of all) layer.observe(effective.value, effective.plan)
+      for (const layer of all) layer.observe(effective)
       observations.emit(effective)
     },
     subscribe: observations.subscribe,
     catchUp(layer) {
-      if (last !== undefined) layer.observe(last.value, last.plan)
+      if (last !== undefined) layer.observe(last)
     },
     consentChanged() {
       for (const layer of all) layer.consentChanged()

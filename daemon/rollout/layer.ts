@@ -1,18 +1,9 @@
 import { isDeepStrictEqual } from 'node:util'
-import {
-  type Digest,
-  type Health,
-  type HostProgress,
-  type LayerStatus,
-  type Plan,
-  type Statement,
-  toFleetError,
-} from '../../protocol/index.ts'
+import { type Digest, type Health, type HostProgress, type LayerStatus, toFleetError } from '../../protocol/index.ts'
 import {
   type Consent,
   createReplacement,
   type Intent,
-  type LedgerValue,
   nextDue,
   type Permit,
   type ReplacementEffect,
@@ -22,8 +13,8 @@ import { createWakeTimer } from '../base/wake-timer.ts'
 import type { HookAnswer } from '../host/drivers/index.ts'
 import { createActivation, forced } from './activate.ts'
 import { createLayerAudit } from './layer-audit.ts'
-import type { LayerInit, SharedLayerState } from './layer-init.ts'
-import { createLayerLedger } from './layer-ledger.ts'
+import type { LayerInit, ObservedLedger, SharedLayerState } from './layer-init.ts'
+import { createLayerLedger, type PermitRequest } from './layer-ledger.ts'
 import { markOfLayer, restartPlanOf } from './layer-mark.ts'
 import { createLayerProgress } from './layer-progress.ts'
 import { createMarkedSlot } from './marked-slot.ts'
@@ -45,7 +36,7 @@ export interface LayerView {
   previous(): { readonly digest: Digest; readonly version: string | null } | null
   /** The layer was created for a release and has nothing to run, so the host no longer reports it. */
   isGone(): boolean
-  /** No replacement is in progress, so no permit belongs to this layer. */
+  /** No replacement is in progress or about to start, so no permit belongs to this layer. */
   idle(): boolean
   holdsPermit(): boolean
   /** The image being staged, which must not be garbage-collected. */
@@ -57,7 +48,9 @@ export interface Layer extends LayerView {
   start(): void
   stop(): Promise<void>
   /** Takes a cached ledger value. That can start a replacement, but never counts as a grant. */
-  observe(value: LedgerValue, plan: Statement<Plan> | undefined): void
+  observe(ledger: ObservedLedger): void
+  /** Gives up the layer's permit, and asks for no other. Call before the host leaves the fleet. */
+  leave(): void
   /** Call when the marks of the current slot have changed, or one has become due. */
   marksChanged(): void
   /** Call when the operators' consent, or the need for it, may have changed. */
@@ -126,11 +119,11 @@ export function createLayer(init: LayerInit): Layer {
   }
   const siblingsChanged = (): void => input({ type: 'beside', layers: host.siblings() })
 
-  const shared: SharedLayerState = { intent: intents.initial, plan: undefined, position: {} }
+  const shared: SharedLayerState = { intent: intents.initial, plan: undefined, planOf: () => undefined, position: {} }
   const audit = createLayerAudit(init, shared)
   const keepMarked = createMarkedSlot(init)
   const progress = createLayerProgress(driver, now)
-  const staging = createStaging(init, shared, { audit, progress, keepMarked }, signal)
+  const staging = createStaging(init, { audit, progress, keepMarked }, signal)
   const ledger = createLayerLedger(init, shared, audit, signal)
   const onFlipped = (): void => {
     checkMarks()
@@ -168,7 +161,10 @@ export function createLayer(init: LayerInit): Layer {
         return
       case 'stage':
         return spawn(async () => {
-          const result = await staging.stage(effect.image)
+          const result = await staging.stage(
+            effect.image,
+            effect.plan === null ? undefined : shared.planOf(effect.plan),
+          )
           // The image's requirements are checked against what the other layers run now.
           if (result?.type === 'staged') siblingsChanged()
           return result
@@ -179,7 +175,7 @@ export function createLayer(init: LayerInit): Layer {
           ...forced(await driver.ready(effect.image, signal), driver, shared),
         }))
       case 'ask-permit':
-        return spawn(() => askPermit(effect.renew))
+        return spawn(() => askPermit(effect))
       case 'persist-intent':
         return spawn(() => persist(effect.intent))
       case 'drain':
@@ -212,11 +208,11 @@ export function createLayer(init: LayerInit): Layer {
     }
   }
 
-  const askPermit = async (renewing: boolean): Promise<ReplacementInput> => {
+  const askPermit = async (request: PermitRequest): Promise<ReplacementInput> => {
     const reason = hostLock.take(layer)
     if (reason !== undefined) return { type: 'not-granted', refusal: { refused: 'turn', reason }, reason }
     asking = true
-    return ledger.askPermit(renewing)
+    return ledger.askPermit(request)
   }
 
   const persist = async (intent: Intent | null): Promise<ReplacementInput | undefined> => {
@@ -260,17 +256,19 @@ export function createLayer(init: LayerInit): Layer {
       markTimer.cancel()
       await Promise.allSettled(running)
     },
-    observe(value, plan) {
+    leave: () => input({ type: 'leaving' }),
+    observe({ value, plan, plans, standsIn }) {
       const isNew = plan?.id !== shared.plan?.id
       shared.plan = plan
+      shared.planOf = id => (id === plan?.id ? plan : plans?.(id)?.plan)
       if (isNew) {
         progress.reset()
         input({ type: 'marked', mark: markOfLayer(driver, restartPlanOf(plan, layer), now()) })
       }
       consentChanged()
-      const seat = init.members.inheritedPosition(plan)
+      const seat = init.members.inheritedPosition(plan) ?? standsIn
       shared.position = seat === undefined ? {} : { seat }
-      input({ type: 'ledger', value, plan, seat })
+      input({ type: 'ledger', value, plan, plans, seat })
     },
     status() {
       const digest = driver.current().digest ?? null
@@ -294,7 +292,7 @@ export function createLayer(init: LayerInit): Layer {
     marksChanged: checkMarks,
     consentChanged,
     siblingsChanged,
-    idle: () => machine.view().stage === 'idle',
+    idle: () => machine.view().needsNoPermit,
     holdsPermit: () => machine.view().token !== null,
     releaseOrphaned(permit) {
       if (hostLock.take(layer) === undefined) input({ type: 'forgotten', permit })

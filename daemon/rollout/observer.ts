@@ -1,15 +1,20 @@
-import type { Digest } from '../../protocol/index.ts'
-import { isHostPermit, type LedgerValue } from '../../rollout/index.ts'
+import type { Digest, Plan } from '../../protocol/index.ts'
+import { generationsOf, isHostPermit, type LedgerValue, skippable, vacantSeat } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { phaseChanged, planAccepted } from '../ledger/audit-entries.ts'
 import type { EffectiveLedger, Ledger } from '../ledger/index.ts'
+import { createPresence } from './absences.ts'
 import type { Drains } from './drains.ts'
 import type { HostLock } from './host-lock.ts'
+import type { ObservedLedger } from './layer-init.ts'
 import type { LayerSet } from './layer-set.ts'
+import { createPlanSelection } from './plan-selection.ts'
 import { createRolloutTimers } from './rollout-timers.ts'
 
-const RELEASE_TIMEOUT_MS = 5_000
+const PROPOSE_TIMEOUT_MS = 5_000
+/** How many skipped hosts a log entry names. */
+const MAX_NAMED = 20
 
 /** Subscribes to the ledger, and passes its values to the layers, the drain, the rollout timers and the audit log. */
 export interface LedgerObserver {
@@ -41,14 +46,19 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
     },
     ...{ members, now: latest, random, log },
   })
+  const plansFor = createPlanSelection(plans, updateLayers)
+  const presence = createPresence(members, now)
+  /** The groups for which a `skip` is being proposed. */
+  const skipping = new Set<string>()
   const requestedPlans = new Set<Digest>()
   let audited = init.audited
   let last: { readonly value: LedgerValue; readonly plan: Digest | undefined } | undefined
 
   function observe(value: LedgerValue): void {
-    requestMissingPlan(value)
-    if (value.group !== node.labels().group) return
+    requestMissingPlans(value)
     const plan = value.plan === null ? undefined : plans.get(value.plan)
+    if (plan !== undefined && value.voters.includes(network.self)) skipAbsent(value, plan.body)
+    if (value.group !== node.labels().group) return
     updateLayers()
     drains.observe(value)
     groupTimers.observe(value, plan)
@@ -66,18 +76,47 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
     host.reconcile()
   }
 
-  /** This node may have refused the plan earlier, because the current policy would not let it start. */
-  function requestMissingPlan({ plan }: LedgerValue): void {
-    if (plan === null || requestedPlans.has(plan) || plans.get(plan) !== undefined) return
-    requestedPlans.add(plan)
-    members.members()?.retryRejected()
+  /** This node may have refused a plan because the current policy would not let it start, or dropped it as too old. */
+  function requestMissingPlans(value: LedgerValue): void {
+    const missing = generationsOf(value).filter(
+      ({ plan }) => plans.get(plan) === undefined && !requestedPlans.has(plan),
+    )
+    for (const { plan } of missing) requestedPlans.add(plan)
+    if (missing.length > 0) members.members()?.retryRejected()
+  }
+
+  /** The ledger's value is repeated every few seconds during a rollout, so this needs no timer. */
+  function skipAbsent(value: LedgerValue, plan: Plan): void {
+    const { group, generation } = value
+    const nodes = skippable(value, plan).filter(presence(plan).isGone)
+    if (nodes.length === 0 || skipping.has(group)) return
+    skipping.add(group)
+    ledger
+      .propose(group, { type: 'skip', nodes, generation, now: now() }, timeLimit(PROPOSE_TIMEOUT_MS))
+      .then(({ type }) => {
+        const names = nodes.slice(0, MAX_NAMED).map(id => members.find(id)?.name ?? id)
+        if (type === 'committed')
+          log.info(
+            { group, generation, nodes: names },
+            `generation ${generation} no longer waits for hosts that are gone`,
+          )
+      })
+      .catch(error => log.debug({ group, err: error }, 'failed to skip hosts that are gone; will retry'))
+      .finally(() => skipping.delete(group))
   }
 
   function updateLayers(): void {
     const effective = host.effective()
     if (effective === undefined) return
     auditProgress(effective)
-    layers.observe(effective)
+    // A local ledger has missed the group's other plans, so its targets may be outdated.
+    layers.observe(host.local() === undefined ? inGroup(effective) : effective)
+  }
+
+  function inGroup({ value, plan }: EffectiveLedger): ObservedLedger {
+    const known = plansFor(node.labels().tags)
+    const self = { node: network.self, selected: plan !== undefined && known(plan.id)?.selects === true }
+    return { value, plan, plans: known, standsIn: plan && vacantSeat(value, plan.body, self, presence(plan.body)) }
   }
 
   function auditProgress({ value, plan }: EffectiveLedger): void {
@@ -103,7 +142,7 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
     host
       .propose(
         { type: 'release', node: network.self, token, outcome: 'skipped', reason, now: now() },
-        timeLimit(RELEASE_TIMEOUT_MS),
+        timeLimit(PROPOSE_TIMEOUT_MS),
       )
       .catch(error => log.debug({ err: error }, 'failed to release an unused permit; will retry'))
   }

@@ -37,7 +37,7 @@ export function createRosterPosition(
 }
 
 /** The hosts that this one replaced, newest first, as far as the member list has them. */
-function* predecessors(node: NodeId, members: Pick<MemberLookup, 'find'>): Iterable<NodeId> {
+export function* predecessors(node: NodeId, members: Pick<MemberLookup, 'find'>): Iterable<NodeId> {
   const line = [node]
   for (let at = members.find(node)?.replaces?.node; at !== undefined && !line.includes(at); ) {
     yield at

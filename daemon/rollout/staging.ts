@@ -1,20 +1,19 @@
-import { type Digest, toFleetError } from '../../protocol/index.ts'
+import { type Digest, type Plan, type Statement, toFleetError } from '../../protocol/index.ts'
 import type { ReplacementInput } from '../../rollout/index.ts'
 import type { LayerAudit } from './layer-audit.ts'
-import type { LayerInit, SharedLayerState } from './layer-init.ts'
+import type { LayerInit } from './layer-init.ts'
 import type { LayerProgress } from './layer-progress.ts'
 
 /** Fetches an image and unpacks it into a spare slot. A request for another image cancels the one in progress. */
 export interface LayerStaging {
   /** Undefined if the image is already being staged, or staging was cancelled. */
-  stage(image: Digest): Promise<ReplacementInput | undefined>
+  stage(image: Digest, plan: Statement<Plan> | undefined): Promise<ReplacementInput | undefined>
   /** The fraction of the image that has been fetched; 1 when idle. */
   progress(): number
 }
 
 export function createStaging(
   init: LayerInit,
-  shared: Readonly<SharedLayerState>,
   parts: { audit: LayerAudit; progress: LayerProgress; keepMarked: (signal: AbortSignal) => Promise<void> },
   signal: AbortSignal,
 ): LayerStaging {
@@ -23,7 +22,7 @@ export function createStaging(
   let progress = 1
   let staging: { image: Digest; abort: AbortController } | undefined
   return {
-    async stage(image) {
+    async stage(image, plan) {
       if (staging !== undefined) {
         if (staging.image === image) return undefined
         staging.abort.abort()
@@ -41,7 +40,7 @@ export function createStaging(
           init.host.onChange()
         })
         step = 'unpack'
-        init.images.authorize(image, shared.plan)
+        init.images.authorize(image, plan)
         parts.progress.unpacking()
         await keepMarked(either)
         await init.evidence.replicated()

@@ -3,7 +3,7 @@ import { LIMITS } from '../limits.ts'
 import { PHASES } from '../phase.ts'
 import { counter, digest, label, nodeId, time } from '../statements/fields.ts'
 import { recoverySchema } from '../statements/recovery.ts'
-import { coordination, strategy } from '../statements/rollout.ts'
+import { coordination, selectorSchema, strategy } from '../statements/rollout.ts'
 import { imageRef, list } from './fields.ts'
 
 const phase = z.enum(PHASES)
@@ -142,6 +142,8 @@ export const draftSchema = z.object({
       zone: label,
       /** The node's taints. Tainted nodes are replaced first. */
       taint: list(z.string()),
+      /** The layer fails its checks on this node, which therefore goes first. */
+      failing: z.boolean().optional(),
       /** A drained node is skipped, and is replaced when it returns to service. */
       drained: z.boolean(),
       /** The image that the node runs now. */
@@ -151,6 +153,8 @@ export const draftSchema = z.object({
       surges: z.boolean().default(false),
     }),
   ),
+  /** The plan's `select`. Absent if hosts could not evaluate the patterns; the plan then binds only its roster. */
+  select: selectorSchema.optional(),
   /** Members of the group that the plan leaves out, and why. */
   excluded: list(z.object({ node: nodeId, name: label, reason: z.string() })),
   /** How many members of the group have the layer but do not match `select`. */

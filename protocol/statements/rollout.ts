@@ -66,6 +66,11 @@ export const NO_GATES: {
   coordination: 'group',
 }
 
+/** Tags that a host must have, each with an RE2 pattern for its whole value. Empty selects every host. */
+export const selectorSchema = z
+  .array(z.tuple([z.string().max(LIMITS.tagKey), z.string().max(LIMITS.tagPattern)]))
+  .max(2 * LIMITS.tagPatterns)
+
 /** A signed rollout: which layer of which nodes moves to which image, and how. */
 export const planSchema = z
   .object({
@@ -87,6 +92,11 @@ export const planSchema = z
     reversible: z.boolean().default(true),
     /** The plan's nodes in rollout order. The first `canary` of them are the canaries. */
     roster: z.array(nodeId).min(1).max(LIMITS.roster),
+    /**
+     * The members that must run the image once the plan is done, whether or not the roster names them. Without it, the
+     * plan binds only its roster: so do restarts, and all plans of fleetd 0.1.
+     */
+    select: selectorSchema.optional(),
     strategy,
     coordination: coordination.default(NO_GATES.coordination),
     /** How many go first and must all be healthy before any other. 0 with strategy `rolling`. */
@@ -111,7 +121,7 @@ export const planSchema = z
     progressDeadline: z.number().int().min(1).default(NO_GATES.progressDeadline),
     /** The rollout rolls back when this many nodes have failed, or any canary has. */
     maxFailed: z.number().int().min(1),
-    /** No step of the plan is taken after this time. */
+    /** The rollout goes no further after this time. A target that it has completed does not expire. */
     notAfter: time,
     /** Activates the image even where its digest was denied before. */
     force: z.boolean(),

@@ -121,7 +121,9 @@ function accept(
     if (isRefusal(result)) return { state, reply: { type: 'illegal', reason: result.reason } }
     const objection = localRejection(change.action, result, plan?.body, context)
     if (objection !== undefined) return { state, reply: { type: 'illegal', reason: objection } }
-    if (!isDeepStrictEqual(result, value))
+    // A proposer of fleetd 0.1 does not know the field `older`.
+    const { older: _, ...withoutOlder } = result
+    if (!isDeepStrictEqual(value.older === undefined ? withoutOlder : result, value))
       return {
         state,
         reply: {

@@ -1,5 +1,6 @@
 import type { Digest, Millis, NodeId, Plan } from '../../protocol/index.ts'
 import { clearBit, countBits, emptyBits, hasBit, setBit } from './bits.ts'
+import { skip } from './departures.ts'
 import { grantPermit } from './grant-permit.ts'
 import { appendHistory } from './history.ts'
 import { isRefusal, refuse } from './refusal.ts'
@@ -10,6 +11,7 @@ import {
   cannotRollBack,
   hasFailed,
   isBehind,
+  isForward,
   isOver,
   limitReached,
   nextStage,
@@ -97,6 +99,8 @@ function transition(value: LedgerValue, action: LedgerAction, plan: Plan | undef
       return recordAlreadyUpdated(value, action, plan)
     case 'unwell':
       return recordUnhealthy(value, action, plan)
+    case 'skip':
+      return skip(value, action, plan)
     case 'soaked':
       return endSoak(value, action.now, plan)
     case 'stall':
@@ -168,7 +172,7 @@ function start(before: LedgerValue, { plan, now }: Extract<LedgerAction, { type:
     ok: emptyBits(count),
     failed: emptyBits(count),
     writtenOff,
-    history: appendHistory(value, plan, now),
+    ...appendHistory(value, plan, now),
     progressAt: now,
   }
   // The canaries may all have been written off.
@@ -230,9 +234,6 @@ function fail(value: LedgerValue, plan: Plan, index: number, reason: string): Le
   }
   return advance({ ...failed, denied, phase: 'reversing', resumeTo: null, reason: why }, plan)
 }
-
-const isForward = (phase: LedgerValue['phase']): boolean =>
-  phase === 'canary' || phase === 'rolling' || phase === 'soaking'
 
 function recordUnhealthy(
   value: LedgerValue,

@@ -9,8 +9,8 @@ export const MAX_PERMITS = 250
 
 /**
  * Refuses a permit that would exceed the group's budget (K) or the zone cap. Both count permit holders of any
- * generation, plus members that the requester sees as down, including those outside the plan (a node that was down at
- * drafting time is not in the roster). Written-off nodes do not count.
+ * generation, plus members that the requester sees as not serving, whether or not the roster names them.
+ * Written-off nodes do not count.
  */
 export function overBudget(
   value: LedgerValue,

@@ -3,7 +3,7 @@ import { hasBit } from './bits.ts'
 import { budgetOutsideRollout, overBudget } from './budget.ts'
 import { refuse } from './refusal.ts'
 import { seatOf } from './seat.ts'
-import { advance, hasFailed, isBehind, isOver, limitReached, settled, stageEnd, stagesOf } from './stages.ts'
+import { advance, hasFailed, isBehind, isForward, isOver, limitReached, settled, stageEnd, stagesOf } from './stages.ts'
 import { isHostPermit, type LedgerAction, type LedgerValue, type Permit, type Refusal } from './value.ts'
 
 /**
@@ -43,18 +43,20 @@ export function grantPermit(
   if (value.fenced.includes(node)) return refuse('fenced', 'this node was written off; it must rejoin as a new node')
   if (whole !== undefined) return grantHost(value, action, whole, plan)
   if (plan === undefined) return refuse('phase', 'the ledger has no plan')
+  const request = action.failing === true ? { ...action, unavailable: [] } : action
+  if (action.converge !== undefined) return grantConvergence(value, request, plan)
   const index = plan.roster.indexOf(seat)
   if (index < 0) return refuse('not-in-roster', `plan ${plan.generation} does not name this node`)
   const other = value.permits.find(permit => seatOf(permit) === seat)
   if (other !== undefined) return refuse('turn', `another host holds permit ${other.token} for this roster position`)
-  const kind = action.renew === true ? renewal(value) : permitKindFor(value, plan, index)
+  const kind = action.renew === true ? renewal(value) : permitKindFor(value, plan, index, action.failing === true)
   if (typeof kind !== 'string') return kind
   if (kind !== 'renew' && value.local)
     return refuse('turn', `plan ${plan.generation} uses local coordination: each node grants its own permit`)
   if (kind === 'replace' && hasFailed(value, plan)) return refuse('denied', limitReached(plan))
   if (kind === 'replace' && now > plan.notAfter)
     return refuse('expired', `plan ${plan.generation} expired on ${new Date(plan.notAfter).toISOString()}`)
-  const over = overBudget(value, plan, action, kind === 'renew' ? budgetOutsideRollout(plan) : plan.maxUnavailable)
+  const over = overBudget(value, plan, request, kind === 'renew' ? budgetOutsideRollout(plan) : plan.maxUnavailable)
   return over ?? withPermit(value, { node, zone, kind, since: now, ...(seat === node ? {} : { seat }) })
 }
 
@@ -83,6 +85,24 @@ function grantHost(
   return over ?? withPermit(value, { node, zone, since: now, ...whole })
 }
 
+/**
+ * Grants a permit to converge or to reinstall, to any member. A serving host waits for a rollout of the same layer to
+ * finish, and for a rollback of any other. The host itself checks the target, its selector and its windows.
+ */
+function grantConvergence(
+  value: LedgerValue,
+  action: Extract<LedgerAction, { type: 'grant' }>,
+  plan: Plan,
+): LedgerValue | Refusal {
+  const { node, zone, converge, failing, now } = action
+  const { phase } = settled(value)
+  if (phase === 'paused') return refuse('phase', `the rollout is paused: ${value.reason}`)
+  const waits = converge === plan.layer ? isForward(phase) : phase === 'reversing'
+  if (waits && failing !== true) return refuse('turn', `waiting for generation ${value.generation}, which is ${phase}`)
+  const over = overBudget(value, plan, action, budgetOutsideRollout(plan))
+  return over ?? withPermit(value, { node, zone, kind: 'renew', since: now })
+}
+
 const withPermit = (value: LedgerValue, permit: Omit<Permit, 'token' | 'generation'>): LedgerValue => ({
   ...value,
   nextToken: value.nextToken + 1,
@@ -90,7 +110,7 @@ const withPermit = (value: LedgerValue, permit: Omit<Permit, 'token' | 'generati
   progressAt: permit.since,
 })
 
-/** A tainted node is reinstalled only between generations. During one, the rollout replaces it anyway. */
+/** fleetd 0.1 reinstalls a tainted slot only between generations. */
 function renewal(value: LedgerValue): 'renew' | Refusal {
   return value.phase === 'done' || value.phase === 'rolled-back'
     ? 'renew'
@@ -98,13 +118,13 @@ function renewal(value: LedgerValue): 'renew' | Refusal {
 }
 
 /** The kind of permit that this roster member may have in the current phase, or the refusal. */
-function permitKindFor(value: LedgerValue, plan: Plan, index: number): Permit['kind'] | Refusal {
+function permitKindFor(value: LedgerValue, plan: Plan, index: number, failing: boolean): Permit['kind'] | Refusal {
   switch (value.phase) {
     case 'canary':
     case 'rolling':
       if (hasBit(value.ok, index)) return refuse('unchanged', 'the node is already updated in this generation')
       if (hasBit(value.failed, index)) return refuse('turn', 'the node failed in this generation')
-      if (index < stageEnd(value, plan)) return 'replace'
+      if (failing || index < stageEnd(value, plan)) return 'replace'
       return refuse(
         'turn',
         value.phase === 'canary'

@@ -1,18 +1,52 @@
-import type { Millis, Plan, Statement } from '../../protocol/index.ts'
+import type { Digest, Millis, Plan, Statement } from '../../protocol/index.ts'
 import { countSettled } from './stages.ts'
-import type { HistoryEntry, LedgerValue } from './value.ts'
+import type { Generation, HistoryEntry, LedgerValue } from './value.ts'
 
 /** How many generations a ledger remembers. The oldest is dropped first. */
 export const MAX_HISTORY = 16
 /** Characters kept of a finished generation's reason. */
 const MAX_REASON = 200
 
+/** How many generations `older` keeps, over all layers. The oldest is dropped first. */
+export const MAX_OLDER = 48
+
 /** The history after `plan` starts: closes the previous generation's entry and appends a new one. */
-export function appendHistory(value: LedgerValue, plan: Statement<Plan>, now: Millis): readonly HistoryEntry[] {
+export function appendHistory(
+  value: LedgerValue,
+  plan: Statement<Plan>,
+  now: Millis,
+): Pick<LedgerValue, 'history' | 'older'> {
   const { generation, layer, image, version } = plan.body
   const before = value.history.map(past => (past.end === null ? { ...past, end: endOf(value) } : past))
   const next: HistoryEntry = { generation, plan: plan.id, layer, image, version, since: now, end: null }
-  return [...before, next].slice(-MAX_HISTORY)
+  const history = [...before, next].slice(-MAX_HISTORY)
+  const older = decisive(value).filter(past => past.generation < history[0]!.generation)
+  return older.length === 0 && value.older === undefined ? { history } : { history, older: older.slice(-MAX_OLDER) }
+}
+
+/** Every generation that the value remembers, oldest first. */
+export const generationsOf = ({ older = [], history, phase }: LedgerValue): Generation[] => [
+  ...older,
+  ...history.map(({ generation, plan, layer, image, end }) => ({
+    ...{ generation, plan, layer, image },
+    phase: end?.phase ?? phase,
+  })),
+]
+
+/** Whether hosts may need this plan to follow the ledger. */
+export const refersTo = ({ plan, history, older = [] }: LedgerValue, id: Digest): boolean =>
+  plan === id || history.some(past => past.plan === id) || older.some(past => past.plan === id)
+
+/** For each layer: its last generation, and the first and last that completed its target. Those between are repeats. */
+function decisive(value: LedgerValue): Generation[] {
+  const all = generationsOf(value)
+  const kept = Object.entries(value.targets).flatMap(([layer, target]) => {
+    const own = all.filter(past => past.layer === layer)
+    const done = own.filter(({ phase }) => phase === 'done')
+    const repeats = done.slice(done.findLastIndex(({ image }) => image !== target) + 1)
+    return [repeats[0], repeats.at(-1), own.at(-1)]
+  })
+  return all.filter(past => kept.includes(past))
 }
 
 /** Summarizes the latest generation for its history entry. */

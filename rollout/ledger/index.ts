@@ -5,8 +5,9 @@ export { apply, genesis, successor } from './apply.ts'
 export { countBits, hasBit } from './bits.ts'
 export { budgetOutsideRollout, crowdedZones, overBudget } from './budget.ts'
 export { createLedgerClient, type LedgerClient } from './client.ts'
+export { type Presence, skippable, vacantSeat } from './departures.ts'
 export { fastReject } from './fast-reject.ts'
-export { endOf } from './history.ts'
+export { endOf, generationsOf, refersTo } from './history.ts'
 export { invariants } from './invariants.ts'
 export {
   type Ballot,
@@ -23,6 +24,7 @@ export {
   encodeRequest,
   encodeValue,
   isDelegated,
+  isExtended,
   type ProposerOutcome,
   type VoterReply,
   type VoterRequest,

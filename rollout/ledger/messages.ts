@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import type { Millis, Plan, Statement } from '../../protocol/index.ts'
 import { check, decode, encode, FleetError, fields, issueText, LIMITS, PHASES } from '../../protocol/index.ts'
-import { MAX_HISTORY } from './history.ts'
+import { MAX_HISTORY, MAX_OLDER } from './history.ts'
 import { type LedgerAction, type LedgerValue, REFUSALS, type Refusal } from './value.ts'
 
 /** Orders proposals within one epoch: by round, then by proposer. Round 0 is the value that the epoch was installed with. */
@@ -109,6 +109,10 @@ const valueSchema: z.ZodType<LedgerValue> = z.object({
   denied: z.array(digest).max(64),
   fenced: z.array(node).max(256),
   history: z.array(past).max(MAX_HISTORY).default([]),
+  older: z
+    .array(z.object({ generation: count, plan: digest, layer: label, image: digest, phase }))
+    .max(MAX_OLDER)
+    .optional(),
   progressAt: time,
 })
 
@@ -123,6 +127,8 @@ const actionSchema = z.discriminatedUnion('type', [
     node,
     zone: label,
     unavailable: z.array(z.object({ node, zone: label })).max(LIMITS.roster),
+    converge: label.optional(),
+    failing: z.literal(true).optional(),
     renew: z.literal(true).optional(),
     reboot: holder.optional(),
     drain: z.literal(true).optional(),
@@ -139,6 +145,7 @@ const actionSchema = z.discriminatedUnion('type', [
   }),
   z.object({ type: z.literal('already'), node, seat, generation: count, image: digest, now: time }),
   z.object({ type: z.literal('unwell'), node, seat, generation: count, ...reason }),
+  z.object({ type: z.literal('skip'), nodes: z.array(node).max(LIMITS.roster), generation: count, now: time }),
   z.object({ type: z.literal('soaked'), now: time }),
   z.object({ type: z.literal('stall'), ...reason }),
   ordered('pause'),
@@ -151,6 +158,13 @@ const actionSchema = z.discriminatedUnion('type', [
 ])
 
 /**
+ * Whether the reducer of fleetd 0.1 would misread the action. It then travels in a field that 0.1 does not know. A 0.1
+ * voter takes the result for a value that is written again, which it stores unchecked, and declines to propose it.
+ */
+export const isExtended = (action: LedgerAction): boolean =>
+  action.type === 'skip' || (action.type === 'grant' && (action.converge !== undefined || action.failing === true))
+
+/**
  * Actions that need no operator, which hosts forward to one voter to propose. Drain and reboot grants are excluded:
  * unlike a layer, the host does not confirm them with a quorum read. Releases are excluded because their reply must
  * arrive before the reply to the next request.
@@ -160,10 +174,13 @@ export type DelegatedAction = Extract<LedgerAction, { type: (typeof delegatedTyp
 export const isDelegated = (action: LedgerAction): action is DelegatedAction =>
   (delegatedTypes as readonly string[]).includes(action.type) &&
   !(action.type === 'grant' && (action.drain === true || action.reboot !== undefined))
-const proposalSchema = z.object({
-  group: label,
-  action: actionSchema.refine(action => isDelegated(action as LedgerAction)),
-})
+const delegatedSchema = actionSchema.refine(action => isDelegated(action as LedgerAction))
+const proposalSchema = z.union([
+  z.object({ group: label, action: delegatedSchema }),
+  z
+    .object({ group: label, extended: delegatedSchema })
+    .transform(({ group, extended }) => ({ group, action: extended })),
+])
 const outcomeSchema: z.ZodType<ProposerOutcome> = z.discriminatedUnion('type', [
   z.object({ type: z.literal('committed'), value: valueSchema }),
   z.object({
@@ -178,6 +195,7 @@ const outcomeSchema: z.ZodType<ProposerOutcome> = z.discriminatedUnion('type', [
 const ballot = z.object({ round: count, node: z.string().max(64) })
 const head = { group: label, epoch: count }
 const planBytes = z.custom<Uint8Array>(value => value instanceof Uint8Array)
+const changeSchema = z.object({ from: valueSchema, action: actionSchema })
 const requestSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('read'), ...head }),
   z.object({ type: z.literal('prepare'), ...head, ballot }),
@@ -186,7 +204,8 @@ const requestSchema = z.discriminatedUnion('type', [
     ...head,
     ballot,
     value: valueSchema,
-    change: z.object({ from: valueSchema, action: actionSchema }).nullable(),
+    change: changeSchema.nullable(),
+    extended: changeSchema.optional(),
     plan: planBytes.nullable(),
   }),
   z.object({ type: z.literal('install'), group: label, first: valueSchema }),
@@ -209,6 +228,8 @@ export const decodeValue = (bytes: Uint8Array): LedgerValue => parse(valueSchema
 export function encodeRequest(request: VoterRequest): Uint8Array {
   if (request.type !== 'accept') return encode(request)
   const { change, plan } = request
+  if (change !== null && isExtended(change.action))
+    return encode({ ...request, change: null, extended: change, plan: plan?.bytes ?? null })
   const action = change?.action.type === 'start' ? { ...change.action, plan: change.action.plan.bytes } : change?.action
   return encode({
     ...request,
@@ -221,17 +242,19 @@ export function encodeRequest(request: VoterRequest): Uint8Array {
 export function decodeRequest(bytes: Uint8Array, open: (plan: Uint8Array) => Statement<Plan>): VoterRequest {
   const raw = parse(requestSchema, bytes, LIMITS.rpcMessage)
   if (raw.type !== 'accept') return raw
-  const { change, plan } = raw
+  const { extended, plan, ...accept } = raw
+  const change = extended ?? accept.change
   const action: LedgerAction | undefined =
     change?.action.type === 'start' ? { ...change.action, plan: open(change.action.plan) } : change?.action
   return {
-    ...raw,
+    ...accept,
     change: change === null || action === undefined ? null : { from: change.from, action },
     plan: plan === null ? null : open(plan),
   }
 }
 
-export const encodeProposal = (group: string, action: DelegatedAction): Uint8Array => encode({ group, action })
+export const encodeProposal = (group: string, action: DelegatedAction): Uint8Array =>
+  encode(isExtended(action) ? { group, extended: action } : { group, action })
 /** Throws `corrupt` or `too-large` on an invalid proposal, or on an action that may not be forwarded. */
 export const decodeProposal = (bytes: Uint8Array): { readonly group: string; readonly action: DelegatedAction } => {
   const { group, action } = parse(proposalSchema, bytes, LIMITS.rpcMessage)

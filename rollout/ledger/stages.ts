@@ -18,6 +18,10 @@ export const stageEnd = (value: LedgerValue, plan: Plan): number => stagesOf(pla
 export const activePhase = ({ phase, resumeTo }: LedgerValue): LedgerValue['phase'] =>
   phase === 'paused' && resumeTo !== null ? resumeTo : phase
 
+/** Whether the phase belongs to a rollout that goes towards its plan's image. */
+export const isForward = (phase: RolloutPhase): boolean =>
+  phase === 'canary' || phase === 'rolling' || phase === 'soaking'
+
 /** The roster index of the first node that a stage adds. */
 export const stageStart = (plan: Plan, wave: number): number => (wave === 0 ? 0 : (stagesOf(plan)[wave - 1] ?? 0))
 

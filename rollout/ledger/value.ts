@@ -1,9 +1,9 @@
 import type { Digest, Millis, NodeId, Plan, RolloutPhase, Statement } from '../../protocol/index.ts'
 
 /**
- * What a permit is for. `revert` returns a node to the previous image, and `renew` reinstalls a tainted slot. `reboot`
- * and `drain` cover the whole host. `recover` allows nothing: after a ledger recovery, each node that might be out of
- * service holds one until it is in service.
+ * What a permit is for. `replace` and `revert` are steps of a rollout. `renew` is for a change outside its roster: the
+ * node converges to the target or reinstalls a tainted slot. `reboot` and `drain` cover the whole host. `recover` allows
+ * nothing: after a ledger recovery, each node that might be out of service holds one until it is in service.
  */
 export type PermitKind = 'replace' | 'revert' | 'renew' | 'reboot' | 'drain' | 'recover'
 
@@ -31,7 +31,7 @@ interface Seated {
   readonly seat?: NodeId | undefined
 }
 
-/** A group member that appears to be down without a permit. */
+/** A group member that does not serve, and may hold no permit: it is down or fails its checks. */
 export interface UnavailableMember {
   readonly node: NodeId
   readonly zone: string
@@ -54,6 +54,11 @@ export interface HistoryEntry {
     readonly failed: number
     readonly at: Millis
   } | null
+}
+
+/** What decides a layer's target: a generation, and the phase that it is in or ended in. */
+export interface Generation extends Pick<HistoryEntry, 'generation' | 'plan' | 'layer' | 'image'> {
+  readonly phase: RolloutPhase
 }
 
 /** The value of a group's CASPaxos register. It refers to the plan and its roster by digest, to stay small. */
@@ -90,6 +95,7 @@ export interface LedgerValue {
   /** One bit per roster index of the plan. */
   readonly ok: Uint8Array
   readonly failed: Uint8Array
+  /** Roster entries that the rollout does not wait for: written off, or skipped because the node is gone. */
   readonly writtenOff: Uint8Array
   /** Each layer's target image, from the last generation that finished and was not rolled back. */
   readonly targets: Readonly<Record<string, Digest>>
@@ -99,6 +105,11 @@ export interface LedgerValue {
   readonly fenced: readonly NodeId[]
   /** Recent generations, oldest first. The last entry is the current one and has no `end`. */
   readonly history: readonly HistoryEntry[]
+  /**
+   * Generations that have dropped out of `history` but still decide a layer's target, oldest first. fleetd 0.1 drops
+   * this field when it writes, after which those layers hold still until their next plan.
+   */
+  readonly older?: readonly Generation[] | undefined
   /** Wall clock of the last grant, release or phase change, for the progress deadline. */
   readonly progressAt: Millis
 }
@@ -126,7 +137,11 @@ export type LedgerAction =
       readonly node: NodeId
       readonly zone: string
       readonly unavailable: readonly UnavailableMember[]
-      /** Reinstall the current image of a tainted slot (drift, expired hotfix, age). Only between generations. */
+      /** The layer in which the node will converge to the target or reinstall its image. It need not be in the plan. */
+      readonly converge?: string | undefined
+      /** The layer fails its checks, so the node need not wait for its stage, and `unavailable` is ignored. */
+      readonly failing?: true | undefined
+      /** How fleetd 0.1 asks to reinstall a tainted slot: only for roster members, and only between generations. */
       readonly renew?: true | undefined
       /** The client that wants to reboot the host. Only between generations; the host need not be in the plan. */
       readonly reboot?: string | undefined
@@ -165,6 +180,8 @@ export type LedgerAction =
       readonly reason: string
       readonly now: Millis
     })
+  /** The rollout stops waiting for roster members that are gone. One that returns catches up. Voters propose it. */
+  | { readonly type: 'skip'; readonly nodes: readonly NodeId[]; readonly generation: number; readonly now: Millis }
   /** Ends the soak. Any node may propose it once `soakUntil` has passed. */
   | { readonly type: 'soaked'; readonly now: Millis }
   /** Pauses a rollout that missed its progress deadline. Any node may propose it. */

@@ -1,8 +1,9 @@
 import { type Digest, type Millis, millis } from '../../protocol/index.ts'
 import { countSettled } from '../ledger/stages.ts'
 import type { LedgerValue, Permit, Refusal } from '../ledger/value.ts'
+import { FAR } from './gates.ts'
 import { backoff, becomeIdle, type ReplacementState, save, setStatus } from './state.ts'
-import { FAR, type Move, nextMove, type ReplacementTarget } from './target.ts'
+import { type Move, nextMove, type ReplacementTarget } from './target.ts'
 import type { ReplaceIntent } from './types.ts'
 
 // The steps before a permit is held. Nothing is disrupted yet, so any of them can be dropped if the target changes.
@@ -28,11 +29,12 @@ const MAX_HEAD_START_MS = 60_000
 const RECHECK_MS = 5_000
 
 // Copies only the needed fields: this runs on every ledger update, and spreading `m` cost more than the decision.
-const moveOf = (
-  { node, seat, layer, current, plan, mark, consent }: ReplacementState,
+export const moveOf = (
+  { node, seat, layer, current, plan, plans, mark, consent, health }: ReplacementState,
   now: Millis,
   value: LedgerValue,
-): Move => nextMove({ now, node, seat, layer, current, value, plan, mark, consent })
+): Move =>
+  nextMove({ now, node, seat, layer, current, value, plan, plans, mark, consent, failing: health.state === 'failing' })
 
 /** Starts or updates the work that the ledger asks of this node. Call only while no intent is held. */
 export function reconcile(m: ReplacementState, now: Millis): void {
@@ -56,24 +58,23 @@ export function reconcile(m: ReplacementState, now: Millis): void {
       }
       if (m.stage.at === 'installing' && m.stage.image === move.image) return
       m.stage = { at: 'installing', image: move.image, again: null }
-      m.effects.push({ type: 'stage', image: move.image })
+      m.effects.push({ type: 'stage', image: move.image, plan: m.ledger.plan })
       setStatus(m, 'fetching', "slot is empty; fetching the group's current image")
       return
     case 'replace': {
       const { wanted } = move
-      if (m.plan?.body.strategy === 'surge' && !m.surges && wanted.kind !== 'renew') {
+      if (wanted.surge && !m.surges && wanted.kind !== 'renew') {
         becomeIdle(m)
         setStatus(
           m,
           'running',
-          `plan ${m.ledger.generation} uses the surge strategy, which this layer's driver does not support`,
+          `the plan for ${wanted.version} uses the surge strategy, which this layer's driver does not support`,
         )
         return
       }
       if (
         (m.stage.at === 'staging' || m.stage.at === 'readying' || m.stage.at === 'asking') &&
-        m.stage.wanted.image === wanted.image &&
-        m.stage.wanted.plan === wanted.plan
+        isSameChange(m.stage.wanted, wanted)
       ) {
         // When the queue advances, nodes near the front recompute their wait. Those far behind keep theirs.
         const again = wanted.before < m.stage.wanted.before && wanted.behind < FAR ? null : m.stage.again
@@ -100,9 +101,9 @@ export function reconcile(m: ReplacementState, now: Millis): void {
 function headStartOfOthers(
   { plan, seat }: ReplacementState,
   value: LedgerValue,
-  { kind, minHealthy }: ReplacementTarget,
+  { kind, converges, failing, minHealthy }: ReplacementTarget,
 ): number {
-  if (plan === undefined || kind !== 'replace' || value.local) return 0
+  if (plan === undefined || kind !== 'replace' || converges || failing || value.local) return 0
   const { roster, maxUnavailable } = plan.body
   const settled = countSettled(value)
   const before = Math.max(0, roster.indexOf(seat) - settled.ok - settled.failed)
@@ -112,7 +113,7 @@ function headStartOfOthers(
 /** Requests that the image be fetched, verified and unpacked. */
 export function stage(m: ReplacementState, wanted: ReplacementTarget): void {
   m.stage = { at: 'staging', wanted, again: null }
-  m.effects.push({ type: 'stage', image: wanted.image })
+  m.effects.push({ type: 'stage', image: wanted.image, plan: wanted.plan })
   setStatus(m, 'fetching', `fetching ${wanted.version} from peers`)
 }
 
@@ -157,11 +158,15 @@ export function schedulePermitRequest(m: ReplacementState, now: Millis, wanted: 
     setStatus(m, 'waiting', wanted.waitingFor)
     return
   }
-  if (m.undrainable?.plan === wanted.plan && now < m.undrainable.until) {
-    const { times, until, reason } = m.undrainable
+  if (
+    m.setback?.plan === wanted.plan &&
+    now < m.setback.until &&
+    (m.setback.step === 'drain' || wanted.kind === 'replace')
+  ) {
+    const { step, times, until, reason } = m.setback
     m.stage = { ...m.stage, again: until }
-    const often = times === 1 ? '' : ` ${times} times`
-    setStatus(m, 'waiting', `drain hook failed${often}; retrying at ${new Date(until).toISOString()}: ${reason}`)
+    const what = `${step === 'drain' ? 'drain hook' : wanted.version} failed${times === 1 ? '' : ` ${times} times`}`
+    setStatus(m, 'waiting', `${what}; retrying at ${new Date(until).toISOString()}: ${reason}`)
     return
   }
   const late = Math.max(wanted.behind, wanted.before - QUEUE_FRONT)
@@ -170,7 +175,9 @@ export function schedulePermitRequest(m: ReplacementState, now: Millis, wanted: 
       ? outOfTurn(m)
       : (late > 0 ? Math.min(OUT_OF_TURN_MS, STAGGER_MS.each * late) : STAGGER_MS.apart * wanted.before) +
         m.random.int(STAGGER_MS.jitter + 1)
-  const at = millis(now + wait)
+  // Converging nodes have no order among themselves, and there may be as many as the roster has.
+  const spread = wanted.converges ? m.random.int(STAGGER_MS.apart * (m.plan?.body.roster.length ?? 0) + 1) : 0
+  const at = millis(now + wait + spread)
   if (m.stage.again === null || (wanted.behind < FAR && at < m.stage.again)) m.stage = { ...m.stage, again: at }
   setStatus(m, 'waiting', wanted.waitingFor)
 }
@@ -197,11 +204,16 @@ export function onPermitRefused(
 export function requestPermit(m: ReplacementState, now: Millis): void {
   if (m.stage.at !== 'asking' || m.ledger === null) return
   m.stage = { ...m.stage, again: null }
+  if (m.isLeaving) return
   const move = moveOf(m, now, m.ledger)
-  if (move.type !== 'replace' || !move.wanted.open || move.wanted.plan !== m.stage.wanted.plan) return reconcile(m, now)
-  m.stage = { ...m.stage, asked: m.ledger.version }
-  m.effects.push({ type: 'ask-permit', renew: move.wanted.kind === 'renew' })
+  if (move.type !== 'replace' || !move.wanted.open || !isSameChange(move.wanted, m.stage.wanted))
+    return reconcile(m, now)
+  const { wanted } = move
+  m.stage = { ...m.stage, wanted, asked: m.ledger.version }
+  m.effects.push({ type: 'ask-permit', converges: wanted.converges, failing: wanted.failing })
 }
+
+const isSameChange = (a: ReplacementTarget, b: ReplacementTarget): boolean => a.plan === b.plan && a.image === b.image
 
 export function askReady(m: ReplacementState, wanted: ReplacementTarget): void {
   m.stage = { at: 'readying', wanted, again: null }
@@ -212,21 +224,23 @@ export function askReady(m: ReplacementState, wanted: ReplacementTarget): void {
 export function onPermitGranted(m: ReplacementState, permit: Permit, wanted: ReplacementTarget): void {
   m.failures = 0
   m.flipFailures = 0
+  const kind = wanted.converges ? wanted.kind : permit.kind
   const intent: ReplaceIntent = {
     act: 'replace',
     plan: wanted.plan,
     token: permit.token,
-    kind: permit.kind,
+    kind,
     from: m.current,
     to: wanted.image,
     minHealthy: wanted.minHealthy,
     deadline: wanted.deadline,
     failure: null,
-    ...(m.mark?.reconfigures === true && permit.kind === 'replace' && m.current === wanted.image
+    ...(m.mark?.reconfigures === true && kind === 'replace' && m.current === wanted.image
       ? { reconfigures: true }
       : {}),
+    ...(wanted.converges ? { converges: true } : {}),
     ...(wanted.passing ? { passing: true } : {}),
-    ...(m.conditions.reversible || permit.kind !== 'replace' ? {} : { oneWay: true }),
+    ...(m.conditions.reversible || kind !== 'replace' ? {} : { oneWay: true }),
   }
   m.stage = { at: 'binding', intent }
   save(m, intent)

@@ -1,8 +1,9 @@
 import { type Millis, millis, windowsAt } from '../../protocol/index.ts'
 import { activePhase, hasFailed } from '../ledger/stages.ts'
 import type { LedgerValue } from '../ledger/value.ts'
+import { moveOf } from './acquire-permit.ts'
+import { hasConsent } from './gates.ts'
 import { backoff, heldPermit, type ReplacementState, setStatus } from './state.ts'
-import { hasConsent } from './target.ts'
 import type { ReplaceIntent } from './types.ts'
 
 // Takes a layer down under its permit: drain, confirm the permit with a quorum read, flip.
@@ -63,6 +64,7 @@ function reasonToCancel(
   intent: ReplaceIntent,
   value: LedgerValue,
 ): string | undefined {
+  if (intent.converges === true) return reasonNotToConverge(m, now, intent, value)
   if (value.plan !== intent.plan) return `generation ${value.generation} started before this node was updated`
   if (value.phase === 'aborted') return 'the rollout was aborted before this node was updated'
   if (intent.kind !== 'replace') return undefined
@@ -75,6 +77,20 @@ function reasonToCancel(
   return windowsAt(m.plan.body.windows, now).open
     ? undefined
     : 'the maintenance window closed before this node was updated'
+}
+
+/** The decision that led to the request must still come out the same. */
+function reasonNotToConverge(
+  m: ReplacementState,
+  now: Millis,
+  intent: ReplaceIntent,
+  value: LedgerValue,
+): string | undefined {
+  const move = moveOf(m, now, value)
+  if (move.type === 'nothing') return move.reason
+  if (move.type !== 'replace' || !move.wanted.converges || move.wanted.image !== intent.to)
+    return `generation ${value.generation} has changed what this node should run`
+  return move.wanted.open ? undefined : move.wanted.waitingFor
 }
 
 function flip(m: ReplacementState, intent: ReplaceIntent, actBy: Millis): void {

@@ -1,14 +1,17 @@
 import type { Health, Millis } from '../../protocol/index.ts'
 import { hasBit } from '../ledger/bits.ts'
 import { activePhase } from '../ledger/stages.ts'
-import { isHostPermit } from '../ledger/value.ts'
-import { type ReplacementState, setStatus } from './state.ts'
+import { reconcile } from './acquire-permit.ts'
+import { holdsNothing, type ReplacementState, setStatus } from './state.ts'
 import { checkVerification, recover, staysHealthy } from './verify-health.ts'
 
 // Handles changes in the layer's health, depending on the stage.
 
 export function onHealth(m: ReplacementState, now: Millis, state: Health, reason: string): void {
+  const wasFailing = m.health.state === 'failing'
   m.health = { state, reason }
+  // A failing node goes first, so its place in the queue has changed.
+  if (wasFailing !== (state === 'failing') && holdsNothing(m.stage.at)) reconcile(m, now)
   if (m.stage.at === 'verifying') {
     if (state === 'passing' && m.stage.healthySince === null) {
       m.stage = { ...m.stage, healthySince: now }
@@ -31,7 +34,7 @@ export function reportIfUnhealthy(m: ReplacementState): void {
   const phase = activePhase(m.ledger)
   if (phase !== 'canary' && phase !== 'rolling' && phase !== 'soaking') return
   if (index < 0 || !hasBit(m.ledger.ok, index) || hasBit(m.ledger.failed, index)) return
-  // A drain or reboot is not the image's fault.
-  if (m.ledger.permits.some(permit => permit.node === m.node && isHostPermit(permit))) return
+  // A drain, a reboot or the convergence of another layer is not the image's fault.
+  if (m.ledger.permits.some(({ node, kind }) => node === m.node && kind !== 'replace')) return
   m.effects.push({ type: 'unwell', generation: m.ledger.generation, reason: m.health.reason })
 }

@@ -8,15 +8,17 @@ import {
   reconcile,
   schedulePermitRequest,
 } from './acquire-permit.ts'
+import type { KnownPlans } from './desired.ts'
 import { drain, onReread, reread, returnToService } from './drain-and-flip.ts'
 import { onHealth, reportIfUnhealthy } from './health.ts'
-import { proposeRelease, release, released } from './release-permit.ts'
+import { leave, proposeRelease, release, released } from './release-permit.ts'
 import { hasBegun, onResumeRead } from './resume.ts'
 import {
   backoff,
   becomeIdle,
   holdsNothing,
-  noteUndrainable,
+  needsNoPermit,
+  noteSetback,
   POLL_MS,
   type ReplacementState,
   type Stage,
@@ -38,6 +40,8 @@ import {
 
 /** The default conditions: no requirements, reversible. */
 const NO_CONDITIONS: Conditions = { requires: {}, reversible: true }
+
+const NO_PLANS: KnownPlans = () => undefined
 
 /** The layer reverts after this many failed flips. */
 const FLIP_ATTEMPTS = 5
@@ -65,6 +69,7 @@ export interface Replacement {
     readonly current: Digest | null
     readonly wanted: Digest | null
     readonly token: number | null
+    readonly needsNoPermit: boolean
     readonly waitingFor: string
   }
 }
@@ -97,6 +102,7 @@ export function createReplacement(init: ReplacementInit): Replacement {
     current: init.current,
     ledger: null,
     plan: undefined,
+    plans: NO_PLANS,
     mark: init.mark ?? null,
     consent: null,
     conditions: NO_CONDITIONS,
@@ -106,7 +112,8 @@ export function createReplacement(init: ReplacementInit): Replacement {
     givenBack: null,
     failures: 0,
     flipFailures: 0,
-    undrainable: null,
+    setback: null,
+    isLeaving: false,
     waitingFor: 'no plan is under way',
     announced: null,
     effects: [],
@@ -135,6 +142,7 @@ export function createReplacement(init: ReplacementInit): Replacement {
                 ? stage.image
                 : null,
         token: 'intent' in stage ? stage.intent.token : null,
+        needsNoPermit: needsNoPermit(m),
         waitingFor,
       }
     },
@@ -153,10 +161,11 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
     case 'leapt':
       return onClockJump(m, input.by)
     case 'ledger':
-      // Clear the drain backoff on pause, so that resume retries at once.
-      if (input.value.phase === 'paused') m.undrainable = null
+      // Clear the backoff on pause, so that resume retries at once.
+      if (input.value.phase === 'paused') m.setback = null
       m.ledger = input.value
       m.plan = input.plan
+      m.plans = input.plans ?? NO_PLANS
       m.seat = input.seat ?? m.node
       if (m.stage.at === 'resuming' && m.stage.again === null) {
         m.stage = { ...m.stage, again: now }
@@ -175,7 +184,7 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
       return checkVerification(m, now)
     case 'marked':
     case 'consent':
-      if (input.type === 'marked' && input.mark?.ordered === true) m.undrainable = null
+      if (input.type === 'marked' && input.mark?.ordered === true && m.mark?.ordered !== true) m.setback = null
       if (input.type === 'marked') m.mark = input.mark
       else m.consent = input.consent
       if (m.stage.at === 'idle' || m.stage.at === 'staging' || m.stage.at === 'readying' || m.stage.at === 'asking')
@@ -221,9 +230,9 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
       // A late reply to a duplicate request can name a permit that has since been released.
       if (input.permit.token === m.givenBack)
         return onPermitRefused(m, now, 'no-quorum', 'ignored a stale grant of a permit that was already released')
-      // Granted to an earlier request of another kind. The kinds are not interchangeable: a renewal is not reverted on
-      // failure and proceeds in any phase.
-      if ((input.permit.kind === 'renew') !== (m.stage.wanted.kind === 'renew'))
+      // Granted to an earlier request of another kind. The kinds are not interchangeable: only the result of a roster's
+      // step is recorded.
+      if ((input.permit.kind === 'renew') !== m.stage.wanted.converges)
         return release(
           m,
           input.permit,
@@ -248,19 +257,19 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
       return
     case 'forgotten':
       if (input.permit.kind === 'recover') return releaseRecoveryPermit(m, input.permit)
-      if (m.stage.at === 'idle') release(m, input.permit, 'skipped', 'the daemon restarted before it used the permit')
+      if (needsNoPermit(m)) release(m, input.permit, 'skipped', 'the daemon restarted before it used the permit')
       return
     case 'drained':
       if (m.stage.at === 'handing-over') return drained(m, now, input.answer, input.reason)
       if (m.stage.at !== 'draining') return
-      if (input.answer === 'ok') m.undrainable = null
+      if (input.answer === 'ok' && m.setback?.step === 'drain') m.setback = null
       if (input.answer === 'ok') return reread(m, now, m.stage.intent)
       if (input.answer === 'busy') {
         m.stage = { ...m.stage, again: millis(now + POLL_MS.busy) }
         setStatus(m, 'draining', `the drain hook is busy: ${input.reason}`)
         return
       }
-      noteUndrainable(m, now, m.stage.intent.plan, input.reason)
+      noteSetback(m, now, { plan: m.stage.intent.plan, step: 'drain', reason: input.reason })
       return returnToService(m, m.stage.intent, `the drain hook failed: ${input.reason}`)
     case 'undrained':
       if (m.stage.at === 'reverting') return beginRecovery(m, now, m.stage.intent)
@@ -320,6 +329,8 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
       m.stage = { ...m.stage, again: backoff(m, now) }
       m.waitingFor = `cannot release permit ${m.stage.intent.token}: ${input.reason}`
       return
+    case 'leaving':
+      return leave(m)
     case 'retire-failed':
       if (m.stage.at !== 'retiring') return
       m.stage = { ...m.stage, again: backoff(m, now) }

@@ -1,17 +1,31 @@
 import type { Millis } from '../../protocol/index.ts'
+import type { Permit } from '../ledger/value.ts'
 import { reconcile } from './acquire-permit.ts'
-import { becomeIdle, type ReplacementState, save, setStatus } from './state.ts'
-import type { Outcome, ReleaseIntent } from './types.ts'
+import { becomeIdle, noteSetback, type ReplacementState, save, setStatus } from './state.ts'
+import type { Outcome, ReleaseIntent, ReplaceIntent } from './types.ts'
 
 // Releases the permit: persist the release intent, propose it, then clear the intent.
 
-export function release(m: ReplacementState, { token }: { token: number }, outcome: Outcome, reason: string): void {
-  const intent: ReleaseIntent = { act: 'release', token, outcome, reason }
+export function release(m: ReplacementState, held: ReplaceIntent | Permit, outcome: Outcome, reason: string): void {
+  const { token } = held
+  const failure = outcome === 'rolledback' && 'converges' in held && held.kind === 'replace' ? held.plan : undefined
+  const intent: ReleaseIntent = { act: 'release', token, outcome, reason, ...(failure && { failedToFollow: failure }) }
   m.givenBack = token
   m.stage = { at: 'releasing', intent, again: null }
   save(m, intent)
   const out = m.surges && hasTakenOver(outcome) ? 'draining' : 'verifying'
   setStatus(m, outcome === 'rolledback' ? 'failed' : out, outcome === 'ok' ? `releasing permit ${token}` : reason)
+}
+
+/**
+ * A host that leaves is no longer its group's capacity, so its permit must not keep counting. Should it return, it runs
+ * whichever image it had reached and converges from there. A surge goes on, since its new host may be starting.
+ */
+export function leave(m: ReplacementState): void {
+  m.isLeaving = true
+  if (!('intent' in m.stage) || m.stage.intent.act !== 'replace' || m.surges) return
+  const { intent } = m.stage
+  release(m, intent, intent.failure === null ? 'skipped' : 'rolledback', intent.failure ?? 'the host leaves the fleet')
 }
 
 /** For a surging layer: whether the new host has taken over, so that this one never returns to service. */
@@ -26,6 +40,8 @@ export function proposeRelease(m: ReplacementState, { token, outcome, reason }: 
 export function released(m: ReplacementState, now: Millis, intent: ReleaseIntent): void {
   // A replaced host keeps its intent until it is terminated, so that it still retires after a restart.
   if (m.surges && hasTakenOver(intent.outcome)) return retire(m, intent)
+  if (intent.failedToFollow !== undefined)
+    noteSetback(m, now, { plan: intent.failedToFollow, step: 'converge', reason: intent.reason })
   clearIntent(m, now)
 }
 

@@ -10,6 +10,7 @@ import {
   type Statement,
 } from '../../protocol/index.ts'
 import type { LedgerValue, Permit } from '../ledger/value.ts'
+import type { KnownPlans } from './desired.ts'
 import type { ReplacementTarget } from './target.ts'
 import type { Conditions, Consent, Intent, Mark, ReleaseIntent, ReplaceIntent, ReplacementEffect } from './types.ts'
 
@@ -18,10 +19,19 @@ export const POLL_MS = { busy: 10_000, confirm: 1_000 }
 /** Exponential backoff for a failed step. */
 const RETRY_MS = { first: 500, last: 15_000 }
 /**
- * Backoff after a failed drain. It is long because each undrain may restart the service. It soon exceeds the progress
- * deadline, so the rollout pauses and reports the problem.
+ * Backoff after a failed drain, and after a failed attempt to converge. Both are long because each attempt restarts the
+ * service. The first soon exceeds the progress deadline, so the rollout pauses and reports the problem.
  */
-const DRAIN_BACKOFF_MS = { first: 30_000, factor: 4, last: 6 * 3_600_000 }
+const SETBACK_MS = { drain: 30_000, converge: 10 * 60_000, factor: 4, last: 6 * 3_600_000 }
+
+/** The failed attempts under one plan, and when to try again. */
+interface Setback {
+  readonly plan: Digest
+  readonly step: 'drain' | 'converge'
+  readonly times: number
+  readonly until: Millis
+  readonly reason: string
+}
 
 /** The current step of a layer's replacement. */
 export type Stage =
@@ -97,6 +107,7 @@ export interface ReplacementState {
   current: Digest | null
   ledger: LedgerValue | null
   plan: Statement<Plan> | undefined
+  plans: KnownPlans
   mark: Mark | null
   consent: Consent | null
   /** The conditions of the most recently staged image. */
@@ -110,8 +121,8 @@ export interface ReplacementState {
   givenBack: number | null
   failures: number
   flipFailures: number
-  /** The drain failures under this plan, and when to try again. */
-  undrainable: { readonly plan: Digest; readonly times: number; readonly until: Millis; readonly reason: string } | null
+  setback: Setback | null
+  isLeaving: boolean
   waitingFor: string
   announced: string | null
   effects: ReplacementEffect[]
@@ -138,11 +149,11 @@ export function backoff(m: ReplacementState, now: Millis): Millis {
   return millis(now + wait / 2 + m.random.int(Math.ceil(wait / 2) + 1))
 }
 
-/** Records a failed drain and sets the backoff. */
-export function noteUndrainable(m: ReplacementState, now: Millis, plan: Digest, reason: string): void {
-  const times = m.undrainable?.plan === plan ? m.undrainable.times + 1 : 1
-  const wait = Math.min(DRAIN_BACKOFF_MS.last, DRAIN_BACKOFF_MS.first * DRAIN_BACKOFF_MS.factor ** (times - 1))
-  m.undrainable = { plan, times, until: millis(now + wait), reason }
+/** Records a failed attempt and sets the backoff. */
+export function noteSetback(m: ReplacementState, now: Millis, failure: Omit<Setback, 'times' | 'until'>): void {
+  const times = m.setback?.plan === failure.plan && m.setback.step === failure.step ? m.setback.times + 1 : 1
+  const wait = Math.min(SETBACK_MS.last, SETBACK_MS[failure.step] * SETBACK_MS.factor ** (times - 1))
+  m.setback = { ...failure, times, until: millis(now + wait) }
 }
 
 export function save(m: ReplacementState, intent: Intent): void {
@@ -153,6 +164,12 @@ export function save(m: ReplacementState, intent: Intent): void {
 /** Whether the stage comes before any permit or intent is held. */
 export const holdsNothing = (at: Stage['at']): boolean =>
   at === 'idle' || at === 'staging' || at === 'readying' || at === 'asking' || at === 'installing'
+
+/** Whether the layer neither holds a permit nor is about to ask for one, so that none in the ledger can be its own. */
+export function needsNoPermit({ stage }: ReplacementState): boolean {
+  if (stage.at === 'asking' && stage.asked !== null) return false
+  return 'wanted' in stage ? !stage.wanted.open : stage.at === 'idle'
+}
 
 /** The intent's permit, if the ledger still holds it. */
 export const heldPermit = (m: ReplacementState, value: LedgerValue, intent: Intent): Permit | undefined =>

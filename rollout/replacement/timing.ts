@@ -53,7 +53,7 @@ export function runDue(m: ReplacementState, now: Millis): void {
       return
     case 'installing':
       m.stage = { ...at, again: null }
-      m.effects.push({ type: 'stage', image: at.image })
+      m.effects.push({ type: 'stage', image: at.image, plan: m.ledger?.plan ?? null })
       return
     default:
       return at satisfies never

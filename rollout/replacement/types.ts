@@ -1,5 +1,6 @@
 import type { Digest, Health, LayerState, Millis, NodeId, Plan, Statement } from '../../protocol/index.ts'
 import type { LedgerValue, Permit, PermitKind, Refusal } from '../ledger/value.ts'
+import type { KnownPlans } from './desired.ts'
 
 /**
  * A write-ahead record of what the node is about to do. A daemon that is killed during a replacement reads it on
@@ -22,6 +23,8 @@ export interface ReplaceIntent {
   readonly deadline: number
   /** Set once the new image has failed. From then on the layer reverts to `from`. */
   readonly failure: string | null
+  /** The change is no step of a roster. Whatever `kind` says, the ledger's permit is of kind `renew`. */
+  readonly converges?: true
   /** `to` is a barrier on the path to the plan's image. The next step needs a new permit. */
   readonly passing?: true
   /** `to` is irreversible: the node stays on it even if it fails. */
@@ -46,6 +49,8 @@ export interface ReleaseIntent {
   readonly token: number
   readonly outcome: Outcome
   readonly reason: string
+  /** The plan to which the node failed to converge. The ledger does not record that. */
+  readonly failedToFollow?: Digest
 }
 
 /** The current slot's taint: the reason why it must be reinstalled. */
@@ -87,7 +92,9 @@ export type ReplacementInput =
       readonly type: 'ledger'
       readonly value: LedgerValue
       readonly plan: Statement<Plan> | undefined
-      /** The roster entry of the host that this node was launched to replace, if any. */
+      /** The plans of the ledger's generations. Without them, the node follows only the current plan's roster. */
+      readonly plans?: KnownPlans | undefined
+      /** The roster entry of the host that this node was launched to replace or stands in for, if any. */
       readonly seat?: NodeId | undefined
     }
   /** The current slot's taint changed; null if it was cleared. */
@@ -122,15 +129,17 @@ export type ReplacementInput =
   | { readonly type: 'released' }
   /** The release was not committed. `gone`: the ledger no longer holds the permit. Otherwise it is retried. */
   | { readonly type: 'not-released'; readonly gone: boolean; readonly reason: string }
+  /** The node is about to leave the fleet, so it gives up its permit and asks for no other. */
+  | { readonly type: 'leaving' }
   /** Terminating this host failed. */
   | { readonly type: 'retire-failed'; readonly reason: string }
 
 export type ReplacementEffect =
   | { readonly type: 'wakeAt'; readonly at: Millis }
-  /** Fetch, verify and unpack into the inactive slot. Needs no permit and has no deadline. */
-  | { readonly type: 'stage'; readonly image: Digest }
+  /** Fetch, verify and unpack into the inactive slot. Needs no permit and has no deadline. `plan` asks for it. */
+  | { readonly type: 'stage'; readonly image: Digest; readonly plan: Digest | null }
   | { readonly type: 'ask-ready'; readonly image: Digest }
-  | { readonly type: 'ask-permit'; readonly renew: boolean }
+  | { readonly type: 'ask-permit'; readonly converges: boolean; readonly failing: boolean }
   /** Reply `intent-persisted` after fsync. Null deletes the intent and gets no reply. */
   | { readonly type: 'persist-intent'; readonly intent: Intent | null }
   | { readonly type: 'drain'; readonly image: Digest }

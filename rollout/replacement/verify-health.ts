@@ -47,7 +47,10 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
     const isWrittenOff = m.surges && m.ledger?.fenced.includes(m.node) === true
     if (intent.kind === 'replace' || isWrittenOff)
       return revert(m, intent, `not healthy within ${intent.deadline / 1000} s: ${m.health.reason}`)
-    // A revert or a reinstall has nothing to fall back to. Keep the permit until the node is healthy or a new plan
+    // A revert or a reinstall has nothing to fall back to. Outside a rollout, the failing checks use up the budget.
+    if (intent.converges === true && !m.surges && m.health.state === 'failing')
+      return release(m, intent, 'rolledback', `not healthy within ${intent.deadline / 1000} s: ${m.health.reason}`)
+    // Otherwise keep the permit until the node is healthy or a new plan
     // starts, which may be the fix and needs its own permit.
     if (m.ledger !== null && m.ledger.plan !== intent.plan)
       return release(

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { FleetError, type RolloutStatusView, toFleetError } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import { selectorOf } from '../../rollout/apps/index.ts'
+import { planSelectOf, selectorOf } from '../../rollout/apps/index.ts'
 import { findImage, lackingOf, lineageOf } from '../../rollout/index.ts'
 import type { ClusterDeps, ImageDeps, RolloutDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
@@ -42,8 +42,10 @@ export function rolloutHandlers(deps: Deps) {
       const createsLayer = release?.layer === scope.layer
       const selection = createsLayer ? { selects: await selectorOf(release) } : undefined
       const { past, roster, ...draft } = await rollouts.draft(group, { ...scope, release: selection }, signal)
+      const select = await planSelectOf(scope.select, createsLayer ? release.select : {})
       return {
         ...draft,
+        ...(select === undefined ? {} : { select }),
         image: { digest: stored.digest, version: `${name}:${version}`, reversible },
         lineage: await lineageOf(images, past, signal),
         lacking: lackingOf(roster, requires),

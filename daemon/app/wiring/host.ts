@@ -168,7 +168,7 @@ async function createMaintenance(
   const { note } = node.audit
   const layers = init.layers.all
   const group = (): string => node.labels().group
-  const down = () => directory.outOfService(group(), self)
+  const down = () => directory.notServing(group(), self)
   const quiesce = (signal: AbortSignal) => shared.services.quiesce(null, signal)
   const permits = createHostPermits({ node: self, zone: config.zone, group, groups, down, note, now, log })
   const common = { node: self, store, permits, hostLock, layers, now }

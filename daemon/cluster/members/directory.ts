@@ -26,17 +26,31 @@ export interface MemberDirectory {
   /** The group's failed members. They count against its budget whether or not a plan names them. */
   down(group: string): readonly UnavailableMember[]
   /**
-   * The members that count against the budget for a reboot or drain: the failed ones and those failing their health
-   * checks. Otherwise a bad system update would take down one host after another. Rollouts use `down` instead, since a
-   * new image may repair an unhealthy host.
+   * The members that count against the budget when `asker` goes down: the failed ones, and those that fail the checks of
+   * a layer. A layer that fails on `asker` too is left out, since taking `asker` down costs it nothing. With `app`, only
+   * that layer counts, because replacing an app leaves the host's other layers running.
    */
-  outOfService(group: string, asker: NodeId): readonly UnavailableMember[]
+  notServing(group: string, asker: NodeId, app?: string): readonly UnavailableMember[]
   /** Stores a document and gossips it to all members. Throws `unclaimed`. */
   spread(kind: DocumentKind, statement: Uint8Array): Promise<void>
 }
 
+const isUp = ({ status }: MemberSnapshot): boolean => status === 'alive' || status === 'suspect'
+
+/** fleetd 0.1 reports only the health of the whole host. */
+export const failingLayers = ({ layers, health }: Pick<MemberSnapshot, 'layers' | 'health'>): string[] =>
+  layers.filter(layer => (layer.health ?? health) === 'failing').map(({ layer }) => layer)
+
+const unavailable = (members: readonly MemberSnapshot[]): UnavailableMember[] =>
+  members.slice(0, LIMITS.roster).map(({ id, zone }) => ({ node: id, zone }))
+
 export function createMemberDirectory(random: Random): MemberDirectory {
   let members: Members | undefined
+  const membersOf = (group: string): MemberSnapshot[] =>
+    roster.all().filter(member => member.group === group && !roster.isSpare(member))
+  /** A host that was rebuilt under its old name has taken the place of the failed one. */
+  const isDown = ({ status, name, group }: MemberSnapshot): boolean =>
+    status === 'failed' && !roster.all().some(other => other.name === name && other.group === group && isUp(other))
   const roster: MemberDirectory = {
     members: () => members,
     entered(entered) {
@@ -50,22 +64,14 @@ export function createMemberDirectory(random: Random): MemberDirectory {
       const status = replaces === null ? undefined : roster.find(replaces.node)?.status
       return status === 'alive' || status === 'suspect'
     },
-    down: group =>
-      roster
-        .all()
-        .filter(member => member.group === group && member.status === 'failed' && !roster.isSpare(member))
-        .slice(0, LIMITS.roster)
-        .map(({ id, zone }) => ({ node: id, zone })),
-    outOfService(group, asker) {
-      const isUnhealthy = ({ health, status }: MemberSnapshot): boolean =>
-        health === 'failing' && (status === 'alive' || status === 'suspect')
+    down: group => unavailable(membersOf(group).filter(isDown)),
+    notServing(group, asker, app) {
       const self = roster.find(asker)
-      // A node that is already unhealthy costs no capacity by going down.
-      if (self !== undefined && isUnhealthy(self)) return roster.down(group)
-      const unhealthy = roster
-        .all()
-        .filter(member => member.group === group && isUnhealthy(member) && !roster.isSpare(member))
-      return [...roster.down(group), ...unhealthy.map(({ id, zone }) => ({ node: id, zone }))].slice(0, LIMITS.roster)
+      const exempt = self === undefined ? [] : failingLayers(self)
+      const counts = (layer: string): boolean => layer === (app ?? layer) && !exempt.includes(layer)
+      return unavailable(
+        membersOf(group).filter(member => isDown(member) || (isUp(member) && failingLayers(member).some(counts))),
+      )
     },
     async spread(kind, statement) {
       if (members === undefined) throw new FleetError('unclaimed', 'this daemon belongs to no fleet yet')

@@ -4,5 +4,5 @@ export { type AppPeers, canBeAsked, createAppPeers, isReachable } from './peers.
 export { createPreflight } from './preflight.ts'
 export { createProgramHost } from './program-host.ts'
 export { createReleaseLayers } from './release-layers.ts'
-export { selectorOf } from './selector.ts'
+export { planSelectOf, selectorOf } from './selector.ts'
 export { appStatuses } from './status.ts'

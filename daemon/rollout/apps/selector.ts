@@ -1,12 +1,27 @@
-import { LIMITS, type Release } from '../../../protocol/index.ts'
+import { LIMITS, type Plan, type Release, selectorSchema } from '../../../protocol/index.ts'
 import { matcherOf } from '../../cluster/queries/patterns.ts'
 
 export type Selector = (tags: Readonly<Record<string, string>>) => boolean
 
-/**
- * Whether a release is for a host with these tags. A missing tag is empty. Throws `bad-input` for an unusable pattern.
- */
-export async function selectorOf({ select }: Pick<Release, 'select'>): Promise<Selector> {
-  const matches = await matcherOf(Object.values(select), LIMITS.tagPattern)
-  return tags => Object.entries(select).every(([key, pattern]) => matches(pattern, tags[key] ?? ''))
+/** Whether a host's tags match all these patterns. A missing tag is empty. Throws `bad-input` for an unusable pattern. */
+export async function compileSelector(select: NonNullable<Plan['select']>): Promise<Selector> {
+  const patterns = select.map(([, pattern]) => pattern)
+  const matches = await matcherOf(patterns, LIMITS.tagPattern)
+  return tags => select.every(([key, pattern]) => matches(pattern, tags[key] ?? ''))
+}
+
+/** Whether a release is for a host with these tags. */
+export const selectorOf = ({ select }: Pick<Release, 'select'>): Promise<Selector> =>
+  compileSelector(Object.entries(select))
+
+/** The `select` of a plan that must match all these. Undefined if hosts could not evaluate it, as with look-around. */
+export async function planSelectOf(...selectors: readonly Release['select'][]): Promise<Plan['select']> {
+  const select = selectorSchema.safeParse(selectors.flatMap(each => Object.entries(each))).data
+  return (
+    select &&
+    compileSelector(select).then(
+      () => select,
+      () => undefined,
+    )
+  )
 }

@@ -8,8 +8,9 @@ const NEVER_MS = 100 * 365 * 86_400_000
  * its windows, health settings, barriers, expiry and rollback image.
  */
 export function singleNodePlan(plan: Statement<Plan>, node: NodeId): Statement<Plan> {
+  const { select: _, ...rosterOnly } = plan.body
   const body: Plan = {
-    ...plan.body,
+    ...rosterOnly,
     ...{ coordination: 'group', strategy: 'rolling', roster: [node], maxUnavailable: 1, maxFailed: 1 },
     progressDeadline: NEVER_MS,
   }

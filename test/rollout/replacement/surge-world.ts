@@ -192,7 +192,7 @@ export function createCloud(
       case 'ask-permit':
         return later(100, () => {
           const { node } = instance
-          const renew = effect.renew ? ({ renew: true } as const) : {}
+          const renew = effect.converges ? { converge: 'app' } : {}
           const result = cloud.act({
             type: 'grant',
             node,

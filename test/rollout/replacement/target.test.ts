@@ -1,49 +1,156 @@
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { millis } from '../../../protocol/index.ts'
-import { genesis } from '../../../rollout/index.ts'
-import { nextMove } from '../../../rollout/replacement/target.ts'
-import { image, NODES, NOW, plan } from '../ledger/fixtures.ts'
+import { decodeValue, encodeValue, nextMove } from '../../../rollout/index.ts'
+import { image, NODES, NOW } from '../ledger/fixtures.ts'
+import { group } from '../ledger/group.ts'
 
-test('a host that joined after a rollout that was undone since is told why it stays on its image', () => {
-  const update = plan({ previous: image('v1') })
-  const [node] = NODES.slice(-1) as [(typeof NODES)[number]]
-  const roster = update.body.roster.filter(each => each !== node)
-  const late = { ...update, body: { ...update.body, roster } }
-  const value = {
-    ...genesis('web', NODES.slice(0, 3)),
-    plan: late.id,
-    phase: 'rolled-back' as const,
-    reason: 'the canary failed',
+const OUTSIDER = NODES[6]!
+const RACK_B = { select: [['rack', 'b']] as [string, string][] }
+
+/** What a host in rack a does that runs `version`. By default no roster names it. */
+function moveOf(ledger: ReturnType<typeof group>, version: string | null, rest = {}) {
+  const { node = OUTSIDER } = rest as { node?: typeof OUTSIDER }
+  const plans = (id: string) => {
+    const plan = ledger.plans.get(id)
+    return plan && { plan, selects: plan.body.select?.length === 0 }
   }
-  const situation = { now: NOW, node, seat: node, layer: late.body.layer, value, plan: late, mark: null, consent: null }
-  const reasonOf = (current: typeof late.body.image) =>
-    (nextMove({ ...situation, current } as never) as { reason: string }).reason
-  expect(reasonOf(late.body.image)).toMatch(/was later rolled back; the layer's next rollout will update it/)
-  expect(reasonOf(image('v1'))).toBe('the canary failed')
+  return nextMove({
+    ...{ now: NOW, node, seat: node, layer: 'app', current: version === null ? null : image(version) },
+    ...{ value: decodeValue(encodeValue(ledger.value)), plan: ledger.plan(), plans },
+    ...{ mark: null, consent: null, failing: false, ...rest },
+  })
+}
+const goesTo = (version: string, rest = {}) => ({
+  type: 'replace',
+  wanted: { image: image(version), converges: true, open: true, ...rest },
+})
+const stays = (reason: RegExp) => ({ type: 'nothing', reason: expect.stringMatching(reason) })
+const waits = (reason: RegExp) => ({ wanted: { open: false, waitingFor: expect.stringMatching(reason) } })
+
+describe('a host that no roster names', () => {
+  test('converges to the target, also after the plan has expired', () => {
+    const ledger = group().roll('v1').roll('v2')
+    expect(moveOf(ledger, 'v1')).toMatchObject(goesTo('v2', { kind: 'replace' }))
+    expect(moveOf(ledger, 'v1', { now: millis(NOW + 1e11) })).toMatchObject(goesTo('v2'))
+    expect(moveOf(ledger, 'v2')).toMatchObject(stays(/generation 2 is done/))
+  })
+
+  test('goes back with an undo, while it runs and afterwards', () => {
+    const ledger = group().roll('v1').roll('v2').order('undo')
+    expect(moveOf(ledger, 'v2')).toMatchObject(goesTo('v1', { kind: 'revert' }))
+    expect(moveOf(ledger.finish(), 'v2')).toMatchObject(goesTo('v1', { kind: 'revert' }))
+    expect(moveOf(ledger, 'v0')).toMatchObject(goesTo('v1', { kind: 'replace' }))
+  })
+
+  test('waits for a running rollout, unless it fails its checks', () => {
+    const ledger = group().roll('v1').start('v2', { canary: 1 })
+    expect(moveOf(ledger, 'v1')).toMatchObject(stays(/follows when it has finished/))
+    expect(moveOf(ledger, 'v1', { failing: true })).toMatchObject(goesTo('v2', { failing: true }))
+  })
+
+  test('follows a layer through many rollouts of other layers and restarts', () => {
+    const ledger = group().roll('v1').roll('v2')
+    for (let count = 0; count < 20; count++) ledger.roll('v2', { purpose: 'restart', select: undefined })
+    for (let count = 0; count < 40; count++) ledger.roll(`other-${count}`, { layer: 'other' })
+    expect(moveOf(ledger, 'v1')).toMatchObject(goesTo('v2'))
+    expect(ledger.value.older!.length).toBeLessThanOrEqual(3)
+  })
+
+  test('stays when fleetd 0.1 has dropped the generations that the history no longer has', () => {
+    const ledger = group().roll('v1').roll('v2')
+    for (let count = 0; count < 20; count++) ledger.roll(`other-${count}`, { layer: 'other' })
+    const { older: _, ...value } = ledger.value
+    expect(moveOf(ledger, 'v1', { value })).toMatchObject(stays(/no longer says which hosts/))
+  })
+
+  test('passes the barriers after its image, and counts an undone image as the one before it', () => {
+    const lineage = ['v1', 'v2', 'v4'].map(version => ({ image: image(version), version, barrier: version !== 'v2' }))
+    const ledger = group().roll('v1').roll('v2').roll('v3').order('undo').finish().roll('v4').roll('v5', { lineage })
+    expect(moveOf(ledger, 'v3')).toMatchObject(goesTo('v4', { passing: true }))
+    expect(moveOf(ledger, 'v4')).toMatchObject(goesTo('v5', { passing: false }))
+  })
+
+  test('reinstalls a tainted slot, also during the rollout of another layer', () => {
+    const mark = { reason: 'drift', due: true, ordered: false }
+    const ledger = group().roll('v1')
+    expect(moveOf(ledger, 'v1', { mark })).toMatchObject(goesTo('v1', { kind: 'renew' }))
+    expect(moveOf(ledger.start('os', { layer: 'base' }), 'v1', { mark })).toMatchObject(goesTo('v1', { kind: 'renew' }))
+  })
+})
+
+describe('a converging host is held by', () => {
+  test('a selector, unless an earlier plan for the same image selected it', () => {
+    expect(moveOf(group().roll('v1').roll('v2', RACK_B), 'v1')).toMatchObject(stays(/does not select this node/))
+    expect(moveOf(group().roll('v1').roll('v2').roll('v2', RACK_B), 'v1')).toMatchObject(goesTo('v2'))
+  })
+
+  test('a selector, after a later plan for all hosts was rolled back', () => {
+    const ledger = group().roll('v1').roll('v2', RACK_B).start('v3').step(NODES[0]!, 'rolledback')
+    expect(ledger.value.phase).toBe('rolled-back')
+    expect(moveOf(ledger, 'v1')).toMatchObject(stays(/does not select this node/))
+  })
+
+  test('a plan of fleetd 0.1, which may have had a selector', () => {
+    const ledger = group().roll('v1', { select: undefined }).roll('v2', { select: undefined })
+    expect(moveOf(ledger, 'v1')).toMatchObject(stays(/plan 2 binds only the hosts of its roster/))
+    expect(moveOf(ledger.order('undo').finish(), 'v2')).toMatchObject(stays(/plan 1 binds only/))
+  })
+
+  test('an abort, until the next plan of the layer or an undo', () => {
+    const aborted = () => group().roll('v1').start('v2').step(NODES[0]!).order('abort')
+    for (const version of ['v0', 'v2']) expect(moveOf(aborted(), version)).toMatchObject(stays(/was aborted/))
+    expect(moveOf(aborted().roll('os', { layer: 'base' }), 'v2')).toMatchObject(stays(/was aborted/))
+    expect(moveOf(aborted().order('undo').finish(), 'v2')).toMatchObject(goesTo('v1'))
+    expect(moveOf(aborted().start('v3').step(NODES[1]!, 'rolledback'), 'v2')).toMatchObject(goesTo('v1'))
+  })
+
+  test('an irreversible image that it got from an aborted plan', () => {
+    const ledger = group().roll('v1').start('v2', { reversible: false }).order('abort')
+    expect(moveOf(ledger.start('v3').step(NODES[1]!, 'rolledback'), 'v2')).toMatchObject(stays(/irreversible/))
+  })
+
+  test('a pause or a rollback in another layer', () => {
+    const ledger = group().roll('v1').roll('v2').roll('os1', { layer: 'base' }).start('os2', { layer: 'base' })
+    expect(moveOf(ledger.step(NODES[0]!), 'v1')).toMatchObject(goesTo('v2'))
+    expect(moveOf(ledger.order('pause'), 'v1')).toMatchObject(waits(/paused/))
+    expect(moveOf(ledger.order('undo'), 'v1')).toMatchObject(waits(/to roll back/))
+  })
+
+  test('a closed window and a missing consent', () => {
+    const windows = [{ cron: '0 0 1 1 *', duration: 60_000, zone: 'UTC' }]
+    expect(moveOf(group().roll('v1').roll('v2', { windows }), 'v1')).toMatchObject(waits(/maintenance window/))
+    const consent = { until: millis(0), plan: null, ask: 'fleetctl node consent' }
+    expect(moveOf(group().roll('v1').roll('v2'), 'v1', { consent })).toMatchObject(waits(/consent/))
+  })
+
+  test('a denied target', () => {
+    const ledger = group().roll('v1').roll('v2').start('v2').step(NODES[0]!, 'rolledback')
+    expect(moveOf(ledger, 'v1')).toMatchObject(stays(/has failed in this group/))
+    expect(moveOf(ledger.roll('v2', { force: true }), 'v1')).toMatchObject(goesTo('v2'))
+  })
+
+  test('its own failure in the generation that completed', () => {
+    const ledger = group().roll('v1').start('v2', { maxFailed: 2 }).step(NODES[0]!, 'rolledback').finish()
+    expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/failed in generation 2/))
+  })
 })
 
 test.each([
-  ['done', 'v2'],
-  ['rolled-back', 'v1'],
-  ['aborted', 'v1'],
-] as const)(
-  'a new host takes what its group runs when its last rollout is %s, however long ago that was',
-  (phase, runs) => {
-    const update = plan({ previous: image('v1') })
-    const node = NODES.at(-1)!
-    const value = { ...genesis('web', NODES.slice(0, 3)), plan: update.id, phase }
-    const now = millis(update.body.notAfter + 1)
-    const move = nextMove({
-      now,
-      node,
-      seat: node,
-      layer: 'app',
-      current: null,
-      value,
-      plan: update,
-      mark: null,
-      consent: null,
-    })
-    expect(move).toEqual({ type: 'install', image: image(runs) })
+  ['in progress', 'v1', ledger => ledger],
+  ['paused', 'v1', ledger => ledger.order('pause')],
+  ['aborted', 'v1', ledger => ledger.order('abort')],
+  ['rolled back', 'v1', ledger => ledger.step(NODES[0]!, 'rolledback')],
+  ['done', 'v2', ledger => ledger.finish()],
+] as [string, string, (ledger: ReturnType<typeof group>) => ReturnType<typeof group>][])(
+  'while the last rollout is %s, an empty new host installs %s, however old the plan is',
+  (_, version, change) => {
+    const ledger = change(group().roll('v1').start('v2'))
+    expect(moveOf(ledger, null, { now: millis(NOW + 1e11) })).toEqual({ type: 'install', image: image(version) })
   },
 )
+
+test('a failing roster member does not wait for the canary', () => {
+  const ledger = group().roll('v1').start('v2', { canary: 1 })
+  expect(moveOf(ledger, 'v1', { node: NODES[2] })).toMatchObject(waits(/the canary/))
+  expect(moveOf(ledger, 'v1', { node: NODES[2], failing: true })).toMatchObject(goesTo('v2', { converges: false }))
+})

@@ -242,7 +242,7 @@ export function createWorld(
       case 'ask-permit':
         return later(random.int(100), () => {
           if (!reachable()) return { type: 'not-granted', refusal: 'no-quorum', reason: 'no quorum' }
-          const renew = effect.renew ? ({ renew: true } as const) : {}
+          const renew = effect.converges ? { converge: 'app' } : {}
           const result = world.act({
             ...{ type: 'grant', node: host.node, zone: 'z', unavailable: [], ...renew, now: world.now },
           })

@@ -1,0 +1,43 @@
+import type { MemberSnapshot } from '../../membership/index.ts'
+import type { Millis, NodeId, Plan } from '../../protocol/index.ts'
+import type { Presence } from '../../rollout/index.ts'
+import type { MemberDirectory } from '../cluster/members/directory.ts'
+import { predecessors } from './predecessors.ts'
+
+/** How long after its start a daemon may not have heard of every member yet. */
+const SYNC_MS = 10_000
+/** How long a rollout waits for a failed host, at most. It may only be restarting. */
+const MAX_FAILED_MS = 60_000
+
+const isUp = (member: MemberSnapshot | undefined): boolean => member?.status === 'alive' || member?.status === 'suspect'
+
+/** Tells which of a plan's roster members are gone, as this node sees it. */
+export function createPresence(
+  members: Pick<MemberDirectory, 'all' | 'find'>,
+  now: () => Millis,
+): (plan: Plan) => Presence {
+  let listedSince: number | undefined
+
+  function isAbsent(node: NodeId, { select, deadline }: Plan): boolean {
+    const member = members.find(node)
+    listedSince ??= performance.now()
+    if (member === undefined) return performance.now() - listedSince > SYNC_MS
+    if (member.status !== 'failed') return member.status === 'left'
+    // Only a host that will catch up by itself may be left behind.
+    const catchesUp = select !== undefined && member.features.includes('converge')
+    return catchesUp && now() - member.since > Math.min(deadline, MAX_FAILED_MS)
+  }
+
+  const hasSuccessor = (node: NodeId): boolean =>
+    members
+      .all()
+      .some(each => each.replaces !== null && isUp(each) && [...predecessors(each.id, members)].includes(node))
+
+  return plan => ({
+    isGone: node => isAbsent(node, plan) && !hasSuccessor(node),
+    canStandIn(node) {
+      const member = members.find(node)
+      return isUp(member) && member?.drained === null && member.features.includes('converge')
+    },
+  })
+}

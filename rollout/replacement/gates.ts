@@ -1,0 +1,110 @@
+import { type Digest, type Millis, type NodeId, type Plan, type Statement, windowsAt } from '../../protocol/index.ts'
+import { hasBit } from '../ledger/bits.ts'
+import { MAX_PERMITS, zoneIn } from '../ledger/budget.ts'
+import { seatOf } from '../ledger/seat.ts'
+import { stageEnd, stagesOf } from '../ledger/stages.ts'
+import type { LedgerValue, PermitKind } from '../ledger/value.ts'
+import type { Consent } from './types.ts'
+
+// What a node waits for before it asks for a permit, judged by the last known ledger value.
+
+/** A node this many places beyond the free permits counts as far back in the queue. */
+export const FAR = 8
+
+export interface Gate {
+  readonly reason: string
+  /** When a closed maintenance window opens. */
+  readonly opens: Millis | null
+}
+
+export const gate = (reason: string): Gate => ({ reason, opens: null })
+
+/** Whether operators have consented to this plan, or the group needs no consent. */
+export const hasConsent = (consent: Consent | null, plan: Digest, now: Millis): boolean =>
+  consent === null || (now < consent.until && (consent.plan === null || consent.plan === plan))
+
+export function consentGate(
+  {
+    consent,
+    current,
+    now,
+  }: { readonly consent: Consent | null; readonly current: Digest | null; readonly now: Millis },
+  { id }: Statement<Plan>,
+): Gate | undefined {
+  // An empty slot has nothing to protect.
+  if (consent === null || current === null || hasConsent(consent, id, now)) return undefined
+  return gate(`its group is protected: waiting for an operator's consent (${consent.ask})`)
+}
+
+export function windowGate({ windows }: Plan, now: Millis): Gate | undefined {
+  const window = windowsAt(windows, now)
+  if (window.open) return undefined
+  const { opens } = window
+  if (opens === null) return gate('its maintenance window never opens')
+  return { reason: `waiting for the maintenance window that opens on ${new Date(opens).toISOString()}`, opens }
+}
+
+/** A soak, or an earlier stage. A failing node does not wait for its stage. */
+export function stageGate(value: LedgerValue, plan: Plan, index: number, failing: boolean): Gate | undefined {
+  if (value.phase === 'soaking') return gate(`${value.reason}, until ${new Date(value.soakUntil).toISOString()}`)
+  if (failing || index < stageEnd(value, plan)) return undefined
+  if (plan.canary > 0)
+    return gate(`waiting for ${plan.canary === 1 ? 'the canary' : `${plan.canary} canaries`} to be healthy`)
+  const own = stagesOf(plan).findIndex(end => index < end)
+  return gate(`this node is in wave ${own + 1} of ${plan.waves.length}; wave ${value.wave + 1} is in progress`)
+}
+
+/** Why no permit is available for this node, if so. `plan` is the ledger's current one. */
+export function noPermitFree(
+  { permits }: LedgerValue,
+  plan: Plan,
+  { node, seat }: { readonly node: NodeId; readonly seat: NodeId },
+  budget: number,
+): string | undefined {
+  const { zones } = plan
+  // A permit granted just before the daemon was killed is still this node's. Asking again returns the same one.
+  const own = permits.find(permit => permit.node === node)
+  if (own?.kind === 'reboot') return `waiting for the host to reboot under permit ${own.token}`
+  if (own?.kind === 'drain')
+    return `the host is drained under permit ${own.token}; run "fleetctl node undrain" to continue`
+  if (own !== undefined) return undefined
+  const most = Math.min(budget, MAX_PERMITS)
+  if (permits.length >= most) return `${permits.length} of ${most} permits are held; waiting for one to be released`
+  if (zones === null) return undefined
+  const zone = zoneIn(plan, seat)
+  const beside = permits.filter(permit => (zoneIn(plan, permit.node) ?? permit.zone) === zone).length
+  return beside < zones.cap
+    ? undefined
+    : `${beside} of ${zones.cap} permits for zone ${zone} are held; waiting for one to be released`
+}
+
+/**
+ * A node's position among the pending nodes whose zones have room. Counting stops `FAR` places beyond the free permits.
+ */
+export function queuePosition(
+  value: LedgerValue,
+  plan: Plan,
+  seat: NodeId,
+  kind: PermitKind,
+): { before: number; behind: number } {
+  const { zones } = plan
+  const held = new Set(value.permits.map(seatOf))
+  const room = zones?.names.map(
+    name => zones.cap - value.permits.filter(permit => (zoneIn(plan, permit.node) ?? permit.zone) === name).length,
+  )
+  const free = Math.max(1, Math.min(plan.maxUnavailable, MAX_PERMITS) - value.permits.length)
+  let before = 0
+  for (const [index, other] of plan.roster.entries()) {
+    if (other === seat || before + 1 - free >= FAR) break
+    const ok = hasBit(value.ok, index)
+    const pending = kind === 'revert' ? ok : !ok && !hasBit(value.failed, index) && !hasBit(value.writtenOff, index)
+    if (!pending || held.has(other)) continue
+    const zone = zones?.of[index]
+    if (room !== undefined && zone !== undefined) {
+      if (room[zone]! <= 0) continue
+      room[zone]! -= 1
+    }
+    before += 1
+  }
+  return { before, behind: Math.max(0, before + 1 - free) }
+}

@@ -1,0 +1,74 @@
+import { expect, test } from 'vitest'
+import { decode, type NodeId } from '../../../protocol/index.ts'
+import { decodeProposal, decodeRequest, encodeProposal, encodeRequest, vacantSeat } from '../../../rollout/index.ts'
+import { NODES, NOW } from './fixtures.ts'
+import { group } from './group.ts'
+
+const [a, b, c, outsider] = NODES as [NodeId, NodeId, NodeId, NodeId]
+const skip = (...nodes: NodeId[]) => ({ type: 'skip', nodes, generation: 2 }) as const
+const grant = (node: NodeId, rest = {}) => ({ type: 'grant', node, zone: 'z', unavailable: [], ...rest }) as const
+const seatFor = (ledger: ReturnType<typeof group>, node: NodeId, gone: NodeId[]) =>
+  vacantSeat(
+    ledger.value,
+    ledger.plan().body,
+    { node, selected: true },
+    { isGone: each => gone.includes(each), canStandIn: () => true },
+  )
+
+test('a rollout and its undo finish without the members that are gone, and fence none of them', () => {
+  const ledger = group().roll('v1').start('v2').step(a).step(b).act(skip(c))
+  expect(ledger.value).toMatchObject({ phase: 'done', fenced: [] })
+  expect(ledger.order('undo').step(a).act(skip(b)).value.phase).toBe('rolled-back')
+})
+
+test('a permit holder is not skipped, and neither is anybody for another generation', () => {
+  const ledger = group().roll('v1').start('v2').step(a).act(grant(b))
+  expect(ledger.attempt(skip(b))).toMatchObject({ refused: 'unchanged' })
+  expect(ledger.attempt({ ...skip(c), generation: 1 })).toMatchObject({ refused: 'stale' })
+})
+
+test('the next host stands in for a canary that is gone, and its failure rolls back', () => {
+  const ledger = group().roll('v1').start('v2', { canary: 1, maxFailed: 3 })
+  expect(ledger.attempt(skip(a))).toMatchObject({ refused: 'unchanged' })
+  expect([b, c, outsider].map(node => seatFor(ledger, node, [a]))).toEqual([a, undefined, undefined])
+  expect(seatFor(ledger, b, [])).toBeUndefined()
+  expect(ledger.step(b, 'rolledback', a).value.phase).toBe('rolled-back')
+})
+
+test('when the whole roster is gone, a new member tries the image before the rollout completes', () => {
+  const ledger = group().roll('v1').start('v2')
+  expect(seatFor(ledger, outsider, [a, b, c])).toBe(a)
+  expect(ledger.step(outsider, 'ok', a).act(skip(b, c)).value.phase).toBe('done')
+})
+
+test('a failing member ignores the other members that do not serve, but not the permits', () => {
+  const ledger = group().roll('v1').start('v2', { canary: 1 })
+  const unavailable = [{ node: b, zone: 'z' }]
+  expect(ledger.attempt(grant(a, { unavailable }))).toMatchObject({ refused: 'budget' })
+  ledger.act(grant(c, { unavailable, failing: true }))
+  expect(ledger.attempt(grant(b, { failing: true }))).toMatchObject({ refused: 'budget' })
+})
+
+test('any member may converge within the budget, but not during a pause or a rollout of its layer', () => {
+  const ledger = group().roll('v1').start('v2')
+  expect(ledger.attempt(grant(outsider, { converge: 'app' }))).toMatchObject({ refused: 'turn' })
+  expect(ledger.order('pause').attempt(grant(outsider, { converge: 'base' }))).toMatchObject({ refused: 'phase' })
+  ledger
+    .order('resume')
+    .finish()
+    .act(grant(outsider, { converge: 'app' }))
+  expect(ledger.value.permits).toMatchObject([{ node: outsider, kind: 'renew' }])
+  expect(ledger.attempt(grant(a, { converge: 'app' }))).toMatchObject({ refused: 'budget' })
+})
+
+test('an action that fleetd 0.1 would misread travels in a field that it does not know', () => {
+  const { value } = group().roll('v1')
+  const action = { ...grant(outsider, { converge: 'app' }), unavailable: [], now: NOW }
+  const ballot = { round: 1, node: a }
+  const request = { type: 'accept', group: 'web', epoch: 1, ballot, value, change: { from: value, action }, plan: null }
+  const bytes = encodeRequest(request as never)
+  expect(decode(bytes, 1e6)).toMatchObject({ change: null })
+  expect(decodeRequest(bytes, undefined as never)).toEqual(request)
+  expect(decode(encodeProposal('web', action), 1e6)).not.toHaveProperty('action')
+  expect(decodeProposal(encodeProposal('web', action))).toEqual({ group: 'web', action })
+})
