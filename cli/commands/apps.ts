@@ -16,6 +16,7 @@ const GROUP: Flag = {
 }
 const ROLLOUT: readonly Flag[] = [
   { flags: '--detach', help: 'start the rollout and do not follow it' },
+  { flags: '--no-copy', help: 'do not wait until a second member has the image' },
   { flags: '--reason <text>', help: 'a note for the history and the audit log' },
   { flags: '--sign <file>', help: 'save the signed plan for other operators to approve, instead of starting it' },
 ]

@@ -123,6 +123,13 @@ export const FLEET: readonly Spec[] = [
     load: async () => leave,
   },
   {
+    usage: 'shutdown',
+    summary: 'Drain this host, then stop its programs and this daemon, before a reboot',
+    example: `fleetctl shutdown && reboot
+    needs no key and takes no permit; the host stays a member, and serves again when fleetd starts`,
+    load: async () => (await import('../actions/shutdown.ts')).shutdown,
+  },
+  {
     usage: 'revoke <node>',
     summary: 'Remove a node from the fleet permanently',
     flags: [{ flags: '--reason <text>', help: 'the reason, visible to all members', required: true }],

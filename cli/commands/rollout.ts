@@ -94,6 +94,7 @@ export const ROLLOUT: Group = {
         { flags: '--force', help: 'roll out an image that failed before' },
         { flags: '--dry-run', help: 'show what would happen, and change nothing' },
         { flags: '--detach', help: 'start the rollout and do not follow it' },
+        { flags: '--no-copy', help: 'do not wait until a second member has the image' },
         { flags: '--sign <file>', help: 'save the signed plan for other operators to approve, instead of starting it' },
       ],
       example: `fleetctl rollout start --layer app --image shop:v2 --group web --max-unavailable 25% --strategy canary
@@ -106,6 +107,7 @@ export const ROLLOUT: Group = {
       flags: [
         { flags: '--dry-run', help: 'show the plan, and sign nothing' },
         { flags: '--detach', help: 'start the rollout and do not follow it' },
+        { flags: '--no-copy', help: 'do not wait until a second member has the image' },
       ],
       example: `fleetctl rollout approve plan.signed --key ./second.key
     the last required signature starts the rollout; until then, pass the file to the next operator`,

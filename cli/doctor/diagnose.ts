@@ -1,10 +1,11 @@
 import { HOST } from './host.ts'
+import { HOLDERS } from './images.ts'
 import { NETWORK } from './network.ts'
 import { RELEASES_AND_SETTINGS } from './releases.ts'
 import { ROLLOUTS_AND_IMAGES } from './rollouts.ts'
 import type { Check, Facts, Finding } from './types.ts'
 
-const CHECKS: readonly Check[] = [...NETWORK, ...HOST, ...ROLLOUTS_AND_IMAGES, ...RELEASES_AND_SETTINGS]
+const CHECKS: readonly Check[] = [...NETWORK, ...HOST, ...ROLLOUTS_AND_IMAGES, HOLDERS, ...RELEASES_AND_SETTINGS]
 
 /** The result of one check. */
 export interface CheckResult {

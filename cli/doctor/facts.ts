@@ -2,6 +2,7 @@ import pLimit from 'p-limit'
 import { toFleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 import { VERSION } from '../version.ts'
+import { gatherFetches } from './images.ts'
 import { gatherReleases } from './release-facts.ts'
 import type { Facts, LedgerFact } from './types.ts'
 import { gatherVoters } from './voters.ts'
@@ -32,11 +33,12 @@ export async function gather({ client }: Context): Promise<Facts> {
     }
   }
   const groups = [...new Set(members.filter(({ status }) => status !== 'left').map(({ group }) => group))].sort()
-  const [checkup, releases, voters, ...ledgers] = await Promise.all([
+  const [checkup, releases, voters, fetches, ...ledgers] = await Promise.all([
     client.call('GET /v1/checkup'),
     gatherReleases(client, members),
     gatherVoters(client),
+    gatherFetches(client, members),
     ...groups.map(group => limit(() => ledgerOf(group))),
   ])
-  return { fleetctl, info, checkup, members, rollouts, ledgers, promises, ...releases, ...voters }
+  return { fleetctl, info, checkup, members, rollouts, ledgers, promises, fetches, ...releases, ...voters }
 }

@@ -25,6 +25,8 @@ export interface Facts {
   readonly promises: readonly HostPromiseView[]
   /** Empty with an older daemon. */
   readonly releases: readonly ReleaseFact[]
+  /** The explanations of some hosts that are fetching an image. */
+  readonly fetches?: readonly string[]
   /** Why `releases` could not be read. */
   readonly releasesError?: string
 }

@@ -3,11 +3,11 @@ import type { Context } from '../context.ts'
 import { countSigned, describe, submitPlan } from './approval.ts'
 import { assertOperator, readAuthority } from './authority.ts'
 import { loadKey } from './key-store.ts'
+import { ensureSpareCopy, type SpareCopyOptions } from './spare-copy.ts'
 import { readStatement, saveStatement } from './statement-file.ts'
 
-interface Options {
+interface Options extends SpareCopyOptions {
   readonly dryRun?: true
-  readonly detach?: true
 }
 
 /** Adds a signature to a plan saved by another operator. The last required signature submits it. */
@@ -26,7 +26,10 @@ export async function run(context: Context, file: string, options: Options): Pro
   assertOperator(authority, operator.publicKey, context.keyFile)
   context.hint(describe(plan, roster))
   const approved = cosign(PLAN, plan, operator)
-  if (approvalsMissing(authority, approved) === 0) return submitPlan(context, approved, options.detach === true)
+  if (approvalsMissing(authority, approved) === 0) {
+    await ensureSpareCopy(context, plan.body, options)
+    return submitPlan(context, approved, options.detach === true)
+  }
   await saveStatement(file, approved, { fresh: false })
   const count = countSigned(authority, approved)
   context.show(

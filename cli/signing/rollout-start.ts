@@ -21,9 +21,10 @@ import { loadKey } from './key-store.ts'
 import { warnings } from './lint.ts'
 import { composePlan, type PlanRequest } from './plan.ts'
 import { readPlanFile } from './plan-file.ts'
+import { ensureSpareCopy, type SpareCopyOptions } from './spare-copy.ts'
 import { saveStatement } from './statement-file.ts'
 
-export interface RolloutStartOptions extends Omit<PlanRequest, 'window'> {
+export interface RolloutStartOptions extends Omit<PlanRequest, 'window'>, SpareCopyOptions {
   readonly window?: readonly string[]
   readonly layer?: string
   readonly image?: string
@@ -31,7 +32,6 @@ export interface RolloutStartOptions extends Omit<PlanRequest, 'window'> {
   readonly select?: Readonly<Record<string, string>>
   readonly file?: string
   readonly dryRun?: true
-  readonly detach?: true
   /** Save the signed plan to this file instead of submitting it. */
   readonly sign?: string
 }
@@ -110,7 +110,7 @@ export async function signAndSubmit(
   context: Context,
   { authority, key }: { readonly authority: Authority; readonly key: KeyPair },
   plan: Plan,
-  options: Pick<RolloutStartOptions, 'sign' | 'detach'>,
+  options: Pick<RolloutStartOptions, 'sign' | 'detach' | 'copy'>,
 ): Promise<number> {
   const signed = sign(PLAN, authority.fleet, Date.now() as Millis, plan, [key])
   const { signed: have, needed } = countSigned(authority, signed)
@@ -128,6 +128,7 @@ export async function signAndSubmit(
       'refused',
       `policy ${authority.policy.version} requires ${needed} operators' signatures on a plan; save yours with --sign FILE, and have others run: fleetctl rollout approve FILE`,
     )
+  await ensureSpareCopy(context, plan, options)
   return submitPlan(context, signed, options.detach === true)
 }
 

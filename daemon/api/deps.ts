@@ -25,7 +25,7 @@ import type { EventHandlers } from '../host/handlers/index.ts'
 import type { Logs } from '../host/logs/index.ts'
 import type { HostPromises } from '../host/promises/index.ts'
 import type { Secrets } from '../host/secrets/index.ts'
-import type { Images, Retention, Scrub } from '../images/index.ts'
+import type { Images, Retention, Scrub, SpareCopies } from '../images/index.ts'
 import type { ReplicaOrders, Replicator } from '../images/replicas/index.ts'
 import type { Pushes } from '../images/tags/index.ts'
 import type { GroupLedgers, Plans, VoterReport } from '../ledger/index.ts'
@@ -49,6 +49,8 @@ export interface NodeDeps {
   requestStop(options: { leave: boolean }): void
   /** The first step of leaving. Returns the votes that could not be handed on. */
   handOffVotes(): Promise<readonly KeptVote[]>
+  /** Drains the host, stops its programs and then the daemon. Resolves, before that, with what went wrong. */
+  shutDown(onStep: (step: string) => void): Promise<readonly string[]>
 }
 
 export interface ClusterDeps {
@@ -78,6 +80,7 @@ export interface ImageDeps {
   readonly pushes: Pushes
   readonly keeper: Replicator
   readonly copyOrders: ReplicaOrders
+  readonly spareCopies: SpareCopies
   readonly retention: Retention
   readonly scrub: Scrub
 }

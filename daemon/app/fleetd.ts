@@ -31,6 +31,8 @@ export interface RunningDaemon {
   readonly servers: Pick<Servers, 'api' | 'apiFingerprint' | 'web'>
   /** Applies the RELOADABLE settings. Throws `unauthorized` if the invite forbids a tag. */
   reload(next: Config): void
+  /** Drains the host and stops its programs. Only `stop` may follow. */
+  readonly shutDown: NodeDeps['shutDown']
   /** With `leave`, it leaves the fleet first and stops the programs. */
   stop(options: { leave: boolean }): Promise<void>
 }
@@ -42,7 +44,7 @@ export async function startFleetd(
   version: string,
   log: Logger,
   logTap: LogTap,
-  requestStop: (request: StopRequest) => void,
+  { requestStop, shutDown }: { requestStop(request: StopRequest): void } & Pick<NodeDeps, 'shutDown'>,
 ): Promise<RunningDaemon> {
   const context = await createDaemonContext(config, dataDir, version, log)
   const { node, live } = context
@@ -55,11 +57,11 @@ export async function startFleetd(
     isBeingRolledOut: image => isBeingRolledOut(ledger, image, now()),
   })
   const host = await createHost(context, { imageServices, ledger, layers, requestStop })
-  const rolloutServices = await createRolloutServices(node, { ledger, layers, host })
+  const rolloutServices = await createRolloutServices(node, { ledger, layers, host, holders: imageServices.holders })
   const cluster = createCluster(context, { handlers, imageServices, ledger, host })
   let servers: Servers | undefined
   const nodeDeps: NodeDeps = {
-    ...{ config, version, dataDir, logTap, now, requestStop },
+    ...{ config, version, dataDir, logTap, now, requestStop, shutDown },
     startedAt: now(),
     labels: node.labels,
     handOffVotes: ledger.voters.leave,
@@ -88,6 +90,7 @@ export async function startFleetd(
     config,
     node,
     servers,
+    shutDown: host.shutDown,
     reload(next) {
       live.reload(next)
       void servers.renew()

@@ -1,14 +1,16 @@
 import './late-compiling.ts'
-import { existsSync, writeFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
-import { EXIT_CODE, toFleetError } from '../../protocol/index.ts'
+import { EXIT_CODE, FleetError, toFleetError } from '../../protocol/index.ts'
 import { createLog } from '../base/log.ts'
 import { openDataDir } from '../base/state/index.ts'
 import { defaultDataDir, loadConfig } from '../config/index.ts'
 import { type RunningDaemon, startFleetd } from './fleetd.ts'
+import { askLauncherForTime, stopLauncher } from './launcher.ts'
 import { createReload } from './reload.ts'
-import { notify, notifyReady } from './sd-notify.ts'
+import { extendStopTimeout, notify, notifyReady } from './sd-notify.ts'
+import type { StopRequest } from './wiring/index.ts'
 
 declare const __VERSION__: string | undefined
 const VERSION = typeof __VERSION__ === 'undefined' ? '0.0.0-source' : __VERSION__
@@ -17,6 +19,8 @@ const VERSION = typeof __VERSION__ === 'undefined' ? '0.0.0-source' : __VERSION_
 const STOP_TIMEOUT_MS = 15_000
 /** The same for leaving the fleet, which also stops the programs. */
 const LEAVE_TIMEOUT_MS = 180_000
+/** Time for the result of a shutdown to reach its client before the servers close. */
+const RESPONSE_GRACE_MS = 100
 /** A signal this soon after the first is the same one, forwarded by the launcher or by npm. */
 const DUPLICATE_SIGNAL_MS = 1_000
 
@@ -32,16 +36,20 @@ async function main(): Promise<void> {
   const dataDir = await openDataDir(config.dataDir, log)
   let fleetd: RunningDaemon | undefined
   let stopping: 'stop' | 'leave' | undefined
-  const stop = ({ leave, restart }: { leave: boolean; restart?: true }): void => {
-    if (stopping !== undefined) return
+  let shutdown: Promise<readonly string[]> | undefined
+  const stop = (request: StopRequest): void => {
+    // A shutdown stops the daemon itself, once the programs have stopped.
+    if (stopping === undefined && shutdown === undefined) exit(request)
+  }
+  const exit = ({ leave, restart }: StopRequest): void => {
     stopping = leave ? 'leave' : 'stop'
     // No STOPPING on a restart, or systemd would kill the next fleetd too. Nor on a leave: systemd would allow it 20 s,
     // and restart it if its programs take longer to stop.
     if (restart !== true && !leave) notify('STOPPING=1', log)
     log.info(leave ? 'leaving the fleet' : 'stopping')
-    if (leave) tellLauncher(log)
-    // Exit with 0 after a leave even on failure, because systemd restarts a failed unit.
-    const failed = leave ? 0 : 1
+    if (leave) askLauncherForTime(log)
+    // Exit with 0 after a leave or a shutdown even on failure, because systemd restarts a failed unit.
+    const failed = leave || shutdown !== undefined ? 0 : 1
     setTimeout(() => process.exit(failed), leave ? LEAVE_TIMEOUT_MS : STOP_TIMEOUT_MS).unref()
     if (fleetd === undefined) process.exit(0)
     fleetd.stop({ leave }).then(
@@ -51,6 +59,24 @@ async function main(): Promise<void> {
         process.exit(failed)
       },
     )
+  }
+  const shutDown = async (onStep: (step: string) => void): Promise<readonly string[]> => {
+    if (shutdown !== undefined) return shutdown
+    if (fleetd === undefined || stopping !== undefined)
+      throw new FleetError('conflict', `cannot shut down: fleetd is ${fleetd ? 'stopping already' : 'still starting'}`)
+    askLauncherForTime(log)
+    extendStopTimeout(log)
+    shutdown = fleetd.shutDown(onStep)
+    try {
+      const problems = await shutdown
+      for (const problem of problems) log.warn(`shutting down: ${problem}`)
+      return problems
+    } finally {
+      setTimeout(() => {
+        if (signalledAt === undefined) stopLauncher(log)
+        exit({ leave: false })
+      }, RESPONSE_GRACE_MS)
+    }
   }
   // A terminal, or a unit with KillMode=control-group, signals both fleetd and its parent, which forwards the signal.
   let signalledAt: number | undefined
@@ -82,22 +108,11 @@ async function main(): Promise<void> {
   process.on('unhandledRejection', error =>
     log.error({ err: error }, 'unhandled promise rejection; please report this bug'),
   )
-  fleetd = await startFleetd(config, dataDir, VERSION, log, tap, stop)
+  fleetd = await startFleetd(config, dataDir, VERSION, log, tap, { requestStop: stop, shutDown })
   const { network } = fleetd.node
   log.info({ id: network.self, addresses: network.addresses(), api: fleetd.servers.api() }, 'fleetd ready')
   void notifyReady(log)
   printNextSteps(fleetd, log)
-}
-
-/** Tells the launcher that fleetd is leaving, so that it allows more time than for a normal stop. */
-function tellLauncher(log: Logger): void {
-  const directory = process.env.FLEET_LAUNCHER
-  if (directory === undefined) return
-  try {
-    writeFileSync(join(directory, 'launch/leaving'), '')
-  } catch (error) {
-    log.warn({ err: error }, 'failed to tell the launcher that fleetd is leaving; it may stop fleetd early')
-  }
 }
 
 /** In a checkout, relative to where `npm start` runs. */

@@ -7,6 +7,7 @@ const TIMEOUT_MS = 5_000
 const RETRY_MS = 1_000
 /** Together with TIMEOUT_MS, this outlasts systemd's DefaultTimeoutStartSec of 90 s. */
 const MAX_ATTEMPTS = 20
+const EXTEND = { everyMs: 5_000, byMs: 20_000 }
 
 /**
  * Reports the daemon's state to systemd (sd_notify(3)); does nothing without NOTIFY_SOCKET. Node has no Unix datagram
@@ -42,4 +43,14 @@ export async function notifyReady(log: Logger): Promise<void> {
     if (await notify('READY=1', log)) return
     await sleep(RETRY_MS, undefined, { ref: false })
   }
+}
+
+/**
+ * Keeps systemd from timing out the unit's stop until the process exits. A fixed, long TimeoutStopSec would also apply
+ * to a daemon that hangs. The caller must have a time limit of its own.
+ */
+export function extendStopTimeout(log: Logger): void {
+  const extend = (): void => void notify(`EXTEND_TIMEOUT_USEC=${EXTEND.byMs * 1_000}`, log)
+  extend()
+  setInterval(extend, EXTEND.everyMs).unref()
 }

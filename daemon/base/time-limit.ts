@@ -46,3 +46,13 @@ export const pause = (time: number, outer: AbortSignal): Promise<void> =>
         else signal.addEventListener('abort', () => resolve(), { once: true })
       }),
   )
+
+/** The result of `work`, or undefined if the signal is aborted first. The work itself continues. */
+export function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T | undefined> {
+  return new Promise((resolve, reject) => {
+    const giveUp = (): void => resolve(undefined)
+    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', giveUp))
+    if (signal.aborted) giveUp()
+    else signal.addEventListener('abort', giveUp, { once: true })
+  })
+}

@@ -229,6 +229,13 @@ export function createImages(init: ImagesInit): Images {
     for (const upload of uploads) if (upload.image === image.digest) upload.tell(index, holds?.(upload.peer) === true)
   }
 
+  /** Peers that are stuck on a partial copy here would not hear of the chunks that a build has added. */
+  const offerAll = (digest: Digest): void => {
+    const image = store.image(digest)
+    if (image === undefined || ![...uploads].some(upload => upload.image === digest)) return
+    for (const index of image.index.keys()) offer(image, index)
+  }
+
   const learn = createManifestFetcher({ ...init, assertTrusted, admit })
 
   const swarmOf = (image: StoredImage) => ({
@@ -322,6 +329,7 @@ export function createImages(init: ImagesInit): Images {
       const known = store.images().length
       const built = await buildImage(store, request, options)
       if (store.images().length > known) init.onComplete?.(built, 'built')
+      offerAll(built.digest)
       init.onHoldings()
       return built
     },
@@ -331,6 +339,7 @@ export function createImages(init: ImagesInit): Images {
       const image = await store.addImage(digest, manifest, index)
       store.use(digest)
       if (isNew) init.onComplete?.(image, 'built')
+      offerAll(digest)
       init.onHoldings()
       return image
     },

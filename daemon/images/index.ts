@@ -2,6 +2,7 @@
 // rollout/swarm decides which chunk to request from which peer, and rollout/images/verify-chunk.ts checks each one
 // before it is stored. This folder knows nothing of membership or rollouts: callers name the providers and the images.
 
+export { createHolders, type Holders } from './holders.ts'
 export {
   createImages,
   type ImageContent,
@@ -15,5 +16,6 @@ export {
 export { openPins, type Pins } from './pins.ts'
 export { createRetention, type Retention, type RetentionReason } from './retention.ts'
 export { createScrub, type Scrub } from './scrub.ts'
+export { createSpareCopies, type SpareCopies } from './spare-copies.ts'
 export { createThrottles, type Throttles } from './transfer/limits.ts'
 export type { PeerTraffic } from './transfer/traffic.ts'

@@ -1,13 +1,24 @@
 import { assertMayRun, type Digest, type Millis, type Plan, type Statement } from '../../protocol/index.ts'
 import { type Conditions, isOver } from '../../rollout/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
-import type { Images } from '../images/index.ts'
+import type { Holders, Images } from '../images/index.ts'
 import type { Ledger } from '../ledger/index.ts'
+
+/** A fetch without progress looks for a holder this often. */
+const HOLDER_CHECK_MS = 2_000
 
 /** The image operations of one layer. */
 export interface LayerImages {
-  /** Downloads and verifies the whole image. */
-  fetch(image: Digest, signal: AbortSignal, onProgress?: (fraction: number) => void): Promise<void>
+  /**
+   * Downloads and verifies the whole image, waiting for a holder if there is none. `onMissing` gets the reason while
+   * that is so, and undefined afterwards.
+   */
+  fetch(
+    image: Digest,
+    signal: AbortSignal,
+    onProgress?: (fraction: number) => void,
+    onMissing?: (reason: string | undefined) => void,
+  ): Promise<void>
   /** Throws `unauthorized` unless the signers of the image and of the plan may run it in this layer. */
   authorize(image: Digest, plan: Statement<Plan> | undefined): void
   unpack(image: Digest, directory: string, signal: AbortSignal): Promise<void>
@@ -20,15 +31,36 @@ export interface LayerImages {
 export function createLayerImages(
   { trust, labels }: NodeContext,
   images: Pick<Images, 'fetch' | 'resolve' | 'unpack' | 'get'>,
+  holders: Pick<Holders, 'whyMissing'>,
   layer: string,
 ): LayerImages {
+  const labelOf = (image: Digest): string | null => {
+    const manifest = images.get(image)?.manifest
+    return manifest === undefined ? null : `${manifest.name}:${manifest.version}`
+  }
   return {
-    async fetch(image, signal, onProgress) {
-      await images.fetch(image, {
-        signal,
-        withAll: true,
-        onProgress: ({ done, total }) => onProgress?.(total === 0 ? 1 : done / total),
-      })
+    async fetch(image, signal, onProgress, onMissing) {
+      let missing: string | undefined
+      const setMissing = (reason: string | undefined): void => {
+        if (reason !== missing) onMissing?.(reason)
+        missing = reason
+      }
+      // Peers that each have a part may still complete the image, so only a fetch that stands still is reported.
+      const stalled = setInterval(() => setMissing(holders.whyMissing(image, labelOf(image))), HOLDER_CHECK_MS)
+      try {
+        await images.fetch(image, {
+          signal,
+          withAll: true,
+          onProgress({ done, total }) {
+            stalled.refresh()
+            setMissing(undefined)
+            onProgress?.(total === 0 ? 1 : done / total)
+          },
+        })
+      } finally {
+        clearInterval(stalled)
+        setMissing(undefined)
+      }
     },
     authorize(image, plan) {
       const { manifest, endorsement } = images.resolve(image)
@@ -36,10 +68,7 @@ export function createLayerImages(
       assertMayRun(trust.demand(), { manifest, endorsement, layer, group: labels().group, plan: own })
     },
     unpack: (image, directory, signal) => images.unpack(image, directory, signal),
-    labelOf(image) {
-      const manifest = images.get(image)?.manifest
-      return manifest === undefined ? null : `${manifest.name}:${manifest.version}`
-    },
+    labelOf,
     conditionsOf: image => images.get(image)?.manifest,
   }
 }

@@ -234,7 +234,7 @@ export function createLayer(init: LayerInit): Layer {
     start() {
       driver.onHealth(() => {
         // During a surge, the successor's health is what is being verified.
-        const seen = driver.surge?.successor() ?? driver.health()
+        const seen = driver.surge?.successor() ?? driver.judgedHealth?.() ?? driver.health()
         input({ type: 'health', health: seen.health, reason: seen.reason })
         host.onChange()
         // A first install takes no permit, so no release settles its slot. Settle it once it is healthy.

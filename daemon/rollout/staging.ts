@@ -35,10 +35,11 @@ export function createStaging(
       try {
         progress = 0
         // Fetch first, so that the spare slot is overwritten only once the whole image is here.
-        await init.images.fetch(image, either, fraction => {
+        const onProgress = (fraction: number): void => {
           progress = fraction
           init.host.onChange()
-        })
+        }
+        await init.images.fetch(image, either, onProgress, parts.progress.blocked)
         step = 'unpack'
         init.images.authorize(image, plan)
         parts.progress.unpacking()

@@ -25,6 +25,24 @@ export type Build = z.output<typeof buildSchema>
 export const progressSchema = z.object({ done: counter, total: counter.nullable() })
 export type Progress = z.infer<typeof progressSchema>
 
+/** Begins the sentence with which a rollout or a host reports an image that cannot be fetched from anybody. */
+export const NO_HOLDER = 'no live member has all of image'
+
+export const MAX_PREFERRED_HOLDERS = 64
+export const spareCopyRequestSchema = z.strictObject({
+  /** The members that should make the copy, best first. Others are used if none of them can. */
+  prefer: z.array(nodeId).max(MAX_PREFERRED_HOLDERS).readonly().default([]),
+})
+export const spareCopyProgressSchema = z.object({ name: z.string(), done: counter, total: counter })
+export type SpareCopyProgress = z.infer<typeof spareCopyProgressSchema>
+export const spareCopySchema = z.object({
+  /** The names of the live members that have the whole image. */
+  holders: list(z.string()),
+  /** Why each member that was asked made no copy. Empty if one did, or there was none to ask. */
+  problems: list(z.string()),
+})
+export type SpareCopy = z.infer<typeof spareCopySchema>
+
 export const builtSchema = z.object({
   digest,
   name: imageName,

@@ -77,6 +77,11 @@ export const ROUTES = {
     result: fleet.joinedSchema,
   },
   'POST /v1/leave': { summary: "Hand on this node's votes, leave the fleet and stop the daemon", result: leftSchema },
+  'POST /v1/shutdown': {
+    summary: 'Drain this host, then stop its programs and the daemon. It stays a member',
+    events: z.object({ step: z.string() }),
+    result: z.object({ problems: z.array(z.string()).readonly() }),
+  },
   'POST /v1/force-leave': {
     summary: 'Mark a failed node as left',
     body: queries.forceLeaveSchema,
@@ -149,6 +154,13 @@ export const ROUTES = {
     params: image,
     events: images.fetchProgressSchema,
     result: images.fetchProgressSchema,
+  },
+  'POST /v1/images/:ref/spare': {
+    summary: 'Have a second member fetch an image that only one live member has',
+    params: image,
+    body: images.spareCopyRequestSchema,
+    events: images.spareCopyProgressSchema,
+    result: images.spareCopySchema,
   },
   'GET /v1/images/:ref/bundle': {
     summary: 'Export an image as a bundle file, for offline hosts',

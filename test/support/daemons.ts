@@ -28,6 +28,7 @@ export interface DaemonOptions {
   readonly join?: readonly string[]
   readonly init?: boolean
   readonly layers?: Record<string, unknown>
+  readonly services?: Record<string, unknown>
   readonly flags?: readonly string[]
   readonly port?: number
   /** Instead of 127.0.0.1 and a free port. */
@@ -80,7 +81,7 @@ export async function sandbox(): Promise<Sandbox> {
     const port = options.port ?? (await freePort())
     const socket = join(dataDir, 'api.sock')
     const configFile = join(dir, `${options.name}.yaml`)
-    writeFileSync(configFile, stringify({ layers: options.layers ?? {} }))
+    writeFileSync(configFile, stringify({ layers: options.layers ?? {}, services: options.services }))
     const listen = options.listen ?? [`127.0.0.1:${port}`]
     const args = [
       ...['--data-dir', dataDir, '--name', options.name, '--api', `unix:${socket}`],

@@ -6,6 +6,7 @@ import {
   mkdtempSync,
   readdirSync,
   readFileSync,
+  readlinkSync,
   renameSync,
   rmdirSync,
   rmSync,
@@ -37,6 +38,8 @@ export interface Debian {
   run(command: string, ...args: readonly string[]): string
   /** The same, with the exit code in place of throwing. */
   attempt(command: string, ...args: readonly string[]): { readonly code: number; readonly output: string }
+  /** Has its own systemd shut down in order, and boots the same files again. */
+  reboot(): Promise<void>
   /** Ends everything inside and removes it. */
   close(): Promise<void>
 }
@@ -47,12 +50,15 @@ export async function bootDebian(): Promise<Debian> {
   const root = mkdtempSync(join(tmpdir(), 'fleetd-debian-'))
   execFileSync('tar', ['-xf', base, '-C', root])
   const group = join(controlGroups()!, `fleetd-test-${process.pid}`)
-  const machine = spawn('sh', [join(import.meta.dirname, 'boot.sh'), root, group], {
-    stdio: ['ignore', 'pipe', 'pipe'],
-  })
   let said = ''
-  for (const stream of [machine.stdout, machine.stderr]) stream.on('data', chunk => (said += String(chunk)))
-  const ended = new Promise<void>(done => machine.once('exit', () => done()))
+  const powerOn = () => {
+    const child = spawn('sh', [join(import.meta.dirname, 'boot.sh'), root, group], {
+      stdio: ['ignore', 'pipe', 'pipe'],
+    })
+    for (const stream of [child.stdout, child.stderr]) stream.on('data', chunk => (said += String(chunk)))
+    return { machine: child, ended: new Promise<void>(done => child.once('exit', () => done())) }
+  }
+  let { machine, ended } = powerOn()
   const end = (): void => void machine.kill('SIGKILL')
   process.once('exit', end)
 
@@ -71,6 +77,16 @@ export async function bootDebian(): Promise<Debian> {
     const { status, stdout, stderr } = spawnSync('nsenter', [...inside, ...env, command, ...args], { encoding: 'utf8' })
     return { code: status ?? 1, output: stdout + stderr }
   }
+  // Degraded is as good: a container loads no kernel modules, and Debian's unit for that says so.
+  const untilBooted = () =>
+    eventually(
+      'Debian to have booted',
+      () => /^(running|degraded)/.test(attempt('systemctl', 'is-system-running').output),
+      {
+        seconds: 120,
+        seen: () => said,
+      },
+    )
   const debian: Debian = {
     root,
     attempt,
@@ -78,6 +94,17 @@ export async function bootDebian(): Promise<Debian> {
       const { code, output } = attempt(command, ...args)
       if (code !== 0) throw new Error(`${command} ${args.join(' ')} exited with ${code}: ${output}`)
       return output
+    },
+    async reboot() {
+      // Only ever the systemd that was booted here: its PID namespace must not be this process's.
+      if (readlinkSync(`/proc/${first()}/ns/pid`) === readlinkSync('/proc/self/ns/pid'))
+        throw new Error('refusing to reboot: the Debian has no PID namespace of its own')
+      debian.run('systemctl', '--no-block', 'start', 'reboot.target')
+      await ended
+      await eventually('its processes to be gone', () => removeGroup(group))
+      ;({ machine, ended } = powerOn())
+      await eventually('its first process', () => first() !== '')
+      await untilBooted()
     },
     async close() {
       end()
@@ -87,15 +114,7 @@ export async function bootDebian(): Promise<Debian> {
       rmSync(root, { recursive: true, force: true })
     },
   }
-  // Degraded is as good: a container loads no kernel modules, and Debian's unit for that says so.
-  await eventually(
-    'Debian to have booted',
-    () => /^(running|degraded)/.test(attempt('systemctl', 'is-system-running').output),
-    {
-      seconds: 120,
-      seen: () => said,
-    },
-  )
+  await untilBooted()
   return debian
 }
 

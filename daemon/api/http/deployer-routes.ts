@@ -52,6 +52,12 @@ const IMAGES: DeployerRoutes = {
       const ref = await ownImage(delegation, params.ref, signal)
       return delegation.all['POST /v1/images/:ref/fetch']({ params: { ref } }, update, signal)
     },
+  'POST /v1/images/:ref/spare':
+    delegation =>
+    async ({ params, body }, update, signal) => {
+      const ref = await ownImage(delegation, params.ref, signal)
+      return delegation.all['POST /v1/images/:ref/spare']({ params: { ref }, body }, update, signal)
+    },
 }
 
 const DEPLOYING: DeployerRoutes = {

@@ -7,6 +7,7 @@ import {
   type ImageCopies,
   open,
   openCopiesOrder,
+  type SpareCopyProgress,
   toFleetError,
 } from '../../../protocol/index.ts'
 import type { StoredImage } from '../../../rollout/index.ts'
@@ -24,7 +25,7 @@ const OFFER_POLL = { share: 0.1, minMs: 10, maxMs: 250 } as const
 interface Deps {
   readonly node: Pick<NodeDeps, 'labels'>
   readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members' | 'audit' | 'spread'>
-  readonly images: Pick<ImageDeps, 'store' | 'images' | 'retention' | 'keeper' | 'copyOrders'>
+  readonly images: Pick<ImageDeps, 'store' | 'images' | 'retention' | 'keeper' | 'copyOrders' | 'spareCopies'>
 }
 
 /** Routes for images and their replicas. An image reference is `name:version`, a digest or a digest prefix. */
@@ -148,6 +149,11 @@ export function imageHandlers(deps: Deps) {
         },
       })
       return { ...last, done: image.manifest.size, total: image.manifest.size, etaSeconds: 0 }
+    },
+    async 'POST /v1/images/:ref/spare'({ params, body }, progress, signal) {
+      trust.demand()
+      const options = { signal, onProgress: (next: SpareCopyProgress) => void progress(next) }
+      return deps.images.spareCopies.ensure(digestOf(params.ref), body.prefer, options)
     },
     async 'POST /v1/images/:ref/verify'({ params, query }, progress, signal) {
       const image = images.resolve(params.ref)

@@ -16,12 +16,14 @@ import { nodeHandlers } from './node.ts'
 import { policyHandlers } from './policy.ts'
 import { rolloutHandlers } from './rollouts.ts'
 import { secretHandlers } from './secrets.ts'
+import { shutdownHandlers } from './shutdown.ts'
 import { uploadHandlers } from './uploads.ts'
 
 export { createDeployers } from './deployer-checks.ts'
 
 export const createApiHandlers = (deps: ServerDeps): ApiHandlers => ({
   ...nodeHandlers(deps),
+  ...shutdownHandlers(deps),
   ...memberHandlers(deps),
   ...policyHandlers(deps),
   ...eventHandlers(deps),

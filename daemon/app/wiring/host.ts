@@ -10,16 +10,20 @@ import {
 import {
   type Consents,
   createConsents,
+  createDowntime,
   createDrains,
   createHostAvailability,
   createHostLock,
   createHostPermits,
   createReboots,
+  type Downtime,
   type Drains,
   type HostLock,
   type LayerSet,
+  openBootRecord,
   prepareLayerDirectories,
   type Reboots,
+  shutDown,
 } from '../../rollout/index.ts'
 import type { DaemonContext } from './context.ts'
 import { createHostServices, type HostServices } from './host-services.ts'
@@ -36,6 +40,8 @@ export interface HostParts {
   readonly reboots: Reboots
   readonly hostLock: HostLock
   start(): void
+  /** Drains the host and stops its programs. Only `stop` may follow. Resolves with what went wrong. */
+  shutDown(onStep: (step: string) => void): Promise<readonly string[]>
   /** With `leave`, the programs are stopped too. */
   stop(options: { leave: boolean }): Promise<void>
 }
@@ -52,10 +58,16 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   const { node, config, live, health, memberNetwork } = context
   const { dataDir, network, directory, now, random, log } = node
   const { imageServices, ledger, layers, requestStop } = init
-  const { images, store } = imageServices
+  const { images, store, holders } = imageServices
   const hostLock = createHostLock()
   let drains: Drains | undefined
-  const state = createHostAvailability(layers.all, () => drains?.isQuiet() === true)
+  const isDrainedByOperator = (): boolean => drains?.isQuiet() === true
+  const downtime = createDowntime({
+    ...{ record: await openBootRecord(dataDir, log), layers: layers.all, isDrainedByOperator, log },
+    quiesce: (signal): Promise<void> => services.quiesce(null, signal),
+    onChange: (): void => onChange(),
+  })
+  const state = createHostAvailability(layers.all, () => isDrainedByOperator() || downtime.isQuiet())
   const shared = await createHostServices(context, imageServices, state)
   const { services, promises, drift, secrets, evidence } = shared
   const consents = await openConsents(context, layers)
@@ -71,7 +83,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   const directories = await prepareLayerDirectories(node, config.layers, acceptsReleases)
   const factory = createLayerFactory(context, {
     ...{ layers, directories, ledger, images, shared, programHost },
-    ...{ consents, hostLock, onChange, requestStop },
+    ...{ consents, hostLock, downtime, holders, onChange, requestStop },
   })
   for (const [name, layerConfig] of directories.initial) await factory.add(name, layerConfig)
 
@@ -116,7 +128,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     },
   })
 
-  const maintenance = await createMaintenance(context, { ledger, layers, hostLock, shared, onChange })
+  const maintenance = await createMaintenance(context, { ledger, layers, hostLock, downtime, shared, onChange })
   drains = maintenance.drains
   const replicator = imageServices.keeper
   health.setSources({ layers: layers.all, images, replicator, services, promises, drift, drains })
@@ -127,10 +139,18 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       for (const layer of layers.all) factory.start(layer)
       secrets.start()
       drains.start()
+      downtime.start(maintenance.reboots.isLocked())
       services.start()
       promises.start()
     },
+    shutDown(onStep) {
+      // Nothing may judge, replace or undrain a program from here on. These stop taking steps at once, and `stop` waits
+      // for the steps in progress.
+      for (const part of [releaseLayers, drains, ...layers.all]) void part.stop()
+      return shutDown(downtime, onStep)
+    },
     async stop({ leave }) {
+      downtime.stop()
       await releaseLayers.stop()
       await logs.stop()
       await secrets.stop()
@@ -160,7 +180,14 @@ function openConsents({ node, config }: DaemonContext, layers: LayerSet): Promis
 /** Drains and reboots, which take the whole host out of service. */
 async function createMaintenance(
   { node, config }: DaemonContext,
-  init: { ledger: Ledger; layers: LayerSet; hostLock: HostLock; shared: HostServices; onChange(): void },
+  init: {
+    ledger: Ledger
+    layers: LayerSet
+    hostLock: HostLock
+    downtime: Downtime
+    shared: HostServices
+    onChange(): void
+  },
 ): Promise<Pick<HostParts, 'drains' | 'reboots'>> {
   const { dataDir: store, directory, now, random, log } = node
   const { ledger: groups, hostLock, shared, onChange } = init
@@ -174,6 +201,6 @@ async function createMaintenance(
   const common = { node: self, store, permits, hostLock, layers, now }
   return {
     drains: await createDrains({ ...common, quiesce, onChange, note, random, log }),
-    reboots: await createReboots({ ...common, group, groups }),
+    reboots: await createReboots({ ...common, group, groups, downtime: init.downtime }),
   }
 }

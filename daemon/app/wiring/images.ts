@@ -7,12 +7,16 @@ import { type ImageDemand, neededImages, wantedReplicas } from '../../images/dem
 import { createEndorsements } from '../../images/endorsements.ts'
 import { imagePeersOf } from '../../images/image-peers.ts'
 import {
+  createHolders,
   createImages,
   createRetention,
   createScrub,
+  createSpareCopies,
   createThrottles,
+  type Holders,
   type Images,
   openPins,
+  type SpareCopies,
 } from '../../images/index.ts'
 import { createReplicaOrders, createReplicator, type Replicator } from '../../images/replicas/index.ts'
 import { createPushes, type Pushes } from '../../images/tags/index.ts'
@@ -21,6 +25,7 @@ import type { DaemonContext } from './context.ts'
 
 /** The image store, and the parts that fill, serve, check and prune it. */
 export interface ImageServices extends ImageDeps {
+  readonly holders: Holders
   stop(): Promise<void>
 }
 
@@ -43,7 +48,7 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     },
   })
   const endorsements = createEndorsements(store, trust.demand)
-  const peers = imagePeersOf(node, image => replicator.holders(image))
+  const peers = imagePeersOf(node, image => [...replicator.holders(image), ...spareCopies.requesters(image)])
   const images: Images = createImages({
     store: { ...store, endorse: endorsements.save },
     network: context.memberNetwork,
@@ -92,6 +97,16 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     log,
     onChange: health.changed,
   })
+  const holders = createHolders({
+    self: network.self,
+    members: directory.all,
+    isWhole: replicator.isWhole,
+    replicas: image => replicator.standing(image)?.keepers.flatMap(({ node, whole }) => (whole ? [node] : [])) ?? [],
+  })
+  const spareCopies: SpareCopies = createSpareCopies({
+    ...{ network: context.memberNetwork, members: directory.all, holders, images },
+    ...{ has: store.has, hasRoom: retention.hasRoomForCopy },
+  })
   damage.subscribe(replicator.recheck)
   documents.subscribe('copies', orders.take)
   subscriptions.links({ linkUp: pushes.linkUp })
@@ -104,6 +119,8 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     pushes,
     keeper: replicator,
     copyOrders: orders,
+    holders,
+    spareCopies,
     async stop() {
       await replicator.stop()
       await pushes.stop()

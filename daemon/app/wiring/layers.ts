@@ -1,6 +1,6 @@
 import type { MonitoredLayer } from '../../host/drift/index.ts'
 import { createDriver, type LayerConfig, type ProgramHost } from '../../host/drivers/index.ts'
-import type { Images } from '../../images/index.ts'
+import type { Holders, Images } from '../../images/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
 import {
   type Consents,
@@ -10,6 +10,7 @@ import {
   createLayerMembers,
   createRosterPosition,
   createSuccession,
+  type Downtime,
   type HostLock,
   type Layer,
   type LayerSet,
@@ -41,6 +42,8 @@ export interface LayerFactoryInit {
   readonly programHost: ProgramHost
   readonly consents: Consents
   readonly hostLock: HostLock
+  readonly downtime: Downtime
+  readonly holders: Holders
   onChange(): void
   requestStop(request: StopRequest): void
 }
@@ -56,8 +59,8 @@ export function createLayerFactory({ node, config, launched }: DaemonContext, in
 
   async function add(name: string, layerConfig?: LayerConfig): Promise<Layer> {
     await directories.shareIfNeeded(name, layerConfig)
-    const images = createLayerImages(node, init.images, name)
-    const driver = createDriver(layerConfig, {
+    const images = createLayerImages(node, init.images, init.holders, name)
+    const bare = createDriver(layerConfig, {
       host: init.programHost,
       layer: name,
       directory: directories.pathOf(name),
@@ -67,6 +70,7 @@ export function createLayerFactory({ node, config, launched }: DaemonContext, in
       restart: () => requestStop({ leave: false, restart: true }),
       kin: createSuccession(node, { hostName: config.name, launched, layer: name, position, images }),
     })
+    const driver = init.downtime.add(name, bare)
     const intents = await openIntentStore(node, name, driver, consents)
     await driver.start()
     const layer: Layer = createLayer({

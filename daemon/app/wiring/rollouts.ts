@@ -1,14 +1,15 @@
 import type { RolloutDeps } from '../../api/deps.ts'
 import { lastAudited } from '../../cluster/audit/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
+import type { Holders } from '../../images/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
-import { createNodeOrders, createRollouts, type LayerSet } from '../../rollout/index.ts'
+import { createNodeOrders, createRollouts, type LayerSet, withMissingImages } from '../../rollout/index.ts'
 import type { HostParts } from './host.ts'
 
 /** What takes operators' plans and orders. */
 export async function createRolloutServices(
   node: NodeContext,
-  { ledger, layers, host }: { ledger: Ledger; layers: LayerSet; host: HostParts },
+  { ledger, layers, host, holders }: { ledger: Ledger; layers: LayerSet; host: HostParts; holders: Holders },
 ): Promise<RolloutDeps> {
   const { dataDir, network, trust, documents, audit, now } = node
   const { drains, consents, hostLock } = host
@@ -27,7 +28,7 @@ export async function createRolloutServices(
   return {
     groups: ledger,
     plans: ledger.plans,
-    rollouts,
+    rollouts: withMissingImages(rollouts, holders, node.directory),
     reboots: host.reboots,
     keepOrders: nodeOrders,
     appPeers: host.appPeers,

@@ -68,6 +68,8 @@ export interface DriverRunner {
   start(): Promise<void>
   /** The runner is not used afterwards. */
   stop(leaveRunning: boolean): Promise<void>
+  /** Stops the program because the host shuts down. Absent if there is no program that fleetd could stop. */
+  halt?(): Promise<void>
   /** Restarts the current slot's program. */
   restart(): Promise<void>
   /** Makes the image's slot current, with `slots.use`, and runs it. The image is already staged. */
@@ -192,6 +194,16 @@ export function createBaseDriver(
     return runLayerHook(name, active().hooks, { ...shell, signal }, log)
   }
 
+  const undrain = async (isRestarted: boolean, signal: AbortSignal): Promise<void> => {
+    const { digest } = slots.current()
+    if (digest === undefined) return
+    const { hooks } = active()
+    if (hooks.undrain !== undefined) {
+      const { answer, reason } = await hook('undrain', digest, signal)
+      if (answer !== 'ok') throw new FleetError('unavailable', reason)
+    } else if (hooks.drain !== undefined && !isRestarted) await runner.restart()
+  }
+
   return {
     start: () =>
       inTurn(undefined, async () => {
@@ -240,12 +252,16 @@ export function createBaseDriver(
       inTurn(signal, async () => {
         const { digest } = slots.current()
         if (digest !== undefined) await runner.resume?.(digest)
-        const { hooks } = active()
-        if (hooks.undrain !== undefined && digest !== undefined) {
-          const { answer, reason } = await hook('undrain', digest, signal)
-          if (answer !== 'ok') throw new FleetError('unavailable', reason)
-        } else if (hooks.drain !== undefined && digest !== undefined) await runner.restart()
+        await undrain(false, signal)
       }),
+
+    async drainHost(signal) {
+      const { digest } = slots.current()
+      return digest === undefined ? { answer: 'ok', reason: 'nothing is installed yet' } : hook('drain', digest, signal)
+    },
+    // Without a program there is no turn to wait for. The step in progress may be the command that reboots the host.
+    halt: async () => runner.halt && inTurn(undefined, () => runner.halt!()),
+    undrainHost: ({ isRestarted }, signal) => inTurn(signal, () => undrain(isRestarted, signal)),
 
     flip: (image, signal, options = {}) =>
       inTurn(signal, async () => {

@@ -76,6 +76,16 @@ export interface DriverLifecycle {
   stop(options: { leaveRunning: boolean }): Promise<void>
 }
 
+/** The steps around a reboot or halt of the host. They leave a replacement that is in progress as it is. */
+export interface DriverShutdown {
+  /** Runs the drain hook of the current image. `ok` if there is none. */
+  drainHost(signal: AbortSignal): Promise<HookAnswer>
+  /** Stops the program, if fleetd runs one, until the next daemon starts it. */
+  halt(): Promise<void>
+  /** Undoes `drainHost` by the undrain hook, or else by a restart unless `isRestarted`. Throws `unavailable`. */
+  undrainHost(options: { isRestarted: boolean }, signal: AbortSignal): Promise<void>
+}
+
 /** The steps of a replacement. All are idempotent, because a daemon that was killed during one repeats it. */
 export interface DriverSteps {
   /**
@@ -149,6 +159,8 @@ export interface DriverHealth {
    * `unknown`: nothing is installed, or a check has not passed yet.
    */
   health(): { readonly health: Health; readonly reason: string }
+  /** The health by which a rollout judges the image, if that can differ from `health`. */
+  judgedHealth?(): { readonly health: Health; readonly reason: string }
   /** Calls `listener` immediately and on every change of health or state. Replaces the previous listener. */
   onHealth(listener: () => void): void
   /** The last `bytes` bytes of the program's output. */
@@ -156,7 +168,7 @@ export interface DriverHealth {
 }
 
 /** Installs, runs and replaces one layer of this host. Consumers should take only the roles that they need. */
-export type Driver = DriverLifecycle & DriverSteps & DriverSlots & DriverHealth
+export type Driver = DriverLifecycle & DriverShutdown & DriverSteps & DriverSlots & DriverHealth
 
 /** Replacement of the whole host by a successor that is launched beside it. */
 export interface Surge {

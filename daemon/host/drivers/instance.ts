@@ -172,6 +172,16 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
         watch()
       }),
 
+    drainHost: async signal =>
+      hostImage === undefined ? { answer: 'ok', reason: 'nothing is installed yet' } : hook('drain', hostImage, signal),
+    halt: async () => undefined,
+    async undrainHost(_options, signal) {
+      // A host that has handed over to its successor stays drained.
+      if (hostImage === undefined || file.get().launch?.drained === true) return
+      const { answer, reason } = await hook('undrain', hostImage, signal)
+      if (answer !== 'ok') throw new FleetError('unavailable', reason)
+    },
+
     flip: (image, signal) =>
       serialized(signal, async () => {
         const slot = slots.find(image)

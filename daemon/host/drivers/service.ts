@@ -6,7 +6,7 @@ import { pause } from '../../base/time-limit.ts'
 import { createBaseDriver, type DriverInit } from './base-driver.ts'
 import type { ServiceConfig } from './config.ts'
 import type { Driver } from './driver.ts'
-import { createUnit, type UnitState } from './systemd-unit.ts'
+import { createUnit, isSystemStopping, type UnitState } from './systemd-unit.ts'
 
 /** How often the unit's state is polled. Each poll runs systemctl for a few milliseconds. */
 const POLL_INTERVAL_MS = 2_000
@@ -96,6 +96,12 @@ export const createServiceDriver = (config: ServiceConfig, init: DriverInit): Dr
         life.abort()
         await watching
         if (!leaveRunning && slots.current().directory !== undefined) await unit.stop()
+      },
+      async halt() {
+        if (slots.current().directory === undefined) return
+        // While the system shuts down, systemd stops the unit itself, and a unit that is ordered before fleetd only after
+        // fleetd has exited. Waiting for it would be a deadlock.
+        if (!(await isSystemStopping())) await unit.stop()
       },
       async restart() {
         await unit.restart()

@@ -72,6 +72,10 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     await (leaveRunning ? this.program.release() : this.stopProgram())
   }
 
+  halt(): Promise<void> {
+    return this.stopProgram()
+  }
+
   async restart(): Promise<void> {
     await this.stopProgram()
     await this.startProgram()

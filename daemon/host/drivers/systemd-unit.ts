@@ -56,6 +56,13 @@ export function createUnit(name: string, scope: 'system' | 'user', timeout: numb
   }
 }
 
+/** Whether systemd is shutting the system down. Also true if it does not answer, since D-Bus may have stopped. */
+export const isSystemStopping = (): Promise<boolean> =>
+  run('systemctl', ['--system', 'show', '--property', 'SystemState'], QUERY_TIMEOUT_MS).then(
+    shown => shown.trim() === 'SystemState=stopping',
+    () => true,
+  )
+
 const PROPERTIES = ['LoadState', 'ActiveState', 'SubState', 'Result', 'MainPID', 'InvocationID']
 
 /** Parses the output of `systemctl show`. See ActiveState in org.freedesktop.systemd1(5). */

@@ -51,6 +51,7 @@ function world() {
           writeDurably: async (name, bytes) => void files.set(name, bytes),
         },
         hostLock: turns,
+        downtime: { drain: async () => [], resume: async () => undefined, isQuiet: () => false, waitingFor: () => '' },
         layers: [
           {
             name: 'app',

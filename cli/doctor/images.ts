@@ -1,0 +1,51 @@
+import { NO_HOLDER } from '../../protocol/api/images.ts'
+import type { MemberView } from '../../protocol/api/index.ts'
+import type { Context } from '../context.ts'
+import { type Check, type Finding, isReachable } from './types.ts'
+
+/** Hosts that fetch the same image give the same answer, so a few of each layer are enough. */
+const ASKED_PER_LAYER = 2
+const MAX_ASKED = 16
+
+/** The daemon's sentence: what is missing, who held it last, and the remedy. */
+const MISSING = new RegExp(`(${NO_HOLDER} [^\\s,]+?(?:, last held by (\\S+) [^:]*)?): ([^;]+)`, 'g')
+
+/** What the hosts that are fetching say about it. They may be catching up outside any rollout. Never throws. */
+export async function gatherFetches(client: Context['client'], members: readonly MemberView[]): Promise<string[]> {
+  const byLayer = new Map<string, MemberView[]>()
+  for (const member of members.filter(isReachable))
+    for (const { layer } of member.layers.filter(({ state }) => state === 'fetching')) {
+      const key = `${member.group}/${layer}`
+      byLayer.set(key, [...(byLayer.get(key) ?? []), member].slice(0, ASKED_PER_LAYER))
+    }
+  const asked = [...new Set([...byLayer.values()].flat())].slice(0, MAX_ASKED)
+  return Promise.all(
+    asked.map(({ group, id }) =>
+      client.call('GET /v1/rollouts/:group/explain/:node', { params: { group, node: id } }).then(
+        ({ reason }) => reason,
+        () => '',
+      ),
+    ),
+  )
+}
+
+export const HOLDERS: Check = {
+  name: 'holders',
+  inspect({ rollouts, fetches = [], info }) {
+    // A host that lacks the manifest names the image by its digest, so its sentence would repeat that of the rollout.
+    const found = new Map<string, Finding>()
+    for (const text of [...rollouts.map(({ reason }) => reason), ...fetches])
+      for (const [, what, holder, remedy] of text.matchAll(MISSING)) {
+        if (found.has(remedy!)) continue
+        found.set(remedy!, {
+          severity: 'problem',
+          what: `hosts cannot finish fetching: ${what}`,
+          mend: `To let them continue, ${remedy}.`,
+          on: holder ?? info.name,
+          run: holder === undefined ? 'fleetctl image import BUNDLE' : 'systemctl start fleetd',
+        })
+      }
+    return [...found.values()]
+  },
+  good: () => 'no host waits for an image that no live member has',
+}

@@ -1,0 +1,26 @@
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { Logger } from 'pino'
+
+/** Tells the launcher that fleetd is stopping its programs, so that it allows more time than for a normal stop. */
+export function askLauncherForTime(log: Logger): void {
+  const directory = process.env.FLEET_LAUNCHER
+  if (directory === undefined) return
+  try {
+    writeFileSync(join(directory, 'launch/leaving'), '')
+  } catch (error) {
+    log.warn({ err: error }, 'failed to tell the launcher that fleetd is stopping its programs; it may kill fleetd')
+  }
+}
+
+/** Ends the launcher together with fleetd. Otherwise it would take the exit of a fleetd on trial for a crash. */
+export function stopLauncher(log: Logger): void {
+  if (process.env.FLEET_LAUNCHER === undefined) return
+  try {
+    // If the launcher has died, the parent is init.
+    const { ppid } = process
+    if (readFileSync(`/proc/${ppid}/cmdline`, 'utf8').includes('fleetd-launcher')) process.kill(ppid, 'SIGTERM')
+  } catch (error) {
+    log.warn({ err: error }, 'failed to stop the launcher; it may start fleetd again')
+  }
+}

@@ -1,0 +1,178 @@
+import * as z from 'zod'
+import type { MemberSnapshot } from '../../membership/index.ts'
+import {
+  check,
+  type Digest,
+  decode,
+  encode,
+  FleetError,
+  fields,
+  issueText,
+  LIMITS,
+  type NodeId,
+  type SpareCopy,
+  type SpareCopyProgress,
+  toFleetError,
+} from '../../protocol/index.ts'
+import { timeLimit, unlessAborted } from '../base/time-limit.ts'
+import type { Network } from '../network/index.ts'
+import { type Holders, isLive } from './holders.ts'
+import type { ImageFetcher } from './images.ts'
+
+const SERVICE = 'spare-copy'
+/** A request is answered when the copy is complete, or after this long with its progress. */
+const ANSWER_AFTER_MS = 500
+const REQUEST_TIMEOUT_MS = 3_000
+/** A copy that makes no progress for this long is given up. */
+const STALL_MS = 10_000
+/** A copy that nobody has asked about for this long is cancelled. Its chunks are kept. */
+const ABANDONED_AFTER_MS = 5_000
+const MAX_CONCURRENT_COPIES = 4
+const MAX_CANDIDATES = 3
+
+const answerSchema = z.object({ done: fields.counter, total: fields.counter, isWhole: z.boolean() })
+type Answer = z.infer<typeof answerSchema>
+
+/**
+ * Gives an image a second holder before it is rolled out, so that the rollout survives the loss of the first. Unlike a
+ * replica, the copy needs no signed order and is collected like any other image.
+ */
+export interface SpareCopies {
+  /** Resolves when two live members have the image, or that cannot be done. `prefer`: hosts that need it anyway. */
+  ensure(
+    image: Digest,
+    prefer: readonly NodeId[],
+    options: { signal: AbortSignal; onProgress(progress: SpareCopyProgress): void },
+  ): Promise<SpareCopy>
+  /** The member that asked this node for a copy. It likely has the image, which gossip may not have told yet. */
+  requesters(image: Digest): readonly NodeId[]
+}
+
+export interface SpareCopiesInit {
+  readonly network: Pick<Network, 'self' | 'serve' | 'request'>
+  readonly members: () => readonly MemberSnapshot[]
+  readonly holders: Pick<Holders, 'live'>
+  readonly images: Pick<ImageFetcher, 'learn' | 'fetch'>
+  readonly has: (chunk: Digest) => boolean
+  readonly hasRoom: (bytes: number) => Promise<boolean>
+}
+
+export function createSpareCopies(init: SpareCopiesInit): SpareCopies {
+  const { network } = init
+  const keeper = createKeeper(init)
+  network.serve(SERVICE, async (from, body) => encode(await keeper.answer(from, parse(fields.digest, body))))
+
+  async function ask(node: NodeId, image: Digest, signal: AbortSignal): Promise<Answer> {
+    if (node === network.self) return keeper.answer(node, image)
+    const limit = timeLimit(REQUEST_TIMEOUT_MS, signal)
+    return parse(answerSchema, await network.request(node, SERVICE, encode(image), { signal: limit }))
+  }
+
+  async function copyTo({ id, name }: MemberSnapshot, image: Digest, options: Parameters<SpareCopies['ensure']>[2]) {
+    let best = { done: 0, at: performance.now() }
+    for (;;) {
+      options.signal.throwIfAborted()
+      const { done, total, isWhole } = await ask(id, image, options.signal)
+      if (isWhole) return
+      options.onProgress({ name, done, total })
+      if (done > best.done) best = { done, at: performance.now() }
+      if (performance.now() - best.at > STALL_MS)
+        throw new FleetError('timeout', `it received nothing for ${STALL_MS / 1000} s`)
+    }
+  }
+
+  return {
+    requesters: keeper.requesters,
+    async ensure(image, prefer, options) {
+      const live = init.holders.live(image)
+      const holders = live.map(({ name }) => name)
+      if (live.length !== 1) return { holders, problems: [] }
+      const problems: string[] = []
+      for (const member of candidates(init.members(), live[0]!.id, prefer)) {
+        try {
+          await copyTo(member, image, options)
+          return { holders: [...holders, member.name], problems: [] }
+        } catch (error) {
+          options.signal.throwIfAborted()
+          const { code, message } = toFleetError(error)
+          problems.push(`${member.name}: ${message}`)
+          // The cause is likely on the holder's side, so other members would only wait as long.
+          if (code === 'timeout' && problems.length > 1) break
+        }
+      }
+      return { holders, problems }
+    },
+  }
+}
+
+/** The members to try, best first: those that need the image anyway, and among them those in the holder's zone. */
+function candidates(members: readonly MemberSnapshot[], holder: NodeId, prefer: readonly NodeId[]): MemberSnapshot[] {
+  const zone = members.find(({ id }) => id === holder)?.zone
+  const rank = (member: MemberSnapshot): number => {
+    const place = prefer.indexOf(member.id)
+    const tier = 4 * Number(member.status !== 'alive') + 2 * Number(place < 0) + Number(member.zone !== zone)
+    return tier * (prefer.length + 1) + Math.max(0, place)
+  }
+  return members
+    .filter(member => member.id !== holder && isLive(member) && member.class !== 'intermittent' && !member.full)
+    .filter(({ features }) => features.includes('releases'))
+    .sort((a, b) => rank(a) - rank(b))
+    .slice(0, MAX_CANDIDATES)
+}
+
+interface Copy {
+  readonly requester: NodeId
+  readonly abandoned: NodeJS.Timeout
+  readonly progress: { done: number; total: number }
+  readonly complete: Promise<true>
+}
+
+/** The side that makes the copy. It accepts only images that the fleet trusts, as every fetch does. */
+function createKeeper({ images, has, hasRoom }: SpareCopiesInit) {
+  const copies = new Map<Digest, Copy>()
+
+  async function fetch(image: Digest, progress: Copy['progress'], signal: AbortSignal): Promise<true> {
+    const { index } = await images.learn(image, signal)
+    const lacking = index.reduce((sum, { digest, length }) => sum + (has(digest) ? 0 : length), 0)
+    if (lacking > 0 && !(await hasRoom(lacking))) throw new FleetError('no-space', 'its image store has no room')
+    await images.fetch(image, { signal, onProgress: ({ done, total }) => Object.assign(progress, { done, total }) })
+    return true
+  }
+
+  function begin(requester: NodeId, image: Digest): Copy {
+    if (copies.size >= MAX_CONCURRENT_COPIES) throw new FleetError('unavailable', 'it is busy with other copies')
+    const cancel = new AbortController()
+    const abandoned = setTimeout(() => {
+      cancel.abort()
+      copies.delete(image)
+    }, ABANDONED_AFTER_MS).unref()
+    const progress = { done: 0, total: 0 }
+    const copy = { requester, abandoned, progress, complete: fetch(image, progress, cancel.signal) }
+    copies.set(image, copy)
+    return copy
+  }
+
+  return {
+    requesters: (image: Digest): NodeId[] => (copies.has(image) ? [copies.get(image)!.requester] : []),
+    async answer(from: NodeId, image: Digest): Promise<Answer> {
+      const copy = copies.get(image) ?? begin(from, image)
+      copy.abandoned.refresh()
+      let isOver = true
+      try {
+        isOver = (await unlessAborted(copy.complete, timeLimit(ANSWER_AFTER_MS))) === true
+        return { ...copy.progress, isWhole: isOver }
+      } finally {
+        if (isOver && copies.get(image) === copy) {
+          clearTimeout(copy.abandoned)
+          copies.delete(image)
+        }
+      }
+    },
+  }
+}
+
+function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array): T {
+  const parsed = check(schema, decode(bytes, LIMITS.record))
+  if (!parsed.success) throw new FleetError('corrupt', `invalid message: ${issueText(parsed.objection)}`)
+  return parsed.data
+}
