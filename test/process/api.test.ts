@@ -37,7 +37,10 @@ test(`a daemon that is asked ${CALLS} things out of its own description, right a
         return { ...body, addresses: body.addresses.map(each => (typeof each === 'string' ? '127.0.0.1:1' : each)) }
       return body
     }
-    const calls = fc.sample(callsOf(description, ['POST /v1/leave'], tame), { numRuns: CALLS, seed: SEED })
+    const calls = fc.sample(callsOf(description, ['POST /v1/leave', 'POST /v1/shutdown'], tame), {
+      numRuns: CALLS,
+      seed: SEED,
+    })
     const agent = new Agent({ keepAlive: true, maxSockets: 16 })
     const atOnce = pLimit(16)
     const statuses = new Map<string, number>()

@@ -92,6 +92,7 @@ const CASES = {
     works: { body: { addresses: ['192.0.2.1:7946'] } },
     refuses: { body: { addresses: [] }, code: 'bad-input' },
   },
+  'POST /v1/shutdown': { works: {}, refuses: fail('conflict') },
   'POST /v1/leave': { works: {}, refuses: fail('conflict') },
   'POST /v1/force-leave': {
     works: { body: { node: 'gamma' } },
@@ -157,6 +158,10 @@ const CASES = {
       body: statement(signed(ENDORSEMENT, endorsement, PEER_KEY).bytes),
       code: 'unauthorized',
     },
+  },
+  'POST /v1/images/:ref/spare': {
+    works: { params: SHOP, body: {} },
+    refuses: { params: NONE, body: {}, code: 'not-found' },
   },
   'POST /v1/images/:ref/fetch': { works: { params: SHOP }, refuses: { params: NONE, code: 'not-found' } },
   'POST /v1/images/:ref/verify': { works: { params: SHOP }, refuses: { params: NONE, code: 'not-found' } },

@@ -52,6 +52,10 @@ export const imageCalls = ({ fake, trip, demand, find }: Ground) =>
       fake.images.set(image.digest, { ...image, endorsed: true, endorsers: endorsement.signers })
       return {}
     },
+    async 'POST /v1/images/:ref/spare'({ params: { ref } }, progress) {
+      void progress({ name: 'beta', done: 0, total: find(ref).size })
+      return { holders: ['alpha', 'beta'], problems: [] }
+    },
     async 'POST /v1/images/:ref/fetch'({ params: { ref } }, progress) {
       const { size } = find(ref)
       const at = (done: number) => ({ done, total: size, reused: 0, rate: 1e6, etaSeconds: 1, peers: 2 })

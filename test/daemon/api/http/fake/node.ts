@@ -58,6 +58,11 @@ export const nodeCalls = ({ fake, trip, demand, info, tags }: Ground) =>
       fake.left = true
       return {}
     },
+    async 'POST /v1/shutdown'(_request, update) {
+      trip()
+      void update({ step: 'stopping programs' })
+      return { problems: [] }
+    },
     async 'POST /v1/force-leave'({ body: { node, prune } }) {
       trip()
       fake.dismissed.push(prune ? `${node} pruned` : node)
