@@ -130,7 +130,7 @@ describe.skipIf(cannot !== undefined)('the Debian package', () => {
     debian.run('kill', '-9', pid)
     await eventually(
       'another daemon',
-      () => active() === 'active' && !processes('/usr/bin/fleetd --config').includes(pid),
+      () => processes('/usr/bin/fleetd --config').some(other => other !== pid) && active() === 'active',
     )
     expect(json<Info>('info').id).toBe(before.id)
     expect(processes('node ./serve')).toEqual([program])
