@@ -91,6 +91,7 @@ test('a fleet with which all is well has no findings, and every check says what 
     'versions: 0.1.0 everywhere',
     'taints: no member is tainted',
     'promises: none configured',
+    'holders: no host waits for an image that no live member has',
     'releases: none is deployed',
     'settings: no host reports run settings that wait for a restart',
     'isolation: fleetd is root, so releases run as another user',
