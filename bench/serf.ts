@@ -1,15 +1,15 @@
 // fleetd beside Serf, one after the other in one run, asked in the same words (Serf's RPC protocol), each agent on a host of its own
 // (a network namespace on a common bridge): `npm run bench:serf [-- --count 20,50 --loss-seconds 300]`. Needs root, iproute2, nftables
-// and serf.
+// and serf. Then detection is measured again with a container bridge on every host; `--bridge-only` skips to that.
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { loadavg, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { type Figure, report } from './report.ts'
-import { fleetd, serf } from './serf/fleets.ts'
-import { createPlace, type Place } from './serf/lan.ts'
-import { type Measured, measure } from './serf/measure.ts'
+import { fleetd, type System, serf } from './serf/fleets.ts'
+import { createPlace, type Place, setContainerBridges } from './serf/lan.ts'
+import { type Detection, type Measured, measure, measureDetection, type Settings } from './serf/measure.ts'
 
 const { values } = parseArgs({
   options: {
@@ -17,6 +17,7 @@ const { values } = parseArgs({
     'loss-seconds': { type: 'string', default: '300' },
     /** For a look at one of the two: no table then. */
     only: { type: 'string' },
+    'bridge-only': { type: 'boolean', default: false },
     inside: { type: 'string' },
   },
 })
@@ -44,31 +45,64 @@ function outside(): void {
 }
 
 async function compare(place: Place): Promise<void> {
-  for (const count of counts) {
-    const dir = mkdtempSync(join(tmpdir(), 'fleetd-bench-'))
-    const settings = {
-      count,
-      dir,
-      place,
-      crashes: 5,
-      silences: 3,
-      events: 150,
-      quietSeconds: 60,
-      lossSeconds: Number(values['loss-seconds']),
-    }
-    try {
+  for (const count of values['bridge-only'] ? [] : counts)
+    await withSettings(place, count, async settings => {
       if (values.only !== undefined) {
         const system = values.only === 'serf' ? serf : fleetd()
         process.stdout.write(`${JSON.stringify(await measure(system, settings), undefined, 1)}\n`)
-        continue
+        return
       }
       const ours = await measure(fleetd(), settings)
       const theirs = await measure(serf, settings)
       report(`serf-${count}`, figures(ours, theirs, settings.lossSeconds))
-    } finally {
-      rmSync(dir, { recursive: true, force: true })
-    }
+    })
+  if (values.only === undefined) await compareWithBridges(place, Math.min(...counts))
+}
+
+/** Runs a measurement with a temporary directory of its own. */
+async function withSettings<T>(place: Place, count: number, run: (settings: Settings) => Promise<T>): Promise<T> {
+  const dir = mkdtempSync(join(tmpdir(), 'fleetd-bench-'))
+  const lossSeconds = Number(values['loss-seconds'])
+  try {
+    return await run({ count, dir, place, crashes: 5, silences: 3, events: 150, quietSeconds: 60, lossSeconds })
+  } finally {
+    rmSync(dir, { recursive: true, force: true })
   }
+}
+
+async function compareWithBridges(place: Place, count: number): Promise<void> {
+  const detect = async (system: System) => ({
+    ...(await withSettings(place, count, settings => measureDetection(system, settings))),
+    load: loadavg()[0]!,
+  })
+  const plain = await detect(fleetd())
+  setContainerBridges(place, true)
+  const bridged = await detect(fleetd())
+  const theirs = await detect(serf)
+  setContainerBridges(place, false)
+  const runs = Object.entries({ fleetd: plain, 'fleetd with docker0': bridged, 'serf with docker0': theirs })
+  const row = (what: string, unit: string, of: (run: typeof plain) => number): Figure[] =>
+    runs.map(([name, run]) => ({ what: `${what}, ${name}`, value: of(run), unit }))
+  const detection = (what: string, kind: keyof Detection): Figure[] => {
+    const ratio = mean(bridged[kind]) / mean(plain[kind])
+    return [
+      ...row(`${what} detected by every member, mean`, 's', run => mean(run[kind]) / 1_000),
+      // The margin is for the random phase of the probes, which a few samples do not average out.
+      {
+        what: `${what}, with / without, fleetd with docker0`,
+        value: ratio,
+        unit: 'x',
+        target: 'under 1.5',
+        held: ratio < 1.5,
+      },
+    ]
+  }
+  report('serf-bridge', [
+    ...row('members', '', () => count),
+    ...detection('kill -9', 'crash'),
+    ...detection('silent host', 'silent'),
+    ...row("the machine's load average", '', ({ load }) => load),
+  ])
 }
 
 function figures(ours: Measured, theirs: Measured, lossSeconds: number): Figure[] {

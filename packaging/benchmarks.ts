@@ -31,6 +31,14 @@ const SECTIONS: readonly Section[] = [
     split: /^(?<row>.*), (?<column>fleetd|serf)$/,
   },
   {
+    title: 'Detection with container bridges',
+    command: 'serf --bridge-only --count 5',
+    method:
+      'Every host has `docker0` at 172.17.0.1. fleetd listens on all interfaces, and Serf is bound to the real address. Means of five kills and three silent hosts. The load average is that of the last minute of each run, and includes other work on the machine.',
+    files: { 'serf-bridge': '' },
+    split: /^(?<row>.*), (?<column>(?:fleetd|serf).*)$/,
+  },
+  {
     title: 'Rollouts beside Ansible',
     command: 'rollout',
     method: 'Ansible rolls the same hosts with `serial`. A client calls all hosts in turn meanwhile.',

@@ -70,7 +70,7 @@ export function fleetd(): System {
       writeFileSync(auth, RPC_KEY, { mode: 0o600 })
       const entry = index === 0 ? ['--init', '--operator-key', key] : ['--join', invite(dir, key)]
       return run(where, index, FLEETD, [
-        ...['--data-dir', data, '--name', `n${index}`, '--listen', `${addressOf(index)}:7946`, '--no-mdns'],
+        ...['--data-dir', data, '--name', `n${index}`, '--listen', '0.0.0.0:7946', '--no-mdns'],
         ...['--serf-rpc', `${addressOf(index)}:7373`, '--serf-rpc-auth-file', auth],
         ...['--profile', 'lan', '--log-level', 'error', ...entry],
       ])

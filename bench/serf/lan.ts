@@ -13,6 +13,22 @@ export interface Place {
 const ASKER = '10.77.255.254'
 export const addressOf = (index: number): string => `10.77.0.${index + 1}`
 
+/** Gives every agent's host Docker's bridge with the same address, or takes it away again. */
+export function setContainerBridges({ hosts }: Place, present: boolean): void {
+  const commands = present
+    ? [
+        'link add docker0 type bridge forward_delay 0',
+        'addr add 172.17.0.1/16 dev docker0',
+        // A bridge has a carrier only while a container is attached.
+        'link add veth0 type veth peer name veth1',
+        'link set veth0 master docker0 up',
+        'link set veth1 up',
+        'link set docker0 up',
+      ]
+    : ['link del veth0', 'link del docker0']
+  for (const host of hosts) execFileSync('ip', ['-n', host, '-batch', '-'], { input: `${commands.join('\n')}\n` })
+}
+
 export function createPlace(count: number): { place: Place; close(): void } {
   const world = createWorld()
   const lan = world.lan()

@@ -53,8 +53,7 @@ const BETWEEN = 8_000
 
 export async function measure(system: System, settings: Settings): Promise<Measured> {
   const { count, place } = settings
-  const say = (what: string): void =>
-    void process.stderr.write(`${new Date().toISOString()} ${system.name} ${count}: ${what}\n`)
+  const say = progress(system, count)
   say('starting')
   const agents = await startFleet(system, count - 1, settings)
   try {
@@ -68,18 +67,7 @@ export async function measure(system: System, settings: Settings): Promise<Measu
     say(`all see all after ${Math.round(joined)} ms; quiet`)
     const quiet = await quietly(agents, settings.quietSeconds)
     const events = await deliverEvents(agents, settings.events)
-    // The first of the fleet is spared: the others join through it.
-    const victim = (n: number): number => 1 + ((n * 3) % (count - 1))
-    const crash: number[] = []
-    for (let n = 0; n < settings.crashes; n++) {
-      crash.push(await crashOne(system, agents, victim(n), settings))
-      say(`a crash was seen by all after ${Math.round(crash.at(-1)!)} ms`)
-    }
-    const silent: number[] = []
-    for (let n = 0; n < settings.silences; n++) {
-      silent.push(await silenceOne(system, agents, victim(n + settings.crashes), place))
-      say(`a silent host was seen by all after ${Math.round(silent.at(-1)!)} ms`)
-    }
+    const { crash, silent } = await detectFailures(system, agents, settings)
     const loss = await underLoss(agents, settings.lossSeconds, place)
     say(`${loss.falselyFailed} times a member was held for failed that was not`)
     return { joined, crash, silent, events, ...loss, ...quiet }
@@ -88,6 +76,43 @@ export async function measure(system: System, settings: Settings): Promise<Measu
     await endFleet(agents)
   }
 }
+
+export type Detection = Pick<Measured, 'crash' | 'silent'>
+
+/** Measures only how soon failures are detected. */
+export async function measureDetection(system: System, settings: Settings): Promise<Detection> {
+  const agents = await startFleet(system, settings.count, settings)
+  try {
+    await everywhere(agents, seesAll(settings.count))
+    return await detectFailures(system, agents, settings)
+  } finally {
+    undisturbed(settings.place)
+    await endFleet(agents)
+  }
+}
+
+async function detectFailures(system: System, agents: Agent[], settings: Settings): Promise<Detection> {
+  const { count, place } = settings
+  const say = progress(system, count)
+  // The first of the fleet is spared: the others join through it.
+  const victim = (n: number): number => 1 + ((n * 3) % (count - 1))
+  const crash: number[] = []
+  for (let n = 0; n < settings.crashes; n++) {
+    crash.push(await crashOne(system, agents, victim(n), settings))
+    say(`a crash was seen by all after ${Math.round(crash.at(-1)!)} ms`)
+  }
+  const silent: number[] = []
+  for (let n = 0; n < settings.silences; n++) {
+    silent.push(await silenceOne(system, agents, victim(n + settings.crashes), place))
+    say(`a silent host was seen by all after ${Math.round(silent.at(-1)!)} ms`)
+  }
+  return { crash, silent }
+}
+
+const progress =
+  (system: System, count: number) =>
+  (what: string): void =>
+    void process.stderr.write(`${new Date().toISOString()} ${system.name} ${count}: ${what}\n`)
 
 const isAlive = ({ status }: { status: string }): boolean => status === 'alive'
 

@@ -142,7 +142,21 @@ const MEMBERS: Check = {
         run: START,
       })
     }
-    const of = (answer: ReturnType<typeof tried.get>) => failed.filter(({ id }) => tried.get(id) === answer)
+    // The daemon does not probe its own address.
+    const displaced = failed.filter(
+      ({ id, addrs }) =>
+        tried.get(id) === 'none' && addrs.length > 0 && addrs.every(address => info.addresses.includes(address)),
+    )
+    const of = (answer: ReturnType<typeof tried.get>) =>
+      failed.filter(member => tried.get(member.id) === answer && !displaced.includes(member))
+    if (displaced.length > 0)
+      found.push({
+        severity: 'problem',
+        what: `${names(displaced.map(nameOf))} ${displaced.length === 1 ? 'has' : 'have'} failed, and this daemon now has that address`,
+        mend: 'If this host took its place, mark it as left. Otherwise start it at another address.',
+        on: info.name,
+        run: `fleetctl force-leave ${displaced[0]!.name}`,
+      })
     report(of('refused'), ': the host is up, but fleetd is not running')
     report(of('open'), ': its port is open, but fleetd does not answer')
     report(of('none'), ': the host does not answer')

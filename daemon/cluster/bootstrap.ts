@@ -29,11 +29,10 @@ export async function bootstrap(
       'created a new fleet; only its operator key can change it, so keep the key safe',
     )
   }
-  for (const target of settings.join) {
-    const members = directory.members()
-    if (isToken(target)) await joinWithInvite(node, lifecycle, target)
-    else if (members !== undefined) members.join([parseAddress(target)])
-    else
+  for (const invite of settings.join.filter(isToken)) await joinWithInvite(node, lifecycle, invite)
+  for (const target of settings.join.filter(target => !isToken(target))) {
+    lifecycle.seek(parseAddress(target))
+    if (directory.members() === undefined)
       log.warn(
         { target },
         'cannot join by address: this daemon has no certificate yet and needs an invite (run "fleetctl invite" on a member)',

@@ -6,6 +6,7 @@ import {
   type SelfRecord,
 } from '../../membership/index.ts'
 import {
+  type Address,
   claimLaunch,
   encodeDocument,
   FEATURES,
@@ -21,6 +22,8 @@ import {
 import { auditRefusals } from './audit/index.ts'
 import type { EventBus } from './event-bus.ts'
 import { createEvents, type Events } from './events/index.ts'
+import { createJoinNames, type JoinNames } from './join-names.ts'
+import { withRealAddressFirst } from './member-addresses.ts'
 import { createMembers, type Members } from './members/index.ts'
 import { createSerfEventMapper } from './members/serf-events.ts'
 import type { NodeContext } from './node-context.ts'
@@ -38,6 +41,8 @@ export interface JoinLifecycle {
   events(): Events | undefined
   /** Redeems an invite, starts membership if it is not running, and dials the invite's addresses. */
   enter(token: InviteToken): Promise<void>
+  /** Dials a member's address until it answers. Before the daemon has joined a fleet, the address is kept for then. */
+  seek(address: Address): void
   /** Starts membership with the stored certificate. */
   resume(): Promise<void>
   close(): Promise<void>
@@ -83,6 +88,8 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
   const { launched, eventBus, hooks } = init
   let events: Events | undefined
   let starting: Promise<void> | undefined
+  const pending: Address[] = []
+  const names = createJoinNames({ network, members: directory.all, now, random, log })
   subscribe(node, () => events)
 
   const toSerfEvent = createSerfEventMapper(millis(now() - ASSUMED_DOWNTIME_MS))
@@ -148,12 +155,12 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
           { event: `member-${event}`, node: member.id, name: member.name },
           `${member.name}: ${event}`,
         )
-        publishMemberEvent(event, member)
+        publishMemberEvent(event, withRealAddressFirst(member))
       },
       onDocument: documents.apply,
       onRefused: auditRefusals(node.audit.note, init.plans.auditForged),
     })
-    directory.entered(members)
+    directory.entered(withAddressHandling(members, names))
     try {
       await startServices(members, labels.group)
     } catch (error) {
@@ -164,6 +171,13 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
       directory.entered(undefined)
       throw error
     }
+    for (const address of pending.splice(0)) seek(address)
+  }
+
+  function seek(address: Address): void {
+    const members = directory.members()
+    if (members === undefined) pending.push(address)
+    else members.join([address])
   }
 
   return {
@@ -186,10 +200,28 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
       }
       if (token.bootstrap.length > 0) directory.members()!.join(token.bootstrap)
     },
+    seek,
     resume,
     async close() {
+      names.stop()
       directory.members()?.stop()
       await events?.close()
+    },
+  }
+}
+
+/** Membership as the rest of the daemon sees it: real addresses come first, and names to join are followed. */
+function withAddressHandling(members: Members, names: JoinNames): Members {
+  return {
+    ...members,
+    members: () => members.members().map(withRealAddressFirst),
+    find(node) {
+      const member = members.find(node)
+      return member === undefined ? undefined : withRealAddressFirst(member)
+    },
+    join(addresses, peer) {
+      members.join(addresses, peer)
+      names.follow(addresses)
     },
   }
 }

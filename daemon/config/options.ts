@@ -112,6 +112,12 @@ export const OPTIONS = {
       help: 'Advertise this address to peers, if it differs from the listen address (repeatable)',
     },
     {
+      key: 'interface',
+      flags: '--interface <name>',
+      kind: 'list',
+      help: "Advertise only the addresses of this network interface (repeatable; default: all but container bridges, the default route's first)",
+    },
+    {
       key: 'lanOnly',
       flags: '--lan-only',
       kind: 'switch',

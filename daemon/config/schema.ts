@@ -40,6 +40,13 @@ const advertised = peerAddress.refine(text => {
   return found === undefined || (found.port !== 0 && found.host !== '0.0.0.0' && found.host !== '::')
 }, 'expected an address that others can dial, with its port')
 
+const interfaceName = z
+  .string()
+  .refine(
+    text => /^[^\s/]{1,15}$/.test(text) && isIP(text) === 0,
+    'expected the name of a network interface, such as eth0',
+  )
+
 const joinTarget = z
   .string()
   .refine(
@@ -201,6 +208,9 @@ export const configSchema = z.strictObject({
   name: name.default(() => nameFromHost(hostname())),
   listen: z.array(peerAddress).min(1).max(LIMITS.addresses).default(['0.0.0.0:7946', '[::]:7946']),
   advertise: z.array(advertised).max(LIMITS.addresses).default([]),
+  interface: z
+    .preprocess(value => (typeof value === 'string' ? [value] : value), z.array(interfaceName).max(LIMITS.addresses))
+    .default([]),
   init: z.boolean().default(false),
   operatorKey: z
     .string()
@@ -289,6 +299,16 @@ export function complete(given: Readonly<Record<string, unknown>>): Config {
     throw new FleetError(
       'bad-input',
       `serfRpc: ${config.serfRpc} can be reached from other hosts, which would give them full control of this daemon; set a token with --serf-rpc-auth-file, or use loopback`,
+    )
+  if (config.interface.length > 0 && config.advertise.length > 0)
+    throw new FleetError('bad-input', 'interface and advertise both choose the addresses to advertise; set only one')
+  if (
+    config.interface.length > 0 &&
+    !config.listen.every(text => ['0.0.0.0', '::'].includes(endpoint(text)?.host ?? ''))
+  )
+    throw new FleetError(
+      'bad-input',
+      'interface has no effect on a listen address that names a host; remove one of them, or listen on 0.0.0.0:PORT',
     )
   const surging = Object.entries(config.layers).find(([, { driver }]) => driver === 'instance')
   if (config.stateful && surging !== undefined)

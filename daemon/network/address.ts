@@ -1,8 +1,5 @@
-import { getServers } from 'node:dns'
-import { lookup } from 'node:dns/promises'
 import { BlockList, isIP, isIPv4, isIPv6 } from 'node:net'
 import { type Address, FleetError } from '../../protocol/index.ts'
-import { type InterfaceAddress, interfaceAddresses, isOnLink } from './interfaces.ts'
 
 /** A host and TCP port; the host is an IP address or a DNS name. */
 export interface Endpoint {
@@ -89,43 +86,5 @@ export function isLocalHost(host: string): boolean {
 /** True for an address that leads back to the host that uses it. */
 export const isLoopback = (host: string): boolean => host === '::1' || (isIPv4(host) && host.startsWith('127.'))
 
-/**
- * Resolves an endpoint's host name to IP addresses. With `lanOnly` it rejects if any resolver is off the local link,
- * because the DNS query itself would leave the LAN. A private resolver address is not enough: it may be behind a
- * router.
- */
-export async function resolveEndpoint(
-  endpoint: Endpoint,
-  lanOnly = false,
-  resolvers: readonly string[] = getServers(),
-): Promise<readonly Endpoint[]> {
-  if (isIP(endpoint.host) !== 0) return [endpoint]
-  const outside = lanOnly ? resolvers.map(resolverHost).find(host => !isLocalHost(host) || !isOnLink(host)) : undefined
-  if (outside !== undefined)
-    throw new FleetError('unavailable', `${endpoint.host} is not looked up: the resolver ${outside} is not on the LAN`)
-  const found = await lookup(endpoint.host, { all: true, verbatim: true })
-  return found.map(({ address }) => ({ host: address, port: endpoint.port }))
-}
-
-/** Extracts the host from a resolver as Node.js lists it: `192.0.2.1`, `192.0.2.1:53` or `[2001:db8::1]:53`. */
-function resolverHost(server: string): string {
-  const bare = isIPv6(server) ? server : (HOST_PORT.exec(server)?.slice(1, 3).find(Boolean) ?? server)
-  return bare.replace(/%.*$/, '')
-}
-
-/**
- * Expands a wildcard listen address to the interface addresses of its family. IPv6 link-local addresses are omitted
- * because they need a zone, and loopback is omitted unless the host has nothing else.
- */
-export function expandWildcard(
-  endpoint: Endpoint,
-  all: readonly Pick<InterfaceAddress, 'address' | 'family' | 'internal'>[] = interfaceAddresses(),
-): readonly Endpoint[] {
-  if (endpoint.host !== '0.0.0.0' && endpoint.host !== '::') return [endpoint]
-  const family = endpoint.host === '::' ? 'IPv6' : 'IPv4'
-  const found = all.filter(({ address }) => !/^fe[89ab]/i.test(address))
-  const outward = found.filter(({ internal }) => !internal)
-  return (outward.length > 0 ? outward : found)
-    .filter(found => found.family === family)
-    .map(({ address }) => ({ host: address, port: endpoint.port }))
-}
+/** True for the listen addresses that stand for every address of their family. */
+export const isWildcard = (host: string): boolean => host === '0.0.0.0' || host === '::'

@@ -3,8 +3,9 @@ import { multiaddr } from '@multiformats/multiaddr'
 import type { Libp2p } from 'libp2p'
 import { type Address, LIMITS, type NodeId } from '../../protocol/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
-import { addressOf, type Endpoint, endpointOf, isLocalHost, resolveEndpoint } from './address.ts'
+import { addressOf, type Endpoint } from './address.ts'
 import { DialError, type DialFailure } from './network.ts'
+import { type FindEndpoints, inDialOrder } from './peer-endpoints.ts'
 import { parseRelayed, type RelayedAddress } from './relay/index.ts'
 import type { Session, Sessions } from './sessions.ts'
 import { tcpProbe } from './tcp-probe.ts'
@@ -17,7 +18,7 @@ const ATTEMPT_DELAY_MS = 250
 interface Dialer {
   readonly libp2p: Libp2p
   readonly sessions: Sessions
-  readonly lanOnly: boolean
+  readonly endpointsOf: FindEndpoints
   /** Connects to a node through a relay. Undefined when relaying is off. */
   readonly through: ((node: NodeId, via: RelayedAddress, signal: AbortSignal) => Promise<Connection>) | undefined
 }
@@ -33,13 +34,17 @@ export async function dial(
   signal: AbortSignal,
 ): Promise<Session> {
   const given = addresses.slice(0, LIMITS.addresses)
-  const endpoints = await untilAborted(usableEndpoints(given, dialer.lanOnly), signal)
+  const found = await untilAborted(dialer.endpointsOf(given), signal)
+  const endpoints = inDialOrder(found)
   const relays =
     node === undefined || dialer.through === undefined ? [] : given.flatMap(each => parseRelayed(each) ?? [])
   if (endpoints.length + relays.length === 0) {
     const why = addresses.length === 0 ? 'no address is known' : `none of ${addresses.join(', ')} can be used`
-    const rule = dialer.lanOnly ? ' (--lan-only allows private and link-local addresses alone)' : ''
-    throw new DialError('unreachable', `cannot dial ${node ?? 'the peer'}: ${why}${rule}`)
+    const rule = found.skipped.length === 0 ? '' : ` (${found.skipped.join('; ')})`
+    throw new DialError(
+      found.includedSelf ? 'stranger' : 'unreachable',
+      `cannot dial ${node ?? 'the peer'}: ${why}${rule}`,
+    )
   }
   const race = new AbortController()
   const abort = () => race.abort()
@@ -47,7 +52,10 @@ export async function dial(
   try {
     if (signal.aborted) throw new DialError('aborted', 'the dial was cancelled')
     return await firstOf([
-      ...endpoints.map(endpoint => () => attempt(dialer, node, directly(dialer, endpoint), race.signal)),
+      ...endpoints.map(endpoint => () => {
+        const session = attempt(dialer, node, directly(dialer, endpoint), race.signal)
+        return node === undefined || found.certain.includes(endpoint) ? session : session.catch(inconclusive)
+      }),
       ...relays.map(via => () => attempt(dialer, node, relayed(dialer, node!, via), race.signal)),
     ])
   } catch (error) {
@@ -60,6 +68,11 @@ export async function dial(
     signal.removeEventListener('abort', abort)
     race.abort()
   }
+}
+
+/** Turns a failure at an address that may not be the peer's into one that says nothing about the peer. */
+function inconclusive(error: Error): never {
+  throw new DialError('unreachable', error.message, { cause: error })
 }
 
 /** Runs staggered attempts, starting the next after a delay or a failure. The first success wins. */
@@ -148,13 +161,13 @@ async function attempt(
  * the address it connects from (`observed`); others are dialled to check the key. Never rejects.
  */
 export async function canDialBack(
-  dialer: Pick<Dialer, 'libp2p' | 'lanOnly'>,
+  dialer: Pick<Dialer, 'libp2p' | 'endpointsOf'>,
   node: NodeId,
   addresses: readonly Address[],
   observed: string | undefined,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const endpoints = await usableEndpoints(addresses.slice(0, LIMITS.addresses), dialer.lanOnly)
+  const endpoints = inDialOrder(await dialer.endpointsOf(addresses))
   const own = endpoints.filter(({ host }) => host === observed)
   if (own.length > 0 && (await tcpProbe(own, TCP_PROBE_TIMEOUT_MS)) === 'open') return true
   const found = endpoints.map(async endpoint => {
@@ -199,19 +212,4 @@ function* chain(error: unknown): Iterable<{ code?: string; name?: string }> {
   yield error as { code?: string; name?: string }
   yield* chain(error.cause)
   if (error instanceof AggregateError) for (const part of error.errors) yield* chain(part)
-}
-
-/** Resolves addresses to endpoints. Names are resolved here so that `lanOnly` applies to their results too. */
-export async function usableEndpoints(addresses: readonly Address[], lanOnly: boolean): Promise<readonly Endpoint[]> {
-  const resolved = await Promise.all(
-    addresses.map(async address => {
-      try {
-        return await resolveEndpoint(endpointOf(address), lanOnly)
-      } catch {
-        return [] // skip a name that is unknown or that lanOnly forbids looking up
-      }
-    }),
-  )
-  const unique = new Map(resolved.flat().map(endpoint => [addressOf(endpoint), endpoint]))
-  return [...unique.values()].filter(({ host }) => !lanOnly || isLocalHost(host))
 }

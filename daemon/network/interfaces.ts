@@ -1,9 +1,11 @@
 import { createSocket } from 'node:dgram'
 import { BlockList, isIPv6 } from 'node:net'
 import { type NetworkInterfaceInfo, networkInterfaces } from 'node:os'
+import { isLoopback, isWildcard } from './address.ts'
 
 /** Interfaces are polled because Node.js has no change notification. */
 const POLL_MS = 3_000
+const DISCARD_PORT = 9
 
 /** One address of an interface that is up. */
 export interface InterfaceAddress {
@@ -11,6 +13,7 @@ export interface InterfaceAddress {
   readonly address: string
   readonly family: 'IPv4' | 'IPv6'
   readonly internal: boolean
+  readonly cidr: string | null
   /** The interface index of an IPv6 link-local address. */
   readonly scope: number | undefined
   /** Changes when an interface is replaced, even if its address stays the same. */
@@ -28,24 +31,28 @@ export function interfaceAddresses(
       address: info.address.toLowerCase(),
       family: info.family,
       internal: info.internal,
+      cidr: info.cidr,
       scope: info.family === 'IPv6' && info.scopeid !== 0 ? info.scopeid : undefined,
       key: `${iface} ${info.mac} ${index?.family === 'IPv6' ? index.scopeid : ''} ${info.address}`,
     }))
   })
 }
 
-/** Calls `changed` within about three seconds of an address change. Returns a function that stops watching. */
-export function watchInterfaces(changed: (now: readonly InterfaceAddress[]) => void): () => void {
-  const text = (list: readonly InterfaceAddress[]) =>
-    list
-      .map(({ key }) => key)
-      .sort()
-      .join('\n')
+/**
+ * Calls `changed` within about three seconds of a change to an address, or to the result of `also`. Returns a function
+ * that stops watching.
+ */
+export function watchInterfaces(
+  changed: (now: readonly InterfaceAddress[]) => void,
+  also: () => string = () => '',
+): () => void {
+  const text = (list: readonly InterfaceAddress[]) => [...list.map(({ key }) => key).sort(), also()].join('\n')
   let known = text(interfaceAddresses())
   const timer = setInterval(() => {
     const now = interfaceAddresses()
-    if (text(now) === known) return
-    known = text(now)
+    const state = text(now)
+    if (state === known) return
+    known = state
     changed(now)
   }, POLL_MS)
   timer.unref()
@@ -61,6 +68,27 @@ export function isOnLink(
   for (const { address: own, family, cidr } of Object.values(all).flatMap(list => list ?? []))
     if (cidr !== null) networks.addSubnet(own, Number(cidr.split('/')[1]), family === 'IPv6' ? 'ipv6' : 'ipv4')
   return networks.check(address, isIPv6(address) ? 'ipv6' : 'ipv4')
+}
+
+/**
+ * Whether packets to an IP address stay on this host. `own` omits interfaces without carrier, such as docker0 with no
+ * container, so the kernel is also asked which source address it would use; connecting a UDP socket sends nothing.
+ * Binding would not tell, because `ip_nonlocal_bind` allows it for any address.
+ */
+export async function leadsToThisHost(
+  address: string,
+  own: readonly InterfaceAddress[] = interfaceAddresses(),
+): Promise<boolean> {
+  if (isLoopback(address) || isWildcard(address) || own.some(each => each.address === address)) return true
+  return new Promise(resolve => {
+    const socket = createSocket(isIPv6(address) ? 'udp6' : 'udp4')
+    const settle = (error?: Error): void => {
+      resolve(error === undefined && socket.address().address === address)
+      socket.close()
+    }
+    socket.once('error', settle)
+    socket.connect(DISCARD_PORT, address, settle)
+  })
 }
 
 /**

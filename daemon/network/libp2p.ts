@@ -2,25 +2,29 @@ import './promise-with-resolvers.ts'
 import { randomBytes } from 'node:crypto'
 import type { Logger } from 'pino'
 import { type Address, FleetError, type KeyPair, LIMITS, type NodeId, nodeIdOf } from '../../protocol/index.ts'
-import type { Endpoint } from './address.ts'
+import { addressOf, type Endpoint, endpointOf } from './address.ts'
+import { type AdvertiseSettings, advertisedAddresses, assertInterfacesExist } from './advertised.ts'
 import { type Bulk, createBulk } from './bulk/index.ts'
 import { acceptFrom, carriesChannel, openOver } from './channels.ts'
-import { canDialBack, dial, untilAborted, usableEndpoints } from './dial.ts'
+import { canDialBack, dial, untilAborted } from './dial.ts'
 import { guardEvents, throttled } from './events.ts'
 import { createGossip, type Gossip } from './gossip.ts'
-import { interfaceAddresses, watchInterfaces } from './interfaces.ts'
+import { watchInterfaces } from './interfaces.ts'
 import { createLinks, type Links } from './links.ts'
 import { announce } from './mdns.ts'
+import { resolveEndpoint } from './names.ts'
 import type { Admission, Channel, Network, NetworkEvents } from './network.ts'
 import { DialError } from './network.ts'
-import { createNode, type Libp2pNode, listen, reachableAt } from './node.ts'
+import { createNode, type Libp2pNode, listen } from './node.ts'
+import { type FindEndpoints, findEndpoints, inDialOrder } from './peer-endpoints.ts'
 import { isRelayed, type RelayedAddress, type Relaying, startRelaying } from './relay/index.ts'
+import { defaultRoutes } from './routes.ts'
 import { ask, type SessionRequestHandler, serveRequests } from './rpc.ts'
 import { createSessions, type Session, type Sessions } from './sessions.ts'
 import { followSockets } from './sockets.ts'
 import { tcpProbe } from './tcp-probe.ts'
 
-export interface Libp2pNetworkOptions {
+export interface Libp2pNetworkOptions extends AdvertiseSettings {
   readonly key: KeyPair
   /** `HOST:PORT`, `[IPV6]:PORT` or a multiaddr; port 0 picks one. */
   readonly listen: readonly string[]
@@ -45,13 +49,18 @@ const SILENCE_MS = 1_000
 /** Minimum interval between `heard` events for one peer; shorter than any probe interval. */
 const HEARD_INTERVAL_MS = 200
 
+/** Limit on the records that are used of one DNS name. */
+const MAX_RECORDS = 256
+
 /** Everything that exists between `start` and `stop`. */
 interface Running {
   readonly node: Libp2pNode
   bound: readonly Endpoint[]
   /** The direct addresses that were last advertised. */
   direct: readonly Address[]
-  /** The host has only loopback and link-local addresses. */
+  /** How far the host's interfaces reached when `direct` was chosen. */
+  reach: number
+  /** The host has lost the interfaces that lead to its peers. */
   cutOff: boolean
   readonly unwatch: () => void
   readonly sessions: Sessions
@@ -85,19 +94,24 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
   let running: Running | undefined
   /** Serializes changes of presence. */
   let changes: Promise<void> = Promise.resolve()
+  const endpointsOf: FindEndpoints = at => findEndpoints(at, running?.bound ?? [], lanOnly)
 
   async function start(given: NetworkEvents): Promise<void> {
     if (state !== 'new') throw new FleetError('internal', 'the network was already started')
+    assertInterfacesExist(options.interfaces ?? [])
     state = 'running'
     const events = guardEvents(given, log, () => running !== undefined)
     const sockets = followSockets(log)
     const node = await createNode(options, socket =>
       running === undefined ? socket.destroy() : running.bulk.take(socket),
     )
-    const unwatchInterfaces = watchInterfaces(() => {
-      void sockets.endStranded()
-      move()
-    })
+    const unwatchInterfaces = watchInterfaces(
+      () => {
+        void sockets.endStranded()
+        move()
+      },
+      () => JSON.stringify(defaultRoutes()),
+    )
     const unwatch = (): void => {
       unwatchInterfaces()
       sockets.close()
@@ -110,6 +124,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
       await acceptFrom(sessions, channelHandlers)
       const bulk = createBulk({
         lanOnly,
+        endpointsOf,
         addresses: direct,
         ask: (session, service, signal) => ask(session, service, new Uint8Array(), signal),
         serve: (service, handler) => void requestHandlers.set(service, handler),
@@ -123,6 +138,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
         node,
         bound: [],
         direct: [],
+        reach: 0,
         cutOff: false,
         unwatch,
         sessions,
@@ -136,7 +152,11 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
       // Listen last, so that no peer connects before everything is ready.
       await changePresence(running)
       running.bound = await listen(node, options.listen, log)
-      running.direct = reachableAt(running.bound, options.advertise, lanOnly)
+      const advertised = advertisedAddresses(running.bound, options)
+      running.direct = advertised.addresses
+      running.reach = advertised.reach
+      if (running.direct.length === 0)
+        log.warn('this host has no address to advertise yet, so peers cannot dial it; check --interface and --lan-only')
     } catch (error) {
       unwatch()
       await stop()
@@ -173,7 +193,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
         ask(await sessionForCall(peer, { signal }), service, body, signal),
       serve: (service, handler) => void requestHandlers.set(service, handler),
       dialBack: (peer, at, signal) =>
-        canDialBack({ libp2p: node.libp2p, lanOnly }, peer, at, remoteIpOf(linked.get(peer)), signal),
+        canDialBack({ libp2p: node.libp2p, endpointsOf }, peer, at, remoteIpOf(linked.get(peer)), signal),
       changed: () => events.moved?.(addresses()),
       log,
     })
@@ -220,17 +240,21 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
   const direct = (): readonly Address[] => running?.direct ?? []
 
   function addresses(): readonly Address[] {
-    return [...direct(), ...(running?.relaying?.addresses() ?? [])].slice(0, LIMITS.addresses)
+    // Relayed addresses exist only while the direct ones do not work, so those must not crowd them out.
+    const relayed = running?.relaying?.addresses() ?? []
+    const room = Math.max(LIMITS.addresses / 2, LIMITS.addresses - relayed.length)
+    return [...direct().slice(0, room), ...relayed].slice(0, LIMITS.addresses)
   }
 
-  /** Advertises changed addresses. A host that has lost all of them keeps the old list until it is back. */
+  /** Advertises changed addresses. A host that has lost its network keeps the old list until it is back. */
   function move(): void {
     if (running === undefined || running.bound.length === 0) return
-    const now = reachableAt(running.bound, options.advertise, lanOnly)
-    // Check the interfaces, since an advertised or bound address does not show whether they are up.
-    const lost = interfaceAddresses().every(({ internal, address }) => internal || /^fe[89ab]/i.test(address))
+    const { addresses: now, reach } = advertisedAddresses(running.bound, options)
+    // A container bridge stays up when the cable is pulled.
+    const lost = reach === 0 || reach < running.reach
     const back = running.cutOff && !lost
     running.cutOff = lost
+    if (!lost) running.reach = reach
     if (lost || (now.join() === running.direct.join() && !back)) return
     running.direct = now
     log.info({ addresses: now }, "this host's addresses changed, or its network came back")
@@ -261,7 +285,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
     if (existing !== undefined) return existing
     if (admission.credentials() === undefined) throw new DialError('stranger', 'this daemon has not joined a fleet yet')
     if (node === self) throw new DialError('stranger', "cannot dial this daemon's own node id")
-    const dialer = { libp2p: of.node.libp2p, sessions: of.sessions, lanOnly, through: through(of) }
+    const dialer = { libp2p: of.node.libp2p, sessions: of.sessions, endpointsOf, through: through(of) }
     if (node === undefined) return dial(dialer, node, at, signal)
     // The dial outlives the caller's signal, so that the next caller can reuse it. Restarting slow dials would add load
     // to hosts that are already busy.
@@ -349,8 +373,14 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
     },
     connect,
     async tcpProbe(at, timeout) {
-      const endpoints = await usableEndpoints(at.slice(0, LIMITS.addresses), lanOnly)
-      return endpoints.length === 0 || running === undefined ? 'none' : tcpProbe(endpoints, timeout)
+      const { certain, bridges } = await endpointsOf(at)
+      return certain.length === 0 || running === undefined ? 'none' : tcpProbe(certain, timeout, bridges)
+    },
+    async resolve(name) {
+      const records = await resolveEndpoint(endpointOf(name), lanOnly)
+      // One by one, because each record may be another host.
+      const found = await Promise.all(records.slice(0, MAX_RECORDS).map(record => endpointsOf([addressOf(record)])))
+      return found.flatMap(inDialOrder).map(addressOf)
     },
     disconnect: node => void (running !== undefined && disconnect(node)),
     release(node) {

@@ -86,7 +86,7 @@ export interface LinkTransport {
   connect(node: NodeId | undefined, addresses: readonly Address[], signal: AbortSignal): Promise<NodeId>
   /**
    * Sends a TCP probe, which the peer's kernel answers even if its daemon is busy. Returns `refused` only if every
-   * usable address refused, and `none` after `timeout` milliseconds. Never rejects.
+   * usable address refused, and `none` after `timeout` milliseconds. Never probes this daemon, and never rejects.
    */
   tcpProbe(addresses: readonly Address[], timeout: number): Promise<'open' | 'refused' | 'none'>
   /** Closes all connections to a peer, with their streams. */
@@ -133,8 +133,13 @@ export interface RpcTransport {
  */
 export interface Network extends LinkTransport, RpcTransport {
   readonly self: NodeId
-  /** The advertised addresses, or else the listen addresses with wildcards expanded. They have no `/p2p/` part. */
+  /** The advertised addresses, or else the listen addresses with wildcards expanded, best first. */
   addresses(): readonly Address[]
+  /**
+   * The addresses that a DNS name stands for now, without this daemon's own and those that it may not dial. Rejects
+   * with `unavailable` if the lookup fails.
+   */
+  resolve(name: Address): Promise<readonly Address[]>
   /** Starts listening and delivering events. Rejects with `unavailable` if a port is in use. */
   start(events: NetworkEvents): Promise<void>
   /** Closes every link, channel and listener, and delivers no more events. Idempotent. */

@@ -7,8 +7,8 @@ import { tcp } from '@libp2p/tcp'
 import { type Multiaddr, multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p, type Libp2p, type Libp2pInit } from 'libp2p'
 import type { Logger } from 'pino'
-import { type Address, FleetError, type KeyPair, LIMITS } from '../../protocol/index.ts'
-import { addressOf, type Endpoint, endpointOf, expandWildcard, isLocalHost, parseAddress } from './address.ts'
+import { FleetError, type KeyPair, LIMITS } from '../../protocol/index.ts'
+import { type Endpoint, endpointOf, isLocalHost, parseAddress } from './address.ts'
 import { sharedPort } from './bulk/port-multiplexer.ts'
 import { directNoise, rawSocketProtector } from './encryption.ts'
 import { guardedYamux } from './muxer.ts'
@@ -152,18 +152,4 @@ function errnoOf(error: unknown): string {
 
 function text({ host, port }: Endpoint): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
-}
-
-/** The addresses to advertise: `advertise` if given, otherwise the bound addresses. */
-export function reachableAt(
-  bound: readonly Endpoint[],
-  advertise: readonly string[],
-  lanOnly: boolean,
-): readonly Address[] {
-  const endpoints =
-    advertise.length > 0
-      ? advertise.map(parseAddress).map(endpointOf)
-      : bound.flatMap(endpoint => expandWildcard(endpoint))
-  const allowed = endpoints.filter(({ host }) => !lanOnly || isLocalHost(host))
-  return [...new Set(allowed.map(addressOf))].slice(0, LIMITS.addresses)
 }

@@ -9,9 +9,13 @@ const TRIES = 4
 
 /**
  * Probes endpoints with TCP connections that send no data. Resolves `open` if any accepts, `refused` if all refuse, and
- * `none` after `timeout` milliseconds.
+ * `none` after `timeout` milliseconds. The `optional` endpoints count only if they accept.
  */
-export function tcpProbe(endpoints: readonly Endpoint[], timeout: number): Promise<'open' | 'refused' | 'none'> {
+export function tcpProbe(
+  endpoints: readonly Endpoint[],
+  timeout: number,
+  optional: readonly Endpoint[] = [],
+): Promise<'open' | 'refused' | 'none'> {
   return new Promise(resolve => {
     const refusals = new Set<Endpoint>()
     const pending = new Set<() => void>()
@@ -23,7 +27,7 @@ export function tcpProbe(endpoints: readonly Endpoint[], timeout: number): Promi
     }
     // Start attempts one at a time. On a busy host, four at once for every peer would add to the load.
     const begin = (tries: number): void => {
-      for (const endpoint of endpoints) {
+      for (const endpoint of [...endpoints, ...optional]) {
         const socket = connect({ host: endpoint.host, port: endpoint.port })
         const close = (): void => {
           pending.delete(close)
@@ -33,7 +37,7 @@ export function tcpProbe(endpoints: readonly Endpoint[], timeout: number): Promi
         socket.once('connect', () => conclude('open'))
         socket.once('error', (error: NodeJS.ErrnoException) => {
           close()
-          if (error.code === 'ECONNREFUSED') refusals.add(endpoint)
+          if (error.code === 'ECONNREFUSED' && endpoints.includes(endpoint)) refusals.add(endpoint)
           if (refusals.size === endpoints.length) conclude('refused')
         })
       }

@@ -254,8 +254,20 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     [],
   ],
   [
+    'a failed member whose address this daemon has taken over',
+    facts({
+      members: [ALPHA, dead(BETA)],
+      ledgers: [],
+      checkup: { peers: [peer(dead(BETA), { port: 'none', silence: 'gone', clock: null, back: null })] },
+    }),
+    [
+      /^members problem: beta has failed, and this daemon now has that address \|.*on alpha: fleetctl force-leave beta$/,
+    ],
+  ],
+  [
     'members that failed, and what their hosts say',
     facts({
+      info: { ...INFO, addresses: [] },
       members: [ALPHA, dead(BETA), dead(GAMMA), dead({ ...DELTA, group: 'db' })],
       ledgers: [],
       checkup: {

@@ -252,6 +252,7 @@ function memoryNetwork(hub: Hub, self: NodeId, address: Address, admission: Admi
       if (!node.linked.has(peer)) throw new DialError('refused', `${peer} went away`)
       return peer
     },
+    resolve: async name => [name],
     async tcpProbe(at) {
       const found = [...hub.nodes].find(([, other]) => at.includes(other.address))
       if (found !== undefined && hub.isCut(self, found[0])) return 'none'

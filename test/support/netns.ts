@@ -42,6 +42,8 @@ export interface Host {
   pids(): number[]
   /** Puts a cable from a LAN into a new interface with these addresses, as `10.0.0.1/24`. */
   plug(lan: Lan, iface: string, addresses: readonly string[]): void
+  /** Adds a bridge that leads nowhere, as Docker does. It has a carrier unless `idle`, as with no container running. */
+  bridge(iface: string, address: string, state?: 'idle'): void
   /** Takes an interface away, as when its card is pulled. */
   unplug(iface: string): void
   /** Cuts the cable of an interface, or mends it: the interface stays, without a carrier. */
@@ -129,6 +131,18 @@ export function createWorld(): World {
             ip('-n', own, 'addr', 'add', address, 'dev', iface, ...(address.includes(':') ? ['nodad'] : []))
           ip('-n', own, 'link', 'set', iface, 'up')
           cables.set(`${name} ${iface}`, { lan, port })
+        },
+        bridge(iface, address, state) {
+          const port = `veth${ports++}`
+          const commands = [
+            `link add ${iface} type bridge forward_delay 0`,
+            `addr add ${address} dev ${iface}`,
+            `link add ${port} type veth peer name ${port}p`,
+            `link set ${port} master ${iface} up`,
+            `link set ${iface} up`,
+            ...(state === 'idle' ? [] : [`link set ${port}p up`]),
+          ]
+          execFileSync('ip', ['-n', own, '-batch', '-'], { input: `${commands.join('\n')}\n` })
         },
         unplug: iface => ip('-n', own, 'link', 'del', iface),
         cable(iface, state) {

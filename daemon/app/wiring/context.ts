@@ -62,6 +62,7 @@ export async function createDaemonContext(
     key: dataDir.key,
     listen: config.listen,
     advertise: config.advertise,
+    interfaces: config.interface,
     mdns: config.mdns,
     lanOnly: config.lanOnly,
     relay: config.relay,

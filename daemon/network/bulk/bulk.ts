@@ -7,9 +7,9 @@ import { type Address, FleetError, LIMITS, type NodeId } from '../../../protocol
 import { timeLimit } from '../../base/time-limit.ts'
 import { addressOf, type Endpoint, isLocalHost } from '../address.ts'
 import { beginChannel, takeChannel } from '../channels.ts'
-import { usableEndpoints } from '../dial.ts'
 import { createFrameMemory } from '../frame-memory.ts'
 import type { Channel } from '../network.ts'
+import { type FindEndpoints, inDialOrder } from '../peer-endpoints.ts'
 import { isRelayed } from '../relay/index.ts'
 import type { SessionRequestHandler } from '../rpc.ts'
 import type { Session } from '../sessions.ts'
@@ -45,6 +45,7 @@ export interface Bulk {
 
 export interface BulkInit {
   readonly lanOnly: boolean
+  readonly endpointsOf: FindEndpoints
   readonly addresses: () => readonly Address[]
   readonly ask: (session: Session, service: string, signal: AbortSignal) => Promise<Uint8Array>
   readonly serve: (service: string, handler: SessionRequestHandler) => void
@@ -128,7 +129,7 @@ export function createBulk(init: BulkInit): Bulk {
   const candidates = async (session: Session, offer: BulkOffer): Promise<readonly Endpoint[]> => {
     const { host, port } = endpointFrom(session)
     const dialled = session.connection.direction === 'outbound' ? [addressOf({ host, port })] : []
-    const all = await usableEndpoints([...dialled, ...offer.addresses], lanOnly)
+    const all = inDialOrder(await init.endpointsOf([...dialled, ...offer.addresses]))
     return [...all.filter(each => each.host === host), ...all.filter(each => each.host !== host)].slice(0, MAX_TRIED)
   }
 

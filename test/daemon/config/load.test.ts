@@ -48,6 +48,19 @@ describe("Serf's clients", () => {
   })
 })
 
+describe('the interface setting', () => {
+  it('takes several names', async () => {
+    expect((await load(['--interface', 'wg0', '--interface', 'eth0'])).interface).toEqual(['wg0', 'eth0'])
+  })
+
+  it.each([
+    ['--advertise', 'set only one'],
+    ['--listen', 'interface has no effect'],
+  ])('is refused together with an address in %s', async (flag, message) => {
+    await expect(load(['--interface', 'eth0', flag, '10.0.0.1:7946'])).rejects.toThrow(message)
+  })
+})
+
 describe('where a setting comes from', () => {
   it('is a complete configuration with no settings at all', async () => {
     const config = await load([])
@@ -189,7 +202,7 @@ describe('where a setting comes from', () => {
       zoneDownloadLimit: { ship: '64KiB' },
       zoneBudget: '500MiB/24h',
     }
-    const expected = { ...wanted, layers: {}, services: {}, promises: {}, api: wanted.api }
+    const expected = { ...wanted, interface: [], layers: {}, services: {}, promises: {}, api: wanted.api }
     expect(await load(argv)).toEqual(expected)
     expect(await load([], env)).toEqual(expected)
     expect(await load(['--config', file('all.yaml', JSON.stringify(written))])).toEqual(expected)
@@ -301,6 +314,10 @@ describe('what is refused', () => {
     [
       'advertise: ["0.0.0.0:7946"]',
       'f.yaml:1: advertise.0: expected an address that others can dial, with its port, found "0.0.0.0:7946"',
+    ],
+    [
+      'interface: 10.0.0.1',
+      'f.yaml:1: interface.0: expected the name of a network interface, such as eth0, found "10.0.0.1"',
     ],
     ['tag: ["a=b"]', 'f.yaml:1: tag: expected settings as "key: value", found a list of 1'],
     ['tag:\n  a: b\n  "x y": c', 'f.yaml:3: tag.x y: expected letters, digits, dot, dash or underscore, found "x y"'],

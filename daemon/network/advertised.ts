@@ -1,0 +1,177 @@
+// Chooses and orders the addresses that this host gives to its peers.
+import { networkInterfaces } from 'node:os'
+import { type Address, FleetError, LIMITS } from '../../protocol/index.ts'
+import { addressOf, type Endpoint, endpointOf, isLocalHost, isWildcard, parseAddress } from './address.ts'
+import { type InterfaceAddress, interfaceAddresses, isOnLink } from './interfaces.ts'
+import { type DefaultRoute, defaultRoutes, readKernelFile, rowsOf } from './routes.ts'
+
+/** Interfaces of container and VM managers. Their addresses repeat from host to host, or lead nowhere from outside. */
+const CONTAINER_INTERFACE =
+  /^(docker|br-[0-9a-f]{12}$|podman|cni|virbr|lx[cd]br|incusbr|mpqemubr|vboxnet|vmnet|veth|cali|cilium_|flannel|kube-|nodelocaldns|tunl0|vxlan\.calico|weave)/
+const VPN_INTERFACE = /^(tun|tap|utun|wg|tailscale|zt|nebula|ppp|ipsec)/
+/** IFA_F_TEMPORARY, IFA_F_DADFAILED and IFA_F_DEPRECATED, from linux/if_addr.h. */
+const SHORT_LIVED_FLAGS = 0x01 | 0x08 | 0x20
+
+/** The kinds of interface, most preferred first. */
+const KINDS = ['default-route', 'plain', 'vpn', 'bridge', 'link-local', 'container', 'loopback'] as const
+type Kind = (typeof KINDS)[number]
+
+type HostAddress = Pick<InterfaceAddress, 'iface' | 'address' | 'family' | 'internal' | 'cidr'>
+
+/** What the kernel says about this host's network. */
+export interface HostNetwork {
+  readonly addresses: readonly HostAddress[]
+  readonly routes: readonly DefaultRoute[]
+  /** IPv6 privacy addresses, and those that are about to expire. */
+  readonly shortLived: ReadonlySet<string>
+  deviceType(iface: string): 'bridge' | 'vpn' | undefined
+}
+
+export interface AdvertiseSettings {
+  readonly advertise: readonly string[]
+  /** The interfaces whose addresses are advertised, in order. Empty or missing means an automatic choice. */
+  readonly interfaces?: readonly string[]
+  readonly lanOnly: boolean
+}
+
+export interface Advertised {
+  readonly addresses: readonly Address[]
+  /** How far the host's interfaces reach: 0 is this host, 1 its containers, and 2 other hosts. */
+  readonly reach: number
+}
+
+/** The addresses to advertise, best first: `advertise` if given, otherwise the bound ones with wildcards expanded. */
+export function advertisedAddresses(
+  bound: readonly Endpoint[],
+  settings: AdvertiseSettings,
+  host: HostNetwork = readHostNetwork(),
+): Advertised {
+  const ranked = rankAddresses(host, settings)
+  const endpoints =
+    settings.advertise.length > 0 ? settings.advertise.map(parseAddress).map(endpointOf) : expand(bound, ranked)
+  const allowed = endpoints.filter(({ host }) => !settings.lanOnly || isLocalHost(host))
+  const best = ranked[0]?.kind ?? 'loopback'
+  return {
+    addresses: [...new Set(allowed.map(addressOf))].slice(0, LIMITS.addresses),
+    reach: best === 'loopback' ? 0 : best === 'container' ? 1 : 2,
+  }
+}
+
+/** Expands a wildcard listen address to this host's addresses of its family, best first. */
+export const expandWildcard = (
+  endpoint: Endpoint,
+  interfaces: readonly string[] = [],
+  host: HostNetwork = readHostNetwork(),
+): readonly Endpoint[] => expand([endpoint], rankAddresses(host, { interfaces, lanOnly: false }))
+
+function expand(bound: readonly Endpoint[], ranked: readonly HostAddress[]): readonly Endpoint[] {
+  const expanded = ranked.flatMap(({ address, family }) =>
+    bound
+      .filter(({ host }) => host === (family === 'IPv6' ? '::' : '0.0.0.0'))
+      .map(({ port }) => ({ host: address, port })),
+  )
+  return [...bound.filter(({ host }) => !isWildcard(host)), ...expanded]
+}
+
+type Candidate = HostAddress & { readonly kind: Kind }
+
+/**
+ * Orders the host's addresses. Every interface and family gets its best address in before any gets a second, so that
+ * the limit on addresses cuts off only spare ones.
+ */
+function rankAddresses(host: HostNetwork, settings: Omit<AdvertiseSettings, 'advertise'>): readonly Candidate[] {
+  const { interfaces = [] } = settings
+  const routeOf = ({ iface, family }: HostAddress): DefaultRoute | undefined =>
+    sortedBy(
+      host.routes.filter(route => route.iface === deviceOf(iface) && route.family === family),
+      ({ metric }) => [metric],
+    )[0]
+  const facesGateway = (own: HostAddress): boolean => {
+    const gateway = routeOf(own)?.gateway
+    return gateway !== undefined && isOnLink(gateway, { own: [own] })
+  }
+  const best = sortedBy(candidatesOf(host, settings), own => [
+    interfaces.length > 0 ? positionIn(interfaces, own) : 0,
+    KINDS.indexOf(own.kind),
+    Number(own.family === 'IPv6'),
+    routeOf(own)?.metric ?? Number.MAX_SAFE_INTEGER,
+    Number(!facesGateway(own)),
+    Number(host.shortLived.has(own.address)),
+  ])
+  const isSpare = (own: Candidate): boolean =>
+    best.find(({ iface, family }) => deviceOf(iface) === deviceOf(own.iface) && family === own.family) !== own
+  return sortedBy(best, own => [Number(isSpare(own))])
+}
+
+/** Container interfaces count only if the host has nothing better, and loopback only if it has nothing else. */
+function candidatesOf(host: HostNetwork, settings: Omit<AdvertiseSettings, 'advertise'>): readonly Candidate[] {
+  const { interfaces = [], lanOnly } = settings
+  // An IPv6 link-local address needs a zone, which means nothing on another host.
+  const all = host.addresses
+    .filter(({ address }) => !/^fe[89ab]/i.test(address))
+    .map(own => ({ ...own, kind: kindOf(own, host) }))
+  if (interfaces.length > 0) return all.filter(own => positionIn(interfaces, own) >= 0)
+  const outward = all.filter(({ kind }) => kind !== 'loopback')
+  if (outward.length === 0) return all
+  const allowed = outward.filter(({ address }) => !lanOnly || isLocalHost(address))
+  const real = allowed.filter(({ kind }) => kind !== 'container')
+  return real.length > 0 ? real : allowed
+}
+
+function kindOf({ iface, address, internal }: HostAddress, host: HostNetwork): Kind {
+  const device = deviceOf(iface)
+  if (internal) return 'loopback'
+  const hasDefaultRoute = host.routes.some(route => route.iface === device)
+  if (!hasDefaultRoute && CONTAINER_INTERFACE.test(device)) return 'container'
+  if (address.startsWith('169.254.')) return 'link-local'
+  if (hasDefaultRoute) return 'default-route'
+  return VPN_INTERFACE.test(device) ? 'vpn' : (host.deviceType(device) ?? 'plain')
+}
+
+/** Node.js lists an address that has a label under the label, such as `eth0:1`. */
+const deviceOf = (iface: string): string => iface.replace(/:.*$/, '')
+
+const positionIn = (interfaces: readonly string[], { iface }: HostAddress): number =>
+  interfaces.findIndex(name => name === iface || name === deviceOf(iface))
+
+/** A stable sort by a list of numbers, the first of which counts most. */
+function sortedBy<T>(items: readonly T[], keyOf: (item: T) => readonly number[]): T[] {
+  return items
+    .map(item => ({ item, key: keyOf(item) }))
+    .sort((a, b) => a.key.map((part, index) => part - b.key[index]!).find(difference => difference !== 0) ?? 0)
+    .map(({ item }) => item)
+}
+
+function readHostNetwork(): HostNetwork {
+  const shortLived = rowsOf(readKernelFile('/proc/net/if_inet6'))
+    .filter(([, , , , flags = '']) => (Number.parseInt(flags, 16) & SHORT_LIVED_FLAGS) !== 0)
+    .map(([hex = '']) => new URL(`http://[${hex.replace(/(.{4})(?!$)/g, '$1:')}]`).hostname.slice(1, -1))
+  return {
+    addresses: interfaceAddresses(),
+    routes: defaultRoutes(),
+    shortLived: new Set(shortLived),
+    deviceType(iface) {
+      const type = /^DEVTYPE=(.*)$/m.exec(readKernelFile(`/sys/class/net/${iface}/uevent`))?.[1]
+      if (type === 'bridge') return 'bridge'
+      return type === 'wireguard' || readKernelFile(`/sys/class/net/${iface}/tun_flags`) !== '' ? 'vpn' : undefined
+    },
+  }
+}
+
+/**
+ * Throws if the host lacks one of these interfaces. The code is `unavailable`, so that a service manager starts fleetd
+ * again: a VPN's interface may appear later in the boot.
+ */
+export function assertInterfacesExist(interfaces: readonly string[]): void {
+  if (interfaces.length === 0) return
+  // Node.js omits interfaces that are down or have no address.
+  const devices = [...readKernelFile('/proc/net/dev').matchAll(/^\s*([^\s:]+):/gm)].map(([, name]) => name!)
+  const known = new Set([...devices, ...Object.keys(networkInterfaces())])
+  const unknown = interfaces.find(name => !known.has(name))
+  if (unknown === undefined) return
+  const choices = [...known].filter(name => !/^(veth|cali)/.test(name)).sort()
+  throw new FleetError(
+    'unavailable',
+    `cannot advertise the addresses of ${JSON.stringify(unknown)}: this host has no such interface; set --interface to one of ${choices.join(', ')}`,
+  )
+}

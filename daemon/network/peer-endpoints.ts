@@ -1,0 +1,102 @@
+// Works out where a peer's addresses lead from this host.
+import { isIPv4 } from 'node:net'
+import { type Address, LIMITS } from '../../protocol/index.ts'
+import { addressOf, type Endpoint, endpointOf, isLocalHost, isWildcard, primaryEndpoint } from './address.ts'
+import { interfaceAddresses, isOnLink, leadsToThisHost } from './interfaces.ts'
+import { resolveEndpoint } from './names.ts'
+
+/** The default addresses of the bridges of Docker, Podman, libvirt and LXC. */
+const USUAL_BRIDGE = /^(172\.(1[7-9]|2\d|3[01])\.0\.1|10\.88\.0\.1|10\.89\.\d+\.1|192\.168\.122\.1|10\.0\.3\.1)$/
+/** How long `bridgesLast` reuses the list of this host's addresses. */
+const OWN_ADDRESSES_MS = 3_000
+
+/** A peer's endpoints, by what an answer from them proves. None is a listener of this daemon. */
+export interface PeerEndpoints {
+  /** The peer's, as far as this host can tell. */
+  readonly certain: readonly Endpoint[]
+  /** Probably a bridge inside the peer's host, so a failure there says nothing about the peer. */
+  readonly bridges: readonly Endpoint[]
+  /** On this host, though the peer seems to be elsewhere. Only a handshake can show that the peer answers there. */
+  readonly local: readonly Endpoint[]
+  /** Whether one of the addresses was left out because it is this daemon's. */
+  readonly includedSelf: boolean
+  /** Why addresses were left out. */
+  readonly skipped: readonly string[]
+}
+
+export type FindEndpoints = (addresses: readonly Address[]) => Promise<PeerEndpoints>
+
+/** All endpoints in the order in which to dial them. */
+export const inDialOrder = ({ certain, local, bridges }: PeerEndpoints): readonly Endpoint[] => [
+  ...certain,
+  ...local,
+  ...bridges,
+]
+
+/**
+ * Resolves and sorts a peer's addresses. `bound` are this daemon's listeners. Names are resolved here so that `lanOnly`
+ * applies to their results too. Never rejects.
+ */
+export async function findEndpoints(
+  addresses: readonly Address[],
+  bound: readonly Endpoint[],
+  lanOnly: boolean,
+): Promise<PeerEndpoints> {
+  const skipped: string[] = []
+  const own = interfaceAddresses()
+  const resolved = await resolveAll(addresses.slice(0, LIMITS.addresses), lanOnly, skipped)
+  const isHere = await Promise.all(resolved.map(({ host }) => leadsToThisHost(host, own)))
+  const elsewhere = resolved.filter((_, index) => !isHere[index])
+  const here = resolved.filter((_, index) => isHere[index])
+  const local = here.filter(endpoint => !bound.some(listener => accepts(listener, endpoint)))
+  const includedSelf = local.length < here.length
+  if (includedSelf) skipped.push("this daemon's own address is not dialled")
+  // A peer with no address elsewhere is another daemon on this host.
+  if (elsewhere.length === 0) return { certain: local, bridges: [], local: [], includedSelf, skipped }
+  const usual = elsewhere.filter(({ host }) => USUAL_BRIDGE.test(host) && !isOnLink(host))
+  const bridges = usual.length < elsewhere.length ? usual : []
+  return { certain: elsewhere.filter(endpoint => !bridges.includes(endpoint)), bridges, local, includedSelf, skipped }
+}
+
+async function resolveAll(addresses: readonly Address[], lanOnly: boolean, skipped: string[]): Promise<Endpoint[]> {
+  const resolved = await Promise.all(
+    addresses.map(async address => {
+      try {
+        return await resolveEndpoint(endpointOf(address), lanOnly)
+      } catch (error) {
+        if (!address.includes('/p2p-circuit')) skipped.push((error as Error).message)
+        return []
+      }
+    }),
+  )
+  const unique = [...new Map(resolved.flat().map(endpoint => [addressOf(endpoint), endpoint])).values()]
+  const allowed = unique.filter(({ host }) => !lanOnly || isLocalHost(host))
+  if (allowed.length < unique.length) skipped.push('--lan-only allows only private and link-local addresses')
+  return allowed
+}
+
+/** Whether a listener gets the connections to an endpoint on this host. */
+const accepts = (listener: Endpoint, { host, port }: Endpoint): boolean =>
+  listener.port === port &&
+  (listener.host === host || (isWildcard(listener.host) && isIPv4(listener.host) === isIPv4(host)))
+
+let ownAddresses: { readonly at: number; readonly hosts: ReadonlySet<string> } | undefined
+
+function cachedOwnAddresses(): ReadonlySet<string> {
+  if (ownAddresses === undefined || performance.now() - ownAddresses.at > OWN_ADDRESSES_MS)
+    ownAddresses = { at: performance.now(), hosts: new Set(interfaceAddresses().map(({ address }) => address)) }
+  return ownAddresses.hosts
+}
+
+/** Moves to the end those of a peer's addresses that are probably bridges: the usual ones, and this host's own. */
+export function bridgesLast(
+  addresses: readonly Address[],
+  own: ReadonlySet<string> = cachedOwnAddresses(),
+): readonly Address[] {
+  const doubtOf = (address: Address): number => {
+    const host = primaryEndpoint([address])?.host
+    // Relayed addresses stay behind all direct ones.
+    return host === undefined ? 3 : Number(own.has(host)) + Number(USUAL_BRIDGE.test(host))
+  }
+  return [...addresses].sort((a, b) => doubtOf(a) - doubtOf(b))
+}

@@ -1,0 +1,31 @@
+import { describe, expect, test } from 'vitest'
+import { parseAddress } from '../../../daemon/network/index.ts'
+import { bridgesLast, findEndpoints } from '../../../daemon/network/peer-endpoints.ts'
+
+const at = (...texts: string[]) => texts.map(parseAddress)
+
+describe("a peer's endpoints", () => {
+  const find = (...texts: string[]) => findEndpoints(at(...texts), [{ host: '0.0.0.0', port: 7946 }], false)
+
+  test("never include this daemon's listener", async () => {
+    expect(await find('127.0.0.1:7946')).toMatchObject({
+      certain: [],
+      local: [],
+      skipped: [expect.stringContaining('own address')],
+    })
+  })
+
+  test('are on this host only if it has no address elsewhere', async () => {
+    const here = { host: '127.0.0.1', port: 7947 }
+    expect(await find('127.0.0.1:7947')).toMatchObject({ certain: [here], local: [] })
+    expect(await find('127.0.0.1:7947', '192.0.2.1:7947')).toMatchObject({
+      certain: [{ host: '192.0.2.1' }],
+      local: [here],
+    })
+  })
+})
+
+test("the usual bridges and this host's own addresses go behind a peer's other addresses", () => {
+  const listed = at('172.17.0.1:1', '10.200.0.1:1', '192.168.122.1:1', '10.0.0.2:1', '[fd00::2]:1')
+  expect(bridgesLast(listed, new Set(['10.200.0.1'])).slice(0, 2)).toEqual(at('10.0.0.2:1', '[fd00::2]:1'))
+})
