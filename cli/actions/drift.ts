@@ -61,14 +61,15 @@ const imageLabel = (version: string | null, digest: string | null): string =>
   version ?? digest?.slice(0, 12) ?? 'nothing'
 const unreadableLedger = (group: string): string => `group ${group}: its ledger could not be read`
 
-function divergenceLines({ group, layer, wanted, running, stragglers }: Divergence['layers'][number]): string[] {
+function divergenceLines(found: Divergence['layers'][number]): string[] {
+  const { group, layer, wanted, running, stragglers, unselected = 0 } = found
   const run = running.map(each => `${plural(each.nodes, 'node')} ${imageLabel(each.version, each.digest)}`).join(', ')
   const should = wanted === null ? 'no target yet' : `wanted ${imageLabel(wanted.version, wanted.digest)}`
   return [
-    `group ${group}, layer ${layer}: ${should}; running: ${run || 'nowhere'}`,
+    `group ${group}, layer ${layer}: ${should}; running: ${run || 'nowhere'}${unselected === 0 ? '' : `; ${unselected} not selected`}`,
     ...stragglers.map(
-      ({ name, version, digest, since, reason }) =>
-        `  ${name} runs ${imageLabel(version, digest)}${since === null ? '' : `, out of date for ${span(Math.max(0, Date.now() - since))}`}: ${reason}`,
+      ({ name, version, digest, since, reason, remedy }) =>
+        `  ${name} runs ${imageLabel(version, digest)}${since === null ? '' : `, out of date for ${span(Math.max(0, Date.now() - since))}`}: ${reason}${remedy === undefined ? '' : ` (${remedy})`}`,
     ),
   ]
 }

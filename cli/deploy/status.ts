@@ -3,22 +3,25 @@ import type { Context } from '../context.ts'
 import { reasonsOf } from '../follow.ts'
 import { lostQuorums, quorumError, showAfterQuorumLoss } from '../quorum.ts'
 import { type TableColumn, table } from '../table.ts'
-import { plain } from '../text.ts'
+import { plain, plural } from '../text.ts'
 import { demandApp, readApps } from './group.ts'
 
 /** Hosts with a problem that are listed for each app, unless one app was asked for. */
 const MAX_LISTED = 10
 
-const isHealthy = ({ healthy, hosts }: AppView): boolean => hosts.length > 0 && healthy === hosts.length
+/** How many hosts should run the target. */
+const selected = ({ hosts }: AppView): number => hosts.filter(({ standing }) => standing?.state !== 'unselected').length
+
+const isHealthy = (app: AppView): boolean => app.healthy > 0 && app.healthy === selected(app)
 
 const COLUMNS: readonly TableColumn<AppView>[] = [
   { head: 'APP', cell: ({ app }) => app },
   { head: 'GROUP', cell: ({ group }) => group },
   { head: 'TARGET', cell: ({ target }) => (target === null ? '' : (target.version ?? target.digest.slice(0, 12))) },
-  { head: 'ON TARGET', cell: ({ onTarget, hosts }) => `${onTarget}/${hosts.length}`, align: 'right' },
+  { head: 'ON TARGET', cell: app => `${app.onTarget}/${selected(app)}`, align: 'right' },
   {
     head: 'HEALTHY',
-    cell: app => ({ text: `${app.healthy}/${app.hosts.length}`, tint: isHealthy(app) ? 'green' : 'red' }),
+    cell: app => ({ text: `${app.healthy}/${selected(app)}`, tint: isHealthy(app) ? 'green' : 'red' }),
     align: 'right',
   },
   { head: 'ROLLOUT', cell: ({ rollout }) => (rollout === null ? '' : `${rollout.image.version} ${rollout.phase}`) },
@@ -53,11 +56,13 @@ export async function status(
 
 function detailsOf({ app, group, rollout, hosts }: AppView, most: number): string[] {
   const troubled = hosts.filter(({ problem }) => problem !== null)
+  const others = hosts.filter(({ standing }) => standing?.state === 'unselected').length
   const line = ({ name, problem }: AppHost): string => `${app} on ${name}: ${problem}`
   return [
     ...(rollout === null || reasonsOf(rollout) === ''
       ? []
       : [`${app} in ${group}: ${rollout.image.version} ${rollout.phase}: ${reasonsOf(rollout)}`]),
+    ...(others === 0 ? [] : [`${app} in ${group}: the target does not select ${plural(others, 'other host')}`]),
     ...troubled.slice(0, most).map(line),
     ...(troubled.length > most ? [`${app}: ${troubled.length - most} more hosts; see "fleetctl status ${app}"`] : []),
   ]

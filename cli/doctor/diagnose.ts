@@ -3,24 +3,34 @@ import { HOLDERS } from './images.ts'
 import { NETWORK } from './network.ts'
 import { RELEASES_AND_SETTINGS } from './releases.ts'
 import { ROLLOUTS_AND_IMAGES } from './rollouts.ts'
+import { TARGETS } from './targets.ts'
 import type { Check, Facts, Finding } from './types.ts'
 
-const CHECKS: readonly Check[] = [...NETWORK, ...HOST, ...ROLLOUTS_AND_IMAGES, HOLDERS, ...RELEASES_AND_SETTINGS]
+const CHECKS: readonly Check[] = [
+  ...NETWORK,
+  ...HOST,
+  ...ROLLOUTS_AND_IMAGES,
+  TARGETS,
+  HOLDERS,
+  ...RELEASES_AND_SETTINGS,
+]
 
 /** The result of one check. */
 export interface CheckResult {
   readonly check: string
   readonly findings: readonly Finding[]
-  /** The summary of a check that passed. Empty if there are findings. */
+  readonly pending?: readonly string[]
+  /** The summary of a check that passed. Empty if there are findings, or something is pending. */
   readonly good: string
 }
 
 /** Runs all checks. If the daemon belongs to no fleet, only the fleet and disk checks run. */
 export function diagnose(facts: Facts): CheckResult[] {
   const checks = facts.info.fleet === null ? [NETWORK[0]!, ...HOST.filter(({ name }) => name === 'disk')] : CHECKS
-  return checks.map(({ name, inspect, good }) => {
+  return checks.map(({ name, inspect, pending: pendingOf, good }) => {
     const findings = inspect(facts)
-    return { check: name, findings, good: findings.length === 0 ? good(facts) : '' }
+    const pending = pendingOf?.(facts) ?? []
+    return { check: name, findings, pending, good: findings.length + pending.length === 0 ? good(facts) : '' }
   })
 }
 

@@ -4,6 +4,7 @@ import type { Context } from '../context.ts'
 import { VERSION } from '../version.ts'
 import { gatherFetches } from './images.ts'
 import { gatherReleases } from './release-facts.ts'
+import { gatherTargets } from './targets.ts'
 import type { Facts, LedgerFact } from './types.ts'
 import { gatherVoters } from './voters.ts'
 
@@ -33,12 +34,13 @@ export async function gather({ client }: Context): Promise<Facts> {
     }
   }
   const groups = [...new Set(members.filter(({ status }) => status !== 'left').map(({ group }) => group))].sort()
-  const [checkup, releases, voters, fetches, ...ledgers] = await Promise.all([
+  const [checkup, releases, targets, voters, fetches, ...ledgers] = await Promise.all([
     client.call('GET /v1/checkup'),
     gatherReleases(client, members),
+    gatherTargets(client),
     gatherVoters(client),
     gatherFetches(client, members),
     ...groups.map(group => limit(() => ledgerOf(group))),
   ])
-  return { fleetctl, info, checkup, members, rollouts, ledgers, promises, fetches, ...releases, ...voters }
+  return { fleetctl, info, checkup, members, rollouts, ledgers, promises, targets, fetches, ...releases, ...voters }
 }

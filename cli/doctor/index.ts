@@ -38,9 +38,10 @@ const absent = ({ message }: FleetError): Finding => ({
 
 function show(context: Context, all: readonly CheckResult[]): void {
   const findings = bySeverity(all)
-  const good = all.filter(each => each.findings.length === 0).map(({ check, good }) => ({ check, text: good }))
+  const good = all.filter(({ good }) => good !== '').map(({ check, good }) => ({ check, text: good }))
+  const pending = all.flatMap(({ check, pending = [] }) => pending.map(text => ({ check, text })))
   const problems = findings.filter(({ severity }) => severity === 'problem').length
-  context.show({ problems, warnings: findings.length - problems, findings, good }, () => {
+  context.show({ problems, warnings: findings.length - problems, findings, good, pending }, () => {
     const { paint, width } = context
     const labelled = (tint: Tint, word: string, text: string): string =>
       block(`${paint(tint, word.padEnd(7))}  `, plain(text), width)
@@ -50,9 +51,12 @@ function show(context: Context, all: readonly CheckResult[]): void {
         block(INDENT, plain(mend), width),
         block(INDENT, paint('bold', `${unbroken(`on ${plain(on)}:`)} ${unbroken(plain(run))}`), width),
       ]),
+      ...pending.map(({ check, text }) => labelled('cyan', 'pending', `${check}: ${text}`)),
       ...good.map(({ check, text }) => labelled('green', 'ok', `${check}: ${text}`)),
       problems === 0 && findings.length === 0
-        ? 'no problems found'
+        ? pending.length === 0
+          ? 'no problems found'
+          : 'nothing to fix, but some hosts do not run their target yet'
         : `${plural(problems, 'problem')}, ${plural(findings.length - problems, 'warning')}`,
     ].join('\n')
   })

@@ -1,3 +1,4 @@
+import type { NodeId } from '../../protocol/index.ts'
 import { plural } from '../text.ts'
 import { type Check, type Finding, isAre, names } from './types.ts'
 import { QUORUM } from './voters.ts'
@@ -31,7 +32,22 @@ const ROLLOUTS: Check = {
           }),
         ),
     )
-    return [...paused, ...held]
+    // A dead permit holder is reported above, and a stall's reason names the hosts.
+    const blocked = rollouts.flatMap(({ group, generation, permits, reason, blocked }): Finding[] => {
+      const isHeld = (node: NodeId): boolean => failed.has(node) && permits.some(permit => permit.node === node)
+      if (blocked === undefined || reason.includes(blocked.message)) return []
+      if (blocked.hosts.every(({ node }) => isHeld(node))) return []
+      return [
+        {
+          severity: 'problem',
+          what: `generation ${generation} of group ${group} cannot go on: ${blocked.message}`,
+          mend: 'No other host is updated until these hosts serve again, or no longer count.',
+          on: info.name,
+          run: `fleetctl rollout status --group ${group} --watch`,
+        },
+      ]
+    })
+    return [...paused, ...held, ...blocked]
   },
   good: ({ rollouts }) =>
     rollouts.length === 0 ? 'none yet' : rollouts.map(({ group, phase }) => `${group} ${phase}`).join(', '),

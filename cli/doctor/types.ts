@@ -1,5 +1,6 @@
 import type {
   CheckupResult,
+  Divergence,
   GroupVoters,
   HostPromiseView,
   Info,
@@ -29,6 +30,8 @@ export interface Facts {
   readonly fetches?: readonly string[]
   /** Why `releases` could not be read. */
   readonly releasesError?: string
+  /** What members run beside their targets, or why that could not be read. */
+  readonly targets?: Divergence | { readonly error: string }
 }
 
 /** An app whose target is a release. */
@@ -64,6 +67,8 @@ export interface Check {
   readonly name: string
   /** Returns no findings if the check passes. */
   readonly inspect: (facts: Facts) => readonly Finding[]
+  /** What is not as it should be yet, but needs no operator. */
+  readonly pending?: (facts: Facts) => readonly string[]
   /** The summary to print if the check passes. */
   readonly good: (facts: Facts) => string
 }

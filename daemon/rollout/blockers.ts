@@ -1,5 +1,6 @@
-import type { Blocked, NodeId, Plan } from '../../protocol/index.ts'
+import type { Blocked, LayerState, NodeId, Plan } from '../../protocol/index.ts'
 import {
+  activePhase,
   awaited,
   budgetOutsideRollout,
   isHostPermit,
@@ -9,17 +10,25 @@ import {
   type Permit,
   type UnavailableMember,
 } from '../../rollout/index.ts'
-import type { MemberDirectory } from '../cluster/members/directory.ts'
+import { failingLayers, type MemberDirectory } from '../cluster/members/directory.ts'
 
 /** How many hosts a message names, and how many the API lists. */
 const MAX_NAMED = 3
 const MAX_LISTED = 64
 
-export type BlockerLookup = Pick<MemberDirectory, 'all' | 'find' | 'down'>
+export type BlockerLookup = Pick<MemberDirectory, 'all' | 'find' | 'down' | 'notServing'>
 type Blocker = Blocked['hosts'][number]
 
-const notServing = (members: BlockerLookup, { group, fenced }: LedgerValue, _layer: string): UnavailableMember[] =>
-  members.down(group).filter(({ node }) => !fenced.includes(node))
+export interface BlockerScope {
+  readonly value: LedgerValue
+  readonly plan: Plan
+  readonly members: BlockerLookup
+  /** Whether hosts that fail the checks of other layers count too. If that is unknown here, none is blamed. */
+  readonly countsAllLayers?: (layer: string) => boolean
+}
+
+/** The states of a layer on its way to a permit. */
+const PREPARING: readonly LayerState[] = ['fetching', 'staged', 'waiting']
 
 function isLive(members: BlockerLookup, node: NodeId): boolean {
   const status = members.find(node)?.status
@@ -31,61 +40,58 @@ const isBusy = (members: BlockerLookup, permit: Permit): boolean =>
   !isHostPermit(permit) && isLive(members, permit.node)
 
 /** The hosts that keep an active or paused rollout from moving. Undefined if it has a host that can move. */
-export function rolloutBlockers(value: LedgerValue, plan: Plan, members: BlockerLookup): Blocked | undefined {
-  const isSoaking = value.phase === 'soaking' || value.resumeTo === 'soaking'
-  if (isOver(value.phase) || isSoaking || value.local) return undefined
+export function rolloutBlockers(scope: BlockerScope): Blocked | undefined {
+  const { value, plan, members } = scope
+  if (isOver(value.phase) || activePhase(value) === 'soaking' || value.local) return undefined
   if (value.permits.some(permit => isBusy(members, permit))) return undefined
-  const unavailable = notServing(members, value, plan.layer)
   const waiting = awaited(value, plan)
-  const live = waiting.filter(node => isLive(members, node))
-  if (live.length === 0) {
-    // The budget is not the obstacle: the remaining hosts are down, or are drained and may not be skipped.
-    const drained = value.permits.filter(({ node }) => plan.roster.includes(node)).map(({ node }) => node)
-    return describe(
-      'the rollout waits for hosts that do not serve',
-      waiting.length > 0 ? waiting : drained,
-      value,
-      members,
-    )
-  }
-  return budgetBlockers({ value, plan, members, unavailable, budget: plan.maxUnavailable }, live)
+  const live = waiting.filter(node => isLive(members, node) && !value.permits.some(permit => permit.node === node))
+  if (live.length > 0) return budgetBlockers(scope, live, plan.layer, plan.maxUnavailable)
+  // The budget is not the obstacle: the remaining hosts are down, or are drained and may not be skipped.
+  const drained = value.permits.filter(({ node }) => plan.roster.includes(node)).map(({ node }) => node)
+  return describe('it waits for hosts that do not serve', waiting.length > 0 ? waiting : drained, value, members)
 }
 
 /** The hosts that keep one member from getting a permit for a layer, during a rollout or between rollouts. */
-export function memberBlockers(
-  value: LedgerValue,
-  plan: Plan,
-  members: BlockerLookup,
-  { node, layer }: { readonly node: NodeId; readonly layer: string },
-): Blocked | undefined {
-  if (!isOver(value.phase)) return rolloutBlockers(value, plan, members)
+export function memberBlockers(scope: BlockerScope, node: NodeId, layer: string): Blocked | undefined {
+  const { value, plan, members } = scope
+  if (!isOver(value.phase) && layer === plan.layer) return rolloutBlockers(scope)
   if (value.permits.some(permit => permit.node === node || isBusy(members, permit))) return undefined
-  const unavailable = notServing(members, value, layer)
-  return budgetBlockers({ value, plan, members, unavailable, budget: budgetOutsideRollout(plan) }, [node])
+  return budgetBlockers(scope, [node], layer, budgetOutsideRollout(plan))
 }
 
-interface BudgetState {
-  readonly value: LedgerValue
-  readonly plan: Plan
-  readonly members: BlockerLookup
-  readonly unavailable: readonly UnavailableMember[]
-  readonly budget: number
-}
-
-/** Undefined if the ledger would give one of `candidates` a permit. */
-function budgetBlockers(state: BudgetState, candidates: readonly NodeId[]): Blocked | undefined {
-  const { value, plan, members, unavailable, budget } = state
-  const down = new Set(unavailable.map(({ node }) => node))
-  // A host that does not serve costs nothing more, so only the permits count against it.
-  const isFree = (node: NodeId): boolean =>
-    overBudget(value, plan, { node, zone: members.find(node)?.zone ?? '', unavailable: [] }, budget) === undefined
-  if (candidates.some(node => down.has(node) && isFree(node))) return undefined
-  // All serving hosts of a zone get the same answer.
-  const byZone = new Map(candidates.map(node => [members.find(node)?.zone ?? '', node]))
-  const refusals = [...byZone].map(([zone, node]) => overBudget(value, plan, { node, zone, unavailable }, budget))
+/** Undefined if the ledger would give a permit to one of `candidates`, or to a failing host that goes before them. */
+function budgetBlockers(
+  { value, plan, members, countsAllLayers }: BlockerScope,
+  candidates: readonly NodeId[],
+  layer: string,
+  budget: number,
+): Blocked | undefined {
+  const zoneOf = (node: NodeId): string => members.find(node)?.zone ?? ''
+  const refusalOf = (node: NodeId, unavailable: readonly UnavailableMember[]) =>
+    overBudget(value, plan, { node, zone: zoneOf(node), unavailable }, budget)
+  const unavailableFor = (node: NodeId): readonly UnavailableMember[] =>
+    (plan.strategy === 'surge'
+      ? members.down(value.group)
+      : members.notServing(value.group, node, countsAllLayers?.(layer) === true ? undefined : layer)
+    ).filter(other => !value.fenced.includes(other.node))
+  const goesFirst = (node: NodeId): boolean => {
+    const member = members.find(node)
+    if (member === undefined || !isLive(members, node) || !failingLayers(member).includes(layer)) return false
+    if (value.permits.some(permit => permit.node === node) || refusalOf(node, []) !== undefined) return false
+    return (
+      candidates.includes(node) || member.layers.some(each => each.layer === layer && PREPARING.includes(each.state))
+    )
+  }
+  if (candidates.some(goesFirst)) return undefined
+  // The hosts of a zone get the same answer.
+  const askers = [...new Map(candidates.map(node => [zoneOf(node), node])).values()]
+  const refusals = askers.map(node => refusalOf(node, unavailableFor(node)))
   if (refusals.includes(undefined)) return undefined
+  const unavailable = unavailableFor(askers[0]!).map(({ node }) => node)
+  if (unavailable.some(goesFirst)) return undefined
   const limit = refusals[0]?.refused === 'zone' ? `the limit of ${plan.zones?.cap} per zone` : `the budget of ${budget}`
-  const blockers = new Set([...value.permits.map(({ node }) => node), ...down])
+  const blockers = new Set([...value.permits.map(({ node }) => node), ...unavailable])
   return describe(`${limit} is used up`, [...blockers], value, members)
 }
 

@@ -1,17 +1,8 @@
-import {
-  type Digest,
-  decode,
-  encode,
-  FleetError,
-  LIMITS,
-  type NodeId,
-  type Plan,
-  type Statement,
-} from '../../protocol/index.ts'
+import { type Blocked, decode, encode, FleetError, LIMITS, type NodeId } from '../../protocol/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
+import type { MemberLookup } from '../cluster/members/lookup.ts'
 import type { GroupLedgers } from '../ledger/cache.ts'
 import type { Network } from '../network/index.ts'
-import { type BlockerLookup, memberBlockers } from './blockers.ts'
 import { type Drains, drainText } from './drains.ts'
 import type { LayerView } from './layer.ts'
 
@@ -25,12 +16,12 @@ const REQUEST_TIMEOUT_MS = 3_000
 export function createExplanations(init: {
   readonly network: Network
   readonly groups: GroupLedgers
-  readonly plans: { get(id: Digest): Statement<Plan> | undefined }
-  readonly members: BlockerLookup
+  readonly blockersOf: (node: NodeId, layer: string) => Blocked | undefined
+  readonly members: MemberLookup
   readonly layers: readonly LayerView[]
   readonly drains: Pick<Drains, 'report'>
 }): (node: NodeId, signal: AbortSignal) => Promise<string> {
-  const { network, groups, plans, members, layers, drains } = init
+  const { network, groups, blockersOf, members, layers, drains } = init
   const explainSelf = (): string => {
     const drain = drains.report()
     if (drain !== null) return drainText(drain)
@@ -42,18 +33,11 @@ export function createExplanations(init: {
   network.serve(SERVICE, () => encode(explainSelf()))
 
   /** Names the hosts that a waiting node waits for. The ledger's refusal only counts them. */
-  const blockersOf = (node: NodeId): string => {
-    const member = members.find(node)
-    const statuses = node === network.self ? layers.map(layer => layer.status()) : (member?.layers ?? [])
-    const layer = statuses.find(({ state }) => state === 'waiting')?.layer
-    const value = member && groups.known(member.group)
-    const plan = value?.plan ? plans.get(value.plan) : undefined
-    if (layer === undefined || value === undefined || plan === undefined) return ''
-    return memberBlockers(value, plan.body, members, { node, layer })?.message ?? ''
-  }
   const withBlockers = (node: NodeId, text: string): string => {
-    const blockers = blockersOf(node)
-    return text.includes(blockers) ? text : `${text}; ${blockers}`
+    const statuses = node === network.self ? layers.map(layer => layer.status()) : (members.find(node)?.layers ?? [])
+    const waiting = statuses.find(({ state }) => state === 'waiting')
+    const blocked = waiting && blockersOf(node, waiting.layer)
+    return blocked === undefined || text.includes(blocked.message) ? text : `${text}; ${blocked.message}`
   }
 
   return async (node, signal) => {

@@ -104,7 +104,7 @@ export function createRolloutTimers(init: {
 
   /** Names the hosts that hold up the rollout, or else those that it waits for, starting with any that are down. */
   const waitingFor = (value: LedgerValue, plan: Plan): string => {
-    const blocked = rolloutBlockers(value, plan, members)
+    const blocked = rolloutBlockers({ value, plan, members })
     if (blocked !== undefined) return `; ${blocked.message}`
     const all = awaited(value, plan).map(node => ({
       name: node as string,

@@ -1,6 +1,7 @@
 import {
   assertMayOrder,
   assertNotFromTheFuture,
+  type Blocked,
   FleetError,
   isDeployerPlan,
   type Millis,
@@ -26,7 +27,7 @@ import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { orderAccepted, orderRefused, planRefused } from '../ledger/audit-entries.ts'
 import { type EffectiveLedger, refusalError } from '../ledger/index.ts'
-import { rolloutBlockers } from './blockers.ts'
+import { memberBlockers, rolloutBlockers } from './blockers.ts'
 import { serveConfirmations } from './confirmation.ts'
 import { type Draft, type DraftScope, draftOf } from './draft.ts'
 import { createExplanations } from './explain.ts'
@@ -51,6 +52,8 @@ export interface Rollouts {
   survey(signal: AbortSignal): Promise<void>
   history(group: string, signal: AbortSignal): Promise<RolloutHistory>
   explain(node: NodeId, signal: AbortSignal): Promise<string>
+  /** The hosts that keep a member from getting a permit for a layer, by the last known ledger value. */
+  blockersOf(node: NodeId, layer: string): Blocked | undefined
   /**
    * Takes a plan from a peer or from this node's disk. One that may not start is logged and has no effect. Throws
    * unless enough operators signed it.
@@ -105,12 +108,21 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     return value
   }
 
+  const countsAllLayers = (layer: string): boolean => layers.drivers.get(layer)?.settings().fromRelease === false
+
+  const blockersOf = (node: NodeId, layer: string): Blocked | undefined => {
+    const member = members.find(node)
+    const value = member && ledger.known(member.group)
+    const plan = value?.plan ? plans.get(value.plan)?.body : undefined
+    return value && plan && memberBlockers({ value, plan, members, countsAllLayers }, node, layer)
+  }
+
   const view = (value: LedgerValue): RolloutStatusView =>
     viewOf({ value, plan: value.plan === null ? undefined : plans.get(value.plan) })
 
   const viewOf = ({ value, plan }: EffectiveLedger): RolloutStatusView => {
     const status = statusOf(value, plan, node => members.find(node)?.name ?? node)
-    const blocked = plan && rolloutBlockers(value, plan.body, members)
+    const blocked = plan && rolloutBlockers({ value, plan: plan.body, members, countsAllLayers })
     return blocked === undefined ? status : { ...status, blocked }
   }
 
@@ -254,7 +266,8 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     history: async (group, signal) => historyOf((await readEffective(group, signal)).value),
     stop: observer.stop,
 
-    explain: createExplanations({ network, groups: ledger, plans, members, layers: layers.all, drains }),
+    blockersOf,
+    explain: createExplanations({ network, groups: ledger, blockersOf, members, layers: layers.all, drains }),
   }
 }
 

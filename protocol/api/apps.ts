@@ -6,7 +6,7 @@ import { releaseSchema } from '../release.ts'
 import { counter, digest, label, nodeId, time } from '../statements/fields.ts'
 import { health } from '../statements/member.ts'
 import { list } from './fields.ts'
-import { blockedSchema } from './rollouts.ts'
+import { blockedSchema, standingSchema } from './rollouts.ts'
 import type { Route } from './route.ts'
 
 /** Steps that a host remembers of one rollout, and characters of a failed program's output. */
@@ -49,6 +49,8 @@ const appHostSchema = z.object({
   health,
   /** Why it is not healthy on the target; null if it is. */
   problem: z.string().nullable(),
+  /** Set if it does not run the target. */
+  standing: standingSchema.optional(),
 })
 export type AppHost = z.infer<typeof appHostSchema>
 

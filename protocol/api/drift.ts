@@ -4,6 +4,7 @@ import { LIMITS } from '../limits.ts'
 import { check } from '../schema.ts'
 import { counter, digest, label, nodeId, time } from '../statements/fields.ts'
 import { list, nodeRef } from './fields.ts'
+import { standingSchema } from './rollouts.ts'
 
 const text = z.string().max(2048)
 
@@ -118,9 +119,12 @@ export const divergenceSchema = z.object({
           ...ran,
           /** Since when the node has been off target; null if that is no longer in the ledger's history. */
           since: time.nullable(),
-          reason: z.string(),
+          // An older daemon gives only the reason, as does one for a member that only needs a restart.
+          ...standingSchema.partial({ state: true }).shape,
         }),
       ),
+      /** How many members run another image because the target's plan does not select them. */
+      unselected: counter.optional(),
     }),
   ),
   /** Groups whose ledger could not be read and is not cached. */

@@ -55,6 +55,19 @@ export const blockedSchema = z.object({
 })
 export type Blocked = z.infer<typeof blockedSchema>
 
+/** Why a member does not run a layer's target. */
+export const standingSchema = z.object({
+  /**
+   * `unselected` is as the operator wants it. `rollout` and `converging` end by themselves. A `stuck` member tries and
+   * cannot, and a `held` one stays until an operator acts.
+   */
+  state: z.enum(['unselected', 'rollout', 'converging', 'stuck', 'held', 'down']),
+  reason: z.string(),
+  /** A command to run. */
+  remedy: z.string().optional(),
+})
+export type Standing = z.infer<typeof standingSchema>
+
 export const rolloutStatusSchema = z.object({
   group: label,
   generation: counter,

@@ -47,6 +47,7 @@ function facts(change: Partial<Omit<Facts, 'checkup'>> & { checkup?: Partial<Che
     ledgers: [ledger()],
     promises: [],
     releases: [],
+    targets: { layers: [], unknown: [] },
     ...rest,
     checkup: {
       ...fake.checkup,
@@ -91,6 +92,7 @@ test('a fleet with which all is well has no findings, and every check says what 
     'versions: 0.1.0 everywhere',
     'taints: no member is tainted',
     'promises: none configured',
+    'targets: no rollout has completed yet',
     'holders: no host waits for an image that no live member has',
     'releases: none is deployed',
     'settings: no host reports run settings that wait for a restart',

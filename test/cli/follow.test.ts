@@ -1,7 +1,7 @@
 import { afterEach, expect, test, vi } from 'vitest'
 import type { Context } from '../../cli/context.ts'
-import { follow } from '../../cli/follow.ts'
-import { FleetError } from '../../protocol/index.ts'
+import { draw, follow } from '../../cli/follow.ts'
+import { FleetError, type RolloutStatusView } from '../../protocol/index.ts'
 
 afterEach(() => vi.restoreAllMocks())
 
@@ -42,4 +42,17 @@ test('a daemon that restarts in a long soak is waited for: only how long it is a
     yield* refused()
   }
   await expect(follow(contextOf([soaking, refused, late]), followed)).rejects.toThrow('no daemon answers')
+})
+
+test('the terminal view counts passed-over hosts, and names the blocking ones once', () => {
+  const blocked = { hosts: [], message: 'the budget of 1 is used up: c is down' }
+  const counts = { total: 3, ok: 1, failed: 0, pending: 1, passedOver: 1, permits: [], waves: [] }
+  const drawn = (reason: string): string[] =>
+    draw(
+      { ...status('rolling'), ...counts, blocked, reason } as unknown as RolloutStatusView,
+      { paint: (_tint: string, text: string) => text } as Context,
+    )
+  expect(drawn('')[1]).toContain('1 of 3 ok, 0 failed, 1 pending, 1 passed over')
+  expect(drawn('new prices').at(-1)).toBe(`reason: new prices; ${blocked.message}`)
+  expect(drawn(`stalled; ${blocked.message}`).at(-1)).toBe(`reason: stalled; ${blocked.message}`)
 })

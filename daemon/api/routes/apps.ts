@@ -64,11 +64,13 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
           const value =
             (await groups.read(name, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => null)) ?? groups.known(name)
           if (value === undefined) return undefined
-          const inGroup = listed.filter(({ id, group }) => group === name && !value.fenced.includes(id))
+          const inGroup = listed.filter(
+            each => each.group === name && (isReachable(each) || !value.fenced.includes(each.id)),
+          )
           const { reason } = statusOf(value, planOf(value), nameOf)
           const blocked = rollouts.rollouts.list().find(({ group }) => group === name)?.blocked
           return appStatuses(
-            { value, members: inGroup, reason, blocked, plan: plans.get },
+            { value, members: inGroup, reason, blocked, plan: plans.get, blockersOf: rollouts.rollouts.blockersOf },
             { app: query.app, undeployed: query.undeployed === 'true' },
             appPeers,
             signal,

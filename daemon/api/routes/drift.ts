@@ -1,5 +1,6 @@
 import type { DriftReport, DriftReportView, NodeId } from '../../../protocol/index.ts'
-import { divergenceOf } from '../../../rollout/index.ts'
+import { divergenceOf, type LayerDivergence, type LedgerValue } from '../../../rollout/index.ts'
+import { observeLayer } from '../../rollout/apps/index.ts'
 import type { ClusterDeps, HostDeps, RolloutDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { isAlive, memberFinder } from './member-finder.ts'
@@ -7,7 +8,7 @@ import { isAlive, memberFinder } from './member-finder.ts'
 interface Deps {
   readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members'>
   readonly host: Pick<HostDeps, 'evidence'>
-  readonly rollouts: Pick<RolloutDeps, 'groups' | 'keepOrders'>
+  readonly rollouts: Pick<RolloutDeps, 'groups' | 'keepOrders' | 'plans' | 'rollouts' | 'appPeers'>
 }
 
 /** Routes for drift, taints, hotfixes and evidence. */
@@ -20,6 +21,21 @@ export function driftHandlers({ cluster, host, rollouts }: Deps) {
   const view = (node: NodeId, kept: DriftReport): DriftReportView => ({ node, name: nameOf(node), ...kept })
   const readOrCached = async (group: string, signal: AbortSignal) =>
     (await rollouts.groups.read(group, signal).catch(() => null)) ?? rollouts.groups.known(group)
+
+  function layersOf(value: LedgerValue, signal: AbortSignal): Promise<LayerDivergence[]> {
+    const members = finder
+      .members()
+      .members()
+      .filter(({ group, status }) => group === value.group && status !== 'left')
+    const group = { value, members, plan: rollouts.plans.get, blockersOf: rollouts.rollouts.blockersOf }
+    const reported = members.flatMap(member => member.layers.map(({ layer }) => layer))
+    return Promise.all(
+      [...new Set([...Object.keys(value.targets), ...reported])].sort().map(async layer => {
+        const { involved } = await observeLayer(layer, group, rollouts.appPeers, { asks: 'off-target', signal })
+        return divergenceOf(value, layer, involved)
+      }),
+    )
+  }
 
   return {
     async 'POST /v1/marks'({ body }, signal) {
@@ -42,14 +58,7 @@ export function driftHandlers({ cluster, host, rollouts }: Deps) {
       const groups = [...new Set(members.map(({ group }) => group))].sort()
       const values = await Promise.all(groups.map(group => readOrCached(group, signal)))
       return {
-        layers: values.flatMap(value =>
-          value === undefined
-            ? []
-            : divergenceOf(
-                value,
-                members.filter(({ group }) => group === value.group),
-              ),
-        ),
+        layers: (await Promise.all(values.map(value => (value ? layersOf(value, signal) : [])))).flat(),
         unknown: groups.filter((_, at) => values[at] === undefined),
       }
     },

@@ -1,31 +1,14 @@
-import pLimit from 'p-limit'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import type {
-  AppHost,
-  AppView,
-  Blocked,
-  Digest,
-  Health,
-  LayerStatus,
-  Plan,
-  Statement,
-} from '../../../protocol/index.ts'
+import type { AppHost, AppView, Blocked, Digest, Health, LayerStatus } from '../../../protocol/index.ts'
 import { UNDEPLOY_VERSIONS } from '../../../protocol/index.ts'
 import type { HistoryEntry, LedgerValue } from '../../../rollout/index.ts'
-import { type AppPeers, canBeAsked, isReachable, type LayerReport } from './peers.ts'
-import { type Selector, selectorOf } from './selector.ts'
+import { type Observed, type ObservedGroup, observeLayer } from './observe.ts'
+import { type AppPeers, isReachable } from './peers.ts'
 
-/** How many hosts of one app are asked directly. The status of the others comes from gossip. */
-const MAX_ASKED = 64
-const CONCURRENCY = 16
-
-export interface GroupState {
-  readonly value: LedgerValue
-  readonly members: readonly MemberSnapshot[]
+export interface GroupState extends ObservedGroup {
   /** The reason for the ledger's phase, with host names filled in. */
   readonly reason: string
   readonly blocked: Blocked | undefined
-  readonly plan: (id: Digest) => Statement<Plan> | undefined
 }
 
 /** The apps of one group: what its ledger wants, beside what its members run. */
@@ -56,29 +39,19 @@ const isUndeployment = (version: string | null): boolean =>
   Object.values(UNDEPLOY_VERSIONS).some(each => version?.endsWith(`:${each}`))
 
 async function appStatus(app: string, group: GroupState, peers: AppPeers, signal: AbortSignal): Promise<AppView> {
-  const { value, members } = group
+  const { value } = group
   const newest = value.history.at(-1)
   const rollout = newest?.layer === app && value.phase !== 'done' ? newest : undefined
   const target = value.targets[app]
-  const expected = target ?? rollout?.image
-  const manifest = expected && (await peers.manifest(expected, signal))
-  const release = manifest?.release
-  const isUndeployed = release?.undeploy !== undefined
-  const selects: Selector = release === undefined || isUndeployed ? () => false : await selectorOf(release)
-
-  const candidates = members.filter(member => gossipedLayer(member, app) !== undefined || selects(member.tags))
-  const involved = (await observe(candidates, app, target, peers, signal))
-    .filter(({ member, layer }) =>
-      isUndeployed ? layer !== undefined && layer.digest !== target : layer !== undefined || selects(member.tags),
-    )
-    .sort((a, b) => a.member.name.localeCompare(b.member.name, 'en', { numeric: true }))
+  const { manifest, involved } = await observeLayer(app, group, peers, { asks: 'all', signal })
   const hosts = involved.map((seen): AppHost => {
-    const { member, layer } = seen
+    const { member, layer, standing } = seen
     return {
       ...{ node: member.id, name: member.name, reachable: isReachable(member) },
       ...{ digest: layer?.digest ?? null, version: layer?.version ?? null },
       health: healthOf(member, layer),
       problem: problemOf(seen, target),
+      ...(standing === undefined ? {} : { standing }),
     }
   })
   const onTarget = hosts.filter(({ digest }) => digest === target)
@@ -105,43 +78,6 @@ async function appStatus(app: string, group: GroupState, peers: AppPeers, signal
     healthy: onTarget.filter(({ health }) => health === 'passing').length,
     hosts,
   }
-}
-
-/** One host's part in an app. `report` is set if the host was asked and answered. */
-interface Observed {
-  readonly member: MemberSnapshot
-  readonly layer: LayerStatus | undefined
-  readonly report?: LayerReport
-}
-
-const gossipedLayer = (member: MemberSnapshot, app: string): LayerStatus | undefined =>
-  member.layers.find(({ layer }) => layer === app)
-
-/** Asks hosts directly, unhealthy ones first, because gossip lags by a second or more and has no per-layer reason. */
-function observe(
-  members: readonly MemberSnapshot[],
-  app: string,
-  target: Digest | undefined,
-  peers: AppPeers,
-  signal: AbortSignal,
-): Promise<Observed[]> {
-  const gossiped = members.map((member): Observed => ({ member, layer: gossipedLayer(member, app) }))
-  const seemsFine = (seen: Observed): number => Number(problemOf(seen, target) === null)
-  const asked = new Set(
-    gossiped
-      .filter(({ member }) => canBeAsked(member))
-      .sort((a, b) => seemsFine(a) - seemsFine(b))
-      .slice(0, MAX_ASKED),
-  )
-  const limit = pLimit(CONCURRENCY)
-  return Promise.all(
-    gossiped.map(async seen => {
-      const report = asked.has(seen)
-        ? await limit(() => peers.report(seen.member.id, app, signal)).catch(() => null)
-        : null
-      return report === null ? seen : { member: seen.member, layer: report.status ?? undefined, report }
-    }),
-  )
 }
 
 /**
@@ -183,16 +119,21 @@ function healthOf(member: MemberSnapshot, layer: LayerStatus | undefined): Healt
 }
 
 /** Why a host is not healthy on the target. */
-function problemOf({ member, layer, report }: Observed, target: Digest | undefined): string | null {
+function problemOf({ member, layer, report, standing }: Observed, target: Digest | undefined): string | null {
   if (!isReachable(member)) return `the host is ${member.status}`
   if (member.drained !== null) return `the host is drained${member.drained && `: ${member.drained}`}`
+  if (layer === undefined && standing?.state === 'unselected') return null
   if (layer === undefined)
     return member.features.includes('releases')
       ? 'it does not have the app; it is still fetching it, or it refuses releases (see the setting "releases")'
       : `its fleetd ${member.version} is too old to run releases; upgrade it`
   if (layer.digest !== null && healthOf(member, layer) !== 'passing')
     return report?.reason ?? ((member.layers.length === 1 && member.reason) || 'its checks do not pass')
-  if (layer.digest === null || layer.digest !== target)
+  if (standing !== undefined && standing.state !== 'unselected') {
+    const remedy = standing.state === 'held' && standing.remedy !== undefined ? ` (${standing.remedy})` : ''
+    return `it runs ${layer.version ?? 'nothing'}: ${standing.reason}${remedy}`
+  }
+  if (standing === undefined && layer.digest !== target)
     return `it runs ${layer.version ?? 'nothing'}: ${report?.explanation || layer.state}`
   if (layer.settingsChanged === true)
     return `its configuration has other run settings than it runs with; apply them with "fleetctl restart ${layer.layer}"`

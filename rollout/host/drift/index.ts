@@ -1,3 +1,4 @@
 // Pure drift logic: the taints on a slot, and which members differ from their group's target images.
-export { divergenceOf, type LayerDivergence, type MemberImages, type Straggler } from './divergence.ts'
+export { divergenceOf, type LayerDivergence, type LayerHost, type Straggler } from './divergence.ts'
 export { markOf, nextDue, type SlotMark, slotMarkSchema, taintsOf, tooOldAt, withMark } from './marks.ts'
+export { type StandingInput, standingOf } from './standing.ts'

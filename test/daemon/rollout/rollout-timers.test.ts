@@ -37,8 +37,8 @@ function host(ahead = 0) {
       },
     },
     members: {
-      find: node => (node === 'a' ? ({ name: 'web-1', status: 'alive' } as never) : undefined),
-      ...{ all: () => [], down: () => [] },
+      find: node => (node === 'a' ? ({ name: 'web-1', status: 'alive', layers: [] } as never) : undefined),
+      ...{ all: () => [], down: () => [], notServing: () => [] },
     },
     now: () => millis(Date.now() + ahead),
     random: seededRandom(1),

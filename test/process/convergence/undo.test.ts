@@ -38,32 +38,6 @@ test('after v2 is rolled out twice, an undo order is refused and undo goes back 
   await group.untilRunning('v1', 'v1')
 })
 
-test.each([
-  ['rollout', 'undo'],
-  ['rollback', 'app'],
-])('%s %s takes back all --select stages of an image while the last is active', LONG, async (...command) => {
-  await group.roll('v2', '--select', 'place=0')
-  await group.roll('v2', '--select', 'place=1', '--analysis', '1h', '--detach')
-  await group.untilPhase('soaking')
-  expectExit(await group.ctl(...command), 0)
-  await group.untilPhase('done')
-  await group.untilRunning('v1', 'v1')
-})
-
-test('undo only ends an active restart, and goes to the earlier image after a finished one', LONG, async () => {
-  await group.roll('v3')
-  // The drained host uses up the budget, which keeps the restart active.
-  expectExit(await group.ctl('node', 'drain', 'n1', '--reason', 'new disk'), 0)
-  expectExit(await group.ctl('restart', 'app', '--detach'), 0)
-  expectExit(await group.ctl('rollout', 'undo'), 0)
-  expect(await group.untilPhase('rolled-back')).toMatchObject({ image: { version: 'shop:v3' } })
-  expectExit(await group.ctl('node', 'undrain', 'n1'), 0)
-
-  expectExit(await group.ctl('restart', 'app', '--node', 'n1'), 0)
-  expectExit(await group.ctl('rollout', 'undo'), 0)
-  await group.untilRunning('v1', 'v1')
-})
-
 /** Sends what the web page and an older fleetctl send. */
 async function sendUndoOrder(generation: number): Promise<unknown> {
   const client = createClient({

@@ -1,55 +1,135 @@
-import { expect, test } from 'vitest'
-import type { Digest, NodeId } from '../../../../protocol/index.ts'
-import { divergenceOf, genesis, type LedgerValue, type MemberImages } from '../../../../rollout/index.ts'
+import { describe, expect, test } from 'vitest'
+import type { Digest, Plan, Statement } from '../../../../protocol/index.ts'
+import {
+  divergenceOf,
+  genesis,
+  type LayerHost,
+  type LedgerValue,
+  type StandingInput,
+  standingOf,
+} from '../../../../rollout/index.ts'
 import { image, NODES, NOW, plan } from '../../ledger/fixtures.ts'
 
 const [v1, v2, v3] = [image('v1'), image('v2'), image('v3')] as [Digest, Digest, Digest]
-const past = (generation: number, of: Digest, at: number): LedgerValue['history'][number] => ({
-  ...{ generation, plan: plan().id, layer: 'app', image: of, version: `shop:${generation}`, since: NOW },
-  end: { phase: 'done', reason: '', ok: 3, failed: 0, at: at as typeof NOW },
-})
-const done: LedgerValue = {
-  ...genesis('web', NODES.slice(0, 3)),
-  ...{ phase: 'done', generation: 2, targets: { app: v2 }, history: [past(1, v1, 100), past(2, v2, 200)] },
+const NO_BITS = new Uint8Array(1)
+
+interface Group {
+  readonly value: LedgerValue
+  readonly plans: readonly Statement<Plan>[]
 }
-const runs = (at: number, digest: Digest | null, status = 'alive'): MemberImages => ({
-  ...{ id: NODES[at] as NodeId, name: `n${at}`, status },
-  layers: [{ layer: 'app', digest, version: digest === null ? null : 'shop:x' }],
-})
 
-test('who runs something else than the last generation brought is named, with since when and why', () => {
-  const [app] = divergenceOf({ ...done, denied: [v3] }, [
-    ...[runs(0, v2), runs(1, v2), runs(2, v1), runs(3, v1, 'failed'), runs(4, v3)],
-    ...[runs(5, v1, 'left'), runs(6, null)],
-  ])
-  expect(app).toMatchObject({ group: 'web', layer: 'app', wanted: { digest: v2, version: 'shop:2' } })
-  expect(app?.running.map(({ digest, nodes }) => [digest, nodes])).toEqual(
-    [
-      [v2, 2],
-      [v1, 2],
-      [v3, 1],
-      [null, 1],
-    ].sort(([a, m], [b, n]) => Number(n) - Number(m) || (String(a ?? '') < String(b ?? '') ? -1 : 1)),
-  )
-  expect(app?.stragglers.map(({ name, since, reason }) => `${name} ${since} ${reason}`)).toEqual([
-    'n2 200 the node missed the rollout; run "fleetctl rollout explain" to see why',
-    'n3 200 it is failed',
-    'n4 200 the node runs an image that failed a rollout in its group',
-    'n6 200 its slot is empty',
-  ])
-})
+/** A ledger whose generations are all done, except that the last is in `phase`. Only the last node is on a roster. */
+function groupOf(phase: LedgerValue['phase'], ...bodies: Partial<Plan>[]): Group {
+  const plans = bodies.map((body, at) => plan({ generation: at + 1, roster: [NODES[6]!], ...body }))
+  const history = plans.map(({ id, body: { generation, layer, image } }) => ({
+    ...{ generation, plan: id, layer, image, version: `shop:${generation}`, since: NOW },
+    end: generation === plans.length ? null : { phase: 'done' as const, reason: '', ok: 1, failed: 0, at: NOW },
+  }))
+  const targets = { app: plans.at(phase === 'done' ? -1 : -2)!.body.image }
+  const value = { ...genesis('web', NODES.slice(0, 3)), phase, generation: plans.length, plan: plans.at(-1)!.id }
+  return { value: { ...value, history, targets, ok: NO_BITS, failed: NO_BITS, writtenOff: NO_BITS }, plans }
+}
 
-test('a rollout that is under way is no divergence, whichever of the two images a node runs', () => {
-  const history = [...done.history, { ...past(3, v3, 300), end: null }]
-  for (const phase of ['rolling', 'paused', 'reversing'] as const) {
-    const [app] = divergenceOf({ ...done, phase, generation: 3, history }, [runs(0, v2), runs(1, v3), runs(2, v1)])
-    expect(app?.stragglers.map(({ name }) => name)).toEqual(['n2'])
+const to = (of: Digest, more: Partial<Plan> = {}): Partial<Plan> => ({ image: of, select: [], ...more })
+const DONE = groupOf('done', to(v1), to(v2))
+const memberAt = (at: number, status = 'alive') => ({ id: NODES[at]!, name: `n${at}`, status, features: ['converge'] })
+
+/** The standing of a live host that only plans with an empty `select` match. */
+function standing({ value, plans }: Group, digest: Digest | null, more: Partial<StandingInput> = {}) {
+  const known: StandingInput['plans'] = id => {
+    const found = plans.find(each => each.id === id)
+    return found && { plan: found, selects: found.body.select?.length === 0 }
   }
-  const [after] = divergenceOf({ ...done, phase: 'rolled-back', generation: 3, history }, [runs(0, v2), runs(1, v3)])
-  expect(after?.stragglers.map(({ name }) => name)).toEqual(['n1'])
+  const status = { digest, state: 'waiting' } as const
+  return standingOf({ now: NOW, value, plans: known, member: memberAt(0), layer: 'app', status, ...more })
+}
+
+describe('standingOf', () => {
+  const report = (problem: string | null) => ({
+    explanation: 'its word',
+    progress: { steps: [], problem, failure: null },
+  })
+
+  test('a host that moves towards the target is converging, in its own words', () => {
+    expect(standing(DONE, v2)).toBeUndefined()
+    expect(standing(DONE, v1, { report: report(null) })).toEqual({ state: 'converging', reason: 'its word' })
+    expect(standing(DONE, null, { status: undefined })?.state).toBe('converging')
+  })
+
+  test('a host that cannot fetch, does nothing, or waits for a used-up budget is stuck', () => {
+    expect(standing(DONE, v1, { report: report('no holder') })?.state).toBe('stuck')
+    expect(standing(DONE, v1, { report: report(null), status: { digest: v1, state: 'running' } })?.state).toBe('stuck')
+    expect(standing(DONE, v1, { blocked: { hosts: [], message: 'n1 is down' } })).toMatchObject({
+      state: 'stuck',
+      reason: expect.stringContaining('n1 is down'),
+    })
+  })
+
+  test('a plan of fleetd 0.1, an old daemon and a write-off hold a host', () => {
+    expect(standing(groupOf('done', { image: v1 }, { image: v2 }), v1)).toMatchObject({
+      state: 'held',
+      remedy: `fleetctl rollout start --group web --layer app --image ${v2}`,
+    })
+    expect(standing(DONE, v1, { member: { ...memberAt(0), features: [] } })?.reason).toContain('too old')
+    expect(standing({ ...DONE, value: { ...DONE.value, fenced: [NODES[0]!] } }, v1)?.reason).toContain('written off')
+  })
+
+  test('the remedy after an abort is undo, but never leads back from an irreversible image', () => {
+    expect(standing(groupOf('aborted', to(v2), to(v3)), v3)?.remedy).toBe('fleetctl rollout undo --group web')
+    expect(standing(groupOf('aborted', to(v2), to(v3, { reversible: false })), v3)?.remedy).toContain(`--image ${v3}`)
+  })
+
+  test('a host stays unselected during a rollout that leaves it out too', () => {
+    const others = { select: [['role', 'db']] } satisfies Partial<Plan>
+    expect(standing(groupOf('done', to(v1), to(v2, others)), v1)?.state).toBe('unselected')
+    expect(standing(groupOf('rolling', to(v1), to(v2, others), to(v3, others)), v1)?.state).toBe('unselected')
+    expect(standing(groupOf('rolling', to(v1), to(v2, others), to(v3)), v1)?.state).toBe('rollout')
+  })
 })
 
-test('a layer that never had a plan has nothing that is wanted, and so nobody strays', () => {
-  const [app] = divergenceOf(genesis('web', NODES.slice(0, 3)), [runs(0, v1), runs(1, v2)])
-  expect(app).toMatchObject({ wanted: null, stragglers: [], running: [{ nodes: 1 }, { nodes: 1 }] })
+describe('divergenceOf', () => {
+  const runs = (group: Group, at: number, digest: Digest | null, status = 'alive'): LayerHost => ({
+    member: memberAt(at),
+    layer: { digest, version: digest === null ? null : 'shop:x' },
+    standing: standing(group, digest, { member: memberAt(at, status) }),
+  })
+  const strayIn = (group: Group, ...digests: Digest[]): string[] =>
+    divergenceOf(
+      group.value,
+      'app',
+      digests.map((digest, at) => runs(group, at, digest)),
+    ).stragglers.map(({ name }) => name)
+
+  test('members that are off the target are named, with since when and why', () => {
+    const hosts = [v2, v2, v2, v1].map((digest, at) => runs(DONE, at, digest))
+    const value = { ...DONE.value, progressAt: NOW }
+    const app = divergenceOf(value, 'app', [...hosts, runs(DONE, 4, v1, 'failed'), runs(DONE, 5, null)])
+    expect(app).toMatchObject({ group: 'web', layer: 'app', wanted: { digest: v2, version: 'shop:2' } })
+    expect(app.running.map(({ digest, nodes }) => [digest, nodes])).toEqual([
+      [v2, 3],
+      [v1, 2],
+      [null, 1],
+    ])
+    expect(app.stragglers.map(({ name, since, state, reason }) => [name, since, state, reason])).toEqual([
+      ['n3', NOW, 'converging', 'its layer is waiting'],
+      ['n4', NOW, 'down', 'it is failed'],
+      ['n5', NOW, 'converging', 'its layer is waiting'],
+    ])
+  })
+
+  test.each(['rolling', 'paused', 'reversing'] as const)('both images are accepted while a rollout is %s', phase => {
+    expect(strayIn(groupOf(phase, to(v1), to(v2), to(v3)), v2, v3, v1)).toEqual(['n2'])
+  })
+
+  test.each(['rolled-back', 'aborted'] as const)('the image of a rollout that is %s is not accepted', phase => {
+    expect(strayIn(groupOf(phase, to(v1), to(v2), to(v3)), v2, v3)).toEqual(['n1'])
+  })
+
+  test('a layer that never had a plan has no target, so no member is off it', () => {
+    const idle = { value: genesis('web', NODES.slice(0, 3)), plans: [] }
+    expect(divergenceOf(idle.value, 'app', [runs(idle, 0, v1), runs(idle, 1, v2)])).toMatchObject({
+      ...{ wanted: null, stragglers: [] },
+      running: [{ nodes: 1 }, { nodes: 1 }],
+    })
+  })
 })

@@ -44,7 +44,8 @@ const astrayIn = (layers: readonly Layer[]): number =>
 function inOneSentence(layers: readonly Layer[]): string {
   const astray = astrayIn(layers)
   if (layers.length === 0) return 'No member has a layer to replace.'
-  if (astray === 0) return 'Every member runs its target image.'
+  const hasUnselected = layers.some(({ unselected = 0 }) => unselected > 0)
+  if (astray === 0) return `Every member runs its target image${hasUnselected ? ', or is not selected for it' : ''}.`
   return `${plural(astray, 'member')} ${astray === 1 ? 'runs' : 'run'} an image other than the target.`
 }
 

@@ -1,0 +1,108 @@
+import type { Divergence, Standing } from '../../protocol/api/index.ts'
+import { toFleetError } from '../../protocol/errors.ts'
+import type { Context } from '../context.ts'
+import { plural, short } from '../text.ts'
+import { type Check, type Facts, type Finding, isReachable, names } from './types.ts'
+
+const ENDED = ['done', 'rolled-back', 'aborted']
+
+/** Never throws: the other checks matter most in a fleet that is too broken to answer this. */
+export const gatherTargets = (client: Context['client']): Promise<NonNullable<Facts['targets']>> =>
+  client.call('GET /v1/divergence').catch((error: unknown) => ({ error: toFleetError(error).message }))
+
+/** Live hosts that are off a layer's target for one reason. */
+interface OffTarget extends Standing {
+  readonly hosts: string[]
+  readonly target: string
+}
+
+function offTarget({ targets, members, releases }: Facts): OffTarget[] {
+  if (targets === undefined || 'error' in targets) return []
+  const live = new Set(members.filter(isReachable).map(({ id }) => id))
+  const found = new Map<string, OffTarget>()
+  for (const layer of targets.layers) {
+    const { group, wanted, stragglers } = layer
+    // The `releases` check reports the hosts that refuse an app, and `settings` those that only need a restart.
+    const refusals = releases.find(each => each.app === layer.layer && each.group === group)?.refusals ?? []
+    for (const { node, name, digest, reason, state = 'held', remedy } of stragglers) {
+      if (!live.has(node) || wanted === null || digest === wanted.digest) continue
+      if (refusals.some(refusal => refusal.name === name)) continue
+      const key = JSON.stringify([group, layer.layer, state, reason])
+      if (!found.has(key)) found.set(key, { state, reason, remedy, hosts: [], target: targetText(layer) })
+      found.get(key)!.hosts.push(name)
+    }
+  }
+  return [...found.values()]
+}
+
+/** Live hosts that already run an unfinished rollout's image, which `divergence` accepts. */
+function ahead({ targets, members, rollouts }: Facts): OffTarget[] {
+  if (targets === undefined || 'error' in targets) return []
+  return targets.layers.flatMap((found): OffTarget[] => {
+    const { group, layer, wanted } = found
+    const rollout = rollouts.find(each => each.group === group && !ENDED.includes(each.phase))
+    if (wanted === null || rollout?.image == null || rollout.image.digest === wanted.digest) return []
+    const { generation, phase, image } = rollout
+    const hosts = members
+      .filter(member => member.group === group && isReachable(member))
+      .filter(({ layers }) => layers.some(each => each.layer === layer && each.digest === image.digest))
+      .map(({ name }) => name)
+    const reason = `generation ${generation}, which brings ${image.version}, is ${phase}`
+    return hosts.length === 0 ? [] : [{ state: 'rollout', reason, hosts, target: targetText(found) }]
+  })
+}
+
+const targetText = ({ group, layer, wanted }: Divergence['layers'][number]): string =>
+  `${wanted!.version ?? short(wanted!.digest)}, the target of layer ${layer} in group ${group}`
+
+const describe = ({ hosts, target, reason }: OffTarget): string =>
+  `${names(hosts)} ${hosts.length === 1 ? 'does' : 'do'} not run ${target}: ${reason}`
+
+const needsOperator = ({ state }: OffTarget): boolean => state !== 'rollout' && state !== 'converging'
+
+function findingOf(off: OffTarget, { info }: Facts): Finding {
+  const isStuck = off.state === 'stuck'
+  return {
+    severity: isStuck ? 'problem' : 'warning',
+    what: describe(off),
+    mend: isStuck
+      ? 'Fix the cause, and the host catches up by itself.'
+      : 'The host stays on its image until an operator acts. A new rollout updates every host that it selects.',
+    on: info.name,
+    run: off.remedy ?? `fleetctl rollout explain ${off.hosts[0]}`,
+  }
+}
+
+function unchecked({ targets, info }: Facts): Finding[] {
+  if (targets === undefined || !('error' in targets)) return []
+  return [
+    {
+      severity: 'warning',
+      what: `the members could not be compared with their targets: ${targets.error}`,
+      mend: 'Fix what else is reported here, then try again with more time.',
+      on: info.name,
+      run: 'fleetctl doctor --timeout 1m',
+    },
+  ]
+}
+
+export const TARGETS: Check = {
+  name: 'targets',
+  inspect: facts => [
+    ...unchecked(facts),
+    ...offTarget(facts)
+      .filter(needsOperator)
+      .map(off => findingOf(off, facts)),
+  ],
+  pending: facts => [...ahead(facts), ...offTarget(facts).filter(off => !needsOperator(off))].map(describe),
+  good({ targets }) {
+    if (targets === undefined || 'error' in targets) return 'not checked'
+    const { layers, unknown } = targets
+    if (unknown.length > 0) return `not checked in group ${names(unknown)}, whose ledger cannot be read`
+    const wanted = layers.filter(layer => layer.wanted !== null)
+    if (wanted.length === 0) return 'no rollout has completed yet'
+    const unselected = wanted.reduce((sum, layer) => sum + (layer.unselected ?? 0), 0)
+    const others = unselected === 0 ? '' : `, except ${unselected} that the target does not select`
+    return `every live member runs its target in ${plural(wanted.length, 'layer')}${others}`
+  },
+}

@@ -1,0 +1,120 @@
+import type { Blocked, Digest, HostProgress, LayerStatus, Millis, NodeId, Standing } from '../../../protocol/index.ts'
+import { hasBit } from '../../ledger/bits.ts'
+import { generationsOf } from '../../ledger/history.ts'
+import { isBehind, isOver, settled } from '../../ledger/stages.ts'
+import type { LedgerValue } from '../../ledger/value.ts'
+import { type Desired, desiredImage, type KnownPlans } from '../../replacement/desired.ts'
+
+/** What is known of one layer of one member. */
+export interface StandingInput {
+  readonly now: Millis
+  readonly value: LedgerValue
+  /** The group's plans, matched against this member's tags. */
+  readonly plans: KnownPlans
+  readonly member: {
+    readonly id: NodeId
+    readonly name: string
+    readonly status: string
+    readonly features: readonly string[]
+  }
+  readonly layer: string
+  /** Undefined if a release is for this member, which has not created the layer yet. */
+  readonly status: Pick<LayerStatus, 'digest' | 'state'> | undefined
+  /** The member's own account, if it was asked and answered. */
+  readonly report?: { readonly explanation: string; readonly progress: HostProgress } | undefined
+  /** The hosts that use up the budget for which it waits. */
+  readonly blocked?: Blocked | undefined
+}
+
+/** The states in which a layer does nothing to reach another image. */
+const IDLE: readonly LayerStatus['state'][] = ['running', 'empty', 'failed']
+
+/** Why a member does not run its layer's target, and what to do about it. Undefined if it does, or there is none. */
+export function standingOf(input: StandingInput): Standing | undefined {
+  const { value, member, layer, status } = input
+  const target = settled(value).targets[layer]
+  if (target === undefined || status?.digest === target) return undefined
+  if (isUnselected(input)) return { state: 'unselected', reason: "the target's plan does not select it" }
+  if (value.fenced.includes(member.id))
+    return { state: 'held', reason: 'it was written off; it must rejoin as a new node' }
+  if (member.status !== 'alive' && member.status !== 'suspect')
+    return { state: 'down', reason: `it is ${member.status}` }
+  if (value.permits.some(({ node, kind }) => node === member.id && kind === 'drain'))
+    return { state: 'held', reason: 'it is drained', remedy: `fleetctl node undrain ${member.name}` }
+  if (isRollingOut(input))
+    return { state: 'rollout', reason: input.report?.explanation || `generation ${value.generation} is ${value.phase}` }
+  if (status === undefined) return { state: 'converging', reason: 'it has not created the layer yet' }
+  return heldStanding(input, target) ?? movingStanding(input, status)
+}
+
+const isRollingOut = ({ value, layer }: StandingInput): boolean =>
+  value.history.at(-1)?.layer === layer && !isOver(value.phase)
+
+const desiredOf = ({ now, value, plans, layer, status }: StandingInput): Desired =>
+  desiredImage({ now, value, plans, layer, current: status?.digest ?? null, failing: false })
+
+/** The member's position in the newest plan's roster, or -1 if that plan does not name this layer of it. */
+function rosterIndex({ value, plans, member, layer }: StandingInput): number {
+  const plan = value.plan === null ? undefined : plans(value.plan)?.plan.body
+  return plan?.layer === layer ? plan.roster.indexOf(member.id) : -1
+}
+
+/** During a rollout that leaves the member out, the generations before it decide. */
+function isUnselected(input: StandingInput): boolean {
+  const { value, plans } = input
+  const isRunning = isRollingOut(input)
+  if (isRunning && (rosterIndex(input) >= 0 || plans(value.plan!)?.selects === true)) return false
+  const before: LedgerValue = isRunning ? { ...value, phase: 'done', history: value.history.slice(0, -1) } : value
+  const desired = desiredOf({ ...input, value: before })
+  return desired.type === 'stay' && desired.cause === 'unselected' && !catchesUp(input)
+}
+
+/** Whether the finished plan still has a step for the member, as for one that was drained meanwhile. */
+function catchesUp(input: StandingInput): boolean {
+  const { value, plans } = input
+  const index = rosterIndex(input)
+  return index >= 0 && isBehind(value, plans(value.plan!)!.plan.body, index)
+}
+
+/** Undefined unless the member stays on its image until an operator acts. */
+function heldStanding(input: StandingInput, target: Digest): Standing | undefined {
+  const { value, member, status } = input
+  if (status?.digest === null || catchesUp(input)) return undefined
+  const held = (reason: string): Standing => ({ state: 'held', reason, remedy: remedyFor(input, target) })
+  const desired = desiredOf(input)
+  if (desired.type === 'stay') return held(desired.reason)
+  const index = rosterIndex(input)
+  if (value.phase === 'done' && index >= 0 && hasBit(value.failed, index))
+    return held(`it failed in generation ${value.generation}; repair it and roll the target out again`)
+  return member.features.includes('converge')
+    ? undefined
+    : held('its fleetd is too old to catch up by itself; upgrade it, or start a rollout to update it')
+}
+
+function movingStanding(input: StandingInput, { state }: Pick<LayerStatus, 'state'>): Standing {
+  const { member, report, blocked } = input
+  const remedy = `fleetctl rollout explain ${member.name}`
+  if (blocked !== undefined && state === 'waiting')
+    return { state: 'stuck', reason: `it waits for a permit, and ${blocked.message}`, remedy }
+  const reason = report?.explanation || `its layer is ${state}`
+  // Gossip lags, so only the member's own word shows that it is not about to move.
+  const isStuck =
+    report !== undefined &&
+    (IDLE.includes(state) ||
+      report.progress.problem !== null ||
+      (state === 'waiting' && report.progress.failure !== null))
+  return isStuck ? { state: 'stuck', reason, remedy } : { state: 'converging', reason }
+}
+
+/** The command that brings a held member and its group's target together. */
+function remedyFor({ value, plans, layer, status }: StandingInput, target: Digest): string {
+  const last = generationsOf(value).findLast(past => past.layer === layer)
+  const isOnAborted = last?.phase === 'aborted' && last.image === status?.digest
+  const isReversible = last !== undefined && plans(last.plan)?.plan.body.reversible === true
+  if (isOnAborted && isReversible && last.generation === value.generation)
+    return `fleetctl rollout undo --group ${value.group}`
+  // There is no way back from an irreversible image, so the others have to follow it.
+  const image = isOnAborted && !isReversible ? last.image : target
+  const force = value.denied.includes(image) ? ' --force' : ''
+  return `fleetctl rollout start --group ${value.group} --layer ${layer} --image ${image}${force}`
+}

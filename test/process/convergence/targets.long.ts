@@ -1,0 +1,85 @@
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { type Sandbox, sandbox } from '../../support/daemons.ts'
+import { eventually } from '../../support/wait.ts'
+import { expectExit } from '../deploy/fleet.ts'
+import { type Group, startGroup } from './group.ts'
+
+// What doctor, status and divergence say of hosts that are off the target. Each test starts where the last one ended.
+
+const LONG = { timeout: 120_000 }
+
+let box: Sandbox
+let group: Group
+beforeAll(async () => {
+  box = await sandbox()
+  group = await startGroup(box, 3)
+  await group.roll('v1', '--strategy', 'at-once')
+}, 60_000)
+afterAll(() => box.close())
+
+interface Diagnosis {
+  findings: { check: string; severity: string; what: string; run: string }[]
+  pending: { text: string }[]
+}
+
+async function targetsCheck(): Promise<Diagnosis> {
+  const { findings, pending } = JSON.parse((await group.ctl('--format', 'json', 'doctor')).stdout) as Diagnosis
+  return { findings: findings.filter(({ check }) => check === 'targets'), pending }
+}
+
+async function untilPrinted(text: string, ...args: string[]): Promise<void> {
+  let seen = ''
+  const isPrinted = async (): Promise<boolean> => {
+    seen = (await group.ctl(...args)).stdout
+    return seen.includes(text)
+  }
+  await eventually(`${args.join(' ')} to say "${text}"`, isPrinted, { seconds: 45, seen: () => seen })
+}
+
+test('hosts that the target does not select are no finding', LONG, async () => {
+  await group.roll('v2', '--select', 'place=0')
+  expect(await targetsCheck()).toEqual({ findings: [], pending: [] })
+  expectExit(await group.ctl('divergence'), 0)
+  expect((await group.ctl('status')).stdout).toMatch(/shop:v2 +1\/1 +1\/1[\s\S]*does not select 2 other hosts/)
+  await group.roll('v2')
+})
+
+test('a canary is pending during its rollout, and a finding after an abort, whose remedy works', LONG, async () => {
+  await group.roll('v3', '--canary', '1', '--soak', '1h', '--detach')
+  await group.untilPhase('soaking')
+  await untilPrinted('pending  targets: n0 does not run shop:v2', 'doctor')
+  expect((await targetsCheck()).findings).toEqual([])
+
+  expectExit(await group.ctl('rollout', 'abort'), 0)
+  const { findings } = await targetsCheck()
+  expect(findings).toMatchObject([{ severity: 'warning', what: expect.stringMatching(/^n0 does not .* was aborted/) }])
+  expect(await group.ctl('divergence')).toMatchObject({ code: 1, stdout: expect.stringMatching(/n0 runs .*aborted/) })
+  expect((await group.ctl('status')).stdout).toMatch(/app on n0: it runs shop:v3: generation \d+ was aborted/)
+  expectExit(await group.ctl(...findings[0]!.run.split(' ').slice(1)), 0)
+  await group.untilRunning('v2', 'v2', 'v2')
+  await untilPrinted('targets: every live member runs its target', 'doctor')
+})
+
+test('a host that dies during a rollout is named, and then counted as passed over', LONG, async () => {
+  await group.roll('v3', '--canary', '1', '--soak', '1h', '--max-unavailable', '2', '--deadline', '8s', '--detach')
+  await group.untilPhase('soaking')
+  group.hosts[2]!.kill('SIGKILL')
+  expectExit(await group.ctl('rollout', 'promote'), 0)
+  const { stdout } = await group.ctl('rollout', 'status', '--watch')
+  expect(stdout).toContain('n2: passed over')
+  expect(stdout).toContain('done: shop:v3 on 2 of 3, 0 failed, 0 pending, 1 passed over')
+})
+
+test('a host that cannot catch up because of a failing one is a problem that names both', LONG, async () => {
+  await group.breakCheck('n0')
+  await group.breakCheck('n1')
+  group.hosts[2] = await group.hosts[2]!.restart()
+  await untilPrinted('n2 does not run shop:v3, the target of layer app in group web: it waits for a permit', 'doctor')
+  expect((await targetsCheck()).findings).toMatchObject([
+    { severity: 'problem', what: expect.stringContaining('n1 fails its checks') },
+  ])
+  await untilPrinted('n0 fails its checks', 'rollout', 'explain', 'n2')
+  expect((await group.ctl('status')).stdout).toMatch(/app on n1: .*\bup\b/)
+  group.repair('n1')
+  await group.untilRunning('v3', 'v3', 'v3')
+})

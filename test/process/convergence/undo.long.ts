@@ -1,0 +1,60 @@
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { type Sandbox, sandbox } from '../../support/daemons.ts'
+import { expectExit, writeFiles } from '../deploy/fleet.ts'
+import { type Group, startGroup } from './group.ts'
+
+// Each test starts with both hosts on v1.
+
+const LONG = { timeout: 180_000 }
+
+let box: Sandbox
+let group: Group
+beforeAll(async () => {
+  box = await sandbox()
+  group = await startGroup(box, 2)
+  await group.roll('v1')
+}, 60_000)
+afterAll(() => box.close())
+
+test.each([
+  ['rollout', 'undo'],
+  ['rollback', 'app'],
+])('%s %s takes back all --select stages of an image while the last is active', LONG, async (...command) => {
+  await group.roll('v2', '--select', 'place=0')
+  await group.roll('v2', '--select', 'place=1', '--analysis', '1h', '--detach')
+  await group.untilPhase('soaking')
+  expectExit(await group.ctl(...command), 0)
+  await group.untilPhase('done')
+  await group.untilRunning('v1', 'v1')
+})
+
+test('undo only ends an active restart, and goes to the earlier image after a finished one', LONG, async () => {
+  await group.roll('v3')
+  // The drained host uses up the budget, which keeps the restart active.
+  expectExit(await group.ctl('node', 'drain', 'n1', '--reason', 'new disk'), 0)
+  expectExit(await group.ctl('restart', 'app', '--detach'), 0)
+  expectExit(await group.ctl('rollout', 'undo'), 0)
+  expect(await group.untilPhase('rolled-back')).toMatchObject({ image: { version: 'shop:v3' } })
+  expectExit(await group.ctl('node', 'undrain', 'n1'), 0)
+
+  expectExit(await group.ctl('restart', 'app', '--node', 'n1'), 0)
+  expectExit(await group.ctl('rollout', 'undo'), 0)
+  await group.untilRunning('v1', 'v1')
+})
+
+test('undo finds an earlier image that the history has forgotten, and respects an irreversible one', LONG, async () => {
+  const source = writeFiles(`${box.dir}/v4`, { version: 'v4' })
+  expectExit(await group.ctl('image', 'build', source, '--name', 'shop', '--version', 'v4', '--irreversible'), 0)
+  for (let repeats = 0; repeats < 17; repeats++) await group.roll('v4')
+  expect((await group.ctl('rollout', 'history')).stdout).not.toContain('shop:v1')
+  for (const command of [
+    ['rollout', 'undo'],
+    ['rollback', 'app'],
+  ])
+    expect(await group.ctl(...command)).toMatchObject({
+      code: 5,
+      stderr: expect.stringContaining('shop:v4 is marked irreversible; use --force to go back to shop:v1'),
+    })
+  expectExit(await group.ctl('rollout', 'undo', '--force'), 0)
+  await group.untilRunning('v1', 'v1')
+})
