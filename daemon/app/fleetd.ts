@@ -60,11 +60,13 @@ export async function startFleetd(
   const rolloutServices = await createRolloutServices(node, { ledger, layers, host, holders: imageServices.holders })
   const cluster = createCluster(context, { handlers, imageServices, ledger, host })
   let servers: Servers | undefined
+  let prepared: ReturnType<NodeDeps['handOffVotes']> | undefined
+  const prepareToLeave = () => (prepared ??= host.giveUpPermit().then(ledger.voters.leave))
   const nodeDeps: NodeDeps = {
     ...{ config, version, dataDir, logTap, now, requestStop, shutDown },
     startedAt: now(),
     labels: node.labels,
-    handOffVotes: ledger.voters.leave,
+    handOffVotes: prepareToLeave,
     api: () => servers?.api() ?? [],
     apiFingerprint: () => servers?.apiFingerprint(),
   }
@@ -97,7 +99,7 @@ export async function startFleetd(
     },
     async stop({ leave }) {
       ledger.voters.stop()
-      if (leave) await ledger.voters.leave()
+      if (leave) await prepareToLeave()
       const handlersStopped = handlers.stop()
       // Leaving takes half a second, which also lets the API's response get out.
       if (leave) await (node.directory.members()?.leave() ?? sleep(RESPONSE_GRACE_MS))

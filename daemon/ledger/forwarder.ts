@@ -1,5 +1,5 @@
 import pLimit from 'p-limit'
-import { type Address, FleetError, type Millis, type NodeId, type Plan, toFleetError } from '../../protocol/index.ts'
+import { type Address, type Feature, FleetError, type Millis, type NodeId, type Plan, toFleetError } from '../../protocol/index.ts'
 import {
   decodeOutcome,
   decodeProposal,
@@ -7,6 +7,7 @@ import {
   encodeProposal,
   fastReject,
   isDelegated,
+  isExtended,
   type LedgerAction,
   type LedgerValue,
   type ProposerOutcome,
@@ -41,6 +42,7 @@ export interface Forwarder {
 export function createForwarder(init: {
   readonly network: Network
   readonly isAlive: (node: NodeId) => boolean
+  readonly hasFeature: (node: NodeId, feature: Feature) => boolean
   readonly addresses: (node: NodeId) => readonly Address[]
   /** Whether this node votes for the group. */
   readonly votesFor: (group: string) => Promise<boolean>
@@ -113,7 +115,7 @@ export function createForwarder(init: {
       const proposal = encodeProposal(group, action)
       for (const voter of voters) {
         if (voter === network.self) return undefined
-        if (!isAskable(voter)) continue
+        if (!isAskable(voter) || (isExtended(action) && !init.hasFeature(voter, 'converge'))) continue
         try {
           return await ask(voter, proposal, signal)
         } catch (error) {

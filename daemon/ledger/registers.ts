@@ -212,6 +212,7 @@ export function createRegisters(init: RegistersInit): Registers {
   const forwarder = createForwarder({
     network,
     isAlive: members.isAlive,
+    hasFeature: members.hasFeature,
     addresses: members.addresses,
     votesFor: async group => (await voter.recall(group)) !== null,
     propose: (group, action, signal) => client(group).propose(action, signal),

@@ -61,6 +61,8 @@ export interface Drains {
   isQuiet(): boolean
   /** Takes a cached value of the group's ledger. */
   observe(value: LedgerValue): void
+  /** Gives up the permit of a host that leaves the fleet. Should it return, it is still drained and takes a new one. */
+  leave(signal: AbortSignal): Promise<void>
   stop(): Promise<void>
 }
 
@@ -93,6 +95,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
   let reported = 'false undefined'
   let failure = ''
   let renewing = false
+  let isLeaving = false
   if (before !== null) hostLock.resume(HOST)
 
   const input = (next: DrainInput): void => {
@@ -241,9 +244,9 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
       const held = value.permits.find(permit => permit.node === node)
       const { intent } = machine.view()
       const stays = intent?.act === 'leave' || intent?.act === 'stay'
-      if (held?.kind !== 'recover' || !stays || renewing) return
-      // A recovered ledger no longer records that this permit is for a drain. Renew it, or rollouts would wait for this
-      // host.
+      const isUnrecorded = held === undefined ? !value.fenced.includes(node) : held.kind === 'recover'
+      if (!isUnrecorded || !stays || renewing || isLeaving) return
+      // The ledger was recovered, or this host had left. Have the drain recorded again, or rollouts would wait for it.
       renewing = true
       spawn(async () => {
         await permits.take({ drain: true, renew: true }, timeLimit(LEDGER_TIMEOUT_MS, stopping.signal)).finally(() => {
@@ -251,6 +254,11 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
         })
         return undefined
       })
+    },
+    async leave(signal) {
+      isLeaving = true
+      const { intent } = machine.view()
+      if (intent !== null) await permits.release(intent.token, 'the host leaves the fleet', signal)
     },
     async stop() {
       stopping.abort()

@@ -18,6 +18,7 @@ import {
   createReboots,
   type Downtime,
   type Drains,
+  giveUpPermit,
   type HostLock,
   type LayerSet,
   openBootRecord,
@@ -42,6 +43,8 @@ export interface HostParts {
   start(): void
   /** Drains the host and stops its programs. Only `stop` may follow. Resolves with what went wrong. */
   shutDown(onStep: (step: string) => void): Promise<readonly string[]>
+  /** Call before the host leaves the fleet. */
+  giveUpPermit(): Promise<void>
   /** With `leave`, the programs are stopped too. */
   stop(options: { leave: boolean }): Promise<void>
 }
@@ -149,6 +152,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       for (const part of [releaseLayers, drains, ...layers.all]) void part.stop()
       return shutDown(downtime, onStep)
     },
+    giveUpPermit: () => giveUpPermit({ layers: layers.all, drains, hostLock }, log),
     async stop({ leave }) {
       downtime.stop()
       await releaseLayers.stop()

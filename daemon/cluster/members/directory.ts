@@ -26,7 +26,7 @@ export interface MemberDirectory {
   /** The group's failed members. They count against its budget whether or not a plan names them. */
   down(group: string): readonly UnavailableMember[]
   /**
-   * The members that count against the budget when `asker` goes down: the failed ones, and those that fail the checks of
+   * The members that count against the budget when `asker` goes down: the failed and drained ones, and those that fail the checks of
    * a layer. A layer that fails on `asker` too is left out, since taking `asker` down costs it nothing. With `app`, only
    * that layer counts, because replacing an app leaves the host's other layers running.
    */
@@ -69,8 +69,10 @@ export function createMemberDirectory(random: Random): MemberDirectory {
       const self = roster.find(asker)
       const exempt = self === undefined ? [] : failingLayers(self)
       const counts = (layer: string): boolean => layer === (app ?? layer) && !exempt.includes(layer)
+      const isOut = (member: MemberSnapshot): boolean =>
+        (member.drained !== null && member.id !== asker) || failingLayers(member).some(counts)
       return unavailable(
-        membersOf(group).filter(member => isDown(member) || (isUp(member) && failingLayers(member).some(counts))),
+        membersOf(group).filter(member => isDown(member) || (isUp(member) && isOut(member))),
       )
     },
     async spread(kind, statement) {

@@ -160,8 +160,10 @@ export function createDrain(init: {
         by: '',
         failure: '',
       })
-    // A ledger recovery replaced the permit. Tokens only increase, so a higher token cannot come from a stale value.
-    if (intent !== null && intent.act !== 'release' && own.kind === 'recover' && own.token > intent.token) {
+    // A ledger recovery replaced the permit, or the host took a new one after it had left the fleet. Tokens only
+    // increase, so a higher token cannot come from a stale value.
+    const isForDrain = own.kind === 'recover' || own.kind === 'drain'
+    if (intent !== null && intent.act !== 'release' && isForDrain && own.token > intent.token) {
       intent = { ...intent, token: own.token }
       save()
     }

@@ -1,0 +1,34 @@
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { type Sandbox, sandbox } from '../../support/daemons.ts'
+import { expectExit } from '../deploy/fleet.ts'
+import { startGroup } from './group.ts'
+
+let box: Sandbox
+beforeEach(async () => {
+  box = await sandbox()
+})
+afterEach(() => box.close())
+
+test('hosts that leave while drained or being replaced hold up no rollout, and catch up when they return', async () => {
+  const group = await startGroup(box, 3)
+  const [, second, third] = group.hosts
+  const holders = async () => (await group.status()).permits.map(({ name, kind }) => `${name} ${kind}`)
+  const poll = { timeout: 30_000, interval: 100 }
+  await group.roll('v1', '--strategy', 'at-once')
+
+  expectExit(await group.ctl('node', 'drain', 'n2', '--reason', 'new disk'), 0)
+  await third!.json('leave')
+  await third!.exited()
+  expect(await holders()).toEqual([])
+
+  await group.ctl(...group.startArgs('v2', '--min-healthy', '3s', '--detach'))
+  await expect.poll(holders, poll).toEqual(['n1 replace'])
+  await second!.json('leave')
+  await group.untilPhase('done')
+  expect(await holders()).toEqual([])
+
+  await third!.restart()
+  await expect.poll(holders, poll).toEqual(['n2 drain'])
+  expectExit(await group.ctl('node', 'undrain', 'n2'), 0)
+  await group.untilMember('n2', ({ layers }) => layers[0]?.version === 'shop:v2')
+}, 120_000)
