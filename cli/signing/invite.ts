@@ -53,7 +53,8 @@ export async function run(context: Context, options: Options): Promise<undefined
     member => member.status === 'alive' && member.id !== info.id && member.class !== 'intermittent',
   )
   const bootstrap = new Set([
-    ...info.addresses,
+    // Leave room for the other members.
+    ...info.addresses.slice(0, LIMITS.addresses / 2),
     ...others.slice(0, MAX_BOOTSTRAP_PEERS).flatMap(({ addrs }) => addrs.slice(0, 1)),
   ])
   const token = formatToken({ chain, invite, key, bootstrap: [...bootstrap].slice(0, LIMITS.addresses) })

@@ -47,8 +47,8 @@ export interface NodeDeps {
   apiFingerprint(): string | undefined
   /** Starts a shutdown. With `leave`, the node leaves the fleet first. */
   requestStop(options: { leave: boolean }): void
-  /** The first step of leaving. Returns the votes that could not be handed on. */
-  handOffVotes(): Promise<readonly KeptVote[]>
+  /** The first step of leaving: gives up this host's permit and votes. Returns the votes that could not be handed on. */
+  prepareToLeave(): Promise<readonly KeptVote[]>
   /** Drains the host, stops its programs and then the daemon. Resolves, before that, with what went wrong. */
   shutDown(onStep: (step: string) => void): Promise<readonly string[]>
 }

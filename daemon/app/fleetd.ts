@@ -60,13 +60,13 @@ export async function startFleetd(
   const rolloutServices = await createRolloutServices(node, { ledger, layers, host, holders: imageServices.holders })
   const cluster = createCluster(context, { handlers, imageServices, ledger, host })
   let servers: Servers | undefined
-  let prepared: ReturnType<NodeDeps['handOffVotes']> | undefined
-  const prepareToLeave = () => (prepared ??= host.giveUpPermit().then(ledger.voters.leave))
+  let prepared: ReturnType<NodeDeps['prepareToLeave']> | undefined
+  const prepareToLeave: NodeDeps['prepareToLeave'] = () => (prepared ??= host.giveUpPermit().then(ledger.voters.leave))
   const nodeDeps: NodeDeps = {
     ...{ config, version, dataDir, logTap, now, requestStop, shutDown },
     startedAt: now(),
     labels: node.labels,
-    handOffVotes: prepareToLeave,
+    prepareToLeave,
     api: () => servers?.api() ?? [],
     apiFingerprint: () => servers?.apiFingerprint(),
   }

@@ -1,5 +1,13 @@
 import pLimit from 'p-limit'
-import { type Address, type Feature, FleetError, type Millis, type NodeId, type Plan, toFleetError } from '../../protocol/index.ts'
+import {
+  type Address,
+  type Feature,
+  FleetError,
+  type Millis,
+  type NodeId,
+  type Plan,
+  toFleetError,
+} from '../../protocol/index.ts'
 import {
   decodeOutcome,
   decodeProposal,

@@ -4,7 +4,7 @@ import type { Drains } from './drains.ts'
 import type { HostLock } from './host-lock.ts'
 import type { Layer } from './layer.ts'
 
-const TIMEOUT_MS = 5_000
+const TIMEOUT_MS = 4_000
 const POLL_MS = 50
 
 /**

@@ -18,6 +18,7 @@ export interface HostLock {
   /** Takes the lock unconditionally, for a holder that already has a permit, as after a restart. */
   resume(layer: string): void
   end(layer: string): void
+  isHeldBy(layer: string): boolean
   /** Why the host may be out of service; undefined while the lock is free. */
   reason(): string | undefined
 }
@@ -32,6 +33,7 @@ export function createHostLock(): HostLock {
       return undefined
     },
     reason: () => [...held].map(reasonOf)[0],
+    isHeldBy: layer => held.has(layer),
     resume: layer => void held.add(layer),
     end: layer => void held.delete(layer),
   }

@@ -54,7 +54,7 @@ export function nodeHandlers({ node, cluster, host }: Deps) {
     },
     async 'POST /v1/leave'() {
       node.requestStop({ leave: true })
-      const kept = await Promise.race([node.handOffVotes(), sleep(HAND_OFF_WAIT_MS, undefined, { ref: false })])
+      const kept = await Promise.race([node.prepareToLeave(), sleep(HAND_OFF_WAIT_MS, undefined, { ref: false })])
       if (kept === undefined) return { handingOff: true }
       return kept.length === 0 ? {} : { keptVotes: kept }
     },

@@ -18,7 +18,7 @@ const SERF = 'Serf clients'
 const DEFAULT_PORT = 7946
 
 export interface SerfBackendInit {
-  readonly node: Pick<NodeDeps, 'config' | 'dataDir' | 'logTap' | 'labels' | 'now' | 'requestStop' | 'handOffVotes'>
+  readonly node: Pick<NodeDeps, 'config' | 'dataDir' | 'logTap' | 'labels' | 'now' | 'requestStop' | 'prepareToLeave'>
   readonly cluster: MemberActionDeps['cluster'] & Pick<ClusterDeps, 'events' | 'queries' | 'happenings'>
   /** The current event handlers, each as `[type[,type][:name]=]script`. */
   eventHandlers(): readonly string[]
@@ -61,7 +61,7 @@ function createSerfBackend(init: SerfBackendInit): SerfBackend {
     },
     async leave() {
       const joined = members()
-      await self.handOffVotes()
+      await self.prepareToLeave()
       await joined.leave()
     },
     stop: () => self.requestStop({ leave: true }),

@@ -71,9 +71,7 @@ export function createMemberDirectory(random: Random): MemberDirectory {
       const counts = (layer: string): boolean => layer === (app ?? layer) && !exempt.includes(layer)
       const isOut = (member: MemberSnapshot): boolean =>
         (member.drained !== null && member.id !== asker) || failingLayers(member).some(counts)
-      return unavailable(
-        membersOf(group).filter(member => isDown(member) || (isUp(member) && isOut(member))),
-      )
+      return unavailable(membersOf(group).filter(member => isDown(member) || (isUp(member) && isOut(member))))
     },
     async spread(kind, statement) {
       if (members === undefined) throw new FleetError('unclaimed', 'this daemon belongs to no fleet yet')

@@ -14,6 +14,7 @@ interface HostSettings {
   readonly dataDir: string
   readonly listen: readonly string[]
   readonly advertise: readonly string[]
+  readonly interface?: readonly string[]
 }
 
 /** What drivers need from this host to run a program: its variables, data directory and secrets. */
@@ -48,8 +49,8 @@ export function createProgramHost(init: {
  * The address at which peers reach this host, IPv4 if it has one. It comes from the settings, because programs start
  * before the daemon listens.
  */
-function addressOf({ advertise, listen }: HostSettings): string {
+function addressOf({ advertise, listen, interface: interfaces }: HostSettings): string {
   const endpoints = (advertise.length > 0 ? advertise : listen).map(address => endpointOf(parseAddress(address)))
-  const hosts = endpoints.flatMap(endpoint => expandWildcard(endpoint)).map(({ host }) => host)
+  const hosts = endpoints.flatMap(endpoint => expandWildcard(endpoint, interfaces)).map(({ host }) => host)
   return hosts.find(host => isIPv4(host)) ?? hosts[0] ?? '127.0.0.1'
 }

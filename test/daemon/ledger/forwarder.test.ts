@@ -48,6 +48,7 @@ async function start(key: (typeof keys)[number]): Promise<Peer> {
     delegate: createForwarder({
       network,
       isAlive: node => !gone.has(node),
+      hasFeature: () => true,
       addresses: node => peers.find(({ network }) => network.self === node)?.network.addresses() ?? [],
       async votesFor(group) {
         served += 1
