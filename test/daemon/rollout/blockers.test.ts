@@ -19,6 +19,7 @@ function rollout(changes: Record<number, object>, actions: LedgerAction[] = [], 
   )
   const all = NODES.slice(0, 4).map((id, at) => ({
     ...{ id, name: `n${at}`, group: 'web', zone: 'a', status: 'alive', health: 'passing', layers: [], replaces: null },
+    drained: null,
     ...changes[at],
   }))
   const members = createMemberDirectory(seededRandom(1))
