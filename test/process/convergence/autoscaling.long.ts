@@ -59,7 +59,7 @@ test('a group whose hosts are all replaced twice takes a release, a broken relea
       phasesAtReplacement.push(`${generation} ${phase}`)
       if (count % 2 === 1) await kill(oldest)
       else expect([(await oldest.ctl('leave')).code, await oldest.exited()]).toEqual([0, 0])
-      hosts.push(await box.start({ ...HOST, name: `r${count}`, join: [token] }))
+      hosts.push(await box.start({ ...HOST, name: `r${count}`, join: [token, `127.0.0.1:${newest().port}`] }))
       everyHost.push(newest())
     }
   }
