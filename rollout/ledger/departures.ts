@@ -60,7 +60,10 @@ export function vacantSeat(
   const waiting = pending(value, plan)
   if (waiting.length === 0 || !waiting.every(node => node !== self.node && isGone(node))) return undefined
   if (value.permits.some(({ kind }) => kind === 'replace')) return undefined
-  const next = plan.roster.find((node, index) => !hasBit(value.failed, index) && !isGone(node) && canStandIn(node))
+  // A host that was written off may still be running, but gets no permit.
+  const next = plan.roster.find(
+    (node, index) => !hasBit(value.failed, index) && !value.fenced.includes(node) && !isGone(node) && canStandIn(node),
+  )
   const isNext = next === undefined ? self.selected && !plan.roster.includes(self.node) : next === self.node
   return isNext ? waiting[0] : undefined
 }

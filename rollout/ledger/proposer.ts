@@ -310,6 +310,8 @@ export function createProposer(init: ProposerInit): Proposer {
           if (round.at === 'over' || deadline === null || now < deadline) break
           if (round.at === 'waiting') begin(now)
           else {
+            // The majority that answers disagrees, and the rest is silent. Reading again would not settle that.
+            if (round.at === 'read' && round.states.size >= majority(first)) reads = READ_TRIES
             lastError =
               round.at === 'install'
                 ? 'no quorum: too few of the new voters answered'

@@ -230,6 +230,7 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
       // A late reply to a duplicate request can name a permit that has since been released.
       if (input.permit.token === m.givenBack)
         return onPermitRefused(m, now, 'no-quorum', 'ignored a stale grant of a permit that was already released')
+      if (m.isLeaving) return release(m, input.permit, 'skipped', 'the host leaves the fleet')
       // Granted to an earlier request of another kind. The kinds are not interchangeable: only the result of a roster's
       // step is recorded.
       if ((input.permit.kind === 'renew') !== m.stage.wanted.converges)
@@ -246,6 +247,7 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
     case 'intent-persisted':
       m.saving = null
       m.failures = 0
+      if (m.isLeaving && !m.surges && m.stage.at !== 'releasing') return leave(m)
       if (m.stage.at === 'binding') return m.surges ? reread(m, now, m.stage.intent) : drain(m, now, m.stage.intent)
       if (m.stage.at === 'reverting') goBack(m, m.stage.intent)
       if (m.stage.at === 'releasing') proposeRelease(m, m.stage.intent)

@@ -24,6 +24,8 @@ export function release(m: ReplacementState, held: ReplaceIntent | Permit, outco
 export function leave(m: ReplacementState): void {
   m.isLeaving = true
   if (!('intent' in m.stage) || m.stage.intent.act !== 'replace' || m.surges) return
+  // Wait for a write in flight, whose reply would be taken for that of the release intent.
+  if (m.saving?.again === null) return
   const { intent } = m.stage
   release(m, intent, intent.failure === null ? 'skipped' : 'rolledback', intent.failure ?? 'the host leaves the fleet')
 }

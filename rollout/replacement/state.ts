@@ -166,8 +166,9 @@ export const holdsNothing = (at: Stage['at']): boolean =>
   at === 'idle' || at === 'staging' || at === 'readying' || at === 'asking' || at === 'installing'
 
 /** Whether the layer neither holds a permit nor is about to ask for one, so that none in the ledger can be its own. */
-export function needsNoPermit({ stage }: ReplacementState): boolean {
+export function needsNoPermit({ stage, isLeaving }: ReplacementState): boolean {
   if (stage.at === 'asking' && stage.asked !== null) return false
+  if (isLeaving) return holdsNothing(stage.at)
   return 'wanted' in stage ? !stage.wanted.open : stage.at === 'idle'
 }
 

@@ -72,3 +72,8 @@ test('an action that fleetd 0.1 would misread travels in a field that it does no
   expect(decode(encodeProposal('web', action), 1e6)).not.toHaveProperty('action')
   expect(decodeProposal(encodeProposal('web', action))).toEqual({ group: 'web', action })
 })
+
+test('a host that was written off is passed over as a stand-in, though it still runs', () => {
+  const ledger = group().roll('v1').start('v2', { canary: 1 }).act({ type: 'write-off', node: b, reason: 'gone' })
+  expect(seatFor(ledger, c, [a])).toBe(a)
+})

@@ -1,0 +1,119 @@
+import { describe, expect, test } from 'vitest'
+import { millis, seededRandom } from '../../../protocol/index.ts'
+import { createReplacement, type ReplacementEffect, type ReplacementInput } from '../../../rollout/index.ts'
+import { image, NODES, NOW } from '../ledger/fixtures.ts'
+import { group } from '../ledger/group.ts'
+
+const node = NODES[6]!
+const MINUTE = 60_000
+
+/** A host on v1 that no roster names, in a group whose target is v2. It is unhealthy with v2. */
+function straggler() {
+  const ledger = group().roll('v1').roll('v2')
+  const machine = createReplacement({ node, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) })
+  const pending: ReplacementEffect[] = []
+  const done: (ReplacementEffect & { now: number })[] = []
+  let now = NOW
+  let wakeAt = Number.POSITIVE_INFINITY
+
+  function input(next: ReplacementInput): void {
+    for (const effect of machine.step(now, next))
+      if (effect.type === 'wakeAt') wakeAt = effect.at
+      else pending.push(effect)
+  }
+  const observe = (): ReplacementInput => ({
+    ...{ type: 'ledger', value: ledger.value, plan: ledger.plan() },
+    plans: id => ({ plan: ledger.plans.get(id)!, selects: true }),
+  })
+  function answers(effect: ReplacementEffect): ReplacementInput[] {
+    switch (effect.type) {
+      case 'stage':
+        return [{ type: 'staged', image: effect.image }]
+      case 'ask-ready':
+        return [{ type: 'ready', answer: 'ok', reason: '' }]
+      case 'ask-permit':
+        ledger.act({ type: 'grant', node, zone: 'z', unavailable: [], converge: 'app' })
+        return [{ type: 'granted', permit: ledger.value.permits[0]! }]
+      case 'persist-intent':
+        return effect.intent === null ? [] : [{ type: 'intent-persisted' }]
+      case 'drain':
+        return [{ type: 'drained', answer: 'ok', reason: '' }]
+      case 'reread':
+        return [{ type: 'reread', asked: effect.asked, value: ledger.value }]
+      case 'flip':
+        return [
+          { type: 'flipped', image: effect.image },
+          { type: 'health', health: effect.image === image('v1') ? 'passing' : 'failing', reason: 'http 500' },
+        ]
+      case 'release':
+        ledger.act({ ...effect, node })
+        return [{ type: 'released' }, observe()]
+      default:
+        return []
+    }
+  }
+  /** Performs effects for this long, or until the next one is of type `before`. */
+  function run(ms: number, before?: ReplacementEffect['type']): void {
+    const end = now + ms
+    while (done.length < 1_000 && (pending.length > 0 || wakeAt <= end)) {
+      if (before !== undefined && pending[0]?.type === before) return
+      const effect = pending.shift()
+      if (effect === undefined) {
+        now = millis(Math.max(now, wakeAt))
+        wakeAt = Number.POSITIVE_INFINITY
+        input({ type: 'wake' })
+      } else {
+        done.push({ ...effect, now })
+        for (const answer of answers(effect)) input(answer)
+      }
+    }
+  }
+  input({ type: 'health', health: 'passing', reason: '' })
+  input(observe())
+  return { ledger, machine, input, run, pending, all: (type: string) => done.filter(effect => effect.type === type) }
+}
+
+test('a host that fails to converge goes back, and waits longer before each new attempt', () => {
+  const host = straggler()
+  host.run(120 * MINUTE)
+  expect(host.all('drain').map(({ now }) => Math.floor((now - NOW) / MINUTE))).toEqual([0, 10, 50])
+  expect(host.ledger.value).toMatchObject({ permits: [], phase: 'done', denied: [] })
+  expect(host.machine.view()).toMatchObject({
+    current: image('v1'),
+    waitingFor: expect.stringMatching(/failed 3 times; retrying at/),
+  })
+})
+
+describe('a host that leaves', () => {
+  test.each(['ask-permit', 'persist-intent', 'drain', 'reread', 'flip'] as const)(
+    'during %s releases its permit once, goes no further and asks for no other',
+    step => {
+      const host = straggler()
+      host.run(MINUTE, step)
+      host.input({ type: 'leaving' })
+      host.run(120 * MINUTE)
+      expect(host.all('ask-permit')).toHaveLength(1)
+      expect(host.all('release')).toMatchObject([{ outcome: 'skipped' }])
+      expect(host.all('flip')).toHaveLength(step === 'flip' ? 1 : 0)
+      expect(host.ledger.value.permits).toEqual([])
+      expect(host.machine.view().needsNoPermit).toBe(true)
+    },
+  )
+
+  test('proposes the release only after that intent, and not an earlier one, is on disk', () => {
+    const host = straggler()
+    host.run(MINUTE, 'persist-intent')
+    host.input({ type: 'leaving' })
+    host.input({ type: 'intent-persisted' })
+    expect(host.pending.map(({ type }) => type)).not.toContain('release')
+  })
+
+  test('releases a permit whose grant it never heard of', () => {
+    const host = straggler()
+    host.input({ type: 'leaving' })
+    host.ledger.act({ type: 'grant', node, zone: 'z', unavailable: [], converge: 'app' })
+    host.input({ type: 'forgotten', permit: host.ledger.value.permits[0]! })
+    host.run(MINUTE)
+    expect(host.ledger.value.permits).toEqual([])
+  })
+})
