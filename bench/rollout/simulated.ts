@@ -35,7 +35,7 @@ export function simulate(setting: Setting, target: number, seed = 1): Figure[] {
         clocksJump: false,
         delegates: true,
         readEvery: readEvery(count),
-        well: () => true,
+        isHealthy: () => true,
       },
     },
     seededRandom(seed),

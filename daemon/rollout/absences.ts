@@ -15,13 +15,14 @@ const isUp = (member: MemberSnapshot | undefined): boolean => member?.status ===
 export function createPresence(
   members: Pick<MemberDirectory, 'all' | 'find'>,
   now: () => Millis,
+  monotonicMs: () => number = () => performance.now(),
 ): (plan: Plan) => Presence {
   let listedSince: number | undefined
 
   function isAbsent(node: NodeId, { select, deadline }: Plan): boolean {
     const member = members.find(node)
-    listedSince ??= performance.now()
-    if (member === undefined) return performance.now() - listedSince > SYNC_MS
+    listedSince ??= monotonicMs()
+    if (member === undefined) return monotonicMs() - listedSince > SYNC_MS
     if (member.status !== 'failed') return member.status === 'left'
     // Only a host that will catch up by itself may be left behind.
     const catchesUp = select !== undefined && member.features.includes('converge')

@@ -1,19 +1,23 @@
-// Many seeded schedules of the ledger simulator: `npm run sim:ledger -- --schedules 100000 [--seed N] [--voters N] [--broken NAME]`.
+// Runs many schedules of the ledger simulator:
+// `npm run sim:ledger -- --schedules 100000 [--seed N] [--voters N] [--churn | --no-churn] [--broken NAME]`.
 // A run that finds a violation prints its seed; `--schedules 1 --seed THAT` replays it exactly.
 import { parseArgs } from 'node:util'
 import { addTally, type Broken, describeTally, newTally, runSchedule } from './ledger/index.ts'
 
 const { values } = parseArgs({
+  allowNegative: true,
   options: {
     schedules: { type: 'string', default: '10000' },
     seed: { type: 'string', default: '1' },
     voters: { type: 'string' },
     broken: { type: 'string' },
+    churn: { type: 'boolean' },
   },
 })
 const schedules = Number(values.schedules)
 const first = Number(values.seed)
 const options = {
+  ...(values.churn === undefined ? {} : { churn: values.churn }),
   ...(values.voters === undefined ? {} : { voters: Number(values.voters) }),
   ...(values.broken === undefined ? {} : { broken: values.broken as Broken }),
 }
@@ -39,5 +43,5 @@ for (let index = 0; index < schedules; index++) {
 process.stdout.write(describeTally(tally, schedules))
 const seconds = (performance.now() - began) / 1000
 process.stdout.write(
-  `${schedules} schedules (seeds ${first} to ${first + schedules - 1}), ${events} events, ${grants} grants: no violation of I1 to I7 or of agreement; ${Math.round(schedules / seconds)} schedules a second\n`,
+  `${schedules} schedules (seeds ${first} to ${first + schedules - 1}), ${events} events, ${grants} grants: no violation of I1 to I10 or of agreement; ${Math.round(schedules / seconds)} schedules a second\n`,
 )

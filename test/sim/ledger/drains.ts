@@ -6,22 +6,23 @@ import {
   type LedgerAction,
   type Permit,
 } from '../../../rollout/index.ts'
+import { unavailableTo } from './member-view.ts'
 import { propose } from './proposals.ts'
 import type { Host, World } from './types.ts'
 import { pauseFor } from './world.ts'
 
-// A host out of service as a whole: the real drain machine, and its effects carried out as daemon/rollout/drains.ts does.
+// Runs the real drain machine, and performs its effects as daemon/rollout/drains.ts does.
 
 export function bootDrain(world: World, host: Host): void {
   host.drain = createDrain({ node: host.node, intent: host.drainIntent, random: world.random })
-  if (host.drainIntent !== null) host.turns.resume(HOST)
+  if (host.drainIntent !== null) host.lock.resume(HOST)
   drainInput(world, host, { type: 'wake' })
 }
 
 export function drainInput(world: World, host: Host, next: DrainInput): void {
   for (const effect of host.drain.step(host.clock(), next)) perform(world, host, effect)
   const { intent, asking } = host.drain.view()
-  if (intent === null && !asking) host.turns.end(HOST)
+  if (intent === null && !asking) host.lock.end(HOST)
 }
 
 function perform(world: World, host: Host, effect: DrainEffect): void {
@@ -47,7 +48,7 @@ function perform(world: World, host: Host, effect: DrainEffect): void {
         drainInput(world, host, refused ? { type: 'not-persisted', reason: 'the disk is full' } : { type: 'persisted' })
       })
     case 'leave':
-      host.disrupted = true
+      host.drained = true
       if (faulty && random.int(10) === 0) pauseFor(world, host, 6_000 + random.int(14_000), 'pause-after-grant')
       return later(random.int(50), () => {
         const answer = !faulty ? 'ok' : (['failed', 'busy', 'ok', 'ok', 'ok', 'ok'] as const)[random.int(6)]!
@@ -57,7 +58,7 @@ function perform(world: World, host: Host, effect: DrainEffect): void {
     case 'return':
       if (broken === 'undrained-early') later(0, () => ({ type: 'returned' }))
       return later(random.int(100), () => {
-        host.disrupted = false
+        host.drained = false
         return { type: 'returned' }
       })
     case 'look':
@@ -85,14 +86,15 @@ function perform(world: World, host: Host, effect: DrainEffect): void {
 
 function askPermit(world: World, host: Host): void {
   const { node } = host
-  if (host.turns.take(HOST) !== undefined)
+  if (host.lock.take(HOST) !== undefined)
     return world.at(host, 0, () => drainInput(world, host, { type: 'not-granted' }))
   if (world.broken === 'drained-unasked') {
     const permit: Permit = { token: 2_000_000, node, zone: 'z', kind: 'drain', generation: 0, since: host.clock() }
     return world.at(host, 0, () => drainInput(world, host, { type: 'granted', permit }))
   }
-  const unavailable = world.all.filter(other => other !== host && !other.alive).map(({ node }) => ({ node, zone: 'z' }))
-  const action: LedgerAction = { type: 'grant', node, zone: 'z', unavailable, drain: true, now: host.clock() }
+  const unavailable = unavailableTo(world, host)
+  const action = { type: 'grant', node, zone: 'z', unavailable, drain: true, now: host.clock() } as const
+  world.checks.budget.requested(host, action.now)
   propose(world, host, action, outcome => {
     const permit =
       outcome.type === 'no-quorum'

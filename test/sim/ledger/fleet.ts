@@ -15,7 +15,7 @@ import {
   sign,
 } from '../../../protocol/index.ts'
 
-// Who is there and what has been signed. Signing is slow and no part of what is examined: each plan is signed once and used by all schedules.
+// Keys, images and plans. Signing is slow, so plans are cached across schedules.
 
 export const EPOCH_START = 1_700_000_000_000
 const DAY = 86_400_000
@@ -24,7 +24,7 @@ const key = (fill: number): KeyPair => keyPairFromSeed(new Uint8Array(32).fill(f
 export const NODES: readonly NodeId[] = Array.from({ length: 9 }, (_, index) =>
   nodeIdOf(key(40 + index).publicKey),
 ).sort()
-/** The hosts of a fleet of so many; few ones are the same in all schedules. */
+/** The nodes of a fleet of this size. */
 export function nodesOf(count: number): readonly NodeId[] {
   if (count <= NODES.length) return NODES.slice(0, count)
   const seed = (at: number): Uint8Array => Buffer.from(sha256(Buffer.from(`host ${at}`)), 'hex')
@@ -34,7 +34,8 @@ export const OPERATORS = [key(9), key(10)] as const
 const STRANGER = key(11)
 export const V1 = sha256(Buffer.from('v1'))
 export const V2 = sha256(Buffer.from('v2'))
-/** The most that the policy lets be down at once, whatever a plan says. */
+export const IMAGES = [V1, V2, sha256(Buffer.from('v3')), sha256(Buffer.from('v4'))] as const
+/** The policy's limit on a plan's K. */
 export const POLICY_BUDGET = 2
 
 const policy = sign(
@@ -64,21 +65,25 @@ export interface Shape {
   readonly image: Digest
   readonly previous: Digest | null
   readonly force: boolean
-  /** Milliseconds from the beginning; a day where it does not matter. */
+  /** Milliseconds from the beginning; a day by default. */
   readonly notAfter?: number
   readonly group?: string
-  /** 100 ms where it does not matter. */
+  /** 100 ms by default. */
   readonly minHealthy?: number
   readonly reason?: string
+  readonly layer?: string
+  /** The first `hosts` nodes by default. */
+  readonly roster?: NodeId[]
+  readonly select?: [string, string][]
 }
 
 const bodyOf = ({ hosts, k, notAfter, group, reason, minHealthy = 100, ...rest }: Shape): Plan => ({
   ...NO_GATES,
+  layer: 'app',
+  roster: [...nodesOf(hosts)],
   ...rest,
   group: group ?? 'web',
-  layer: 'app',
-  version: rest.image === V1 ? 'shop:v1' : 'shop:v2',
-  roster: [...nodesOf(hosts)],
+  version: `shop:v${IMAGES.indexOf(rest.image) + 1}`,
   strategy: rest.canary > 0 ? 'canary' : 'rolling',
   maxUnavailable: k,
   minHealthy,
@@ -87,6 +92,7 @@ const bodyOf = ({ hosts, k, notAfter, group, reason, minHealthy = 100, ...rest }
   reason: reason ?? 'simulated',
 })
 
+const MAX_CACHED_PLANS = 20_000
 const signed = new Map<string, Statement<Plan>>()
 /** A plan by both operators, or by whoever else is named. */
 export function planOf(shape: Shape, by: 'operators' | 'one-operator' | 'stranger' = 'operators'): Statement<Plan> {
@@ -95,6 +101,7 @@ export function planOf(shape: Shape, by: 'operators' | 'one-operator' | 'strange
   if (plan === undefined) {
     const keys = by === 'operators' ? OPERATORS : by === 'stranger' ? [STRANGER] : [OPERATORS[0]]
     plan = sign(PLAN, AUTHORITY.fleet, millis(EPOCH_START), bodyOf(shape), keys)
+    if (signed.size === MAX_CACHED_PLANS) signed.clear()
     signed.set(name, plan)
   }
   return plan

@@ -1,18 +1,18 @@
-// A group of hosts with the real voters, proposers, reducer and replacement machines, under a virtual clock, on a network
-// that delays, loses, repeats and reorders messages and falls apart, with processes that are paused and killed, disks
-// that are slow and fail, clocks that are set, operators and an intruder. One seed is one schedule.
+// Simulates a group with the real voters, proposers, reducer and replacement machines on a virtual clock, under faults
+// of the network, processes, disks and clocks, with churn, operators and an intruder. One seed is one schedule.
 import { seededRandom } from '../../../protocol/index.ts'
 import { isBehind, isOver } from '../../../rollout/index.ts'
+import { startChurn } from './churn.ts'
 import { EPOCH_START, V2 } from './fleet.ts'
 import { hear } from './hosts.ts'
 import { intrude } from './intruder.ts'
 import { orders, submit, tendToEnd, writeOffs } from './operator.ts'
 import type { Broken } from './planted-faults.ts'
 import { loseMajority } from './recovery.ts'
-import { drawSchedule } from './schedule.ts'
+import { drawSchedule, withChurn } from './schedule.ts'
 import type { Tally } from './tally.ts'
 import { tallyCommitted } from './tally-committed.ts'
-import type { World } from './types.ts'
+import type { Host, World } from './types.ts'
 import { bootAll, clearUp, fault } from './weather.ts'
 import { createWorld } from './world.ts'
 
@@ -32,42 +32,53 @@ export interface Outcome {
 
 export interface Options {
   readonly voters?: number
+  /** Whether the members change. By default they do for three seeds in four. */
+  readonly churn?: boolean
   readonly broken?: Broken
-  /** Goes on until a violation begins with this; without it, until the first. */
+  /** See `Schedule`. It makes one race common that is otherwise too rare for a quick test. */
+  readonly harshReleases?: boolean
+  /** Runs until a violation begins with this text, instead of until the first. */
   readonly seek?: string
 }
 
 const FAULTS_FOR = 12_000
-/** Faults over, all plans for a handful of hosts must have ended after this long at the latest. */
+/** How long after the last fault everything must have ended. */
 const PATIENCE = 240_000
-/** A few dozen are usual. */
+/** With churn, checking for the end costs more than an event. */
+const END_CHECK_MS = 200
+/** This many events at one instant are a busy loop. A few dozen are usual. */
 const BUSY = 10_000
 
-export function runSchedule(seed: number, { voters, broken, seek = '' }: Options = {}): Outcome {
+export function runSchedule(
+  seed: number,
+  { voters, broken, seek = '', harshReleases = false, churn = seed % 4 !== 0 }: Options = {},
+): Outcome {
   const random = seededRandom(seed)
-  const world = createWorld(drawSchedule(random, voters, seededRandom(-seed)), random, broken)
+  const apart = seededRandom(-seed)
+  const fixed = { ...drawSchedule(random, voters, apart), harshReleases }
+  const world = createWorld(churn ? withChurn(fixed, apart) : fixed, random, broken)
   const { agenda, all, watch } = world
   world.learn = value => {
     const before = watch.newest()
     watch.committed(value, world.plan, world.now)
-    if (watch.newest() !== before) tallyCommitted(world, before, value)
-    for (const host of all) if (random.int(2) === 0) world.at(host, world.latency(), () => hear(world, host, value))
+    const isNews = watch.newest() !== before
+    if (isNews) tallyCommitted(world, before, value)
+    if (isNews) world.checks.committed(before, value)
+    if (churn && !isNews) return
+    for (const host of all)
+      if (churn || random.int(2) === 0) world.at(host, world.latency(), () => hear(world, host, value))
   }
 
   bootAll(world)
-  submit(world, V2, Number.POSITIVE_INFINITY)
-  // Further plans at nearly the same moment, or much later: each may only begin when the one before is over.
-  for (let more = random.int(3); more > 0; more--)
-    agenda.add(world.now + random.int(16_000), () =>
-      submit(world, random.int(2) === 0 ? V2 : undefined, EPOCH_START + 3 * FAULTS_FOR),
-    )
+  if (churn) startChurn(world, EPOCH_START + FAULTS_FOR)
+  else submitPlans(world)
   orders(world)
   writeOffs(world)
   for (let bad = random.int(4) - 1; bad > 0; bad--) agenda.add(world.now + random.int(14_000), () => intrude(world))
   agenda.add(world.now + 100 + random.int(500), () => fault(world))
   if (world.schedule.losesMajority) {
     agenda.add(world.now + random.int(8_000), () => loseMajority(world))
-    // What was under way is over with it: there is something to be done afterwards.
+    // A recovery aborts the rollout, so start another.
     agenda.add(EPOCH_START + FAULTS_FOR, () => submit(world, undefined, EPOCH_START + 3 * FAULTS_FOR))
   }
   agenda.add(EPOCH_START + FAULTS_FOR, () => {
@@ -79,7 +90,12 @@ export function runSchedule(seed: number, { voters, broken, seek = '' }: Options
     watch.violations.length > 0 && watch.violations.some(violation => violation.startsWith(seek))
   let events = 0
   let inOneMoment = 0
-  while (!isFound() && world.now < EPOCH_START + FAULTS_FOR + PATIENCE && !hasEnded(world)) {
+  let endCheckAt = 0
+  while (!isFound() && world.now < EPOCH_START + FAULTS_FOR + PATIENCE) {
+    if (world.now >= endCheckAt) {
+      if (hasEnded(world)) break
+      if (churn) endCheckAt = world.now + END_CHECK_MS
+    }
     const event = agenda.next()
     if (event === undefined) break
     inOneMoment = event.at > world.now ? 0 : inOneMoment + 1
@@ -87,15 +103,16 @@ export function runSchedule(seed: number, { voters, broken, seek = '' }: Options
     events += 1
     event.run()
     watch.look(world)
-    if (inOneMoment === BUSY)
-      watch.violations.push(`I5: ${BUSY} events in one moment: somebody wakes itself for nothing`)
+    if (inOneMoment === BUSY) watch.violations.push(`I5: ${BUSY} events in one moment: a machine is in a busy loop`)
   }
   const finished = hasEnded(world)
   const { phase, permits } = watch.newest()
-  if (finished) watch.atEnd(world)
+  if (finished && churn) world.tally['stayed-with-reason'] += world.checks.targets.countOffTarget()
+  else if (finished) watch.atEnd(world)
   else if (watch.violations.length === 0)
     watch.violations.push(
-      `I5: it has not ended ${PATIENCE / 1000} s after the last fault: ${phase}, permits ${permits.length}`,
+      (churn && isOver(phase) ? world.checks.targets.straggler() : undefined) ??
+        `I5: it has not ended ${PATIENCE / 1000} s after the last fault: ${phase}, permits ${permits.length}`,
     )
   return {
     violations: watch.violations,
@@ -107,9 +124,29 @@ export function runSchedule(seed: number, { voters, broken, seek = '' }: Options
   }
 }
 
-/** Nothing is under way, and everybody who is left is up, and has followed where a rollout passed it over. */
-function hasEnded({ faulty, watch, all, now, schedule, plan }: World): boolean {
+function submitPlans(world: World): void {
+  const { agenda, random } = world
+  submit(world, V2, Number.POSITIVE_INFINITY)
+  // More plans, at nearly the same moment or much later. Each may start only when the one before is over.
+  for (let more = random.int(3); more > 0; more--)
+    agenda.add(world.now + random.int(16_000), () =>
+      submit(world, random.int(2) === 0 ? V2 : undefined, EPOCH_START + 3 * FAULTS_FOR),
+    )
+}
+
+/** With churn: no host is still on its way out or back, and the ledger is at rest. */
+function isAtRest({ watch, all, now }: World): boolean {
+  const { phase, permits } = watch.newest()
+  const isSettled = (host: Host): boolean =>
+    host.gone || (host.alive && host.pausedUntil <= now && host.member.state === 'member')
+  return permits.length === 0 && isOver(phase) && all.every(isSettled)
+}
+
+/** No rollout is active, every remaining host is up, and none has to catch up. */
+function hasEnded(world: World): boolean {
+  const { faulty, watch, all, now, schedule, plan } = world
   if (faulty) return false
+  if (schedule.churn !== undefined) return isAtRest(world) && world.checks.targets.straggler() === undefined
   const value = watch.newest()
   const { phase, permits } = value
   const body = plan(value.plan)?.body

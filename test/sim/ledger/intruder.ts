@@ -10,8 +10,8 @@ const KINDS: readonly Kind[] = [
 ]
 
 /**
- * Proposes a plan that must not begin straight to the voters, past everything that a daemon checks before, and lies about the time. Voters and
- * reducer are all that stands against it.
+ * Proposes an invalid plan straight to the voters with a false time, bypassing the daemon's checks. Only the voters and
+ * the reducer can stop it.
  */
 export function intrude(world: World): void {
   const { random } = world

@@ -2,20 +2,20 @@ import { type Digest, millis, type Plan, type Statement } from '../../../protoco
 import { hasFailed, isOver, type LedgerAction, PERMIT_READ_VALID_MS } from '../../../rollout/index.ts'
 import { drainInput } from './drains.ts'
 import { NODES, planOf, type Shape, V1, V2 } from './fleet.ts'
-import { mend } from './hosts.ts'
+import { repair } from './layers.ts'
 import { propose } from './proposals.ts'
 import type { World } from './types.ts'
 
-// What operators do: they submit plans, of any host and again until one has begun, order this and that, write off hosts that stay away, and when all
-// is quiet they see to it that the rollout comes to an end.
+// Operators submit plans, give orders and write off hosts that stay away. After the faults they end a stuck rollout.
 
-/** How long a host has to be away before anybody writes it off: longer than an act under an old re-read may take. */
+/** How long a host is away before it is written off: longer than a read of its permit stays valid. */
 const AWAY = PERMIT_READ_VALID_MS + 1_000
 
 /** Proposes something at any host that is up. */
-function at(world: World, action: LedgerAction): void {
-  const host = world.all[world.random.int(world.all.length)]!
-  if (host.alive) propose(world, host, action, () => undefined)
+export function at(world: World, action: LedgerAction): void {
+  const hosts = world.schedule.churn === undefined ? world.all : world.all.filter(({ alive }) => alive)
+  const host = hosts[world.random.int(hosts.length || 1)]
+  if (host?.alive) propose(world, host, action, () => undefined)
 }
 
 const ORDERS = {
@@ -26,8 +26,8 @@ const ORDERS = {
   abort: 'aborts',
 } as const
 
-/** An operator's word on what is under way as far as it is known. */
-function say(world: World, type: keyof typeof ORDERS): void {
+/** Gives an order for the newest known generation. */
+export function say(world: World, type: keyof typeof ORDERS): void {
   const { generation, wave } = world.watch.newest()
   world.watch.ordered(type, generation)
   world.tally[ORDERS[type]] += 1
@@ -39,7 +39,7 @@ export function spread(world: World, plan: Statement<Plan>): void {
   world.plans.set(plan.id, plan)
 }
 
-/** Drafts the next plan from what the ledger says, and submits it until it has begun, something else has, or `until` has passed. */
+/** Drafts the next plan, and submits it until any plan has started or `until` has passed. */
 export function submit(world: World, image: Digest | undefined, until: number): void {
   const { schedule, random, watch } = world
   const { generation, targets } = watch.newest()
@@ -78,8 +78,10 @@ export function orders(world: World): void {
   some(8, 9_000, order('resume'))
   some(8, 8_000, order('promote'))
   some(10, 9_000, order('abort'))
-  some(3, 6_000, () => reconfigure(world))
-  some(5, 11_000, () => reconfigure(world))
+  if (world.schedule.churn === undefined) {
+    some(3, 6_000, () => reconfigure(world))
+    some(5, 11_000, () => reconfigure(world))
+  }
   if (world.schedule.drains) drains(world)
 }
 
@@ -88,17 +90,15 @@ function drains(world: World): void {
   if (!world.faulty) return
   const { random, all } = world
   const host = all[random.int(all.length)]!
-  world.at(host, 0, () =>
-    drainInput(
-      world,
-      host,
-      host.drain.view().intent === null ? { type: 'drain', reason: '', by: '' } : { type: 'undrain' },
-    ),
-  )
+  world.at(host, 0, () => {
+    if (host.member.state !== 'member') return
+    const isDrained = host.drain.view().intent !== null
+    drainInput(world, host, isDrained ? { type: 'undrain' } : { type: 'drain', reason: '', by: '' })
+  })
   world.agenda.add(world.now + 200 + random.int(2_000), () => drains(world))
 }
 
-/** Other voters, an odd number of them; never so few that one lost host is a lost ledger. */
+/** Picks other voters, but never so few that one lost host would lose the ledger. */
 function reconfigure(world: World): void {
   const { random, schedule } = world
   const staying = NODES.slice(0, schedule.hosts).filter(node => world.hosts.get(node)?.gone === false)
@@ -112,18 +112,21 @@ export function writeOffs(world: World): void {
   const { fenced, permits } = world.watch.newest()
   for (const host of world.all) {
     if (fenced.includes(host.node) || world.now - host.absentSince < AWAY) continue
-    const paused = host.pausedUntil > world.now && permits.some(({ node }) => node === host.node)
-    if (host.gone || paused) at(world, { type: 'write-off', node: host.node, reason: '', now: millis(world.now) })
+    const holds = permits.some(({ node }) => node === host.node)
+    // With churn, a host that is gone needs an operator only if it took a permit with it.
+    const isLost = host.gone && (holds || world.schedule.churn === undefined)
+    if (isLost || (holds && host.pausedUntil > world.now))
+      at(world, { type: 'write-off', node: host.node, reason: '', now: millis(world.now) })
   }
   world.agenda.add(world.now + 500 + world.random.int(1_500), () => writeOffs(world))
 }
 
-/** Once all is quiet: goes on where a rollout is paused, and ends what cannot end by itself. */
+/** After the faults: undrains and repairs hosts, resumes a paused rollout, and ends one that cannot finish. */
 export function tendToEnd(world: World): void {
   world.agenda.add(world.now + 2_000 + world.random.int(1_000), () => tendToEnd(world))
   for (const host of world.all)
     if (host.drainIntent !== null) world.at(host, 0, () => drainInput(world, host, { type: 'undrain' }))
-  for (const host of world.all) mend(world, host)
+  for (const host of world.all) for (const layer of host.layers) repair(world, host, layer)
   const value = world.watch.newest()
   const plan = world.plan(value.plan)?.body
   if (plan === undefined || isOver(value.phase)) return
@@ -132,4 +135,5 @@ export function tendToEnd(world: World): void {
   if (dead && value.phase !== 'reversing' && value.resumeTo !== 'reversing')
     order(plan.previous === null ? 'abort' : 'undo')
   else if (value.phase === 'paused') order('resume')
+  else if (world.checks.leaves.hasNobodyToTry(value, plan)) order('abort')
 }

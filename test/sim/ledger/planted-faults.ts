@@ -1,13 +1,12 @@
 /**
- * Faults that are planted on purpose, to see that the checks notice. None is a setting of production code: each is done to it from outside.
- * The value says what is wrong.
+ * Faults that the checks must catch, each with its description. The simulator injects them: none is in the product.
  */
 export const PLANTED = {
   'permits-expire': 'voters drop permits after a while',
   'voters-forget': 'a restarted voter has lost its state',
   'reply-before-persist': 'a voter answers before its disk has what it speaks of',
   'release-unbound': 'a release is proposed without being bound on disk',
-  'release-before-undrained': 'who was drained and does not go down gives its permit back before it is in service',
+  'release-before-undrained': 'a drained layer that does not flip gives its permit back before it is in service',
   'orders-unaddressed': 'an order does not say which generation it is for',
   'turn-by-gossip': 'a host takes its turn when it believes those before it to be done or dead, and asks no register',
   'grant-without-re-read': 'a host acts on its permit without looking whether the register still has it',
@@ -23,7 +22,13 @@ export const PLANTED = {
   'recovery-of-the-living':
     'a ledger is recovered though its voters live, and nobody forgets them: both registers grant',
   'drained-unasked': 'a host is drained with no permit of the register',
-  'undrained-early': 'who was drained gives its permit back before it is in service',
+  'undrained-early': 'a drained host gives its permit back before it is in service',
   deaf: 'hosts hear nothing of the ledger',
+  'roster-only': 'a host outside the roster ignores the target',
+  'selector-ignored': 'a host takes every plan to select it',
+  'failing-uncounted': 'members whose checks fail do not count against the budget',
+  'vote-kept': 'a voter leaves without handing on its vote',
+  'permit-kept': 'a host leaves without giving up its permit',
+  'leavers-awaited': 'a rollout waits for hosts that have left',
 } as const
 export type Broken = keyof typeof PLANTED

@@ -53,4 +53,4 @@ function believesAlive(world: World, host: Host, node: NodeId): boolean {
   const other = world.hosts.get(node)
   return other?.alive === true && other.pausedUntil <= world.now && world.reaches(node, host.node)
 }
-const imageOf = (world: World, node: NodeId): Digest | undefined => world.hosts.get(node)?.current
+const imageOf = (world: World, node: NodeId): Digest | null | undefined => world.hosts.get(node)?.layers[0]?.current

@@ -1,3 +1,4 @@
+import { CHANGE_TIMEOUT_MS } from '../../../daemon/ledger/voter-offers.ts'
 import { eraOf, type Plan } from '../../../protocol/index.ts'
 import {
   createProposer,
@@ -14,13 +15,13 @@ import type { Host, World } from './types.ts'
 import { answer, judged } from './voters.ts'
 import { isOfEra } from './world.ts'
 
-/** How long a host waits for the voter that proposes for it, and how long it passes it over afterwards. Shorter than a daemon does: faults last for 12 s. */
+/** How long a host waits for its delegate, and then avoids it. Shorter than in the daemon: faults last for 12 s. */
 const PATIENCE = 2_500
 const PASSED_OVER = 20_000
 
 /**
- * One proposal of a host, or one read (`action` null): by a voter that does it for all, as daemon/ledger/forwarder.ts has it, or by the host itself. `inTurn`
- * false: an intruder's, which keeps nobody waiting.
+ * One proposal, or one read if `action` is null. The host forwards it to a voter as daemon/ledger/forwarder.ts does, or
+ * proposes it itself. Without `inTurn` it does not queue behind the host's other proposals.
  */
 export function propose(
   world: World,
@@ -75,8 +76,7 @@ function delegateOf(world: World, host: Host): Host | undefined {
 }
 
 /**
- * By the real proposer, at this host. Proposals of one host wait for one another, as those of a daemon do.
- * What was under way when its host is killed is heard of no more.
+ * Runs the real proposer at this host. Its proposals run one at a time, and are lost when its daemon is killed.
  */
 function drive(
   world: World,
@@ -103,7 +103,7 @@ function drive(
   let wake = 0
   const ask = (voter: Host, serial: number, request: Parameters<typeof answer>[2]): void => {
     const hear = (reply: VoterReply) => (): void => {
-      // Of a recovery it has to have heard from an operator.
+      // A recovery is believed only from an operator.
       if (reply.type === 'moved' && !isOfEra(host, reply.first)) return
       input({ type: 'reply', from: voter.node, serial, reply })
     }
@@ -121,9 +121,9 @@ function drive(
   }
   const era = eraOf(host.first.epoch)
   const input = (next: ProposerInput): void => {
-    // What comes for an earlier life of its host comes for nobody.
+    // Drop input from before a restart.
     if (over || host.life !== life) return
-    // Nor does what was asked of voters that were given up.
+    // A recovery has replaced these voters.
     if (eraOf(host.first.epoch) > era) return end({ type: 'no-quorum', reason: 'recovered' })
     for (const effect of proposer.step(host.clock(), next)) {
       switch (effect.type) {
@@ -148,7 +148,7 @@ function drive(
             host.first = effect.first
             host.round = effect.round
           }
-          // What a refusal was measured against is committed as well.
+          // A refusal carries a committed value too.
           if (effect.outcome.type !== 'no-quorum') world.learn(effect.outcome.value)
           end(effect.outcome)
           break
@@ -157,5 +157,8 @@ function drive(
       }
     }
   }
+  // With churn the voters may be gone for good, and the next proposal must get its turn to find the new ones.
+  if (world.schedule.churn !== undefined)
+    world.at(host, CHANGE_TIMEOUT_MS, () => over || end({ type: 'no-quorum', reason: 'timed out' }))
   input({ type: 'begin' })
 }

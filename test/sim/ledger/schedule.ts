@@ -1,6 +1,16 @@
 import type { Digest, Random } from '../../../protocol/index.ts'
 import { V2 } from './fleet.ts'
 
+export interface Churn {
+  readonly layers: readonly string[]
+  /** How long a failed member stays listed. */
+  readonly listedMs: number
+  /** The mean time between two changes of the members. */
+  readonly everyMs: number
+  /** The plans have no `select`, as those of fleetd 0.1: never, sometimes or always. */
+  readonly oldPlansInFour: number
+}
+
 /** What a seed draws before anything happens. */
 export interface Schedule {
   readonly voters: number
@@ -22,15 +32,19 @@ export interface Schedule {
   readonly drains: boolean
   /** Wall clocks are set while there are faults. */
   readonly clocksJump: boolean
-  /** One voter proposes for all, as in a fleet of daemons that do so; otherwise each host does by itself, and meets the others. */
+  /** Hosts forward their proposals to one voter. Otherwise each proposes by itself, and they compete. */
   readonly delegates: boolean
-  /** How often a host reads the ledger though nobody told it anything; 1 s where it does not matter. */
+  /** How often a host polls the ledger; 1 s by default. */
   readonly readEvery?: number
-  /** Whether a host is well with an image. */
-  well(image: Digest, host: number): boolean
+  /** While there are faults, every drain hook fails and every release is followed by a crash. */
+  readonly harshReleases?: boolean
+  /** Undefined: the members never change, and each has one layer. */
+  readonly churn?: Churn | undefined
+  /** Whether a host is healthy with an image. */
+  isHealthy(image: Digest, host: number): boolean
 }
 
-/** `apart`: what came to be drawn later, so that the seeds of before are the schedules of before. */
+/** `apart` is a second stream, so that a new draw does not change the schedule of a known seed. */
 export function drawSchedule(random: Random, wanted: number | undefined, apart: Random): Schedule {
   const voters = wanted ?? [1, 3, 3, 3, 5, 5, 7][random.int(7)]!
   const hosts = Math.max(3, voters) + random.int(2)
@@ -50,6 +64,18 @@ export function drawSchedule(random: Random, wanted: number | undefined, apart: 
     drains: apart.int(4) === 2,
     delegates: apart.int(2) === 0,
     clocksJump: random.int(3) === 0,
-    well: (image, host) => image !== V2 || (bad !== -1 && bad !== host),
+    isHealthy: (image, host) => image !== V2 || (bad !== -1 && bad !== host),
   }
+}
+
+/** Adds churn. The voters follow the members then, and terminations replace the other ways of losing a host. */
+export function withChurn(schedule: Schedule, random: Random): Schedule {
+  const hosts = Math.max(schedule.voters, 2 + random.int(3))
+  const churn: Churn = {
+    layers: random.int(2) === 0 ? ['app'] : ['app', 'base'],
+    listedMs: 1_000 + random.int(6_000),
+    everyMs: 600 + random.int(2_000),
+    oldPlansInFour: [0, 0, 1, 4][random.int(4)]!,
+  }
+  return { ...schedule, hosts, churn, losesOne: false, losesMajority: false, notAfter: undefined }
 }

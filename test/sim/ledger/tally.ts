@@ -1,22 +1,21 @@
 /**
- * What a schedule can have in it, so that a run can say how often each took place: a fault that never happened was never borne.
- * The name is what is counted, the value says what that is.
+ * The events that a run counts, each with its description. A fault that never happened was not tested.
  */
-export const HAPPENINGS = {
+export const EVENTS = {
   crash: 'a process was killed',
   'crash-at-release': 'a process was killed just after it had proposed to give its permit back',
-  restart: 'a killed process began again',
+  restart: 'a killed process restarted',
   'restart-with-intent': 'a killed process found on its disk that it was about to do something under a permit',
-  'unwritten-lost': 'a voter began again without what it had not yet written',
-  lost: 'a host was lost for good, with its disk and its key',
+  'unwritten-lost': 'a voter restarted without what it had not yet written',
+  lost: 'a host was lost permanently, with its disk and its key',
   'lost-voter': 'a host that was lost was a voter',
-  'lost-majority': 'so many voters were lost for good that no majority was left',
+  'lost-majority': 'so many voters were lost permanently that no majority was left',
   recovered: 'an operator recovered a ledger that had lost its majority',
   'recovered-stale': 'a ledger was recovered from a value that was not the newest which had been committed',
-  pause: 'a process stood still for up to 3 s',
-  'long-pause': 'a process stood still for 6 s to 20 s: longer than a re-read is good for',
-  'pause-after-grant': 'a process stood still as long just after it had been granted a permit and had bound it',
-  'pause-in-reread': 'a process stood still as long while the register was answering whether it still has the permit',
+  pause: 'a process was paused for up to 3 s',
+  'long-pause': 'a process was paused for 6 s to 20 s: longer than a re-read is good for',
+  'pause-after-grant': 'a process was paused as long just after it had been granted a permit and had bound it',
+  'pause-in-reread': 'a process was paused as long while the register was answering whether it still has the permit',
   partition: 'the hosts fell into two sides',
   isolated: 'one host and all others heard nothing of each other',
   mute: 'one host heard all others, and none heard it',
@@ -25,7 +24,7 @@ export const HAPPENINGS = {
   'voter-disk-refused': 'a voter could not write, and was silent until it was restarted',
   'intent-refused': 'an intent could not be written',
   'drain-failed': 'a drain hook failed',
-  'unwell-after-flip': 'a host was not well with what it had been brought to',
+  'unhealthy-after-flip': 'a layer was unhealthy with its new image',
   'message-lost': 'a message was lost',
   'message-repeated': 'a message came twice',
   'message-late': 'a message took up to 400 ms, and was overtaken',
@@ -36,21 +35,21 @@ export const HAPPENINGS = {
   'voters-changed': 'other voters were committed, and an epoch closed',
   'lost-voter-replaced': 'the voters that were committed no longer had one that was lost',
   'written-off': 'a host was written off',
-  'written-off-paused': 'a host was written off that only stood still, and came back',
+  'written-off-paused': 'a host was written off that only was paused, and came back',
   drained: 'an operator took a host out of service',
   undrained: 'a drained host was put back into service, and gave its permit back',
   'passed-over': 'a generation was over while a host was drained',
   'went-late': 'a host went after its generation was over',
   pauses: 'an operator ordered a pause',
-  resumes: 'an operator ordered to go on',
+  resumes: 'an operator ordered a resume',
   undoes: 'an operator ordered an undo',
   promotes: 'an operator ordered a promotion',
   aborts: 'an operator ordered an abort',
   started: 'a generation began',
-  'paused-itself': 'a rollout was paused that nobody had ordered to',
-  'reversed-itself': 'a rollout began to go back that nobody had ordered to',
+  'paused-itself': 'a rollout was paused that nobody had ordered',
+  'reversed-itself': 'a rollout began to go back that nobody had ordered',
   done: 'a generation was done',
-  'rolled-back': 'a generation was taken back',
+  'rolled-back': 'a generation was rolled back',
   aborted: 'a generation was aborted',
   flip: 'a host went down under its permit',
   forged: 'an intruder proposed a plan signed by a stranger',
@@ -60,23 +59,48 @@ export const HAPPENINGS = {
   'lower-generation': 'an intruder proposed a plan of a generation that had begun before',
   'wrong-group': "an intruder proposed another group's plan",
   'over-budget': 'an intruder proposed a plan with a budget above that of the policy',
+  'joined-empty': 'a host joined with empty slots',
+  'joined-old': 'a host joined with an image of its own',
+  left: 'a host left cleanly',
+  'left-as-voter': 'a leaving voter handed on its vote',
+  'left-with-permit': 'a host began to leave while a layer held a permit',
+  'leave-failed': 'a leaving host stopped without a quorum, and was started again later',
+  'permit-after-leave': 'an unanswered request was granted after its host had left',
+  terminated: 'a host was terminated',
+  'terminated-voter': 'a terminated host was a voter',
+  unlisted: 'a terminated host was dropped from the member list',
+  'switched-off': 'a host was switched off',
+  'missed-generations': 'a host returned after two or more generations had started',
+  'checks-failed': 'a serving layer began to fail its checks',
+  'asked-while-failing': 'a failing layer asked for a permit',
+  'layer-waited': 'a layer waited for another layer of its host',
+  'plan-for-all': 'a plan started that selects every host',
+  'plan-for-rack': 'a plan started that selects one rack',
+  'plan-without-select': 'a plan started that binds only its roster',
+  'plan-for-base': 'a plan started for the second layer',
+  skipped: 'a rollout skipped a host that was gone',
+  'stood-in': 'a host stood in for one that was gone',
+  installed: 'an empty slot was filled',
+  converged: 'a layer moved to the target outside a roster',
+  'converged-back': 'a layer left an undone image outside a roster',
+  'converge-failed': 'a converging layer was unhealthy and went back',
+  'stayed-with-reason': 'a layer ended off the target, and said why',
 } as const
-export type Happening = keyof typeof HAPPENINGS
+export type EventKind = keyof typeof EVENTS
 
-export type Tally = Record<Happening, number>
+export type Tally = Record<EventKind, number>
 
-export const newTally = (): Tally =>
-  Object.fromEntries(Object.keys(HAPPENINGS).map(happening => [happening, 0])) as Tally
+export const newTally = (): Tally => Object.fromEntries(Object.keys(EVENTS).map(kind => [kind, 0])) as Tally
 
 export function addTally(sum: Tally, more: Readonly<Tally>): void {
-  for (const happening of Object.keys(more) as Happening[]) sum[happening] += more[happening]
+  for (const kind of Object.keys(more) as EventKind[]) sum[kind] += more[kind]
 }
 
-/** A table: each happening, how often in a thousand schedules, and what it is. */
+/** A table: each kind, how often in a thousand schedules, and what it is. */
 export function describeTally(tally: Readonly<Tally>, schedules: number): string {
-  const lines = (Object.entries(HAPPENINGS) as [Happening, string][]).map(([happening, what]) => {
-    const often = ((tally[happening] / schedules) * 1_000).toFixed(tally[happening] * 10 < schedules ? 1 : 0)
-    return `${often.padStart(12)}  ${happening.padEnd(20)} ${what}`
+  const lines = (Object.entries(EVENTS) as [EventKind, string][]).map(([kind, what]) => {
+    const often = ((tally[kind] / schedules) * 1_000).toFixed(tally[kind] * 10 < schedules ? 1 : 0)
+    return `${often.padStart(12)}  ${kind.padEnd(20)} ${what}`
   })
   return `in a thousand schedules:\n${lines.join('\n')}\n`
 }

@@ -2,73 +2,112 @@ import type { HostLock } from '../../../daemon/rollout/host-lock.ts'
 import type { Digest, Millis, NodeId, Plan, Random, Statement } from '../../../protocol/index.ts'
 import type { Drain, DrainIntent, Intent, LedgerValue, Replacement, VoterState } from '../../../rollout/index.ts'
 import type { Agenda } from '../heap.ts'
+import type { ChurnChecks } from './checks/index.ts'
+import type { MemberView } from './member-view.ts'
 import type { Broken } from './planted-faults.ts'
 import type { Schedule } from './schedule.ts'
 import type { Tally } from './tally.ts'
 
+export interface Layer {
+  readonly name: string
+  machine: Replacement
+  /** What the slot and the intent file hold. Both survive a restart. */
+  current: Digest | null
+  intent: Intent | null
+  /** A permit request is in flight. */
+  asking: boolean
+  reporting: boolean
+  /** The roster entry that it stands in for, if any. */
+  position: { readonly seat?: NodeId }
+  wakes: number
+  /** Voluntarily out of service, which is what I1 counts. Survives a restart. */
+  disrupted: boolean
+  /** Its checks fail whatever it runs, until it is replaced or repaired. */
+  faulty: boolean
+  /** An operator has repaired it, so it is healthy with any image. */
+  repaired: boolean
+  /** When its checks began to fail; infinite while they pass. */
+  failingSince: number
+  /** A drain hook or a new image has failed here. */
+  hasFailedOnce: boolean
+}
+
+/** A host's part in the membership and in voter changes. */
+export interface Member {
+  /** The tag that plans select by. */
+  readonly rack: 'a' | 'b'
+  /** When its daemon last started or stopped. */
+  since: number
+  /** Switched off, or stopped by a leave: it does not restart by itself. */
+  off: boolean
+  state: 'member' | 'leaving' | 'left'
+  /** The last seat that it accepted: the epoch that was to close, and until when it waits for that. */
+  accepted: { readonly epoch: number; readonly until: number } | undefined
+  /** Its daemon's member list, and what the daemon derives from it. */
+  view: MemberView
+}
+
 export interface Host {
   readonly node: NodeId
+  readonly layers: readonly Layer[]
+  readonly member: Member
   alive: boolean
   /** Its disk and its key are lost: it never comes back. */
   gone: boolean
+  /** Counts the starts of its daemon. */
   life: number
-  /** Ends its daemon, which comes back later. */
+  /** Kills its daemon, which restarts later. */
   kill: () => void
   pausedUntil: number
   /** Since when it has been paused, or gone. */
   absentSince: number
   /** How far its wall clock is off, in milliseconds. */
   skew: number
-  /** Its daemon's clock, as the daemon makes it of the wall clock: never goes back within one life. */
+  /** Its daemon's clock, which follows the wall clock but never goes back while the daemon runs. */
   clock: () => Millis
-  machine: Replacement
-  /** Of the host as a whole, with what it has on its disk. */
+  /** The drain machine of the whole host, and its intent file. */
   drain: Drain
   drainIntent: DrainIntent | null
   drainWakes: number
-  /** Who of the two may ask for the host's permit, and whether the layer does so now. */
-  turns: HostLock
-  asking: boolean
-  current: Digest
-  /** Its operators have seen to it: it is well with whatever it runs. */
-  mended: boolean
-  intent: Intent | null
+  /** Out of service because an operator drained it. Survives a restart. */
+  drained: boolean
+  lock: HostLock
+  /** When the queued writes of intents will have finished. */
   intentFreeAt: number
-  /** Voluntarily out of service: what I1 counts. Survives the daemon. */
-  disrupted: boolean
-  /** The voter: what it thinks, and what its disk has. */
+  /** The voter's state in memory and on disk. */
   memory: VoterState | null
   disk: VoterState | null
   diskFreeAt: number
   silent: boolean
   /** The ledger as it last heard of it. */
   heard: LedgerValue | undefined
-  /** What its group's ledger goes on from by an operator's word, once it has heard that: on its disk. */
+  /** The first value of a recovered ledger, once the recovery is on this host's disk. */
   recovered: LedgerValue | undefined
   /** Where this host believes the voters to be. */
   first: LedgerValue
   round: number
   busy: boolean
-  /** Until when it asks these voters to propose nothing, because one did not answer. */
+  /** Voters that did not answer, and until when it forwards no proposal to them. */
   readonly passedOver: Map<NodeId, number>
-  /** What was committed last of what it proposed for others. */
+  /** The last value that it saw committed while proposing for others. */
   committed: { readonly value: LedgerValue; readonly at: Millis } | undefined
   waiting: (() => void)[]
-  wakes: number
 }
 
-/** All that one schedule is made of. */
+/** The state of one schedule. */
 export interface World {
   readonly random: Random
   readonly schedule: Schedule
   readonly broken: Broken | undefined
   readonly agenda: Agenda
-  readonly hosts: ReadonlyMap<NodeId, Host>
-  readonly all: readonly Host[]
+  readonly hosts: Map<NodeId, Host>
+  /** Every host that has ever been a member. */
+  readonly all: Host[]
   readonly begin: LedgerValue
   readonly watch: Watch
+  readonly checks: ChurnChecks
   now: number
-  /** An operator's word by which the ledger goes on without its lost voters. */
+  /** The first value after a recovery, if there was one. */
   recovery: LedgerValue | undefined
   /** Until the last fault is over. */
   faulty: boolean
@@ -81,34 +120,34 @@ export interface World {
   sideOf(node: NodeId): number
   /** A host that all others hear, or that hears all others, but not both. */
   oneWay: { readonly node: NodeId; readonly is: 'mute' | 'deafened' } | undefined
-  /** Whether what `from` sends is on a way that leads to `to`. */
+  /** Whether messages from `from` can arrive at `to`. */
   reaches(from: NodeId, to: NodeId): boolean
   /** Plans that have been spread, by id. */
   readonly plans: Map<Digest, Statement<Plan>>
   plan(id: Digest | null): Statement<Plan> | undefined
-  /** Something that happens at a host: not while it is paused, and not in another life. */
+  /** Schedules an event at a host. It waits while the host is paused, and is dropped by a restart. */
   at(host: Host, delay: number, run: () => void): void
   /** A message: late, lost, repeated, or cut off. */
   deliver(from: Host, to: Host, run: () => void): void
   latency(): number
   /** A value was found to be committed. */
   learn(value: LedgerValue): void
-  /** For who measures: a host asks for a permit, goes out of service, is back in it. */
+  /** For benchmarks: a host asks for a permit, goes out of service, or returns to it. */
   onTurn: ((host: Host, what: 'asks' | 'down' | 'up') => void) | undefined
 }
 
-/** What is checked at every event, with every committed value, and at every flip. Each violation begins with the name of what it violates. */
+/** Checks I1 to I7 at every event, committed value and flip. Each violation begins with its invariant's name. */
 export interface Watch {
   readonly violations: string[]
   readonly grants: number
   /** The newest committed value that anybody has learned of. */
   newest(): LedgerValue
-  /** A plan that the operators mean: the only ones that may ever begin. */
+  /** Records a plan that the operators submitted. No other may start. */
   meant(plan: Statement<Plan>): void
   /** What an operator orders, and of which generation. */
   ordered(verb: string, generation: number): void
   wasOrdered(verb: string, generation: number): boolean
-  /** What an operator lets the ledger go on from, after its voters were lost. */
+  /** Records a recovery that an operator signed. */
   recovered(first: LedgerValue): void
   /** Somebody learned that this value is committed. */
   committed(value: LedgerValue, plan: (id: Digest | null) => Statement<Plan> | undefined, now: number): void
@@ -118,6 +157,6 @@ export interface Watch {
   drains(host: Host, intent: Intent | null, plan: Statement<Plan> | undefined): void
   /** After every event. */
   look(world: World): void
-  /** When all is over. */
+  /** At the end of a schedule without churn. */
   atEnd(world: World): void
 }

@@ -9,7 +9,7 @@ import {
 } from '../../../rollout/index.ts'
 import type { Watch } from './types.ts'
 
-/** Faults over, a generation must come to its end within ⌈N/K⌉ · (two deadlines: the new image's, and its way back) and this. */
+/** After the faults, a generation must end within this plus ⌈N/K⌉ · two deadlines (to the new image, and back). */
 const SLACK = 30_000
 
 export function createWatch(begin: LedgerValue, k: number): Watch {
@@ -22,7 +22,7 @@ export function createWatch(begin: LedgerValue, k: number): Watch {
   /** Committed values of the last seconds, with when they were learned, oldest first; never empty. */
   const recent: { at: number; value: LedgerValue }[] = [{ at: 0, value: begin }]
   let newest = begin
-  /** Hosts that were written off and have not been in service since. A ledger that is recovered from an older value may not know of it. */
+  /** Hosts that were written off and have not served since. A recovery from an older value may forget them. */
   const writtenOff = new Set<NodeId>()
   let quietSince = 0
   /** Bitmap of the hosts that failed in a generation which is over, or were passed over by it. */
@@ -30,10 +30,10 @@ export function createWatch(begin: LedgerValue, k: number): Watch {
   let grants = 0
   const found = (text: string): void => void violations.push(text)
 
-  /** What makes `value` of the value before it: by one step when its version follows, else by several. */
+  /** Checks the change from `before` to `value`, which may be several steps. */
   const compare = (before: LedgerValue, value: LedgerValue, plan: Statement<Plan> | undefined): void => {
     if (value.generation < before.generation) found(`I4: generation ${value.generation} after ${before.generation}`)
-    // What follows a recovery follows from what was left; that generations and tokens grow holds of it too.
+    // A recovery may start from an old value, but generations and tokens must still grow.
     if (eraOf(value.epoch) !== eraOf(before.epoch)) {
       if (value.nextToken <= before.nextToken) found('I2: a recovery gives tokens again')
       if (value.generation <= before.generation) found(`I4: a recovery goes on from ${value.generation}`)
@@ -99,7 +99,7 @@ export function createWatch(begin: LedgerValue, k: number): Watch {
       if (value.phase !== newest.phase || value.plan !== newest.plan) quietSince = now
       if (value.generation !== newest.generation)
         for (const [at, bits] of newest.failed.entries()) {
-          // Who was drained and had not followed yet when the next began.
+          // Drained hosts that had not caught up when the next generation started.
           const ok = newest.ok[at] ?? 0
           const behind = newest.phase === 'done' ? ~ok & 0xff : newest.phase === 'rolled-back' ? ok : 0
           leftBehind[at] = (leftBehind[at] ?? 0) | bits | behind
@@ -119,6 +119,16 @@ export function createWatch(begin: LedgerValue, k: number): Watch {
       if (!current.some(held))
         return found(`I2: a host goes down under token ${intent.token}, which the register does not have`)
       if (plan === undefined) return found('I3: a host goes down for a plan that nobody has spread')
+      // A converging host follows an earlier plan, expired or not. checks/targets.ts checks that it is the right one.
+      if (intent.converges === true) {
+        const { image, force } = plan.body
+        if (intent.kind !== 'replace') return
+        if (!force && current.every(value => value.denied.includes(image)))
+          found('I6: a host converges to a denied image')
+        if (current.every(value => value.plan === plan.id && hasFailed(value, plan.body)))
+          found('I7: a host converges past the failure limit')
+        return
+      }
       const under = current.filter(value => held(value) && value.plan === intent.plan)
       if (under.length === 0) return found('I3: a host goes down for a plan that is not the newest')
       if (intent.kind === 'revert') return
@@ -131,7 +141,7 @@ export function createWatch(begin: LedgerValue, k: number): Watch {
     },
 
     drains(host, intent, plan) {
-      if (intent?.act !== 'replace' || intent.kind !== 'replace') return
+      if (intent?.act !== 'replace' || intent.kind !== 'replace' || intent.converges === true) return
       if (plan === undefined || host.clock() > plan.body.notAfter)
         found('I3: a host is drained for a plan that has expired by its own clock')
     },
@@ -139,9 +149,12 @@ export function createWatch(begin: LedgerValue, k: number): Watch {
     look(world) {
       let disrupted = 0
       for (const host of world.all) {
-        if (!host.disrupted) writtenOff.delete(host.node)
+        // A host that leaves is no longer its group's capacity.
+        const isDown = host.member.state === 'member' && (host.drained || host.layers.some(layer => layer.disrupted))
+        if (!isDown && writtenOff.size === 0) continue
+        if (!isDown) writtenOff.delete(host.node)
         else if (newest.fenced.includes(host.node)) writtenOff.add(host.node)
-        if (!host.disrupted || writtenOff.has(host.node)) continue
+        if (!isDown || writtenOff.has(host.node)) continue
         disrupted += 1
         if (!newest.permits.some(({ node }) => node === host.node))
           found('I2: a host is out of service without a permit')
@@ -151,32 +164,35 @@ export function createWatch(begin: LedgerValue, k: number): Watch {
       const plan = world.plan(newest.plan)
       if (plan === undefined) return
       const since = Math.max(quietSince, world.calmSince)
-      const rounds = Math.ceil(world.schedule.hosts / k)
+      const rounds = Math.ceil(world.all.length / k)
       if (world.now - since > rounds * plan.body.deadline * 2 + SLACK)
-        found(`I5: generation ${newest.generation} is ${newest.phase} for longer than ${rounds} rounds may take`)
+        found(
+          world.checks.leaves.stall(newest, plan.body) ??
+            `I5: generation ${newest.generation} is ${newest.phase} for longer than ${rounds} rounds may take`,
+        )
     },
 
     atEnd(world) {
       const plan = world.plan(newest.plan)?.body
       if (plan === undefined || newest.phase === 'aborted') return
-      // What an aborted generation left behind is not the next one's to take back; a recovery aborts what is under way, and its history begins anew.
+      // A plan without `select` does not revert what an aborted one left behind. A recovery aborts too.
       const aborted = recoveries.size > 0 || newest.history.some(past => past.end?.phase === 'aborted')
       if (newest.phase === 'rolled-back' && aborted) return
       const target = newest.phase === 'done' ? plan.image : plan.previous
       const astray = world.all.filter((host, at) => {
         const bit = (bits: ArrayLike<number>): boolean => ((bits[at >> 3] ?? 0) & (1 << (at & 7))) !== 0
-        // Nor what failed in an earlier one and was taken back before its turn came.
+        // Nor does it move a host that an earlier generation left behind.
         if (newest.phase === 'rolled-back' && bit(leftBehind)) return false
         // It was drained, and too many have failed since, or the plan's time is over: it waits for the next.
         const late = newest.phase === 'done' && !bit(newest.ok) && world.schedule.drains
         if (late && (hasFailed(newest, plan) || world.now > plan.notAfter)) return false
-        return !bit(newest.failed) && !newest.fenced.includes(host.node) && host.current !== target
+        return !bit(newest.failed) && !newest.fenced.includes(host.node) && host.layers[0]!.current !== target
       })
       if (astray.length > 0)
         found(
           `I5: generation ${newest.generation} is ${newest.phase} and ${astray.length} of its hosts run something else`,
         )
-      // Who follows after a drain may fail when the others are long done.
+      // A host that catches up after a drain may fail when the generation is done already.
       if (countBits(newest.failed) >= plan.maxFailed && newest.phase === 'done' && !world.schedule.drains)
         found('I7: a generation is done past its failure limit')
     },
@@ -186,7 +202,7 @@ export function createWatch(begin: LedgerValue, k: number): Watch {
 const isAfter = (a: LedgerValue, b: LedgerValue): boolean =>
   a.epoch > b.epoch || (a.epoch === b.epoch && a.version > b.version)
 
-/** All of a value that decides anything. */
+/** The fields of a value that decide anything. */
 function textOf(value: LedgerValue): string {
   const bits = (of: Uint8Array): string => Buffer.from(of).toString('hex')
   const permits = value.permits.map(({ token, node, kind }) => `${token}:${node.slice(-4)}:${kind}`)

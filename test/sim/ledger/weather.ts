@@ -4,7 +4,7 @@ import { pauseFor } from './world.ts'
 
 const MAX_SKEW = 10_000
 
-/** Faults, one after another for as long as there are any. */
+/** Injects faults until they stop. Churn gets fewer, so that several generations complete meanwhile. */
 export function fault(world: World): void {
   if (!world.faulty) return
   const { random, all, schedule, now, tally } = world
@@ -57,16 +57,16 @@ export function fault(world: World): void {
       break
     }
   }
-  world.agenda.add(now + 50 + random.int(700), () => fault(world))
+  world.agenda.add(now + 50 + random.int(schedule.churn === undefined ? 700 : 3_000), () => fault(world))
 }
 
-/** The last fault is over: whoever is down for a disk's sake is restarted by its service manager, and clocks are right again. */
+/** Stops the faults: heals the network, corrects the clocks and restarts the voters whose disks failed. */
 export function clearUp(world: World): void {
   world.faulty = false
   world.sides = new Map()
   world.oneWay = undefined
   const paused = Math.max(...world.all.map(host => host.pausedUntil))
-  world.calmSince = Math.max(world.now, paused)
+  world.calmSince = Math.max(world.calmSince, world.now, paused)
   for (const host of world.all) {
     host.skew = 0
     if (host.alive && host.silent) kill(world, host)

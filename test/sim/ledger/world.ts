@@ -1,30 +1,32 @@
 import { createClock } from '../../../daemon/base/clock.ts'
 import { createHostLock } from '../../../daemon/rollout/host-lock.ts'
-import { eraOf, type Millis, type NodeId, type Random } from '../../../protocol/index.ts'
+import { type Digest, eraOf, type Millis, type NodeId, type Random } from '../../../protocol/index.ts'
 import { genesis, type LedgerValue, type VoterState } from '../../../rollout/index.ts'
 import { createAgenda } from '../heap.ts'
+import { createChurnChecks } from './checks/index.ts'
 import { EPOCH_START, nodesOf, V1 } from './fleet.ts'
 import type { Broken } from './planted-faults.ts'
 import type { Schedule } from './schedule.ts'
 import { newTally } from './tally.ts'
-import type { Host, World } from './types.ts'
+import type { Host, Layer, Member, World } from './types.ts'
 import { createWatch } from './watch.ts'
 
 export function createWorld(schedule: Schedule, random: Random, broken: Broken | undefined): World {
   const agenda = createAgenda()
   const nodes = nodesOf(schedule.hosts)
   const voters = nodes.slice(0, schedule.voters)
-  const begin: LedgerValue = { ...genesis('web', voters), targets: schedule.firstEver ? {} : { app: V1 } }
-  const hosts = new Map(nodes.map(node => [node, newHost(node, begin)]))
+  const targets = Object.fromEntries((schedule.churn?.layers ?? ['app']).map(layer => [layer, V1]))
+  const begin: LedgerValue = { ...genesis('web', voters), targets: schedule.firstEver ? {} : targets }
   const world: World = {
     random,
     schedule,
     broken,
     agenda,
-    hosts,
-    all: [...hosts.values()],
+    hosts: new Map(),
+    all: [],
     begin,
     watch: createWatch(begin, schedule.k),
+    checks: createChurnChecks(() => world),
     now: EPOCH_START,
     recovery: undefined,
     faulty: true,
@@ -66,15 +68,15 @@ export function createWorld(schedule: Schedule, random: Random, broken: Broken |
     learn: () => {},
     onTurn: undefined,
   }
-  for (const host of world.all) host.clock = clockOf(world, host)
+  for (const node of nodes) addHost(world, node, V1)
   return world
 }
 
-/** Whether a host may take note of a value: of an era that begins with an operator's word it has to have heard that word. */
+/** A host may use a value of a recovered ledger only once it has the recovery. */
 export const isOfEra = ({ recovered }: Host, { epoch }: LedgerValue): boolean =>
   eraOf(epoch) <= eraOf(recovered?.epoch ?? 0)
 
-/** A new life's clock, in whole milliseconds. */
+/** The clock of a daemon that starts now, in whole milliseconds. */
 export function clockOf(world: World, host: Host): () => Millis {
   const exact = createClock(
     () => world.now + host.skew,
@@ -90,20 +92,44 @@ export function pauseFor(
   long: number,
   why: 'pause' | 'long-pause' | 'pause-after-grant' | 'pause-in-reread',
 ): void {
-  // What was to come while the host stood still comes when it goes on, and then all faults may be over.
+  // Events that a pause delayed may run after the faults have stopped.
   if (host.pausedUntil > world.now || !world.faulty) return
   world.tally[why] += 1
   host.pausedUntil = world.now + long
   host.absentSince = world.now
 }
 
-function newHost(node: NodeId, begin: LedgerValue): Host {
+function newLayer(name: string, current: Digest | null): Layer {
+  return {
+    ...{ name, current, machine: undefined as never, intent: null, asking: false, wakes: 0, disrupted: false },
+    ...{ reporting: false, position: {} },
+    ...{ faulty: false, repaired: false, failingSince: Number.POSITIVE_INFINITY, hasFailedOnce: false },
+  }
+}
+
+/** Adds a host whose layers all run `image`. Its daemon is not started yet. */
+export function addHost(world: World, node: NodeId, image: Digest | null): Host {
+  const layers = (world.schedule.churn?.layers ?? ['app']).map(name => newLayer(name, image))
+  const rack = world.all.length % 3 === 1 ? 'b' : 'a'
+  const member: Member = {
+    ...{ rack, since: world.now, off: false, state: 'member', accepted: undefined, view: undefined as never },
+  }
+  const host = newHost(node, world.begin, layers, member)
+  host.clock = clockOf(world, host)
+  world.hosts.set(node, host)
+  world.all.push(host)
+  return host
+}
+
+function newHost(node: NodeId, begin: LedgerValue, layers: readonly Layer[], member: Member): Host {
   const zero = { round: 0, node: '' }
   const voter: VoterState | null = begin.voters.includes(node)
     ? { first: begin, promised: zero, accepted: zero, value: begin, plan: null }
     : null
   return {
     node,
+    layers,
+    member,
     alive: true,
     gone: false,
     life: 0,
@@ -112,17 +138,12 @@ function newHost(node: NodeId, begin: LedgerValue): Host {
     absentSince: 0,
     skew: 0,
     clock: undefined as never,
-    machine: undefined as never,
     drain: undefined as never,
     drainIntent: null,
     drainWakes: 0,
-    turns: createHostLock(),
-    asking: false,
-    current: V1,
-    mended: false,
-    intent: null,
+    lock: createHostLock(),
     intentFreeAt: 0,
-    disrupted: false,
+    drained: false,
     memory: voter,
     disk: voter,
     diskFreeAt: 0,
@@ -135,6 +156,5 @@ function newHost(node: NodeId, begin: LedgerValue): Host {
     passedOver: new Map(),
     committed: undefined,
     waiting: [],
-    wakes: 0,
   }
 }

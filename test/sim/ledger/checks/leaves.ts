@@ -1,0 +1,83 @@
+import type { NodeId, Plan } from '../../../../protocol/index.ts'
+import { countBits, hasBit, type LedgerValue } from '../../../../rollout/index.ts'
+import type { Host, World } from '../types.ts'
+
+interface Offer {
+  readonly epoch: number
+  readonly voters: readonly NodeId[]
+  /** A member declined, so this set will not be proposed. */
+  isWithdrawn: boolean
+}
+
+/** I10: a clean leave never costs the group its quorum, and never stalls a rollout. */
+export interface LeaveCheck {
+  offered(epoch: number, voters: readonly NodeId[]): Offer
+  /** The current voters, and each set that may still succeed them. */
+  possibleVoters(): (readonly NodeId[])[]
+  /** `version` is that of the last value that the host read. */
+  left(host: Host, version: number): void
+  committed(before: LedgerValue, value: LedgerValue): void
+  /** The violation, if a rollout that is overdue waits for a host that has left. */
+  stall(value: LedgerValue, plan: Plan): string | undefined
+  /** No host has tried the plan's image, and none is left that may. Only an operator can end such a rollout. */
+  hasNobodyToTry(value: LedgerValue, plan: Plan): boolean
+}
+
+export function createLeaveCheck(world: () => World): LeaveCheck {
+  const offers: Offer[] = []
+  /** The first value that was seen to hold each token. */
+  const grantedIn = new Map<number, number>()
+  const hostOf = (node: NodeId): Host => world().hosts.get(node)!
+  const hasLeft = (node: NodeId): boolean => hostOf(node).member.state === 'left'
+
+  function checkQuorum({ voters, successors }: LedgerValue): void {
+    const current = successors ?? voters
+    const remaining = current.filter(node => !hasLeft(node) && !hostOf(node).gone)
+    if (2 * remaining.length <= current.length && current.some(hasLeft))
+      world().watch.violations.push(`I10: a clean leave left ${remaining.length} of ${current.length} voters`)
+  }
+
+  return {
+    offered(epoch, voters) {
+      offers.push({ epoch, voters, isWithdrawn: false })
+      return offers.at(-1)!
+    },
+    possibleVoters() {
+      const { epoch, voters } = world().watch.newest()
+      return [voters, ...offers.filter(offer => offer.epoch >= epoch && !offer.isWithdrawn).map(offer => offer.voters)]
+    },
+    left(host, version) {
+      const { watch, tally } = world()
+      checkQuorum(watch.newest())
+      const permit = watch.newest().permits.find(({ node }) => node === host.node)
+      if (permit === undefined) return
+      if (grantedIn.get(permit.token)! > version) tally['permit-after-leave'] += 1
+      else watch.violations.push(`I10: a host left with permit ${permit.token}`)
+    },
+    committed(before, value) {
+      checkQuorum(value)
+      for (const { node, token } of value.permits) {
+        if (token < before.nextToken) continue
+        grantedIn.set(token, value.version)
+        if (hasLeft(node)) world().tally['permit-after-leave'] += 1
+      }
+    },
+    stall({ phase, ok, failed, writtenOff, generation }, { roster }) {
+      const isPending = (index: number): boolean =>
+        !hasBit(writtenOff, index) &&
+        (phase === 'reversing' ? hasBit(ok, index) : !hasBit(ok, index) && !hasBit(failed, index))
+      return roster.some((node, index) => hasLeft(node) && isPending(index))
+        ? `I10: generation ${generation} waits for a host that has left`
+        : undefined
+    },
+    hasNobodyToTry({ phase, ok, failed, fenced }, { roster, select }) {
+      const mayTry = ({ node, gone, member }: Host): boolean => {
+        if (gone || fenced.includes(node)) return false
+        if (roster.includes(node)) return !hasBit(failed, roster.indexOf(node))
+        return select?.every(([, rack]) => rack === member.rack) === true
+      }
+      const isUntested = phase !== 'reversing' && countBits(ok) === 0
+      return world().schedule.churn !== undefined && isUntested && !world().all.some(mayTry)
+    },
+  }
+}

@@ -1,0 +1,162 @@
+import { isOver, majorityOf } from '../../../rollout/index.ts'
+import { IMAGES, NODES, planOf } from './fleet.ts'
+import { boot, look } from './hosts.ts'
+import { input, reportHealth } from './layers.ts'
+import { at, say, spread } from './operator.ts'
+import { propose } from './proposals.ts'
+import type { Host, World } from './types.ts'
+import { awaitedEpoch, handOnVote, install } from './voter-changes.ts'
+import { addHost } from './world.ts'
+
+// Hosts join, leave, are terminated, are switched off and fail their checks, while operators start plan after plan.
+
+const LEAVE_TIMEOUT_MS = 30_000
+const LEAVE_RETRY_MS = 200
+const MAX_GENERATIONS = 5
+
+export function startChurn(world: World, until: number): void {
+  const { random, agenda, schedule } = world
+  const repeat = (meanMs: number, act: () => void): void => {
+    const next = world.now + random.int(2 * meanMs)
+    if (next >= until) return
+    agenda.add(next, () => {
+      act()
+      repeat(meanMs, act)
+    })
+  }
+  startPlan(world)
+  repeat(700, () => (random.int(10) === 0 ? say(world, 'undo') : startPlan(world)))
+  repeat(schedule.churn!.everyMs, () => {
+    const host = random.pick(members(world).filter(({ alive, pausedUntil }) => alive && pausedUntil <= world.now))
+    const change = random.pick([join, join, leave, leave, terminate, switchOff, failChecks, failChecks])!
+    if (host !== undefined) change(world, host)
+  })
+}
+
+const members = ({ all }: World): Host[] => all.filter(({ gone, member }) => !gone && member.state === 'member')
+
+/** Drafts a plan for the live hosts that it selects, as `rollout start` does, and submits it once. */
+function startPlan(world: World): void {
+  const { random, schedule, watch } = world
+  const { generation, phase, targets, fenced } = watch.newest()
+  if (!isOver(phase) || generation >= MAX_GENERATIONS) return
+  const layer = random.pick(schedule.churn!.layers)!
+  const rack = random.int(4) === 0 ? random.pick(['a', 'b']) : undefined
+  const roster = members(world)
+    .filter(({ node, alive, member }) => alive && !fenced.includes(node) && member.rack === (rack ?? member.rack))
+    .map(({ node }) => node)
+  if (roster.length === 0) return
+  const select: [string, string][] = rack === undefined ? [] : [['rack', rack]]
+  const plan = planOf({
+    ...{ hosts: 0, roster, layer, k: schedule.k, maxFailed: schedule.maxFailed, generation: generation + 1 },
+    canary: roster.length > 1 ? schedule.canary : 0,
+    ...{ image: random.pick(IMAGES)!, previous: targets[layer] ?? null, force: random.int(4) === 0 },
+    ...(random.int(4) < schedule.churn!.oldPlansInFour ? {} : { select }),
+  })
+  spread(world, plan)
+  watch.meant(plan)
+  at(world, { type: 'start', plan, now: world.all[0]!.clock() })
+}
+
+function join(world: World, through: Host): void {
+  const node = NODES[world.all.length]
+  if (node === undefined) return
+  const image = world.random.int(2) === 0 ? null : world.random.pick(IMAGES)!
+  world.tally[image === null ? 'joined-empty' : 'joined-old'] += 1
+  const host = addHost(world, node, image)
+  host.first = through.first
+  boot(world, host)
+}
+
+function stop(world: World, host: Host): void {
+  host.alive = false
+  host.life += 1
+  host.absentSince = world.now
+  host.member.since = world.now
+  host.member.off = true
+}
+
+function restartLater(world: World, host: Host, delayMs: number): void {
+  const { generation } = world.watch.newest()
+  world.agenda.add(world.now + delayMs, () => {
+    if (world.watch.newest().generation >= generation + 2) world.tally['missed-generations'] += 1
+    host.member.off = false
+    boot(world, host)
+  })
+  world.calmSince = Math.max(world.calmSince, world.now + delayMs)
+}
+
+function switchOff(world: World, host: Host): void {
+  world.tally['switched-off'] += 1
+  stop(world, host)
+  restartLater(world, host, 1_000 + world.random.int(11_000))
+}
+
+/** Never takes a majority from the voters, or from a set that is being proposed: that would need a recovery. */
+function terminate(world: World, host: Host): void {
+  const survives = (voters: readonly Host['node'][]): boolean =>
+    members(world).filter(({ node }) => node !== host.node && voters.includes(node)).length >= majorityOf(voters.length)
+  if (!world.checks.leaves.possibleVoters().every(survives)) return
+  world.tally.terminated += 1
+  if (world.watch.newest().voters.includes(host.node)) world.tally['terminated-voter'] += 1
+  stop(world, host)
+  host.gone = true
+  world.agenda.add(world.now + world.schedule.churn!.listedMs, () => {
+    world.tally.unlisted += 1
+  })
+}
+
+function failChecks(world: World, host: Host): void {
+  const layer = world.random.pick(host.layers)!
+  if (layer.current === null) return
+  const setFaulty = (faulty: boolean): void => {
+    layer.faulty = faulty
+    world.at(host, 0, () => reportHealth(world, host, layer))
+  }
+  world.tally['checks-failed'] += 1
+  setFaulty(true)
+  world.agenda.add(world.now + 500 + world.random.int(8_000), () => setFaulty(false))
+}
+
+/** The layers give up their permit, the host hands on its vote, and a quorum read shows that it has neither. */
+function leave(world: World, host: Host): void {
+  const { broken, tally } = world
+  if (members(world).length < 2 || host.drain.view().intent !== null || host.drain.view().asking) return
+  host.member.state = 'leaving'
+  if (host.layers.some(({ machine }) => machine.view().token !== null)) tally['left-with-permit'] += 1
+  for (const layer of host.layers) {
+    layer.disrupted = false
+    if (broken !== 'permit-kept') input(world, host, layer, { type: 'leaving' })
+  }
+  const retry = (): void => world.at(host, LEAVE_RETRY_MS, attempt)
+  const attempt = (): void => {
+    if (broken === 'permit-kept' || host.layers.every(({ machine }) => machine.view().needsNoPermit)) read()
+    else retry()
+  }
+  const read = (): void =>
+    propose(world, host, null, outcome => {
+      if (outcome.type === 'no-quorum') return retry()
+      const { value } = outcome
+      look(world, host, value)
+      if (broken !== 'permit-kept' && value.permits.some(({ node }) => node === host.node)) return retry()
+      if (broken === 'vote-kept') return finishLeave(world, host, value.version)
+      if (value.voters.includes(host.node)) return handOnVote(world, host, value, retry)
+      if (value.epoch <= awaitedEpoch(world, host.member)) return retry()
+      install(world, host, value, () => finishLeave(world, host, value.version))
+    })
+  attempt()
+  world.at(host, LEAVE_TIMEOUT_MS, () => {
+    tally['leave-failed'] += 1
+    stop(world, host)
+    restartLater(world, host, 1_000)
+  })
+}
+
+function finishLeave(world: World, host: Host, version: number): void {
+  world.tally.left += 1
+  stop(world, host)
+  host.member.state = 'left'
+  host.gone = world.random.int(3) > 0
+  world.checks.leaves.left(host, version)
+  if (!host.gone) restartLater(world, host, 1_000 + world.random.int(11_000))
+}

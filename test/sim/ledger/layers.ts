@@ -1,0 +1,259 @@
+import type { PermitRequest } from '../../../daemon/rollout/layer-ledger.ts'
+import type { Millis, Plan, Statement } from '../../../protocol/index.ts'
+import {
+  createReplacement,
+  type Intent,
+  isHostPermit,
+  type LedgerAction,
+  type Permit,
+  type Refusal,
+  type ReplacementEffect,
+  type ReplacementInput,
+} from '../../../rollout/index.ts'
+import { unavailableTo } from './member-view.ts'
+import { ownPermit } from './planted.ts'
+import { propose } from './proposals.ts'
+import type { Host, Layer, World } from './types.ts'
+import { pauseFor } from './world.ts'
+
+// Runs a layer's real replacement machine, and performs its effects as daemon/rollout/layer.ts does.
+
+type Report = Extract<ReplacementEffect, { type: 'already' | 'unwell' }>
+
+const isHealthy = (world: World, host: Host, { current, faulty, repaired }: Layer): boolean =>
+  current === null || (!faulty && (repaired || world.schedule.isHealthy(current, world.all.indexOf(host))))
+
+/** Runs the layer's checks. An empty slot has none. */
+export function reportHealth(world: World, host: Host, layer: Layer): void {
+  if (layer.current === null) return
+  const passes = isHealthy(world, host, layer)
+  layer.failingSince = passes ? Number.POSITIVE_INFINITY : Math.min(layer.failingSince, world.now)
+  input(world, host, layer, { type: 'health', health: passes ? 'passing' : 'failing', reason: '' })
+}
+
+/**
+ * An operator repairs a layer that is unhealthy after a revert, and so keeps its permit, or,
+ * with churn, one that fails its checks outside a replacement.
+ */
+export function repair(world: World, host: Host, layer: Layer): void {
+  const { intent } = layer
+  const wentBack = intent?.act === 'replace' && intent.kind === 'revert' && layer.current === intent.to
+  const isIdle = intent === null && world.schedule.churn !== undefined
+  if (!(wentBack || isIdle) || isHealthy(world, host, layer)) return
+  layer.repaired = true
+  layer.faulty = false
+  world.at(host, 0, () => reportHealth(world, host, layer))
+}
+
+export function bootLayer(world: World, host: Host, layer: Layer): void {
+  const { name, current, intent } = layer
+  layer.asking = false
+  layer.reporting = false
+  layer.position = {}
+  layer.machine = createReplacement({ node: host.node, layer: name, current, intent, random: world.random })
+  reportHealth(world, host, layer)
+  input(world, host, layer, { type: 'wake' })
+}
+
+const planOf = (world: World, intent: Intent | null): Statement<Plan> | undefined =>
+  world.plan(intent?.act === 'replace' ? intent.plan : null)
+
+export function input(world: World, host: Host, layer: Layer, next: ReplacementInput): void {
+  if (next.type === 'granted' || next.type === 'not-granted') layer.asking = false
+  for (const effect of layer.machine.step(host.clock(), next)) perform(world, host, layer, effect)
+  if (!layer.asking && layer.machine.view().token === null) host.lock.end(layer.name)
+}
+
+function tallyFlip({ tally }: World, { current, intent }: Layer): void {
+  if (intent === null && current === null) tally.installed += 1
+  else tally.flip += 1
+  if (intent?.act !== 'replace' || intent.converges !== true) return
+  if (intent.failure !== null) tally['converge-failed'] += 1
+  else tally[intent.kind === 'revert' ? 'converged-back' : 'converged'] += 1
+}
+
+/** Without churn every refusal counts as a missing quorum, which makes hosts retry sooner and compete more. */
+const notGranted = ({ schedule }: World, refusal: Refusal | undefined): ReplacementInput =>
+  refusal === undefined || schedule.churn === undefined
+    ? { type: 'not-granted', refusal: 'no-quorum', reason: '' }
+    : { type: 'not-granted', refusal, reason: refusal.reason }
+
+function perform(world: World, host: Host, layer: Layer, effect: ReplacementEffect): void {
+  const { random, faulty, broken, watch, tally } = world
+  const later = (delay: number, run: () => ReplacementInput | undefined): void =>
+    world.at(host, delay, () => {
+      const result = run()
+      if (result !== undefined) input(world, host, layer, result)
+    })
+  switch (effect.type) {
+    case 'state':
+      return
+    case 'wakeAt': {
+      layer.wakes += 1
+      const mine = layer.wakes
+      return world.at(host, Math.max(0, effect.at - host.clock()), () => {
+        if (mine === layer.wakes) input(world, host, layer, { type: 'wake' })
+      })
+    }
+    case 'stage':
+      return later(random.int(100), () => ({ type: 'staged', image: effect.image }))
+    case 'ask-ready':
+      return later(1, () => ({ type: 'ready', answer: 'ok', reason: '' }))
+    case 'ask-permit':
+      return askPermit(world, host, layer, effect)
+    case 'persist-intent':
+      // Writes to one file happen in the order in which they were asked for.
+      host.intentFreeAt = Math.max(host.intentFreeAt, world.now) + random.int(5)
+      return later(host.intentFreeAt - world.now, () => {
+        if (effect.intent === null) {
+          layer.intent = null
+          return undefined
+        }
+        if (faulty && random.int(50) === 0) {
+          tally['intent-refused'] += 1
+          return { type: 'intent-not-persisted', reason: 'the disk is full' }
+        }
+        if (broken !== 'release-unbound' || effect.intent.act !== 'release') layer.intent = effect.intent
+        return { type: 'intent-persisted' }
+      })
+    case 'drain':
+      watch.drains(host, layer.intent, planOf(world, layer.intent))
+      layer.disrupted = true
+      world.onTurn?.(host, 'down')
+      // The worst moment to be stopped: it holds a permit, and is about to act on it.
+      if (faulty && random.int(30) === 0) pauseFor(world, host, 6_000 + random.int(14_000), 'pause-after-grant')
+      return later(random.int(50), () => {
+        const fails = faulty && random.int(world.schedule.harshReleases ? 1 : 12) === 0
+        if (fails) tally['drain-failed'] += 1
+        layer.hasFailedOnce ||= fails
+        return { type: 'drained', answer: fails ? 'failed' : 'ok', reason: '' }
+      })
+    case 'undrain':
+      if (broken === 'release-before-undrained') later(0, () => ({ type: 'undrained' }))
+      return later(random.int(100), () => {
+        layer.disrupted = false
+        return { type: 'undrained' }
+      })
+    case 'reread':
+      // The worst moment to be paused: the voters' answer is stale by the time that it is read.
+      if (faulty && random.int(20) === 0)
+        world.at(host, random.int(60), () => pauseFor(world, host, 6_000 + random.int(14_000), 'pause-in-reread'))
+      return reread(world, host, layer, effect.asked)
+    case 'flip': {
+      const intent = layer.intent
+      if (effect.actBy !== null && host.clock() > effect.actBy)
+        return later(0, () => ({ type: 'flip-failed', image: effect.image, why: 'late', reason: '' }))
+      if (effect.actBy !== null) watch.flips(host, intent, planOf(world, intent), world.now)
+      if (effect.actBy !== null) world.checks.targets.flips(host, layer)
+      return later(random.int(200), () => {
+        tallyFlip(world, layer)
+        layer.current = effect.image
+        layer.faulty = false
+        if (!isHealthy(world, host, layer)) tally['unhealthy-after-flip'] += 1
+        world.at(host, 20, () => reportHealth(world, host, layer))
+        return { type: 'flipped', image: effect.image }
+      })
+    }
+    case 'confirm':
+      return later(1, () => ({ type: 'confirmed', enough: true, reason: '' }))
+    case 'release': {
+      const { token, outcome } = effect
+      if (outcome === 'rolledback') layer.hasFailedOnce = true
+      // A layer that skips its step has been undrained already.
+      if (outcome !== 'skipped') layer.disrupted = false
+      world.onTurn?.(host, 'up')
+      // The worst moment to be killed: the proposal has left, and may be completed by anybody at any time.
+      if (faulty && random.int(world.schedule.harshReleases ? 1 : 4) === 0)
+        world.at(host, random.int(80), () => {
+          tally['crash-at-release'] += 1
+          host.kill()
+        })
+      if (ownPermit(world, host) !== undefined) return later(1, () => ({ type: 'released' }))
+      const action: LedgerAction = { type: 'release', node: host.node, token, outcome, reason: '', now: host.clock() }
+      return propose(world, host, action, answer => {
+        if (answer.type === 'no-quorum')
+          return input(world, host, layer, { type: 'not-released', gone: false, reason: '' })
+        const gone = !answer.value.permits.some(permit => permit.token === token)
+        input(
+          world,
+          host,
+          layer,
+          answer.type === 'committed' ? { type: 'released' } : { type: 'not-released', gone, reason: '' },
+        )
+      })
+    }
+    case 'already':
+    case 'unwell':
+      return report(world, host, layer, effect)
+    case 'retire':
+      throw new Error('no layer here is the host itself')
+    default:
+      return effect satisfies never
+  }
+}
+
+function askPermit(world: World, host: Host, layer: Layer, request: PermitRequest): void {
+  world.onTurn?.(host, 'asks')
+  const own = ownPermit(world, host)
+  if (own !== undefined) return world.at(host, 1, () => input(world, host, layer, { type: 'granted', permit: own }))
+  if (host.lock.take(layer.name) !== undefined) {
+    if (host.layers.some(other => other !== layer && other.intent !== null)) world.tally['layer-waited'] += 1
+    return world.at(host, 1, () => input(world, host, layer, notGranted(world, { refused: 'turn', reason: 'locked' })))
+  }
+  layer.asking = true
+  if (world.broken === 'turn-by-gossip')
+    return world.at(host, 1, () => input(world, host, layer, { type: 'not-granted', refusal: 'no-quorum', reason: '' }))
+  const { converges, failing } = request
+  const action = {
+    ...({ type: 'grant', node: host.node, zone: 'z', now: host.clock() } as const),
+    unavailable: failing ? [] : unavailableTo(world, host),
+    ...(converges ? { converge: layer.name } : layer.position),
+    ...(failing ? { failing } : {}),
+  }
+  if (failing) world.tally['asked-while-failing'] += 1
+  world.checks.budget.requested(host, action.now)
+  propose(world, host, action, outcome => {
+    const permit =
+      outcome.type === 'no-quorum'
+        ? undefined
+        : outcome.value.permits.find(held => held.node === host.node && !isHostPermit(held))
+    if (permit === undefined)
+      return input(world, host, layer, notGranted(world, outcome.type === 'refused' ? outcome.refusal : undefined))
+    input(world, host, layer, { type: 'granted', permit })
+  })
+}
+
+function reread(world: World, host: Host, layer: Layer, asked: Millis): void {
+  const { heard } = host
+  const own = ownPermit(world, host)
+  const token = layer.machine.view().token
+  // A planted fault: it trusts its memory instead of the register.
+  const remembered = own ?? (world.broken === 'grant-without-re-read' ? permitOf(host, layer, token) : undefined)
+  const believed =
+    remembered === undefined || heard === undefined || token === null
+      ? undefined
+      : { ...heard, permits: [{ ...remembered, token }] }
+  if (believed !== undefined)
+    return world.at(host, 1, () => input(world, host, layer, { type: 'reread', asked, value: believed }))
+  propose(world, host, null, outcome =>
+    input(world, host, layer, {
+      type: 'reread',
+      asked: world.broken === 'earlier-answers-count' ? host.clock() : asked,
+      value: outcome.type === 'committed' ? outcome.value : null,
+    }),
+  )
+}
+
+function permitOf({ node, heard, clock }: Host, { intent }: Layer, token: number | null): Permit | undefined {
+  if (token === null || intent?.act !== 'replace') return undefined
+  return { token, node, zone: 'z', kind: intent.kind, generation: heard?.generation ?? 0, since: clock() }
+}
+
+/** Sends one report at a time. The machine repeats its report with every ledger value until it is recorded. */
+function report(world: World, host: Host, layer: Layer, effect: Report): void {
+  if (layer.reporting && world.schedule.churn !== undefined) return
+  layer.reporting = true
+  propose(world, host, { ...effect, node: host.node, ...layer.position, now: host.clock() }, () => {
+    layer.reporting = false
+  })
+}

@@ -1,0 +1,85 @@
+import { createMemberDirectory, type MemberDirectory } from '../../../daemon/cluster/members/directory.ts'
+import type { Members } from '../../../daemon/cluster/members/members.ts'
+import { electorateOf } from '../../../daemon/ledger/electorate.ts'
+import { createPresence } from '../../../daemon/rollout/absences.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
+import { millis, type NodeId, type Plan } from '../../../protocol/index.ts'
+import type { Electorate, KnownPlans, LedgerValue, Presence, UnavailableMember } from '../../../rollout/index.ts'
+import type { Host, World } from './types.ts'
+
+// Stands in for the membership protocol. The daemon's own code draws its conclusions from the list that this makes.
+
+/** How long the others take to learn that a host is down or fails its checks. */
+export const DETECTION_MS = 300
+/** Shorter than in the daemon, because churn lasts for 12 s. */
+const VOTER_TIMEOUT_MS = 2_000
+const FEATURES = ['releases', 'converge']
+
+export interface MemberView {
+  readonly directory: MemberDirectory
+  readonly plans: KnownPlans
+  presence(plan: Plan): Presence
+  electorate(value: LedgerValue): Electorate
+}
+
+function statusOf(world: World, observer: Host, { node, alive, member }: Host): MemberSnapshot['status'] | undefined {
+  if (member.state === 'left') return 'left'
+  if (alive) return node === observer.node || world.reaches(node, observer.node) ? 'alive' : 'failed'
+  const downMs = world.now - member.since
+  if (downMs < DETECTION_MS) return 'alive'
+  return downMs < world.schedule.churn!.listedMs ? 'failed' : undefined
+}
+
+function snapshotOf(world: World, observer: Host, host: Host | undefined): MemberSnapshot | undefined {
+  const status = host && statusOf(world, observer, host)
+  if (host === undefined || status === undefined) return undefined
+  const knownUntil = host === observer ? world.now : world.now - DETECTION_MS
+  const layers = host.layers.map(({ name, failingSince }) => ({
+    layer: name,
+    health: failingSince <= knownUntil ? 'failing' : 'passing',
+  }))
+  const snapshot = {
+    id: host.node,
+    name: host.node,
+    group: 'web',
+    zone: 'z',
+    status,
+    since: host.member.since + observer.skew,
+    layers,
+    features: FEATURES,
+    replaces: null,
+    drained: host.drained ? {} : null,
+  }
+  return snapshot as unknown as MemberSnapshot
+}
+
+export function createMemberView(world: World, host: Host): MemberView {
+  const directory = createMemberDirectory(world.random)
+  const members = {
+    members: () => world.all.map(other => snapshotOf(world, host, other)).filter(each => each !== undefined),
+    find: (node: NodeId) => snapshotOf(world, host, world.hosts.get(node)),
+  }
+  directory.entered(members as unknown as Members)
+  const now = () => millis(world.now + host.skew)
+  const init = { directory, isRevoked: () => false, startedAt: now(), replaceAfterMs: VOTER_TIMEOUT_MS, now }
+  return {
+    directory,
+    presence: createPresence(directory, now, () => world.now),
+    electorate: value => electorateOf(init, value),
+    plans(id) {
+      const plan = world.plan(id)
+      if (plan === undefined) return undefined
+      if (world.broken === 'roster-only' && !plan.body.roster.includes(host.node)) return { plan, selects: false }
+      const matches = ([, rack]: readonly string[]) => rack === host.member.rack || world.broken === 'selector-ignored'
+      return { plan, selects: plan.body.select?.every(matches) === true }
+    },
+  }
+}
+
+/** The members that `host` reports as not serving when it asks for a permit. */
+export function unavailableTo(world: World, host: Host): readonly UnavailableMember[] {
+  if (world.schedule.churn === undefined)
+    return world.all.filter(other => other !== host && !other.alive).map(({ node }) => ({ node, zone: 'z' }))
+  const { directory } = host.member.view
+  return world.broken === 'failing-uncounted' ? directory.down('web') : directory.notServing('web', host.node)
+}
