@@ -110,11 +110,12 @@ function rosterStep(situation: Situation): Move | undefined {
   return phase === 'done' && hasBit(value.failed, index) ? failedBefore(situation, index) : undefined
 }
 
+/** The ledger records a failure by roster entry, so it does not say whether this node or a stand-in had it. */
 const failedBefore = ({ value }: Situation, index: number): Move =>
   nothing(
     hasBit(value.ok, index)
       ? `updated in generation ${value.generation}, but became unhealthy afterwards`
-      : `failed in generation ${value.generation} and rolled back to the previous image`,
+      : `failed in generation ${value.generation} and rolled back to the previous image, or a stand-in for it did`,
   )
 
 function forward(situation: Situation, index: number): Move {

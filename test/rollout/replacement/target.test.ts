@@ -129,6 +129,11 @@ describe('a converging host is held by', () => {
     expect(moveOf(ledger.roll('v2', { force: true }), 'v1')).toMatchObject(goesTo('v2'))
   })
 
+  test('the failure of its stand-in', () => {
+    const ledger = group().roll('v1').start('v2', { maxFailed: 2 }).step(OUTSIDER, 'rolledback', NODES[0]).finish()
+    expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/or a stand-in for it/))
+  })
+
   test('its own failure in the generation that completed', () => {
     const ledger = group().roll('v1').start('v2', { maxFailed: 2 }).step(NODES[0]!, 'rolledback').finish()
     expect(moveOf(ledger, 'v1', { node: NODES[0] })).toMatchObject(stays(/failed in generation 2/))
