@@ -1,11 +1,11 @@
-import { createMemberDirectory, type MemberDirectory } from '../../../daemon/cluster/members/directory.ts'
+import { createMemberDirectory } from '../../../daemon/cluster/members/directory.ts'
 import type { Members } from '../../../daemon/cluster/members/members.ts'
 import { electorateOf } from '../../../daemon/ledger/electorate.ts'
 import { createPresence } from '../../../daemon/rollout/absences.ts'
 import type { MemberSnapshot } from '../../../membership/index.ts'
-import { millis, type NodeId, type Plan } from '../../../protocol/index.ts'
-import type { Electorate, KnownPlans, LedgerValue, Presence, UnavailableMember } from '../../../rollout/index.ts'
-import type { Host, World } from './types.ts'
+import { millis, type NodeId } from '../../../protocol/index.ts'
+import type { UnavailableMember } from '../../../rollout/index.ts'
+import type { Host, MemberView, World } from './types.ts'
 
 // Stands in for the membership protocol. The daemon's own code draws its conclusions from the list that this makes.
 
@@ -14,13 +14,6 @@ export const DETECTION_MS = 300
 /** Shorter than in the daemon, because churn lasts for 12 s. */
 const VOTER_TIMEOUT_MS = 2_000
 const FEATURES = ['releases', 'converge']
-
-export interface MemberView {
-  readonly directory: MemberDirectory
-  readonly plans: KnownPlans
-  presence(plan: Plan): Presence
-  electorate(value: LedgerValue): Electorate
-}
 
 function statusOf(world: World, observer: Host, { node, alive, member }: Host): MemberSnapshot['status'] | undefined {
   if (member.state === 'left') return 'left'

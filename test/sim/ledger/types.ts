@@ -1,9 +1,18 @@
+import type { MemberDirectory } from '../../../daemon/cluster/members/directory.ts'
 import type { HostLock } from '../../../daemon/rollout/host-lock.ts'
 import type { Digest, Millis, NodeId, Plan, Random, Statement } from '../../../protocol/index.ts'
-import type { Drain, DrainIntent, Intent, LedgerValue, Replacement, VoterState } from '../../../rollout/index.ts'
+import type {
+  Drain,
+  DrainIntent,
+  Electorate,
+  Intent,
+  KnownPlans,
+  LedgerValue,
+  Presence,
+  Replacement,
+  VoterState,
+} from '../../../rollout/index.ts'
 import type { Agenda } from '../heap.ts'
-import type { ChurnChecks } from './checks/index.ts'
-import type { MemberView } from './member-view.ts'
 import type { Broken } from './planted-faults.ts'
 import type { Schedule } from './schedule.ts'
 import type { Tally } from './tally.ts'
@@ -159,4 +168,61 @@ export interface Watch {
   look(world: World): void
   /** At the end of a schedule without churn. */
   atEnd(world: World): void
+}
+
+export interface MemberView {
+  readonly directory: MemberDirectory
+  readonly plans: KnownPlans
+  presence(plan: Plan): Presence
+  electorate(value: LedgerValue): Electorate
+}
+
+export interface ChurnChecks {
+  readonly targets: TargetCheck
+  readonly budget: BudgetCheck
+  readonly leaves: LeaveCheck
+  /** Call with each committed value that is newer than all before it. */
+  committed(before: LedgerValue, value: LedgerValue): void
+}
+
+/** I8: in the end every live member runs its target or says why not, and none converges to any other image. */
+export interface TargetCheck {
+  committed(value: LedgerValue): void
+  /** A layer begins to flip under its permit. */
+  flips(host: Host, layer: Layer): void
+  /** The violation that there would be if the schedule ended now. */
+  straggler(): string | undefined
+  countOffTarget(): number
+  /** The plan made its image the target, whatever was ordered afterwards. */
+  hadCompleted(plan: Plan): boolean
+  /** Another host has taken this one's place in the newest generation. */
+  wasStoodInFor(host: Host): boolean
+}
+
+/** I9: a serving host gets no permit while K others hold one, or were known not to serve when it asked. */
+export interface BudgetCheck {
+  /** `at` is the time in the request, which the permit repeats. */
+  requested(host: Host, at: Millis): void
+  committed(before: LedgerValue, value: LedgerValue): void
+}
+
+export interface Offer {
+  readonly epoch: number
+  readonly voters: readonly NodeId[]
+  /** A member declined, so this set will not be proposed. */
+  isWithdrawn: boolean
+}
+
+/** I10: a clean leave never costs the group its quorum, and never stalls a rollout. */
+export interface LeaveCheck {
+  offered(epoch: number, voters: readonly NodeId[]): Offer
+  /** The current voters, and each set that may still succeed them. */
+  possibleVoters(): (readonly NodeId[])[]
+  /** `version` is that of the last value that the host read. */
+  left(host: Host, version: number): void
+  committed(before: LedgerValue, value: LedgerValue): void
+  /** The violation, if a rollout that is overdue waits for a host that has left. */
+  stall(value: LedgerValue, plan: Plan): string | undefined
+  /** No host has tried the plan's image, and none is left that may. Only an operator can end such a rollout. */
+  hasNobodyToTry(value: LedgerValue, plan: Plan): boolean
 }

@@ -1,14 +1,6 @@
-import type { Millis, NodeId } from '../../../../protocol/index.ts'
-import type { LedgerValue } from '../../../../rollout/index.ts'
+import type { NodeId } from '../../../../protocol/index.ts'
 import { DETECTION_MS } from '../member-view.ts'
-import type { Host, World } from '../types.ts'
-
-/** I9: a serving host gets no permit while K others hold one, or were known not to serve when it asked. */
-export interface BudgetCheck {
-  /** `at` is the time in the request, which the permit repeats. */
-  requested(host: Host, at: Millis): void
-  committed(before: LedgerValue, value: LedgerValue): void
-}
+import type { BudgetCheck, Host, World } from '../types.ts'
 
 const failingSince = ({ layers }: Host): number => Math.min(...layers.map(layer => layer.failingSince))
 

@@ -1,27 +1,6 @@
-import type { NodeId, Plan } from '../../../../protocol/index.ts'
+import type { NodeId } from '../../../../protocol/index.ts'
 import { countBits, hasBit, type LedgerValue } from '../../../../rollout/index.ts'
-import type { Host, World } from '../types.ts'
-
-interface Offer {
-  readonly epoch: number
-  readonly voters: readonly NodeId[]
-  /** A member declined, so this set will not be proposed. */
-  isWithdrawn: boolean
-}
-
-/** I10: a clean leave never costs the group its quorum, and never stalls a rollout. */
-export interface LeaveCheck {
-  offered(epoch: number, voters: readonly NodeId[]): Offer
-  /** The current voters, and each set that may still succeed them. */
-  possibleVoters(): (readonly NodeId[])[]
-  /** `version` is that of the last value that the host read. */
-  left(host: Host, version: number): void
-  committed(before: LedgerValue, value: LedgerValue): void
-  /** The violation, if a rollout that is overdue waits for a host that has left. */
-  stall(value: LedgerValue, plan: Plan): string | undefined
-  /** No host has tried the plan's image, and none is left that may. Only an operator can end such a rollout. */
-  hasNobodyToTry(value: LedgerValue, plan: Plan): boolean
-}
+import type { Host, LeaveCheck, Offer, World } from '../types.ts'
 
 export function createLeaveCheck(world: () => World): LeaveCheck {
   const offers: Offer[] = []

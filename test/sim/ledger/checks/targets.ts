@@ -1,21 +1,7 @@
 import type { Digest, Plan, RolloutPhase } from '../../../../protocol/index.ts'
 import { hasBit, type LedgerValue, PERMIT_READ_VALID_MS } from '../../../../rollout/index.ts'
 import { IMAGES } from '../fleet.ts'
-import type { Host, Layer, World } from '../types.ts'
-
-/** I8: in the end every live member runs its target or says why not, and none converges to any other image. */
-export interface TargetCheck {
-  committed(value: LedgerValue): void
-  /** A layer begins to flip under its permit. */
-  flips(host: Host, layer: Layer): void
-  /** The violation that there would be if the schedule ended now. */
-  straggler(): string | undefined
-  countOffTarget(): number
-  /** The plan made its image the target, whatever was ordered afterwards. */
-  hadCompleted(plan: Plan): boolean
-  /** Another host has taken this one's place in the newest generation. */
-  wasStoodInFor(host: Host): boolean
-}
+import type { Host, Layer, TargetCheck, World } from '../types.ts'
 
 /** A plan that has started, and how far it has got. */
 interface Rollout {
@@ -84,6 +70,7 @@ function validReasons(world: World, value: LedgerValue, host: Host, layer: Layer
     [!isBound, /does not select|binds only|no longer says/],
     [value.generation === 0, /no rollout yet/],
     [value.denied.includes(image!) || hasFailures, /has failed in this group|failure limit/],
+    [hasFailures && world.checks.targets.wasStoodInFor(host), /a stand-in for it/],
     [layer.hasFailedOnce, /retrying at|failed in generation/],
   ]
   return reasons.filter(([isTrue]) => isTrue).map(([, pattern]) => pattern)
