@@ -15,7 +15,7 @@ const violations = (seeds: number, options: Options = {}, first = 1): string[] =
 test('no schedule of faults, churn, orders and intruders breaks I1 to I10 or agreement', () => {
   expect(violations(650)).toEqual([])
   // A grant that lands after its host has left is rare, so this adds a schedule that has one.
-  expect(violations(1, {}, 1179)).toEqual([])
+  expect(violations(1, {}, 1645)).toEqual([])
   const never = Object.entries(sum).filter(([, often]) => often === 0)
   expect(never, 'the events that never happened').toEqual([])
 }, 120_000)
@@ -66,7 +66,7 @@ const CAUGHT: readonly [Broken, string, number][] = [
 ]
 const CAUGHT_WITH_CHURN: typeof CAUGHT = [
   ['roster-only', 'I8: layer', 11],
-  ['selector-ignored', 'I8: a host converges', 10],
+  ['selector-ignored', 'I8: a host converges', 21],
   ['failing-uncounted', 'I9: ', 5],
   ['vote-kept', 'I10: a clean leave', 5],
   ['permit-kept', 'I10: a host left with permit', 11],

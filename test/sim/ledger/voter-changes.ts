@@ -125,12 +125,16 @@ function useVotersOf(host: Host, first: LedgerValue | undefined): void {
   host.round = 0
 }
 
-/** A voter knows the epoch that it has installed. A host that knows no live majority asks another member. */
+/** A host learns of new voters by installing them, from a known voter or, without a live majority, from any member. */
 export function findVoters(world: World, host: Host): void {
   useVotersOf(host, host.disk?.first)
   const { voters } = host.first
-  if (seenAlive(host, voters).length >= majorityOf(voters.length)) return
-  const other = world.random.pick(world.all.filter(({ alive }) => alive))!
+  const hasMajority = seenAlive(host, voters).length >= majorityOf(voters.length)
+  if (hasMajority && (host.heard?.epoch ?? 0) <= host.first.epoch) return
+  const other = world.random.pick(
+    world.all.filter(({ alive, node }) => alive && (!hasMajority || voters.includes(node))),
+  )
+  if (other === undefined) return
   world.deliver(host, other, () => {
     const { first } = other
     world.deliver(other, host, () => useVotersOf(host, first))
