@@ -80,7 +80,12 @@ function validReasons(world: World, value: LedgerValue, host: Host, layer: Layer
 function allows(world: World, value: LedgerValue, host: Host, layer: Layer, to: Digest): boolean {
   const rollouts = rolloutsOf(world, value, layer)
   const last = rollouts.at(-1)
-  if (last === undefined || value.phase === 'paused' || isHeldByAbort(rollouts, host)) return false
+  if (last === undefined || value.phase === 'paused') return false
+  // An undo after the abort also takes its image off the hosts that its plan did not select.
+  const isUndone = rollouts
+    .slice(rollouts.findLastIndex(past => past.phase === 'aborted') + 1)
+    .some(past => ['reversing', 'rolled-back'].includes(past.phase) && past.plan.image === layer.current)
+  if (isHeldByAbort(rollouts, host) && !isUndone) return false
   const { plan, phase } = last
   if (phase === 'reversing') return to === plan.previous && (selects(plan, host) || layer.current === plan.image)
   if (phase === 'canary' || phase === 'rolling' || phase === 'soaking')
