@@ -8,6 +8,8 @@ const PURE = testsIn('protocol', 'membership', 'rollout/!(images)', 'sim')
 /** Fleets of real daemons. */
 const PROCESS = testsIn('process', 'netns', 'compat')
 
+const setupFiles = ['test/support/seed-properties.ts']
+
 /** Projects run one after the other, so that a busy simulation never starves a test that has timeouts. */
 const project = (name: string, groupOrder: number, options: ProjectConfig): { test: ProjectConfig } => ({
   test: { name, maxWorkers: 2, sequence: { groupOrder }, testTimeout: 30_000, hookTimeout: 60_000, ...options },
@@ -18,8 +20,8 @@ export default defineConfig({
     projects:
       process.env.LONG_TESTS === undefined
         ? [
-            project('pure', 0, { include: PURE, isolate: false }),
-            project('unit', 1, { include: ['test/**/*.test.ts'], exclude: [...PURE, ...PROCESS] }),
+            project('pure', 0, { include: PURE, isolate: false, setupFiles }),
+            project('unit', 1, { include: ['test/**/*.test.ts'], exclude: [...PURE, ...PROCESS], setupFiles }),
             project('process', 2, { include: PROCESS }),
           ]
         : [project('long', 0, { include: ['test/**/*.long.ts'], maxWorkers: 1 })],

@@ -95,7 +95,7 @@ export function certify(
   node: NodeId,
   now: Millis,
 ): Statement<Certificate> {
-  return sign(CERTIFICATE, token.fleet, now, { node, invite: token.invite.bytes }, [token.key])
+  return sign(CERTIFICATE, token.fleet, now, { node, invite: token.invite.bytes, signsOrders: true }, [token.key])
 }
 
 function openParts(

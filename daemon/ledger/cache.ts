@@ -1,25 +1,7 @@
 import type { Logger } from 'pino'
-import * as z from 'zod'
+import type { Millis, Plan, Random, Statement } from '../../protocol/index.ts'
 import {
-  check,
-  decode,
-  encode,
-  FleetError,
-  fields,
-  LIMITS,
-  type Millis,
-  NOTICE,
-  type NodeId,
-  type Notice,
-  nodeIdOf,
-  open,
-  type Plan,
-  type Random,
-  type Statement,
-} from '../../protocol/index.ts'
-import {
-  decodeValue,
-  encodeValue,
+  isNewer,
   isOver,
   type LedgerAction,
   type LedgerValue,
@@ -27,11 +9,10 @@ import {
   refersTo,
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
-import type { Trust } from '../cluster/trust/index.ts'
 import type { GossipVerdict, Network } from '../network/index.ts'
 import type { LedgerMembers } from './members.ts'
-import { alreadyRecoveredError } from './refusal-error.ts'
-import { isNewer, type Registers } from './registers.ts'
+import type { LedgerNews, Report } from './news.ts'
+import type { Registers } from './registers.ts'
 
 /**
  * How often a followed ledger is polled, during a rollout and otherwise. During a rollout voters read by quorum. All
@@ -39,21 +20,14 @@ import { isNewer, type Registers } from './registers.ts'
  */
 const ACTIVE_POLL_MS = 5_000
 const IDLE_POLL_MS = 60_000
-const REQUEST_TIMEOUT_MS = 5_000
-/** How many neighbours are asked at once who the voters are. */
-const DISCOVERY_FANOUT = 5
 /** Timeouts of successive reads from voters that may have been replaced. Neighbours are asked again before each. */
 const DISCOVERY_TIMEOUTS_MS = [3_000, 6_000, 12_000, 24_000]
 /** How long a proposal waits for neighbours to name the voters. */
 const PROPOSAL_DISCOVERY_MS = 1_000
 /** How many versions a notice may be ahead of the cached value and still be plausible. */
 const MAX_VERSION_JUMP = 10_000
-/** An implausible notice may reach every node, so the quorum reads that check it are spread over this time. */
+/** A doubtful notice may reach every node, so the quorum reads that check it are spread over this time. */
 const VERIFY_JITTER_MS = 10_000
-
-/** Request: a group and the asker's position in its ledger. Response: a notice of a newer value, or empty. */
-const SERVICE = 'ledger-news'
-const requestSchema = z.tuple([fields.label, fields.counter, fields.counter])
 
 /** Reads and writes the ledger of any group, and remembers the last value of each. */
 export interface GroupLedgers {
@@ -71,17 +45,16 @@ export interface GroupLedgers {
 export interface LedgerCache extends GroupLedgers {
   /** Handles a gossiped notice of a new value. */
   gossip(message: Uint8Array): GossipVerdict
-  /**
-   * The newest value that this node or any live member has. It is not cached. Throws `refused` if a member has applied
-   * a recovery that this node lacks.
-   */
-  gather(group: string, signal: AbortSignal): Promise<LedgerValue | undefined>
+  /** Caches a value that this node has from a quorum, and gossips it if it is new. */
+  announce(value: LedgerValue): void
+  /** Follows the group, and has its next poll soon and by quorum. */
+  verifySoon(group: string): void
   stop(): void
 }
 
 export interface LedgerCacheInit {
-  readonly trust: Trust
-  readonly network: Network
+  readonly network: Pick<Network, 'self'>
+  readonly news: LedgerNews
   readonly registers: Registers
   readonly members: LedgerMembers
   /** Called with each newer value, and with the last value after each poll. */
@@ -91,23 +64,19 @@ export interface LedgerCacheInit {
   readonly log: Logger
 }
 
-/** A value's position in the history of its ledger. */
-type Position = Pick<LedgerValue, 'epoch' | 'version'>
-const NO_POSITION: Position = { epoch: 0, version: 0 }
-
-/** Caches ledger values from this node's own reads and writes, and from peers' notices. */
+/** Caches ledger values from this node's own reads and writes, and from voters' notices. */
 export function createLedgerCache(init: LedgerCacheInit): LedgerCache {
-  const { trust, network, registers, members, now, random, log } = init
+  const { network, registers, members, news, now, random, log } = init
   const values = new Map<string, LedgerValue>()
   const timers = new Map<string, NodeJS.Timeout>()
   const stopping = new AbortController()
 
-  /** Groups that need a quorum read, because a peer sent an implausible notice. */
+  /** Groups that need a quorum read, because a peer sent a doubtful notice. */
   const unverified = new Set<string>()
   const verifySoon = (group: string): void => {
     if (unverified.has(group)) return
     unverified.add(group)
-    if (timers.has(group)) schedule(group)
+    schedule(group)
   }
 
   const emit = (value: LedgerValue): void => {
@@ -115,135 +84,66 @@ export function createLedgerCache(init: LedgerCacheInit): LedgerCache {
     init.onValue(value)
   }
 
-  /**
-   * Caches a value if it is new, and returns whether it was. `by` is who reported it; undefined means a quorum. Only a
-   * known voter is trusted to report a change of voters, or any member could make itself the sole voter.
-   */
-  const learn = (value: LedgerValue, by?: readonly NodeId[]): boolean => {
+  /** Caches a committed value if it is new, and returns whether it was. */
+  const learn = (value: LedgerValue): boolean => {
     const before = values.get(value.group)
     if (!registers.isKnownEra(value)) return false
-    if (before !== undefined) {
-      const ahead = value.epoch === before.epoch ? value.version - before.version : undefined
-      // A quorum's value replaces a cached one that is implausibly far ahead, which came from a false notice.
-      const isCorrection = by === undefined && ahead !== undefined && ahead < -MAX_VERSION_JUMP
-      if (!isNewer(value, before) && !isCorrection) return false
-      const isKnownEpoch = value.epoch === registers.epochStart(value.group)?.epoch
-      const isPlausible =
-        ahead === undefined ? isKnownEpoch || by?.some(node => before.voters.includes(node)) : ahead <= MAX_VERSION_JUMP
-      if (by !== undefined && isPlausible !== true) {
-        verifySoon(value.group)
-        return false
-      }
-    }
+    // A quorum's value replaces a cached one that is implausibly far ahead, which came from a false notice.
+    const isCorrection = value.epoch === before?.epoch && before.version - value.version > MAX_VERSION_JUMP
+    if (before !== undefined && !isNewer(value, before) && !isCorrection) return false
     values.set(value.group, value)
     emit(value)
     return true
   }
 
-  const noticeOf = (value: LedgerValue): Uint8Array =>
-    trust.sign(NOTICE, {
-      group: value.group,
-      epoch: value.epoch,
-      version: value.version,
-      value: encodeValue(value),
-    }).bytes
+  /**
+   * Hosts install a target and ask voters on the strength of a cached value, so only a voter's notice is cached. While a
+   * voter runs fleetd 0.1, any member may have written a value of the known epoch.
+   */
+  const isTrusted = ({ value, signer }: Report): boolean => {
+    const { voters, epoch } = registers.lastVoters(value.group)
+    if (voters.includes(signer)) return true
+    const ahead = value.version - (values.get(value.group)?.version ?? value.version)
+    const isSameEpoch = value.epoch === epoch && value.voters.join() === voters.join()
+    return voters.some(members.isOldRelease) && isSameEpoch && ahead <= MAX_VERSION_JUMP
+  }
 
-  /** Verifies a notice. Returns a gossip verdict if it is unusable. */
-  const openNotice = (
-    message: Uint8Array,
-  ): { readonly value: LedgerValue; readonly by: readonly NodeId[] } | GossipVerdict => {
-    let notice: Statement<Notice>
-    let value: LedgerValue
-    try {
-      notice = open(NOTICE, trust.demand().fleet, message)
-      value = decodeValue(notice.body.value)
-    } catch {
-      return 'reject'
+  /** Returns whether to pass the notice on. */
+  const hear = (report: Report): boolean => {
+    const { value } = report
+    const { group } = value
+    if (!members.isGroup(group) || !registers.isKnownEra(value)) return false
+    const before = values.get(group)
+    if (isTrusted(report)) {
+      news.keep(report)
+      return (before === undefined || isNewer(value, before)) && learn(value)
     }
-    // An unknown signer may be a new member, so do not penalize the sender. Nodes that know it will relay the notice.
-    if (!notice.signers.every(signer => members.isMember(nodeIdOf(signer)))) return 'ignore'
-    if (value.group !== notice.body.group || value.epoch !== notice.body.epoch || value.version !== notice.body.version)
-      return 'reject'
-    // Do not penalize the sender for a future timestamp: this host's clock may be the wrong one.
-    return notice.clock > now() + LIMITS.clockSkew ? 'ignore' : { value, by: notice.signers.map(nodeIdOf) }
+    if (before !== undefined && !isNewer(value, before)) return false
+    // A node that does not follow the group has lost track of its voters. It leaves the judgement to those that do.
+    if (timers.has(group)) verifySoon(group)
+    else values.delete(group)
+    return !timers.has(group)
   }
 
-  const handleNotice = (message: Uint8Array): GossipVerdict => {
-    const reported = openNotice(message)
-    return typeof reported === 'string' ? reported : learn(reported.value, reported.by) ? 'accept' : 'ignore'
+  const announce = (value: LedgerValue): void => {
+    if (learn(value)) news.publish(value)
   }
 
-  /** The newest value to offer peers: the cached one, or the first of the epoch that the quorum client uses. */
-  const newestKnown = (group: string): LedgerValue | undefined => {
-    const value = values.get(group)
-    const epochStart = registers.epochStart(group)
-    return epochStart === undefined || (value !== undefined && isNewer(value, epochStart)) ? value : epochStart
-  }
-
-  network.serve(SERVICE, (_from, body) => {
-    const question = check(requestSchema, decode(body, LIMITS.name * 2))
-    if (!question.success) throw new FleetError('corrupt', 'invalid ledger-news request')
-    const [group, epoch, version] = question.data
-    const value = newestKnown(group)
-    return value !== undefined && isNewer(value, { epoch, version }) ? noticeOf(value) : new Uint8Array()
-  })
-
-  const ask = async (
-    peer: NodeId,
-    group: string,
-    { epoch, version }: Position,
-    signal: AbortSignal,
-  ): Promise<LedgerValue | undefined> => {
-    const answer = await network.request(peer, SERVICE, encode([group, epoch, version]), {
-      signal: timeLimit(REQUEST_TIMEOUT_MS, signal, stopping.signal),
-      addresses: members.addresses(peer),
-    })
-    const reported = answer.byteLength > 0 ? openNotice(answer) : 'ignore'
-    return typeof reported === 'string' || reported.value.group !== group ? undefined : reported.value
-  }
-
-  const askNeighbour = async (value: LedgerValue): Promise<void> => {
-    const peer = random.pick(members.neighbours())
-    const reported = peer === undefined ? undefined : await ask(peer, value.group, value, stopping.signal)
-    if (reported !== undefined) learn(reported, [peer!])
-  }
-
-  const someOf = (nodes: readonly NodeId[]): NodeId[] => random.shuffle(nodes).slice(0, DISCOVERY_FANOUT)
-
-  /** Asks peers who the voters are. An answer may be stale, so it only directs requests and is not cached. */
-  const discoverVoters = async (
-    group: string,
-    signal: AbortSignal,
-    onFound: () => void = () => {},
-    others: readonly NodeId[] = [],
-  ): Promise<void> => {
-    const known = values.get(group) ?? NO_POSITION
-    const asked = [...new Set([...someOf(members.neighbours()), ...others])]
-    await Promise.any(
-      asked.map(async peer => {
-        const reported = await ask(peer, group, known, signal)
-        if (reported === undefined || !registers.isKnownEra(reported))
-          throw new FleetError('not-found', 'the neighbour has no usable value of this ledger')
-        const before = registers.epochStart(group)?.epoch
-        registers.useVotersOf(reported)
-        if (registers.epochStart(group)?.epoch !== before) onFound()
-      }),
-    ).catch(error => log.debug({ group, err: error }, 'no neighbour knows the current voters of the group'))
-  }
+  const discoverSoon = (group: string): void => void news.discover(group, stopping.signal)
 
   /**
-   * Reads from the last known voters, which may all have been replaced, and restarts the read if a neighbour names
-   * newer ones. Both run concurrently, because busy neighbours could use up the whole timeout. After a restart
-   * of the whole fleet only the voters know, so later attempts also ask members that are not neighbours.
+   * Reads from the last known voters, which may all have been replaced, and restarts the read if neighbours name newer
+   * ones. Both run concurrently, because busy neighbours could use up the whole timeout. After a restart of the whole
+   * fleet only the voters know, so later attempts also ask members that are not neighbours.
    */
   const readWithDiscovery = async (group: string, signal: AbortSignal): Promise<LedgerValue | null> => {
     for (const [attempt, timeoutMs] of DISCOVERY_TIMEOUTS_MS.entries()) {
       if (signal.aborted) break
       const found = new AbortController()
-      const others = attempt === 0 ? [] : [...someOf(members.alive(group)), ...someOf(members.alive())]
-      void discoverVoters(group, signal, () => found.abort(), others)
+      const discovery = news.discover(group, signal, { widely: attempt > 0, onFound: () => found.abort() })
       const value = await registers.read(group, timeLimit(timeoutMs, signal, found.signal))
       if (value !== null) return value
+      if (!found.signal.aborted) await discovery
     }
     return null
   }
@@ -252,17 +152,17 @@ export function createLedgerCache(init: LedgerCacheInit): LedgerCache {
     const needsDiscovery =
       unverified.delete(group) || values.get(group) === undefined || !registers.isMajorityAlive(group)
     const value = await (needsDiscovery ? readWithDiscovery(group, signal) : registers.read(group, signal))
-    if (value !== null) learn(value)
     // The voters may have been replaced. Find out for the next read.
-    else void discoverVoters(group, stopping.signal)
+    if (value === null) discoverSoon(group)
+    // A voter gossips what is new to it, since the writer may have crashed before doing so.
+    else if (value.voters.includes(network.self) && values.has(group)) announce(value)
+    else learn(value)
     return value
   }
 
-  /** Gossips a newer value that the read finds, since its writer may have crashed before doing so. */
-  const readAndGossip = async (group: string, signal: AbortSignal): Promise<void> => {
-    const before = values.get(group)
-    const value = await read(group, signal)
-    if (value !== null && value !== before && value === values.get(group)) network.publish('rollouts', noticeOf(value))
+  const askNeighbour = async (known: LedgerValue): Promise<void> => {
+    const report = await news.askNeighbour(known, stopping.signal)
+    if (report !== undefined) hear(report)
   }
 
   const schedule = (group: string): void => {
@@ -288,7 +188,7 @@ export function createLedgerCache(init: LedgerCacheInit): LedgerCache {
             ? read(group, signal)
             : quiet || !value.voters.includes(network.self)
               ? askNeighbour(value)
-              : readAndGossip(group, signal)
+              : read(group, signal)
         polled
           .catch(error => log.debug({ group, err: error }, 'failed to poll the ledger'))
           .finally(() => {
@@ -301,20 +201,14 @@ export function createLedgerCache(init: LedgerCacheInit): LedgerCache {
     )
   }
 
-  // A new voter must follow the ledger even if the notice of the change never arrives.
-  registers.onInstalled(({ group, epoch }) => {
-    if ((values.get(group)?.epoch ?? 0) >= epoch) return
-    verifySoon(group)
-    if (!timers.has(group)) schedule(group)
-  })
-
   return {
     known: group => values.get(group),
     isCurrent: ({ id, body }) => values.has(body.group) && refersTo(values.get(body.group)!, id),
     read,
     async propose(group, action, signal) {
       const began = now()
-      if (values.get(group) === undefined) await discoverVoters(group, timeLimit(PROPOSAL_DISCOVERY_MS, signal))
+      if (values.get(group) === undefined) await news.discover(group, timeLimit(PROPOSAL_DISCOVERY_MS, signal))
+      const mayHaveWritten = registers.lastVoters(group).voters.includes(network.self)
       const answer = await registers.propose(group, action, signal)
       log.debug(
         {
@@ -327,29 +221,23 @@ export function createLedgerCache(init: LedgerCacheInit): LedgerCache {
         'ledger proposal finished',
       )
       if (answer.type === 'no-quorum') {
-        void discoverVoters(group, stopping.signal)
+        discoverSoon(group)
         return answer
       }
-      if (learn(answer.value) && answer.type === 'committed') network.publish('rollouts', noticeOf(answer.value))
+      // A newer voter gossips what it commits for others. Anything else may have been written from here.
+      const wasWrittenHere =
+        answer.type === 'committed' && (mayHaveWritten || answer.value.voters.some(members.isOldRelease))
+      if (wasWrittenHere) announce(answer.value)
+      else learn(answer.value)
       if (timers.has(group)) schedule(group)
       return answer
     },
-    gossip: handleNotice,
-    async gather(group, signal) {
-      const known = newestKnown(group)
-      const asked = members.alive()
-      const answers = await Promise.all(
-        asked.map(async peer => {
-          const reported = await ask(peer, group, known ?? NO_POSITION, signal).catch(() => undefined)
-          if (reported !== undefined && !registers.isKnownEra(reported)) throw alreadyRecoveredError(group, peer)
-          return reported
-        }),
-      )
-      return answers.reduce(
-        (newest, value) => (value === undefined || (newest !== undefined && !isNewer(value, newest)) ? newest : value),
-        known,
-      )
+    gossip(message) {
+      const report = news.open(message)
+      return typeof report === 'string' ? report : hear(report) ? 'accept' : 'ignore'
     },
+    announce,
+    verifySoon,
     follow(group) {
       if (timers.has(group)) return false
       schedule(group)

@@ -2,13 +2,14 @@ import { encodeDocument } from '../../protocol/index.ts'
 import type { LedgerValue } from '../../rollout/index.ts'
 import { createListeners } from '../base/listeners.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
-import { createLedgerCache, type GroupLedgers, type LedgerCache } from './cache.ts'
+import { createAskerCheck } from './askers.ts'
+import type { GroupLedgers } from './cache.ts'
+import { createGroupLedgerParts, type GroupLedgerParts } from './group-ledgers.ts'
 import { createHostLedger, type HostLedger } from './local.ts'
 import { ledgerMembersOf } from './members.ts'
 import { createPlanValidator, type PlanValidator } from './plan-validator.ts'
 import { createPlans, type Plans } from './plans.ts'
 import { createRecoveries, type Recoveries } from './recovery.ts'
-import { createRegisters } from './registers.ts'
 import { createVoterReport, type VoterReport } from './voter-report.ts'
 import { createVoterUpkeep, type VoterUpkeep } from './voters.ts'
 
@@ -46,13 +47,11 @@ export function createLedger(node: NodeContext, holdsPermit: () => boolean, vote
     isNeeded: plan => directory.members() === undefined || cache.isCurrent(plan),
   })
   const members = ledgerMembersOf(node, plans)
-  const registers = createRegisters({
-    ...{ network, trust, members, validator, now, latest, random, log },
-    store: node.dataDir.ledger,
-    plans: { get: plans.get, isCurrent: plan => cache.isCurrent(plan) },
-  })
-  const cache: LedgerCache = createLedgerCache({
-    ...{ network, trust, members, registers, now, random, log },
+  const { registers, news, cache }: GroupLedgerParts = createGroupLedgerParts({
+    ...{ network, trust, members, plans, validator, now, latest, random, log },
+    dataDir: node.dataDir,
+    checkAsker: createAskerCheck(node, plans),
+    hasHadPeers: async () => (await node.dataDir.peers.load().catch(() => [])).length > 0,
     onValue: values.emit,
   })
   const host: HostLedger = createHostLedger(node, { groups: cache, plans, validator, holdsPermit })
@@ -72,8 +71,8 @@ export function createLedger(node: NodeContext, holdsPermit: () => boolean, vote
     plans,
     validator,
     voters: createVoterUpkeep(node, { registers, groups: cache, members, replaceAfterMs: voterTimeoutMs }),
-    reportVoters: createVoterReport(node, { registers, cache, isLocal: () => host.local() !== undefined }),
-    recoveries: createRecoveries(node, registers, cache, plans),
+    reportVoters: createVoterReport(node, { registers, cache, news, isLocal: () => host.local() !== undefined }),
+    recoveries: createRecoveries(node, registers, news, plans),
     async start(group) {
       await host.start()
       cache.follow(group)

@@ -1,4 +1,4 @@
-import type { Address, Feature, NodeId } from '../../protocol/index.ts'
+import type { Address, NodeId } from '../../protocol/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Plans } from './plans.ts'
 
@@ -6,7 +6,10 @@ import type { Plans } from './plans.ts'
 export interface LedgerMembers {
   addresses(node: NodeId): readonly Address[]
   isAlive(node: NodeId): boolean
-  hasFeature(node: NodeId, feature: Feature): boolean
+  /** Whether the node is listed and runs fleetd 0.1. */
+  isOldRelease(node: NodeId): boolean
+  /** Whether the node is listed as failed or left. */
+  isDown(node: NodeId): boolean
   /** Whether the node is this one or a known member. */
   isMember(node: NodeId): boolean
   /** Whether the group has members or plans, or a policy names voters for it. */
@@ -23,7 +26,8 @@ export const ledgerMembersOf = (
 ): LedgerMembers => ({
   addresses: node => directory.find(node)?.addresses ?? [],
   isAlive: node => directory.find(node)?.status === 'alive',
-  hasFeature: (node, feature) => directory.find(node)?.features.includes(feature) === true,
+  isOldRelease: node => directory.find(node)?.features.includes('signed-orders') === false,
+  isDown: node => ['failed', 'left'].includes(directory.find(node)?.status ?? ''),
   isMember: node => node === network.self || directory.knows(node),
   isGroup: group =>
     plans.of(group).length > 0 ||

@@ -13,9 +13,10 @@ import {
 import { draftRecovery, fillVoters, type LedgerValue, majorityOf } from '../../rollout/index.ts'
 import type { MemberLookup } from '../cluster/members/lookup.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
-import type { LedgerCache } from './cache.ts'
+import type { LedgerNews } from './news.ts'
 import type { Plans } from './plans.ts'
-import type { Registers, VoterSurvey } from './registers.ts'
+import type { Registers } from './registers.ts'
+import type { VoterSurvey } from './survey.ts'
 
 /** A recovery picks its epoch at random from this many, so that two independent recoveries do not collide. */
 const EPOCH_CHOICES = 500_000
@@ -33,12 +34,12 @@ export interface Recoveries {
 export function createRecoveries(
   node: NodeContext,
   registers: Registers,
-  cache: LedgerCache,
+  news: Pick<LedgerNews, 'gather'>,
   plans: Plans,
 ): Recoveries {
   const { trust, directory, documents, audit, now, random } = node
   const survey = async (group: string, signal: AbortSignal): Promise<VoterSurvey> =>
-    registers.survey(group, await cache.gather(group, signal), signal)
+    registers.survey(group, await news.gather(group, signal), signal)
 
   function accept({ id, body, signers }: Statement<Recovery>): void {
     if (!registers.acceptRecovery(body)) return

@@ -20,41 +20,48 @@ import {
   createLedgerClient,
   createVoter,
   decodeReply,
-  decodeRequest,
-  encodeReply,
   encodeRequest,
   genesis,
+  isNewer,
   type LedgerAction,
   type LedgerClient,
   type LedgerValue,
   majorityOf,
+  type Proposal,
   type ProposerOutcome,
   recovered,
   type VoterReply,
   type VoterRequest,
-  type VoterStore,
 } from '../../rollout/index.ts'
-import { createListeners } from '../base/listeners.ts'
+import type { DataDir } from '../base/state/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { Trust } from '../cluster/trust/index.ts'
 import type { Network } from '../network/index.ts'
+import type { CheckAsker } from './askers.ts'
 import { createForwarder } from './forwarder.ts'
 import type { LedgerMembers } from './members.ts'
+import { createOwnVoter, type OwnVoterInit } from './own-voter.ts'
 import type { PlanValidator } from './plan-validator.ts'
-import { alreadyRecoveredError } from './refusal-error.ts'
+import { createProposalServer } from './proposal-server.ts'
+import { surveyVoters, type VoterSurvey } from './survey.ts'
+import { serveVoter, VOTER_SERVICE } from './voter-server.ts'
+import { createVoterStore } from './voter-store.ts'
 
-const SERVICE = 'ledger'
 const REQUEST_TIMEOUT_MS = 2_000
+/** How often a proposal follows the ledger to other voters. */
+const MAX_MOVES = 3
 
 /** The CASPaxos register of each group: this node's voter, and a client that reaches a majority of the voters. */
 export interface Registers {
   propose(group: string, action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome>
   /** A quorum read. Null if too few voters answer. */
   read(group: string, signal: AbortSignal): Promise<LedgerValue | null>
-  /** Sends future requests to the voters that this value names, if its epoch is newer. */
-  useVotersOf(value: LedgerValue): void
+  /** Sends future requests to the voters that this value names, if its epoch is newer. Hearsay may be untrue. */
+  useVotersOf(value: LedgerValue, source?: 'hearsay'): void
+  /** The voters that requests go to, and their epoch. Empty if no policy names voters for the group. */
+  lastVoters(group: string): Pick<LedgerValue, 'voters' | 'epoch'>
   /** The first value of the epoch whose voters are asked. Undefined while those are the policy's genesis voters. */
-  epochStart(group: string): LedgerValue | undefined
+  epochStart(group: string, only?: 'verified'): LedgerValue | undefined
   /** Loads this node's stored voter state, and returns the groups that it votes or voted for. */
   restore(): Promise<readonly string[]>
   /** The groups whose last known voters include this node, among `groups` and those that it has used. */
@@ -65,8 +72,6 @@ export interface Registers {
   probe(node: NodeId, group: string, signal: AbortSignal): Promise<void>
   /** Gives a committed value to each live voter that it names and that lacks its epoch. Failures are only logged. */
   install(value: LedgerValue, signal: AbortSignal): Promise<void>
-  /** The listener is called when a peer has made this node a voter of an epoch. */
-  onInstalled(listener: (first: LedgerValue) => void): void
   /** Applies an operator's recovery, which must be stored already. False if it is not new. */
   acceptRecovery(recovery: Recovery): boolean
   /** Each recovery begins an era. A value of a later era is unusable until this node has stored that recovery. */
@@ -76,14 +81,6 @@ export interface Registers {
    * `refused` if a voter has applied a recovery that this node lacks.
    */
   survey(group: string, heard: LedgerValue | undefined, signal: AbortSignal): Promise<VoterSurvey>
-}
-
-/** What the surviving nodes know of a group's ledger. */
-export interface VoterSurvey {
-  /** The newest value that any node has. */
-  readonly newest: LedgerValue
-  /** The voters and designated successors of that value that did not answer, each with its error. */
-  readonly silent: ReadonlyMap<NodeId, string>
 }
 
 /** Throws `refused` if no policy names voters for the group. */
@@ -97,7 +94,16 @@ function genesisVoters(authority: Authority, group: string): readonly NodeId[] {
 export interface RegistersInit {
   readonly network: Network
   readonly trust: Trust
-  readonly store: VoterStore
+  readonly dataDir: Pick<DataDir, 'ledger' | 'readFile' | 'writeDurably'>
+  readonly checkAsker: CheckAsker
+  /** What the cache, which is built on these registers, does for them. */
+  readonly cache: Pick<OwnVoterInit, 'witness'> & {
+    read(group: string, signal: AbortSignal): Promise<unknown>
+    /** This node has committed a value for another. */
+    announce(value: LedgerValue): void
+    /** Has a quorum read made soon, because this node was made a voter or has lost its state. */
+    verifySoon(group: string): void
+  }
   readonly members: LedgerMembers
   readonly plans: {
     get(id: Digest): Statement<Plan> | undefined
@@ -113,158 +119,150 @@ export interface RegistersInit {
 }
 
 export function createRegisters(init: RegistersInit): Registers {
-  const { network, trust, members, plans, validator, random, now, log } = init
+  const { network, trust, members, plans, validator, cache, random, now, log } = init
+  const { self } = network
   const clients = new Map<string, LedgerClient>()
   const recoveries = new Map<string, LedgerValue>()
-  const installs = createListeners<[LedgerValue]>()
   const isKnownEra = ({ group, epoch }: LedgerValue): boolean =>
     eraOf(epoch) <= eraOf(recoveries.get(group)?.epoch ?? 0)
   const votersOf = (group: string): readonly NodeId[] => genesisVoters(trust.demand(), group)
-  const voter = createVoter(
-    {
-      self: network.self,
-      plan: plans.get,
-      genesisVoters: votersOf,
-      planRejection: plan => validator.checkStart(plan)?.reason,
-      now: init.latest,
-      recovered: group => recoveries.get(group),
-    },
-    {
-      ...init.store,
-      async save(group, state) {
-        try {
-          await init.store.save(group, state)
-        } catch (error) {
-          // After a failed write the voter cannot know which Paxos promises are durable (rollout/ledger/voter.ts).
-          init.log.error(
-            { err: error, group },
-            `failed to store the voter state of group ${group}; this node stops voting until fleetd is restarted`,
-          )
-          throw error
-        }
-      },
-    },
-    // A stored plan's signers were authorized when it was accepted. The operators may have changed since.
-    bytes => open(PLAN, trust.demand().fleet, bytes),
-  )
-  const openProposedPlan = (bytes: Uint8Array): Statement<Plan> => {
-    try {
-      return openSentPlan(trust.demand(), bytes, plans.isCurrent)
-    } catch (error) {
-      validator.auditForged(bytes, toFleetError(error))
-      throw error
-    }
+  /** In fleetd 0.1 every member is a proposer, and its voters do not propose everything for others. */
+  const mayWrite = (voters: readonly NodeId[]): boolean => voters.includes(self) || voters.some(members.isOldRelease)
+  // A stored plan's signers were authorized when it was accepted. The operators may have changed since.
+  const openStoredPlan = (bytes: Uint8Array): Statement<Plan> => open(PLAN, trust.demand().fleet, bytes)
+  const store = createVoterStore(init.dataDir, openStoredPlan, log)
+  const context = {
+    self,
+    plan: plans.get,
+    genesisVoters: votersOf,
+    planRejection: (plan: Statement<Plan>) => validator.checkStart(plan)?.reason,
+    now: init.latest,
+    recovered: (group: string) => recoveries.get(group),
   }
-  network.serve(SERVICE, async (from, body) => {
-    const request = decodeRequest(body, openProposedPlan)
-    // Voter state is never deleted, so do not let a peer create it for made-up groups.
-    if (request.type === 'install' && !members.isGroup(request.group)) {
-      log.warn({ from, group: request.group }, `refused node ${from}'s request to vote for an unknown group`)
-      throw new FleetError('refused', `unknown group ${request.group}: it has no members, and no policy names it`)
-    }
-    const reply = await voter.answer(request)
-    if (request.type === 'install' && reply.type === 'installed') {
-      // The sender may be a voter that leaves before its notice of the change arrives.
-      if (lastVoters(request.group).includes(from)) client(request.group).believe(request.first)
-      installs.emit(request.first)
-    }
-    return encodeReply(reply)
+  const voter = createOwnVoter({
+    ...{ self, store, members, ask, log },
+    voter: createVoter(context, store, openStoredPlan),
+    witness: cache.witness,
+    onMoved: first => client(first.group).believe(first),
+    votersOf: group => lastVoters(group).voters,
   })
+  const forward = createForwarder({ network, members, mayWrite, now })
 
-  const askAnyEra = async (to: NodeId, request: VoterRequest, signal: AbortSignal): Promise<VoterReply> => {
-    if (to === network.self) return voter.answer(request)
-    const bounded = timeLimit(REQUEST_TIMEOUT_MS, signal)
-    const body = encodeRequest(request)
-    return decodeReply(await network.request(to, SERVICE, body, { signal: bounded, addresses: members.addresses(to) }))
+  async function askAnyEra(to: NodeId, request: VoterRequest, signal: AbortSignal): Promise<VoterReply> {
+    if (to === self) return voter.answer(request)
+    const options = { signal: timeLimit(REQUEST_TIMEOUT_MS, signal), addresses: members.addresses(to) }
+    return decodeReply(await network.request(to, VOTER_SERVICE, encodeRequest(request), options))
   }
-  const ask = async (to: NodeId, request: VoterRequest, signal: AbortSignal): Promise<VoterReply> => {
+
+  async function ask(to: NodeId, request: VoterRequest, signal: AbortSignal): Promise<VoterReply> {
     const reply = await askAnyEra(to, request, signal)
     if (reply.type === 'moved' && !isKnownEra(reply.first))
       throw new FleetError('unavailable', 'the voter has applied a ledger recovery that this node has not received yet')
     return reply
   }
 
-  const client = (group: string): LedgerClient => {
+  function client(group: string): LedgerClient {
     let known = clients.get(group)
     if (known === undefined) {
-      known = createLedgerClient({
-        self: network.self,
-        genesis: genesis(group, votersOf(group)),
-        plan: plans.get,
-        random,
-        now,
-        send: ask,
-      })
-      const first = recoveries.get(group)
-      if (first !== undefined) known.believe(first)
+      const first = genesis(group, votersOf(group))
+      known = createLedgerClient({ self, genesis: first, plan: plans.get, send: ask, mayWrite, random, now })
+      known.believe(recoveries.get(group) ?? first)
       clients.set(group, known)
     }
     return known
   }
 
-  /** Empty if no policy names voters for the group. */
-  const lastVoters = (group: string): readonly NodeId[] => {
+  function lastVoters(group: string): Pick<LedgerValue, 'voters' | 'epoch'> {
     const authority = trust.authority()
     const first = clients.get(group)?.believed() ?? recoveries.get(group)
-    return first?.voters ?? (authority && genesisVotersOf(authority, group)) ?? []
+    return first ?? { epoch: 1, voters: (authority && genesisVotersOf(authority, group)) ?? [] }
   }
 
-  const forwarder = createForwarder({
-    network,
-    isAlive: members.isAlive,
-    hasFeature: members.hasFeature,
-    addresses: members.addresses,
-    votesFor: async group => (await voter.recall(group)) !== null,
-    propose: (group, action, signal) => client(group).propose(action, signal),
-    planOf: ({ plan: id }) => (id === null ? undefined : plans.get(id)?.body),
-    now,
-  })
-  /** Undefined if this node must propose by itself, which includes an answer from an era that it does not know. */
-  const forward = async (
-    group: string,
-    action: LedgerAction,
-    signal: AbortSignal,
-  ): Promise<ProposerOutcome | undefined> => {
-    const outcome = await forwarder.propose(client(group).believed(), action, signal)
-    return outcome === undefined || outcome.type === 'no-quorum' || isKnownEra(outcome.value) ? outcome : undefined
+  function useVotersOf(value: LedgerValue, source?: 'hearsay'): void {
+    if (!isKnownEra(value)) return
+    const { group } = value
+    client(group).believe(value, source)
+    if (source === undefined)
+      voter.reconcile(value).catch(error => log.debug({ group, err: error }, 'failed to update the voter state'))
   }
+
+  const runHere = ({ group, action }: Proposal, signal: AbortSignal): Promise<ProposerOutcome> =>
+    action === null ? client(group).read(signal) : client(group).propose(action, signal)
+
+  /** A read needs a voter's help only if the voters differ. A proposal made here at least finds where the ledger moved. */
+  async function run({ group, action }: Proposal, signal: AbortSignal): Promise<ProposerOutcome> {
+    for (let moves = 0; ; moves++) {
+      const { epoch } = client(group).believed()
+      const read = action === null ? await runHere({ group, action }, signal) : undefined
+      const believed = client(group).believed()
+      if (read !== undefined && (read.type !== 'no-quorum' || signal.aborted)) return read
+      const { outcome, error } = await forward(believed, action, signal)
+      if (outcome !== undefined && (outcome.type === 'no-quorum' || isKnownEra(outcome.value))) return outcome
+      const own = read ?? (await runHere({ group, action }, signal))
+      if (own.type !== 'no-quorum') return own
+      if (client(group).believed().epoch === epoch || moves === MAX_MOVES || signal.aborted)
+        return error === undefined || read !== undefined || mayWrite(believed.voters) ? own : { ...own, reason: error }
+    }
+  }
+
+  serveVoter({
+    ...{ network, voter, members, now, log },
+    proposeFor: createProposalServer({
+      ...{ self, now },
+      checkAsker: init.checkAsker,
+      votersOf: async group => (await voter.recall(group))?.first.voters ?? lastVoters(group).voters,
+      async run(proposal, signal) {
+        const outcome = await runHere(proposal, signal)
+        if (outcome.type !== 'no-quorum') cache.announce(outcome.value)
+        return outcome
+      },
+      planOf: ({ plan: id }) => (id === null ? undefined : plans.get(id)?.body),
+    }),
+    openPlan(bytes) {
+      try {
+        return openSentPlan(trust.demand(), bytes, plans.isCurrent)
+      } catch (error) {
+        validator.auditForged(bytes, toFleetError(error))
+        throw error
+      }
+    },
+    verifiedVoters: group => (members.isGroup(group) ? client(group).verified().voters : []),
+    read: cache.read,
+    onInstalled(first) {
+      client(first.group).believe(first)
+      cache.verifySoon(first.group)
+    },
+  })
 
   return {
-    propose: async (group, action, signal) =>
-      (await forward(group, action, signal)) ?? client(group).propose(action, signal),
+    propose: (group, action, signal) => run({ group, action }, signal),
     async read(group, signal) {
-      const outcome = await client(group).read(signal)
+      const outcome = await run({ group, action: null }, signal)
       return outcome.type === 'committed' ? outcome.value : null
     },
     votedGroups: groups =>
-      [...new Set([...groups, ...clients.keys()])].filter(group => lastVoters(group).includes(network.self)),
+      [...new Set([...groups, ...clients.keys()])].filter(group => lastVoters(group).voters.includes(self)),
     isMajorityAlive(group) {
-      const voters = lastVoters(group)
+      const { voters } = lastVoters(group)
       return voters.filter(members.isAlive).length >= majorityOf(voters.length)
     },
-    probe: async (to, group, signal) => void (await ask(to, { type: 'read', group, epoch: 1 }, signal)),
+    probe: async (to, group, signal) => void (await ask(to, { type: 'read', group, epoch: 1, peek: true }, signal)),
     async install(first, signal) {
       const { group } = first
-      await Promise.all(
-        first.voters
-          .filter(members.isAlive)
-          .map(to =>
-            ask(to, { type: 'install', group, first }, signal).catch(error =>
-              log.debug({ group, voter: to, err: error }, 'failed to give the ledger to a new voter'),
-            ),
-          ),
-      )
+      const install = (to: NodeId) =>
+        ask(to, { type: 'install', group, first }, signal).catch(error =>
+          log.debug({ group, voter: to, err: error }, 'failed to give the ledger to a new voter'),
+        )
+      await Promise.all(first.voters.filter(members.isAlive).map(install))
     },
-    onInstalled: installs.subscribe,
-    useVotersOf(value) {
-      if (isKnownEra(value)) client(value.group).believe(value)
-    },
-    epochStart(group) {
-      const first = clients.get(group)?.believed()
+    useVotersOf,
+    lastVoters,
+    epochStart(group, only) {
+      const first = only === 'verified' ? clients.get(group)?.verified() : clients.get(group)?.believed()
       return first === undefined || first.epoch === 1 ? undefined : first
     },
     async restore() {
-      const groups = await init.store.groups()
+      const groups = await store.groups()
       for (const group of groups) {
         try {
           // Use only the epoch. The stored value may not have been committed, which only a quorum can tell.
@@ -286,34 +284,11 @@ export function createRegisters(init: RegistersInit): Registers {
     },
     async survey(group, heard, signal) {
       const kept = await voter.recall(group).catch(() => null)
-      let newest = genesis(group, votersOf(group))
-      for (const value of [heard, clients.get(group)?.believed(), kept?.value, recoveries.get(group)])
-        if (value !== undefined && isKnownEra(value) && isNewer(value, newest)) newest = value
-      // A voter in a newer epoch names other voters, which must be asked too.
-      for (;;) {
-        const { epoch, voters, successors } = newest
-        const asked = new Map([
-          ...(successors ?? []).map(to => [to, epoch + 1] as const),
-          ...voters.map(to => [to, epoch] as const),
-        ])
-        const silent = new Map<NodeId, string>()
-        await Promise.all(
-          [...asked].map(async ([to, of]) => {
-            const reply = await askAnyEra(to, { type: 'read', group, epoch: of }, signal).catch(error => {
-              silent.set(to, toFleetError(error).message)
-            })
-            const value = reply?.type === 'state' ? reply.value : reply?.type === 'moved' ? reply.first : newest
-            if (!isKnownEra(value)) throw alreadyRecoveredError(group, to)
-            if (isNewer(value, newest)) newest = value
-          }),
-        )
-        if (newest.epoch === epoch && (newest.successors === null || successors !== null)) return { newest, silent }
-      }
+      const known = [heard, clients.get(group)?.believed(), kept?.value, recoveries.get(group)].filter(
+        value => value !== undefined && isKnownEra(value),
+      )
+      const newest = known.reduce((a, b) => (isNewer(b!, a!) ? b : a), genesis(group, votersOf(group)))!
+      return surveyVoters(newest, { ask: askAnyEra, isKnownEra }, signal)
     },
   }
 }
-
-type Position = Pick<LedgerValue, 'epoch' | 'version'>
-
-export const isNewer = (a: Position, b: Position): boolean =>
-  a.epoch !== b.epoch ? a.epoch > b.epoch : a.version > b.version

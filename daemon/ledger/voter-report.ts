@@ -3,6 +3,7 @@ import { type GroupVoters, genesisVotersOf, type NodeId } from '../../protocol/i
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { LedgerCache } from './cache.ts'
+import type { LedgerNews } from './news.ts'
 import { decidingVoters, isLost } from './recovery.ts'
 import type { Registers } from './registers.ts'
 
@@ -22,15 +23,20 @@ export type VoterReport = (query: VoterQuery, signal: AbortSignal) => Promise<Gr
 
 export function createVoterReport(
   { directory, trust, labels }: NodeContext,
-  { registers, cache, isLocal }: { registers: Registers; cache: LedgerCache; isLocal: () => boolean },
+  {
+    registers,
+    cache,
+    news,
+    isLocal,
+  }: { registers: Registers; cache: LedgerCache; news: LedgerNews; isLocal: () => boolean },
 ): VoterReport {
   const nameOf = (node: NodeId): string => directory.find(node)?.name ?? node
 
   async function reportOn(group: string, onlyLost: boolean, signal: AbortSignal): Promise<GroupVoters[]> {
     const read = await cache.read(group, timeLimit(STEP_TIMEOUT_MS, signal))
     if (read !== null && onlyLost) return []
-    const heard = read ?? (await cache.gather(group, timeLimit(STEP_TIMEOUT_MS, signal)))
-    if (heard !== undefined) registers.useVotersOf(heard)
+    const heard = read ?? (await news.gather(group, timeLimit(STEP_TIMEOUT_MS, signal)))
+    if (heard !== undefined) registers.useVotersOf(heard, 'hearsay')
     const survey = await registers.survey(group, heard, signal)
     const hasMajority = read !== null || !isLost(survey)
     if (hasMajority && onlyLost) return []

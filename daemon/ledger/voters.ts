@@ -45,6 +45,9 @@ interface Upkeep extends HandOffInit, Pick<NodeContext, 'now'> {
   readonly groups: GroupLedgers
   /** When this node will propose the change that a group needs. Infinite while it does. */
   readonly dueAt: Map<string, number>
+  /** Since when this node has been unable to vote for a group, as after a failed disk write. */
+  readonly unableSince: Map<string, number>
+  readonly registers: Registers
 }
 
 export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): VoterUpkeep {
@@ -67,6 +70,7 @@ export function createVoterUpkeep(node: NodeContext, init: VoterUpkeepInit): Vot
     now,
     log,
     dueAt: new Map(),
+    unableSince: new Map(),
   }
   let timer: NodeJS.Timeout | undefined
   let left: Promise<readonly KeptVote[]> | undefined
@@ -113,7 +117,7 @@ function reconcile(upkeep: Upkeep, group: string): void {
   groups.follow(group)
   const value = groups.known(group)
   if (value === undefined || dueAt.get(group) === Number.POSITIVE_INFINITY) return
-  const electorate = upkeep.electorate(value)
+  const electorate = withoutSelfIfUnable(upkeep, upkeep.electorate(value))
   if (!value.voters.includes(self) || nextVoters(electorate) === undefined) return void dueAt.delete(group)
   const isHere = (voter: NodeId): boolean => electorate.candidates.some(({ node, here }) => here && node === voter)
   const turn = value.voters.slice(0, value.voters.indexOf(self)).filter(isHere).length
@@ -123,6 +127,17 @@ function reconcile(upkeep: Upkeep, group: string): void {
   void change(upkeep, value, electorate)
     .catch(error => log.debug({ group, err: error }, 'failed to change the voters'))
     .then(() => (groups.known(group)?.epoch === value.epoch ? dueAt.set(group, now() + RETRY_MS) : dueAt.delete(group)))
+}
+
+/** The other voters see this node alive, so it is for this one to give up a seat that it cannot fill. */
+function withoutSelfIfUnable({ self, registers, unableSince, now }: Upkeep, electorate: Electorate): Electorate {
+  const { group, replaceAfterMs } = electorate
+  registers.probe(self, group, timeLimit(RECONCILE_INTERVAL_MS)).then(
+    () => unableSince.delete(group),
+    () => unableSince.set(group, unableSince.get(group) ?? now()),
+  )
+  if (now() - (unableSince.get(group) ?? now()) < replaceAfterMs / 4) return electorate
+  return { ...electorate, isGone: node => node === self || electorate.isGone(node) }
 }
 
 async function change(upkeep: Upkeep, { group, epoch }: LedgerValue, electorate: Electorate): Promise<void> {

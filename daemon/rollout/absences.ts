@@ -2,7 +2,7 @@ import type { MemberSnapshot } from '../../membership/index.ts'
 import type { Millis, NodeId, Plan } from '../../protocol/index.ts'
 import type { Presence } from '../../rollout/index.ts'
 import type { MemberDirectory } from '../cluster/members/directory.ts'
-import { predecessors } from './predecessors.ts'
+import { predecessors } from '../cluster/members/predecessors.ts'
 
 /** How long after its start a daemon may not have heard of every member yet. */
 const SYNC_MS = 10_000

@@ -4,7 +4,7 @@ import type { NodeContext } from '../cluster/node-context.ts'
 import type { Driver } from '../host/drivers/index.ts'
 import type { Ledger } from '../ledger/index.ts'
 import { askForConfirmation } from './confirmation.ts'
-import type { RosterPosition } from './predecessors.ts'
+import type { RosterPosition } from './roster-position.ts'
 
 /** What one layer needs from the other members. */
 export interface LayerMembers {

@@ -1,4 +1,4 @@
-import type { Digest, Plan } from '../../protocol/index.ts'
+import type { Digest, NodeId, Plan, Statement } from '../../protocol/index.ts'
 import { generationsOf, isHostPermit, type LedgerValue, skippable, vacantSeat } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
@@ -10,7 +10,7 @@ import type { HostLock } from './host-lock.ts'
 import type { ObservedLedger } from './layer-init.ts'
 import type { LayerSet } from './layer-set.ts'
 import { createPlanSelection } from './plan-selection.ts'
-import { createRolloutTimers } from './rollout-timers.ts'
+import { createRolloutTimers, type RolloutTimers } from './rollout-timers.ts'
 
 const PROPOSE_TIMEOUT_MS = 5_000
 /** How many skipped hosts a log entry names. */
@@ -35,7 +35,7 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
   const { network, directory: members, audit, now, latest, random, log } = node
   const { ledger, layers, drains, hostLock } = init
   const { host, plans } = ledger
-  const groupTimers = createRolloutTimers({ groups: ledger, members, now, random, log })
+  const groupTimers = new Map<string, RolloutTimers>()
   const localTimers = createRolloutTimers({
     groups: {
       // If the group's ledger has taken over, `host.propose` would send it an action that is meant for the local one.
@@ -58,13 +58,23 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
     requestMissingPlans(value)
     const plan = value.plan === null ? undefined : plans.get(value.plan)
     if (plan !== undefined && value.voters.includes(network.self)) skipAbsent(value, plan.body)
+    runTimers(value, plan)
     if (value.group !== node.labels().group) return
     updateLayers()
     drains.observe(value)
-    groupTimers.observe(value, plan)
     releaseOrphanedPermit(value)
     if (value !== last?.value || plan?.id !== last.plan) host.reconcile()
     last = { value, plan: plan?.id }
+  }
+
+  /** Voters end soaks and pause stalled rollouts. Those of fleetd 0.1 do so only for their own group, so members help. */
+  function runTimers(value: LedgerValue, plan: Statement<Plan> | undefined): void {
+    const { group, voters } = value
+    const isOld = (voter: NodeId): boolean => members.find(voter)?.features.includes('signed-orders') === false
+    const runs = voters.includes(network.self) || (group === node.labels().group && voters.some(isOld))
+    if (runs && !groupTimers.has(group))
+      groupTimers.set(group, createRolloutTimers({ groups: ledger, members, now, random, log }))
+    groupTimers.get(group)?.observe(value, runs ? plan : undefined)
   }
 
   function observeLocal(): void {
@@ -152,7 +162,7 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
   return {
     observe,
     stop() {
-      groupTimers.stop()
+      for (const timers of groupTimers.values()) timers.stop()
       localTimers.stop()
     },
   }

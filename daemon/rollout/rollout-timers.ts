@@ -21,7 +21,7 @@ const MAX_NAMED = 3
 /** Jitter for each node of the roster, so that the nodes do not all propose at once. */
 const JITTER_PER_NODE_MS = 20
 
-/** Ends soaks and pauses stalled rollouts. Every node runs these timers, and the first one that fires proposes. */
+/** Ends soaks and pauses stalled rollouts. Every voter runs these timers, and the first one that fires proposes. */
 export interface RolloutTimers {
   observe(value: LedgerValue, plan: Statement<Plan> | undefined): void
   stop(): void
@@ -148,6 +148,7 @@ export function createRolloutTimers(init: {
       // The same value is delivered repeatedly, and must not reset the running timer.
       if (last?.value === value && last.plan === plan?.id) return
       clearTimeout(timer)
+      last = undefined
       if (plan === undefined || stopping.signal.aborted) return
       last = { value, plan: plan.id }
       const tracked = track(value, plan.body)

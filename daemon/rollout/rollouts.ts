@@ -24,6 +24,7 @@ import {
   type ProposerOutcome,
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
+import { positionVacatedBy } from '../cluster/members/predecessors.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { orderAccepted, orderRefused, planRefused } from '../ledger/audit-entries.ts'
 import { type EffectiveLedger, refusalError } from '../ledger/index.ts'
@@ -32,7 +33,6 @@ import { serveConfirmations } from './confirmation.ts'
 import { type Draft, type DraftScope, draftOf } from './draft.ts'
 import { createExplanations } from './explain.ts'
 import { createLedgerObserver, type LedgerObserverInit } from './observer.ts'
-import { positionVacatedBy } from './predecessors.ts'
 import { historyOf, repeatOf, statusOf } from './status.ts'
 
 /** A plan that arrives expired is audited only if it was signed this recently. */
@@ -292,9 +292,10 @@ function assertUndoable(value: LedgerValue, plan: Plan): void {
 
 function actionOf(order: Statement<Order>, { generation, wave }: LedgerValue, now: Millis): LedgerAction {
   const { verb, reason, node } = order.body
-  if (verb !== 'write-off') return { type: verb, reason, now, meant: { generation, wave } }
+  const signed = { reason, now, order: order.bytes, signedAt: order.clock }
+  if (verb !== 'write-off') return { type: verb, ...signed, meant: { generation, wave } }
   if (node === undefined) throw new FleetError('bad-input', 'a write-off order must name a node')
-  return { type: 'write-off', node, reason, now }
+  return { type: 'write-off', node, ...signed }
 }
 
 function objectionError({ refused, reason }: PlanRejection, { generation, phase }: LedgerValue): FleetError {

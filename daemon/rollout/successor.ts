@@ -3,7 +3,7 @@ import { formatLaunchToken, generateKeyPair, LAUNCH, type LaunchToken, type Node
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Succession } from '../host/drivers/index.ts'
 import type { LayerImages } from './layer-images.ts'
-import type { RosterPosition } from './predecessors.ts'
+import type { RosterPosition } from './roster-position.ts'
 
 /** How often, and for how long, to poll for a terminated successor to be marked failed or left. */
 const GONE_POLL_MS = 1_000

@@ -275,6 +275,8 @@ export interface MemberSnapshot {
   /** The member's network coordinate (see `rttBetween`); null until it has published one. */
   readonly coordinate: Coordinate | null
   readonly since: Millis
+  /** The CERTIFICATE envelope. */
+  readonly certificate: Uint8Array
 }
 
 /** A service from the member's record, with its last reported health. */
@@ -306,6 +308,7 @@ export function viewOf(member: Member): MemberSnapshot {
     epoch: record.body.epoch,
     version: record.body.version,
     features: record.body.features ?? NONE,
+    certificate: record.body.certificate,
     layers: vitals?.body.layers ?? NONE,
     health: vitals?.body.health ?? 'unknown',
     reason: vitals?.body.reason ?? '',

@@ -25,6 +25,8 @@ export const certificateSchema = z.object({
   node: nodeId,
   /** The whole INVITE envelope. */
   invite: bytes(LIMITS.invite),
+  /** The node joined with a fleetd that passes orders on with their signature. It cannot pose as one that does not. */
+  signsOrders: z.literal(true).optional(),
 })
 export type Certificate = z.infer<typeof certificateSchema>
 export const CERTIFICATE: StatementKind<Certificate> = {

@@ -46,6 +46,8 @@ export const policySchema = z.object({
   deployers: z.array(deployerSchema).max(64).optional(),
   /** Which nodes' registries (`--oci`) accept pushes: all members (the default), or those with a publisher's key. */
   pushes: z.enum(['members', 'publishers']).optional(),
+  /** Voters refuse orders that come without their signature, as those of fleetd 0.1 do. */
+  signedOrders: z.boolean().optional(),
   /** Budgets by group; `*` holds for groups that are not named. */
   groups: recordOf(z.union([label, z.literal('*')]), policyGroupSchema, 1024),
   /** Distinguishes fleets that were made from the same keys. */

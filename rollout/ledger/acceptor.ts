@@ -70,7 +70,7 @@ export function vote(
   if (state.first.epoch > request.epoch) return same({ type: 'moved', first: state.first })
   switch (request.type) {
     case 'read':
-      return same({ type: 'state', ballot: state.accepted, value: state.value })
+      return same({ type: 'state', ballot: state.accepted, value: state.value, promised: state.promised })
     case 'prepare':
       if (compareBallots(request.ballot, state.promised) <= 0)
         return same({ type: 'rejected', promised: state.promised })
@@ -87,7 +87,7 @@ export function vote(
 
 const epochOf = (request: VoterRequest): number => (request.type === 'install' ? request.first.epoch : request.epoch)
 
-const installedIn = (first: LedgerValue, plan: Statement<Plan> | null): VoterState => ({
+export const installedIn = (first: LedgerValue, plan: Statement<Plan> | null): VoterState => ({
   first,
   promised: ZERO_BALLOT,
   accepted: ZERO_BALLOT,
@@ -121,9 +121,7 @@ function accept(
     if (isRefusal(result)) return { state, reply: { type: 'illegal', reason: result.reason } }
     const objection = localRejection(change.action, result, plan?.body, context)
     if (objection !== undefined) return { state, reply: { type: 'illegal', reason: objection } }
-    // A proposer of fleetd 0.1 does not know the field `older`.
-    const { older: _, ...withoutOlder } = result
-    if (!isDeepStrictEqual(value.older === undefined ? withoutOlder : result, value))
+    if (!agreesWith(result, value))
       return {
         state,
         reply: {
@@ -137,6 +135,10 @@ function accept(
     reply: { type: 'accepted' },
   }
 }
+
+/** Whether a proposed value is this one. A proposer of fleetd 0.1 lacks the optional fields. */
+export const agreesWith = (own: LedgerValue, proposed: LedgerValue): boolean =>
+  Object.entries(proposed).every(([field, value]) => isDeepStrictEqual(own[field as keyof LedgerValue], value))
 
 /**
  * Checks that depend on this node's policy and clock, so voters may disagree and they cannot be in the reducer. They

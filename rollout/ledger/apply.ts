@@ -1,9 +1,10 @@
-import type { Digest, Millis, NodeId, Plan } from '../../protocol/index.ts'
+import { type Digest, FEATURES, type Millis, type NodeId, type Plan } from '../../protocol/index.ts'
 import { clearBit, countBits, emptyBits, hasBit, setBit } from './bits.ts'
 import { skip } from './departures.ts'
 import { grantPermit } from './grant-permit.ts'
 import { appendHistory } from './history.ts'
 import { isRefusal, refuse } from './refusal.ts'
+import { refuseIfUsed, withOrderUsed } from './replay.ts'
 import { seatOf } from './seat.ts'
 import {
   activePhase,
@@ -69,8 +70,19 @@ export function genesis(group: string, voters: readonly NodeId[]): LedgerValue {
  */
 export function apply(value: LedgerValue, action: LedgerAction, plan: Plan | undefined): LedgerValue | Refusal {
   if (value.successors !== null) return refuse('closed', `epoch ${value.epoch} of this ledger is closed`)
-  const result = refuseIfStale(value, action) ?? transition(value, action, plan)
-  return isRefusal(result) ? result : { ...result, version: value.version + 1 }
+  const result =
+    refuseIfNewer(value) ??
+    refuseIfStale(value, action) ??
+    refuseIfUsed(value, action) ??
+    transition(value, action, plan)
+  return isRefusal(result) ? result : { ...withOrderUsed(result, action), version: value.version + 1 }
+}
+
+/** Fields that this release does not know are carried over, unless the value says that they must be understood. */
+function refuseIfNewer({ requires = [] }: LedgerValue): Refusal | undefined {
+  const unknown = requires.filter(name => !(FEATURES as readonly string[]).includes(name))
+  if (unknown.length === 0) return undefined
+  return refuse('phase', `the ledger uses features of a newer fleetd (${unknown.join(', ')}); upgrade this daemon`)
 }
 
 /** Refuses an operator command that has already taken effect or targets another generation, such as a retry. */

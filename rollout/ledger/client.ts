@@ -20,8 +20,10 @@ export interface LedgerClient {
   propose(action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome>
   /** A quorum read: returns a committed value at least as new as the start of the call. */
   read(signal: AbortSignal): Promise<ProposerOutcome>
-  /** Points the client at the voters of `value`, if it is from a later epoch. */
-  believe(value: LedgerValue): void
+  /** Points the client at the voters of `value`, if it is from a later epoch. Hearsay may not be a committed value. */
+  believe(value: LedgerValue, source?: 'hearsay'): void
+  /** The first value of the newest epoch that is known from a voter, a quorum or a signed document. */
+  verified(): LedgerValue
   /** The value whose voters the client contacts first. */
   believed(): LedgerValue
 }
@@ -32,6 +34,8 @@ export interface LedgerClientInit {
   readonly plan: (id: Digest) => Statement<Plan> | undefined
   /** One request to one voter. Rejects when it cannot be reached. */
   readonly send: (voter: NodeId, request: VoterRequest, signal: AbortSignal) => Promise<VoterReply>
+  /** Whether this node may write to the epoch of these voters. */
+  readonly mayWrite: (voters: readonly NodeId[]) => boolean
   readonly random: Random
   readonly now: () => Millis
 }
@@ -39,14 +43,29 @@ export interface LedgerClientInit {
 /** Runs `createProposer` with real timers and promises. */
 export function createLedgerClient(init: LedgerClientInit): LedgerClient {
   let first = init.genesis
+  let verified = init.genesis
   let round = 0
   let queueTail: Promise<void> = Promise.resolve()
   /** Aborted on a recovery, to cancel requests to the voters that it replaced. */
   let eraAbort = new AbortController()
 
+  function believe(value: LedgerValue, source?: 'hearsay'): void {
+    if (value.successors !== null) return
+    if (source === undefined && value.epoch > verified.epoch) verified = value
+    if (value.epoch === first.epoch && value === verified) first = value
+    if (value.epoch <= first.epoch) return
+    const isRecovery = eraOf(value.epoch) > eraOf(first.epoch)
+    first = value
+    round = 0
+    if (!isRecovery) return
+    const ended = eraAbort
+    eraAbort = new AbortController()
+    ended.abort()
+  }
+
   const run = (action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> =>
     new Promise(resolve => {
-      const proposer = createProposer({ self: init.self, first, round, action, plan: init.plan, random: init.random })
+      const proposer = createProposer({ ...init, first, isHearsay: first !== verified, round, action })
       const over = new AbortController()
       const { signal: era } = eraAbort
       let timer: NodeJS.Timeout | undefined
@@ -83,10 +102,10 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
             timer = setTimeout(() => input({ type: 'wake' }), Math.max(0, effect.at - init.now()))
             return
           case 'done': {
-            if (effect.first.epoch > first.epoch || (effect.first.epoch === first.epoch && effect.round > round)) {
-              first = effect.first
-              round = effect.round
-            }
+            // Its own arrival in a new era must not cancel it.
+            era.removeEventListener('abort', cancelled)
+            believe(effect.first, effect.isHearsay ? 'hearsay' : undefined)
+            if (effect.first.epoch === first.epoch) round = Math.max(round, effect.round)
             const { outcome } = effect
             return end(outcome.type === 'no-quorum' ? { ...outcome, reason: withVoterErrors(outcome.reason) } : outcome)
           }
@@ -110,16 +129,8 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
       return mine
     },
     read: signal => run(null, signal),
-    believe(value) {
-      if (value.epoch <= first.epoch || value.successors !== null) return
-      // Only the voter list is needed: the proposer installs any voter that lacks the epoch.
-      if (eraOf(value.epoch) > eraOf(first.epoch)) {
-        eraAbort.abort()
-        eraAbort = new AbortController()
-      }
-      first = value
-      round = 0
-    },
+    believe,
+    verified: () => verified,
     believed: () => first,
   }
 }

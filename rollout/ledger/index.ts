@@ -1,9 +1,13 @@
 // A group's ledger: a CASPaxos register that holds the rollout state and the permits. Permits are granted in
 // grant-permit.ts, as part of the reducer (apply.ts). proposer.ts and acceptor.ts are the two Paxos roles.
-export { type VoterContext, type VoterState, vote } from './acceptor.ts'
+
+export { agreesWith, installedIn, type VoterContext, type VoterState, vote } from './acceptor.ts'
 export { apply, genesis, successor } from './apply.ts'
+export { type Asker, admit, forbidden, type Sender } from './authorize.ts'
 export { countBits, hasBit } from './bits.ts'
 export { budgetOutsideRollout, crowdedZones, overBudget } from './budget.ts'
+export { type CatchUp, type CatchUpInput, catchUp, lossText } from './catch-up.ts'
+export { type Claim, credibleClaim } from './claims.ts'
 export { createLedgerClient, type LedgerClient } from './client.ts'
 export { type Presence, skippable, vacantSeat } from './departures.ts'
 export { fastReject } from './fast-reject.ts'
@@ -12,7 +16,6 @@ export { invariants } from './invariants.ts'
 export {
   type Ballot,
   compareBallots,
-  type DelegatedAction,
   decodeOutcome,
   decodeProposal,
   decodeReply,
@@ -23,12 +26,13 @@ export {
   encodeReply,
   encodeRequest,
   encodeValue,
-  isDelegated,
-  isExtended,
+  isForwardableToAll,
+  type Proposal,
   type ProposerOutcome,
   type VoterReply,
   type VoterRequest,
 } from './messages.ts'
+export { isNewer, type Position } from './position.ts'
 export {
   createProposer,
   type Proposer,

@@ -2,7 +2,8 @@ import * as z from 'zod'
 import type { Millis, Plan, Statement } from '../../protocol/index.ts'
 import { check, decode, encode, FleetError, fields, issueText, LIMITS, PHASES } from '../../protocol/index.ts'
 import { MAX_HISTORY, MAX_OLDER } from './history.ts'
-import { type LedgerAction, type LedgerValue, REFUSALS, type Refusal } from './value.ts'
+import { MAX_ORDERS } from './replay.ts'
+import { type LedgerAction, type LedgerValue, type PermitKind, REFUSALS, type Refusal } from './value.ts'
 
 /** Orders proposals within one epoch: by round, then by proposer. Round 0 is the value that the epoch was installed with. */
 export interface Ballot {
@@ -16,7 +17,8 @@ export const compareBallots = (a: Ballot, b: Ballot): number =>
 
 /** What a proposer asks of a voter. */
 export type VoterRequest =
-  | { readonly type: 'read'; readonly group: string; readonly epoch: number }
+  /** `peek` is set by a voter that is catching up, and is answered at once, even by one that is catching up too. */
+  | { readonly type: 'read'; readonly group: string; readonly epoch: number; readonly peek?: true | undefined }
   | { readonly type: 'prepare'; readonly group: string; readonly epoch: number; readonly ballot: Ballot }
   | {
       readonly type: 'accept'
@@ -33,7 +35,13 @@ export type VoterRequest =
   | { readonly type: 'install'; readonly group: string; readonly first: LedgerValue }
 
 export type VoterReply =
-  | { readonly type: 'state'; readonly ballot: Ballot; readonly value: LedgerValue }
+  /** fleetd 0.1 does not send `promised`. */
+  | {
+      readonly type: 'state'
+      readonly ballot: Ballot
+      readonly value: LedgerValue
+      readonly promised?: Ballot | undefined
+    }
   | { readonly type: 'promised'; readonly accepted: Ballot; readonly value: LedgerValue }
   | { readonly type: 'accepted' }
   | { readonly type: 'installed' }
@@ -61,9 +69,13 @@ const bits = z
 /** The most layers that a group can ever have had plans for. */
 const MAX_TARGETS = 256
 const voters = z.array(node).min(1).max(7)
-const kind = z.enum(['replace', 'revert', 'renew', 'reboot', 'drain', 'recover'])
+/** A permit of a kind from a newer release counts against the budget like any other. */
+const kind = z
+  .string()
+  .max(32)
+  .transform(name => name as PermitKind)
 const holder = z.string().min(1).max(LIMITS.name)
-const permit = z.object({
+const permit = z.looseObject({
   token: count,
   node,
   zone: label,
@@ -75,18 +87,21 @@ const permit = z.object({
 })
 
 const phase = z.enum(PHASES)
-const past = z.object({
+const past = z.looseObject({
   generation: count,
   plan: digest,
   layer: label,
   image: digest,
   version: z.string().max(2 * LIMITS.name),
   since: time,
-  end: z.object({ phase, reason: text, ok: count, failed: count, at: time }).nullable(),
+  end: z.looseObject({ phase, reason: text, ok: count, failed: count, at: time }).nullable(),
 })
 
-/** The defaults let values from before waves, soaks and history still decode. */
-const valueSchema: z.ZodType<LedgerValue> = z.object({
+/**
+ * The defaults let values from before waves, soaks and history still decode. Fields of a newer release are kept, and the
+ * reducer carries them over.
+ */
+const valueSchema: z.ZodType<LedgerValue> = z.looseObject({
   group: label,
   version: count,
   epoch: count,
@@ -110,16 +125,19 @@ const valueSchema: z.ZodType<LedgerValue> = z.object({
   fenced: z.array(node).max(256),
   history: z.array(past).max(MAX_HISTORY).default([]),
   older: z
-    .array(z.object({ generation: count, plan: digest, layer: label, image: digest, phase }))
+    .array(z.looseObject({ generation: count, plan: digest, layer: label, image: digest, phase }))
     .max(MAX_OLDER)
     .optional(),
+  orders: z.array(time).max(MAX_ORDERS).optional(),
+  requires: z.array(z.string().max(32)).max(32).optional(),
   progressAt: time,
 })
 
 const reason = { reason: text, now: time }
 const seat = node.optional()
 const meant = z.object({ generation: count, wave: count }).optional()
-const ordered = <T extends string>(type: T) => z.object({ type: z.literal(type), ...reason, meant })
+const signed = { order: fields.bytes(LIMITS.order).optional(), signedAt: time.optional() }
+const ordered = <T extends string>(type: T) => z.object({ type: z.literal(type), ...reason, ...signed, meant })
 const actionSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('start'), plan: z.custom<Uint8Array>(value => value instanceof Uint8Array), now: time }),
   z.object({
@@ -153,7 +171,7 @@ const actionSchema = z.discriminatedUnion('type', [
   ordered('promote'),
   ordered('abort'),
   ordered('undo'),
-  z.object({ type: z.literal('write-off'), node, ...reason }),
+  z.object({ type: z.literal('write-off'), node, ...reason, ...signed }),
   z.object({ type: z.literal('reconfigure'), voters, of: count.optional() }),
 ])
 
@@ -164,21 +182,17 @@ const actionSchema = z.discriminatedUnion('type', [
 export const isExtended = (action: LedgerAction): boolean =>
   action.type === 'skip' || (action.type === 'grant' && (action.converge !== undefined || action.failing === true))
 
-/**
- * Actions that need no operator, which hosts forward to one voter to propose. Drain and reboot grants are excluded:
- * unlike a layer, the host does not confirm them with a quorum read. Releases are excluded because their reply must
- * arrive before the reply to the next request.
- */
-const delegatedTypes = ['grant', 'already', 'unwell', 'soaked', 'stall'] as const
-export type DelegatedAction = Extract<LedgerAction, { type: (typeof delegatedTypes)[number] }>
-export const isDelegated = (action: LedgerAction): action is DelegatedAction =>
-  (delegatedTypes as readonly string[]).includes(action.type) &&
+/** Whether a voter of fleetd 0.1 proposes this action for another host. A newer one proposes any, and reads too. */
+export const isForwardableToAll = (action: LedgerAction | null): boolean =>
+  action !== null &&
+  ['grant', 'already', 'unwell', 'soaked', 'stall'].includes(action.type) &&
+  !isExtended(action) &&
   !(action.type === 'grant' && (action.drain === true || action.reboot !== undefined))
-const delegatedSchema = actionSchema.refine(action => isDelegated(action as LedgerAction))
+
 const proposalSchema = z.union([
-  z.object({ group: label, action: delegatedSchema }),
+  z.object({ group: label, action: actionSchema }),
   z
-    .object({ group: label, extended: delegatedSchema })
+    .object({ group: label, extended: actionSchema.nullable() })
     .transform(({ group, extended }) => ({ group, action: extended })),
 ])
 const outcomeSchema: z.ZodType<ProposerOutcome> = z.discriminatedUnion('type', [
@@ -197,7 +211,7 @@ const head = { group: label, epoch: count }
 const planBytes = z.custom<Uint8Array>(value => value instanceof Uint8Array)
 const changeSchema = z.object({ from: valueSchema, action: actionSchema })
 const requestSchema = z.discriminatedUnion('type', [
-  z.object({ type: z.literal('read'), ...head }),
+  z.object({ type: z.literal('read'), ...head, peek: z.literal(true).optional() }),
   z.object({ type: z.literal('prepare'), ...head, ballot }),
   z.object({
     type: z.literal('accept'),
@@ -211,7 +225,7 @@ const requestSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('install'), group: label, first: valueSchema }),
 ])
 const replySchema = z.discriminatedUnion('type', [
-  z.object({ type: z.literal('state'), ballot, value: valueSchema }),
+  z.object({ type: z.literal('state'), ballot, value: valueSchema, promised: ballot.optional() }),
   z.object({ type: z.literal('promised'), accepted: ballot, value: valueSchema }),
   z.object({ type: z.literal('accepted') }),
   z.object({ type: z.literal('installed') }),
@@ -225,41 +239,49 @@ const replySchema = z.discriminatedUnion('type', [
 export const encodeValue = (value: LedgerValue): Uint8Array => encode(value)
 export const decodeValue = (bytes: Uint8Array): LedgerValue => parse(valueSchema, bytes, LIMITS.ledgerValue)
 
+type OpenPlan = (plan: Uint8Array) => Statement<Plan>
+
+const packAction = (action: LedgerAction): object =>
+  action.type === 'start' ? { ...action, plan: action.plan.bytes } : action
+const unpackAction = (action: z.infer<typeof actionSchema>, open: OpenPlan): LedgerAction =>
+  action.type === 'start' ? { ...action, plan: open(action.plan) } : action
+
 export function encodeRequest(request: VoterRequest): Uint8Array {
   if (request.type !== 'accept') return encode(request)
   const { change, plan } = request
-  if (change !== null && isExtended(change.action))
-    return encode({ ...request, change: null, extended: change, plan: plan?.bytes ?? null })
-  const action = change?.action.type === 'start' ? { ...change.action, plan: change.action.plan.bytes } : change?.action
-  return encode({
-    ...request,
-    change: change === null ? null : { from: change.from, action },
-    plan: plan?.bytes ?? null,
-  })
+  const packed = change && { from: change.from, action: packAction(change.action) }
+  const fields = change !== null && isExtended(change.action) ? { change: null, extended: packed } : { change: packed }
+  return encode({ ...request, ...fields, plan: plan?.bytes ?? null })
 }
 
 /** Throws `corrupt` or `too-large` on an invalid request. `open` decodes each embedded plan and may throw too. */
-export function decodeRequest(bytes: Uint8Array, open: (plan: Uint8Array) => Statement<Plan>): VoterRequest {
+export function decodeRequest(bytes: Uint8Array, open: OpenPlan): VoterRequest {
   const raw = parse(requestSchema, bytes, LIMITS.rpcMessage)
   if (raw.type !== 'accept') return raw
   const { extended, plan, ...accept } = raw
   const change = extended ?? accept.change
-  const action: LedgerAction | undefined =
-    change?.action.type === 'start' ? { ...change.action, plan: open(change.action.plan) } : change?.action
   return {
     ...accept,
-    change: change === null || action === undefined ? null : { from: change.from, action },
-    plan: plan === null ? null : open(plan),
+    change: change && { from: change.from, action: unpackAction(change.action, open) },
+    plan: plan && open(plan),
   }
 }
 
-export const encodeProposal = (group: string, action: DelegatedAction): Uint8Array =>
-  encode(isExtended(action) ? { group, extended: action } : { group, action })
-/** Throws `corrupt` or `too-large` on an invalid proposal, or on an action that may not be forwarded. */
-export const decodeProposal = (bytes: Uint8Array): { readonly group: string; readonly action: DelegatedAction } => {
-  const { group, action } = parse(proposalSchema, bytes, LIMITS.rpcMessage)
-  return { group, action: action as DelegatedAction }
+/** What a host asks a voter to propose. A null action is a read. */
+export interface Proposal {
+  readonly group: string
+  readonly action: LedgerAction | null
 }
+
+export const encodeProposal = (group: string, action: LedgerAction | null): Uint8Array =>
+  encode(isForwardableToAll(action) ? { group, action } : { group, extended: action && packAction(action) })
+
+/** Throws `corrupt` or `too-large` on an invalid proposal. */
+export function decodeProposal(bytes: Uint8Array, open: OpenPlan): Proposal {
+  const { group, action } = parse(proposalSchema, bytes, LIMITS.rpcMessage)
+  return { group, action: action && unpackAction(action, open) }
+}
+
 export const encodeOutcome = (outcome: ProposerOutcome): Uint8Array => encode(outcome)
 export const decodeOutcome = (bytes: Uint8Array): ProposerOutcome => parse(outcomeSchema, bytes, LIMITS.rpcMessage)
 
@@ -268,6 +290,7 @@ export const decodeReply = (bytes: Uint8Array): VoterReply => parse(replySchema,
 
 function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array, maxBytes: number): T {
   const parsed = check(schema, decode(bytes, maxBytes))
-  if (!parsed.success) throw new FleetError('corrupt', `invalid ledger message: ${issueText(parsed.objection)}`)
-  return parsed.data
+  if (parsed.success) return parsed.data
+  const hint = 'if a newer fleetd sent it, upgrade this daemon'
+  throw new FleetError('corrupt', `invalid ledger message: ${issueText(parsed.objection)}; ${hint}`)
 }

@@ -16,6 +16,10 @@ export interface ProposerInit {
   readonly self: NodeId
   /** The first value of the newest known epoch, which names its voters. Initially the genesis value. */
   readonly first: LedgerValue
+  /** `first` is only what other members say: its voters are asked, but it is never installed. */
+  readonly isHearsay?: boolean
+  /** Whether this node may write to the epoch of these voters. If not, it gives up where it would have to. */
+  readonly mayWrite?: (voters: readonly NodeId[]) => boolean
   /** The highest round seen so far in that epoch; 0 when none. A good guess saves a round trip. */
   readonly round: number
   /** null: a read. */
@@ -33,7 +37,14 @@ export type ProposerEffect =
   /** Pass the reply back with the same serial. Replies with an older serial are ignored. */
   | { readonly type: 'ask'; readonly voter: NodeId; readonly serial: number; readonly request: VoterRequest }
   | { readonly type: 'wakeAt'; readonly at: Millis }
-  | { readonly type: 'done'; readonly outcome: ProposerOutcome; readonly first: LedgerValue; readonly round: number }
+  /** `first` is the newest epoch that it reached. */
+  | {
+      readonly type: 'done'
+      readonly outcome: ProposerOutcome
+      readonly first: LedgerValue
+      readonly isHearsay: boolean
+      readonly round: number
+    }
 
 /** How long a round waits for a majority: several slow round trips, each with a slow disk write. */
 const ROUND_TIMEOUT_MS = 2_000
@@ -48,7 +59,12 @@ const READ_TRIES = 6
 
 type Round =
   | { readonly at: 'waiting' }
-  | { readonly at: 'read'; readonly states: Map<NodeId, { ballot: Ballot; value: LedgerValue }> }
+  | {
+      readonly at: 'read'
+      readonly states: Map<NodeId, { ballot: Ballot; value: LedgerValue }>
+      /** Voters that lack the epoch, and that this node cannot install. */
+      readonly missing: Set<NodeId>
+    }
   | {
       readonly at: 'prepare'
       readonly ballot: Ballot
@@ -82,8 +98,9 @@ export interface Proposer {
  * proposal continues in their epoch. `committed` always means accepted by a majority of the value's epoch.
  */
 export function createProposer(init: ProposerInit): Proposer {
-  const { self, action, random } = init
+  const { self, action, random, mayWrite = () => true } = init
   let first = init.first
+  let isHearsay = init.isHearsay === true
   let highest = init.round
   let round: Round = { at: 'waiting' }
   let rounds = 0
@@ -110,9 +127,10 @@ export function createProposer(init: ProposerInit): Proposer {
     roundStartedAt = now
     if (reads < (action === null ? READ_TRIES : 1)) {
       reads += 1
-      round = { at: 'read', states: new Map() }
+      round = { at: 'read', states: new Map(), missing: new Set() }
       return askAll(first.voters, { type: 'read', group, epoch: first.epoch })
     }
+    if (!mayWrite(first.voters)) return giveUp()
     const ballot: Ballot = { round: highest + 1, node: self }
     highest += 1
     round = { at: 'prepare', ballot, promises: new Map() }
@@ -130,8 +148,15 @@ export function createProposer(init: ProposerInit): Proposer {
   const finish = (outcome: ProposerOutcome): void => {
     round = { at: 'over' }
     deadline = null
-    effects.push({ type: 'done', outcome, first, round: highest })
+    // Any committed value of the epoch will do to install a voter that was missed.
+    const proof = outcome.type !== 'no-quorum' && outcome.value.epoch === first.epoch ? outcome.value : undefined
+    if (isHearsay && proof?.successors === null) {
+      first = proof
+      isHearsay = false
+    }
+    effects.push({ type: 'done', outcome, first, isHearsay, round: highest })
   }
+  const giveUp = (): void => finish({ type: 'no-quorum', reason: lastError })
 
   /** A majority has promised: apply the action to the value with the highest accepted ballot. */
   const onPromised = (
@@ -184,6 +209,7 @@ export function createProposer(init: ProposerInit): Proposer {
     if (value === undefined || value.successors === null) return finish(then)
     // The epoch is closed. Open the next one before reporting an outcome.
     const next = successor(value)
+    if (!mayWrite(value.voters) && !mayWrite(next.voters)) return moveTo(now, next)
     serial += 1
     deadline = millis(now + ROUND_TIMEOUT_MS)
     round = { at: 'install', first: next, installed: new Set() }
@@ -193,7 +219,9 @@ export function createProposer(init: ProposerInit): Proposer {
   const moveTo = (now: Millis, next: LedgerValue): void => {
     if (next.group !== group || next.epoch <= first.epoch) return
     first = next
+    isHearsay = false
     highest = 0
+    reads = 0
     retry(now, true)
   }
 
@@ -208,9 +236,13 @@ export function createProposer(init: ProposerInit): Proposer {
       return moveTo(now, reply.first)
     }
     if (reply.type === 'not-installed') {
-      // The proposer that opened the epoch did not reach this voter, so install it now.
-      if (round.at !== 'install') ask(from, { type: 'install', group, first })
       lastError = 'a voter has not joined the current epoch yet'
+      if (round.at === 'install') return
+      // The proposer that opened the epoch did not reach this voter, so install it now.
+      if (!isHearsay && mayWrite(first.voters)) return ask(from, { type: 'install', group, first })
+      if (round.at !== 'read') return
+      round.missing.add(from)
+      if (first.voters.length - round.missing.size < majority(first)) giveUp()
       return
     }
     if (reply.type === 'illegal') {
@@ -261,6 +293,8 @@ export function createProposer(init: ProposerInit): Proposer {
           round.first.voters.length === action.voters.length
         const opened = round.first
         first = opened
+        isHearsay = false
+        reads = 0
         highest = 0
         if (closing) return finish({ type: 'committed', value: opened })
         return retry(now, true)

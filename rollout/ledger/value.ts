@@ -110,11 +110,23 @@ export interface LedgerValue {
    * this field when it writes, after which those layers hold still until their next plan.
    */
   readonly older?: readonly Generation[] | undefined
+  /** When the orders were signed that took effect in this generation, so that none does so twice. 0.1 drops this too. */
+  readonly orders?: readonly Millis[] | undefined
+  /** Features that a daemon must have to change this value. A later release lists what must not be ignored. */
+  readonly requires?: readonly string[] | undefined
   /** Wall clock of the last grant, release or phase change, for the progress deadline. */
   readonly progressAt: Millis
 }
 
-interface OperatorCommand {
+/** What shows a voter that an operator ordered the action. fleetd 0.1 sends neither field. */
+interface Signed {
+  /** The ORDER envelope. The reducer ignores it: see authorize.ts. */
+  readonly order?: Uint8Array | undefined
+  /** When the order was signed, which identifies it. */
+  readonly signedAt?: Millis | undefined
+}
+
+interface OperatorCommand extends Signed {
   readonly reason: string
   readonly now: Millis
   /**
@@ -186,13 +198,13 @@ export type LedgerAction =
   | { readonly type: 'soaked'; readonly now: Millis }
   /** Pauses a rollout that missed its progress deadline. Any node may propose it. */
   | { readonly type: 'stall'; readonly reason: string; readonly now: Millis }
-  /** Operator commands. The caller has already verified the signature. */
+  /** Operator commands. */
   | ({ readonly type: 'pause' } & OperatorCommand)
   | ({ readonly type: 'resume' } & OperatorCommand)
   | ({ readonly type: 'promote' } & OperatorCommand)
   | ({ readonly type: 'abort' } & OperatorCommand)
   | ({ readonly type: 'undo' } & OperatorCommand)
-  | { readonly type: 'write-off'; readonly node: NodeId; readonly reason: string; readonly now: Millis }
+  | (Signed & { readonly type: 'write-off'; readonly node: NodeId; readonly reason: string; readonly now: Millis })
   /** Closes this epoch and names the next voters. `of` is the epoch they were chosen in; any other refuses it. */
   | { readonly type: 'reconfigure'; readonly voters: readonly NodeId[]; readonly of?: number | undefined }
 

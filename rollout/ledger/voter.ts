@@ -18,6 +18,8 @@ export interface Voter {
   answer(request: VoterRequest): Promise<VoterReply>
   /** The voter's stored state; null if it never voted for this group. Throws `corrupt`. */
   recall(group: string): Promise<VoterState | null>
+  /** Stores what `change` makes of the state, in turn with the requests. */
+  update(group: string, change: (state: VoterState | null) => VoterState | null): Promise<void>
 }
 
 export function createVoter(
@@ -39,8 +41,10 @@ export function createVoter(
     return state
   }
 
-  const handle = async (request: VoterRequest): Promise<VoterReply> => {
-    const { group } = request
+  const step = async <T extends { state: VoterState | null }>(
+    group: string,
+    next: (state: VoterState | null) => T,
+  ): Promise<T> => {
     if (writeErrors.has(group))
       throw new FleetError(
         'unavailable',
@@ -48,7 +52,7 @@ export function createVoter(
         { cause: writeErrors.get(group) },
       )
     const state = await load(group)
-    const result = vote(state, request, context)
+    const result = next(state)
     if (result.state !== state && result.state !== null) {
       try {
         await store.save(group, encodeState(result.state))
@@ -58,7 +62,7 @@ export function createVoter(
       }
       states.set(group, result.state)
     }
-    return result.reply
+    return result
   }
 
   /** Serializes the requests of one group, so that each sees the state that the previous one persisted. */
@@ -72,7 +76,10 @@ export function createVoter(
   }
 
   return {
-    answer: request => serialize(request.group, () => handle(request)),
+    answer: request =>
+      serialize(request.group, async () => (await step(request.group, state => vote(state, request, context))).reply),
+    update: (group, change) =>
+      serialize(group, async () => void (await step(group, state => ({ state: change(state) })))),
     recall: group => serialize(group, () => load(group)),
   }
 }
@@ -107,10 +114,6 @@ export function decodeState(bytes: Uint8Array, openPlanBytes: (bytes: Uint8Array
       plan: plan === null ? null : openPlanBytes(plan),
     }
   } catch (cause) {
-    throw new FleetError(
-      'corrupt',
-      'cannot decode the ledger state on disk, so this node cannot vote; remove it from the fleet and rejoin it with an empty data directory',
-      { cause },
-    )
+    throw new FleetError('corrupt', 'cannot decode the ledger state on disk', { cause })
   }
 }

@@ -158,11 +158,7 @@ export function schedulePermitRequest(m: ReplacementState, now: Millis, wanted: 
     setStatus(m, 'waiting', wanted.waitingFor)
     return
   }
-  if (
-    m.setback?.plan === wanted.plan &&
-    now < m.setback.until &&
-    (m.setback.step === 'drain' || wanted.kind === 'replace')
-  ) {
+  if (m.setback?.plan === wanted.plan && now < m.setback.until && (m.setback.image ?? wanted.image) === wanted.image) {
     const { step, times, until, reason } = m.setback
     m.stage = { ...m.stage, again: until }
     const what = `${step === 'drain' ? 'drain hook' : wanted.version} failed${times === 1 ? '' : ` ${times} times`}`

@@ -8,7 +8,7 @@ import type { Outcome, ReleaseIntent, ReplaceIntent } from './types.ts'
 
 export function release(m: ReplacementState, held: ReplaceIntent | Permit, outcome: Outcome, reason: string): void {
   const { token } = held
-  const failure = outcome === 'rolledback' && 'converges' in held && held.kind === 'replace' ? held.plan : undefined
+  const failure = outcome === 'rolledback' && 'converges' in held ? { plan: held.plan, image: held.to } : undefined
   const intent: ReleaseIntent = { act: 'release', token, outcome, reason, ...(failure && { failedToFollow: failure }) }
   m.givenBack = token
   m.stage = { at: 'releasing', intent, again: null }
@@ -43,7 +43,7 @@ export function released(m: ReplacementState, now: Millis, intent: ReleaseIntent
   // A replaced host keeps its intent until it is terminated, so that it still retires after a restart.
   if (m.surges && hasTakenOver(intent.outcome)) return retire(m, intent)
   if (intent.failedToFollow !== undefined)
-    noteSetback(m, now, { plan: intent.failedToFollow, step: 'converge', reason: intent.reason })
+    noteSetback(m, now, { ...intent.failedToFollow, step: 'converge', reason: intent.reason })
   clearIntent(m, now)
 }
 

@@ -28,6 +28,8 @@ const SETBACK_MS = { drain: 30_000, converge: 10 * 60_000, factor: 4, last: 6 * 
 interface Setback {
   readonly plan: Digest
   readonly step: 'drain' | 'converge'
+  /** The image that failed. A failed drain holds back every image of the plan. */
+  readonly image?: Digest
   readonly times: number
   readonly until: Millis
   readonly reason: string

@@ -49,8 +49,8 @@ export interface ReleaseIntent {
   readonly token: number
   readonly outcome: Outcome
   readonly reason: string
-  /** The plan to which the node failed to converge. The ledger does not record that. */
-  readonly failedToFollow?: Digest
+  /** What the node failed to converge to. The ledger does not record that. */
+  readonly failedToFollow?: { readonly plan: Digest; readonly image: Digest }
 }
 
 /** The current slot's taint: the reason why it must be reinstalled. */

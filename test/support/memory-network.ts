@@ -39,6 +39,7 @@ export interface MemoryHub {
 
 /** `automatic`: a delivery happens in a microtask of its own. `manual`: only `step` carries one out. */
 export function createMemoryHub(delivery: 'automatic' | 'manual' = 'automatic'): MemoryHub {
+  let nextPort = 10_000
   const nodes = new Map<NodeId, Node>()
   const queue: (() => void)[] = []
   const cuts = new Map<string, (() => void)[]>()
@@ -66,7 +67,7 @@ export function createMemoryHub(delivery: 'automatic' | 'manual' = 'automatic'):
   return {
     createNetwork({ key, admission, address }) {
       const self = nodeIdOf(key.publicKey)
-      const at = address ?? addressOf({ host: '127.0.0.1', port: 10_000 + nodes.size })
+      const at = address ?? addressOf({ host: '127.0.0.1', port: nextPort++ })
       return memoryNetwork(hub, self, at, admission)
     },
     partition: (a, b) => void cuts.set([a, b].sort().join(), cutBetween(a, b) ?? []),

@@ -152,7 +152,8 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       for (const part of [releaseLayers, drains, ...layers.all]) void part.stop()
       return shutDown(downtime, onStep)
     },
-    giveUpPermit: () => giveUpPermit({ layers: layers.all, drains, hostLock }, log),
+    giveUpPermit: () =>
+      giveUpPermit({ node: network.self, layers: layers.all, ledger: ledger.host, drains, hostLock, now, log }),
     async stop({ leave }) {
       downtime.stop()
       await releaseLayers.stop()

@@ -1,8 +1,15 @@
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { createForwarder, type Forwarder } from '../../../daemon/ledger/forwarder.ts'
+import { createForwarder, type Forward } from '../../../daemon/ledger/forwarder.ts'
+import { createProposalServer } from '../../../daemon/ledger/proposal-server.ts'
 import type { Network } from '../../../daemon/network/index.ts'
-import { encode, generateKeyPair, type Millis, type NodeId, nodeIdOf } from '../../../protocol/index.ts'
-import { genesis, type LedgerAction, type ProposerOutcome } from '../../../rollout/index.ts'
+import { generateKeyPair, type Millis, type NodeId, nodeIdOf } from '../../../protocol/index.ts'
+import {
+  decodeProposal,
+  encodeOutcome,
+  genesis,
+  type LedgerAction,
+  type ProposerOutcome,
+} from '../../../rollout/index.ts'
 import { createMemoryHub, type MemoryHub } from '../../support/memory-network.ts'
 import { admissionOf, soon } from '../network/support.ts'
 
@@ -11,10 +18,10 @@ const ids = keys.map(({ publicKey }) => nodeIdOf(publicKey))
 const VOTERS = ids.slice(0, 3)
 const value = genesis('web', VOTERS)
 const grant: LedgerAction = { type: 'grant', node: ids[3]!, zone: 'z', unavailable: [], now: 1 as Millis }
-const soaked: LedgerAction = { type: 'soaked', now: 1 as Millis }
+const report: LedgerAction = { type: 'unwell', node: ids[3]!, generation: 1, reason: '', now: 1 as Millis }
 
 interface Peer {
-  readonly delegate: Forwarder
+  readonly forward: Forward
   readonly network: Network
   /** What it proposed, for itself or for others. */
   readonly proposed: LedgerAction[]
@@ -27,11 +34,13 @@ let hub: MemoryHub
 let peers: Peer[]
 let clock: number
 let gone: Set<NodeId>
+let oldReleases: Set<NodeId>
 
 beforeEach(async () => {
   hub = createMemoryHub()
   clock = 1_000_000
   gone = new Set()
+  oldReleases = new Set()
   peers = []
   for (const key of keys) peers.push(await start(key))
 })
@@ -45,23 +54,35 @@ async function start(key: (typeof keys)[number]): Promise<Peer> {
     network,
     proposed: [],
     outcome: async () => ({ type: 'committed', value }),
-    delegate: createForwarder({
+    forward: createForwarder({
       network,
-      isAlive: node => !gone.has(node),
-      hasFeature: () => true,
-      addresses: node => peers.find(({ network }) => network.self === node)?.network.addresses() ?? [],
-      async votesFor(group) {
-        served += 1
-        return group === 'web' && VOTERS.includes(network.self)
+      members: {
+        isAlive: node => !gone.has(node),
+        isDown: node => gone.has(node),
+        isOldRelease: node => oldReleases.has(node),
+        addresses: node => peers.find(({ network }) => network.self === node)?.network.addresses() ?? [],
       },
-      propose(_group, action) {
-        peer.proposed.push(action)
-        return peer.outcome()
-      },
-      planOf: () => undefined,
+      mayWrite: voters => voters.includes(network.self),
       now: () => clock as Millis,
     }),
   }
+  const proposeFor = createProposalServer({
+    self: network.self,
+    async votersOf(group) {
+      served += 1
+      return group === 'web' ? VOTERS : []
+    },
+    checkAsker: async () => undefined,
+    run({ action }) {
+      peer.proposed.push(action!)
+      return peer.outcome()
+    },
+    planOf: () => undefined,
+    now: () => clock as Millis,
+  })
+  network.serve('ledger-propose', async (from, body, signal) =>
+    encodeOutcome(await proposeFor(from, decodeProposal(body, undefined as never), signal)),
+  )
   await network.start({
     linkUp: () => undefined,
     linkDown: () => undefined,
@@ -73,7 +94,8 @@ async function start(key: (typeof keys)[number]): Promise<Peer> {
   return peer
 }
 
-const propose = (at: number, action: LedgerAction = soaked) => peers[at]!.delegate.propose(value, action, soon())
+const propose = (at: number, action: LedgerAction = report) =>
+  peers[at]!.forward(value, action, soon()).then(({ outcome }) => outcome)
 const counts = (): number[] => peers.map(({ proposed }) => proposed.length)
 
 test('what many want at once is proposed by the first voter, one after the other', async () => {
@@ -110,7 +132,7 @@ test('who asks for a permit in vain learns so without a quorum', async () => {
     'refused',
     'committed',
   ])
-  expect(peers[0]!.proposed.map(({ type }) => type)).toEqual(['soaked', 'soaked'])
+  expect(peers[0]!.proposed.map(({ type }) => type)).toEqual(['unwell', 'unwell'])
   // What was seen too long ago does not count.
   clock += 3_000
   expect((await propose(3, grant))?.type).toBe('committed')
@@ -143,7 +165,7 @@ test('one that stands still is passed over as soon as the members notice', async
   expect(counts()).toEqual([1, 1, 0, 0])
 })
 
-test('where no voter does it a host proposes by itself', async () => {
+test('no voter that is down is asked', async () => {
   for (const voter of VOTERS) gone.add(voter)
   expect(await propose(3)).toBeUndefined()
 })
@@ -159,25 +181,22 @@ test('what waits too long comes to nothing, and nobody else is asked meanwhile',
   expect(counts()).toEqual([1, 0, 0, 0])
 })
 
-test('permits for a whole host, and what is given back, are proposed by the host itself', async () => {
-  expect(await propose(3, { ...grant, drain: true } as LedgerAction)).toBeUndefined()
-  expect(await propose(3, { ...grant, reboot: 'zincati' } as LedgerAction)).toBeUndefined()
+test('a voter of fleetd 0.1 is not asked for what it does not propose for others', async () => {
+  oldReleases.add(ids[0]!)
   const release = { type: 'release', node: ids[3]!, token: 1, outcome: 'ok', reason: '', now: 1 as Millis } as const
-  expect(await propose(3, release)).toBeUndefined()
+  for (const action of [report, release, { type: 'pause', reason: '', now: 1 as Millis } as const])
+    await propose(3, action)
+  expect(counts()).toEqual([1, 2, 0, 0])
 })
 
-test('orders of operators are proposed by whoever they were given to, and by no other', async () => {
-  const pause: LedgerAction = { type: 'pause', reason: '', now: 1 as Millis }
-  expect(await propose(3, pause)).toBeUndefined()
-  const handed = peers[3]!.network.request(ids[0]!, 'ledger-propose', encode({ group: 'web', action: pause }), {
-    signal: soon(),
-    addresses: peers[0]!.network.addresses(),
-  })
-  await expect(handed).rejects.toThrow(/invalid ledger message/)
-  expect(counts()).toEqual([0, 0, 0, 0])
+test('a host that may not write asks a voter again that it has passed over', async () => {
+  for (const peer of peers) peer.outcome = async () => ({ type: 'no-quorum', reason: 'alone' })
+  expect(await peers[3]!.forward(value, report, soon())).toEqual({ error: 'alone' })
+  peers[1]!.outcome = async () => ({ type: 'committed', value })
+  expect((await propose(3))?.type).toBe('committed')
 })
 
 test('a daemon proposes for no group that it has no vote in', async () => {
-  expect(await peers[3]!.delegate.propose(genesis('db', VOTERS), grant, soon())).toBeUndefined()
+  expect((await peers[3]!.forward(genesis('db', VOTERS), grant, soon())).error).toMatch(/no voter of group db/)
   expect(counts()).toEqual([0, 0, 0, 0])
 })

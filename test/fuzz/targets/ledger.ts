@@ -115,11 +115,11 @@ const PROPOSALS: readonly LedgerAction[] = [grant, { type: 'soaked', now: NOW }]
 export const ledgerProposal: Target = {
   name: 'ledger-proposal',
   maxBytes: LIMITS.rpcMessage + 64,
-  refusals: ['corrupt', 'too-large'],
-  seeds: () => [...HOSTILE, ...PROPOSALS.map(action => encode({ group: 'web', action }))],
-  run: decodeProposal,
+  refusals: ['corrupt', 'too-large', 'unauthorized'],
+  seeds: () => [...HOSTILE, ...[...PROPOSALS, null].map(action => encodeProposal('web', action))],
+  run: input => decodeProposal(input, opened),
   verify: (proposal: ReturnType<typeof decodeProposal>) =>
-    assertSame('a proposal', proposal, decodeProposal(encodeProposal(proposal.group, proposal.action))),
+    assertSame('a proposal', proposal, decodeProposal(encodeProposal(proposal.group, proposal.action), opened)),
 }
 
 export const ledgerOutcome: Target = {

@@ -102,7 +102,12 @@ describe('ballots', () => {
     expect(one.ask(accept(ballot(1), first, start))).toEqual({ type: 'accepted' })
     const value = made(first, start)
     expect(one.ask(prepare(ballot(4)))).toEqual({ type: 'promised', accepted: ballot(1), value })
-    expect(one.ask({ type: 'read', group: 'web', epoch: 1 })).toEqual({ type: 'state', ballot: ballot(1), value })
+    expect(one.ask({ type: 'read', group: 'web', epoch: 1 })).toEqual({
+      type: 'state',
+      ballot: ballot(1),
+      value,
+      promised: ballot(4),
+    })
   })
 
   test('the same accept twice gets the same answer', () => {

@@ -16,6 +16,7 @@ test('a proposal whose caller gives up waits no longer for the one before it, an
       asked.push(request)
       return new Promise(() => undefined)
     },
+    mayWrite: () => true,
     random: seededRandom(1),
     now: () => NOW,
   })

@@ -193,7 +193,7 @@ describe('what is no message is refused, and never more than that', () => {
       fc.property(fc.uint8Array({ maxLength: 200 }), bytes => {
         expect(() => decodeRequest(bytes, opened)).toThrow()
         expect(() => decodeReply(bytes)).toThrow()
-        expect(() => decodeState(bytes, () => null)).toThrow(/cannot vote/)
+        expect(() => decodeState(bytes, () => null)).toThrow(/cannot decode the ledger state/)
       }),
     )
   })

@@ -89,7 +89,7 @@ test('nothing changes without a majority of the current voters', () => {
   expect(grow('web', one, all(1, 2, 3), [0])).toBeUndefined()
 })
 
-test('while nobody is gone it only adds, always to an odd number, and never a member that is not steady', () => {
+test('while every voter is reachable it adds voters or spreads them over more zones, and takes only steady members', () => {
   fc.assert(
     fc.property(
       fc.shuffledSubarray([1, 3, 5] as const, { minLength: 1, maxLength: 1 }),
@@ -102,12 +102,15 @@ test('while nobody is gone it only adds, always to an odd number, and never a me
         const candidates = flags.map((flag, index) => ({
           node: NODES[index]!,
           group: 'web',
-          here: flag.steady,
-          ...flag,
+          here: flag.steady || index < count!,
+          zone: flag.zone,
+          steady: flag.steady || index < count!,
         }))
         const next = grow('web', voters, candidates)
         if (next === undefined) return
-        expect(next.slice(0, voters.length)).toEqual(voters)
+        const zonesOf = (nodes: readonly NodeId[]) => new Set(nodes.map(node => flags[NODES.indexOf(node)]!.zone)).size
+        if (next.length === voters.length) expect(zonesOf(next)).toBeGreaterThan(zonesOf(voters))
+        else expect(next.slice(0, voters.length)).toEqual(voters)
         expect([3, 5]).toContain(next.length)
         expect(new Set(next).size).toBe(next.length)
         expect(next.every(node => candidates.find(candidate => candidate.node === node)!.steady)).toBe(true)

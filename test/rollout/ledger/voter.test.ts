@@ -99,5 +99,7 @@ test('when the disk refuses, nothing is said, then or later, until the daemon is
 test('a state on disk that does not decode is not guessed at', async () => {
   const store = disk()
   store.kept.set('web', new Uint8Array([1, 2, 3]))
-  await expect(createVoter(context, store, () => null).answer(prepare(1))).rejects.toThrow(/this node cannot vote/)
+  await expect(createVoter(context, store, () => null).answer(prepare(1))).rejects.toThrow(
+    /cannot decode the ledger state/,
+  )
 })

@@ -140,7 +140,7 @@ export function createCloud(
     },
   }
 
-  /** As daemon/rollout/predecessors.ts has it: the place of the one before, once that has left. */
+  /** As daemon/rollout/roster-position.ts has it: the place of the one before, once that has left. */
   const seatOf = (instance: Instance): NodeId | undefined => {
     const names = (one: Instance): boolean => plan?.body.roster.includes(one.node) === true
     for (let one: Instance | null = instance; one !== null; one = one.replaces) {

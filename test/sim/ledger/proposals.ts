@@ -3,7 +3,7 @@ import { eraOf, type Plan } from '../../../protocol/index.ts'
 import {
   createProposer,
   fastReject,
-  isDelegated,
+  isForwardableToAll,
   type LedgerAction,
   type LedgerValue,
   type ProposerInput,
@@ -31,7 +31,7 @@ export function propose(
   inTurn = action !== null,
 ): void {
   const delegate = delegateOf(world, host)
-  if (delegate === undefined || action === null || !inTurn || !isDelegated(action))
+  if (delegate === undefined || action === null || !inTurn || !isForwardableToAll(action))
     return drive(world, host, action, done, inTurn)
   let over = false
   const end = (after: () => void) => (): void => {

@@ -1,110 +1,22 @@
-import { beforeEach, expect, test, vi } from 'vitest'
-import { createLedgerCache, type LedgerCache } from '../../../daemon/ledger/cache.ts'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { createPlans } from '../../../daemon/ledger/index.ts'
 import { recoveryOf } from '../../../daemon/ledger/recovery.ts'
-import { createRegisters, type Registers } from '../../../daemon/ledger/registers.ts'
-import type { Network } from '../../../daemon/network/index.ts'
-import {
-  generateKeyPair,
-  type KeyPair,
-  millis,
-  type NodeId,
-  nodeIdOf,
-  type Recovery,
-  seededRandom,
-  sign,
-} from '../../../protocol/index.ts'
-import {
-  draftRecovery,
-  encodeState,
-  genesis,
-  type LedgerValue,
-  successor,
-  type VoterState,
-} from '../../../rollout/index.ts'
-import { fleet, type TestFleet } from '../../protocol/fleet.ts'
+import { type Recovery, seededRandom } from '../../../protocol/index.ts'
+import { draftRecovery, genesis, type LedgerValue, successor } from '../../../rollout/index.ts'
 import { plan } from '../../rollout/ledger/fixtures.ts'
-import { createMemoryHub, type MemoryHub } from '../../support/memory-network.ts'
-import { admissionOf, quiet, soon } from '../network/support.ts'
+import { soon } from '../network/support.ts'
+import { diskWith, ids, ledgerPeers, now, type Peer } from './peers.ts'
 
-// Real ledgers and their news over the network in memory. The founder, whom the policy names as the only voter of the beginning, is gone for good.
+// The founder, whom the policy names as the only first voter, is gone.
 
-const now = () => millis(Date.now())
-const keys: readonly KeyPair[] = Array.from({ length: 6 }, generateKeyPair)
-const ids = keys.map(({ publicKey }) => nodeIdOf(publicKey))
 const FOUNDER = ids[0]!
-const first = genesis('web', [FOUNDER])
-const closed: LedgerValue = { ...first, version: 7, generation: 3, successors: ids.slice(1, 4) }
+const closed: LedgerValue = { ...genesis('web', [FOUNDER]), version: 7, generation: 3, successors: ids.slice(1, 4) }
 const second = successor(closed)
-const ballot = { round: 1, node: FOUNDER }
-const kept = (value: LedgerValue, of: LedgerValue = value): Uint8Array => {
-  const state: VoterState = { first: of, promised: ballot, accepted: ballot, value, plan: null }
-  return encodeState(state)
-}
 
-interface Peer {
-  readonly network: Network
-  readonly ledgers: Registers
-  readonly groups: LedgerCache
-}
-let hub: MemoryHub
-let of: TestFleet
-let up: Network[]
+let peers: ReturnType<typeof ledgerPeers>
+const start: typeof peers.start = (at, disk) => peers.start(at, disk)
 
-/** A daemon that starts with this state of a voter on its disk, linked to all that run already. */
-async function start(at: number, disk?: Uint8Array): Promise<Peer> {
-  const key = keys[at]!
-  const network = hub.createNetwork({ key, admission: admissionOf(key, 'fleet') })
-  const trust = {
-    authority: () => of.authority,
-    demand: () => of.authority,
-    sign: (kind: never, body: never) => sign(kind, of.id, now(), body, [key]),
-  }
-  const states = new Map(disk === undefined ? [] : [['web', disk]])
-  const others = () => up.map(({ self }) => self).filter(node => node !== network.self)
-  const parts = {
-    network,
-    trust: trust as never,
-    now,
-    random: seededRandom(at),
-    log: quiet,
-    members: {
-      isGroup: () => true,
-      addresses: () => [],
-      isAlive: () => true,
-      isMember: (node: NodeId) => ids.includes(node),
-      neighbours: others,
-      alive: others,
-    },
-  }
-  const ledgers = createRegisters({
-    ...parts,
-    store: {
-      load: async group => states.get(group),
-      save: async (group, state) => void states.set(group, state),
-      groups: async () => [...states.keys()],
-    },
-    latest: now,
-    plans: { get: () => undefined, isCurrent: () => false },
-    validator: { checkStart: () => undefined, auditForged: () => undefined },
-  })
-  const links = new Set<string>()
-  const groups = createLedgerCache({ ...parts, registers: ledgers, onValue: () => undefined })
-  await network.start({
-    linkUp: peer => void links.add(peer),
-    linkDown: peer => void links.delete(peer),
-    frame: () => undefined,
-    heard: () => undefined,
-    discovered: () => undefined,
-    gossip: () => 'ignore',
-  })
-  for (const other of up) await network.connect(other.self, other.addresses(), soon())
-  up.push(network)
-  await ledgers.restore()
-  return { network, ledgers, groups }
-}
-
-const survey = async ({ ledgers, groups }: Peer) => ledgers.survey('web', await groups.gather('web', soon()), soon())
+const survey = async ({ ledgers, news }: Peer) => ledgers.survey('web', await news.gather('web', soon()), soon())
 const draft = (found: Awaited<ReturnType<typeof survey>>, plans = createPlans()): Recovery =>
   recoveryOf(found, {
     members: () =>
@@ -118,39 +30,38 @@ const draft = (found: Awaited<ReturnType<typeof survey>>, plans = createPlans())
   })
 
 beforeEach(() => {
-  hub = createMemoryHub()
-  of = fleet(undefined, { groups: { '*': { genesisVoters: [FOUNDER] } } } as never)
-  up = []
+  peers = ledgerPeers()
 })
+afterEach(() => peers.stop())
 
 test('voters that start again find one another by what is on their disks', async () => {
-  const [one] = [await start(1, kept(second)), await start(2, kept(second))]
+  const [one] = [await start(1, diskWith(second)), await start(2, diskWith(second))]
   expect(await one.ledgers.read('web', soon())).toMatchObject({ epoch: 2, version: 8 })
 })
 
 test('a host that knows nothing asks its neighbours where the voters are', async () => {
-  const [, , stranger] = [await start(1, kept(second)), await start(2, kept(second)), await start(5)]
+  const [, , stranger] = [await start(1, diskWith(second)), await start(2, diskWith(second)), await start(5)]
   expect(await stranger.groups.read('web', soon())).toMatchObject({ epoch: 2, version: 8 })
 })
 
 test('one that looked in vain, because it had no neighbours yet, finds them once it has', async () => {
   const stranger = await start(5)
   const looking = stranger.groups.read('web', soon())
-  await start(1, kept(second))
-  await start(2, kept(second))
+  await start(1, diskWith(second))
+  await start(2, diskWith(second))
   expect(await looking).toMatchObject({ epoch: 2 })
 })
 
 test('neighbours that are too busy to answer take nothing of the time in which the voters are read', async () => {
-  const [one] = [await start(1, kept(second)), await start(2, kept(second))]
+  const [one] = [await start(1, diskWith(second)), await start(2, diskWith(second))]
   for (const at of [3, 4]) (await start(at)).network.serve('ledger-news', () => new Promise(() => undefined))
   // The voters are no neighbours of each other.
-  up.splice(0, 2)
+  peers.up.splice(0, 2)
   expect(await one.groups.read('web', AbortSignal.timeout(2_000))).toMatchObject({ epoch: 2, version: 8 })
 })
 
 test('it is said that nobody answers, however long one could wait: it may be this host that is cut off', async () => {
-  const one = await start(1, kept(second))
+  const one = await start(1, diskWith(second))
   vi.useFakeTimers()
   try {
     const reading = one.groups.read('web', new AbortController().signal)
@@ -162,13 +73,13 @@ test('it is said that nobody answers, however long one could wait: it may be thi
 })
 
 test('what a neighbour says is only where to look: without a quorum nothing is known', async () => {
-  const [, stranger] = [await start(1, kept(second)), await start(5)]
+  const [, stranger] = [await start(1, diskWith(second)), await start(5)]
   expect(await stranger.groups.read('web', AbortSignal.timeout(500))).toBeNull()
   expect(stranger.groups.known('web')).toBeUndefined()
 })
 
 test('a ledger whose voters answer is not recovered by a host that knows nothing of it', async () => {
-  const [, , stranger] = [await start(1, kept(second)), await start(2, kept(second)), await start(5)]
+  const [, , stranger] = [await start(1, diskWith(second)), await start(2, diskWith(second)), await start(5)]
   const found = await survey(stranger)
   expect(found.newest).toMatchObject({ epoch: 2, version: 8 })
   expect([...found.silent.keys()]).toEqual([ids[3]])
@@ -177,7 +88,7 @@ test('a ledger whose voters answer is not recovered by a host that knows nothing
 
 test('a recovery goes on from what a single voter that is left has on its disk', async () => {
   const newest = { ...second, version: 12, generation: 5 }
-  const [, stranger] = [await start(1, kept(newest, second)), await start(5)]
+  const [, stranger] = [await start(1, diskWith(newest, second)), await start(5)]
   const found = await survey(stranger)
   expect([...found.silent].map(([node, reason]) => [node, reason.length > 0])).toEqual([
     [ids[2], true],
@@ -187,7 +98,7 @@ test('a recovery goes on from what a single voter that is left has on its disk',
 })
 
 test('successors are asked where those who made way for them are gone', async () => {
-  const [one] = [await start(1), await start(2, kept(second)), await start(3, kept(second))]
+  const [one] = [await start(1), await start(2, diskWith(second)), await start(3, diskWith(second))]
   const found = await one.ledgers.survey('web', closed, soon())
   expect(found.newest.epoch).toBe(2)
   expect(() => draft(found)).toThrow(/is not lost/)
@@ -213,7 +124,7 @@ test('a voter that goes by a recovery already is not counted among the silent on
   const recovery = draftRecovery(second, {
     ...{ voters: [ids[1]!], lost: [ids[2]!, ids[3]!], members: [], planned: 3, now: now(), chance: 1 },
   })
-  const [one, stranger] = [await start(1, kept(second)), await start(5)]
+  const [one, stranger] = [await start(1, diskWith(second)), await start(5)]
   one.ledgers.acceptRecovery(recovery)
   await expect(survey(stranger)).rejects.toThrow(
     /a recovery .* is signed already.*wait until this host has received it/,

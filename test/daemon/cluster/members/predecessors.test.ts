@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { positionVacatedBy } from '../../../daemon/rollout/predecessors.ts'
-import type { NodeId } from '../../../protocol/index.ts'
+import { positionVacatedBy } from '../../../../daemon/cluster/members/predecessors.ts'
+import type { NodeId } from '../../../../protocol/index.ts'
 
 const [first, second, third, other] = ['first', 'second', 'third', 'other'] as NodeId[] as [
   NodeId,

@@ -1,0 +1,64 @@
+import {
+  assertMayOrder,
+  CERTIFICATE,
+  type NodeId,
+  open,
+  openOrder,
+  type Plan,
+  toFleetError,
+} from '../../protocol/index.ts'
+import { type Asker, forbidden, type LedgerAction, type LedgerValue } from '../../rollout/index.ts'
+import { positionVacatedBy } from '../cluster/members/predecessors.ts'
+import type { NodeContext } from '../cluster/node-context.ts'
+import type { Plans } from './plans.ts'
+
+/** Why this voter will not propose an action for a member. `read` gives the ledger's value, which only orders need. */
+export type CheckAsker = (
+  from: NodeId,
+  group: string,
+  action: LedgerAction,
+  read: () => Promise<LedgerValue | null>,
+) => Promise<string | undefined>
+
+export function createAskerCheck(
+  { trust, directory, log }: Pick<NodeContext, 'trust' | 'directory' | 'log'>,
+  plans: Pick<Plans, 'get'>,
+): CheckAsker {
+  /** A node says itself which release it runs. Its certificate is fixed when it joins, and shows whether that can be so. */
+  function mayOmitSignature(node: NodeId): boolean {
+    const { fleet, policy } = trust.demand()
+    const member = directory.find(node)
+    if (policy.signedOrders === true || member === undefined || member.features.includes('signed-orders')) return false
+    return open(CERTIFICATE, fleet, member.certificate).body.signsOrders !== true
+  }
+
+  function askerOf(node: NodeId, group: string, value: LedgerValue | null): Asker {
+    const roster = (): Plan['roster'] => (value?.plan ? plans.get(value.plan)?.body.roster : undefined) ?? []
+    return {
+      node,
+      isInGroup: directory.find(node)?.group === group,
+      get mayOmitSignature() {
+        return mayOmitSignature(node)
+      },
+      openOrder(bytes) {
+        try {
+          const order = openOrder(trust.demand(), bytes)
+          const layer = value?.history.find(({ generation }) => generation === order.body.generation)?.layer
+          assertMayOrder(trust.demand(), order, layer)
+          return order
+        } catch (error) {
+          return toFleetError(error).message
+        }
+      },
+      isAbsent: other => !['alive', 'suspect'].includes(directory.find(other)?.status ?? ''),
+      vacatedBy: successor => positionVacatedBy(successor, roster(), directory),
+    }
+  }
+
+  return async (from, group, action, read) => {
+    const value = 'order' in action && action.order !== undefined ? await read() : null
+    const reason = forbidden(group, action, askerOf(from, group, value))
+    if (reason !== undefined) log.debug({ from, group, action: action.type, reason }, 'refused to propose for a member')
+    return reason
+  }
+}

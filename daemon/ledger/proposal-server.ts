@@ -1,0 +1,83 @@
+import pLimit from 'p-limit'
+import { FleetError, type Millis, type NodeId, type Plan } from '../../protocol/index.ts'
+import { fastReject, type LedgerValue, type Proposal, type ProposerOutcome } from '../../rollout/index.ts'
+import { timeLimit } from '../base/time-limit.ts'
+import type { CheckAsker } from './askers.ts'
+
+/** How long a forwarded proposal may wait in the voter's queue before it is answered as busy. */
+export const QUEUE_TIMEOUT_MS = 8_000
+export const PROPOSE_TIMEOUT_MS = 8_000
+const MAX_QUEUED = 256
+/** A host has only a few layers, and must not fill the queue. */
+const MAX_QUEUED_PER_NODE = 4
+
+const BUSY: ProposerOutcome = { type: 'no-quorum', reason: 'the voter that proposes for the group is busy' }
+
+/**
+ * Proposes for another member, if that member may ask for it. Throws if this node is no voter or reaches no majority, so
+ * that the member tries another.
+ */
+export type ProposeFor = (from: NodeId, proposal: Proposal, signal: AbortSignal) => Promise<ProposerOutcome>
+
+export interface ProposalServerInit {
+  /** The voters of the epoch in which this node has state; empty if it has none. */
+  readonly votersOf: (group: string) => Promise<readonly NodeId[]>
+  readonly self: NodeId
+  readonly checkAsker: CheckAsker
+  /** Proposes or reads from this node, without forwarding. */
+  readonly run: (proposal: Proposal, signal: AbortSignal) => Promise<ProposerOutcome>
+  /** The value's current plan, if this node has it. */
+  readonly planOf: (value: LedgerValue) => Plan | undefined
+  readonly now: () => Millis
+}
+
+export function createProposalServer(init: ProposalServerInit): ProposeFor {
+  const { now } = init
+  const enqueue = pLimit(1)
+  const waiting = new Map<NodeId, number>()
+  /** By group, the last value that a forwarded proposal returned. */
+  const committed = new Map<string, { readonly value: LedgerValue; readonly at: Millis }>()
+
+  async function propose(proposal: Proposal, since: Millis, signal: AbortSignal): Promise<ProposerOutcome> {
+    const { group, action } = proposal
+    const rejection = action === null ? undefined : fastReject(committed.get(group), action, init.planOf, now())
+    if (rejection !== undefined) return rejection
+    if (now() - since > QUEUE_TIMEOUT_MS) return BUSY
+    const began = now()
+    const outcome = await init.run(proposal, timeLimit(PROPOSE_TIMEOUT_MS, signal))
+    if (outcome.type === 'no-quorum') throw new FleetError('no-quorum', outcome.reason)
+    // Use the start time: a newer value may have been committed while this one was in flight.
+    if (began >= (committed.get(group)?.at ?? 0)) committed.set(group, { value: outcome.value, at: began })
+    return outcome
+  }
+
+  async function serve(from: NodeId, proposal: Proposal, signal: AbortSignal): Promise<ProposerOutcome> {
+    const { group, action } = proposal
+    const since = now()
+    const voters = await init.votersOf(group)
+    if (!voters.includes(init.self))
+      throw new FleetError('refused', `cannot forward the proposal: this daemon is no voter of group ${group}`)
+    const read = async (): Promise<LedgerValue | null> => {
+      const outcome = await propose({ group, action: null }, since, signal)
+      return outcome.type === 'no-quorum' ? null : outcome.value
+    }
+    const reason =
+      action === null || voters.includes(from) ? undefined : await init.checkAsker(from, group, action, read)
+    if (reason !== undefined) return { type: 'no-quorum', reason: `the voters refuse: ${reason}` }
+    // A whole group asks for permits and reports at once. A release or an order must not wait behind that.
+    const isFrequent = action?.type === 'grant' || action?.type === 'already' || action?.type === 'unwell'
+    if (!isFrequent) return propose(proposal, since, signal)
+    return enqueue.pendingCount >= MAX_QUEUED ? BUSY : enqueue(() => propose(proposal, since, signal))
+  }
+
+  return async (from, proposal, signal) => {
+    const waits = waiting.get(from) ?? 0
+    if (waits >= MAX_QUEUED_PER_NODE) return BUSY
+    waiting.set(from, waits + 1)
+    return serve(from, proposal, signal).finally(() => {
+      const left = waiting.get(from)! - 1
+      if (left > 0) waiting.set(from, left)
+      else waiting.delete(from)
+    })
+  }
+}

@@ -1,0 +1,92 @@
+import type { Logger } from 'pino'
+import * as z from 'zod'
+import { decode, encode, fields, type Plan, type Statement, toFleetError } from '../../protocol/index.ts'
+import { decodeState, type VoterStore } from '../../rollout/index.ts'
+import { createSerialQueue } from '../base/serial-queue.ts'
+import type { DataDir } from '../base/state/index.ts'
+
+/** The newest epoch in which this node has had state, by group. It shows that a missing voter file is a lost one. */
+const FILE = 'voted'
+const epochsSchema = z.array(z.tuple([fields.label, fields.counter]))
+
+/** The voter's files. One that is damaged, missing or older than it should be reads as absent, and is reported as lost. */
+export interface CheckedVoterStore extends VoterStore {
+  /** The newest epoch of the group whose state is lost: 0 if none, infinite if unknown. A save resets it. */
+  lostUpTo(group: string): Promise<number>
+}
+
+export function createVoterStore(
+  dataDir: Pick<DataDir, 'ledger' | 'readFile' | 'writeDurably'>,
+  openPlan: (bytes: Uint8Array) => Statement<Plan>,
+  log: Logger,
+): CheckedVoterStore {
+  const enqueue = createSerialQueue()
+  const loaded = new Map<string, Promise<{ bytes: Uint8Array | undefined; lostUpTo: number }>>()
+  let epochs: Promise<Map<string, number>> | undefined
+  const epochOf = (bytes: Uint8Array): number => decodeState(bytes, () => null).first.epoch
+
+  // A damaged list is rebuilt from the voter files.
+  const votedEpochs = (): Promise<Map<string, number>> =>
+    (epochs ??= dataDir
+      .readFile(FILE)
+      .then(bytes => new Map(bytes && epochsSchema.parse(decode(bytes, Number.MAX_SAFE_INTEGER))))
+      .catch(() => new Map()))
+
+  const record = (group: string, epoch: number): Promise<void> =>
+    enqueue(async () => {
+      const known = await votedEpochs()
+      if (epoch <= (known.get(group) ?? 0)) return
+      await dataDir.writeDurably(FILE, encode([...new Map(known).set(group, epoch)]))
+      known.set(group, epoch)
+    })
+
+  async function check(group: string): Promise<{ bytes: Uint8Array | undefined; lostUpTo: number }> {
+    const voted = (await votedEpochs()).get(group)
+    let problem: string
+    try {
+      const bytes = await dataDir.ledger.load(group)
+      const epoch = bytes === undefined ? 0 : decodeState(bytes, openPlan).first.epoch
+      if (epoch >= (voted ?? 0)) {
+        await record(group, epoch).catch(error => log.debug({ group, err: error }, 'failed to record a voter epoch'))
+        return { bytes, lostUpTo: 0 }
+      }
+      problem = bytes === undefined ? 'missing' : 'older than it was'
+    } catch (error) {
+      if (toFleetError(error).code !== 'corrupt') throw error
+      problem = 'damaged'
+    }
+    log.error(
+      { group },
+      `state/ledger/${group} is ${problem}; this node does not vote until the other voters restore it`,
+    )
+    return { bytes: undefined, lostUpTo: voted ?? Number.POSITIVE_INFINITY }
+  }
+
+  function checked(group: string): ReturnType<typeof check> {
+    if (!loaded.has(group)) {
+      const result = check(group)
+      loaded.set(group, result)
+      // An error such as a lack of descriptors may pass.
+      result.catch(() => loaded.delete(group))
+    }
+    return loaded.get(group)!
+  }
+
+  return {
+    load: async group => (await checked(group)).bytes,
+    lostUpTo: async group => (await checked(group)).lostUpTo,
+    groups: async () => [...new Set([...(await dataDir.ledger.groups()), ...(await votedEpochs()).keys()])],
+    async save(group, bytes) {
+      try {
+        await dataDir.ledger.save(group, bytes)
+        await record(group, epochOf(bytes))
+      } catch (error) {
+        // After a failed write the voter cannot know which Paxos promises are durable (rollout/ledger/voter.ts).
+        const consequence = 'this node stops voting until fleetd is restarted'
+        log.error({ err: error, group }, `failed to store the voter state of group ${group}; ${consequence}`)
+        throw error
+      }
+      loaded.set(group, Promise.resolve({ bytes, lostUpTo: 0 }))
+    },
+  }
+}

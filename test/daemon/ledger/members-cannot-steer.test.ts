@@ -1,0 +1,142 @@
+import { afterEach, expect, test } from 'vitest'
+import { type Millis, NOTICE, ORDER, type Order, sign } from '../../../protocol/index.ts'
+import {
+  apply,
+  decodeReply,
+  encodeRequest,
+  encodeValue,
+  genesis,
+  type LedgerAction,
+  type LedgerValue,
+  type VoterRequest,
+} from '../../../rollout/index.ts'
+import { plan } from '../../rollout/ledger/fixtures.ts'
+import { soon } from '../network/support.ts'
+import { diskWith, ids, ledgerPeers, now, type Peer } from './peers.ts'
+
+// Members 1 to 3 vote. Member 4 holds the only permit of a running rollout, and member 5 has been broken into.
+
+const [HOLDER, ROGUE] = [ids[4]!, ids[5]!]
+const update = plan({ roster: [HOLDER, ROGUE, ids[1]!], maxUnavailable: 1, notAfter: 9e12 as Millis })
+const first = { ...genesis('web', ids.slice(1, 4)), epoch: 2 }
+const running = (
+  [
+    { type: 'start', plan: update, now: now() },
+    { type: 'grant', node: HOLDER, zone: 'z', unavailable: [], now: now() },
+  ] as LedgerAction[]
+).reduce((value, action) => apply(value, action, update.body) as LedgerValue, first)
+const release = { type: 'release', node: HOLDER, token: 1, outcome: 'ok', reason: '', now: now() } as const
+const abort = { type: 'abort', reason: '', now: now(), meant: { generation: 1, wave: 0 } } as const
+
+let peers: ReturnType<typeof ledgerPeers>
+afterEach(() => peers.stop())
+
+async function startFleet(policy = {}) {
+  peers = ledgerPeers(policy)
+  peers.plans.add(update)
+  const voters: Peer[] = []
+  for (const at of [1, 2, 3]) voters.push(await peers.start(at, diskWith(running, first)))
+  const [holder, rogue] = [await peers.start(4), await peers.start(5)]
+  for (const peer of [holder, rogue]) await peer.groups.read('web', soon())
+  const send = (request: VoterRequest, to: readonly Peer[] = voters) =>
+    Promise.all(
+      to.map(async ({ id }) =>
+        decodeReply(await rogue.network.request(id, 'ledger', encodeRequest(request), { signal: soon() })),
+      ),
+    )
+  return {
+    ...{ voters, holder, rogue, send },
+    ledger: () => voters[0]!.ledgers.read('web', soon()),
+    propose: (action: object) => rogue.groups.propose('web', action as LedgerAction, soon()),
+  }
+}
+
+function signed(verb: Order['verb'], rest = {}, at = now()) {
+  const body = { group: 'web', generation: 1, verb, reason: '', ...rest }
+  const order = sign(ORDER, peers.fleet.id, at, body, [peers.fleet.operator])
+  return { ...abort, type: verb, order: order.bytes, signedAt: at }
+}
+const accept = (value: LedgerValue, action?: LedgerAction): VoterRequest => ({
+  ...{ type: 'accept', group: 'web', epoch: 2, ballot: { round: 50, node: ROGUE }, value, plan: null },
+  change: action === undefined ? null : { from: running, action },
+})
+
+test('voters propose nothing that a member asks for another, or without a fitting order', async () => {
+  const { propose, ledger } = await startFleet()
+  const attempts = [
+    release,
+    abort,
+    { type: 'write-off', node: HOLDER, reason: '', now: now() },
+    { type: 'already', node: ids[1], generation: 1, image: update.body.image, now: now() },
+    { type: 'already', node: ROGUE, seat: ids[1], generation: 1, image: update.body.image, now: now() },
+    { type: 'stall', reason: '', now: 8e12 },
+    { type: 'reconfigure', voters: [ROGUE] },
+    { ...signed('pause'), type: 'abort' },
+    signed('abort', { group: 'db' }),
+    signed('abort', { generation: 7 }),
+    { ...signed('write-off', { node: ids[0] }), node: HOLDER },
+  ]
+  for (const attempt of attempts)
+    expect(await propose(attempt), attempt.type).toEqual({
+      type: 'no-quorum',
+      reason: expect.stringContaining('the voters refuse'),
+    })
+  expect(await ledger()).toEqual(running)
+})
+
+test('a member acts for itself and passes on a signed order, which works once', async () => {
+  const { propose, holder, ledger } = await startFleet()
+  expect(await holder.groups.propose('web', release, soon())).toMatchObject({ value: { permits: [] } })
+  const pause = signed('pause')
+  expect(await propose(pause)).toMatchObject({ type: 'committed' })
+  expect(await propose(signed('resume', {}, (pause.signedAt + 1) as Millis))).toMatchObject({ type: 'committed' })
+  await propose(pause)
+  expect(await ledger()).toMatchObject({ phase: 'rolling' })
+})
+
+test.each([false, true])('a member cannot write or install a value (it poses as 0.1: %s)', async posesAsOld => {
+  const { send, ledger, holder } = await startFleet()
+  if (posesAsOld) peers.old.announced.add(ROGUE)
+  const takeover = { ...running, epoch: 3, voters: [HOLDER, ROGUE, ids[1]!] }
+  const replies = [
+    ...(await send(accept({ ...running, permits: [] }))),
+    ...(await send(accept(apply(running, release, update.body) as LedgerValue, release))),
+    ...(await send(accept(apply(running, abort, update.body) as LedgerValue, abort))),
+    ...(await send({ type: 'prepare', group: 'web', epoch: 2, ballot: { round: 2 ** 53 - 1, node: ROGUE } })),
+    ...(await send({ type: 'install', group: 'web', first: takeover })),
+    ...(await send({ type: 'install', group: 'web', first: takeover }, [holder])),
+  ]
+  expect(replies.filter(({ type }) => type !== 'illegal' && type !== 'rejected')).toEqual([])
+  expect(await ledger()).toEqual(running)
+  expect(holder.disk.size).toBe(0)
+})
+
+test.each([
+  [{}, 'aborted'],
+  [{ signedOrders: true }, 'rolling'],
+])('under the policy %j, an unsigned abort from a host that joined with 0.1 leaves it %s', async (policy, phase) => {
+  const { send, ledger } = await startFleet(policy)
+  peers.old.announced.add(ROGUE)
+  peers.old.certified.add(ROGUE)
+  await send(accept(apply(running, abort, update.body) as LedgerValue, abort))
+  expect(await ledger()).toMatchObject({ phase })
+})
+
+test("a member's notice is not cached, and does not make it the voter of a new host", async () => {
+  const { rogue, holder } = await startFleet()
+  const notice = (value: LedgerValue) => {
+    rogue.news.publish(value)
+    return { group: 'web', epoch: value.epoch, version: value.version, value: encodeValue(value) }
+  }
+  const forged = { ...running, version: 99, targets: { app: update.body.image } }
+  const usurped = { ...forged, epoch: 9, voters: [ROGUE] }
+  for (const value of [forged, usurped]) {
+    const { bytes } = sign(NOTICE, peers.fleet.id, now(), notice(value), [rogue.key])
+    expect(holder.groups.gossip(bytes)).not.toBe('reject')
+    expect(holder.groups.known('web') ?? running).toEqual(running)
+  }
+  const { bytes } = sign(NOTICE, peers.fleet.id, now(), notice(usurped), [rogue.key])
+  rogue.network.serve('ledger-news', () => bytes)
+  await holder.stop()
+  expect(await (await peers.start(4)).groups.read('web', soon())).toEqual(running)
+})

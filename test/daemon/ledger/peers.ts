@@ -1,0 +1,103 @@
+import { createAskerCheck } from '../../../daemon/ledger/askers.ts'
+import { createGroupLedgerParts } from '../../../daemon/ledger/group-ledgers.ts'
+import { createPlans } from '../../../daemon/ledger/index.ts'
+import type { Network } from '../../../daemon/network/index.ts'
+import {
+  CERTIFICATE,
+  generateKeyPair,
+  millis,
+  type NodeId,
+  nodeIdOf,
+  seededRandom,
+  sign,
+} from '../../../protocol/index.ts'
+import { encodeState, type LedgerValue } from '../../../rollout/index.ts'
+import { fleet } from '../../protocol/fleet.ts'
+import { createMemoryHub } from '../../support/memory-network.ts'
+import { admissionOf, quiet, soon } from '../network/support.ts'
+
+export const now = () => millis(Date.now())
+const keys = Array.from({ length: 6 }, generateKeyPair)
+export const ids = keys.map(({ publicKey }) => nodeIdOf(publicKey))
+
+/** A voter's disk that holds `value`, accepted in the epoch that began with `first`. */
+export function diskWith(value: LedgerValue, first = value, round = 1) {
+  const ballot = { round, node: ids[0]! }
+  return new Map([['ledger/web', encodeState({ first, promised: ballot, accepted: ballot, value, plan: null })]])
+}
+
+export type Peer = Awaited<ReturnType<ReturnType<typeof ledgerPeers>['start']>>
+
+/** The real ledger parts of up to six members of group web, on a network in memory. The policy names the first as voter. */
+export function ledgerPeers(policy = {}) {
+  const hub = createMemoryHub()
+  const of = fleet(undefined, { groups: { '*': { genesisVoters: [ids[0]] } }, ...policy } as never)
+  const up: Network[] = []
+  const stops: (() => unknown)[] = []
+  const plans = createPlans()
+  /** Members that say that they run fleetd 0.1, and those that joined with it. */
+  const old = { announced: new Set<NodeId>(), certified: new Set<NodeId>() }
+  const isUp = (node: NodeId) => up.some(({ self }) => self === node)
+  const find = (id: NodeId) => {
+    const body = { node: id, invite: new Uint8Array(1), ...(old.certified.has(id) ? {} : { signsOrders: true }) }
+    return {
+      ...{ id, group: 'web', status: isUp(id) ? 'alive' : 'failed', replaces: null },
+      features: old.announced.has(id) ? [] : ['signed-orders'],
+      certificate: sign(CERTIFICATE, of.id, now(), body as never, [of.operator]).bytes,
+    }
+  }
+
+  /** Starts a member on these files, linked to all that run already. */
+  async function start(at: number, disk = new Map<string, Uint8Array>()) {
+    const key = keys[at]!
+    const network = hub.createNetwork({ key, admission: admissionOf(key, 'fleet') })
+    const trust = {
+      authority: () => of.authority,
+      demand: () => of.authority,
+      sign: (kind: never, body: never) => sign(kind, of.id, now(), body, [key]),
+    } as never
+    const others = () => up.map(({ self }) => self).filter(node => node !== network.self)
+    const readFile = async (name: string) => disk.get(name)
+    const writeDurably = async (name: string, bytes: Uint8Array) => void disk.set(name, bytes)
+    const { registers, news, cache } = createGroupLedgerParts({
+      ...{ network, trust, plans, now, latest: now, random: seededRandom(at), log: quiet },
+      members: {
+        ...{ isGroup: () => true, addresses: () => [], neighbours: others, alive: others, isAlive: isUp },
+        isDown: node => !isUp(node),
+        isMember: node => ids.includes(node),
+        isOldRelease: node => old.announced.has(node),
+      },
+      dataDir: {
+        ...{ readFile, writeDurably },
+        ledger: {
+          load: group => readFile(`ledger/${group}`),
+          save: (group, bytes) => writeDurably(`ledger/${group}`, bytes),
+          groups: async () => (disk.has('ledger/web') ? ['web'] : []),
+        },
+      },
+      checkAsker: createAskerCheck(
+        { trust, directory: { find, all: () => ids.map(find) }, log: quiet } as never,
+        plans,
+      ),
+      validator: { checkStart: () => undefined, auditForged: () => undefined },
+      hasHadPeers: async () => false,
+      onValue: () => undefined,
+    })
+    const ignore = () => undefined
+    await network.start({
+      ...{ linkUp: ignore, linkDown: ignore, frame: ignore, heard: ignore, discovered: ignore },
+      gossip: (_topic, message) => cache.gossip(message),
+    })
+    for (const other of up) await network.connect(other.self, other.addresses(), soon())
+    up.push(network)
+    await registers.restore()
+    async function stop() {
+      if (up.includes(network)) up.splice(up.indexOf(network), 1)
+      cache.stop()
+      await network.stop()
+    }
+    stops.push(stop)
+    return { id: network.self, key, network, ledgers: registers, news, groups: cache, disk, stop }
+  }
+  return { start, up, old, plans, fleet: of, stop: () => Promise.all(stops.map(stop => stop())) }
+}

@@ -1,0 +1,55 @@
+import { cpSync, mkdirSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import type { LedgerView } from '../../protocol/index.ts'
+import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
+import { terminate, votersBecome } from '../support/voters.ts'
+
+const POLL = { timeout: 60_000, interval: 500 }
+
+let box: Sandbox
+beforeEach(async () => {
+  box = await sandbox()
+})
+afterEach(() => box.close())
+
+const permitsAt = async (host: Daemon) =>
+  (await host.json<LedgerView>('ledger', 'show', 'web')).permits.map(({ name }) => name)
+
+test.each(['deleted', 'restored from a snapshot'])(
+  'no second host is drained after the state of a voter was %s',
+  async loss => {
+    let [a, b, c] = (await box.fleet(3, () => ({ group: 'web' }))) as [Daemon, Daemon, Daemon]
+    await votersBecome(a, 3)
+    const [state, snapshot] = [join(b.dir, 'state'), join(box.dir, 'snapshot')]
+    cpSync(state, snapshot, { recursive: true })
+    c.kill('SIGSTOP')
+    // The stopped voter must not use up the budget.
+    await expect.poll(async () => (await a.ctl('force-leave', 'n2')).code, POLL).toBe(0)
+    await a.json('node', 'drain', 'n0', '--reason', 'new disk')
+    await terminate(b, c)
+    rmSync(join(state, 'ledger/web'))
+    if (loss !== 'deleted') cpSync(snapshot, state, { recursive: true })
+    ;[b, c] = await Promise.all([b.restart(), c.restart()])
+
+    await expect.poll(() => permitsAt(c), POLL).toEqual(['n0'])
+    expect(await c.ctl('node', 'drain', 'n2', '--reason', 'too')).toMatchObject({ code: 5 })
+    await expect.poll(async () => (await b.ctl('doctor')).stdout, POLL).not.toMatch(/lost its ledger state/)
+    await terminate(a)
+    expect(await permitsAt(b)).toEqual(['n0'])
+  },
+  180_000,
+)
+
+test('a voter that cannot write is reported, and gives its seat to another member', async () => {
+  const hosts = await box.fleet(4, () => ({ group: 'web', flags: ['--voter-timeout', '40s'] }))
+  const voters = await votersBecome(hosts[0]!, 3)
+  const broken = hosts.findLast(({ name }) => voters.includes(name))!
+  mkdirSync(join(broken.dir, 'state/ledger/web~new/full'), { recursive: true })
+  await hosts[0]!.json('node', 'drain', 'n0', '--reason', 'a write')
+  await expect.poll(async () => (await hosts[0]!.ctl('doctor')).stdout, POLL).toMatch(/failed\s+disk\s+write/)
+  await votersBecome(
+    hosts[0]!,
+    hosts.filter(host => host !== broken),
+  )
+}, 180_000)
