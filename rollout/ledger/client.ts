@@ -74,6 +74,9 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
         signal.removeEventListener('abort', cancelled)
         era.removeEventListener('abort', cancelled)
         over.abort()
+        // Also after a timeout: the voters that it moved on to may be gone, and the next attempt must not start over.
+        const reached = proposer.reached()
+        believe(reached.first, reached.isHearsay ? 'hearsay' : undefined)
         resolve(outcome)
       }
       const voterErrors = new Map<NodeId, string>()
@@ -102,12 +105,10 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
             timer = setTimeout(() => input({ type: 'wake' }), Math.max(0, effect.at - init.now()))
             return
           case 'done': {
-            // Its own arrival in a new era must not cancel it.
-            era.removeEventListener('abort', cancelled)
-            believe(effect.first, effect.isHearsay ? 'hearsay' : undefined)
-            if (effect.first.epoch === first.epoch) round = Math.max(round, effect.round)
             const { outcome } = effect
-            return end(outcome.type === 'no-quorum' ? { ...outcome, reason: withVoterErrors(outcome.reason) } : outcome)
+            end(outcome.type === 'no-quorum' ? { ...outcome, reason: withVoterErrors(outcome.reason) } : outcome)
+            if (effect.first.epoch === first.epoch) round = Math.max(round, effect.round)
+            return
           }
           default:
             effect satisfies never

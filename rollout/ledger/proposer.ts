@@ -84,6 +84,8 @@ type Round =
 
 export interface Proposer {
   step(now: Millis, input: ProposerInput): ProposerEffect[]
+  /** The newest epoch that it has reached, for a caller that gives up before `done`. */
+  reached(): { readonly first: LedgerValue; readonly isHearsay: boolean }
 }
 
 /**
@@ -334,6 +336,7 @@ export function createProposer(init: ProposerInit): Proposer {
   }
 
   return {
+    reached: () => ({ first, isHearsay }),
     step(now, input) {
       effects = []
       switch (input.type) {

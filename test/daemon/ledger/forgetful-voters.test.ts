@@ -42,7 +42,9 @@ test.each(LOSSES)('a voter whose file %s does not vote until the one that knows 
   await a.stop()
   const [b, c] = [await peers.start(2, disk), await peers.start(3, diskWith(first))]
   expect(await c.groups.propose('web', drain(c), briefly())).toMatchObject({ type: 'no-quorum' })
-  expect((await c.ledgers.survey('web', first, soon())).silent.get(b.id)).toMatch(/votes again once enough other voters/)
+  expect((await c.ledgers.survey('web', first, soon())).silent.get(b.id)).toMatch(
+    /votes again once enough other voters/,
+  )
 
   await peers.start(1, a.disk)
   expect(await c.groups.propose('web', drain(c), soon())).toMatchObject({ refusal: { refused: 'budget' } })
