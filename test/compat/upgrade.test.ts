@@ -117,7 +117,8 @@ async function storedState() {
   }
 }
 
-const auditLog = async (): Promise<string> => (await oldCtl.run('audit', 'export')).stdout
+/** Without the first line, which lists the signed heads. A daemon signs another from time to time. */
+const auditLog = async (): Promise<string> => (await oldCtl.run('audit', 'export')).stdout.replace(/^.*\n/, '')
 
 /** Each metric with its type, and with the names of its labels. */
 async function metricNames(): Promise<string[]> {
