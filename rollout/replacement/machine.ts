@@ -114,7 +114,7 @@ export function createReplacement(init: ReplacementInit): Replacement {
     flipFailures: 0,
     setback: null,
     isLeaving: false,
-    waitingFor: 'no plan is under way',
+    waitingFor: "this host has not read its group's ledger yet",
     announced: null,
     effects: [],
   }
