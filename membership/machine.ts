@@ -43,7 +43,9 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
   const strays = init.peers.filter(([node]) => node !== self && table.entries.get(node) === undefined)
   const overlay = createOverlay(self, nodeIndex, others?.overlay)
   const awareness = createAwareness()
-  const timers = createSuspicionTimers(profile, overlay, awareness, nodeIndex, row => tracker.members.failedAt(row))
+  const { leadMs = () => 0 } = init
+  const failedAt = (row: number): Millis | undefined => tracker.members.failedAt(row)
+  const timers = createSuspicionTimers(profile, overlay, awareness, nodeIndex, failedAt, leadMs)
   const localNode = createLocalNode(init)
   const book = createAddressBook(
     strays,
@@ -153,6 +155,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
     book,
     linked: redial.linked,
     start: init.now,
+    leadMs,
     notify: (event, member) => effects.push({ type: 'event', event, member }),
     failed(node) {
       // Any remaining connection to a failed member is dead but would look usable.
@@ -242,7 +245,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
       epoch,
       seq,
       evidence: cause,
-      since: millis(Math.floor(stepNow)),
+      since: millis(Math.floor(stepNow - leadMs())),
     })
     if (take(stepNow, [{ kind: 'suspicion', statement, observer: self }]) > 0) publish('suspicion', statement.bytes)
   }

@@ -42,7 +42,7 @@ const CLOCKS: Check = {
       found.push({
         severity: severity(middle),
         what: `the clock of this host is ${aheadOrBehind(-middle)}, according to ${off.length} of ${plural(all.length, 'member')}`,
-        mend: 'Enable NTP on this host, and restart fleetd if the clock was ahead.',
+        mend: 'Enable NTP on this host.',
         on: info.name,
         run: NTP,
       })
@@ -59,12 +59,22 @@ const CLOCKS: Check = {
         found.push({
           severity: severity(ahead),
           what: `the clock of ${name} is ${aheadOrBehind(ahead)}`,
-          mend: 'Enable NTP on that host, and restart fleetd if the clock was ahead.',
+          mend: 'Enable NTP on that host.',
           on: name,
           run: NTP,
         })
-    const drift = checkup.at - checkup.wall
-    if (drift >= CLOCK_SKEW_MS.warning)
+    const drift = (checkup.trusted ?? checkup.at) - checkup.wall
+    if (drift < CLOCK_SKEW_MS.warning) return found
+    if (checkup.trusted !== undefined)
+      found.push({
+        severity: severity(drift),
+        what: `plans expire ${span(drift)} early on this host: its clock was set back, or a plan or policy was signed with a clock that was ahead`,
+        mend: "Check that this host's clock is right. If it is, this ends when other members confirm the time, or when the clock catches up.",
+        on: info.name,
+        run: 'timedatectl status',
+      })
+    // fleetd 0.1 signs with a clock that never goes back.
+    else
       found.push({
         severity: severity(drift),
         what: `the daemon's clock is ${span(drift)} ahead of the host's: the host's clock was set back, and the daemon's never goes back`,

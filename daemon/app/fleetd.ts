@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import type { NodeDeps } from '../api/deps.ts'
 import { assertCanListen } from '../api/listen-check.ts'
+import { wallClock } from '../base/clock.ts'
 import type { LogTap } from '../base/log.ts'
 import type { DataDir } from '../base/state/index.ts'
 import { bootstrap } from '../cluster/bootstrap.ts'
@@ -54,7 +55,7 @@ export async function startFleetd(
   const ledger = createLedger(node, layers.holdsPermit, config.voterTimeout)
   const imageServices = await createImageServices(context, {
     inUse: layers.imagesInUse,
-    isBeingRolledOut: image => isBeingRolledOut(ledger, image, now()),
+    isBeingRolledOut: image => isBeingRolledOut(ledger, image, wallClock()),
   })
   const host = await createHost(context, { imageServices, ledger, layers, requestStop })
   const rolloutServices = await createRolloutServices(node, { ledger, layers, host, holders: imageServices.holders })

@@ -1,12 +1,15 @@
 import { type Millis, millis } from '../../protocol/index.ts'
 
+/** The host's clock, for every time that is signed, stored or shown. It may go back, so it must not drive a timer. */
+export const wallClock = (): Millis => millis(Date.now())
+
 /**
- * A wall clock that never goes back, for state machines and timers. It follows forward jumps (a suspend, a clock
- * change). After a backward jump it runs on the monotonic clock until the wall clock catches up. It has fractions of a
- * millisecond, for round-trip times; use `wholeMillis` for values that are stored.
+ * A steady clock, for state machines, timers and rate limits. It starts at the wall clock and follows forward jumps (a
+ * suspend, a clock change), but never goes back: once the wall clock has been set back, it stays ahead of it. It has
+ * fractions of a millisecond, for round-trip times.
  */
 export function createClock(
-  wall: () => number = Date.now,
+  wall: () => number = wallClock,
   monotonic: () => number = () => performance.now(),
 ): () => Millis {
   let offset = wall() - monotonic()
@@ -18,3 +21,11 @@ export function createClock(
 
 /** Rounds a clock down to whole milliseconds, which signed statements require. */
 export const wholeMillis = (clock: () => Millis) => (): Millis => millis(Math.floor(clock()))
+
+/**
+ * How far a steady clock is ahead of the wall clock. Add it to a date to compare that with the steady clock. It is
+ * rounded to seconds, so that a converted time does not change from one call to the next.
+ */
+export function leadMs(steady: () => Millis, wall: () => Millis = wallClock): number {
+  return Math.max(0, Math.round((steady() - wall()) / 1_000) * 1_000)
+}

@@ -1,12 +1,18 @@
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import { check, decode, encode, fields, type Millis, millis } from '../../protocol/index.ts'
+import { createListeners } from './listeners.ts'
 
 /**
  * The stored local time is ignored if it is this far past the last signed time. Otherwise a clock that was briefly set
  * to 2099 would expire every plan until then.
  */
 const MAX_UNSIGNED_LEAD_MS = 366 * 86_400_000
+/**
+ * The trusted time stands still for a host clock that is at most this far behind, so that a lead ends by itself. That
+ * covers a hardware clock in any time zone. Beyond it, as with a dead battery, the trusted time runs on.
+ */
+const MAX_WAIT_MS = 15 * 3_600_000
 /** How often the time is saved, and so how much of it a killed daemon can forget. */
 const SAVE_INTERVAL_MS = 10 * 60_000
 const FILE = 'time'
@@ -15,12 +21,18 @@ const schema = z.tuple([fields.time, fields.time])
 /**
  * The time used for expiry checks. It is never earlier than a time known to have passed, even after a restart with a
  * clock that was set back or lost its battery. Known times are those of fully signed policies and plans, and past
- * readings of the host's clock. Use it only for expiry: what this node signs and records uses the normal clock.
+ * readings of the host's clock. It may stand still, and `correct` moves it back, so it must not drive a timer.
  */
 export interface TrustedClock {
   (): Millis
-  /** Records the time of a statement that has enough operator signatures. */
-  signed(at: Millis): void
+  /**
+   * Records the time of a statement that has enough operator signatures. Time runs on from there at least until the
+   * statement `expires`, whatever the host's clock shows.
+   */
+  signed(at: Millis, expires?: Millis): void
+  /** Discards readings later than `to`, which other members have shown to be wrong. Signed times still hold. */
+  correct(to: Millis): void
+  onCorrected(listener: () => void): void
   /** Saves the known times to disk. Never rejects. */
   keep(): Promise<void>
   /** Stops the periodic save and saves once more. */
@@ -32,24 +44,41 @@ export interface TrustedClockStore {
   writeDurably(name: string, bytes: Uint8Array): Promise<void>
 }
 
-/** `clock` never goes back while the process runs (./clock.ts). Throws `corrupt`. */
+/** Throws `corrupt`. */
 export async function createTrustedClock(
   store: TrustedClockStore,
-  clock: () => Millis,
+  wall: () => Millis,
   log: Pick<Logger, 'warn'>,
   monotonic: () => number = () => performance.now(),
 ): Promise<TrustedClock> {
   const bytes = await store.readFile(FILE)
   const parsed = bytes === undefined ? undefined : check(schema, decode(bytes, 64))
   const [signedBefore, ownBefore] = parsed?.success === true ? parsed.data : [0, 0]
-  // Stored as offsets from the monotonic clock, so that the known times advance with it.
+  const corrections = createListeners()
+  // Offsets from the monotonic clock, so that these times advance with it.
   let signed = signedBefore - monotonic()
-  const own = ownBefore - monotonic()
+  let own = wall() - monotonic()
+  const plans = { offset: Number.NEGATIVE_INFINITY, until: 0 }
+  /** The previous run's time. It counts once a signed time makes it plausible. */
+  let saved: { readonly at: number; readonly offset: number } | undefined = {
+    at: ownBefore,
+    offset: ownBefore - monotonic(),
+  }
+  let newestSigned = 0
+  let shown = 0
 
   const latest = (): Millis => {
-    const elapsed = monotonic()
-    const known = Math.max(clock(), signed + elapsed)
-    return millis(Math.floor(own - signed <= MAX_UNSIGNED_LEAD_MS ? Math.max(known, own + elapsed) : known))
+    const [host, elapsed] = [wall(), monotonic()]
+    if (saved !== undefined && saved.offset - signed <= MAX_UNSIGNED_LEAD_MS) {
+      shown = Math.max(shown, saved.at)
+      own = Math.max(own, saved.offset)
+      saved = undefined
+    }
+    own = Math.max(own, host - elapsed)
+    const running = Math.max(own, signed) + elapsed
+    const planned = Math.min(plans.offset + elapsed, plans.until)
+    shown = Math.max(shown, host, newestSigned, planned, running - host > MAX_WAIT_MS ? running : 0)
+    return millis(Math.floor(shown))
   }
   const keep = async (): Promise<void> => {
     try {
@@ -60,9 +89,26 @@ export async function createTrustedClock(
   }
   const timer = setInterval(() => void keep(), SAVE_INTERVAL_MS).unref()
   return Object.assign(latest, {
-    signed(at: Millis) {
+    signed(at: Millis, expires?: Millis) {
+      newestSigned = Math.max(newestSigned, at)
       signed = Math.max(signed, at - monotonic())
+      if (expires === undefined) return
+      plans.offset = Math.max(plans.offset, at - monotonic())
+      plans.until = Math.max(plans.until, expires + 1)
     },
+    correct(to: Millis) {
+      const before = latest()
+      const offset = Math.max(to, newestSigned) - monotonic()
+      saved = undefined
+      shown = Math.min(shown, to)
+      own = Math.min(own, offset)
+      signed = Math.min(signed, offset)
+      plans.offset = Math.min(plans.offset, offset)
+      if (latest() >= before) return
+      void keep()
+      corrections.emit()
+    },
+    onCorrected: corrections.subscribe,
     keep,
     stop() {
       clearInterval(timer)

@@ -20,8 +20,9 @@ export interface NodeContext {
   readonly audit: Audit
   /** This node's current class, group, zone and tags. */
   readonly labels: () => NodeLabels
+  /** The steady clock, for timers. It may be ahead of the host's clock: take dates from `wallClock`. */
   readonly now: () => Millis
-  /** The trusted clock, which never goes back. It decides whether a plan has expired. */
+  /** The trusted clock, which decides whether a plan has expired. */
   readonly latest: TrustedClock
   readonly random: Random
   readonly log: Logger

@@ -13,6 +13,7 @@ import {
   refuse,
   singleNodePlan,
 } from '../../rollout/index.ts'
+import { wallClock } from '../base/clock.ts'
 import { createListeners } from '../base/listeners.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
@@ -65,7 +66,7 @@ export function createHostLedger(
     readonly holdsPermit: () => boolean
   },
 ): HostLedger {
-  const { now, latest, random, log } = context
+  const { latest, random, log } = context
   const { groups, plans } = init
   const node = context.network.self
   const ownGroup = (): string => context.labels().group
@@ -146,13 +147,13 @@ export function createHostLedger(
       }
       case 'announce': {
         const { plan } = course
-        const started = await groups.propose(ownGroup(), { type: 'start', plan, now: now() }, stopping.signal)
+        const started = await groups.propose(ownGroup(), { type: 'start', plan, now: wallClock() }, stopping.signal)
         return started.type === 'committed'
       }
       case 'obey':
         return (await own.propose({ type: course.action, reason: course.reason, now: latest() })).type === 'committed'
       case 'report': {
-        const action = { ...course.action, now: now() }
+        const action = { ...course.action, now: wallClock() }
         return (await groups.propose(ownGroup(), action, stopping.signal)).type === 'committed'
       }
       default:
@@ -214,7 +215,7 @@ export function createHostLedger(
       const isLocal = action.type === 'release' ? isLocalToken(action.token) : effectiveLocal() !== undefined
       if (isLocal) return own.propose(action)
       // Layers stamp actions with the trusted clock. The group's ledger uses wall clocks, as other hosts do.
-      return groups.propose(ownGroup(), 'now' in action ? { ...action, now: now() } : action, signal)
+      return groups.propose(ownGroup(), 'now' in action ? { ...action, now: wallClock() } : action, signal)
     },
     async read(token, signal) {
       const isLocal = token === null ? effectiveLocal() !== undefined : isLocalToken(token)

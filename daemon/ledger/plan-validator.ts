@@ -23,7 +23,7 @@ export function createPlanValidator(node: NodeContext): PlanValidator {
   const audit = createRefusalAuditor(node.audit.note)
   const validator: PlanValidator = {
     check(plan, value, isFresh = false) {
-      latest.signed(plan.clock)
+      latest.signed(plan.clock, plan.body.notAfter)
       const objection = validatePlan(plan, {
         now: latest(),
         policy: trust.demand().policy,

@@ -31,7 +31,7 @@ export function createActivation(
   onFlipped: () => void,
   signal: AbortSignal,
 ): Activation {
-  const { layer, node, driver, now, log } = init
+  const { layer, node, driver, now, steady = now, log } = init
   /** The permit under which the services were last withdrawn. */
   let quiescedUnder: number | null | undefined
   return {
@@ -57,7 +57,7 @@ export function createActivation(
     },
     async flip(image, actBy) {
       // The process may have been paused since the re-read, and a stale ledger read must not authorize a flip.
-      if (actBy !== null && now() > actBy)
+      if (actBy !== null && steady() > actBy)
         return { type: 'flip-failed', image, why: 'late', reason: 'the permit has to be read again' }
       try {
         const { digest: from = null, marks, slot } = driver.current()

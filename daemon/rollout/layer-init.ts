@@ -25,7 +25,10 @@ export interface LayerInit {
   readonly hostLock: HostLock
   readonly host: LayerHost
   readonly note: AuditWriter
+  /** The trusted clock, for expiry and windows. */
   readonly now: () => Millis
+  /** The clock for deadlines and retries, which neither stands still nor goes back. Defaults to `now`. */
+  readonly steady?: () => Millis
   readonly random: Random
   readonly log: Logger
 }

@@ -66,7 +66,7 @@ export interface Layer extends LayerView {
 }
 
 export function createLayer(init: LayerInit): Layer {
-  const { layer, driver, hostLock, images, host, intents, now, log } = init
+  const { layer, driver, hostLock, images, host, intents, now, steady = now, log } = init
   const machine = createReplacement({
     node: init.node,
     layer,
@@ -74,12 +74,13 @@ export function createLayer(init: LayerInit): Layer {
     current: driver.current().digest ?? null,
     intent: intents.initial,
     mark: markOfLayer(driver, undefined, now()),
+    dateOf: now,
     random: init.random,
   })
   const stopping = new AbortController()
   const { signal } = stopping
   const running = new Set<Promise<void>>()
-  const wakeTimer = createWakeTimer(now, () => input({ type: 'wake' }))
+  const wakeTimer = createWakeTimer(steady, () => input({ type: 'wake' }))
   const markTimer = createWakeTimer(now, () => checkMarks(), { unref: true })
   let state: LayerStatus['state'] = driver.current().digest === undefined ? 'empty' : 'running'
   let reason = ''
@@ -87,17 +88,17 @@ export function createLayer(init: LayerInit): Layer {
   /** A permit request is in flight. */
   let asking = false
   if (intents.initial !== null) hostLock.resume(layer)
-  let ahead = now() - performance.now()
+  let ahead = steady() - performance.now()
 
   const input = (next: ReplacementInput): void => {
     if (signal.aborted) return
-    const by = now() - performance.now() - ahead
+    const by = steady() - performance.now() - ahead
     if (by > CLOCK_JUMP_MS) {
       ahead += by
       input({ type: 'leapt', by })
     }
     if (next.type === 'granted' || next.type === 'not-granted') asking = false
-    for (const effect of machine.step(now(), next)) perform(effect)
+    for (const effect of machine.step(steady(), next)) perform(effect)
     if (!asking && machine.view().token === null) hostLock.end(layer)
   }
 

@@ -1,5 +1,6 @@
 import type { Digest, NodeId, Plan, Statement } from '../../protocol/index.ts'
 import { generationsOf, isHostPermit, type LedgerValue, skippable, vacantSeat } from '../../rollout/index.ts'
+import { wallClock } from '../base/clock.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { phaseChanged, planAccepted } from '../ledger/audit-entries.ts'
@@ -73,7 +74,7 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
     const isOld = (voter: NodeId): boolean => members.find(voter)?.features.includes('signed-orders') === false
     const runs = voters.includes(network.self) || (group === node.labels().group && voters.some(isOld))
     if (runs && !groupTimers.has(group))
-      groupTimers.set(group, createRolloutTimers({ groups: ledger, members, now, random, log }))
+      groupTimers.set(group, createRolloutTimers({ groups: ledger, members, now: wallClock, random, log }))
     groupTimers.get(group)?.observe(value, runs ? plan : undefined)
   }
 
@@ -102,7 +103,7 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
     if (nodes.length === 0 || skipping.has(group)) return
     skipping.add(group)
     ledger
-      .propose(group, { type: 'skip', nodes, generation, now: now() }, timeLimit(PROPOSE_TIMEOUT_MS))
+      .propose(group, { type: 'skip', nodes, generation, now: wallClock() }, timeLimit(PROPOSE_TIMEOUT_MS))
       .then(({ type }) => {
         const names = nodes.slice(0, MAX_NAMED).map(id => members.find(id)?.name ?? id)
         if (type === 'committed')
@@ -151,7 +152,7 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
     const reason = 'this host has no layers'
     host
       .propose(
-        { type: 'release', node: network.self, token, outcome: 'skipped', reason, now: now() },
+        { type: 'release', node: network.self, token, outcome: 'skipped', reason, now: wallClock() },
         timeLimit(PROPOSE_TIMEOUT_MS),
       )
       .catch(error => log.debug({ err: error }, 'failed to release an unused permit; will retry'))

@@ -23,6 +23,7 @@ import {
   type PlanRejection,
   type ProposerOutcome,
 } from '../../rollout/index.ts'
+import { wallClock } from '../base/clock.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import { positionVacatedBy } from '../cluster/members/predecessors.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
@@ -67,7 +68,7 @@ export interface Rollouts {
 export type RolloutsInit = LedgerObserverInit
 
 export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts {
-  const { trust, network, directory: members, now, latest, log } = node
+  const { trust, network, directory: members, latest, log } = node
   const { ledger, layers, drains } = init
   const { plans, validator, host } = ledger
   const { note } = node.audit
@@ -77,7 +78,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
 
   /** A joining node receives all the old plans of its group. Those are not replay attempts. */
   const isWorthAuditing = (plan: Statement<Plan>, { refused }: PlanRejection): boolean =>
-    refused !== 'replayed' && (now() <= plan.body.notAfter || now() - plan.clock < RECENT_MS)
+    refused !== 'replayed' && (wallClock() <= plan.body.notAfter || wallClock() - plan.clock < RECENT_MS)
 
   const acceptPlan = (bytes: Uint8Array, fromDisk: boolean): Statement<Plan> => {
     const plan = fromDisk
@@ -165,7 +166,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     // Store and gossip the plan before the ledger names it.
     plans.add(plan)
     await members.spread('plan', plan.bytes)
-    const answer = await ledger.propose(group, { type: 'start', plan, now: now() }, signal)
+    const answer = await ledger.propose(group, { type: 'start', plan, now: wallClock() }, signal)
     log.info(
       { group, generation: plan.body.generation, image: plan.body.version, result: answer.type },
       `plan ${plan.body.generation} for group ${group} was submitted`,
@@ -199,7 +200,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     assertMayOrder(trust.demand(), order, value.history.find(past => past.generation === generation)?.layer)
     const plan = value.plan === null ? undefined : plans.get(value.plan)?.body
     if (verb === 'undo' && plan !== undefined) assertUndoable(value, plan)
-    const action = actionOf(order, value, now())
+    const action = actionOf(order, value, wallClock())
     const what = `${verb} of generation ${generation}`
     const done = statusOrThrow(await ledger.propose(group, action, signal), what)
     const vacated =
@@ -229,7 +230,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
         // Hosts advance their trusted clock to the newest signed time, so a future plan would open windows and expire
         // plans early. A deployer's plan is checked against the wall clock, or a series of plans could push that time
         // forward.
-        assertNotFromTheFuture(plan, isDeployerPlan(trust.demand().policy, plan) ? now() : latest())
+        assertNotFromTheFuture(plan, isDeployerPlan(trust.demand().policy, plan) ? wallClock() : latest())
         return await submit(plan, signal)
       } catch (error) {
         planRefused(note, bytes, plan, error)

@@ -63,6 +63,8 @@ export interface StatusTrackerInit {
   readonly book: AddressBook
   readonly linked: (node: NodeId) => boolean
   readonly start: Millis
+  /** How far `now` is ahead of the dates in statements. */
+  leadMs(): number
   notify(event: MemberEvent, member: MemberSnapshot): void
   failed(node: NodeId): void
 }
@@ -135,7 +137,7 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
   const introduce = (now: Millis, node: NodeId): void => {
     const entry = table.entries.get(node)!
     const { record, vitals, suspicions } = entry
-    const signedAt = millis(Math.min(now, Math.max(record.clock, vitals?.clock ?? 0)))
+    const signedAt = millis(Math.min(now, Math.max(record.clock, vitals?.clock ?? 0) + init.leadMs()))
     const absent = record.body.class === 'intermittent'
     const member = members.add(node, now)
     if (absent) {
@@ -146,7 +148,8 @@ export function createStatusTracker(init: StatusTrackerInit): StatusTracker {
     const failsAt = timers.failsAt(now, member)
     const status = statusOf(now, member)
     // An idle member signs nothing for days, so a dismissed member left at the time of the dismissal.
-    const leftAt = record.body.presence === 'left' ? signedAt : Math.max(signedAt, dismissal(member)?.clock ?? 0)
+    const dismissedAt = (dismissal(member)?.clock ?? 0) + init.leadMs()
+    const leftAt = record.body.presence === 'left' ? signedAt : Math.max(signedAt, dismissedAt)
     const began = { left: leftAt, overdue: signedAt, failed: failsAt, alive: now, suspect: now, away: now }
     const since = millis(Math.min(now, began[status]))
     setStatus(now, member, status, since)

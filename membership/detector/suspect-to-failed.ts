@@ -74,6 +74,7 @@ export function createSuspicionTimers(
   awareness: Awareness,
   nodeIndex: NodeIndex,
   failedAt: (row: number) => Millis | undefined,
+  leadMs: () => number = () => 0,
 ): SuspicionTimers {
   const deadlines = createDeadlines()
   let expireAt = Number.POSITIVE_INFINITY
@@ -145,7 +146,7 @@ export function createSuspicionTimers(
       const cause = observerLost ? 'silence' : statement.body.evidence
       if (earlier !== undefined && strength(earlier.cause) >= strength(cause)) continue
       const causeAt = millis(
-        GRANULARITY_MS * Math.ceil((introduced ? Math.min(now, statement.clock) : now) / GRANULARITY_MS),
+        GRANULARITY_MS * Math.ceil((introduced ? Math.min(now, statement.clock + leadMs()) : now) / GRANULARITY_MS),
       )
       const assigned = overlay.mayObserve(observer, id)
       // Cache key: everything that can differ between simulated members that receive the same statement.

@@ -71,9 +71,10 @@ const MAX_LEAP = 2 ** 20
 
 /**
  * `start` is when this run began. Older queries are dropped because the previous run may have answered them. So a query
- * is answered at most once, even if it is replayed after a restart.
+ * is answered at most once, even if it is replayed after a restart. `leadMs`: how far `start` and `now` are ahead of
+ * the wall clock, by which queries are dated.
  */
-export function createInbox(start: Millis): Inbox {
+export function createInbox(start: Millis, leadMs: () => number = () => 0): Inbox {
   const authors = new Map<NodeId, Author>()
   const open = new Map<Digest, Open>()
   let ltime = 0
@@ -124,7 +125,8 @@ export function createInbox(start: Millis): Inbox {
 
   return {
     hear(now, query, via = query.body.node) {
-      const { body, clock, id, bytes } = query
+      const { body, id, bytes } = query
+      const clock = query.clock + leadMs()
       if (clock < start || now > clock + body.timeoutMs + LIMITS.clockSkew) return 'late'
       const author = authorOf(body.node, body.epoch)
       if (!isNew(author, body)) return 'seen'

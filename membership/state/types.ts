@@ -54,6 +54,8 @@ export interface MembershipInit {
   readonly epoch: number
   readonly record: SelfRecord
   readonly now: Millis
+  /** How far `now` is ahead of the wall clock, by which statements are dated. Defaults to 0. */
+  readonly leadMs?: () => number
   /** Signs as this node. */
   readonly sign: <T>(kind: StatementKind<T>, body: T) => Statement<T>
   /** Verifies a statement received through anti-entropy; undefined if it is invalid. Must be pure. */

@@ -29,6 +29,8 @@ export const checkupSchema = z.object({
   /** The daemon's own clock, which never goes back, and the host's wall clock. */
   at: time,
   wall: time,
+  /** The time by which plans expire on this host. Older daemons omit it. */
+  trusted: time.optional(),
   /** In bytes: the image store's usage and quota, the disk's free space, and `--min-free`. */
   disk: z.object({ path: z.string(), used: counter, quota: counter, free: counter, minFree: counter }),
   /** The failure detector's local health score, from 0 (healthy) to 8 (worst). */

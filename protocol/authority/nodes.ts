@@ -86,9 +86,12 @@ export function openSuspicion(authority: Authority, bytes: Uint8Array): Statemen
   return suspicion
 }
 
-/** Verifies a user event, which its author must have signed. */
-export const openEvent = (authority: Authority, bytes: Uint8Array, now: Millis): Statement<FleetEvent> =>
-  openTimely(EVENT, authority, bytes, now)
+/**
+ * Verifies a user event, which its author must have signed. Events are ordered by seq, so the clock is not checked:
+ * refusing one that its author has already accepted would lose it.
+ */
+export const openEvent = (authority: Authority, bytes: Uint8Array): Statement<FleetEvent> =>
+  openOwn(EVENT, authority, bytes)
 
 /** Verifies a dismissal, signed by an operator or an unrevoked node. Membership decides whether it applies. */
 export function openDismissal(authority: Authority, bytes: Uint8Array, now: Millis): Statement<Dismissal> {

@@ -30,11 +30,23 @@ const RECHECK_MS = 5_000
 
 // Copies only the needed fields: this runs on every ledger update, and spreading `m` cost more than the decision.
 export const moveOf = (
-  { node, seat, layer, current, plan, plans, mark, consent, health }: ReplacementState,
+  { node, seat, layer, current, plan, plans, mark, consent, health, dateOf }: ReplacementState,
   now: Millis,
   value: LedgerValue,
 ): Move =>
-  nextMove({ now, node, seat, layer, current, value, plan, plans, mark, consent, failing: health.state === 'failing' })
+  nextMove({
+    now: dateOf(now),
+    node,
+    seat,
+    layer,
+    current,
+    value,
+    plan,
+    plans,
+    mark,
+    consent,
+    failing: health.state === 'failing',
+  })
 
 /** Starts or updates the work that the ledger asks of this node. Call only while no intent is held. */
 export function reconcile(m: ReplacementState, now: Millis): void {
@@ -142,7 +154,8 @@ const outOfTurn = ({ plan, random }: ReplacementState): number =>
   OUT_OF_TURN_MS + random.int(OUT_OF_TURN_SPACING_MS * (plan?.body.roster.length ?? 1))
 
 /** A maintenance window opens for all nodes at once, so add jitter. */
-const soonAfter = (m: ReplacementState, opens: Millis): Millis => millis(opens + m.random.int(OUT_OF_TURN_MS))
+const soonAfter = (m: ReplacementState, now: Millis, opens: Millis): Millis =>
+  millis(now + opens - m.dateOf(now) + m.random.int(OUT_OF_TURN_MS))
 
 /** Schedules a permit request for when it is likely to succeed, so that waiting nodes do not flood the voters. */
 export function schedulePermitRequest(m: ReplacementState, now: Millis, wanted: ReplacementTarget): void {
@@ -154,7 +167,7 @@ export function schedulePermitRequest(m: ReplacementState, now: Millis, wanted: 
     return
   }
   if (!wanted.open) {
-    m.stage = { ...m.stage, again: wanted.opens === null ? null : soonAfter(m, wanted.opens) }
+    m.stage = { ...m.stage, again: wanted.opens === null ? null : soonAfter(m, now, wanted.opens) }
     setStatus(m, 'waiting', wanted.waitingFor)
     return
   }

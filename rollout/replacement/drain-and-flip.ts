@@ -72,9 +72,10 @@ function reasonToCancel(
   // A newer plan arrived after the read was sent. The checks below need the permit's own plan.
   if (m.plan?.id !== intent.plan) return 'a newer plan has superseded this one'
   if (hasFailed(value, m.plan.body)) return 'the rollout has reached its failure limit'
-  if (!hasConsent(m.consent, intent.plan, now)) return 'operator consent expired before this node was updated'
-  if (now > m.plan.body.notAfter) return `plan ${m.plan.body.generation} expired before this node was updated`
-  return windowsAt(m.plan.body.windows, now).open
+  const date = m.dateOf(now)
+  if (!hasConsent(m.consent, intent.plan, date)) return 'operator consent expired before this node was updated'
+  if (date > m.plan.body.notAfter) return `plan ${m.plan.body.generation} expired before this node was updated`
+  return windowsAt(m.plan.body.windows, date).open
     ? undefined
     : 'the maintenance window closed before this node was updated'
 }

@@ -15,7 +15,7 @@ export function onHealth(m: ReplacementState, now: Millis, state: Health, reason
   if (m.stage.at === 'verifying') {
     if (state === 'passing' && m.stage.healthySince === null) {
       m.stage = { ...m.stage, healthySince: now }
-      setStatus(m, 'verifying', staysHealthy(now, m.stage.intent))
+      setStatus(m, 'verifying', staysHealthy(m.dateOf(now), m.stage.intent))
     }
     if (state !== 'passing') {
       if (m.stage.healthySince !== null) m.stage = { ...m.stage, healthySince: null, confirm: 'not-yet' }

@@ -57,6 +57,8 @@ export interface ReplacementInit {
   readonly intent: Intent | null
   /** The current slot's taint at start. */
   readonly mark?: Mark | null
+  /** The date at the current step, for expiry and windows, if it can differ from the step's `now`. */
+  readonly dateOf?: (now: Millis) => Millis
   readonly random: Random
 }
 
@@ -98,6 +100,7 @@ export function createReplacement(init: ReplacementInit): Replacement {
     surges: init.surges === true,
     seat: init.node,
     random: init.random,
+    dateOf: init.dateOf ?? (now => now),
     stage: init.intent === null ? { at: 'idle' } : { at: 'resuming', intent: init.intent, again: null },
     current: init.current,
     ledger: null,

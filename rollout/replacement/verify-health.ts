@@ -14,7 +14,7 @@ export function verify(m: ReplacementState, now: Millis, intent: ReplaceIntent):
     m,
     'verifying',
     healthy
-      ? staysHealthy(now, intent)
+      ? staysHealthy(m.dateOf(now), intent)
       : `waiting for the new ${m.surges ? 'host' : 'image'} to be healthy: ${m.health.reason}`,
   )
   checkVerification(m, now)

@@ -171,6 +171,16 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     [],
   ],
   [
+    'a daemon that has recovered from a clock that was ahead',
+    facts({ checkup: { at: (fake.checkup.wall + 7_200_000) as Info['startedAt'], trusted: fake.checkup.wall } }),
+    [],
+  ],
+  [
+    'a trusted time that is ahead of the host',
+    facts({ checkup: { trusted: (fake.checkup.wall + 7_200_000) as Info['startedAt'] } }),
+    [/^clock problem: plans expire 2h early on this host: .*\| on alpha: timedatectl status$/],
+  ],
+  [
     'a daemon that is ahead of its own host',
     facts({ checkup: { at: (fake.checkup.wall + 30_000) as Info['startedAt'] } }),
     [/^clock warning: the daemon's clock is 30s ahead of the host's.*\| on alpha: systemctl restart fleetd$/],

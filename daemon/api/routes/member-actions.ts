@@ -1,4 +1,5 @@
 // Membership changes that both the HTTP API and the Serf RPC server offer.
+
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
   type Address,
@@ -11,6 +12,7 @@ import {
   type Tags,
   type TagsChange,
 } from '../../../protocol/index.ts'
+import { wallClock } from '../../base/clock.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { DialError, parseAddress, RefusedError } from '../../network/index.ts'
 import type { ClusterDeps, NodeDeps } from '../deps.ts'
@@ -24,12 +26,12 @@ export interface MemberActionDeps {
 }
 
 /** Redeems an invite, or dials members of the current fleet. Throws `unavailable` if no address answered. */
-export async function joinFleet({ node, cluster }: MemberActionDeps, join: Join, signal: AbortSignal): Promise<Joined> {
+export async function joinFleet({ cluster }: MemberActionDeps, join: Join, signal: AbortSignal): Promise<Joined> {
   const { members } = memberFinder(cluster)
   let addresses: readonly Address[]
   if ('token' in join) {
     if (!isToken(join.token)) throw new FleetError('bad-input', 'not an invite token')
-    const token = parseToken(join.token, node.now())
+    const token = parseToken(join.token, wallClock())
     await cluster.enter(token)
     addresses = token.bootstrap
   } else {

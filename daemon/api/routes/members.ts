@@ -1,4 +1,5 @@
-import type { MembersResult, MemberView, NodeId } from '../../../protocol/index.ts'
+import { type MembersResult, type MemberView, millis, type NodeId } from '../../../protocol/index.ts'
+import { leadMs } from '../../base/clock.ts'
 import { promisesOf } from '../../host/promises/index.ts'
 import { instancesOf, scrapeTargets } from '../../host/services/index.ts'
 import type { HostDeps } from '../deps.ts'
@@ -22,6 +23,7 @@ export function memberHandlers(deps: Deps) {
   const listMembers = (): MembersResult => {
     const all = members().members()
     const me = all.find(member => member.id === network.self)
+    const lead = leadMs(deps.node.now)
     const views = all.map(
       (member): MemberView => ({
         id: member.id,
@@ -45,7 +47,7 @@ export function memberHandlers(deps: Deps) {
         estimatedRttMs: estimatedRtt(me, member),
         version: member.version,
         features: member.features,
-        since: member.since,
+        since: millis(Math.max(0, member.since - lead)),
       }),
     )
     return { members: views.sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : a.id < b.id ? -1 : 1)) }

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { FleetError, type Info, parseToken } from '../../../protocol/index.ts'
+import { wallClock } from '../../base/clock.ts'
 import type { ClusterDeps, HostDeps, NodeDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 
@@ -46,7 +47,7 @@ export function nodeHandlers({ node, cluster, host }: Deps) {
     async 'POST /v1/claim'({ body: { chain, token } }) {
       if (trust.authority() !== undefined)
         throw new FleetError('refused', `this daemon is a member of fleet ${trust.demand().fleet.slice(0, 12)} already`)
-      const parsed = parseToken(token, node.now())
+      const parsed = parseToken(token, wallClock())
       if (Buffer.compare(chain[0]!, parsed.chain[0]!) !== 0)
         throw new FleetError('bad-input', 'the invite token and the policy belong to different fleets')
       await cluster.enter(parsed)

@@ -1,5 +1,6 @@
 import { PROFILES } from '../../../membership/index.ts'
 import type { ClusterDeps } from '../../api/deps.ts'
+import { leadMs, wallClock } from '../../base/clock.ts'
 import { createCheckup } from '../../cluster/checkup/index.ts'
 import { createJoinLifecycle, type JoinLifecycle } from '../../cluster/join.ts'
 import { withNamesakeFilter } from '../../cluster/members/namesake-filter.ts'
@@ -30,6 +31,7 @@ export function createCluster(
     members: directory.members,
     onQuery: query => eventBus.publish({ type: 'query', query }),
     now,
+    leadMs: () => leadMs(now),
     random,
     log,
   })
@@ -44,7 +46,8 @@ export function createCluster(
     twin: () => directory.members()?.twin() ?? null,
     now,
     refusal: context.refusals.last,
-    wall: Date.now,
+    wall: wallClock,
+    trusted: node.latest,
     random,
   })
   const lifecycle = createJoinLifecycle(node, {

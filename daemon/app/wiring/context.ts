@@ -1,7 +1,7 @@
 import { randomInt } from 'node:crypto'
 import type { Logger } from 'pino'
 import { type LaunchToken, type Millis, parseLaunchToken, seededRandom } from '../../../protocol/index.ts'
-import { createClock, wholeMillis } from '../../base/clock.ts'
+import { createClock, wallClock, wholeMillis } from '../../base/clock.ts'
 import type { DataDir } from '../../base/state/index.ts'
 import { createTrustedClock } from '../../base/trusted-clock.ts'
 import { type Auditor, createAuditor, createWitness, openAudit, type Witness } from '../../cluster/audit/index.ts'
@@ -9,6 +9,7 @@ import { createEventBus, type EventBus } from '../../cluster/event-bus.ts'
 import { createFleetDocuments } from '../../cluster/fleet-documents.ts'
 import { createMemberDirectory } from '../../cluster/members/directory.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
+import { createTimeCheck } from '../../cluster/time-check.ts'
 import { openTrust } from '../../cluster/trust/open.ts'
 import { createRefusalLog, type RefusalLog } from '../../cluster/trust/refusal-log.ts'
 import { openRoll } from '../../cluster/trust/roll.ts'
@@ -47,13 +48,13 @@ export async function createDaemonContext(
 ): Promise<DaemonContext> {
   const exactNow = createClock()
   const now = wholeMillis(exactNow)
-  const latest = await createTrustedClock(dataDir, now, log)
+  const latest = await createTrustedClock(dataDir, wallClock, log)
   const random = seededRandom(randomInt(2 ** 31))
   const directory = createMemberDirectory(random)
   const roll = await openRoll(dataDir, log)
   const refusals = createRefusalLog(now, log)
   const trust = await openTrust({
-    ...{ dataDir, directory, roll, now, latest },
+    ...{ dataDir, directory, roll, now: wallClock, latest },
     onChange: () => network.reconsider(),
     onUnknown: () => syncRoll(),
     onRefused: refusals.note,
@@ -72,6 +73,7 @@ export async function createDaemonContext(
   const subscriptions = createSubscriptions()
   const syncRoll = createRollSync({ roll, network, random, log })
   subscriptions.links({ linkUp: syncRoll })
+  createTimeCheck({ network, peers: directory.alivePeers, latest, wall: wallClock, log })
   let witness: Witness | undefined
   const { epoch } = dataDir
   const audit = await openAudit({
@@ -80,6 +82,7 @@ export async function createDaemonContext(
     version,
     epoch,
     now,
+    wall: wallClock,
     log,
     onGrown: () => witness?.grown(),
   })

@@ -1,4 +1,5 @@
 import { millis } from '../../../protocol/index.ts'
+import { wallClock } from '../../base/clock.ts'
 import { createDriftMonitor, type DriftMonitor } from '../../host/drift/index.ts'
 import { createEvidence, type EvidenceStore } from '../../host/evidence/index.ts'
 import { createHostPromises, type HostPromises } from '../../host/promises/index.ts'
@@ -69,7 +70,7 @@ export async function createHostServices(
     roster: directory,
     audit,
     group,
-    now,
+    now: wallClock,
     log,
   })
   node.subscriptions.links({ linkUp: secrets.linkUp })

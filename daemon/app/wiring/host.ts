@@ -1,3 +1,4 @@
+import { wallClock } from '../../base/clock.ts'
 import { createLogs, type Logs } from '../../host/logs/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
 import {
@@ -59,7 +60,7 @@ export interface HostInit {
 /** Resolves when every driver has found what it runs. */
 export async function createHost(context: DaemonContext, init: HostInit): Promise<HostParts> {
   const { node, config, live, health, memberNetwork } = context
-  const { dataDir, network, directory, now, random, log } = node
+  const { dataDir, network, directory, random, log } = node
   const { imageServices, ledger, layers, requestStop } = init
   const { images, store, holders } = imageServices
   const hostLock = createHostLock()
@@ -123,7 +124,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     network: memberNetwork,
     roster: directory,
     redact: secrets.redact,
-    now,
+    now: wallClock,
     log,
     layer(name) {
       const driver = layers.drivers.get(name)
@@ -153,7 +154,15 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       return shutDown(downtime, onStep)
     },
     giveUpPermit: () =>
-      giveUpPermit({ node: network.self, layers: layers.all, ledger: ledger.host, drains, hostLock, now, log }),
+      giveUpPermit({
+        node: network.self,
+        layers: layers.all,
+        ledger: ledger.host,
+        drains,
+        hostLock,
+        now: node.now,
+        log,
+      }),
     async stop({ leave }) {
       downtime.stop()
       await releaseLayers.stop()
@@ -202,7 +211,7 @@ async function createMaintenance(
   const group = (): string => node.labels().group
   const down = () => directory.notServing(group(), self)
   const quiesce = (signal: AbortSignal) => shared.services.quiesce(null, signal)
-  const permits = createHostPermits({ node: self, zone: config.zone, group, groups, down, note, now, log })
+  const permits = createHostPermits({ node: self, zone: config.zone, group, groups, down, note, now: wallClock, log })
   const common = { node: self, store, permits, hostLock, layers, now }
   return {
     drains: await createDrains({ ...common, quiesce, onChange, note, random, log }),

@@ -1,6 +1,7 @@
 import type { Digest } from '../../../protocol/index.ts'
 import { openStore } from '../../../rollout/index.ts'
 import type { ImageDeps } from '../../api/deps.ts'
+import { wallClock } from '../../base/clock.ts'
 import { createListeners } from '../../base/listeners.ts'
 import { auditImageAdded, auditImageRemoved } from '../../images/audit-entries.ts'
 import { type ImageDemand, neededImages, wantedReplicas } from '../../images/demand.ts'
@@ -85,7 +86,16 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     replicator.consider()
   }
   const orders = createReplicaOrders({ trust, note: audit.note, onChange })
-  const pushes: Pushes = await createPushes({ network, trust, db: dataDir.db, now, latest, random, log, onChange })
+  const pushes: Pushes = await createPushes({
+    network,
+    trust,
+    db: dataDir.db,
+    now: wallClock,
+    latest,
+    random,
+    log,
+    onChange,
+  })
   const replicator: Replicator = createReplicator({
     self: network.self,
     wanted: () => wantedReplicas(orders, pushes),

@@ -55,6 +55,10 @@ export function createLayerFactory({ node, config, launched }: DaemonContext, in
 
   /** The drift monitor recognizes a layer by the identity of its entry. */
   const monitored = new Map<string, MonitoredLayer>()
+  // A corrected time can open a window or make a plan valid, so the layers must decide again.
+  latest.onCorrected(() => {
+    for (const layer of layers.all) layer.marksChanged()
+  })
   const watchForDrift = (name: string): void => shared.drift.watch(monitored.get(name)!)
 
   async function add(name: string, layerConfig?: LayerConfig): Promise<Layer> {
@@ -97,6 +101,7 @@ export function createLayerFactory({ node, config, launched }: DaemonContext, in
       },
       note: audit.note,
       now: latest,
+      steady: node.now,
       random,
       log,
     })

@@ -1,4 +1,5 @@
 import type { RolloutDeps } from '../../api/deps.ts'
+import { wallClock } from '../../base/clock.ts'
 import { lastAudited } from '../../cluster/audit/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Holders } from '../../images/index.ts'
@@ -11,7 +12,7 @@ export async function createRolloutServices(
   node: NodeContext,
   { ledger, layers, host, holders }: { ledger: Ledger; layers: LayerSet; host: HostParts; holders: Holders },
 ): Promise<RolloutDeps> {
-  const { dataDir, network, trust, documents, audit, now } = node
+  const { dataDir, network, trust, documents, audit } = node
   const { drains, consents, hostLock } = host
   const nodeOrders = await createNodeOrders({
     network,
@@ -21,7 +22,7 @@ export async function createRolloutServices(
     drains,
     consents,
     note: audit.note,
-    now,
+    now: wallClock,
   })
   const rollouts = createRollouts(node, { ledger, layers, drains, hostLock, audited: await lastAudited(audit) })
   documents.subscribe('plan', rollouts.acceptPlan)

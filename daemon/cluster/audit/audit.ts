@@ -52,6 +52,8 @@ export interface AuditInit {
   readonly version: string
   readonly epoch: number
   readonly now: () => Millis
+  /** Dates the entries. Defaults to `now`. */
+  readonly wall?: () => Millis
   readonly log: Logger
   /** Called after new entries are on disk. */
   readonly onGrown: () => void
@@ -59,7 +61,7 @@ export interface AuditInit {
 
 /** Opens the log, and records this start and any damage found. */
 export async function openAudit(init: AuditInit): Promise<Audit> {
-  const { now, log } = init
+  const { now, wall = now, log } = init
   const segments = await openSegments(join(init.directory, 'audit'), init.node)
   const pace = createTokenBucket(OUTSIDER_RATE.rate, OUTSIDER_RATE.burst)
   let waiting: { what: AuditEntryInput; at: Millis }[] = []
@@ -110,7 +112,7 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
   }
   const put = ({ kind, text, subject = '', by = '', detail = {} }: NewAuditEntry): void => {
     if (waiting.length >= MAX_WAITING) overflown += 1
-    else waiting.push({ what: { kind, text, subject, by, detail }, at: now() })
+    else waiting.push({ what: { kind, text, subject, by, detail }, at: wall() })
     if (retry === undefined) pump()
   }
   const note = (given: NewAuditEntry): void => {
@@ -156,7 +158,7 @@ export async function openAudit(init: AuditInit): Promise<Audit> {
 
   /** Logs a trim before deleting anything, with the hash that the remaining chain starts from. */
   const trim = async (): Promise<void> => {
-    const old = await segments.old(millis(now() - RETENTION.time), RETENTION.bytes)
+    const old = await segments.old(millis(wall() - RETENTION.time), RETENTION.bytes)
     if (old === undefined) return
     note({
       kind: 'log-trimmed',

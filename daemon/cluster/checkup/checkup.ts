@@ -50,23 +50,27 @@ export interface CheckupInit {
   readonly refusal?: () => CheckupReport['refusal']
   readonly now: () => Millis
   readonly wall: () => number
+  /** The time by which plans expire. */
+  readonly trusted?: () => Millis
   readonly random: Random
 }
 
 /** Registers an RPC service, so call it before the network starts. */
 export function createCheckup(init: CheckupInit): CheckupRunner {
   const { network, members, now, random } = init
+  const wall = (): Millis => Math.floor(init.wall()) as Millis
   network.serve(
     CHECKUP,
     serveCheckup({
       network,
       addressesOf: node => members().find(({ id }) => id === node)?.addresses ?? [],
       now,
+      wall,
     }),
   )
 
   const ask = async (peer: Peer): Promise<Pick<PeerCheck, 'silence' | 'clock' | 'back'>> => {
-    const asked = now()
+    const asked = wall()
     try {
       const answer = answerOf(
         await network.request(peer.id, CHECKUP, new Uint8Array(), {
@@ -74,7 +78,7 @@ export function createCheckup(init: CheckupInit): CheckupRunner {
           signal: timeLimit(REQUEST_TIMEOUT_MS),
         }),
       )
-      return { silence: null, clock: clockOf(asked, now(), answer), back: answer[2] }
+      return { silence: null, clock: clockOf(asked, wall(), answer), back: answer[2] }
     } catch (error) {
       return { silence: toFleetError(error).message, clock: null, back: null }
     }
@@ -96,7 +100,8 @@ export function createCheckup(init: CheckupInit): CheckupRunner {
     const refusal = init.refusal?.()
     return {
       at: now(),
-      wall: Math.floor(init.wall()) as Millis,
+      wall: wall(),
+      ...(init.trusted === undefined ? {} : { trusted: init.trusted() }),
       disk,
       healthScore: init.healthScore(),
       damagedChunks: init.damagedChunks(),

@@ -45,12 +45,14 @@ export function serveCheckup(init: {
   readonly network: Pick<Network, 'tcpProbe'>
   readonly addressesOf: (node: NodeId) => readonly Address[]
   readonly now: () => Millis
+  /** The clock that is reported. Defaults to `now`. */
+  readonly wall?: () => Millis
 }): RequestHandler {
-  const { network, addressesOf, now } = init
+  const { network, addressesOf, now, wall = now } = init
   const lastRequestAt = new Map<NodeId, number>()
   let answering = 0
   return async from => {
-    const came = now()
+    const [came, cameOn] = [now(), wall()]
     const last = lastRequestAt.get(from) ?? Number.NEGATIVE_INFINITY
     if (answering >= MAX_CONCURRENT || came - last < MIN_REQUEST_INTERVAL_MS)
       throw new FleetError('unavailable', 'too many checkup requests to this node; retry in a second')
@@ -59,7 +61,7 @@ export function serveCheckup(init: {
     answering += 1
     try {
       const back = await network.tcpProbe(addressesOf(from), TCP_PROBE_TIMEOUT_MS)
-      return encode([came, now(), back])
+      return encode([cameOn, wall(), back])
     } finally {
       answering -= 1
     }

@@ -115,7 +115,7 @@ export async function createEvents(init: EventsInit): Promise<Events> {
 
   const verify = (bytes: Uint8Array) => {
     try {
-      return openEvent(trust.demand(), bytes, now())
+      return openEvent(trust.demand(), bytes)
     } catch (error) {
       log.debug({ reason: toFleetError(error).message }, 'dropped an event that failed verification')
       return undefined
@@ -325,7 +325,7 @@ export async function createEvents(init: EventsInit): Promise<Events> {
     gossip(message, from) {
       if (backlog > MAX_BACKLOG_BYTES) return 'ignore'
       try {
-        const event = openEvent(trust.demand(), message, now())
+        const event = openEvent(trust.demand(), message)
         const verdict = machine.classify(now(), event.body, from)
         if (verdict === 'news') input({ type: 'gossip', event, peer: from })
         else if (verdict === 'excess') input({ type: 'wake' })

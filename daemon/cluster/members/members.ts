@@ -36,6 +36,7 @@ import {
   type Statement,
   toFleetError,
 } from '../../../protocol/index.ts'
+import { leadMs } from '../../base/clock.ts'
 import type { Stores } from '../../base/state/index.ts'
 import { pause } from '../../base/time-limit.ts'
 import { DialError, type GossipVerdict, type Network, type NetworkEvents } from '../../network/index.ts'
@@ -202,6 +203,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     epoch: init.epoch,
     record: own,
     now: exactNow(),
+    leadMs: () => leadMs(now),
     sign: trust.sign,
     open,
     peers: await store.peers.load(),

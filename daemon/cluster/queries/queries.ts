@@ -79,6 +79,8 @@ export interface QueriesInit {
   readonly members: () => (Pick<MemberReader, 'members' | 'find' | 'knows'> & Pick<LocalMember, 'record'>) | undefined
   readonly onQuery: (query: IncomingQuery) => void
   readonly now: () => Millis
+  /** How far `now` is ahead of the wall clock. */
+  readonly leadMs?: () => number
   readonly random: Random
   readonly log: Logger
 }
@@ -86,7 +88,7 @@ export interface QueriesInit {
 /** Registers RPC services, so call it before the network starts. */
 export function createQueries(init: QueriesInit): Queries {
   const { network, trust, now, log } = init
-  const inbox = createInbox(now())
+  const inbox = createInbox(now(), init.leadMs)
   const outbox = createOutbox()
   const listeners = new Map<Digest, (answer: Statement<Answer>) => void>()
   const stopping = new AbortController()

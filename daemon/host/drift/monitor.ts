@@ -80,7 +80,7 @@ export function createDriftMonitor(init: {
   const mark = async (slot: MonitoredLayer, added: Omit<SlotMark, 'at'>): Promise<void> => {
     const before = slot.driver.current().marks.find(({ why }) => why === added.why)
     if (before?.reason === added.reason && before.due === added.due) return
-    await slot.driver.mark(marks => withMark(marks, { ...added, at: now() }))
+    await slot.driver.mark(marks => withMark(marks, { ...added, at: latest() }))
     log.warn({ layer: slot.name, why: added.why }, `layer ${slot.name} is tainted: ${added.reason}`)
     note({
       kind: added.why === 'drift' || added.why === 'hotfix' ? added.why : 'taint',
@@ -142,7 +142,7 @@ export function createDriftMonitor(init: {
 
   const taintIfTooOld = async (slot: MonitoredLayer): Promise<void> => {
     const end = until(slot)
-    if (end === null || now() < end) return
+    if (end === null || latest() < end) return
     await mark(slot, {
       why: 'age',
       reason: `the slot has exceeded its maximum age; it has run since ${new Date(slot.driver.current().since!).toISOString()}`,
@@ -163,7 +163,7 @@ export function createDriftMonitor(init: {
     if (stopping.signal.aborted) return
     const end = until(slot) ?? Number.POSITIVE_INFINITY
     const aged = slot.driver.current().marks.some(({ why }) => why === 'age')
-    const next = Math.min(nextScan.get(slot.name)!, aged ? Number.POSITIVE_INFINITY : end)
+    const next = Math.min(nextScan.get(slot.name)!, aged ? Number.POSITIVE_INFINITY : end + now() - latest())
     const timer = setTimeout(
       () =>
         runDueChecks(slot)

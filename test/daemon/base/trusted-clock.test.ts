@@ -1,10 +1,10 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { createClock } from '../../../daemon/base/clock.ts'
 import { createTrustedClock, type TrustedClock } from '../../../daemon/base/trusted-clock.ts'
 import { type Millis, millis } from '../../../protocol/index.ts'
 
 const DAY = 86_400_000
+const HOUR = 3_600_000
 const TODAY = 1_800_000_000_000
 const quiet = { warn: () => undefined } as never
 
@@ -24,12 +24,11 @@ function host() {
     start(): Promise<TrustedClock> {
       const booted = elapsed
       const monotonic = (): number => elapsed - booted
-      const clock = createClock(() => wall, monotonic)
       const store = {
         readFile: async (name: string) => disk.get(name),
         writeDurably: async (name: string, bytes: Uint8Array) => void disk.set(name, bytes),
       }
-      return createTrustedClock(store, () => millis(Math.floor(clock())), quiet, monotonic)
+      return createTrustedClock(store, () => millis(wall), quiet, monotonic)
     },
   }
 }
@@ -95,4 +94,51 @@ test('it never goes back within a year of what operators signed, whatever is don
       await latest.stop()
     }),
   )
+})
+
+test.each([false, true])('a lead of two hours runs out without going back (restart: %s)', async restart => {
+  const device = host()
+  device.set(TODAY + 2 * HOUR)
+  let latest = await device.start()
+  // As when this host founded the fleet.
+  latest.signed(millis(TODAY + 2 * HOUR))
+  if (restart) await latest.stop()
+  device.set(TODAY)
+  if (restart) latest = await device.start()
+  device.pass(HOUR)
+  expect(latest()).toBe(TODAY + 2 * HOUR)
+  device.pass(2 * HOUR)
+  expect(latest()).toBe(TODAY + 3 * HOUR)
+})
+
+test('a known plan expires on time although the clock is set back', async () => {
+  const device = host()
+  const latest = await device.start()
+  latest.signed(millis(TODAY), millis(TODAY + HOUR))
+  device.set(TODAY - 5 * HOUR)
+  device.pass(2 * HOUR)
+  expect(latest()).toBeGreaterThan(TODAY + HOUR)
+})
+
+test('setting the clock back again and again does not stop the time', async () => {
+  const device = host()
+  const latest = await device.start()
+  for (let hour = 0; hour < 24; hour++) {
+    device.pass(HOUR)
+    device.set(TODAY)
+  }
+  expect(latest()).toBe(TODAY + DAY)
+})
+
+test('a correction lasts across a restart, and stops at the newest signed time', async () => {
+  const device = host()
+  device.set(TODAY + 30 * DAY)
+  const latest = await device.start()
+  latest.signed(millis(TODAY + HOUR))
+  device.set(TODAY)
+  latest.correct(millis(TODAY))
+  expect(latest()).toBe(TODAY + HOUR)
+  device.pass(2 * HOUR)
+  await latest.stop()
+  expect((await device.start())()).toBe(TODAY + 2 * HOUR)
 })

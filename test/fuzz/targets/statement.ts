@@ -69,7 +69,7 @@ const KINDS: readonly { kind: StatementKind<unknown>; by: KeyPair; open: (bytes:
   { kind: RECOVERY, by: OPERATOR, open: bytes => openRecovery(AUTHORITY, bytes) },
   { kind: COPIES_ORDER, by: OPERATOR, open: bytes => openCopiesOrder(AUTHORITY, bytes) },
   { kind: ENDORSEMENT, by: OPERATOR, open: bytes => isPublisher(AUTHORITY, open(ENDORSEMENT, AUTHORITY.fleet, bytes)) },
-  { kind: EVENT, by: NODE_KEY, open: bytes => openEvent(AUTHORITY, bytes, NOW) },
+  { kind: EVENT, by: NODE_KEY, open: bytes => openEvent(AUTHORITY, bytes) },
   { kind: QUERY, by: NODE_KEY, open: bytes => openQuery(AUTHORITY, bytes, NOW) },
   { kind: ANSWER, by: NODE_KEY, open: bytes => openAnswer(AUTHORITY, bytes, NOW) },
   { kind: DISMISSAL, by: NODE_KEY, open: bytes => openDismissal(AUTHORITY, bytes, NOW) },

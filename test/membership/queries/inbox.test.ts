@@ -119,3 +119,10 @@ test('Lamport time follows what is heard, and cannot be pushed to its end', () =
   inbox.hear(now, query({ seq: 3, ltime: Number.MAX_SAFE_INTEGER }))
   expect(inbox.ltime()).toBeLessThan(2 ** 21)
 })
+
+test('queries are answered again once a clock that was ahead has been corrected, but not those from before the start', () => {
+  const lead = 7_200_000
+  const inbox = createInbox(millis(T0 + lead), () => lead)
+  expect(inbox.hear(millis(T0 + lead + 2_000), query({}, T0 - 1))).toBe('late')
+  expect(inbox.hear(millis(T0 + lead + 2_000), query({}, T0 + 2_000))).toBe('take')
+})

@@ -131,16 +131,14 @@ describe('a user event', () => {
       after: Array.from({ length: LIMITS.eventAfter }, (): [NodeId, number] => [other.id, Number.MAX_SAFE_INTEGER]),
     }
     const { bytes } = sign(EVENT, home.id, NOW, body, [author.key])
-    expect(openEvent(home.authority, bytes, NOW).body.name).toBe('deploy')
-    expect(thrown(() => openEvent(home.authority, sign(EVENT, home.id, NOW, body, [other.key]).bytes, NOW))).toEqual(
+    expect(openEvent(home.authority, bytes).body.name).toBe('deploy')
+    expect(thrown(() => openEvent(home.authority, sign(EVENT, home.id, NOW, body, [other.key]).bytes))).toEqual(
       unauthorized(/signed only by the node that it describes/),
     )
     const late = sign(EVENT, home.id, at(HOUR), body, [author.key])
-    expect(thrown(() => openEvent(home.authority, late.bytes, NOW))).toEqual(
-      refusal('refused', /in the future; synchronize the clocks/),
-    )
+    expect(openEvent(home.authority, late.bytes).clock).toBe(at(HOUR))
     const revocation = sign(REVOCATION, home.id, NOW, { node: author.id, reason: 'gone' }, [home.operator])
-    expect(thrown(() => openEvent(withRevocation(home.authority, revocation.bytes), bytes, NOW))).toEqual(
+    expect(thrown(() => openEvent(withRevocation(home.authority, revocation.bytes), bytes))).toEqual(
       refusal('refused', /revoked/),
     )
   })
@@ -172,6 +170,6 @@ describe('a user event', () => {
       { seq: 0 },
       { payload: new Uint8Array(LIMITS.eventPayload + 1) },
     ])
-      expect(thrown(() => openEvent(home.authority, made(change), NOW))).toEqual(refusal('corrupt'))
+      expect(thrown(() => openEvent(home.authority, made(change)))).toEqual(refusal('corrupt'))
   })
 })

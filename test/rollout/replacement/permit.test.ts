@@ -264,3 +264,23 @@ test('a host that asked twice does not act on the slower answer once it has give
   machine.step(NOW, { type: 'granted', permit: { ...permit, token: permit.token + 1 } })
   expect(machine.view()).toMatchObject({ stage: 'binding', token: permit.token + 1 })
 })
+
+test('expiry goes by the date, not by the clock of the timers', () => {
+  const flipsAt = (now: Millis, date: Millis): boolean => {
+    const machine = createReplacement({
+      ...{ node: NODES[0]!, layer: 'app', current: image('v1'), intent: INTENT, random: seededRandom(1) },
+      dateOf: () => date,
+    })
+    const read: ReplacementInput = { type: 'reread', asked: now, value: granted }
+    const steps: ReplacementInput[] = [
+      { type: 'ledger', value: granted, plan: p },
+      read,
+      { type: 'drained', answer: 'ok', reason: '' },
+      read,
+    ]
+    return steps.flatMap(step => machine.step(now, step)).some(({ type }) => type === 'flip')
+  }
+  const expired = millis(p.body.notAfter + 1)
+  expect(flipsAt(expired, NOW)).toBe(true)
+  expect(flipsAt(NOW, expired)).toBe(false)
+})

@@ -1,0 +1,63 @@
+import type { Logger } from 'pino'
+import { check, decode, encode, fields, LIMITS, type Millis, millis, type NodeId } from '../../protocol/index.ts'
+import { timeLimit } from '../base/time-limit.ts'
+import type { TrustedClock } from '../base/trusted-clock.ts'
+import type { Network } from '../network/index.ts'
+
+/** The RPC service that reports this node's trusted time. fleetd 0.1 does not have it. */
+const SERVICE = 'time'
+/** A smaller lead of the trusted time over the host's clock is left to run out. */
+const MIN_LEAD_MS = 5_000
+const MAX_ASKED = 5
+const CHECK_INTERVAL_MS = 10_000
+const REQUEST_TIMEOUT_MS = 5_000
+
+export interface TimeCheckInit {
+  readonly network: Pick<Network, 'serve' | 'request'>
+  /** Neighbours that are alive, in random order. */
+  readonly peers: () => readonly NodeId[]
+  readonly latest: TrustedClock
+  readonly wall: () => Millis
+  readonly log: Pick<Logger, 'info'>
+}
+
+/**
+ * Takes back the trusted time after the host's clock was ahead. A host cannot tell a corrected clock from one that was
+ * wrongly set back, so most of the neighbours that it asks must agree with it. They answer with their trusted time,
+ * so setting back every clock in the fleet revives no plan. Nothing is sent while the two clocks agree.
+ *
+ * Registers an RPC service, so call it before the network starts. Returns the check, which also runs periodically.
+ */
+export function createTimeCheck({ network, peers, latest, wall, log }: TimeCheckInit): () => Promise<void> {
+  network.serve(SERVICE, () => encode(latest()))
+
+  /** At most how far the peer's trusted time is ahead of this host's clock; NaN if it does not say. */
+  const aheadMs = async (peer: NodeId): Promise<number> => {
+    const asked = wall()
+    try {
+      const reply = await network.request(peer, SERVICE, new Uint8Array(), { signal: timeLimit(REQUEST_TIMEOUT_MS) })
+      const time = check(fields.time, decode(reply, 16))
+      // The host's clock may have been set again meanwhile.
+      return time.success && wall() >= asked ? time.data - asked : Number.NaN
+    } catch {
+      return Number.NaN
+    }
+  }
+
+  const compare = async (): Promise<void> => {
+    if (latest() - wall() < MIN_LEAD_MS) return
+    const answers = await Promise.all(peers().slice(0, MAX_ASKED).map(aheadMs))
+    const agreeing = answers.filter(ms => Math.abs(ms) <= LIMITS.clockSkew)
+    if (2 * agreeing.length <= answers.length) return
+    const before = latest()
+    latest.correct(millis(wall() + Math.max(0, ...agreeing)))
+    const byMs = before - latest()
+    if (byMs < MIN_LEAD_MS) return
+    log.info(
+      { event: 'clock-corrected', byMs },
+      `moved the time for expiry checks back by ${Math.round(byMs / 1000)} s: other members agree with this host's clock`,
+    )
+  }
+  setInterval(() => void compare(), CHECK_INTERVAL_MS).unref()
+  return compare
+}
