@@ -103,6 +103,8 @@ export function createProposer(init: ProposerInit): Proposer {
   const { self, action, random, mayWrite = () => true } = init
   let first = init.first
   let isHearsay = init.isHearsay === true
+  /** The epoch after a closed one, while its voters do not answer. They may be gone, and the ledger further on. */
+  let unopened: LedgerValue | undefined
   let highest = init.round
   let round: Round = { at: 'waiting' }
   let rounds = 0
@@ -240,8 +242,8 @@ export function createProposer(init: ProposerInit): Proposer {
     if (reply.type === 'not-installed') {
       lastError = 'a voter has not joined the current epoch yet'
       if (round.at === 'install') return
-      // The proposer that opened the epoch did not reach this voter, so install it now.
-      if (!isHearsay && mayWrite(first.voters)) return ask(from, { type: 'install', group, first })
+      // The proposer that opened the epoch did not reach this voter, so install it now. The voter verifies that.
+      if (!isHearsay) return ask(from, { type: 'install', group, first })
       if (round.at !== 'read') return
       round.missing.add(from)
       if (first.voters.length - round.missing.size < majority(first)) giveUp()
@@ -336,7 +338,10 @@ export function createProposer(init: ProposerInit): Proposer {
   }
 
   return {
-    reached: () => ({ first, isHearsay }),
+    reached: () =>
+      unopened !== undefined && unopened.epoch > first.epoch
+        ? { first: unopened, isHearsay: false }
+        : { first, isHearsay },
     step(now, input) {
       effects = []
       switch (input.type) {
@@ -347,6 +352,7 @@ export function createProposer(init: ProposerInit): Proposer {
           if (round.at === 'over' || deadline === null || now < deadline) break
           if (round.at === 'waiting') begin(now)
           else {
+            if (round.at === 'install') unopened = round.first
             // The majority that answers disagrees, and the rest is silent. Reading again would not settle that.
             if (round.at === 'read' && round.states.size >= majority(first)) reads = READ_TRIES
             lastError =

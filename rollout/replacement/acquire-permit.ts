@@ -50,7 +50,8 @@ export const moveOf = (
 
 /** Starts or updates the work that the ledger asks of this node. Call only while no intent is held. */
 export function reconcile(m: ReplacementState, now: Millis): void {
-  if (m.ledger === null) return
+  // Once the first image has started, a change of target needs a permit.
+  if (m.ledger === null || (m.stage.at === 'installing' && m.stage.flips === true)) return
   const move = moveOf(m, now, m.ledger)
   switch (move.type) {
     case 'nothing':
@@ -133,6 +134,7 @@ export function stage(m: ReplacementState, wanted: ReplacementTarget): void {
 export function install(m: ReplacementState, now: Millis, image: Digest): void {
   const missing = unmetRequirement(m)
   if (missing === undefined) {
+    m.stage = { at: 'installing', image, again: null, flips: true }
     m.effects.push({ type: 'flip', image, actBy: null })
     return
   }
@@ -171,7 +173,11 @@ export function schedulePermitRequest(m: ReplacementState, now: Millis, wanted: 
     setStatus(m, 'waiting', wanted.waitingFor)
     return
   }
-  if (m.setback?.plan === wanted.plan && now < m.setback.until && (m.setback.image ?? wanted.image) === wanted.image) {
+  if (
+    m.setback?.plan === wanted.plan &&
+    now < m.setback.until &&
+    (m.setback.step === 'drain' || (wanted.converges && m.setback.image === wanted.image))
+  ) {
     const { step, times, until, reason } = m.setback
     m.stage = { ...m.stage, again: until }
     const what = `${step === 'drain' ? 'drain hook' : wanted.version} failed${times === 1 ? '' : ` ${times} times`}`
@@ -213,12 +219,13 @@ export function onPermitRefused(
 export function requestPermit(m: ReplacementState, now: Millis): void {
   if (m.stage.at !== 'asking' || m.ledger === null) return
   m.stage = { ...m.stage, again: null }
-  if (m.isLeaving) return
+  if (m.isLeaving || m.isAsking) return
   const move = moveOf(m, now, m.ledger)
   if (move.type !== 'replace' || !move.wanted.open || !isSameChange(move.wanted, m.stage.wanted))
     return reconcile(m, now)
   const { wanted } = move
   m.stage = { ...m.stage, wanted, asked: m.ledger.version }
+  m.isAsking = true
   m.effects.push({ type: 'ask-permit', converges: wanted.converges, failing: wanted.failing })
 }
 

@@ -117,6 +117,7 @@ export function createReplacement(init: ReplacementInit): Replacement {
     flipFailures: 0,
     setback: null,
     isLeaving: false,
+    isAsking: false,
     waitingFor: "this host has not read its group's ledger yet",
     announced: null,
     effects: [],
@@ -158,6 +159,7 @@ function releaseRecoveryPermit(m: ReplacementState, permit: Permit): void {
 }
 
 function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void {
+  if (input.type === 'granted' || input.type === 'not-granted') m.isAsking = false
   switch (input.type) {
     case 'wake':
       return runDue(m, now)
@@ -312,9 +314,12 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
         if (input.why === 'refused' || m.flipFailures >= FLIP_ATTEMPTS) return revert(m, m.stage.intent, input.reason)
         m.stage = { ...m.stage, again: input.why === 'busy' ? millis(now + POLL_MS.busy) : backoff(m, now) }
         setStatus(m, 'starting', input.reason)
-      } else if (m.stage.at === 'reverting' || m.stage.at === 'installing') {
+      } else if (m.stage.at === 'reverting') {
         m.stage = { ...m.stage, again: backoff(m, now) }
-        setStatus(m, m.stage.at === 'reverting' ? 'reverting' : 'starting', input.reason)
+        setStatus(m, 'reverting', input.reason)
+      } else if (m.stage.at === 'installing') {
+        m.stage = { at: 'installing', image: m.stage.image, again: backoff(m, now) }
+        setStatus(m, 'starting', input.reason)
       }
       return
     case 'health':

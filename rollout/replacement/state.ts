@@ -94,7 +94,7 @@ export type Stage =
   /** Restarted with an intent on disk; reading the ledger to see whether the permit is still held. */
   | { readonly at: 'resuming'; readonly intent: Intent; readonly again: Millis | null }
   /** An empty slot serves nothing, so it installs the group's image without a permit. */
-  | { readonly at: 'installing'; readonly image: Digest; readonly again: Millis | null }
+  | { readonly at: 'installing'; readonly image: Digest; readonly again: Millis | null; readonly flips?: true }
 
 /** The state of one replacement machine. The modules in this folder mutate it; only effects leave the machine. */
 export interface ReplacementState {
@@ -126,6 +126,11 @@ export interface ReplacementState {
   flipFailures: number
   setback: Setback | null
   isLeaving: boolean
+  /**
+   * A request for a permit is unanswered, perhaps one for an earlier target. There is only one at a time: after its
+   * answer another layer may ask, and a second answer could then name that layer's permit.
+   */
+  isAsking: boolean
   waitingFor: string
   announced: string | null
   effects: ReplacementEffect[]

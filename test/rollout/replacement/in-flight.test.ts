@@ -1,0 +1,52 @@
+import { expect, test } from 'vitest'
+import { millis, seededRandom } from '../../../protocol/index.ts'
+import { createReplacement, type ReplacementInput } from '../../../rollout/index.ts'
+import { image, NODES, NOW } from '../ledger/fixtures.ts'
+import { group } from '../ledger/group.ts'
+
+/** A machine on a host that no roster names. Each input comes ten seconds after the last. */
+function outsider(current: string | null) {
+  const machine = createReplacement({
+    ...{ node: NODES[6]!, layer: 'app', intent: null, random: seededRandom(1) },
+    current: current === null ? null : image(current),
+  })
+  let now = NOW
+  const step = (input: ReplacementInput) => {
+    now = millis(now + 10_000)
+    return machine.step(now, input).map(({ type }) => type)
+  }
+  const observe = (ledger: ReturnType<typeof group>) =>
+    step({
+      type: 'ledger',
+      value: ledger.value,
+      plan: ledger.plan(),
+      plans: id => ({ plan: ledger.plans.get(id)!, selects: true }),
+    })
+  const prepare = (version: string) => {
+    step({ type: 'staged', image: image(version) })
+    step({ type: 'ready', answer: 'ok', reason: '' })
+    return step({ type: 'wake' })
+  }
+  return { step, observe, prepare }
+}
+
+test('a layer whose target changes does not ask for a permit again before its first request is answered', () => {
+  const { step, observe, prepare } = outsider('v1')
+  const ledger = group().roll('v1').roll('v2')
+  observe(ledger)
+  expect(prepare('v2')).toContain('ask-permit')
+  observe(ledger.roll('v3'))
+  expect(prepare('v3')).not.toContain('ask-permit')
+  step({ type: 'not-granted', refusal: 'no-quorum', reason: '' })
+  expect(step({ type: 'wake' })).toContain('ask-permit')
+})
+
+test('an empty layer that is starting its first image takes a permit for the next target', () => {
+  const { step, observe, prepare } = outsider(null)
+  const ledger = group().roll('v1')
+  observe(ledger)
+  expect(step({ type: 'staged', image: image('v1') })).toContain('flip')
+  expect(observe(ledger.roll('v2'))).not.toContain('stage')
+  expect(step({ type: 'flipped', image: image('v1') })).toContain('stage')
+  expect(prepare('v2')).toContain('ask-permit')
+})
