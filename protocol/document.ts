@@ -3,6 +3,7 @@ import { FleetError } from './errors.ts'
 import type { Digest } from './ids.ts'
 import { sha256 } from './keys.ts'
 import { LIMITS } from './limits.ts'
+import { isName, NeedsUpgradeError } from './newer.ts'
 import { idOf } from './statement.ts'
 
 /** A document is an operator's statement that every member stores permanently and syncs to its peers. */
@@ -13,10 +14,16 @@ const isKind = (given: unknown): given is DocumentKind => KINDS.includes(given)
 
 export const encodeDocument = (kind: DocumentKind, statement: Uint8Array): Uint8Array => encode([kind, statement])
 
-/** Throws `corrupt` or `too-large`. */
+/** Throws `corrupt` or `too-large`, and a NeedsUpgradeError for a kind that this release does not know. */
 export function decodeDocument(bytes: Uint8Array): { kind: DocumentKind; statement: Uint8Array } {
+  const { kind, statement } = decodeAnyKind(bytes)
+  if (isKind(kind)) return { kind, statement }
+  throw new NeedsUpgradeError('a fleet document', `the kind "${kind}"`)
+}
+
+function decodeAnyKind(bytes: Uint8Array): { kind: string; statement: Uint8Array } {
   const raw = decode(bytes, LIMITS.plan + 1024)
-  if (Array.isArray(raw) && raw.length === 2 && isKind(raw[0]) && raw[1] instanceof Uint8Array)
+  if (Array.isArray(raw) && raw.length === 2 && isName(raw[0]) && raw[1] instanceof Uint8Array)
     return { kind: raw[0], statement: raw[1] }
   throw new FleetError('corrupt', 'invalid fleet document')
 }
@@ -28,7 +35,7 @@ export function decodeDocument(bytes: Uint8Array): { kind: DocumentKind; stateme
  */
 export function documentId(bytes: Uint8Array): Digest {
   try {
-    return idOf(decodeDocument(bytes).statement)
+    return idOf(decodeAnyKind(bytes).statement)
   } catch {
     return sha256(bytes)
   }

@@ -3,6 +3,7 @@ import { FleetError } from './errors.ts'
 import type { Digest } from './ids.ts'
 import { sha256 } from './keys.ts'
 import { LIMITS } from './limits.ts'
+import { openEnum } from './newer.ts'
 import { check } from './schema.ts'
 import { counter, digest, label, nodeId, time } from './statements/fields.ts'
 
@@ -23,7 +24,7 @@ export const evidenceSchema = z.object({
    * `marked`: the slot is reinstalled. `failed`: its image was unhealthy and is rolled back. `replaced`: the host and
    * its disks are terminated.
    */
-  cause: z.enum(['marked', 'failed', 'replaced']),
+  cause: openEnum(z.enum(['marked', 'failed', 'replaced'])),
   reason: text,
   program: z.object({ state: z.string().max(32), reason: text }),
   health: z.object({ health: z.string().max(32), reason: text }),

@@ -5,6 +5,7 @@ import { FleetError } from './errors.ts'
 import type { Digest } from './ids.ts'
 import { sha256 } from './keys.ts'
 import { LIMITS } from './limits.ts'
+import { NeedsUpgradeError, notUnderstood, valueAt } from './newer.ts'
 import { releaseSchema } from './release.ts'
 import { check } from './schema.ts'
 import type { StatementKind } from './statement.ts'
@@ -121,7 +122,7 @@ function hasTooManyEntries(raw: unknown): boolean {
   )
 }
 
-/** Throws `corrupt` unless these bytes are a manifest and have this digest. */
+/** Throws `corrupt` unless these bytes are a manifest and have this digest, and a NeedsUpgradeError for a later one. */
 export function openManifest(bytes: Uint8Array, expected: Digest): Manifest {
   const actual = sha256(bytes)
   if (actual !== expected)
@@ -133,6 +134,10 @@ export function openManifest(bytes: Uint8Array, expected: Digest): Manifest {
       `image ${expected.slice(0, 12)}: the manifest has too many labels, requirements or dependencies`,
     )
   const parsed = check(manifestSchema, raw)
+  const unknown = parsed.success
+    ? undefined
+    : (laterFormat(raw) ?? notUnderstood(manifestSchema, raw, [], parsed.objection))
+  if (unknown !== undefined) throw new NeedsUpgradeError(`image ${expected.slice(0, 12)}`, unknown)
   if (
     !parsed.success ||
     !hasItsBlobs(parsed.data) ||
@@ -140,6 +145,12 @@ export function openManifest(bytes: Uint8Array, expected: Digest): Manifest {
   )
     throw new FleetError('corrupt', `image ${expected.slice(0, 12)}: not a manifest that this version understands`)
   return parsed.data
+}
+
+function laterFormat(raw: unknown): string | undefined {
+  const format = valueAt(raw, ['format'])
+  const isLater = typeof format === 'number' && format > Math.max(...manifestSchema.shape.format.values)
+  return isLater ? `manifest format ${format}` : undefined
 }
 
 /** An `oci` image must have distinct blobs that add up to its size. Other kinds must have none. */

@@ -5,6 +5,7 @@ import type { Digest, FleetId, Millis, NodeId, PublicKey } from './ids.ts'
 import { nodeIdOf } from './ids.ts'
 import { type KeyPair, sha256, verifySignature } from './keys.ts'
 import { LIMITS } from './limits.ts'
+import { criticalPaths, NeedsUpgradeError, notUnderstood } from './newer.ts'
 import { check, issueText } from './schema.ts'
 
 /** A type of signed statement. The domain tag keeps a signature on one type from being valid for another. */
@@ -70,6 +71,15 @@ export function sign<T>(
   )
 }
 
+/**
+ * Marks fields of a body that a reader must understand: `open` refuses the statement in a release whose schema lacks
+ * one. A path has `*` for every entry of a list or map, as in `groups.*.protected`. fleetd 0.1 ignores the marks.
+ */
+export const markCritical = <T extends object>(body: T, ...paths: readonly string[]): T => ({
+  ...body,
+  critical: [...new Set([...(criticalPaths(body) ?? []), ...paths])],
+})
+
 /** The same statement with one more signature, for what needs a threshold of signers. */
 export function cosign<T>(kind: StatementKind<T>, statement: Statement<T>, key: KeyPair): Statement<T> {
   const [signed, signatures] = envelopeSchema.parse(decode(statement.bytes, kind.maxBytes))
@@ -112,7 +122,8 @@ const MAX_ENVELOPE = 64
 
 /**
  * Parses an untrusted envelope and checks its size, shape, domain, fleet and every signature. Whether the signers are
- * authorized is decided in authority/. Throws `too-large`, `corrupt` or `unauthorized`.
+ * authorized is decided in authority/. Throws `too-large`, `corrupt` or `unauthorized`, and a NeedsUpgradeError for a
+ * statement that only a later release understands.
  */
 export function open<T>(kind: StatementKind<T>, fleet: FleetId | '', bytes: Uint8Array): Statement<T> {
   // Copy the input: the body's byte strings are views, and the caller may reuse its buffer.
@@ -123,19 +134,22 @@ export function open<T>(kind: StatementKind<T>, fleet: FleetId | '', bytes: Uint
   const head = check(headSchema, decode(signed, kind.maxBytes, MAX_VALUES))
   if (!head.success) throw new FleetError('corrupt', `${kind.domain}: the signed part is malformed`)
   const [domain, statedFleet, clock, rawBody] = head.data
-  if (domain !== kind.domain)
+  if (domain !== kind.domain && !isLaterDomain(domain, kind.domain))
     throw new FleetError('corrupt', `expected a statement of kind ${kind.domain}, got ${JSON.stringify(domain)}`)
   if (statedFleet !== fleet) throw new FleetError('unauthorized', `${kind.domain}: belongs to another fleet`)
   const body = check(kind.schema, rawBody)
-  if (!body.success) throw new FleetError('corrupt', `${kind.domain}: ${issueText(body.objection)}`)
-  const signers: PublicKey[] = []
-  for (const [signer, signature] of signatures) {
-    const key = Buffer.from(signer).toString('hex') as PublicKey
-    if (signers.includes(key)) throw new FleetError('corrupt', `${kind.domain}: signed twice by one key`)
-    if (!verifySignature(key, signed, signature))
-      throw new FleetError('unauthorized', `${kind.domain}: a signature does not verify`)
-    signers.push(key)
+  const critical = criticalPaths(rawBody)
+  if (critical === undefined) throw new FleetError('corrupt', `${kind.domain}: "critical" is not a list of fields`)
+  const unknown =
+    domain === kind.domain
+      ? notUnderstood(kind.schema, rawBody, critical, body.success ? undefined : body.objection)
+      : `the format ${domain}`
+  if (unknown !== undefined) {
+    const signers = verifiedSigners(kind.domain, signed, signatures)
+    throw new NeedsUpgradeError(`the ${kind.domain.split('/')[1]}`, unknown, { signers, body: rawBody })
   }
+  if (!body.success) throw new FleetError('corrupt', `${kind.domain}: ${issueText(body.objection)}`)
+  const signers = verifiedSigners(kind.domain, signed, signatures)
   return {
     bytes: own,
     id: sha256(signed),
@@ -145,6 +159,29 @@ export function open<T>(kind: StatementKind<T>, fleet: FleetId | '', bytes: Uint
     signers,
     body: body.data,
   }
+}
+
+/** Whether `given` is `own` with a higher number, as `fleetd/plan/2` is for `fleetd/plan/1`. */
+function isLaterDomain(given: string, own: string): boolean {
+  const cut = own.lastIndexOf('/') + 1
+  const number = given.slice(cut)
+  return given.startsWith(own.slice(0, cut)) && /^\d+$/.test(number) && Number(number) > Number(own.slice(cut))
+}
+
+function verifiedSigners(
+  domain: string,
+  signed: Uint8Array,
+  signatures: readonly (readonly [Uint8Array, Uint8Array])[],
+): PublicKey[] {
+  const signers: PublicKey[] = []
+  for (const [signer, signature] of signatures) {
+    const key = Buffer.from(signer).toString('hex') as PublicKey
+    if (signers.includes(key)) throw new FleetError('corrupt', `${domain}: signed twice by one key`)
+    if (!verifySignature(key, signed, signature))
+      throw new FleetError('unauthorized', `${domain}: a signature does not verify`)
+    signers.push(key)
+  }
+  return signers
 }
 
 /** The id of an envelope's statement, without verifying it. Throws `corrupt` or `too-large` on an invalid envelope. */

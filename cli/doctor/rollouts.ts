@@ -1,6 +1,7 @@
 import type { NodeId } from '../../protocol/index.ts'
 import { plural } from '../text.ts'
 import { type Check, type Finding, isAre, names } from './types.ts'
+import { upgradesNeeded } from './upgrades.ts'
 import { QUORUM } from './voters.ts'
 
 const ROLLOUTS: Check = {
@@ -55,8 +56,9 @@ const ROLLOUTS: Check = {
 
 const VERSIONS: Check = {
   name: 'versions',
-  inspect({ fleetctl, info, members }) {
-    const found: Finding[] = []
+  inspect(facts) {
+    const { fleetctl, info, members } = facts
+    const found = upgradesNeeded(facts)
     if (fleetctl !== info.version)
       found.push({
         severity: 'warning',

@@ -1,6 +1,6 @@
 import {
   type Authority,
-  assertDeployersUnderstood,
+  assertPolicyUnderstood,
   type Digest,
   FleetError,
   type KeyPair,
@@ -41,8 +41,13 @@ export async function run(context: Context, file: string, options: PolicyApplyOp
       `the policy was changed while you were editing it: it is now version ${authority.policy.version}`,
     )
   const wanted = await readPolicyFile(file)
-  // The editor was shown the deployers, so there a missing section was deleted on purpose.
-  return applyPolicy(context, authority, after === undefined ? wanted : { deployers: [], ...wanted }, options)
+  // The editor was shown these settings, so there a missing one was deleted on purpose.
+  return applyPolicy(
+    context,
+    authority,
+    after === undefined ? wanted : { deployers: [], signedOrders: false, ...wanted },
+    options,
+  )
 }
 
 export async function applyPolicy(
@@ -85,8 +90,8 @@ export async function applyPolicy(
 
 /** Throws `refused`, naming the members that are too old for the next policy. An old daemon would not check it. */
 export async function assertMembersUnderstand({ client }: Context, { policy }: Authority, next: Policy): Promise<void> {
-  if (next.deployers !== undefined)
-    assertDeployersUnderstood(policy, next, (await client.call('GET /v1/members')).members)
+  if (next.deployers !== undefined || next.signedOrders === true || policy.signedOrders === true)
+    assertPolicyUnderstood(policy, next, (await client.call('GET /v1/members')).members)
 }
 
 /** Loads the signing key. Throws `refused` unless it is an operator in the current or the next policy. */

@@ -11,9 +11,11 @@ import { grantText } from '../grant-text.ts'
 import { plural } from '../text.ts'
 import { checked } from './checked.ts'
 import type { PolicyFile } from './policy-file.ts'
+import { unknownSettings, withUnknownFields } from './policy-unknown.ts'
 
 /** Builds the next policy from a file. Throws `bad-input` or `refused` for one that daemons would reject. */
-export function nextPolicy(authority: Authority, { groups, pushes, deployers: listed, ...wanted }: PolicyFile): Policy {
+export function nextPolicy(authority: Authority, file: PolicyFile): Policy {
+  const { groups, pushes, signedOrders, deployers: listed, ...wanted } = file
   const { chain, policy } = authority
   // A file from before deployers existed does not remove them. An empty `deployers:` does.
   const deployers = (listed === undefined ? policy.deployers : listed) ?? []
@@ -25,7 +27,7 @@ export function nextPolicy(authority: Authority, { groups, pushes, deployers: li
   for (const field of ['operators', 'publishers'] as const)
     if (new Set(wanted[field]).size < wanted[field].length)
       throw new FleetError('bad-input', `${field}: a key is named twice`)
-  return checked(policySchema, {
+  const next = checked(policySchema, {
     ...wanted,
     version: policy.version + 1,
     previous: chain.at(-1)!.id,
@@ -33,10 +35,15 @@ export function nextPolicy(authority: Authority, { groups, pushes, deployers: li
     ...(deployers.length === 0 ? {} : { deployers }),
     // Omit the default, so that an unchanged file does not count as a policy change.
     ...(pushes === 'publishers' || policy.pushes !== undefined ? { pushes: pushes ?? 'members' } : {}),
+    // Once set, it stays in the policy, so that daemons can tell turning it off from dropping it.
+    ...(signedOrders === true || policy.signedOrders !== undefined
+      ? { signedOrders: signedOrders ?? policy.signedOrders }
+      : {}),
     groups: Object.fromEntries(
       Object.entries(groups).map(([name, group]) => [name, { ...group, genesisVoters: firstVoters(name, group) }]),
     ),
   })
+  return withUnknownFields(policy, next)
 
   function firstVoters(name: string, { genesisVoters: wanted }: PolicyFile['groups'][string]): readonly string[] {
     const existing = genesisVotersOf(authority, name)
@@ -63,6 +70,9 @@ export function changes(before: Policy, after: Policy): string[] {
     ...((before.pushes ?? 'members') === (after.pushes ?? 'members')
       ? []
       : [`registries accept pushes on ${after.pushes === 'publishers' ? 'publishers only' : 'all members'}`]),
+    ...((before.signedOrders ?? false) === (after.signedOrders ?? false)
+      ? []
+      : [`voters ${after.signedOrders === true ? 'refuse' : 'accept'} the unsigned orders of fleetd 0.1`]),
     ...[...new Set([...Object.keys(before.groups), ...Object.keys(after.groups)])].flatMap(name => {
       const [was, is] = [before.groups[name], after.groups[name]]
       if (is === undefined) return [`group ${name} no longer has its own budget`]
@@ -78,6 +88,7 @@ export function changes(before: Policy, after: Policy): string[] {
             ]),
       ]
     }),
+    ...keys('setting of a newer release,', unknownSettings(before), unknownSettings(after)),
   ]
 }
 

@@ -1,5 +1,13 @@
 import { readFile, writeFile } from 'node:fs/promises'
-import { FleetError, type FleetId, open, type Statement, type StatementKind, toDocument } from '../../protocol/index.ts'
+import {
+  FleetError,
+  type FleetId,
+  NeedsUpgradeError,
+  open,
+  type Statement,
+  type StatementKind,
+  toDocument,
+} from '../../protocol/index.ts'
 
 // Files that pass a signed statement from one operator to the next. They hold it in base64url, and nothing secret.
 
@@ -32,6 +40,7 @@ export async function readStatement<T>(
   try {
     return open(kind, fleet, Uint8Array.from(Buffer.from(text.trim(), 'base64url')))
   } catch (error) {
+    if (error instanceof NeedsUpgradeError) throw error
     if (error instanceof FleetError && error.code !== 'unauthorized')
       throw new FleetError('bad-input', `${file} does not contain a ${what} saved with --sign: ${error.message}`)
     throw error

@@ -1,6 +1,6 @@
 import { readdir } from 'node:fs/promises'
 import { Counter, Gauge, Registry } from 'prom-client'
-import { health, type MemberStatus, type PromiseVitals, type RolloutStatusView } from '../../protocol/index.ts'
+import { knownHealth, type MemberStatus, type PromiseVitals, type RolloutStatusView } from '../../protocol/index.ts'
 import type { PeriodicGc } from '../base/periodic-gc.ts'
 import type { ClusterDeps, HostDeps, ImageDeps, NodeDeps, RolloutDeps } from './deps.ts'
 
@@ -71,7 +71,7 @@ export function createMetrics(deps: Deps, gc: Pick<PeriodicGc, 'collections' | '
     'fleet_members_health',
     'Alive or suspect members, by their reported health.',
     set => {
-      for (const state of health.options) set.set({ health: state }, 0)
+      for (const state of knownHealth.options) set.set({ health: state }, 0)
       for (const member of cluster.members()?.members() ?? [])
         if (member.status === 'alive' || member.status === 'suspect') set.inc({ health: member.health })
     },

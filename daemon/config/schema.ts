@@ -4,6 +4,7 @@ import { join, resolve } from 'node:path'
 import * as z from 'zod'
 import {
   FleetError,
+  fields,
   isToken,
   LIMITS,
   parseLaunchToken,
@@ -119,7 +120,7 @@ const webAddress = z
     'expected HOST:PORT on loopback, or off: the web page has no authentication; from another host, use ssh -L',
   )
 
-const { name, class: nodeClass, zone, group, tags } = recordSchema.shape
+const { name, zone, group, tags } = recordSchema.shape
 
 /** The labels of a node that configures none. An invite may override them. */
 export const DEFAULT_LABELS = { class: 'cloud', zone: 'default', group: 'default', tags: {} } as const
@@ -221,7 +222,7 @@ export const configSchema = z.strictObject({
   stateful: z.boolean().default(false),
   releases: z.boolean().optional(),
   releaseUsers: z.array(z.string().min(1).max(129)).max(256).optional(),
-  class: nodeClass.default(DEFAULT_LABELS.class),
+  class: fields.knownClass.default(DEFAULT_LABELS.class),
   zone: zone.default(DEFAULT_LABELS.zone),
   group: group.default(DEFAULT_LABELS.group),
   tag: tags.default({}),

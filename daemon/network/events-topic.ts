@@ -1,5 +1,5 @@
 import * as z from 'zod'
-import { decode, encode, LIMITS } from '../../protocol/index.ts'
+import { decode, encode, LIMITS, openEnum } from '../../protocol/index.ts'
 import type { GossipVerdict } from './network.ts'
 
 /** The kinds of signed statement that are published on the `events` topic. */
@@ -7,7 +7,7 @@ export type EventsKind = 'event' | 'query' | 'answer' | 'push' | 'audit'
 export type EventsHandlers = { readonly [K in EventsKind]?: ((statement: Uint8Array) => GossipVerdict) | undefined }
 
 const schema = z.tuple([
-  z.enum(['event', 'query', 'answer', 'push', 'audit']),
+  openEnum(z.enum(['event', 'query', 'answer', 'push', 'audit'])),
   z.custom<Uint8Array>(value => value instanceof Uint8Array),
 ])
 
@@ -22,5 +22,5 @@ export function dispatchEvents(message: Uint8Array, takers: EventsHandlers): Gos
   } catch {
     return 'reject'
   }
-  return takers[kind]?.(statement) ?? 'ignore'
+  return (Object.hasOwn(takers, kind) ? takers[kind]?.(statement) : undefined) ?? 'ignore'
 }

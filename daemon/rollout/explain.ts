@@ -40,7 +40,7 @@ export function createExplanations(init: {
     return blocked === undefined || text.includes(blocked.message) ? text : `${text}; ${blocked.message}`
   }
 
-  return async (node, signal) => {
+  const explain = async (node: NodeId, signal: AbortSignal): Promise<string> => {
     if (node === network.self) return withBlockers(node, explainSelf())
     const member = members.find(node)
     if (member === undefined) throw new FleetError('not-found', `no member ${node}`)
@@ -62,5 +62,11 @@ export function createExplanations(init: {
     } catch (error) {
       return `it does not answer (${(error as Error).message})${holding}`
     }
+  }
+
+  return async (node, signal) => {
+    const text = await explain(node, signal)
+    const need = members.find(node)?.needsUpgrade
+    return need === undefined ? text : `its fleetd is too old: it ${need.reason}; upgrade fleetd on that host; ${text}`
   }
 }

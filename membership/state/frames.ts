@@ -6,8 +6,10 @@ import {
   decode,
   encode,
   FleetError,
+  isName,
   issueText,
   LIMITS,
+  NeedsUpgradeError,
   type NodeId,
   packCoordinate,
   packedCoordinate,
@@ -108,7 +110,9 @@ const isKey = (value: unknown): boolean => {
 }
 const KINDS: readonly GossipKind[] = ['record', 'vitals', 'suspicion', 'dismissal', 'document']
 const isItem = (value: unknown): value is Item =>
-  Array.isArray(value) && value.length === 2 && KINDS.includes(value[0]) && value[1] instanceof Uint8Array
+  Array.isArray(value) && value.length === 2 && isName(value[0]) && value[1] instanceof Uint8Array
+/** A later release may relay other kinds. They must not cost it the link, or the items beside them. */
+const isKnown = ([kind]: Item): boolean => KINDS.includes(kind)
 const isParts = (value: unknown): boolean =>
   Array.isArray(value) &&
   value.length === 2 &&
@@ -154,7 +158,7 @@ const SCHEMAS: { readonly [K in Frame['type']]: z.ZodType<Extract<Frame, { type:
     .transform(([type, nodes, ids]) => ({ type, members: nodes, documents: ids })),
   items: z
     .tuple([z.literal('items'), listOf<Item>(MAX_ITEMS, 'statements with their kinds', isItem), z.boolean()])
-    .transform(([type, items, last]) => ({ type, items, last })),
+    .transform(([type, items, last]) => ({ type, items: items.filter(isKnown), last })),
 }
 
 const keysOf = (keys: readonly Key[]): unknown[] => keys.map(key => [key.node, key.record, key.vitals, key.claims])
@@ -200,9 +204,10 @@ export function decodeFrame(frame: Uint8Array): Frame {
 export const encodeGossip = (gossipKind: GossipKind, statement: Uint8Array): Uint8Array =>
   encode([gossipKind, statement])
 
-/** Throws `corrupt` or `too-large`. */
+/** Throws `corrupt` or `too-large`, and a NeedsUpgradeError for a kind that this release does not know. */
 export function decodeGossip(message: Uint8Array): Item {
   const item = decode(message, LIMITS.gossip + 1024)
   if (!isItem(item)) throw new FleetError('corrupt', 'not a membership message')
+  if (!isKnown(item)) throw new NeedsUpgradeError('a membership message', `the kind "${item[0]}"`)
   return item
 }

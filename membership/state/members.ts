@@ -7,6 +7,7 @@ import {
   type LayerStatus,
   type Millis,
   millis,
+  type NeedsUpgrade,
   type NodeClass,
   type NodeId,
   type PromiseVitals,
@@ -270,6 +271,8 @@ export interface MemberSnapshot {
   readonly replaces: { readonly node: NodeId; readonly host: string } | null
   /** The member reports that a second daemon runs with its key. */
   readonly duplicated?: boolean
+  /** The member has refused a document that only a newer fleetd understands. */
+  readonly needsUpgrade?: NeedsUpgrade | undefined
   /** Smoothed round-trip time of probes; null if none was measured. */
   readonly rttMs: number | null
   /** The member's network coordinate (see `rttBetween`); null until it has published one. */
@@ -322,6 +325,7 @@ export function viewOf(member: Member): MemberSnapshot {
     promises: vitals?.body.promises ?? NONE,
     replaces: record.body.replaces ?? null,
     duplicated: record.body.duplicated === true,
+    needsUpgrade: record.body.needsUpgrade,
     rttMs: member.rtt ?? null,
     coordinate: member.coordinate ?? null,
     since: millis(Math.floor(member.since)),

@@ -13,7 +13,7 @@ export const evidenceListSchema = z.object({
       layer: label,
       version: z.string().nullable(),
       at: time,
-      cause: z.enum(['marked', 'failed', 'replaced']),
+      cause: evidenceSchema.shape.cause,
       reason: z.string(),
       bytes: counter,
       /** The names of the members that store it. */

@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
 import { address, counter, label, nodeClass, nodeId, publicKey, reason, tags, time } from '../statements/fields.ts'
-import { health, layerStatusSchema, serviceSchema, weight } from '../statements/member.ts'
+import { health, layerStatusSchema, needsUpgradeSchema, serviceSchema, weight } from '../statements/member.ts'
 import { policySchema } from '../statements/policy.ts'
 import { document, fleetId, list, nodeRef } from './fields.ts'
 
@@ -77,6 +77,8 @@ export const memberSchema = z.object({
   replaces: nodeId.optional(),
   /** The member reports that a second daemon runs with its key. */
   duplicated: z.literal(true).optional(),
+  /** The member has refused a plan, policy or other document that only a newer fleetd understands. */
+  needsUpgrade: needsUpgradeSchema.optional(),
   /** The round-trip time estimated from network coordinates. Null for this node, and without coordinates. */
   estimatedRttMs: z.number().nullable(),
   version: z.string(),

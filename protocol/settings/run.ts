@@ -1,6 +1,6 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
-import { port, serviceName, serviceSchema, weight } from '../statements/member.ts'
+import { port, serviceName, serviceProtocol, weight } from '../statements/member.ts'
 import { checksSchema } from './checks.ts'
 import { containerFields } from './container.ts'
 import { duration, longDuration } from './durations.ts'
@@ -63,7 +63,7 @@ export const programFields = {
 
 export const serviceFields = {
   port,
-  protocol: serviceSchema.shape.protocol.default('tcp'),
+  protocol: serviceProtocol.default('tcp'),
   /** This instance's share of the callers. */
   weight: weight.default(100),
   /** How long the service is out of discovery before its program stops. Must exceed the time for which callers cache. */

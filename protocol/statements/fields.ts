@@ -1,6 +1,7 @@
 import * as z from 'zod'
 import type { Address, Digest, Millis, NodeId, PublicKey } from '../ids.ts'
 import { LIMITS } from '../limits.ts'
+import { openEnum } from '../newer.ts'
 
 // Field schemas shared by the statements. They turn untrusted text into branded types.
 
@@ -69,5 +70,7 @@ export const recordOf = <K extends z.core.$ZodRecordKey, V extends z.ZodType>(ke
     .pipe(z.record(key, value))
 
 /** A node's expected availability. An intermittent node may be offline without counting as failed. */
-export const nodeClass = z.enum(['cloud', 'physical', 'intermittent'])
+export const knownClass = z.enum(['cloud', 'physical', 'intermittent'])
+/** A class in a statement. One from a later release is treated like `cloud`. */
+export const nodeClass = openEnum(knownClass)
 export type NodeClass = z.infer<typeof nodeClass>

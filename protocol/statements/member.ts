@@ -1,6 +1,7 @@
 import * as z from 'zod'
 import { packedCoordinate } from '../coordinate.ts'
 import { LIMITS } from '../limits.ts'
+import { enumOr, openEnum } from '../newer.ts'
 import type { StatementKind } from '../statement.ts'
 import { address, bytes, counter, digest, label, nodeClass, nodeId, reason, tags, time } from './fields.ts'
 
@@ -12,8 +13,10 @@ export const port = z.number().int().min(1).max(65_535)
 /** An instance's relative share of traffic, as in SRV records (RFC 2782). 0 means that it is about to stop. */
 export const weight = z.number().int().min(0).max(65_535)
 
+export const serviceProtocol = z.enum(['tcp', 'udp'])
+
 /** A network service that a node offers. */
-export const serviceSchema = z.object({ name: serviceName, port, protocol: z.enum(['tcp', 'udp']) })
+export const serviceSchema = z.object({ name: serviceName, port, protocol: openEnum(serviceProtocol) })
 export type Service = z.infer<typeof serviceSchema>
 
 /** A list of at most `max` items with distinct names. */
@@ -24,6 +27,13 @@ const byName = <T extends z.ZodType<{ name: string }>>(item: T, max: number) =>
     .refine(list => new Set(list.map(({ name }) => name)).size === list.length, 'two entries have the same name')
     .readonly()
 
+const presence = enumOr(z.enum(['here', 'left']), 'here')
+
+export const MAX_UPGRADE_REASON = 200
+/** A document of a later release that a node has refused. `reason` continues a sentence about the node. */
+export const needsUpgradeSchema = z.object({ kind: z.string().max(32), reason: z.string().max(MAX_UPGRADE_REASON) })
+export type NeedsUpgrade = z.infer<typeof needsUpgradeSchema>
+
 /**
  * A node's rarely changing description of itself, versioned by (epoch, seq). The epoch is persisted and incremented at
  * every start, so a restarted node's record is newer than any that its peers remember.
@@ -33,7 +43,7 @@ export const recordSchema = z.object({
   epoch: counter,
   seq: counter,
   /** `left`: the node left gracefully. Only the node itself can sign that. */
-  presence: z.enum(['here', 'left']),
+  presence,
   name: label,
   addresses: z.array(address).max(LIMITS.addresses),
   class: nodeClass,
@@ -53,6 +63,7 @@ export const recordSchema = z.object({
   replaces: z.object({ node: nodeId, host: label, claim: bytes(LIMITS.claim) }).optional(),
   /** The node has recently noticed a second daemon that runs with its key. */
   duplicated: z.literal(true).optional(),
+  needsUpgrade: needsUpgradeSchema.optional(),
 })
 export type NodeRecord = z.infer<typeof recordSchema>
 export const RECORD: StatementKind<NodeRecord> = {
@@ -62,22 +73,25 @@ export const RECORD: StatementKind<NodeRecord> = {
 }
 
 /** A layer's progress from one image to the next. */
-export const layerState = z.enum([
-  'empty',
-  'running',
-  'fetching',
-  'staged',
-  'waiting',
-  'draining',
-  'starting',
-  'verifying',
-  'reverting',
-  'failed',
-])
+export const layerState = openEnum(
+  z.enum([
+    'empty',
+    'running',
+    'fetching',
+    'staged',
+    'waiting',
+    'draining',
+    'starting',
+    'verifying',
+    'reverting',
+    'failed',
+  ]),
+)
 export type LayerState = z.infer<typeof layerState>
 
 /** `failing`: a check of a layer is past its failure threshold. `unknown`: none has run yet. */
-export const health = z.enum(['passing', 'failing', 'unknown'])
+export const knownHealth = z.enum(['passing', 'failing', 'unknown'])
+export const health = enumOr(knownHealth, 'unknown')
 export type Health = z.infer<typeof health>
 
 export const layerStatusSchema = z.object({
@@ -108,7 +122,7 @@ export type ServiceVitals = z.infer<typeof serviceVitalsSchema>
  * The state of a host promise. `unknown`: too few check results so far. `repairing`: broken, with a repair running.
  * `suspended`: not enforced while its layer is being replaced or is not yet installed.
  */
-export const promiseState = z.enum(['unknown', 'kept', 'broken', 'repairing', 'suspended'])
+export const promiseState = enumOr(z.enum(['unknown', 'kept', 'broken', 'repairing', 'suspended']), 'unknown')
 export type PromiseState = z.infer<typeof promiseState>
 
 /** The status of one host promise. */
@@ -178,7 +192,7 @@ export const suspicionSchema = z.object({
    * `unreachable`: the host has also stopped answering TCP connections. `refused`: the host refuses the connection, so
    * the process is gone.
    */
-  evidence: z.enum(['silence', 'unreachable', 'refused']),
+  evidence: enumOr(z.enum(['silence', 'unreachable', 'refused']), 'silence'),
   since: time,
 })
 export type Suspicion = z.infer<typeof suspicionSchema>
@@ -197,7 +211,7 @@ export const dismissalSchema = z.object({
   subject: nodeId,
   epoch: counter,
   seq: counter,
-  presence: z.enum(['here', 'left']),
+  presence,
   prune: z.boolean(),
 })
 export type Dismissal = z.infer<typeof dismissalSchema>

@@ -1,10 +1,11 @@
 import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
+import { openObject } from '../newer.ts'
 import type { StatementKind } from '../statement.ts'
 import { counter, digest, label, nodeId, publicKey, recordOf } from './fields.ts'
 import { secretName } from './secret.ts'
 
-export const policyGroupSchema = z.object({
+export const policyGroupSchema = openObject({
   /** The most members that may be voluntarily down at once, whatever a plan asks: a count or `"25%"` of the group. Absent: the plan alone decides. */
   maxUnavailable: z.union([z.number().int().min(1), z.string().regex(/^(100|[1-9]?[0-9])%$/)]).optional(),
   /** Each host of the group needs an operator's consent before it is replaced. */
@@ -19,7 +20,7 @@ export const policyGroupSchema = z.object({
 })
 
 /** A key that may deploy some apps to some groups, and do nothing else. */
-export const deployerSchema = z.object({
+export const deployerSchema = openObject({
   key: publicKey,
   /** The names of the releases that it may sign, and of the layers that they may run in. */
   apps: z.array(label).min(1).max(64),
@@ -33,7 +34,7 @@ export type Deployer = z.infer<typeof deployerSchema>
  * The root of trust. Policy 1 names the fleet: the fleet id is its digest. Policy N+1 counts only when signed by the
  * threshold of policy N's operators and by the threshold of its own (the two-sided root rotation of TUF, spec §5.3).
  */
-export const policySchema = z.object({
+export const policySchema = openObject({
   version: z.number().int().min(1),
   /** The digest of the policy before; null for policy 1. */
   previous: digest.nullable(),

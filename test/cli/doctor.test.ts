@@ -100,6 +100,16 @@ test('a fleet with which all is well has no findings, and every check says what 
   ])
 })
 
+test('members that refused a document of a newer release are named together, with the remedy', () => {
+  const needsUpgrade = { kind: 'policy', reason: 'refused policy 4, which uses the field "freeze"' }
+  const members = [ALPHA, { ...BETA, needsUpgrade }, { ...GAMMA, needsUpgrade }, DELTA]
+  expect(found(facts({ members }))).toEqual([
+    expect.stringMatching(
+      /^versions problem: fleetd on beta, gamma is too old: it refused policy 4, .* \| Upgrade fleetd/,
+    ),
+  ])
+})
+
 test('a node that is alone is well too', () => {
   const alone = facts({
     members: [ALPHA],

@@ -37,9 +37,15 @@ test('whoever adds signatures to it, or writes its lengths in another way, has m
   expect(documentId(encodeDocument('revocation', other.bytes))).not.toBe(revocation.id)
 })
 
+test('a document of a later kind is refused as such, and has the id that the later release gives it', () => {
+  const later = encode(['freeze', revocation.bytes])
+  expect(thrown(() => decodeDocument(later))).toEqual(refusal('refused', /the kind "freeze".*upgrade fleetd/))
+  expect(documentId(later)).toBe(revocation.id)
+})
+
 test.each([
   ['nothing', new Uint8Array()],
-  ['another kind', encode(['order', revocation.bytes])],
+  ['a kind that is no name', encode(['\u001b[2J', revocation.bytes])],
   ['something behind it', encode(['revocation', revocation.bytes, 1])],
   ['no bytes in it', encode(['revocation', 'text'])],
 ])('%s is no document, and is known by its digest', (_, bytes) => {

@@ -1,7 +1,7 @@
 // Checks for deployer keys. Submissions that hosts would reject later are rejected here, before they block a group.
 import {
-  assertDeployersUnderstood,
   assertMayRun,
+  assertPolicyUnderstood,
   FleetError,
   grantsOf,
   isDeployerPlan,
@@ -52,15 +52,20 @@ export async function assertDeployerMayRun(
   }
 }
 
-/** Rejects a policy that adds deployers while some member runs a fleetd that does not support them. */
+/** Rejects a policy that some member does not support, or that would compete with one that this node cannot read. */
 export function assertMembersSupportPolicy(
   cluster: Pick<ClusterDeps, 'trust' | 'members'>,
   statement: Uint8Array,
 ): void {
   const { trust } = cluster
+  const need = cluster.members()?.record().needsUpgrade
+  if (need?.kind === 'policy')
+    throw new FleetError(
+      'refused',
+      `cannot change the policy through this daemon, because that would fork it: the daemon ${need.reason}; upgrade fleetd and fleetctl`,
+    )
   const next = attempt(() => open(POLICY, trust.demand().fleet, statement))
-  if (next !== undefined)
-    assertDeployersUnderstood(trust.demand().policy, next.body, cluster.members()?.members() ?? [])
+  if (next !== undefined) assertPolicyUnderstood(trust.demand().policy, next.body, cluster.members()?.members() ?? [])
 }
 
 function attempt<T>(work: () => T): T | undefined {

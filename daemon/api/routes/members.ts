@@ -44,6 +44,7 @@ export function memberHandlers(deps: Deps) {
         rttMs: member.id === network.self ? null : member.rttMs,
         ...(member.replaces === null ? {} : { replaces: member.replaces.node }),
         ...(member.duplicated ? { duplicated: true } : {}),
+        ...(member.needsUpgrade === undefined ? {} : { needsUpgrade: member.needsUpgrade }),
         estimatedRttMs: estimatedRtt(me, member),
         version: member.version,
         features: member.features,

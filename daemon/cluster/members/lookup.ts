@@ -1,4 +1,4 @@
-import type { Health, LayerStatus, NodeId } from '../../../protocol/index.ts'
+import type { Health, LayerStatus, NeedsUpgrade, NodeId } from '../../../protocol/index.ts'
 
 /** The view of the members that rollouts need. */
 export interface MemberLookup {
@@ -15,6 +15,7 @@ export interface MemberLookup {
     layers: readonly LayerStatus[]
     taint: readonly string[]
     addresses: readonly string[]
+    needsUpgrade?: NeedsUpgrade | undefined
     replaces?: { readonly node: NodeId } | null
   }[]
   find(node: NodeId): ReturnType<MemberLookup['all']>[number] | undefined

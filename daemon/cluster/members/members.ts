@@ -24,6 +24,7 @@ import {
   documentId,
   type FleetError,
   type Millis,
+  NeedsUpgradeError,
   type NodeId,
   nodeSigner,
   openDismissal,
@@ -43,6 +44,7 @@ import { DialError, type GossipVerdict, type Network, type NetworkEvents } from 
 import type { Trust } from '../trust/index.ts'
 import { checkDocument } from './documents.ts'
 import { watchLoopDelay } from './loop-delay.ts'
+import { createUpgradeReporter, upgradeNeededFor } from './needs-upgrade.ts'
 
 const LEAVE_GRACE_MS = 500
 
@@ -172,6 +174,8 @@ export async function createMembers(init: MembersInit): Promise<Members> {
         } catch (error) {
           const reason = toFleetError(error)
           logRefused(reason)
+          const need = reason instanceof NeedsUpgradeError && upgradeNeededFor(authority, own.group, bytes, reason)
+          if (need) reportUpgrade(need)
           if (reason.code === 'unauthorized' || reason.code === 'corrupt') init.onRefused(bytes, reason)
           throw error
         }
@@ -191,10 +195,24 @@ export async function createMembers(init: MembersInit): Promise<Members> {
   }
   /** Unauthorized documents are worth logging, but their sender must not be able to flood the log. */
   const refusals = createTokenBucket(REFUSAL_LOG_RATE.rate, REFUSAL_LOG_RATE.burst)
-  const logRefused = ({ code, message }: FleetError): void => {
-    if (code === 'unauthorized' && refusals.take(now(), 1))
+  const logRefused = (error: FleetError): void => {
+    const { code, message } = error
+    if ((code === 'unauthorized' || error instanceof NeedsUpgradeError) && refusals.take(now(), 1))
       log.warn({ event: 'document-refused', reason: message }, `refused: ${message}`)
   }
+
+  const changeRecord = (change: Partial<SelfRecord>): void => {
+    const next = { ...own, ...change }
+    // Validate first: peers reject an oversized record or tags that the invite forbids, and this node could then no
+    // longer refute.
+    if (change.tags !== undefined || change.needsUpgrade !== undefined) {
+      const record = { ...next, node: network.self, epoch: init.epoch, seq: 1, presence: 'here' as const }
+      openRecord(trust.demand(), trust.sign(RECORD, record).bytes, now())
+    }
+    own = next
+    input({ type: 'record', change })
+  }
+  const reportUpgrade = createUpgradeReporter(needsUpgrade => changeRecord({ needsUpgrade }), log)
 
   const machine = createMembership({
     self: network.self,
@@ -341,17 +359,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     stats: () => machine.stats(),
     twin: () => twin,
     join: (addresses, peer) => input({ type: 'join', addresses, peer }),
-    changeRecord(change) {
-      const next = { ...own, ...change }
-      // Validate first: peers reject an oversized record or tags that the invite forbids, and this node could then no
-      // longer refute.
-      if (change.tags !== undefined) {
-        const record = { ...next, node: network.self, epoch: init.epoch, seq: 1, presence: 'here' as const }
-        openRecord(trust.demand(), trust.sign(RECORD, record).bytes, now())
-      }
-      own = next
-      input({ type: 'record', change })
-    },
+    changeRecord,
     record: () => own,
     setVitals: vitals => input({ type: 'vitals', vitals }),
     async addDocument(document) {

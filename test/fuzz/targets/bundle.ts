@@ -46,7 +46,7 @@ function framesOf(input: Uint8Array): { frames: [string, Buffer][]; rest: Buffer
 export const bundle: Target = {
   name: 'bundle',
   maxBytes: LIMITS.manifest + 16 * 1024,
-  refusals: ['corrupt', 'too-large'],
+  refusals: ['corrupt', 'too-large', 'refused'],
   seeds: () => [
     ...HOSTILE,
     ...HOSTILE.map(head => Buffer.concat([BUNDLE_MAGIC, frame('h', head)])),

@@ -85,7 +85,7 @@ export const eventFrame: Target = {
 export const gossip: Target = {
   name: 'gossip',
   maxBytes: LIMITS.gossip + 2_048,
-  refusals: ['corrupt', 'too-large'],
+  refusals: ['corrupt', 'too-large', 'refused'],
   seeds: () => [
     ...HOSTILE,
     ...STATEMENTS.map(({ bytes }) => encodeGossip('record', bytes)),

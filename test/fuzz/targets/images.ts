@@ -117,7 +117,7 @@ const manifestBytes = encodeManifest(MANIFEST)
 export const manifest: Target = {
   name: 'manifest',
   maxBytes: LIMITS.manifest + 64,
-  refusals: ['corrupt', 'too-large'],
+  refusals: ['corrupt', 'too-large', 'refused'],
   seeds: () => [
     ...HOSTILE,
     manifestBytes,

@@ -85,7 +85,7 @@ export const ledgerValue: Target = {
 export const ledgerRequest: Target = {
   name: 'ledger-request',
   maxBytes: LIMITS.rpcMessage + 64,
-  refusals: ['corrupt', 'too-large', 'unauthorized'],
+  refusals: ['corrupt', 'too-large', 'unauthorized', 'refused'],
   seeds: () => [
     ...HOSTILE,
     ...REQUESTS.map(encodeRequest),
@@ -115,7 +115,7 @@ const PROPOSALS: readonly LedgerAction[] = [grant, { type: 'soaked', now: NOW }]
 export const ledgerProposal: Target = {
   name: 'ledger-proposal',
   maxBytes: LIMITS.rpcMessage + 64,
-  refusals: ['corrupt', 'too-large', 'unauthorized'],
+  refusals: ['corrupt', 'too-large', 'unauthorized', 'refused'],
   seeds: () => [...HOSTILE, ...[...PROPOSALS, null].map(action => encodeProposal('web', action))],
   run: input => decodeProposal(input, opened),
   verify: (proposal: ReturnType<typeof decodeProposal>) =>

@@ -124,7 +124,7 @@ test.each([
   ['too few parts', ['parts', [[0, new Uint8Array(PARTS_BYTES - 8)]]]],
   ['a key without a record', ['offer', [['x', null, null, []]], []]],
   ['a claim that is no number', ['offer', [['x', [1, 0, 1, 1], null, ['y']]], []]],
-  ['a statement of no kind', ['items', [['rumour', new Uint8Array(1)]], true]],
+  ['a statement of no kind', ['items', [['no kind', new Uint8Array(1)]], true]],
   ['a want of thousands', ['want', Array.from({ length: 5_000 }, () => 'x'), []]],
   ['one element too many', ['probe', 1, 2]],
 ])('a frame with %s is corrupt', (_what, value) => {

@@ -311,10 +311,10 @@ describe('a publisher', () => {
 })
 
 describe('an invite', () => {
-  it('is refused with an unknown class or a label that is none', () => {
+  it('is refused with a malformed class or label', () => {
     const home = fleet()
     const { publicKey } = generateKeyPair()
-    for (const bounds of [{ class: 'alien' }, { group: '-x' }, { zone: '' }, { tags: { 'a b': 'c' } }]) {
+    for (const bounds of [{ class: 'no class' }, { group: '-x' }, { zone: '' }, { tags: { 'a b': 'c' } }]) {
       const invite = sign(INVITE, home.id, NOW, { key: publicKey, expires: NOW, ...bounds } as never, [home.operator])
       const key = generateKeyPair()
       const made = sign(CERTIFICATE, home.id, NOW, { node: nodeIdOf(key.publicKey), invite: invite.bytes }, [key])

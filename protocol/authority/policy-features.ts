@@ -1,0 +1,26 @@
+import { FleetError } from '../errors.ts'
+import type { Policy } from '../statements/policy.ts'
+import { assertDeployersUnderstood } from './grants.ts'
+
+type Members = Parameters<typeof assertDeployersUnderstood>[2]
+
+const MAX_NAMED = 10
+
+/** Throws `refused` if the next policy turns on something that a member does not support, or loses a setting. */
+export function assertPolicyUnderstood(current: Policy, next: Policy, members: Members): void {
+  assertDeployersUnderstood(current, next, members)
+  if (current.signedOrders === true && next.signedOrders === undefined)
+    throw new FleetError(
+      'refused',
+      `policy ${next.version} leaves out signedOrders, as fleetctl 0.1 does; upgrade fleetctl and make the change again`,
+    )
+  if (current.signedOrders === true || next.signedOrders !== true) return
+  const old = members.filter(({ status, features }) => status !== 'left' && !features?.includes('signed-orders'))
+  if (old.length === 0) return
+  const names = old.slice(0, MAX_NAMED).map(({ name }) => name)
+  const more = old.length > MAX_NAMED ? ` and ${old.length - MAX_NAMED} more` : ''
+  throw new FleetError(
+    'refused',
+    `cannot set signedOrders: fleetd on ${names.join(', ')}${more} is too old to pass on signed orders; upgrade it there, or use "fleetctl force-leave" for a host that is gone`,
+  )
+}

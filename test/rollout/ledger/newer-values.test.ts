@@ -1,0 +1,25 @@
+import { expect, test } from 'vitest'
+import { encode } from '../../../protocol/index.ts'
+import { apply, decodeValue, encodeValue, genesis, type LedgerValue } from '../../../rollout/index.ts'
+import { NODES, NOW, plan } from './fixtures.ts'
+
+const first = plan()
+const newer = (change: object): LedgerValue =>
+  decodeValue(encode({ ...genesis(first.body.group, NODES.slice(0, 3)), ...change }))
+const start = (value: LedgerValue) => apply(value, { type: 'start', plan: first, now: NOW }, undefined)
+
+test('a write keeps the fields and permits of a newer release', () => {
+  const permit = { token: 1, node: NODES[6], zone: 'a', kind: 'migrate', generation: 0, since: NOW, to: 'rack-2' }
+  const added = { quota: { hosts: [7] }, permits: [permit] }
+  const written = start(newer({ ...added, nextToken: 2 })) as LedgerValue
+  expect(decodeValue(encodeValue(written))).toMatchObject({ ...added, plan: first.id })
+})
+
+test('a value that requires an unknown feature is not changed', () => {
+  expect(start(newer({ requires: ['converge'] }))).toMatchObject({ plan: first.id })
+  expect(start(newer({ requires: ['quotas'] }))).toMatchObject({ reason: expect.stringMatching(/quotas.*upgrade/) })
+})
+
+test('a value with an unknown phase names the field and says to upgrade', () => {
+  expect(() => newer({ phase: 'migrating' })).toThrow(/at phase; .*upgrade this daemon/)
+})
