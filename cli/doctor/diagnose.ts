@@ -1,3 +1,4 @@
+import { DAMAGE } from './damage.ts'
 import { HOST } from './host.ts'
 import { HOLDERS } from './images.ts'
 import { NETWORK } from './network.ts'
@@ -9,6 +10,7 @@ import type { Check, Facts, Finding } from './types.ts'
 const CHECKS: readonly Check[] = [
   ...NETWORK,
   ...HOST,
+  DAMAGE,
   ...ROLLOUTS_AND_IMAGES,
   TARGETS,
   HOLDERS,
@@ -24,9 +26,10 @@ export interface CheckResult {
   readonly good: string
 }
 
-/** Runs all checks. If the daemon belongs to no fleet, only the fleet and disk checks run. */
+/** Runs all checks. If the daemon belongs to no fleet, only the fleet, disk and damage checks run. */
 export function diagnose(facts: Facts): CheckResult[] {
-  const checks = facts.info.fleet === null ? [NETWORK[0]!, ...HOST.filter(({ name }) => name === 'disk')] : CHECKS
+  const checks =
+    facts.info.fleet === null ? [NETWORK[0]!, ...HOST.filter(({ name }) => name === 'disk'), DAMAGE] : CHECKS
   return checks.map(({ name, inspect, pending: pendingOf, good }) => {
     const findings = inspect(facts)
     const pending = pendingOf?.(facts) ?? []

@@ -3,9 +3,10 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { EXIT_CODE, FleetError, toFleetError } from '../../protocol/index.ts'
+import { isOutOfDescriptors } from '../base/descriptors.ts'
 import { createLog } from '../base/log.ts'
-import { openDataDir } from '../base/state/index.ts'
-import { defaultDataDir, loadConfig } from '../config/index.ts'
+import { type DataDir, isUnwritable, openDataDir } from '../base/state/index.ts'
+import { type Config, defaultDataDir, loadConfig } from '../config/index.ts'
 import { type RunningDaemon, startFleetd } from './fleetd.ts'
 import { askLauncherForTime, stopLauncher } from './launcher.ts'
 import { createReload } from './reload.ts'
@@ -33,7 +34,6 @@ async function main(): Promise<void> {
   }
   const { config } = loaded
   const { log, tap, setLevel } = await createLog(config.logLevel, config.logFormat)
-  const dataDir = await openDataDir(config.dataDir, log)
   let fleetd: RunningDaemon | undefined
   let stopping: 'stop' | 'leave' | undefined
   let shutdown: Promise<readonly string[]> | undefined
@@ -108,11 +108,27 @@ async function main(): Promise<void> {
   process.on('unhandledRejection', error =>
     log.error({ err: error }, 'unhandled promise rejection; please report this bug'),
   )
+  process.on('uncaughtException', error => {
+    if (isOutOfDescriptors(error)) return log.error({ err: error }, 'out of file descriptors; raise LimitNOFILE')
+    log.fatal({ err: error }, 'uncaught exception; please report this bug')
+    process.exit(1)
+  })
+  const dataDir = await openOrStandBy(config, log)
   fleetd = await startFleetd(config, dataDir, VERSION, log, tap, { requestStop: stop, shutDown })
   const { network } = fleetd.node
   log.info({ id: network.self, addresses: network.addresses(), api: fleetd.servers.api() }, 'fleetd ready')
   void notifyReady(log)
   printNextSteps(fleetd, log)
+}
+
+async function openOrStandBy(config: Config, log: Logger): Promise<DataDir> {
+  try {
+    return await openDataDir(config.dataDir, log)
+  } catch (error) {
+    if (!isUnwritable(error)) throw error
+    const { standBy } = await import('./standby.ts')
+    return standBy(config, error, log)
+  }
 }
 
 /** In a checkout, relative to where `npm start` runs. */

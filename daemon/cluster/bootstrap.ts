@@ -1,4 +1,4 @@
-import { createFleetGenesis, isToken, millis, parseToken, toFleetError } from '../../protocol/index.ts'
+import { createFleetGenesis, FleetError, isToken, millis, parseToken, toFleetError } from '../../protocol/index.ts'
 import { parseAddress } from '../network/index.ts'
 import type { JoinLifecycle } from './join.ts'
 import type { NodeContext } from './node-context.ts'
@@ -23,6 +23,7 @@ export async function bootstrap(
   if (trust.authority() !== undefined) await lifecycle.resume()
   // An invite overrides `init`, which may come from a configuration file that all hosts share.
   else if (settings.init && !settings.join.some(isToken)) {
+    await assertNeverJoined(node)
     await lifecycle.enter(createFleetGenesis(await loadOrCreateOperatorKey(operatorKey), network.self, now()))
     log.info(
       { fleet: trust.demand().fleet, operatorKey },
@@ -52,4 +53,13 @@ async function joinWithInvite(node: NodeContext, lifecycle: JoinLifecycle, invit
     node.log.warn(`ignoring the invite in --join and keeping this host's membership: ${message}`)
     node.directory.members()!.join(token.bootstrap)
   }
+}
+
+/** A founder that has lost its membership must not found a second fleet because `init` is still in its settings. */
+async function assertNeverJoined({ dataDir }: NodeContext): Promise<void> {
+  if ((await dataDir.readFile('group')) === undefined) return
+  throw new FleetError(
+    'corrupt',
+    `${dataDir.path}/state/fleet is missing, and this node has been in a fleet; start fleetd with --join and a new invite: the node keeps its identity and its data`,
+  )
 }

@@ -120,9 +120,11 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
     for (const { bytes } of trust.demand().chain.slice(1)) await members.addDocument(encodeDocument('policy', bytes))
     const isFounder =
       genesisVotersOf(trust.demand(), group)?.includes(network.self) === true &&
+      !dataDir.damage.hasLost('state/peers') &&
       (await dataDir.peers.load()).length === 0
     events = await createEvents({
       ...{ network, trust, isFounder, directory: dataDir.path, now, random, log },
+      damage: dataDir.damage,
       bus: eventBus,
       knows: members.knows,
     })

@@ -6,6 +6,8 @@ import { createSerialQueue } from '../base/serial-queue.ts'
 import type { DataDir } from '../base/state/index.ts'
 
 const FILE = 'boot'
+/** Without one of these, nobody knows whether the drain hooks have run. */
+const OUT_OF_SERVICE_FILES = ['state/boot', 'state/reboot', 'state/intent/']
 const BOOT_ID = '/proc/sys/kernel/random/boot_id'
 
 /** `drained`: the drain hooks may have run. `halted`: the programs were stopped too. */
@@ -24,12 +26,13 @@ export interface BootRecord {
 }
 
 export async function openBootRecord(
-  store: Pick<DataDir, 'readFile' | 'writeDurably'>,
+  store: Pick<DataDir, 'readFile' | 'writeDurably'> & Partial<Pick<DataDir, 'damage'>>,
   log: Logger,
 ): Promise<BootRecord> {
   const boot = (await readFile(BOOT_ID, 'utf8').catch(() => '')).trim()
   const bytes = await store.readFile(FILE)
-  const before = bytes && parse(bytes, boot)
+  const isLost = OUT_OF_SERVICE_FILES.some(file => store.damage?.hasLost(file))
+  const before = isLost ? { boot, stage: 'halted' } : bytes && parse(bytes, boot)
   const enqueue = createSerialQueue()
   const save = (stage: BootStage): Promise<void> =>
     enqueue(() => store.writeDurably(FILE, encode({ boot, stage }))).catch(error =>

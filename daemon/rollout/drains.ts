@@ -68,7 +68,7 @@ export interface Drains {
 
 export interface DrainsInit {
   readonly node: NodeId
-  readonly store: Pick<DataDir, 'readFile' | 'writeDurably'>
+  readonly store: Pick<DataDir, 'readFile' | 'writeDurably'> & Partial<Pick<DataDir, 'damage'>>
   readonly permits: HostPermits
   readonly hostLock: HostLock
   readonly layers: readonly Layer[]
@@ -96,6 +96,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
   let failure = ''
   let renewing = false
   let isLeaving = false
+  let isForgotten = store.damage?.hasLost(`state/${FILE}`) === true
   if (before !== null) hostLock.resume(HOST)
 
   const input = (next: DrainInput): void => {
@@ -240,8 +241,15 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
     failure: () => failure,
     isQuiet: () => machine.view().quiet,
     observe(value) {
-      input({ type: 'ledger', value })
       const held = value.permits.find(permit => permit.node === node)
+      // The permit is all that is left of a lost drain. Releasing it would count a drained host as serving.
+      if (isForgotten && held?.kind === 'drain' && machine.view().intent === null) {
+        hostLock.resume(HOST)
+        input({ type: 'drain', reason: 'the record of this drain was lost', by: '' })
+        input({ type: 'granted', permit: held })
+      }
+      isForgotten = false
+      input({ type: 'ledger', value })
       const { intent } = machine.view()
       const stays = intent?.act === 'leave' || intent?.act === 'stay'
       const isUnrecorded = held === undefined ? !value.fenced.includes(node) : held.kind === 'recover'

@@ -31,7 +31,7 @@ export async function prepareLayerDirectories(
   const supervised = Object.entries(configured).flatMap(([name, { driver }]) =>
     driver === 'process' || driver === 'container' ? [name] : [],
   )
-  await stopOrphanedPrograms(root, new Set([...supervised, ...released]), { random, log })
+  await stopOrphanedPrograms(root, new Set([...supervised, ...released]), { random, log, files: dataDir.spared })
 
   return {
     initial: [...Object.entries(configured), ...released.map(name => [name, undefined] as const)],

@@ -50,7 +50,7 @@ export interface NodeOrders {
 export async function createNodeOrders(init: {
   readonly network: Network
   readonly trust: Pick<Trust, 'demand'>
-  readonly store: Pick<DataDir, 'readFile' | 'writeDurably'>
+  readonly store: Pick<DataDir, 'readFile' | 'writeDurably'> & Partial<Pick<DataDir, 'damage'>>
   readonly drift: DriftMonitor
   readonly drains: Drains
   readonly consents: Consents
@@ -60,6 +60,7 @@ export async function createNodeOrders(init: {
   const { network, trust, store, drift, drains, consents, note, now } = init
   const bytes = await store.readFile(FILE)
   let done: readonly string[] = bytes === undefined ? [] : doneSchema.parse(decode(bytes, LIMITS.rpcMessage))
+  const forgottenUntil = store.damage?.hasLost(`state/${FILE}`) === true ? now() : 0
   const enqueue = createSerialQueue()
 
   const report = (): DriftReport => ({
@@ -80,6 +81,11 @@ export async function createNodeOrders(init: {
   /** Stores the order's id before executing it, so that it cannot be replayed. */
   const executeOnce = async (order: Statement<MarkOrder>): Promise<DriftReport> => {
     if (done.includes(order.id)) throw new FleetError('refused', 'this order has already been executed')
+    if (order.clock < forgottenUntil)
+      throw new FleetError(
+        'refused',
+        'this node has lost its list of executed orders since this one was signed; sign it again',
+      )
     if (now() - order.clock > ORDER_TTL_MS)
       throw new FleetError(
         'refused',

@@ -24,6 +24,18 @@ export const peerCheckSchema = z.object({
 })
 export type PeerCheck = z.infer<typeof peerCheckSchema>
 
+/** A file of the data directory that was found damaged or missing. */
+const damagedFileSchema = z.object({
+  /** Relative to the data directory. */
+  file: z.string(),
+  at: time,
+  problem: z.enum(['damaged', 'missing']),
+  /** Nothing was lost, because the file had a spare copy. */
+  restored: z.boolean(),
+  consequence: z.string(),
+})
+export type DamagedFile = z.infer<typeof damagedFileSchema>
+
 /** The daemon's diagnostics of its host and its connectivity, as used by `fleetctl doctor`. */
 export const checkupSchema = z.object({
   /** The daemon's own clock, which never goes back, and the host's wall clock. */
@@ -37,6 +49,8 @@ export const checkupSchema = z.object({
   healthScore: counter,
   /** Corrupt chunks that have not been repaired from a peer yet. */
   damagedChunks: counter,
+  /** What was found in the last seven days. Older daemons omit it. */
+  damagedFiles: list(damagedFileSchema).optional(),
   /** Neighbours with an open link. */
   links: counter,
   /** When and where another daemon was last seen using this node's key, which means a copied data directory. */

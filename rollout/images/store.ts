@@ -105,6 +105,8 @@ export type WriteGuard = (bytes: number) => Promise<() => void>
 export interface StoreOptions {
   /** Called after a damaged chunk has been removed. */
   readonly onDamaged?: (chunk: Digest) => void
+  /** Called at startup for an image whose manifest or index is damaged. */
+  readonly onDamagedImage?: (image: Digest) => Promise<void>
   readonly now?: () => Millis
   /** Replaces the `packs/` folder, for tests. */
   readonly disk?: Disk
@@ -116,7 +118,7 @@ const PARTS = ['manifest', 'index', 'endorsement', 'used'] as const
 export async function openStore(
   directory: string,
   metadata: Metadata,
-  { onDamaged = () => undefined, now = () => Date.now() as Millis, disk }: StoreOptions = {},
+  { onDamaged = () => undefined, onDamagedImage, now = () => Date.now() as Millis, disk }: StoreOptions = {},
 ): Promise<ImageStore> {
   const images = new Map<Digest, StoredImage>()
   const usedAt = new Map<Digest, Millis>()
@@ -127,13 +129,15 @@ export async function openStore(
     const digest = name as Digest
     const index = await metadata.get(`index/${digest}`)
     if (index === undefined) continue
-    const opened = openManifest(manifest, digest)
-    images.set(digest, {
-      digest,
-      manifest: opened,
-      index: openIndex(index, opened),
-      endorsement: await metadata.get(`endorsement/${digest}`),
-    })
+    const endorsement = await metadata.get(`endorsement/${digest}`)
+    try {
+      const opened = openManifest(manifest, digest)
+      images.set(digest, { digest, manifest: opened, index: openIndex(index, opened), endorsement })
+    } catch (error) {
+      // The image counts as absent, so it is fetched again. Its chunks stay until they are collected.
+      if (!(error instanceof FleetError)) throw error
+      await onDamagedImage?.(digest)
+    }
   }
   for (const [name, value] of await metadata.list('used/')) {
     // Clamp to now, or a timestamp from a fast clock would keep the image from being collected.

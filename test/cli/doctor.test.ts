@@ -87,6 +87,7 @@ test('a fleet with which all is well has no findings, and every check says what 
     'images: no damaged chunk',
     'load: the daemon answers its neighbours in time',
     'health: checks pass on 4 members',
+    'damage: no damaged or missing file was found in the data directory',
     'quorum: every voter of 1 group can vote',
     'rollouts: none yet',
     'versions: 0.1.0 everywhere',
@@ -493,5 +494,19 @@ test('a name of another node is an id to nobody: findings go by id', () => {
   const { id } = given.members.find(({ status }) => status === 'failed')!
   expect(found(given)).toEqual([
     expect.stringMatching(`^identity problem: beta runs under a new key.*force-leave ${id}$`),
+  ])
+})
+
+test('damaged files are reported with their consequence, and with the command that clears the warning', () => {
+  const file = (name: string, consequence: string) =>
+    ({ file: name, at: 0 as Millis, problem: 'damaged', restored: false, consequence }) as const
+  const damagedFiles = [
+    file('db/CURRENT', 'fetched again'),
+    file('packs/1', 'fetched again'),
+    file('state/pins', 'gone'),
+  ]
+  expect(found(facts({ checkup: { damagedFiles } }))).toEqual([
+    expect.stringMatching(/^damage warning: .*db\/CURRENT \(damaged\), packs\/1 .*fetched again.*rm -r \S+\/damaged$/),
+    expect.stringMatching(/^damage warning: .*state\/pins .*gone/),
   ])
 })

@@ -112,6 +112,10 @@ export async function sandbox(): Promise<Sandbox> {
       })
     }
     const exited = new Promise<number | null>(done => child.once('exit', code => done(code)))
+    let hasEnded = false
+    child.once('close', () => {
+      hasEnded = true
+    })
     const daemon: Daemon = {
       name: options.name,
       dir: dataDir,
@@ -138,14 +142,13 @@ export async function sandbox(): Promise<Sandbox> {
       },
     }
     running.add(daemon)
-    await eventually(
-      `${options.name} to be ready`,
-      () => {
-        if (child.exitCode !== null) throw new Error(`${options.name} exited with ${child.exitCode}`)
-        return text.includes('fleetd ready')
-      },
-      { seconds: 90, everyMs: 20, seen: () => text.slice(-2000) },
-    )
+    await eventually(`${options.name} to be ready`, () => hasEnded || text.includes('fleetd ready'), {
+      seconds: 90,
+      everyMs: 20,
+      seen: () => text.slice(-2000),
+    })
+    if (!text.includes('fleetd ready'))
+      throw new Error(`${options.name} exited with ${child.exitCode}; last seen: ${text.slice(-2000)}`)
     return daemon
   }
 

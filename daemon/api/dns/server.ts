@@ -3,6 +3,7 @@ import { type AddressInfo, createServer, isIPv6, type Socket } from 'node:net'
 import type { Logger } from 'pino'
 import type { MemberSnapshot } from '../../../membership/index.ts'
 import { FleetError, type Millis, type Random } from '../../../protocol/index.ts'
+import { connectionLimit } from '../../base/descriptors.ts'
 import { endpointOf, isLocalHost, parseAddress } from '../../network/index.ts'
 import { answer } from './answer.ts'
 import { MAX_QUERY_BYTES, respond } from './packets.ts'
@@ -57,7 +58,7 @@ export async function createDns({ address, members, now, random, log }: DnsInit)
     socket.once('close', () => sockets.delete(socket))
     serve(socket, packet => reply(packet, 'tcp', socket.remoteAddress))
   })
-  server.maxConnections = TCP.connections
+  server.maxConnections = connectionLimit(TCP.connections)
   await listening(address, server, done => server.listen({ host, port }, done))
   server.on('error', error => log.error({ err: error }, 'DNS server (TCP) failed'))
   const bound = (server.address() as AddressInfo).port

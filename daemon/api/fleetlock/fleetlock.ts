@@ -2,6 +2,7 @@ import fastify, { type FastifyInstance, type FastifyReply } from 'fastify'
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import { check, FleetError, HTTP_STATUS, LIMITS, toFleetError } from '../../../protocol/index.ts'
+import { connectionLimit } from '../../base/descriptors.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Reboots } from '../../rollout/index.ts'
 import { assertNotFromAPage } from '../http/index.ts'
@@ -32,9 +33,12 @@ export interface FleetLock {
   close(): Promise<void>
 }
 
+const MAX_CONNECTIONS = 64
+
 /** Implements https://coreos.github.io/zincati/development/fleetlock/protocol for clients on this host. */
 export async function createFleetLock({ reboots, group, log }: FleetLockInit): Promise<FleetLock> {
   const app = fastify({ logger: false, exposeHeadRoutes: false, bodyLimit: MAX_BODY_BYTES })
+  app.server.maxConnections = connectionLimit(MAX_CONNECTIONS)
   // Parse every body as JSON: Zincati sends no content type, and the protocol's `curl -d` examples send a form's.
   app.removeAllContentTypeParsers()
   app.addContentTypeParser('*', { parseAs: 'string' }, app.getDefaultJsonParser('error', 'error'))

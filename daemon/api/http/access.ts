@@ -1,5 +1,6 @@
 import { hostname } from 'node:os'
 import { bearerIn, type Millis } from '../../../protocol/index.ts'
+import type { DamageLog } from '../../base/state/index.ts'
 import { readTokenFile } from '../../base/token-file.ts'
 import { givenIdentity, ownIdentity, type TlsIdentity } from './identity.ts'
 
@@ -21,19 +22,29 @@ export interface AccessInit {
   readonly directory: string
   /** Host names and IP addresses for a generated certificate, besides loopback and the system's host name. */
   readonly names: readonly string[]
+  readonly damage?: DamageLog
   now(): Millis
 }
 
 const CLIENTS = 'clients of the API'
 
 /** Reads the token, and loads or generates the certificate. Errors name the invalid file. */
-export async function openAccess({ tokenFile, certFile, keyFile, directory, names, now }: AccessInit): Promise<Access> {
+export async function openAccess({
+  tokenFile,
+  certFile,
+  keyFile,
+  directory,
+  names,
+  now,
+  damage,
+}: AccessInit): Promise<Access> {
   const token = bearerIn(await readTokenFile(tokenFile, CLIENTS), CLIENTS)
-  const read = (): Promise<TlsIdentity> =>
+  const read = (replaceInto?: DamageLog): Promise<TlsIdentity> =>
     certFile !== undefined && keyFile !== undefined
       ? givenIdentity({ certFile, keyFile })
-      : ownIdentity(directory, [...new Set([...LOOPBACK, hostname(), ...names])], now())
-  let identity = await read()
+      : ownIdentity(directory, [...new Set([...LOOPBACK, hostname(), ...names])], now(), replaceInto)
+  // Only at startup: on a reload, the certificate in memory is better than a new one.
+  let identity = await read(damage)
   return {
     token,
     get identity() {

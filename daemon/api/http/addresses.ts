@@ -24,6 +24,7 @@ export async function configuredAccess(
     certFile: config.apiCertFile,
     keyFile: config.apiKeyFile,
     directory: dataDir.path,
+    damage: dataDir.damage,
     names: [config.name, ...hosts.filter(host => host !== '0.0.0.0' && host !== '::')],
     now,
   })

@@ -1,9 +1,11 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import { createServer as createTlsServer, type Server as TlsServer } from 'node:https'
 import type { Socket } from 'node:net'
-import { type FleetError, PROBLEM_TYPE, type PublicKey, toFleetError, toProblem } from '../../../protocol/index.ts'
+import { FleetError, PROBLEM_TYPE, type PublicKey, toFleetError, toProblem } from '../../../protocol/index.ts'
+import { connectionLimit, hasFreeDescriptors } from '../../base/descriptors.ts'
 import type { Access } from './access.ts'
 import type { App, AppInit } from './app.ts'
+import { evictBeyond } from './connections.ts'
 import { deployerOf, offersKey } from './deployer.ts'
 import { assertNotFromAPage, certified } from './guard.ts'
 import { isUnix, listen } from './listen.ts'
@@ -11,6 +13,8 @@ import { createTokenCheck } from './token.ts'
 
 /** The API serves an operator and a few programs; more connections than this indicate a leak. */
 const MAX_CONNECTIONS = 256
+
+const DESCRIPTORS_TO_LOAD = 16
 
 const TIMEOUTS = { requestTimeout: 30_000, headersTimeout: 10_000, keepAliveTimeout: 5_000 }
 /** A TLS handshake is only a few kilobytes each way. */
@@ -43,6 +47,9 @@ export function createApi(init: ApiInit): Api {
   let app: Promise<App> | undefined
   /** Loads the routes on the first request: most daemons get none for hours. */
   const answer = (request: IncomingMessage, response: ServerResponse, deployer?: PublicKey): void => {
+    // Node never retries a module that failed to load.
+    if (app === undefined && !hasFreeDescriptors(DESCRIPTORS_TO_LOAD))
+      return refuse(response, new FleetError('unavailable', 'fleetd is out of file descriptors; try again'))
     app ??= import('./app.ts').then(({ createApp }) => createApp(init))
     app.then(
       loaded => loaded.answer(request, response, deployer),
@@ -62,7 +69,7 @@ export function createApi(init: ApiInit): Api {
     async listen(address) {
       const { create, admit, scheme } = isUnix(address) ? SOCKET : tcp
       const server = create()
-      server.maxConnections = MAX_CONNECTIONS
+      evictBeyond(server, connectionLimit(MAX_CONNECTIONS), { sparesBusy: scheme !== '' })
       server.on('connection', (socket: Socket) => {
         connections.add(socket)
         socket.once('close', () => connections.delete(socket))

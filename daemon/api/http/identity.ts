@@ -2,7 +2,8 @@ import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { FleetError } from '../../../protocol/index.ts'
-import { writeDurably } from '../../base/state/index.ts'
+import { isOutOfDescriptors } from '../../base/descriptors.ts'
+import { type DamageLog, writeDurably } from '../../base/state/index.ts'
 
 /** The API's TLS certificate and private key. */
 export interface TlsIdentity {
@@ -30,10 +31,21 @@ export function givenIdentity(files: IdentityFiles): Promise<TlsIdentity> {
 
 /**
  * Loads the certificate in `directory`, generating one for `names` if there is none. It is never regenerated, even if
- * the host is renamed, because clients pin its fingerprint. Throws `corrupt` if a file is damaged.
+ * the host is renamed, because clients pin its fingerprint. Damaged files are replaced if `damage` is given, and
+ * otherwise throw `corrupt`.
  */
-export async function ownIdentity(directory: string, names: readonly string[], now: number): Promise<TlsIdentity> {
+export async function ownIdentity(
+  directory: string,
+  names: readonly string[],
+  now: number,
+  damage?: Pick<DamageLog, 'setAside'>,
+): Promise<TlsIdentity> {
   const files = { certFile: join(directory, 'api-cert.pem'), keyFile: join(directory, 'api-key.pem') }
+  if (damage !== undefined && (await exists(files.certFile)))
+    await load(files, '', 'corrupt').catch(async (error: FleetError) => {
+      if (isOutOfDescriptors(error)) throw error
+      for (const file of [files.keyFile, files.certFile]) await damage.setAside(file)
+    })
   if (!(await exists(files.certFile))) {
     const { makeCertificate } = await import('./certificate.ts')
     const { key, cert } = makeCertificate(names, now)

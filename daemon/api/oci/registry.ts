@@ -4,6 +4,7 @@ import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest }
 import type { Logger } from 'pino'
 import type { NodeId } from '../../../protocol/index.ts'
 import type { ImageStore } from '../../../rollout/index.ts'
+import { connectionLimit } from '../../base/descriptors.ts'
 import type { Images } from '../../images/index.ts'
 import type { Pushes } from '../../images/tags/index.ts'
 import { assertNotFromAPage, listen } from '../http/index.ts'
@@ -134,7 +135,7 @@ export async function createRegistry(init: RegistryInit): Promise<Registry> {
     async listen(address) {
       // No request timeout: an upload may take any time, and ends only if it stalls (see UPLOAD_LIMITS).
       server = createServer({ requestTimeout: 0, headersTimeout: 10_000, keepAliveTimeout: 60_000 }, app.routing)
-      server.maxConnections = MAX_CONNECTIONS
+      server.maxConnections = connectionLimit(MAX_CONNECTIONS)
       server.timeout = IDLE_TIMEOUT_MS
       const bound = await listen(server, address)
       server.on('error', error => log.error({ err: error }, `registry server on ${bound} failed`))

@@ -2,6 +2,7 @@ import { setMaxListeners } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import type { Logger } from 'pino'
 import { FleetError } from '../../../protocol/index.ts'
+import { connectionLimit } from '../../base/descriptors.ts'
 import type { SerfBackend } from './backend.ts'
 import { SERF_LIMITS } from './limits.ts'
 import { serve } from './session.ts'
@@ -35,7 +36,7 @@ export async function createSerfRpc({ host, port, token, backend, log }: SerfRpc
     )
     clients.add(served)
   })
-  server.maxConnections = SERF_LIMITS.clients
+  server.maxConnections = connectionLimit(SERF_LIMITS.clients)
   server.on('drop', () =>
     log.debug(`rejected a Serf client: the limit of ${SERF_LIMITS.clients} connections is reached`),
   )

@@ -2,6 +2,7 @@ import { createServer } from 'node:http'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { toFleetError } from '../../../protocol/index.ts'
+import { connectionLimit } from '../../base/descriptors.ts'
 import { type Api, listen } from '../http/index.ts'
 
 export const DEFAULT_WEB = '127.0.0.1:7980'
@@ -30,7 +31,7 @@ export interface WebInit {
 export async function serveWeb({ address, api, directory, log }: WebInit): Promise<Web | undefined> {
   if (address === 'off') return undefined
   const server = createServer({ requestTimeout: 30_000, headersTimeout: 10_000, keepAliveTimeout: 5_000 })
-  server.maxConnections = MAX_CONNECTIONS
+  server.maxConnections = connectionLimit(MAX_CONNECTIONS)
   server.on('request', (request, response) => {
     const site = import('./site.ts')
     site

@@ -43,6 +43,7 @@ export function createCluster(
     disk: async () => ({ path: dataDir.path, ...(await imageServices.retention.space()) }),
     healthScore: () => directory.members()?.stats().healthScore ?? 0,
     damagedChunks: () => imageServices.scrub.stats().lacking,
+    damagedFiles: dataDir.damage.list,
     twin: () => directory.members()?.twin() ?? null,
     now,
     refusal: context.refusals.last,

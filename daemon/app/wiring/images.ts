@@ -34,7 +34,10 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
   const { node, live, health } = context
   const { dataDir, network, subscriptions, trust, directory, documents, audit, now, latest, random, log } = node
   const damage = createListeners<[Digest]>()
-  const store = await openStore(dataDir.path, dataDir.db, { onDamaged: damage.emit })
+  const store = await openStore(dataDir.path, dataDir.db, {
+    onDamaged: damage.emit,
+    onDamagedImage: () => dataDir.damage.note(`${dataDir.path}/db`, 'damaged'),
+  })
   const retention = createRetention({
     store,
     directory: dataDir.path,

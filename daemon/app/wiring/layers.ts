@@ -49,7 +49,7 @@ export interface LayerFactoryInit {
 }
 
 export function createLayerFactory({ node, config, launched }: DaemonContext, init: LayerFactoryInit): LayerFactory {
-  const { network, directory, audit, latest, random, log } = node
+  const { dataDir, network, directory, audit, latest, random, log } = node
   const { layers, directories, ledger, shared, consents, hostLock, requestStop } = init
   const position = createRosterPosition(network.self, launched, directory)
 
@@ -68,6 +68,7 @@ export function createLayerFactory({ node, config, launched }: DaemonContext, in
       host: init.programHost,
       layer: name,
       directory: directories.pathOf(name),
+      files: dataDir.spared,
       node: network.self,
       random,
       log: log.child({ layer: name }),

@@ -3,11 +3,15 @@ import { mkdir, stat } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import type { Logger } from 'pino'
 import { FleetError, type KeyPair } from '../../../protocol/index.ts'
+import { createDamageLog, type DamageLog } from './damage.ts'
 import type { Database } from './database.ts'
-import { diskError } from './disk-error.ts'
-import { type Files, openFiles } from './files.ts'
-import { ACCEPTS_RELEASES, openIdentity, readFormat } from './identity.ts'
+import { diskError, isUnwritable } from './disk-error.ts'
+import { type Files, openFiles, peekFile } from './files.ts'
+import { heal, reportShortfall } from './heal.ts'
+import { ACCEPTS_RELEASES, openAcceptsReleases, openIdentity, readFormat, readKey } from './identity.ts'
+import { compareWithInventory, saveInventory } from './inventory.ts'
 import { lock } from './lock.ts'
+import { createSpares, type SparedFiles } from './spares.ts'
 import { createStores, FOLDERS, type Stores } from './stores.ts'
 
 /**
@@ -20,11 +24,13 @@ import { createStores, FOLDERS, type Stores } from './stores.ts'
  *   events/       the journal of fired and delivered user events (daemon/cluster/events)
  *   layers/       the slots of each layer, its run settings and its program's output
  *   data/         FLEET_DATA of each layer
+ *   spare/        a second copy of the small files that no peer can restore (Spares)
+ *   damaged/      files that were found damaged (DamageLog)
+ *   inventory     the sizes of files at the last clean stop
  *   fleetd.pid    the process that holds the lock, for error messages
  *
- * format, node.key and state/ together are the node's identity. A node that lost part of them may have forgotten Paxos
- * promises and must not reuse its key; a wiped directory is a new node. So they must never be copied separately or
- * restored from a backup, and a missing or damaged file is an error that names the file, never a fresh start.
+ * format, node.key and state/ together are the node's identity, so they must never be copied to another host. Only a
+ * bad node.key or state/fleet is an error. Anything else is restored, or set aside and reported.
  */
 export interface DataDir extends Stores, Pick<Files, 'readFile' | 'writeDurably'> {
   /** Absolute. */
@@ -33,6 +39,9 @@ export interface DataDir extends Stores, Pick<Files, 'readFile' | 'writeDurably'
   /** The number of this start. Greater than all earlier ones, and synced to disk before it is used. */
   readonly epoch: number
   readonly db: Database
+  readonly damage: DamageLog
+  /** For small files outside `state/` that no peer can restore. */
+  readonly spared: SparedFiles
   /** What the setting `releases` defaults to. */
   readonly acceptsReleases: boolean
   /** Waits for pending writes and releases the lock. */
@@ -42,7 +51,7 @@ export interface DataDir extends Stores, Pick<Files, 'readFile' | 'writeDurably'
 /**
  * Opens or creates a data directory and locks it. Throws a FleetError that names the path: `conflict`, with the pid, if
  * another daemon holds it; `refused`, without changing anything, if it belongs to a newer fleetd or another user;
- * `corrupt` for a damaged file; `no-space`; or `unavailable`.
+ * `corrupt` for a damaged key; `no-space`; or `unavailable`.
  */
 export async function openDataDir(dir: string, log?: Logger): Promise<DataDir> {
   const path = resolve(dir)
@@ -59,36 +68,58 @@ export async function openDataDir(dir: string, log?: Logger): Promise<DataDir> {
       )
   } catch (error) {
     const found = diskError(error, path)
-    if (found.code !== 'unavailable') throw found
+    if (found.code !== 'unavailable' || isUnwritable(found)) throw found
     throw new FleetError(
       'unavailable',
       `cannot use ${path} as data directory: ${(error as Error).message}; choose another with --data-dir`,
       { cause: error },
     )
   }
-  const database = await lock(path)
+  const damage = createDamageLog(path, log)
+  // Before the lock, because opening the database rewrites its files.
+  const shortfall = await compareWithInventory(path)
+  const database = await lock(path, damage)
   try {
     const root = join(path, 'state')
-    const files = await openFiles(root, FOLDERS)
-    const { key, epoch } = await openIdentity(path, files)
+    const spares = createSpares(path, damage)
+    const files = await openFiles(root, FOLDERS, spares, damage)
+    await heal(path, files, spares, shortfall !== undefined)
+    const { key, epoch } = await openIdentity(path, files, damage)
+    await reportShortfall(path, shortfall, epoch, damage)
     return {
       path,
       key,
       epoch,
       db: database,
-      acceptsReleases: existsSync(join(path, ACCEPTS_RELEASES)),
+      damage,
+      spared: spares,
+      acceptsReleases: await openAcceptsReleases(path, files, damage),
       readFile: files.readFile,
       writeDurably: files.writeDurably,
       ...createStores(files, root),
       async close() {
         await files.close()
         await database.close()
+        await saveInventory(path, epoch)
       },
     }
   } catch (error) {
     await database.close()
-    throw error
+    throw diskError(error, path)
   }
+}
+
+/** What can be read of a data directory that cannot be opened. Writes are dropped. */
+export type DataDirView = Pick<DataDir, 'path' | 'key' | 'acceptsReleases' | 'readFile' | 'writeDurably' | 'fleet'>
+
+/** Takes no lock and writes nothing. Throws `corrupt` without a key. */
+export async function viewDataDir(dir: string): Promise<DataDirView> {
+  const path = resolve(dir)
+  const root = join(path, 'state')
+  const drop = async (): Promise<void> => undefined
+  const files = { readFile: (name: string) => peekFile(root, name), writeDurably: drop }
+  const { fleet } = createStores({ ...files, remove: drop, names: async () => [] }, root)
+  return { path, key: await readKey(path), acceptsReleases: existsSync(join(path, ACCEPTS_RELEASES)), fleet, ...files }
 }
 
 /** Refuses to run as root in a service user's directory: that user could not read the files that root writes. */

@@ -1,6 +1,9 @@
+import { readdir, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { Level } from 'level'
 import { FleetError } from '../../../protocol/index.ts'
 import { createSerialQueue } from '../serial-queue.ts'
+import type { DamageLog } from './damage.ts'
 import { diskError } from './disk-error.ts'
 
 /**
@@ -20,15 +23,41 @@ export interface OpenDatabase extends Database {
   close(): Promise<void>
 }
 
-/** Undefined when another process has it open. Throws `no-space`, `corrupt` or `unavailable`. */
-export async function openDatabase(folder: string): Promise<OpenDatabase | undefined> {
-  const level = new Level<string, Uint8Array>(folder, { valueEncoding: 'view' })
+type Store = Level<string, Uint8Array>
+
+/** Opens the database and reads all of it, because LevelDB finds a damaged table only then. */
+async function openLevel(folder: string): Promise<Store | undefined> {
+  const level: Store = new Level(folder, { valueEncoding: 'view' })
   try {
     await level.open()
+    for await (const _ of level.keys());
+    return level
   } catch (error) {
     if ((error as { cause?: { code?: string } }).cause?.code === 'LEVEL_LOCKED') return undefined
+    await level.close().catch(() => undefined)
     throw asDatabaseError(error, folder)
   }
+}
+
+async function openOrReplace(folder: string, damage: DamageLog): Promise<Store | undefined> {
+  try {
+    const level = await openLevel(folder)
+    // LevelDB reports the records that it skipped only in its text log.
+    const said = level === undefined ? '' : await readFile(join(folder, 'LOG'), 'latin1').catch(() => '')
+    if (/dropping \d+ bytes/.test(said)) await damage.note(folder, 'damaged')
+    return level
+  } catch (error) {
+    if ((error as FleetError).code !== 'corrupt') throw error
+    // LOCK stays, or two daemons could each lock a file of that name.
+    for (const name of await readdir(folder)) if (!/^LO(CK|G)/.test(name)) await damage.setAside(join(folder, name))
+    return openLevel(folder)
+  }
+}
+
+/** Undefined when another process has it open. A damaged one starts empty. Throws `no-space` or `unavailable`. */
+export async function openDatabase(folder: string, damage: DamageLog): Promise<OpenDatabase | undefined> {
+  const level = await openOrReplace(folder, damage)
+  if (level === undefined) return undefined
   let refused: FleetError | undefined
   const writes = createSerialQueue()
 
@@ -71,12 +100,15 @@ export async function openDatabase(folder: string): Promise<OpenDatabase | undef
   }
 }
 
+/** A table that was cut short is an invalid argument to LevelDB, and a lost manifest an I/O error. */
+const DAMAGE = /corruption|invalid argument|no such file/i
+
 function asDatabaseError(error: unknown, folder: string): FleetError {
   const found = diskError(error, folder)
-  if (found.code === 'no-space' || !/corruption/i.test(found.message)) return found
+  if (found.code === 'no-space' || !DAMAGE.test(found.message)) return found
   return new FleetError(
     'corrupt',
-    `the database in ${folder} is damaged (${found.message}); delete only that folder, and its content is fetched again from other members`,
+    `the database in ${folder} is damaged (${found.message}); stop fleetd and delete that folder, and its content is fetched again from other members`,
     { cause: error, detail: { file: folder } },
   )
 }

@@ -15,5 +15,15 @@ export function diskError(error: unknown, path: string): FleetError {
       `the disk that holds ${path} is full; free some space (no acknowledged write was lost)`,
       { cause: error },
     )
+  if (code === 'EROFS' || /read-only file system/i.test(text))
+    return new FleetError(
+      'unavailable',
+      `the file system that holds ${path} is read-only; check it for errors (dmesg), then mount it writable`,
+      { cause: error, detail: { readOnly: true } },
+    )
   return new FleetError('unavailable', `${path}: ${text === '' ? String(error) : text}`, { cause: error })
 }
+
+/** Whether an error from `diskError` says that the disk is full or read-only. */
+export const isUnwritable = (error: unknown): error is FleetError =>
+  error instanceof FleetError && (error.code === 'no-space' || error.detail.readOnly === true)

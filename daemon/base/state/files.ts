@@ -1,16 +1,24 @@
-import { mkdir, readdir, readFile, rm } from 'node:fs/promises'
+import { mkdir, readdir, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { FleetError, sha256 } from '../../../protocol/index.ts'
+import { FleetError } from '../../../protocol/index.ts'
+import { verified, withChecksum } from './checksum.ts'
+import type { DamageLog } from './damage.ts'
 import { diskError } from './disk-error.ts'
-import { syncDirectory, TEMPORARY_SUFFIX, writeDurably } from './durable.ts'
+import { readIfThere, syncDirectory, TEMPORARY_SUFFIX } from './durable.ts'
+import { PLAIN_FILES, type Spares } from './spares.ts'
 
 /**
  * Small named values (`fleet`, `ledger/web`), each in its own checksummed file. Writes resolve once they are synced to
  * disk, and writes to one name run in the order of the calls.
  */
 export interface Files {
-  /** Undefined if the file does not exist. Throws `corrupt` if its checksum does not match. */
+  /**
+   * Undefined if the file does not exist. A damaged one is restored from its spare copy, or else set aside and read as
+   * absent. Only `fleet` and `ledger/*` throw `corrupt` instead.
+   */
   readFile(name: string): Promise<Uint8Array | undefined>
+  /** Verifies a file as `readFile` does, and gives it a spare copy if it lacks one. */
+  check(name: string): Promise<void>
   /** Throws `no-space`, with the old content intact. */
   writeDurably(name: string, bytes: Uint8Array): Promise<void>
   remove(name: string): Promise<void>
@@ -22,12 +30,22 @@ export interface Files {
 
 const PART = '[A-Za-z0-9][A-Za-z0-9._-]*'
 const NAME = new RegExp(`^(?:${PART}/)?${PART}$`)
-const MAGIC = 'fleetd '
-const HEADER = MAGIC.length + 64 + 1
+/**
+ * Files without a spare copy: peers restore them, or they change often and matter little. A voter's state must come
+ * from the other voters.
+ */
+const UNSPARED = /^(documents\/|ledger\/|(roll|time|handlers|promises)$)/
+/** Reading these as absent would found a second fleet, or let a voter forget its Paxos promises. */
+const NEVER_ABSENT = /^(fleet$|ledger\/)/
 
 /** Creates the folders if needed, and removes temporary files that a crash left behind. */
-export async function openFiles(root: string, folders: readonly string[]): Promise<Files> {
-  const pending = new Map<string, Promise<void>>()
+export async function openFiles(
+  root: string,
+  folders: readonly string[],
+  spares: Spares,
+  damage: DamageLog,
+): Promise<Files> {
+  const pending = new Map<string, Promise<unknown>>()
   let closed = false
 
   for (const folder of [root, ...folders.map(name => join(root, name))]) {
@@ -45,7 +63,7 @@ export async function openFiles(root: string, folders: readonly string[]): Promi
     return join(root, name)
   }
 
-  const serialized = (name: string, change: (path: string) => Promise<void>): Promise<void> => {
+  const serialized = <T>(name: string, change: (path: string) => Promise<T>): Promise<T> => {
     const path = pathOf(name)
     if (closed) return Promise.reject(new FleetError('unavailable', `cannot write ${path}: the daemon is stopping`))
     const mine = (pending.get(name) ?? Promise.resolve()).catch(() => undefined).then(() => change(path))
@@ -57,20 +75,36 @@ export async function openFiles(root: string, folders: readonly string[]): Promi
     return mine
   }
 
+  const filesFor = (name: string) => (UNSPARED.test(name) ? PLAIN_FILES : spares)
+
+  const heal = async (name: string, path: string): Promise<Uint8Array | undefined> => {
+    // A write may have replaced the file meanwhile.
+    const content = (await spares.restore(path)) ?? (await readIfThere(path))
+    const bytes = content && verified(name, content)
+    if (content === undefined || bytes !== undefined) return bytes
+    const leave = NEVER_ABSENT.test(name)
+    if (!leave || !damage.hasLost(`state/${name}`)) await damage.setAside(path, { leave })
+    if (leave) throw damagedFileError(name, path)
+    return undefined
+  }
+
   return {
     async readFile(name) {
-      const path = pathOf(name)
-      const content = await readFile(path).catch((error: NodeJS.ErrnoException) => {
-        if (error.code === 'ENOENT') return undefined
-        throw diskError(error, path)
-      })
-      return content === undefined ? undefined : unseal(name, path, content)
+      const content = await readIfThere(pathOf(name))
+      return content && (verified(name, content) ?? serialized(name, path => heal(name, path)))
     },
-    writeDurably: (name, bytes) => serialized(name, path => writeDurably(path, seal(name, bytes))),
+    check: name =>
+      serialized(name, async path => {
+        const content = await readIfThere(path)
+        if (content === undefined) return
+        if (verified(name, content) === undefined) await heal(name, path)
+        else if (!UNSPARED.test(name)) await spares.keep(path, content)
+      }),
+    writeDurably: (name, bytes) => serialized(name, path => filesFor(name).write(path, withChecksum(name, bytes))),
     remove: name =>
       serialized(name, async path => {
         try {
-          await rm(path, { force: true })
+          await filesFor(name).remove(path)
           await syncDirectory(dirname(path))
         } catch (error) {
           throw diskError(error, path)
@@ -80,7 +114,7 @@ export async function openFiles(root: string, folders: readonly string[]): Promi
       const found = await readdir(join(root, folder)).catch((error: unknown) => {
         throw diskError(error, join(root, folder))
       })
-      return found.filter(name => !name.endsWith(TEMPORARY_SUFFIX)).sort()
+      return found.filter(name => NAME.test(name)).sort()
     },
     async close() {
       closed = true
@@ -89,44 +123,18 @@ export async function openFiles(root: string, folders: readonly string[]): Promi
   }
 }
 
-// The checksum covers the name, so a file copied to another name fails the check. So does `Web` read as `web` on a
-// case-insensitive file system.
-const checksum = (name: string, bytes: Uint8Array): string => sha256(Buffer.from(`${name}\0`), bytes)
-
-function seal(name: string, bytes: Uint8Array): Uint8Array {
-  return Buffer.concat([Buffer.from(`${MAGIC}${checksum(name, bytes)}\n`), bytes])
+/** Reads a file of a data directory that is not open. Undefined if it is absent or damaged. Writes nothing. */
+export async function peekFile(root: string, name: string): Promise<Uint8Array | undefined> {
+  const content = await readIfThere(join(root, name))
+  return content && verified(name, content)
 }
 
-function unseal(name: string, path: string, content: Buffer): Uint8Array {
-  const bytes = Uint8Array.from(content.subarray(HEADER))
-  const expected = `${MAGIC}${checksum(name, bytes)}\n`
-  if (content.subarray(0, HEADER).toString('latin1') !== expected) throw damagedFileError(name, path)
-  return bytes
-}
-
-/** The error for a damaged state file, with the remedy for that kind of file. */
 export function damagedFileError(name: string, path: string): FleetError {
-  return new FleetError('corrupt', `${path} is damaged: its content differs from what was written; ${remedy(name)}`, {
+  const remedy =
+    name === 'fleet'
+      ? '; delete it, start fleetd and join again with a new invite: the node keeps its identity and its data'
+      : ''
+  return new FleetError('corrupt', `${path} is damaged: its content differs from what was written${remedy}`, {
     detail: { file: path },
   })
 }
-
-function remedy(name: string): string {
-  const [store, item = ''] = name.split('/')
-  switch (store) {
-    case 'peers':
-      return 'delete it: the node finds its peers again through --join or mDNS'
-    case 'documents':
-      return 'delete it: other members will send the document again'
-    case 'handlers':
-      return 'delete it: event handlers will resume with the next user event'
-    case 'intent':
-      return `check what layer ${item} runs, then delete it: the node releases any permit that it holds at the next start`
-    default:
-      return NEW_IDENTITY_REMEDY
-  }
-}
-
-/** The only remedy for a node that may have forgotten a Paxos promise. */
-export const NEW_IDENTITY_REMEDY =
-  'this node cannot keep its identity: revoke it (fleetctl revoke), empty the whole data directory and join it again'

@@ -1,10 +1,11 @@
-import { readFile } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
+import { stat, utimes } from 'node:fs/promises'
 import { join } from 'node:path'
 import * as z from 'zod'
 import { decode, encode, FleetError, generateKeyPair, type KeyPair, keyPairFromSeed } from '../../../protocol/index.ts'
-import { diskError } from './disk-error.ts'
-import { writeDurably } from './durable.ts'
-import { damagedFileError, type Files, NEW_IDENTITY_REMEDY } from './files.ts'
+import type { DamageLog } from './damage.ts'
+import { readIfThere, writeDurably } from './durable.ts'
+import type { Files } from './files.ts'
 import { FOLDERS } from './stores.ts'
 
 /** The layout of a data directory that this build understands. */
@@ -16,56 +17,84 @@ export const FORMAT = 1
  */
 export const ACCEPTS_RELEASES = 'accepts-releases'
 
+const NEW_IDENTITY_REMEDY =
+  'give this host a new identity: revoke the node (fleetctl revoke), empty the data directory except for data/, and join again'
+
+const MAX_STARTS_BETWEEN_LOSSES = 100_000
 const MAX_EPOCH_BYTES = 1024
 const epochSchema = z.tuple([z.string(), z.number().int().nonnegative()])
 
-/** Reads the directory's format version, if it has one. Throws `refused` if it is too new. Writes nothing. */
+/** Reads the directory's format version, if it has a readable one. Throws `refused` if it is too new. Writes nothing. */
 export async function readFormat(path: string): Promise<number | undefined> {
   const file = join(path, 'format')
   const text = await readIfThere(file)
   if (text === undefined) return undefined
   const format = /^\d{1,9}\n?$/.test(text.toString('latin1')) ? Number(text.toString('latin1')) : 0
-  if (format < 1)
-    throw new FleetError(
-      'corrupt',
-      `${file} is damaged: expected a format number, found ${JSON.stringify(text.toString('latin1').slice(0, 20))}; this build uses format ${FORMAT}`,
-      { detail: { file } },
-    )
+  if (format < 1) return undefined
   if (format > FORMAT)
     throw new FleetError(
       'refused',
-      `${path} was written by a newer fleetd (format ${format}; this build understands up to ${FORMAT}); run the newer fleetd, or use another --data-dir`,
+      `${path} was written by a newer fleetd (format ${format}; this build understands up to ${FORMAT}); run the newer fleetd, or use another --data-dir; if none has ever run here, delete ${file}`,
       { detail: { found: format, understood: FORMAT } },
     )
   return format
 }
 
 /**
- * Loads or creates the node's key, and increments its epoch. `format` is written last: a directory without it has never
- * made a Paxos promise, and one with it must have the whole identity.
+ * Loads or creates the node's key, and increments its epoch. `format` is written last: a directory that lacks it and
+ * holds no state has never been used.
  */
-export async function openIdentity(path: string, files: Files): Promise<{ key: KeyPair; epoch: number }> {
-  if ((await readFormat(path)) === undefined) await create(path, files)
-  const key = await readKey(join(path, 'node.key'))
-  const epoch = (await readEpoch(path, files, key)) + 1
-  if (!Number.isSafeInteger(epoch)) throw damagedFileError('epoch', join(path, 'state/epoch'))
+export async function openIdentity(
+  path: string,
+  files: Files,
+  damage: DamageLog,
+): Promise<{ key: KeyPair; epoch: number }> {
+  const hasFormat = (await readFormat(path)) !== undefined
+  const isNew = !hasFormat && !damage.hasLost('state/') && !(await isInUse(files))
+  if (isNew) await create(path, files)
+  const key = await readKey(path)
+  const epoch = ((await readEpoch(path, files, key)) ?? (await epochAfterLoss(path, files, damage))) + 1
   await files.writeDurably('epoch', encode([key.publicKey, epoch]))
+  if (!hasFormat && !isNew) await rebuild(join(path, 'format'), `${FORMAT}\n`, damage)
   return { key, epoch }
 }
 
+/** Whether the directory accepts releases by default. An empty file has no checksum, so `state/` remembers it too. */
+export async function openAcceptsReleases(path: string, files: Files, damage: DamageLog): Promise<boolean> {
+  const file = join(path, ACCEPTS_RELEASES)
+  const isRemembered = (await files.readFile(ACCEPTS_RELEASES)) !== undefined
+  if (!existsSync(file) && !isRemembered) return false
+  if (!isRemembered) await files.writeDurably(ACCEPTS_RELEASES, new Uint8Array())
+  if (!existsSync(file)) await rebuild(file, '', damage)
+  return true
+}
+
+async function rebuild(file: string, content: string, damage: DamageLog): Promise<void> {
+  await (existsSync(file) ? damage.setAside(file) : damage.note(file, 'missing'))
+  await writeDurably(file, content)
+}
+
+/**
+ * The time in milliseconds exceeds any count of starts, and any earlier result of this function. The files' times stand
+ * in for a clock that has lost its battery. Should peers still know a higher epoch, membership moves past it.
+ */
+async function epochAfterLoss(path: string, files: Files, damage: DamageLog): Promise<number> {
+  if (!damage.hasLost('state/epoch')) await damage.note(join(path, 'state/epoch'), 'missing')
+  const keyFile = join(path, 'node.key')
+  let latest = Math.max(Date.now(), (await stat(keyFile)).mtimeMs)
+  for (const name of await files.names('')) latest = Math.max(latest, (await stat(join(path, 'state', name))).mtimeMs)
+  const epoch = Math.ceil(latest) + MAX_STARTS_BETWEEN_LOSSES
+  // The key's time remembers the result, in case the clock is still wrong at the next loss.
+  await utimes(keyFile, new Date(), new Date(epoch)).catch(() => undefined)
+  return epoch
+}
+
 async function create(path: string, files: Files): Promise<void> {
-  const file = join(path, 'format')
-  if (await isInUse(files))
-    throw new FleetError(
-      'corrupt',
-      `${file} is missing from a data directory that has been in use; if nothing else is missing, restore it: echo ${FORMAT} > ${file}`,
-      { detail: { file } },
-    )
   const key = generateKeyPair()
   await writeDurably(join(path, 'node.key'), key.seed)
   await files.writeDurably('epoch', encode([key.publicKey, 0]))
   await writeDurably(join(path, ACCEPTS_RELEASES), '')
-  await writeDurably(file, `${FORMAT}\n`)
+  await writeDurably(join(path, 'format'), `${FORMAT}\n`)
 }
 
 /** Whether a daemon got past creating the directory: it has counted a start or stored some state. */
@@ -78,7 +107,9 @@ async function isInUse(files: Files): Promise<boolean> {
   return epoch !== undefined && epochSchema.safeParse(decode(epoch, MAX_EPOCH_BYTES)).data?.[1] !== 0
 }
 
-async function readKey(file: string): Promise<KeyPair> {
+/** Throws `corrupt`. */
+export async function readKey(path: string): Promise<KeyPair> {
+  const file = join(path, 'node.key')
   const seed = await readIfThere(file)
   if (seed?.byteLength !== 32)
     throw new FleetError(
@@ -89,14 +120,12 @@ async function readKey(file: string): Promise<KeyPair> {
   return keyPairFromSeed(seed)
 }
 
-async function readEpoch(path: string, files: Files, key: KeyPair): Promise<number> {
-  const file = join(path, 'state/epoch')
+/** Undefined if it is lost. Throws `corrupt` if it was stored for another key. */
+async function readEpoch(path: string, files: Files, key: KeyPair): Promise<number | undefined> {
   const bytes = await files.readFile('epoch')
-  if (bytes === undefined)
-    throw new FleetError('corrupt', `${file} is missing; ${NEW_IDENTITY_REMEDY}`, { detail: { file } })
-  const parsed = epochSchema.safeParse(decode(bytes, MAX_EPOCH_BYTES))
-  if (!parsed.success) throw damagedFileError('epoch', file)
-  const [owner, epoch] = parsed.data
+  const stored = bytes && epochSchema.safeParse(decode(bytes, MAX_EPOCH_BYTES)).data
+  if (stored === undefined) return undefined
+  const [owner, epoch] = stored
   if (owner !== key.publicKey)
     throw new FleetError(
       'corrupt',
@@ -104,13 +133,4 @@ async function readEpoch(path: string, files: Files, key: KeyPair): Promise<numb
       { detail: { file: join(path, 'node.key') } },
     )
   return epoch
-}
-
-async function readIfThere(file: string): Promise<Buffer | undefined> {
-  try {
-    return await readFile(file)
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw diskError(error, file)
-  }
 }

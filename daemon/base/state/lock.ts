@@ -1,8 +1,9 @@
 import { readFile, realpath, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { FleetError } from '../../../protocol/index.ts'
+import type { DamageLog } from './damage.ts'
 import { type OpenDatabase, openDatabase } from './database.ts'
-import { diskError } from './disk-error.ts'
+import { diskError, isUnwritable } from './disk-error.ts'
 import { identify, isAlive } from './process-identity.ts'
 
 /**
@@ -10,21 +11,24 @@ import { identify, isAlive } from './process-identity.ts'
  * locks, and no pids to confuse across containers or reboots. The pid file is only for the error message. Throws
  * `conflict` with the directory and that pid.
  */
-export async function lock(path: string): Promise<OpenDatabase> {
+export async function lock(path: string, damage: DamageLog): Promise<OpenDatabase> {
   const pidFile = join(path, 'fleetd.pid')
   const place = await realpath(path)
   if (held.has(place)) throw inUse(path, process.pid)
   held.add(place)
   let database: OpenDatabase | undefined
   try {
-    database = await openDatabase(join(path, 'db'))
+    database = await openDatabase(join(path, 'db'), damage)
     if (database === undefined) throw inUse(path, await holder(pidFile))
     const self = await identify(process.pid)
     await writeFile(pidFile, `${process.pid} ${self?.startTime ?? ''}\n`, { mode: 0o600 })
   } catch (error) {
     await database?.close()
     held.delete(place)
-    throw diskError(error, pidFile)
+    const found = diskError(error, pidFile)
+    // On a read-only file system the lock cannot even be tried.
+    const pid = isUnwritable(found) && database === undefined ? await holder(pidFile) : undefined
+    throw pid === undefined || pid === process.pid ? found : inUse(path, pid)
   }
   const { close } = database
   return {

@@ -1,4 +1,5 @@
 import { readFile } from 'node:fs/promises'
+import { isOutOfDescriptors } from '../descriptors.ts'
 
 /** Identifies a process by pid and start time, because pids are reused. */
 export interface ProcessIdentity {
@@ -7,7 +8,7 @@ export interface ProcessIdentity {
   readonly startTime: string
 }
 
-/** Undefined when there is no such process, or it is a zombie. */
+/** Undefined when there is no such process, or it is a zombie. Rejects if descriptors have run out. */
 export async function identify(pid: number): Promise<ProcessIdentity | undefined> {
   try {
     const stat = await readFile(`/proc/${pid}/stat`, 'latin1')
@@ -15,11 +16,15 @@ export async function identify(pid: number): Promise<ProcessIdentity | undefined
     const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
     if (fields[0] === 'Z' || fields[0] === 'X') return undefined
     return { pid, startTime: fields[19]! }
-  } catch {
+  } catch (error) {
+    if (isOutOfDescriptors(error)) throw error
     return undefined
   }
 }
 
-export async function isAlive(identity: ProcessIdentity): Promise<boolean> {
-  return (await identify(identity.pid))?.startTime === identity.startTime
-}
+/** In doubt a process is alive: taking it for dead would start a second one. */
+export const isAlive = ({ pid, startTime }: ProcessIdentity): Promise<boolean> =>
+  identify(pid).then(
+    found => found?.startTime === startTime,
+    () => true,
+  )

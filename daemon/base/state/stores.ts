@@ -69,7 +69,7 @@ const peersSchema = z.array(
 )
 
 /** `root` is only for messages. */
-export function createStores(files: Files, root: string): Stores {
+export function createStores(files: Omit<Files, 'check' | 'close'>, root: string): Stores {
   /** Reads and validates a file. Throws `corrupt`. */
   const load = async <T>(name: string, schema: z.ZodType<T>): Promise<T | undefined> => {
     const bytes = await files.readFile(name)

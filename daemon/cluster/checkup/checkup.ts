@@ -46,6 +46,7 @@ export interface CheckupInit {
   readonly disk: () => Promise<CheckupReport['disk']>
   readonly healthScore: () => number
   readonly damagedChunks: () => number
+  readonly damagedFiles?: () => Promise<CheckupReport['damagedFiles']>
   readonly twin: () => CheckupReport['twin']
   readonly refusal?: () => CheckupReport['refusal']
   readonly now: () => Millis
@@ -105,6 +106,7 @@ export function createCheckup(init: CheckupInit): CheckupRunner {
       disk,
       healthScore: init.healthScore(),
       damagedChunks: init.damagedChunks(),
+      damagedFiles: (await init.damagedFiles?.()) ?? [],
       links: network.links().length,
       twin: init.twin(),
       ...(refusal === undefined ? {} : { refusal }),

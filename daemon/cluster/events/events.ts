@@ -26,6 +26,7 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
+import type { DamageLog } from '../../base/state/index.ts'
 import { createWakeTimer } from '../../base/wake-timer.ts'
 import { encodeEvents } from '../../network/events-topic.ts'
 import type { GossipVerdict, Network, NetworkEvents } from '../../network/index.ts'
@@ -87,6 +88,7 @@ export interface EventsInit {
   readonly isFounder: boolean
   /** The data directory. */
   readonly directory: string
+  readonly damage?: DamageLog
   readonly now: () => Millis
   readonly random: Random
   readonly log: Logger
@@ -99,7 +101,7 @@ export interface EventsInit {
 export async function createEvents(init: EventsInit): Promise<Events> {
   const { network, trust, now, log } = init
   const stopping = new AbortController()
-  const journal = await openJournal(join(init.directory, 'events'), trust.demand().fleet, network.self)
+  const journal = await openJournal(join(init.directory, 'events'), trust.demand().fleet, network.self, init.damage)
   const pace = createEventRateLimiter(OWN_SHARE)
   const fired = new Map<number, { done: (event: UserEvent) => void; fail: (error: FleetError) => void }>()
   const listeners = new Set<() => void>()
@@ -262,6 +264,12 @@ export async function createEvents(init: EventsInit): Promise<Events> {
       throw new FleetError(
         'too-large',
         `the payload of event ${name} is ${payload.byteLength} bytes, over the limit of ${LIMITS.eventPayload}; publish the data as an image, or send a reference to it`,
+      )
+    // Peers would drop an event with a sequence number that they have seen.
+    if (journal.wasReset && !init.isFounder && machine.state().fresh && network.links().length === 0)
+      throw new FleetError(
+        'unavailable',
+        'cannot fire the event: this node has lost its event journal and has not reached a member yet; try again, or fire it on another host',
       )
     if (queued >= MAX_QUEUED)
       throw new FleetError(

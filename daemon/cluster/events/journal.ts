@@ -10,7 +10,7 @@ import {
   toBuffered,
 } from '../../../membership/index.ts'
 import { FleetError, type FleetId, type NodeId } from '../../../protocol/index.ts'
-import { diskError, syncDirectory } from '../../base/state/index.ts'
+import { type DamageLog, diskError, syncDirectory } from '../../base/state/index.ts'
 import { readBatches, sealBatch } from './batches.ts'
 import { decodeRecords, encodeRecords, type JournalRecord } from './records.ts'
 
@@ -25,6 +25,8 @@ const ASYNC_WRITES_MS = 60_000
  * however many events it holds, so an event storm costs little more than a single event.
  */
 export interface Journal {
+  /** The newest segment was lost, so this node does not know which sequence numbers it has used. */
+  readonly wasReset: boolean
   readonly state: EventsState
   readonly kept: readonly BufferedEvent[]
   /**
@@ -49,18 +51,49 @@ interface ClosedSegment {
   readonly newest: number
 }
 
-/** Opens or creates the journal in `folder`. Throws `corrupt`, naming the file, if a segment is damaged. */
-export async function openJournal(folder: string, fleet: FleetId, self: NodeId): Promise<Journal> {
+type JournalDamage = Pick<DamageLog, 'setAside' | 'hasLost'>
+
+/**
+ * Opens or creates the journal in `folder`. A damaged segment is set aside with those before it, since replay allows no
+ * gap. Without `damage` it throws `corrupt` instead, naming the file.
+ */
+export async function openJournal(
+  folder: string,
+  fleet: FleetId,
+  self: NodeId,
+  damage?: JournalDamage,
+): Promise<Journal> {
   try {
-    return await openSegments(folder, fleet, self)
+    await mkdir(folder, { recursive: true, mode: 0o700 })
+    // A segment that was deleted or cut short would pass for one that was never written.
+    let wasReset = damage?.hasLost('events/') === true
+    if (wasReset) for (const name of await segmentsIn(folder)) await damage!.setAside(join(folder, name))
+    for (;;) {
+      const names = await segmentsIn(folder)
+      try {
+        return { wasReset, ...(await openSegments(folder, names, fleet, self)) }
+      } catch (error) {
+        if (damage === undefined || !(error instanceof FleetError) || error.code !== 'corrupt') throw error
+        const upTo = names.findIndex(name => join(folder, name) === error.detail.file) + 1
+        for (const name of names.slice(0, upTo)) await damage.setAside(join(folder, name))
+        if ((await segmentsIn(folder)).length === names.length) throw error
+        wasReset ||= upTo === names.length
+      }
+    }
   } catch (error) {
     throw diskError(error, folder)
   }
 }
 
-async function openSegments(folder: string, fleet: FleetId, self: NodeId): Promise<Journal> {
-  await mkdir(folder, { recursive: true, mode: 0o700 })
-  const names = (await readdir(folder)).filter(name => /^\d{8}$/.test(name)).sort()
+const segmentsIn = async (folder: string): Promise<string[]> =>
+  (await readdir(folder)).filter(name => /^\d{8}$/.test(name)).sort()
+
+async function openSegments(
+  folder: string,
+  names: readonly string[],
+  fleet: FleetId,
+  self: NodeId,
+): Promise<Omit<Journal, 'wasReset'>> {
   const old: ClosedSegment[] = []
   const kept: BufferedEvent[] = []
   let state = NO_EVENTS

@@ -12,7 +12,7 @@ import {
 } from '../../../protocol/index.ts'
 import type { Shell } from '../../base/command.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
-import { writeDurably } from '../../base/state/index.ts'
+import { type SparedFiles, writeDurably } from '../../base/state/index.ts'
 import { type Checks, createChecks } from './checks/checks.ts'
 import type { CommonConfig } from './config.ts'
 import type { ActiveSettings, Driver, FlipOptions, HookAnswer, ProgramState } from './driver.ts'
@@ -28,6 +28,8 @@ export interface DriverInit {
   readonly node: NodeId
   readonly random: Random
   readonly log: Logger
+  /** Stores the layer's records with spare copies. */
+  readonly files?: SparedFiles
   /** A monotonic clock in milliseconds. Defaults to `performance.now`. */
   readonly now?: () => number
   /** Exits the daemon so that the launcher starts another. Supervised programs keep running. */
@@ -117,7 +119,7 @@ export function createBaseDriver(
   createRunner: (context: RunnerContext) => DriverRunner,
 ): Driver {
   const { directory, layer, log } = init
-  const slots = createSlots(directory, () => active().keep)
+  const slots = createSlots(directory, () => active().keep, init.files)
   const life = new AbortController()
   // Staging has its own queue: it may take an hour, and a rollback must not wait for it.
   const staging = createSerialQueue()
@@ -213,7 +215,11 @@ export function createBaseDriver(
           log.error({ slot }, `slot ${slot} of layer ${layer} is missing from ${directory}; treating it as empty`)
         }
         await runner.start()
-        for (const path of await slots.sweep())
+        const left = await slots.sweep().catch(error => {
+          log.warn({ err: error }, `cannot delete the unused slots of layer ${layer}`)
+          return []
+        })
+        for (const path of left)
           log.warn({ path }, `cannot delete unused ${path}, which belongs to another user; delete it as root`)
       }),
 

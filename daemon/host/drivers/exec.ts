@@ -1,8 +1,7 @@
-import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import * as z from 'zod'
 import { type Digest, FleetError, parseDigest } from '../../../protocol/index.ts'
-import { writeDurably } from '../../base/state/index.ts'
+import { PLAIN_FILES, type SparedFiles } from '../../base/state/index.ts'
 import { createBaseDriver, type DriverInit } from './base-driver.ts'
 import type { ExecConfig } from './config.ts'
 import { type Driver, flipFailure } from './driver.ts'
@@ -21,6 +20,7 @@ export function createExecDriver(config: ExecConfig, init: DriverInit): Driver {
     ...(health === undefined ? [] : [{ ...HEALTH, ...health, name: 'health', exec: health.run }]),
   ]
   return createBaseDriver({ ...rest, checks }, init, ({ slots, environment, changed }) => {
+    const { files = PLAIN_FILES } = init
     const record = join(init.directory, 'step.json')
     // Commands that change the host outlive the daemon. Only their timeout kills them.
     const detached = {
@@ -41,8 +41,8 @@ export function createExecDriver(config: ExecConfig, init: DriverInit): Driver {
         ...(signal === undefined ? { detached } : { signal }),
       })
     const savePending = async (next: PendingCommand | undefined): Promise<void> => {
-      if (next === undefined) await rm(record, { force: true })
-      else await writeDurably(record, JSON.stringify(next))
+      if (next === undefined) await files.remove(record)
+      else await files.write(record, JSON.stringify(next))
       pending = next
       changed()
     }
@@ -74,7 +74,7 @@ export function createExecDriver(config: ExecConfig, init: DriverInit): Driver {
 
     return {
       async start() {
-        pending = await readPending(record)
+        pending = await readPending(record, files)
         changed()
         if (pending === undefined || pending.image !== slots.current().digest) return
         // Nothing else retries a rollback to the current image. It may be slow, so startup does not wait for it.
@@ -124,16 +124,14 @@ const pendingSchema: z.ZodType<PendingCommand> = z.object({
     .transform(parseDigest),
 })
 
-/** Throws `corrupt` if the file is damaged. */
-async function readPending(path: string): Promise<PendingCommand | undefined> {
-  const text = await readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) => {
-    if (error.code === 'ENOENT') return undefined
-    throw error
-  })
+/** Throws `corrupt` if the file is damaged and `files` cannot report that. */
+async function readPending(path: string, files: SparedFiles): Promise<PendingCommand | undefined> {
+  const text = (await files.read(path))?.toString()
   if (text === undefined) return undefined
   try {
     return pendingSchema.parse(JSON.parse(text))
   } catch (cause) {
+    if (await files.discard(path)) return undefined
     throw new FleetError('corrupt', `${path} is damaged; check which image the host runs, then remove the file`, {
       cause,
     })

@@ -1,9 +1,8 @@
-import { readFile } from 'node:fs/promises'
 import * as z from 'zod'
 import { FleetError, fields, type Millis, millis } from '../../../protocol/index.ts'
 import { slotMarkSchema } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
-import { writeDurably } from '../../base/state/index.ts'
+import { PLAIN_FILES, type SparedFiles } from '../../base/state/index.ts'
 
 const recordSchema = z.object({
   /** When fleetd first started on this host, by the wall clock. */
@@ -21,29 +20,27 @@ export interface InstanceFile {
   change(change: (record: InstanceRecord) => InstanceRecord): Promise<void>
 }
 
-/** Throws `corrupt` if the file is damaged, because it may be the only record of a launched host. */
-export async function openInstanceFile(path: string): Promise<InstanceFile> {
+/** Throws `corrupt` if the file is damaged and `files` cannot report that. */
+export async function openInstanceFile(path: string, files: SparedFiles = PLAIN_FILES): Promise<InstanceFile> {
   const inTurn = createSerialQueue()
-  let record = await read(path)
+  let record = await read(path, files)
   const change: InstanceFile['change'] = next =>
     inTurn(async () => {
       const changed = next(record)
-      await writeDurably(path, `${JSON.stringify(changed, null, 2)}\n`)
+      await files.write(path, `${JSON.stringify(changed, null, 2)}\n`)
       record = changed
     })
   await change(found => found)
   return { get: () => record, change }
 }
 
-async function read(path: string): Promise<InstanceRecord> {
-  const text = await readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) => {
-    if (error.code === 'ENOENT') return undefined
-    throw error
-  })
+async function read(path: string, files: SparedFiles): Promise<InstanceRecord> {
+  const text = (await files.read(path))?.toString()
   if (text === undefined) return { since: millis(Date.now()) as Millis, marks: [], launch: null }
   try {
     return recordSchema.parse(JSON.parse(text))
   } catch {
+    if (await files.discard(path)) return read(path, PLAIN_FILES)
     throw new FleetError(
       'corrupt',
       `${path} is damaged; terminate any host that was launched to replace this one, then remove the file`,

@@ -122,7 +122,7 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
     start: () =>
       serialized(undefined, async () => {
         await mkdir(directory, { recursive: true, mode: 0o755 })
-        file = await openInstanceFile(join(directory, 'instance.json'))
+        file = await openInstanceFile(join(directory, 'instance.json'), init.files)
         await slots.load()
         await slots.sweep()
         checks.reset({ cwd: directory, env: environment(hostImage) })

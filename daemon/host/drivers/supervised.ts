@@ -47,9 +47,9 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     private readonly init: SupervisedInit,
     private readonly context: RunnerContext,
   ) {
-    const { directory, random, log, now = () => performance.now() } = init
-    this.pins = createPinnedSettings(join(directory, PINNED_SETTINGS))
-    this.program = createProgram({ directory, random, now, log, onChange: context.changed })
+    const { directory, files, random, log, now = () => performance.now() } = init
+    this.pins = createPinnedSettings(join(directory, PINNED_SETTINGS), files)
+    this.program = createProgram({ directory, files, random, now, log, onChange: context.changed })
     this.runtimes = createRuntimes(init)
   }
 

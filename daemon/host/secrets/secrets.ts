@@ -28,7 +28,7 @@ export interface Secrets {
 }
 
 export interface SecretsInit extends PeersInit {
-  readonly dataDir: Pick<DataDir, 'path'>
+  readonly dataDir: Pick<DataDir, 'path'> & Partial<Pick<DataDir, 'damage'>>
   readonly audit: Pick<Audit, 'note'>
   readonly log: Logger
 }
@@ -36,7 +36,7 @@ export interface SecretsInit extends PeersInit {
 export async function createSecrets(init: SecretsInit): Promise<Secrets> {
   const { trust, audit, group, now, log } = init
   const dataDir = init.dataDir.path
-  const store = new SecretStore({ dataDir, log })
+  const store = new SecretStore({ dataDir, damage: init.dataDir.damage, log })
   const authority = trust.authority()
   if (authority !== undefined) await store.load(authority)
 

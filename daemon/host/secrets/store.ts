@@ -13,7 +13,7 @@ import {
   type Statement,
 } from '../../../protocol/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
-import { diskError, syncDirectory, writeDurably } from '../../base/state/index.ts'
+import { type DamageLog, diskError, syncDirectory, writeDurably } from '../../base/state/index.ts'
 import { entryOf, type SecretEntry, sizeOf } from './entry.ts'
 import { versionsInSlots } from './slots.ts'
 import { fatesOf, isRemoval } from './versions.ts'
@@ -23,6 +23,7 @@ type Signed = Statement<Secret>
 
 export interface StoreInit {
   readonly dataDir: string
+  readonly damage?: Pick<DamageLog, 'note'> | undefined
   readonly log: Logger
 }
 
@@ -50,6 +51,8 @@ export class SecretStore {
         }
       } catch (error) {
         this.init.log.error({ err: error, file }, 'cannot read a stored secret; another holder may send it again')
+        // Not set aside: no removal would find the value there.
+        await this.init.damage?.note(file, 'damaged')
       }
     }
     // Finishes a removal that a crash interrupted.

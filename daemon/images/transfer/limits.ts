@@ -58,9 +58,14 @@ export async function createThrottles(init: {
   }
 }
 
-function spendingOf(value: Uint8Array): Spending {
-  const [window, bytes] = spendingSchema.parse(decode(value, 256))
-  return { window, bytes }
+/** A damaged record counts as nothing spent. */
+function spendingOf(value: Uint8Array): Spending | undefined {
+  try {
+    const [window, bytes] = spendingSchema.parse(decode(value, 256))
+    return { window, bytes }
+  } catch {
+    return undefined
+  }
 }
 
 /** A budget tracker that persists its spending, rounded up by WRITE_AHEAD_SHARE. */

@@ -22,7 +22,7 @@ export function createProgramHost(init: {
   readonly config: HostSettings
   readonly labels: () => Promise<NodeLabels>
   readonly images: Pick<Images, 'get'>
-  readonly secrets: Secrets
+  readonly secrets: Pick<Secrets, 'resolve' | 'redact'>
 }): ProgramHost {
   const { config, images, secrets } = init
   return {

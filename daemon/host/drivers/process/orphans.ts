@@ -1,7 +1,8 @@
-import { access, readdir, rm } from 'node:fs/promises'
+import { access, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import type { Random } from '../../../../protocol/index.ts'
+import { PLAIN_FILES, type SparedFiles } from '../../../base/state/index.ts'
 import { createProgram } from './program.ts'
 
 /** The time between SIGTERM and SIGKILL for an orphaned program. */
@@ -15,7 +16,7 @@ const GRACE_MS = 10_000
 export async function stopOrphanedPrograms(
   root: string,
   kept: ReadonlySet<string>,
-  init: { readonly random: Random; readonly log: Logger },
+  init: { readonly random: Random; readonly log: Logger; readonly files?: SparedFiles },
 ): Promise<void> {
   for (const name of await readdir(root).catch(() => [])) {
     const directory = join(root, name)
@@ -29,6 +30,6 @@ export async function stopOrphanedPrograms(
     const program = createProgram({ ...init, directory, log, now: () => performance.now(), onChange: () => undefined })
     await program.endLeftover(GRACE_MS)
     await program.release()
-    await rm(join(directory, 'program.json'), { force: true })
+    await (init.files ?? PLAIN_FILES).remove(join(directory, 'program.json'))
   }
 }

@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { FleetError } from '../../../../protocol/index.ts'
 import type { Shell } from '../../../base/command.ts'
+import { diskError, isUnwritable } from '../../../base/state/index.ts'
 import type { ProgramInstance, Runtime, RuntimeInit } from '../runtime.ts'
 import { assertReachable, handOverPrivateFiles, openPaths, prepareData } from '../slots/permissions.ts'
 import type { Workload } from '../workload.ts'
@@ -15,6 +16,11 @@ const SETPRIV = '/usr/bin/setpriv'
  */
 const confinement = ({ fromRelease }: ProgramInstance, account: Shell['account']): string[] =>
   fromRelease && account !== undefined && existsSync(SETPRIV) ? [SETPRIV, '--no-new-privs', '--'] : []
+
+/** A full or read-only disk must not keep down a program that may not need to write. */
+function unlessUnwritable(error: unknown): void {
+  if (!isUnwritable(diskError(error, ''))) throw error
+}
 
 /** Runs the program in the slot directly. Only a root daemon can run it as another user. */
 export function createProcessRuntime({ layer, host }: RuntimeInit): Runtime {
@@ -58,11 +64,8 @@ export function createProcessRuntime({ layer, host }: RuntimeInit): Runtime {
     async invocation(instance) {
       const { command = [], writable, drift } = instance.run
       const { cwd: _cwd, interpreter: _interpreter, ...context } = await shell(instance)
-      await openPaths(instance.slot, { writable, ignored: drift.ignore }, context.account)
-      // A full disk must not keep down a program that may not need the directory.
-      await prepareData(data, context.account).catch((error: NodeJS.ErrnoException) => {
-        if (error.code !== 'ENOSPC') throw error
-      })
+      await openPaths(instance.slot, { writable, ignored: drift.ignore }, context.account).catch(unlessUnwritable)
+      await prepareData(data, context.account).catch(unlessUnwritable)
       const argv = typeof command === 'string' ? ['/bin/sh', '-c', command] : command
       return { ...context, command: [...confinement(instance, context.account), ...argv] }
     },

@@ -1,6 +1,6 @@
-import { readFile, rm } from 'node:fs/promises'
+import { readFile } from 'node:fs/promises'
 import * as z from 'zod'
-import { isAlive, type ProcessIdentity, writeDurably } from '../../../base/state/index.ts'
+import { isAlive, PLAIN_FILES, type ProcessIdentity, type SparedFiles } from '../../../base/state/index.ts'
 import { findByEnvironment } from './process-group.ts'
 import { RUN_VARIABLE } from './run-markers.ts'
 
@@ -26,24 +26,27 @@ export interface ProgramRecord {
   clear(): Promise<void>
   /** The program that an earlier daemon started and that still runs. */
   find(): Promise<{ readonly process: ProcessIdentity; readonly cwd: string; readonly run: string } | undefined>
+  /** The name of the recorded run, from whichever boot. */
+  name(): Promise<string | undefined>
   /** The last run that was started since the host booted, whether or not its first process still runs. */
   last(): Promise<{ readonly process: ProcessIdentity | null; readonly run: string } | undefined>
 }
 
-export function createProgramRecord(path: string): ProgramRecord {
+export function createProgramRecord(path: string, files: SparedFiles = PLAIN_FILES): ProgramRecord {
   const write = async (entry: Omit<Entry, 'boot'>): Promise<void> =>
-    writeDurably(path, `${JSON.stringify({ boot: await bootId(), ...entry })}\n`)
+    files.write(path, `${JSON.stringify({ boot: await bootId(), ...entry })}\n`)
 
   const last = async (): Promise<Entry | undefined> => {
-    const entry = await read(path)
+    const entry = await read(path, files)
     return entry?.boot === (await bootId()) ? entry : undefined
   }
 
   return {
     last,
+    name: async () => (await read(path, files))?.run,
     begin: (run, cwd) => write({ run, cwd, process: null }),
     complete: (run, cwd, process) => write({ run, cwd, process }),
-    clear: () => rm(path, { force: true }),
+    clear: () => files.remove(path),
     async find() {
       const entry = await last()
       if (entry === undefined) return undefined
@@ -54,10 +57,10 @@ export function createProgramRecord(path: string): ProgramRecord {
   }
 }
 
-/** A record that is missing or damaged names no process, and so none is adopted. */
-async function read(path: string): Promise<Entry | undefined> {
+/** A record that is missing or damaged names no process. */
+async function read(path: string, files: SparedFiles): Promise<Entry | undefined> {
   try {
-    return schema.parse(JSON.parse(await readFile(path, 'utf8')))
+    return schema.parse(JSON.parse(String(await files.read(path))))
   } catch {
     return undefined
   }

@@ -1,12 +1,13 @@
 import { type ChildProcess, spawn } from 'node:child_process'
-import { randomUUID } from 'node:crypto'
+import { openSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { millis, type Random } from '../../../../protocol/index.ts'
 import type { Shell } from '../../../base/command.ts'
+import { isOutOfDescriptors } from '../../../base/descriptors.ts'
 import { environmentWith } from '../../../base/environment.ts'
 import type { Redact } from '../../../base/redaction.ts'
-import { isAlive, type ProcessIdentity } from '../../../base/state/index.ts'
+import { diskError, isAlive, isUnwritable, type ProcessIdentity, type SparedFiles } from '../../../base/state/index.ts'
 import { pause } from '../../../base/time-limit.ts'
 import { createWakeTimer } from '../../../base/wake-timer.ts'
 import type { ProgramState } from '../driver.ts'
@@ -17,6 +18,7 @@ import { createProgramRecord } from './program-record.ts'
 import { RUN_VARIABLE, withDescriptors } from './run-markers.ts'
 import { RunProcesses } from './run-processes.ts'
 import { createSupervisor, type SupervisorEffect, type SupervisorInput } from './supervisor.ts'
+import { findUnrecordedRun, newRunName } from './unrecorded-run.ts'
 
 /** How often an adopted process is polled. It is not our child, so it sends no exit event. */
 const ADOPTED_POLL_MS = 250
@@ -69,6 +71,7 @@ interface Live {
  */
 export function createProgram(init: {
   readonly directory: string
+  readonly files?: SparedFiles | undefined
   readonly random: Random
   readonly now: () => number
   readonly log: Logger
@@ -76,7 +79,7 @@ export function createProgram(init: {
 }): Program {
   const { directory, log, now } = init
   const machine = createSupervisor(init.random)
-  const record = createProgramRecord(join(directory, 'program.json'))
+  const record = createProgramRecord(join(directory, 'program.json'), init.files)
   const logFile = join(directory, LOG_FILE)
   const output = createProgramLog(logFile, log)
   const life = new AbortController()
@@ -85,6 +88,8 @@ export function createProgram(init: {
   let spec: ProgramSpec | undefined
   let live: Live | undefined
   const timer = createWakeTimer(now, () => input({ type: 'wake' }))
+  /** Set while the current run is not on disk. */
+  let recordAgain: (() => Promise<void>) | undefined
   let scanTimer: NodeJS.Timeout | undefined
   let lastGrace = DEFAULT_STOP_TIMEOUT_MS
   /** Set while the processes that a crashed run left behind are being stopped. */
@@ -143,24 +148,39 @@ export function createProgram(init: {
       recheck()
     })
 
+  /** A full disk must not keep the program down. */
+  const recorded = (work: Promise<void>): Promise<boolean> =>
+    work.then(
+      () => true,
+      error => {
+        log.error({ err: error }, "failed to record the program's pid; a restarted fleetd has to search for it")
+        return false
+      },
+    )
+  const recordRun = async (name: string, cwd: string, process: ProcessIdentity): Promise<void> => {
+    const isRecorded = await recorded(record.complete(name, cwd, process))
+    recordAgain = isRecorded ? undefined : () => recordRun(name, cwd, process)
+  }
+
+  const openOutput = (uid: number | undefined): Promise<number> =>
+    output.open(uid).catch(error => {
+      if (!isUnwritable(diskError(error, logFile))) throw error
+      log.error({ err: error }, `cannot open ${logFile}; the program's output is discarded until it restarts`)
+      return openSync('/dev/null', 'w')
+    })
+
   const launch = async (run: number, { invocation, cwd }: ProgramSpec): Promise<void> => {
     // Keep the previous run's record until all its processes are gone.
     await sweep?.done
     if (life.signal.aborted) return
     if (machine.view().state === 'stopping') return input({ type: 'ended', run, why: 'it was stopped' })
-    const name = randomUUID()
-    // A full disk must not keep the program down, so start it anyway. Without a record, the next daemon cannot adopt
-    // it.
-    const recorded = (work: Promise<void>): Promise<void> =>
-      work.catch(error =>
-        log.error({ err: error }, "failed to record the program's pid; a restarted fleetd cannot adopt it"),
-      )
+    const name = newRunName(directory)
     await recorded(record.begin(name, cwd))
     let child: ChildProcess
     try {
       const { command, env, isolated, account } = await invocation()
       const [file, ...args] = command
-      child = withDescriptors({ name, directory, log: await output.open(account?.uid) }, stdio =>
+      child = withDescriptors({ name, directory, log: await openOutput(account?.uid) }, stdio =>
         spawn(file!, args, {
           cwd,
           env: environmentWith({ ...env, [RUN_VARIABLE]: name }, isolated),
@@ -182,7 +202,7 @@ export function createProgram(init: {
     // Even if the child has exited, it is not reaped before the event loop turns, so /proc still has it.
     const process = { pid: child.pid, startTime: processInfo(child.pid)?.startTime ?? '' }
     const { processes } = track(run, name, process)
-    await recorded(record.complete(name, cwd, process))
+    await recordRun(name, cwd, process)
     input({ type: 'spawned', run })
     void ended.then(async why => {
       const isUnasked = why === 'exit 0' && machine.view().state === 'running'
@@ -207,7 +227,13 @@ export function createProgram(init: {
   }
 
   const terminate = async (run: number): Promise<void> => {
-    await live?.processes.end(life.signal)
+    const end = async (): Promise<void> =>
+      live?.processes.end(life.signal).catch(async error => {
+        if (!isOutOfDescriptors(error)) throw error
+        await pause(ADOPTED_POLL_MS, life.signal)
+        return end()
+      })
+    await end()
     input({ type: 'gone', run })
   }
 
@@ -251,9 +277,17 @@ export function createProgram(init: {
     return undefined
   }
 
+  const findRunning = async (grace: number): ReturnType<typeof record.find> => {
+    const known = await recover(grace)
+    if (known !== undefined) return known
+    const found = await findUnrecordedRun(directory, await record.name())
+    if (found !== undefined) await recordRun(found.run, found.cwd, found.process)
+    return found
+  }
+
   const program: Program = {
     async adoptOrStart(next, grace) {
-      const found = await recover(grace)
+      const found = await findRunning(grace)
       if (found === undefined) return program.start(next)
       if (found.cwd !== next.cwd) {
         await program.endLeftover(grace)
@@ -265,7 +299,7 @@ export function createProgram(init: {
       adopt(found)
     },
     async endLeftover(grace) {
-      const found = await recover(grace)
+      const found = await findRunning(grace)
       if (found === undefined) return
       adopt(found)
       await program.stop(grace)
@@ -285,6 +319,7 @@ export function createProgram(init: {
       timer.cancel()
       for (const each of [hurry, scanTimer]) clearTimeout(each)
       live = undefined
+      recordAgain = undefined
       await Promise.all([output.unwatch(), life.signal.aborted ? undefined : record.clear()])
     },
     async release() {
@@ -294,6 +329,7 @@ export function createProgram(init: {
       timer.cancel()
       clearTimeout(scanTimer)
       await Promise.all([...tasks, output.unwatch()])
+      await recordAgain?.()
       for (const recheck of [...waiting]) recheck()
     },
     output: (bytes, redact) => output.tail(bytes, redact),

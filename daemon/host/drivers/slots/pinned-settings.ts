@@ -1,7 +1,6 @@
-import { readFile } from 'node:fs/promises'
 import type { Digest } from '../../../../protocol/index.ts'
 import { createSerialQueue } from '../../../base/serial-queue.ts'
-import { writeDurably } from '../../../base/state/index.ts'
+import { PLAIN_FILES, type SparedFiles } from '../../../base/state/index.ts'
 import { DEFAULT_RUN, type Workload } from '../workload.ts'
 
 /** The file's name in the directory of a layer. */
@@ -27,14 +26,14 @@ export interface PinnedSettings {
   retain(images: readonly Digest[]): Promise<[Digest, Pin][]>
 }
 
-export function createPinnedSettings(file: string): PinnedSettings {
+export function createPinnedSettings(file: string, files: SparedFiles = PLAIN_FILES): PinnedSettings {
   const inTurn = createSerialQueue()
   let pins = new Map<Digest, Pin>()
   const save = (): Promise<void> =>
-    inTurn(() => writeDurably(file, `${JSON.stringify(Object.fromEntries(pins), null, 2)}\n`))
+    inTurn(() => files.write(file, `${JSON.stringify(Object.fromEntries(pins), null, 2)}\n`))
   return {
     async load() {
-      pins = await readPins(file)
+      pins = await readPins(file, files)
     },
     get: image => pins.get(image),
     set(image, pin) {
@@ -51,9 +50,10 @@ export function createPinnedSettings(file: string): PinnedSettings {
 }
 
 /** A missing or damaged file pins nothing. The settings then come from the configuration or the manifest again. */
-export async function readPins(file: string): Promise<Map<Digest, Pin>> {
+export async function readPins(file: string, files: SparedFiles = PLAIN_FILES): Promise<Map<Digest, Pin>> {
+  const text = (await files.read(file).catch(() => undefined))?.toString() ?? '{}'
   try {
-    const stored = Object.entries(JSON.parse(await readFile(file, 'utf8')) as Record<string, Pin>)
+    const stored = Object.entries(JSON.parse(text) as Record<string, Pin>)
     return new Map(
       stored.map(([image, pin]) => [
         image as Digest,
@@ -61,6 +61,7 @@ export async function readPins(file: string): Promise<Map<Digest, Pin>> {
       ]),
     )
   } catch {
+    await files.discard(file).catch(() => undefined)
     return new Map()
   }
 }

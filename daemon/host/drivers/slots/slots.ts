@@ -1,11 +1,11 @@
 import { randomUUID } from 'node:crypto'
-import { chmod, lstat, mkdir, readdir, readFile, rename, rm } from 'node:fs/promises'
+import { chmod, lstat, mkdir, readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import * as z from 'zod'
 import { type Digest, FleetError, LIMITS, type Millis, parseDigest } from '../../../../protocol/index.ts'
 import { type SlotMark, slotMarkSchema } from '../../../../rollout/index.ts'
 import { createSerialQueue } from '../../../base/serial-queue.ts'
-import { syncDirectory, writeDurably } from '../../../base/state/index.ts'
+import { PLAIN_FILES, type SparedFiles, syncDirectory } from '../../../base/state/index.ts'
 import type { SlotInfo } from '../driver.ts'
 import { seal, unseal } from './seal.ts'
 
@@ -70,7 +70,7 @@ export interface Slots {
 }
 
 /** `keep`: how many slots stay besides the current one. */
-export function createSlots(directory: string, keep: () => number): Slots {
+export function createSlots(directory: string, keep: () => number, files: SparedFiles = PLAIN_FILES): Slots {
   const names = (): string[] =>
     Array.from({ length: Math.min(keep() + 1, LIMITS.slots) }, (_, index) => String.fromCharCode(97 + index))
   const file = join(directory, 'slots.json')
@@ -85,7 +85,7 @@ export function createSlots(directory: string, keep: () => number): Slots {
     inTurn(async () => {
       const next = change(state)
       if (next === state) return
-      await writeDurably(file, `${JSON.stringify(next, null, 2)}\n`)
+      await files.write(file, `${JSON.stringify(next, null, 2)}\n`)
       state = next
     })
 
@@ -146,7 +146,7 @@ export function createSlots(directory: string, keep: () => number): Slots {
 
     async load() {
       await mkdir(root, { recursive: true, mode: 0o755 })
-      const read = await readState(file, root)
+      const read = await readState(file, root, files)
       const missing: string[] = []
       for (const slot of Object.keys(read.slots)) {
         const info = await lstat(path(slot)).catch(() => undefined)
@@ -255,18 +255,17 @@ function without(state: SlotState, slot: string): SlotState {
   }
 }
 
-async function readState(file: string, root: string): Promise<SlotState> {
-  const text = await readFile(file, 'utf8').catch((error: NodeJS.ErrnoException) => {
-    if (error.code === 'ENOENT') return undefined
-    throw error
-  })
-  if (text === undefined) return { slots: {}, current: null, previous: null }
+async function readState(file: string, root: string, files: SparedFiles): Promise<SlotState> {
+  const empty = { slots: {}, current: null, previous: null }
+  const text = (await files.read(file))?.toString()
+  if (text === undefined) return empty
   try {
     const state = stateSchema.parse(JSON.parse(text))
     if ([state.current, state.previous].every(slot => slot === null || state.slots[slot] !== undefined)) return state
   } catch {
     // Reported below.
   }
+  if (await files.discard(file)) return empty
   throw new FleetError(
     'corrupt',
     `${file} is damaged; check in ${root} what was running, then remove the file to start with empty slots`,

@@ -270,7 +270,7 @@ describe('a directory of a newer version', () => {
     const before = everyFile()
     await expect(openDataDir(path)).rejects.toMatchObject({
       code: 'refused',
-      message: `${path} was written by a newer fleetd (format 2; this build understands up to 1); run the newer fleetd, or use another --data-dir`,
+      message: `${path} was written by a newer fleetd (format 2; this build understands up to 1); run the newer fleetd, or use another --data-dir; if none has ever run here, delete ${path}/format`,
     })
     expect(everyFile()).toEqual(before)
   })
@@ -293,19 +293,17 @@ describe('what is damaged or missing', () => {
       await dir.intent.save('app', bytes('intent'))
     })
   const stores: [string, (dir: DataDir) => Promise<unknown>, RegExp][] = [
-    ['state/fleet', dir => dir.fleet.load(), /empty the whole data directory and join it again/],
-    ['state/revocations', dir => dir.revocations.load(), /empty the whole data directory/],
-    ['state/peers', dir => dir.peers.load(), /delete it: the node finds its peers again/],
-    [`state/documents/${'d'.repeat(64)}`, dir => dir.documents.load(), /delete it: other members/],
-    ['state/ledger/web', dir => dir.ledger.load('web'), /empty the whole data directory/],
-    ['state/intent/app', dir => dir.intent.load('app'), /check what layer app runs, then delete it/],
+    ['state/fleet', dir => dir.fleet.load(), /delete it, start fleetd and join again with a new invite/],
+    ['state/ledger/web', dir => dir.ledger.load('web'), /is damaged/],
   ]
 
   it.each(stores)('%s: one flipped bit or a lost end is named, with what can be done', async (name, load, way) => {
     await fill()
+    const loseSpares = (): void => rmSync(join(path, 'spare'), { recursive: true })
     const good = readFileSync(join(path, name))
     for (let at = 0; at < good.length; at++) {
       flip(name, at)
+      loseSpares()
       await visit(async dir => {
         await expect(load(dir)).rejects.toMatchObject({ code: 'corrupt', detail: { file: join(path, name) } })
         await expect(load(dir)).rejects.toThrow(way)
@@ -315,6 +313,7 @@ describe('what is damaged or missing', () => {
     }
     for (const length of [0, 10, 72, good.length - 1]) {
       writeFileSync(join(path, name), good.subarray(0, length))
+      loseSpares()
       await visit(async dir => void (await expect(load(dir)).rejects.toMatchObject({ code: 'corrupt' })))
     }
     writeFileSync(join(path, name), good)
@@ -330,16 +329,12 @@ describe('what is damaged or missing', () => {
     })
   })
 
-  it.each([
-    ['node.key', 'is missing'],
-    ['state/epoch', 'is missing'],
-    ['format', 'is missing from a data directory that has been in use'],
-  ])('does not start afresh without %s', async (name, message) => {
+  it('does not make a new key for a directory that has lost its own', async () => {
     await fill()
-    renameSync(join(path, name), join(base, 'aside'))
+    renameSync(join(path, 'node.key'), join(base, 'aside'))
     await expect(openDataDir(path)).rejects.toMatchObject({ code: 'corrupt' })
-    await expect(openDataDir(path)).rejects.toThrow(`${join(path, name)} ${message}`)
-    renameSync(join(base, 'aside'), join(path, name))
+    await expect(openDataDir(path)).rejects.toThrow(`${join(path, 'node.key')} is missing`)
+    renameSync(join(base, 'aside'), join(path, 'node.key'))
     await visit(async dir => expect(dir.epoch).toBe(2))
   })
 
@@ -348,7 +343,7 @@ describe('what is damaged or missing', () => {
     const key = readFileSync(join(path, 'node.key'))
     rmSync(join(path, 'format'))
     rmSync(join(path, 'state/epoch'))
-    await expect(openDataDir(path)).rejects.toMatchObject({ code: 'corrupt' })
+    await visit(async dir => expect(dir.epoch).toBe(2))
     expect(readFileSync(join(path, 'node.key'))).toEqual(key)
   })
 
@@ -360,17 +355,18 @@ describe('what is damaged or missing', () => {
     await expect(openDataDir(path)).rejects.toThrow(/node\.key is damaged \(31 bytes instead of 32\)/)
   })
 
-  it.each(['', 'x', '0\n', '1.5', '-1\n', '1 2', '99999999999'])('does not guess at a format of %j', async format => {
+  it.each(['', 'x', '0\n', '1.5', '-1\n', '1 2', '99999999999'])('rewrites a format of %j', async format => {
     await fill()
     writeFileSync(join(path, 'format'), format)
-    await expect(openDataDir(path)).rejects.toMatchObject({ code: 'corrupt' })
+    await visit(async dir => expect(await dir.damage.list()).toMatchObject([{ file: 'format', problem: 'damaged' }]))
+    expect(readFileSync(join(path, 'format'), 'utf8')).toBe('1\n')
   })
 
   it('lets the directory go again after each refusal', async () => {
     await fill()
-    flip('state/epoch', -1)
-    await expect(openDataDir(path)).rejects.toThrow(/state\/epoch is damaged/)
-    flip('state/epoch', -1)
+    flip('node.key', -1)
+    await expect(openDataDir(path)).rejects.toThrow(/node\.key does not match/)
+    flip('node.key', -1)
     await visit()
   })
 

@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import fc from 'fast-check'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { createDamageLog } from '../../../../daemon/base/state/damage.ts'
 import { readBatches, sealBatch } from '../../../../daemon/cluster/events/batches.ts'
 import { type Journal, openJournal } from '../../../../daemon/cluster/events/journal.ts'
 import {
@@ -213,4 +214,23 @@ test('batches are read as they were written, and a bent one is never taken for w
       },
     ),
   )
+})
+
+test.each([
+  ['an old segment costs only its events', '00000001', [3, 4], false],
+  ['the newest segment resets the journal', '00000002', [], true],
+])('damage in %s', async (_, name, cursors, wasReset) => {
+  const first = await open()
+  for (const cursor of [1, 2]) await first.append([delivered(cursor)], SYNC)
+  await first.roll(restore(self, NO_EVENTS, [delivered(1), delivered(2)]), 1)
+  for (const cursor of [3, 4]) await first.append([delivered(cursor)], SYNC)
+  await first.close()
+  const content = await readFile(join(folder, name))
+  content[10]! ^= 1
+  await writeFile(join(folder, name), content)
+  const damage = createDamageLog(dir, undefined)
+  const second = await openJournal(folder, home.id, self, damage)
+  await second.close()
+  expect([cursorsOf(second), second.wasReset]).toEqual([cursors, wasReset])
+  expect((await damage.list()).map(({ file }) => file)).toContain(`events/${name}`)
 })

@@ -133,6 +133,14 @@ describe('a daemon that was killed', () => {
     expect(runningIn(place.directory)).toEqual([Number(pid)])
   })
 
+  it('has its program found even when the disk took no record of it', async () => {
+    const [, pid] = await runAndKill('run', /pid (\d+)/)
+    await writeFile(join(place.directory, 'program.json'), '')
+    const driver = await open()
+    expect(driver.state().pid).toBe(Number(pid))
+    expect(runningIn(place.directory)).toEqual([Number(pid)])
+  })
+
   it('has its program ended when nothing is current any more', async () => {
     await runAndKill('run', /pid (\d+)/)
     await writeFile(join(place.directory, 'slots.json'), '{"slots":{},"current":null,"previous":null}')

@@ -1,0 +1,26 @@
+import type { DamagedFile } from '../../protocol/api/index.ts'
+import { type Check, names } from './types.ts'
+
+const shellQuoted = (text: string): string => (/^[\w/.-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)
+
+/** Files of the data directory that the daemon found damaged or missing. One finding for each consequence. */
+export const DAMAGE: Check = {
+  name: 'damage',
+  inspect({ info, checkup: { damagedFiles = [], disk } }) {
+    const byConsequence = new Map<string, DamagedFile[]>()
+    for (const found of damagedFiles)
+      byConsequence.set(found.consequence, [...(byConsequence.get(found.consequence) ?? []), found])
+    return [...byConsequence].map(([consequence, files]) => {
+      const listed = names(files.map(({ file, problem }) => `${file} (${problem})`))
+      const last = new Date(Math.max(...files.map(({ at }) => at))).toISOString()
+      return {
+        severity: 'warning',
+        what: `fleetd found ${listed} at ${last}${files.length > 1 ? '; for each,' : ':'} ${consequence}`,
+        mend: 'Check the disk (dmesg, smartctl). Deleting the files that were set aside clears this warning.',
+        on: info.name,
+        run: `rm -r ${shellQuoted(`${disk.path}/damaged`)}`,
+      }
+    })
+  },
+  good: () => 'no damaged or missing file was found in the data directory',
+}

@@ -1,0 +1,36 @@
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { Server, Socket } from 'node:net'
+
+/**
+ * Keeps an HTTP server at `limit` connections by closing an old one for each new one, so that a client that leaks
+ * connections cannot lock out the others. The oldest idle one goes first, then the oldest that only reads, such as a
+ * stream. With `sparesBusy` a connection with a request in progress is never closed: strangers can connect.
+ */
+export function evictBeyond(server: Server, limit: number, { sparesBusy }: { readonly sparesBusy: boolean }): void {
+  /** Oldest first, with the requests in progress. */
+  const open = new Map<Socket, Set<IncomingMessage>>()
+  // A request over TLS names a wrapper of the accepted socket, with the same peer address.
+  const peerOf = (socket: Socket): string => `${socket.remoteAddress} ${socket.remotePort}`
+  const requestsOf = (socket: Socket): Set<IncomingMessage> | undefined =>
+    open.get(socket) ?? [...open].find(([each]) => peerOf(each) === peerOf(socket))?.[1]
+
+  function victimFor(newcomer: Socket): Socket {
+    const all = [...open]
+    const idle = all.find(([, requests]) => requests.size === 0)
+    if (idle !== undefined || sparesBusy) return idle?.[0] ?? newcomer
+    return (all.find(([, requests]) => [...requests].every(({ method }) => method === 'GET')) ?? all[0]!)[0]
+  }
+
+  server.on('connection', (socket: Socket) => {
+    const victim = open.size < limit ? undefined : victimFor(socket)
+    open.set(socket, new Set())
+    socket.once('close', () => open.delete(socket))
+    if (victim === undefined) return
+    open.delete(victim)
+    victim.destroy()
+  })
+  server.on('request', (request: IncomingMessage, response: ServerResponse) => {
+    const requests = requestsOf(request.socket)?.add(request)
+    response.once('close', () => requests?.delete(request))
+  })
+}

@@ -1,0 +1,110 @@
+// On a full or read-only disk the daemon cannot count its start, so it may not speak to its fleet. It still runs the
+// programs of its slots, and hands them to the real daemon once the disk takes writes.
+import { randomInt } from 'node:crypto'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Logger } from 'pino'
+import { decode, type FleetError, LIMITS, millis, nodeIdOf, seededRandom } from '../../protocol/index.ts'
+import { type DataDir, type DataDirView, isUnwritable, LAYERS, openDataDir, viewDataDir } from '../base/state/index.ts'
+import { timeLimit } from '../base/time-limit.ts'
+import { createMemberDirectory } from '../cluster/members/directory.ts'
+import { createTrust } from '../cluster/trust/trust.ts'
+import type { Config } from '../config/index.ts'
+import { createLiveConfig } from '../config/live-config.ts'
+import { createDriver, type Driver, type LayerConfig, type ProgramHost } from '../host/drivers/index.ts'
+import { openStoredSecrets } from '../host/secrets/stored.ts'
+import { createProgramHost } from '../rollout/apps/index.ts'
+import { storedReleaseLayers } from '../rollout/apps/release-layers.ts'
+import { openBootRecord } from '../rollout/index.ts'
+import { notifyReady } from './sd-notify.ts'
+
+const RETRY_MS = 2_000
+const REMINDER_MS = 10 * 60_000
+const UNDRAIN_TIMEOUT_MS = 60_000
+/** The drivers that start a program. */
+const STARTING: readonly LayerConfig['driver'][] = ['process', 'container', 'service']
+
+/** Runs this host's programs until the data directory opens. Throws `cause` if the directory was never used. */
+export async function standBy(config: Config, cause: FleetError, log: Logger): Promise<DataDir> {
+  const view = await viewDataDir(config.dataDir).catch(() => Promise.reject(cause))
+  const remind = (): void =>
+    log.error({ event: 'standby' }, `${cause.message}. Until then fleetd only runs the installed programs`)
+  remind()
+  const reminder = setInterval(remind, REMINDER_MS)
+  const drivers = await startDrivers(config, view, log)
+  const drained = new Set((await shouldUndrain(view, log)) ? drivers : [])
+  // The service does what it can, and systemd would otherwise restart it.
+  void notifyReady(log)
+  try {
+    for (;;) {
+      await sleep(RETRY_MS)
+      const dataDir = await openDataDir(config.dataDir, log).catch(error => {
+        if (!isUnwritable(error)) throw error
+      })
+      if (dataDir !== undefined) return dataDir
+      await undrainHealthy(drained, log)
+    }
+  } finally {
+    clearInterval(reminder)
+    await Promise.allSettled(drivers.map(driver => driver.stop({ leaveRunning: true })))
+  }
+}
+
+async function startDrivers(config: Config, view: DataDirView, log: Logger): Promise<Driver[]> {
+  const root = join(view.path, LAYERS)
+  const released = (config.releases ?? view.acceptsReleases) ? await storedReleaseLayers(root) : []
+  const host = await programHostOf(config, view, log)
+  const common = { host, node: nodeIdOf(view.key.publicKey), random: seededRandom(randomInt(2 ** 31)) }
+  const drivers: Driver[] = []
+  for (const layer of new Set([...Object.keys(config.layers), ...released])) {
+    const configured = config.layers[layer]
+    if (configured !== undefined && !STARTING.includes(configured.driver)) continue
+    const driver = createDriver(configured, {
+      ...common,
+      layer,
+      directory: join(root, layer),
+      log: log.child({ layer }),
+    })
+    await driver.start().then(
+      () => drivers.push(driver),
+      error => log.error({ err: error, layer }, `cannot start layer ${layer}`),
+    )
+  }
+  return drivers
+}
+
+async function programHostOf(config: Config, view: DataDirView, log: Logger): Promise<ProgramHost> {
+  const refuse = (): Promise<void> => Promise.reject(new Error('the data directory is not open'))
+  const trust = createTrust({
+    key: view.key,
+    store: { saveMembership: refuse, saveRevocations: refuse },
+    membership: await view.fleet.load(),
+    revocations: [],
+    now: () => millis(Date.now()),
+    known: () => false,
+    alone: () => true,
+    onChange: () => undefined,
+  })
+  const live = createLiveConfig(config, { store: view, trust, directory: createMemberDirectory(seededRandom(0)), log })
+  const secrets = await openStoredSecrets(view.path, trust.authority(), log)
+  return createProgramHost({ config, labels: live.expectedLabels, images: { get: () => undefined }, secrets })
+}
+
+/** Whether a shutdown drained the host, and neither an operator's drain nor a reboot lock keeps it out of service. */
+async function shouldUndrain(view: DataDirView, log: Logger): Promise<boolean> {
+  for (const name of ['drain', 'reboot']) {
+    const bytes = await view.readFile(name)
+    if (bytes !== undefined && decode(bytes, LIMITS.record) !== null) return false
+  }
+  return (await openBootRecord(view, log)).wasDrained
+}
+
+async function undrainHealthy(drained: Set<Driver>, log: Logger): Promise<void> {
+  for (const driver of drained) {
+    if (driver.health().health !== 'passing') continue
+    await driver.undrainHost({ isRestarted: true }, timeLimit(UNDRAIN_TIMEOUT_MS)).then(
+      () => drained.delete(driver),
+      error => log.warn({ err: error }, 'an undrain hook failed; retrying'),
+    )
+  }
+}

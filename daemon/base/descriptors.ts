@@ -1,0 +1,37 @@
+import { closeSync, openSync, readFileSync } from 'node:fs'
+
+/** Whether an error says that this process or the host has no file descriptor left. */
+export function isOutOfDescriptors(error: unknown): boolean {
+  const { code, message } = (error ?? {}) as Partial<NodeJS.ErrnoException>
+  // Some of Node's system errors, such as that of os.networkInterfaces, have the cause only in their message.
+  return /\bE[MN]FILE\b|too many open files|system error 2[34]\b/i.test(`${code} ${message}`)
+}
+
+/** How many descriptors this process may have open. Infinite if that is unknown. */
+function descriptorLimit(): number {
+  try {
+    return Number(/^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'latin1'))?.[1] ?? Infinity)
+  } catch {
+    return Infinity
+  }
+}
+
+/** Whether `count` more descriptors can be opened now. */
+export function hasFreeDescriptors(count: number): boolean {
+  const opened: number[] = []
+  try {
+    while (opened.length < count) opened.push(openSync('/dev/null', 'r'))
+    return true
+  } catch (error) {
+    return !isOutOfDescriptors(error)
+  } finally {
+    for (const descriptor of opened) closeSync(descriptor)
+  }
+}
+
+/** One server may use this share of the process's descriptors, so that all of them together leave enough. */
+const DESCRIPTOR_SHARE = 1 / 16
+const MIN_CONNECTIONS = 8
+
+export const connectionLimit = (wanted: number): number =>
+  Math.min(wanted, Math.max(MIN_CONNECTIONS, Math.floor(descriptorLimit() * DESCRIPTOR_SHARE)))

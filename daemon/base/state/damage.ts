@@ -1,0 +1,102 @@
+import { copyFile, lstat, mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises'
+import { join, relative } from 'node:path'
+import type { Logger } from 'pino'
+import { type DamagedFile, millis } from '../../../protocol/index.ts'
+import { consequenceOf } from './consequences.ts'
+
+export const DAMAGED = 'damaged'
+/** Bounds of `damaged/`. The oldest entries go first, and a file that is too large leaves only its name. */
+const KEPT = { entries: 128, bytes: 64 * 1024 * 1024, ms: 7 * 86_400_000 }
+const ENTRY = /^(\d{1,15})-(damaged|missing)-(restored|lost)-(.+)$/
+
+type Problem = DamagedFile['problem']
+
+/** Records the files that were found damaged or missing, in the log and in `damaged/`. Nothing here rejects. */
+export interface DamageLog {
+  /** Keeps a damaged file for inspection, and removes it from its place unless `leave` is set. */
+  setAside(path: string, options?: { readonly restored?: boolean; readonly leave?: boolean }): Promise<void>
+  /** Records a loss of which there is nothing to keep. */
+  note(path: string, problem: Problem, options?: { readonly restored?: boolean }): Promise<void>
+  /** Whether this run has lost the content of a file whose path in the data directory starts with `prefix`. */
+  hasLost(prefix: string): boolean
+  /** The recent findings, one for each file, until an operator deletes `damaged/`. */
+  list(): Promise<DamagedFile[]>
+}
+
+interface Entry {
+  readonly name: string
+  readonly at: number
+  readonly problem: Problem
+  readonly restored: boolean
+  readonly file: string
+}
+
+export function createDamageLog(root: string, log: Pick<Logger, 'error'> | undefined): DamageLog {
+  const folder = join(root, DAMAGED)
+  const lost = new Set<string>()
+  const logged = new Set<string>()
+  /** By file, the findings that the disk did not take. */
+  const unsaved = new Map<string, Entry>()
+
+  async function record(path: string, problem: Problem, restored: boolean, keep?: (to: string) => Promise<void>) {
+    const file = relative(root, path)
+    const at = Date.now()
+    const name = `${at}-${problem}-${restored ? 'restored' : 'lost'}-${file.replaceAll('/', '+')}`
+    if (!restored) lost.add(file)
+    if (!logged.has(file))
+      log?.error({ event: 'damage', file, problem }, `${path} was ${problem}: ${consequenceOf(file, restored)}`)
+    if (logged.add(file).size > KEPT.entries) logged.clear()
+    try {
+      await mkdir(folder, { recursive: true, mode: 0o700 })
+      await (keep ?? writeName)(join(folder, name)).catch(() => writeName(join(folder, name)))
+      await prune(folder, name)
+    } catch {
+      if (unsaved.size < KEPT.entries) unsaved.set(file, { name, at, problem, restored, file })
+    }
+  }
+
+  return {
+    async setAside(path, { restored = false, leave = false } = {}) {
+      await record(path, 'damaged', restored, async to => {
+        if ((await lstat(path)).size > KEPT.bytes) await writeName(to)
+        else await (leave ? copyFile : rename)(path, to)
+      })
+      if (!leave) await rm(path, { force: true, recursive: true }).catch(() => undefined)
+    },
+    note: (path, problem, { restored = false } = {}) => record(path, problem, restored),
+    hasLost: prefix => [...lost].some(file => file.startsWith(prefix)),
+    async list() {
+      const recent = [...(await entriesOf(folder)), ...unsaved.values()].filter(({ at }) => Date.now() - at < KEPT.ms)
+      return [...new Map(recent.map(entry => [entry.file, entry])).values()].map(({ file, at, problem, restored }) => ({
+        ...{ file, problem, restored },
+        at: millis(at),
+        consequence: consequenceOf(file, restored),
+      }))
+    },
+  }
+}
+
+const writeName = (path: string): Promise<void> => writeFile(path, '', { mode: 0o600 })
+
+/** Oldest first. */
+async function entriesOf(folder: string): Promise<Entry[]> {
+  const entries: Entry[] = []
+  for (const name of await readdir(folder).catch(() => [])) {
+    const [, at, problem, outcome, file] = ENTRY.exec(name) ?? []
+    if (file === undefined) continue
+    const restored = outcome === 'restored'
+    entries.push({ name, at: Number(at), problem: problem as Problem, restored, file: file.replaceAll('+', '/') })
+  }
+  return entries.sort((a, b) => a.at - b.at)
+}
+
+/** `newest` stays whatever its time says: the clock may have been set back. */
+async function prune(folder: string, newest: string): Promise<void> {
+  const others = (await entriesOf(folder)).filter(({ name }) => name !== newest).reverse()
+  let bytes = (await lstat(join(folder, newest))).size
+  for (const [index, { name, at }] of others.entries()) {
+    bytes += (await lstat(join(folder, name))).size
+    if (index + 1 >= KEPT.entries || bytes > KEPT.bytes || Date.now() - at >= KEPT.ms)
+      await rm(join(folder, name), { force: true, recursive: true })
+  }
+}

@@ -1,0 +1,125 @@
+import { existsSync } from 'node:fs'
+import { mkdir, readdir, rm, unlink, writeFile } from 'node:fs/promises'
+import { dirname, join, relative } from 'node:path'
+import { verified, withChecksum } from './checksum.ts'
+import type { DamageLog } from './damage.ts'
+import { diskError } from './disk-error.ts'
+import { readIfThere, syncDirectory, writeDurably } from './durable.ts'
+
+export const SPARE = 'spare'
+
+/** Small files that no peer can restore. Paths are absolute, and the caller serializes the calls for one path. */
+export interface SparedFiles {
+  /** Undefined if the file does not exist. */
+  read(path: string): Promise<Buffer | undefined>
+  /** Like `writeDurably`. */
+  write(path: string, content: string | Uint8Array): Promise<void>
+  remove(path: string): Promise<void>
+  /** Gives up a file whose content makes no sense. False if nobody would learn of that, and the file stays. */
+  discard(path: string): Promise<boolean>
+}
+
+/** Files without spare copies, for use outside an open data directory. */
+export const PLAIN_FILES: SparedFiles = {
+  read: readIfThere,
+  write: writeDurably,
+  remove: path => rm(path, { force: true }),
+  discard: async () => false,
+}
+
+/**
+ * Keeps a checksummed copy of each file in `spare/`. A copy is durably deleted before its file changes, so a copy that
+ * exists is never out of date, and a file that differs from it is damaged.
+ */
+export interface Spares extends SparedFiles {
+  /** Makes a copy of a file whose content is known to be right, if it has none. */
+  keep(path: string, content: Uint8Array): Promise<void>
+  /** Restores a file that differs from its copy. Returns the right content, or undefined if there is no copy. */
+  restore(path: string): Promise<Buffer | undefined>
+  /** Restores every file. `reportBadCopies`: the last daemon stopped cleanly, so no copy can be half written. */
+  restoreAll(reportBadCopies: boolean): Promise<void>
+  /** Whether the file has a copy with this content. */
+  matches(path: string, content: Uint8Array): Promise<boolean>
+  clear(): Promise<void>
+}
+
+export function createSpares(root: string, damage: DamageLog): Spares {
+  const folder = join(root, SPARE)
+  const nameOf = (path: string): string => relative(root, path).replaceAll('/', '+')
+  const copyOf = (path: string): string => join(folder, nameOf(path))
+
+  async function readCopy(path: string): Promise<Buffer | undefined> {
+    const content = await readIfThere(copyOf(path))
+    const bytes = content && verified(nameOf(path), content)
+    return bytes && Buffer.from(bytes)
+  }
+
+  /** Needs no sync and may fail: a copy that is absent or incomplete is made again at the next start. */
+  async function keep(path: string, content: Uint8Array): Promise<void> {
+    try {
+      await mkdir(folder, { recursive: true, mode: 0o700 })
+      await writeFile(copyOf(path), withChecksum(nameOf(path), content), { mode: 0o600, flag: 'wx' })
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'EEXIST') await unlink(copyOf(path)).catch(() => undefined)
+    }
+  }
+
+  async function dropCopy(path: string): Promise<void> {
+    try {
+      await unlink(copyOf(path))
+      await syncDirectory(folder)
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw diskError(error, copyOf(path))
+    }
+  }
+
+  async function restore(path: string): Promise<Buffer | undefined> {
+    const copy = await readCopy(path)
+    if (copy === undefined) return undefined
+    const content = await readIfThere(path)
+    if (content?.equals(copy) === true) return copy
+    if (content === undefined) await damage.note(path, 'missing', { restored: true })
+    else await damage.setAside(path, { restored: true, leave: true })
+    await writeDurably(path, copy)
+    return copy
+  }
+
+  return {
+    keep,
+    restore,
+    async read(path) {
+      const content = await readIfThere(path)
+      if (content !== undefined) await keep(path, content)
+      return content
+    },
+    async write(path, content) {
+      await dropCopy(path)
+      await writeDurably(path, content)
+      await keep(path, Buffer.from(content))
+    },
+    async remove(path) {
+      await dropCopy(path)
+      await rm(path, { force: true })
+    },
+    async discard(path) {
+      await dropCopy(path)
+      await damage.setAside(path)
+      return true
+    },
+    async restoreAll(reportBadCopies) {
+      for (const name of await readdir(folder).catch(() => [])) {
+        const path = join(root, name.replaceAll('+', '/'))
+        // A layer whose whole directory is gone is installed again.
+        const isWanted = existsSync(dirname(path))
+        if (isWanted && (await restore(path)) !== undefined) continue
+        if (isWanted && reportBadCopies) await damage.setAside(join(folder, name))
+        await rm(join(folder, name), { force: true, recursive: true })
+      }
+    },
+    matches: async (path, content) => (await readCopy(path))?.equals(content) === true,
+    async clear() {
+      await rm(folder, { force: true, recursive: true })
+      await syncDirectory(root)
+    },
+  }
+}

@@ -1,0 +1,35 @@
+// A program that was started on a full or read-only disk has no record. Its run is named after the layer's directory,
+// so that the next daemon can still find it.
+import { randomUUID } from 'node:crypto'
+import { readlink, realpath } from 'node:fs/promises'
+import { join } from 'node:path'
+import { sha256 } from '../../../../protocol/index.ts'
+import type { ProcessIdentity } from '../../../base/state/index.ts'
+import { listProcesses, processInfo, procFile } from './process-table.ts'
+import { RUN_VARIABLE } from './run-markers.ts'
+
+const prefixOf = (directory: string): string => `${sha256(Buffer.from(directory)).slice(0, 16)}-`
+
+export const newRunName = (directory: string): string => `${prefixOf(directory)}${randomUUID()}`
+
+/** The oldest session leader that works in a slot of the layer and whose environment names a run other than `recorded`. */
+export async function findUnrecordedRun(
+  directory: string,
+  recorded: string | undefined,
+): Promise<{ process: ProcessIdentity; cwd: string; run: string } | undefined> {
+  const slots = `${await realpath(directory).catch(() => directory)}/slots/`
+  const leaders = listProcesses()
+    .flatMap(pid => processInfo(pid) ?? [])
+    .filter(({ pid, session, hasEnded }) => session === pid && !hasEnded)
+    .sort((a, b) => Number(a.startTime) - Number(b.startTime))
+  for (const { pid, startTime } of leaders) {
+    const place = await readlink(`/proc/${pid}/cwd`).catch(() => '')
+    if (!place.startsWith(slots)) continue
+    const cwd = join(directory, 'slots', place.slice(slots.length).split('/')[0]!)
+    const variables = (await procFile(pid, 'environ')).split('\0')
+    const variable = variables.find(each => each.startsWith(`${RUN_VARIABLE}=${prefixOf(directory)}`))
+    if (variable !== undefined && variable !== `${RUN_VARIABLE}=${recorded}`)
+      return { process: { pid, startTime }, cwd, run: variable.slice(RUN_VARIABLE.length + 1) }
+  }
+  return undefined
+}

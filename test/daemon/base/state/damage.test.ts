@@ -1,0 +1,132 @@
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { type DataDir, openDataDir } from '../../../../daemon/base/state/index.ts'
+import { DAMAGES } from '../../../support/damage.ts'
+
+let path: string
+const bytes = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text))
+const at = (file: string): string => join(path, file)
+const found = async (dir: DataDir) =>
+  Object.fromEntries((await dir.damage.list()).map(each => [each.file, each.restored]))
+
+async function visit<T>(work: (dir: DataDir) => Promise<T> | T): Promise<T> {
+  const dir = await openDataDir(path)
+  try {
+    return await work(dir)
+  } finally {
+    await dir.close()
+  }
+}
+
+beforeEach(async () => {
+  path = mkdtempSync(join(tmpdir(), 'fleetd-damage-'))
+  await visit(async dir => {
+    for (const name of ['pins', 'time', 'intent/app', 'local/web']) await dir.writeDurably(name, bytes(name))
+    await dir.fleet.save({ chain: [bytes('policy')], certificate: bytes('certificate') })
+    await dir.ledger.save('web', bytes('promise'))
+    await dir.db.put('key', bytes('value'))
+    mkdirSync(at('layers/app'), { recursive: true })
+    await dir.spared.write(at('layers/app/slots.json'), '{"current":"a"}')
+  })
+})
+afterEach(() => {
+  vi.restoreAllMocks()
+  rmSync(path, { recursive: true, force: true })
+})
+
+describe.each(Object.entries(DAMAGES))('a file that was %s', (way, damage) => {
+  it('is restored from its spare copy, and reported', async () => {
+    const files = ['state/pins', 'state/fleet', 'state/intent/app', 'state/local/web', 'layers/app/slots.json']
+    const before = files.map(file => readFileSync(at(file)))
+    for (const file of [...files, 'state/epoch']) damage(at(file))
+    await visit(async dir => {
+      expect(files.map(file => readFileSync(at(file)))).toEqual(before)
+      expect(dir.epoch).toBe(2)
+      expect(await found(dir)).toEqual(Object.fromEntries([...files, 'state/epoch'].map(file => [file, true])))
+    })
+  })
+
+  it('reads as absent if it has no spare copy, and is still reported after a restart', async () => {
+    for (const file of ['state/time', 'state/pins', 'spare/state+pins']) damage(at(file))
+    await visit(async dir => {
+      for (const name of ['time', 'pins']) expect(await dir.readFile(name)).toBeUndefined()
+    })
+    expect(await visit(found)).toMatchObject({ 'state/time': false, 'state/pins': false })
+  })
+
+  it('never makes the epoch go back, even twice and with a clock in 1970', async () => {
+    vi.spyOn(Date, 'now').mockReturnValue(0)
+    let last = 1
+    for (let round = 0; round < 2; round++) {
+      for (const file of ['state/epoch', 'spare/state+epoch']) damage(at(file))
+      const epoch = await visit(dir => dir.epoch)
+      expect(epoch).toBeGreaterThan(last)
+      last = epoch
+    }
+  })
+
+  it('does not cost the key or the default for releases if it is a marker', async () => {
+    const key = readFileSync(at('node.key'))
+    for (const file of ['format', 'accepts-releases']) damage(at(file))
+    expect(await visit(dir => dir.acceptsReleases)).toBe(true)
+    expect(readFileSync(at('node.key'))).toEqual(key)
+    expect(Number(readFileSync(at('format'), 'utf8'))).toBe(1)
+  })
+
+  it("is never replaced by a copy if it is a voter's state", async () => {
+    damage(at('state/ledger/web'))
+    await visit(async dir => {
+      expect(await dir.ledger.load('web').catch(error => error.code)).toBe(way === 'deleted' ? undefined : 'corrupt')
+      expect(await found(dir)).toEqual({ 'state/ledger/web': false })
+    })
+  })
+
+  it.each(['CURRENT', 'MANIFEST', '.ldb', '.log'])('leaves a database that works if it is its %s', async kind => {
+    await visit(dir => dir.db.put('other', bytes('value')))
+    damage(at(`db/${readdirSync(at('db')).find(name => name.includes(kind))}`))
+    await visit(async dir => {
+      await dir.db.put('new', bytes('value'))
+      const names = (await dir.db.list('')).map(([name]) => name)
+      expect(names).toContain('new')
+      if (names.length < 3) expect(Object.keys(await found(dir)).join()).toContain('db')
+    })
+  })
+})
+
+it('does not bring back a file that was removed on purpose', async () => {
+  await visit(dir => dir.intent.save('app', null))
+  expect(await visit(dir => dir.intent.load('app'))).toBeUndefined()
+  expect(await visit(found)).toEqual({})
+})
+
+it('ignores the spare copies after a run of a fleetd that does not keep them', async () => {
+  cpSync(at('spare'), at('stale'), { recursive: true })
+  await visit(dir => dir.intent.save('app', null))
+  cpSync(at('stale'), at('spare'), { recursive: true })
+  expect(await visit(dir => dir.intent.load('app'))).toBeUndefined()
+})
+
+it('restores a file that is damaged while the daemon runs', () =>
+  visit(async dir => {
+    DAMAGES.emptied(at('state/pins'))
+    expect(await dir.readFile('pins')).toEqual(bytes('pins'))
+  }))
+
+it('keeps a bounded number of damaged files', () =>
+  visit(async dir => {
+    for (let count = 0; count < 135; count++) {
+      writeFileSync(at(`bad${count}`), 'bad')
+      await dir.damage.setAside(at(`bad${count}`))
+    }
+    expect(readdirSync(at('damaged'))).toHaveLength(128)
+    expect(existsSync(at('bad134'))).toBe(false)
+  }))
+
+it('does not let a voter forget that it voted when all its files are deleted', async () => {
+  await visit(dir => dir.writeDurably('voted', bytes('web')))
+  for (const file of ['state/voted', 'spare/state+voted', 'state/ledger/web']) rmSync(at(file))
+  await visit(() => undefined)
+  await visit(dir => expect(dir.ledger.load('web')).rejects.toMatchObject({ code: 'corrupt' }))
+})
