@@ -1,0 +1,25 @@
+import { sign as signAsToday } from '../../../protocol/statement.ts'
+import type { Vitals } from '../../../protocol/statements/member.ts'
+
+export * from '../../../protocol/statement.ts'
+
+function newerBody(domain: string, body: object): object {
+  if (domain === 'fleetd/record/1')
+    return { ...body, class: 'edge', rack: 'r7', services: [{ name: 'feed', port: 443, protocol: 'quic' }] }
+  if (domain !== 'fleetd/vitals/1') return { ...body, trace: 'newer' }
+  return {
+    ...body,
+    load: 0.5,
+    layers: (body as Vitals).layers.map(layer => ({
+      ...layer,
+      ...(layer.state === 'running' ? { state: 'serving', health: 'thriving' } : {}),
+    })),
+    promises: [{ name: 'backup', state: 'overdue', reason: '' }],
+  }
+}
+
+/** Replaces protocol/statement.ts in a daemon that adds fields and enum values to everything that it signs. */
+export const sign: typeof signAsToday = (kind, fleet, clock, body, keys) => ({
+  ...signAsToday(kind, fleet, clock, newerBody(kind.domain, body as object) as typeof body, keys),
+  body,
+})
