@@ -1,0 +1,11 @@
+import { generateKeyPair } from '@libp2p/crypto/keys'
+import { peerIdFromPrivateKey, peerIdFromString } from '@libp2p/peer-id'
+import { expect, test } from 'vitest'
+
+// In a file of its own, so that no other import has restricted the key decoder.
+test('the relay library, which is bundled with its own key decoder, refuses keys that are not Ed25519', async () => {
+  const other = peerIdFromPrivateKey(await generateKeyPair('secp256k1')).toString()
+  expect(peerIdFromString(other).type).toBe('secp256k1')
+  await import('../../../daemon/network/relay/library.ts')
+  expect(() => peerIdFromString(other)).toThrow()
+})
