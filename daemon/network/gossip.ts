@@ -5,6 +5,7 @@ import { createTopicScoreParams } from '@chainsafe/libp2p-gossipsub/score'
 import { type StreamHandler, StrictNoSign, TopicValidatorResult, type Topology } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import { FleetError, LIMITS, type NodeId } from '../../protocol/index.ts'
+import { DECODE_LIMITS } from './gossip-limits.ts'
 import { announceToNewSubscribers } from './latecomers.ts'
 import type { GossipVerdict, Topic } from './network.ts'
 import type { Libp2pNode, NodeComponents } from './node.ts'
@@ -96,15 +97,7 @@ export async function createGossip(
     runOnLimitedConnection: true,
     maxInboundDataLength: MAX_RPC_BYTES,
     maxOutboundBufferSize: MAX_OUTBOUND_BYTES,
-    decodeRpcLimits: {
-      maxSubscriptions: 16,
-      maxMessages: 1024,
-      maxIhaveMessageIDs: 5000,
-      maxIwantMessageIDs: 5000,
-      maxIdontwantMessageIDs: 512,
-      maxControlMessages: 64,
-      maxPeerInfos: 0,
-    },
+    decodeRpcLimits: DECODE_LIMITS,
     scoreParams: {
       topics: Object.fromEntries([...names.keys()].map(name => [name, TOPIC_SCORE])),
       // A whole fleet may sit behind one address.

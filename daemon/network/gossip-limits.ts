@@ -1,0 +1,57 @@
+import { RPC } from '@chainsafe/libp2p-gossipsub/message'
+
+/** What one gossipsub frame may hold in total. A frame that exceeds a limit is dropped. */
+export const DECODE_LIMITS = {
+  maxSubscriptions: 16,
+  maxMessages: 1024,
+  /** gossipsub announces up to 5,000 ids for each of our three topics in one frame. */
+  maxIhaveMessageIDs: 15_000,
+  maxIwantMessageIDs: 5000,
+  maxIdontwantMessageIDs: 512,
+  /** IHAVE, IWANT, IDONTWANT, GRAFT and PRUNE together. */
+  maxControlMessages: 64,
+  /** Peer exchange is off. */
+  maxPeerInfos: 0,
+} as const
+
+/*
+ * gossipsub 14.1.2 passes the last five limits to its decoder under a key that the decoder does not read (js-libp2p pull
+ * request 3520), and would apply them per list, not per frame. So the decoders of the control messages count here.
+ */
+
+type Limit = keyof typeof DECODE_LIMITS
+type Decode = (reader: unknown, length?: number, options?: object) => Record<string, unknown[]>
+
+/** What the frame being decoded may still hold. Decoding is synchronous, so one record serves all peers. */
+let remaining: Record<Limit, number> = { ...DECODE_LIMITS }
+
+function charge(limit: Limit, count: number): void {
+  remaining[limit] -= count
+  if (remaining[limit] < 0) throw new Error(`gossip frame exceeds ${limit} (${DECODE_LIMITS[limit]})`)
+}
+
+/** Counts each control message of one kind, and the items of its list if it has one. */
+function count(kind: { codec(): object }, list?: { readonly field: string; readonly limit: Limit }): void {
+  const codec = kind.codec() as { decode: Decode }
+  const { decode } = codec
+  codec.decode = (reader, length) => {
+    charge('maxControlMessages', 1)
+    if (list === undefined) return decode(reader, length)
+    const message = decode(reader, length, { limits: { [list.field]: remaining[list.limit] } })
+    charge(list.limit, message[list.field]!.length)
+    return message
+  }
+}
+
+count(RPC.ControlIHave, { field: 'messageIDs', limit: 'maxIhaveMessageIDs' })
+count(RPC.ControlIWant, { field: 'messageIDs', limit: 'maxIwantMessageIDs' })
+count(RPC.ControlIDontWant, { field: 'messageIDs', limit: 'maxIdontwantMessageIDs' })
+count(RPC.ControlPrune, { field: 'peers', limit: 'maxPeerInfos' })
+count(RPC.ControlGraft)
+
+const decodeFrame = RPC.decode
+const decodeWithinLimits: typeof decodeFrame = (bytes, options) => {
+  remaining = { ...DECODE_LIMITS }
+  return decodeFrame(bytes, options)
+}
+Object.assign(RPC, { decode: decodeWithinLimits })
