@@ -1,0 +1,51 @@
+/** What probe.mjs reports. Memory is read after a full garbage collection. */
+export interface Reading {
+  /** The most processor time in one turn of the event loop since the previous reading. */
+  readonly stallMs: number
+  /** The same for the daemon's scheduled garbage collections, which `stallMs` leaves out. */
+  readonly scheduledGcMs: number
+  /** The JavaScript heap and its buffers. */
+  readonly liveBytes: number
+  readonly rssBytes: number
+  readonly peakBytes: number
+  readonly descriptors: number
+}
+
+export interface Outcome {
+  readonly path: string
+  /** Malformed inputs sent between `start` and `end`. */
+  readonly inputs: number
+  /** Attempts that the daemon ended before they reached the stage under test. */
+  readonly missed: number
+  /** After the warm-up, which compiles the code and fills bounded caches. */
+  readonly start: Reading
+  readonly end: Reading
+  /** Errors that the daemon logged, and whether it failed to admit a member afterwards. */
+  readonly errors: readonly string[]
+}
+
+export const MB = 1024 * 1024
+const MAX_STALL_MS = 100
+/** Growth below these is noise: compiled code in the heap, and the allocator's free lists outside it. */
+const MAX_LIVE_GROWTH_BYTES = 2 * MB
+const MAX_RSS_GROWTH_BYTES = 20 * MB
+const MAX_DESCRIPTOR_GROWTH = 4
+const MAX_PEAK_BYTES = 256 * MB
+
+export const longestStallMs = ({ start, end }: Outcome): number => Math.max(start.stallMs, end.stallMs)
+
+/** Why a run failed; empty if it passed. */
+export function faultsOf(outcome: Outcome): string[] {
+  const { inputs, missed, start, end, errors } = outcome
+  const growth = (of: keyof Reading): number => end[of] - start[of]
+  const mb = (bytes: number): string => `${(bytes / MB).toFixed(1)} MB`
+  const checks: [boolean, string][] = [
+    [inputs <= missed, `only ${inputs} of ${inputs + missed} attempts reached the path`],
+    [longestStallMs(outcome) > MAX_STALL_MS, `stall of ${Math.round(longestStallMs(outcome))} ms`],
+    [growth('liveBytes') > MAX_LIVE_GROWTH_BYTES, `live memory grew by ${mb(growth('liveBytes'))}`],
+    [growth('rssBytes') > MAX_RSS_GROWTH_BYTES, `resident memory grew by ${mb(growth('rssBytes'))}`],
+    [growth('descriptors') > MAX_DESCRIPTOR_GROWTH, `${growth('descriptors')} descriptors stayed open`],
+    [end.peakBytes > MAX_PEAK_BYTES, `memory peaked at ${mb(end.peakBytes)}`],
+  ]
+  return [...checks.filter(([failed]) => failed).map(([, fault]) => fault), ...errors]
+}
