@@ -5,12 +5,12 @@ import { createHash } from 'node:crypto'
 import { type PeerDiscovery, start, stop } from '@libp2p/interface'
 import { mdns } from '@libp2p/mdns'
 import { multiaddr } from '@multiformats/multiaddr'
-import type { MulticastDNS } from 'multicast-dns'
+import multicastDns, { type MulticastDNS } from 'multicast-dns'
 import type { Logger } from 'pino'
 import { type Address, type NodeId, parseNodeId } from '../../protocol/index.ts'
 import { endpointOf, isLocalHost, parseAddress } from './address.ts'
 import { watchInterfaces } from './interfaces.ts'
-import { multicastOnAllInterfaces } from './multicast.ts'
+import { multicastOnAllInterfaces, pacedSocket } from './multicast.ts'
 import type { Libp2pNode } from './node.ts'
 import { silentLogger } from './silent-logger.ts'
 
@@ -109,8 +109,10 @@ export async function announce(init: Announcement): Promise<() => Promise<void>>
   Object.defineProperty(discovery, 'mdns', {
     get: () => socket,
     set(made: MulticastDNS | undefined) {
-      socket = made
-      if (made !== undefined) closeSockets = multicastOnAllInterfaces(made, limiter, lanOnly, log)
+      // The library's own socket decodes every packet as it arrives, so a paced one replaces it.
+      made?.destroy()
+      socket = made && multicastDns({ socket: pacedSocket('udp4') })
+      if (socket !== undefined) closeSockets = multicastOnAllInterfaces(socket, limiter, lanOnly, log)
     },
   })
   const startDiscovery = async (): Promise<void> => {

@@ -1,11 +1,33 @@
+import { createSocket, type Socket, type SocketType } from 'node:dgram'
 import multicastDns, { type MulticastDNS, type QueryOutgoingPacket, type ResponseOutgoingPacket } from 'multicast-dns'
 import type { Logger } from 'pino'
 import { isLocalHost } from './address.ts'
 import { type InterfaceAddress, interfaceAddresses } from './interfaces.ts'
+import { unadmittedTurn } from './unadmitted.ts'
 
 /** RFC 6762, section 3. */
 const PORT = 5353
 const GROUP = { IPv4: '224.0.0.251', IPv6: 'ff02::fb' } as const
+/** Packets that may wait on one socket to be decoded. More are dropped; the next query repairs the loss. */
+const MAX_WAITING_PACKETS = 64
+
+/** A UDP socket that delivers its packets within the time slice of unadmitted peers, since anyone can send them. */
+export function pacedSocket(type: SocketType, maxWaiting = MAX_WAITING_PACKETS): Socket {
+  const socket = createSocket({ type, reuseAddr: true })
+  const emit = socket.emit.bind(socket) as (event: string | symbol, ...values: unknown[]) => boolean
+  let waiting = 0
+  socket.emit = (event: string | symbol, ...values: unknown[]): boolean => {
+    if (event !== 'message') return emit(event, ...values)
+    if (waiting >= maxWaiting) return false
+    waiting++
+    void unadmittedTurn().then(() => {
+      waiting--
+      emit(event, ...values)
+    })
+    return true
+  }
+  return socket
+}
 
 /**
  * Sends the packets of `main` on every interface, over IPv4 and IPv6, and forwards IPv6 packets to it. Alone,
@@ -38,17 +60,16 @@ function open({ iface, family, address }: InterfaceAddress, main: MulticastDNS, 
     family === 'IPv4'
       ? { type: 'udp4' as const, interface: address, bind: GROUP.IPv4 }
       : { type: 'udp6' as const, interface: `::%${iface}`, bind: `${GROUP.IPv6}%${iface}` }
+  // The main socket already receives all IPv4 packets.
+  const udp = family === 'IPv4' ? pacedSocket('udp4', 0) : pacedSocket('udp6')
   // Bind to the group address, so that unicast packets still reach any other mDNS responder on this host.
-  const socket = multicastDns({ ...given, port: PORT, ip: GROUP[family] })
+  const socket = multicastDns({ ...given, socket: udp, port: PORT, ip: GROUP[family] })
   const failed = (error: unknown): void =>
     log.debug({ iface, family, reason: String(error) }, 'mDNS cannot be used on an interface')
   socket.on('error', failed)
   socket.on('warning', failed)
-  // The main socket already receives all IPv4 packets.
-  if (family === 'IPv6') {
-    socket.on('query', (packet, from) => main.emit('query', packet, from))
-    socket.on('response', (packet, from) => main.emit('response', packet, from))
-  }
+  socket.on('query', (packet, from) => main.emit('query', packet, from))
+  socket.on('response', (packet, from) => main.emit('response', packet, from))
   return socket
 }
 

@@ -13,6 +13,7 @@ import { sharedPort } from './bulk/port-multiplexer.ts'
 import { directNoise, rawSocketProtector } from './encryption.ts'
 import { guardedYamux } from './muxer.ts'
 import { silentLogger } from './silent-logger.ts'
+import { limitedEncrypter, limitedProtector } from './unadmitted.ts'
 
 export interface NodeOptions {
   readonly key: KeyPair
@@ -44,8 +45,8 @@ export async function createNode({ key, lanOnly }: NodeOptions, onTls: (socket: 
         return sharedPort(withConnectTimeout(tcp()(given)), onTls)
       },
     ],
-    connectionProtector: rawSocketProtector,
-    connectionEncrypters: [directNoise()],
+    connectionProtector: () => limitedProtector(rawSocketProtector()),
+    connectionEncrypters: [given => limitedEncrypter(directNoise()(given))],
     streamMuxers: [guardedYamux()],
     connectionMonitor: { enabled: false },
     connectionGater: {

@@ -15,6 +15,7 @@ import {
   RefusedError,
 } from './handshake.ts'
 import { guardOf, type MuxerGuard } from './muxer.ts'
+import { liftInputLimit } from './unadmitted.ts'
 
 /** A connection whose peer has been admitted. All other protocols run over one. */
 export interface Session extends PeerCredentials {
@@ -191,6 +192,7 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
     void over.incoming.next().catch(() => {}) // reads the end of the peer's side, which frees the stream
     // Check again, in case the peer was revoked during the exchange.
     assertAdmitted(entry, shown.certificate)
+    liftInputLimit(entry.connection)
     const guard = guardOf(stream)
     let heardAt = performance.now()
     guard?.admit(() => {

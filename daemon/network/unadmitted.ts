@@ -1,0 +1,126 @@
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import type { ConnectionEncrypter, ConnectionProtector, MultiaddrConnection } from '@libp2p/interface'
+import type { Uint8ArrayList } from 'uint8arraylist'
+
+/*
+ * Bounds what a peer can cost before admission. multistream-select and yamux buffer and answer whatever arrives without
+ * returning to the event loop, so their input is limited and paced here, below them.
+ */
+
+/** Bytes allowed up to the end of the Noise handshake, which needs about 300. */
+export const HANDSHAKE_BYTES = 4 * 1024
+/** Plaintext bytes allowed from there until admission, which needs one certificate of at most 4 KiB. */
+export const ADMISSION_BYTES = 16 * 1024
+/** The least that a piece is charged, so that empty Noise messages are not free. */
+const MIN_PIECE_BYTES = 8
+/** Bytes parsed at a time. The most expensive input takes a few milliseconds at this size. */
+const STEP_BYTES = 256
+/** Time in one turn of the event loop after which no more work for unadmitted peers starts. */
+const SLICE_MS = 10
+
+let sliceStartedAt: number | undefined
+
+/** Resolves when one step of work for an unadmitted peer may run. All such peers share one time slice per turn. */
+export async function unadmittedTurn(): Promise<void> {
+  do {
+    await nextTurn()
+    if (sliceStartedAt === undefined) {
+      sliceStartedAt = performance.now()
+      setImmediate(() => {
+        sliceStartedAt = undefined
+      })
+      return
+    }
+  } while (performance.now() - sliceStartedAt >= SLICE_MS)
+}
+
+type Piece = Uint8Array | Uint8ArrayList
+
+export interface Metered {
+  readonly source: AsyncIterableIterator<Piece>
+  /** Ends the limit and the pacing. */
+  lift(): void
+}
+
+/** Yields `input` in small paced steps. Calls `abort` and throws once it exceeds `maxBytes`. */
+export function metered(input: AsyncIterable<Piece>, maxBytes: number, abort: (reason: Error) => void): Metered {
+  const pieces = input[Symbol.asyncIterator]()
+  let lifted = false
+  let chargedBytes = 0
+  let rest: Uint8Array | undefined
+
+  const step = async (): Promise<IteratorResult<Piece>> => {
+    let bytes = rest
+    rest = undefined
+    if (bytes === undefined) {
+      const next = await pieces.next()
+      if (next.done === true) return next
+      bytes = next.value.subarray()
+      chargedBytes += Math.max(bytes.byteLength, MIN_PIECE_BYTES)
+    }
+    // Wait before judging: the previous piece may be the one that completes admission.
+    if (!lifted) await unadmittedTurn()
+    if (lifted) return { value: bytes }
+    if (chargedBytes > maxBytes) {
+      const error = new Error(`the peer sent more than ${maxBytes} bytes before admission`)
+      abort(error)
+      throw error
+    }
+    if (bytes.byteLength > STEP_BYTES) rest = bytes.subarray(STEP_BYTES)
+    return { value: bytes.subarray(0, STEP_BYTES) }
+  }
+  // Not a generator, which would add promises to every read of an admitted connection.
+  const source: Metered['source'] = {
+    [Symbol.asyncIterator]: () => source,
+    next: () => (lifted && rest === undefined ? pieces.next() : step()),
+  }
+  return {
+    source,
+    lift() {
+      lifted = true
+    },
+  }
+}
+
+/** libp2p copies and wraps a connection as it upgrades it. Only the timeline is shared by all, so it holds the meter. */
+const METER = Symbol('meter')
+interface WithTimeline {
+  readonly timeline: object
+}
+
+/** Lifts the limit on a connection's input. */
+export function liftInputLimit({ timeline }: WithTimeline): void {
+  ;(timeline as { [METER]?: Metered })[METER]?.lift()
+}
+
+function limitInput(connection: MultiaddrConnection, maxBytes: number): void {
+  liftInputLimit(connection)
+  const meter = metered(connection.source, maxBytes, reason => connection.abort(reason))
+  Object.assign(connection.timeline, { [METER]: meter })
+  Object.assign(connection, { source: meter.source })
+}
+
+/** Limits the input of every new connection, direct or relayed, until its Noise handshake is done. */
+export function limitedProtector(protector: ConnectionProtector): ConnectionProtector {
+  return {
+    async protect(raw, options) {
+      const connection = await protector.protect(raw, options)
+      limitInput(connection, HANDSHAKE_BYTES)
+      return connection
+    },
+  }
+}
+
+/** Limits the plaintext of every connection from the end of its handshake until `liftInputLimit`. */
+export function limitedEncrypter(encrypter: ConnectionEncrypter): ConnectionEncrypter {
+  for (const method of ['secureInbound', 'secureOutbound'] as const) {
+    const secure = encrypter[method].bind(encrypter)
+    const limited = async (connection: MultiaddrConnection, options: Parameters<typeof secure>[1]) => {
+      const secured = await secure(connection, options)
+      limitInput(secured.conn, ADMISSION_BYTES)
+      return secured
+    }
+    Object.assign(encrypter, { [method]: limited })
+  }
+  return encrypter
+}
