@@ -1,0 +1,34 @@
+import { readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+
+/**
+ * Packages whose internals we rely on: the version that was checked, and the files in daemon/network to check again
+ * before changing it.
+ */
+const PINNED: Record<string, readonly [version: string, users: string]> = {
+  '@chainsafe/libp2p-gossipsub': ['14.1.2', 'gossip-limits.ts, latecomers.ts'],
+  '@chainsafe/libp2p-noise': ['16.1.5', 'encryption.ts, unadmitted.ts'],
+  '@chainsafe/libp2p-yamux': ['7.0.4', 'muxer.ts'],
+  '@libp2p/circuit-relay-v2': ['3.2.24', 'relay/circuits.ts, relay/components.ts'],
+  '@libp2p/crypto': ['5.1.8', 'ed25519-only.ts'],
+  '@libp2p/mdns': ['11.0.47', 'mdns.ts'],
+  '@libp2p/tcp': ['10.1.19', 'bulk/port-multiplexer.ts, encryption.ts'],
+  'dns-packet': ['5.6.1', 'mdns-packets.ts'],
+  libp2p: ['2.10.0', 'node.ts, unadmitted.ts'],
+  'multicast-dns': ['7.2.5', 'multicast.ts, mdns-packets.ts'],
+}
+
+const read = (file: string) => JSON.parse(readFileSync(new URL(`../../../${file}`, import.meta.url), 'utf8'))
+const { dependencies } = read('package.json')
+const locked = Object.keys(read('package-lock.json').packages)
+
+test.each(Object.entries(PINNED))(
+  '%s is pinned to the checked version, and installed once',
+  (name, [version, users]) => {
+    const advice = `check ${users} in daemon/network against the new version, then update this test`
+    expect(dependencies[name], advice).toBe(version)
+    expect(read(`node_modules/${name}/package.json`).version, advice).toBe(version)
+    // A second copy would escape our patches.
+    expect(locked.filter(path => path.endsWith(`node_modules/${name}`))).toEqual([`node_modules/${name}`])
+  },
+)
