@@ -6,6 +6,7 @@ import { FleetError } from './errors.ts'
 import type { Address, FleetId, Millis, NodeId } from './ids.ts'
 import { type KeyPair, keyPairFromSeed } from './keys.ts'
 import { LIMITS } from './limits.ts'
+import { NeedsUpgradeError } from './newer.ts'
 import { check } from './schema.ts'
 import { open, type Statement, sign } from './statement.ts'
 import { CERTIFICATE, type Certificate, INVITE, type Invite } from './statements/admission.ts'
@@ -106,7 +107,8 @@ function openParts(
     const authority = authorityFrom(chain)
     return { authority, invite: open(INVITE, authority.fleet, inviteBytes) }
   } catch (error) {
-    if (!(error instanceof FleetError) || error.code === 'unauthorized') throw error
+    if (!(error instanceof FleetError) || error.code === 'unauthorized' || error instanceof NeedsUpgradeError)
+      throw error
     throw new FleetError('bad-input', `the invite token is damaged (${error.message}); copy it whole, on one line`, {
       cause: error,
     })

@@ -7,6 +7,7 @@ import {
   fields,
   LIMITS,
   type Millis,
+  NeedsUpgradeError,
   NOTICE,
   type NodeId,
   type Notice,
@@ -102,8 +103,8 @@ export function createLedgerNews(init: LedgerNewsInit): LedgerNews {
     let value: LedgerValue
     try {
       notice = open(NOTICE, trust.demand().fleet, message)
-    } catch {
-      return 'reject'
+    } catch (error) {
+      return error instanceof NeedsUpgradeError ? 'ignore' : 'reject'
     }
     try {
       value = decodeValue(notice.body.value)

@@ -10,7 +10,7 @@ const parts = [packChain(chain), INVITE_OF_NODE.bytes, INVITED.seed, ['/ip4/192.
 export const token: Target = {
   name: 'token',
   maxBytes: 256 * 1024 + 64,
-  refusals: ['bad-input', 'unauthorized'],
+  refusals: ['bad-input', 'unauthorized', 'refused'],
   seeds: () => [
     ...HOSTILE,
     encode(parts),
