@@ -19,16 +19,34 @@ export const silentVoters = ({ voters }: GroupVoters): string[] =>
   voters.flatMap(({ name, problem }) => (problem === null ? [] : [`${name} (${problem})`]))
 
 export function quorumLoss(lost: GroupVoters): string {
+  if (lost.cutOff === true)
+    return `this host has reached no other member of the fleet, so it cannot read the ledger of group ${lost.group}`
   const silent = silentVoters(lost)
   const count = lost.voters.length === 1 ? 'its only voter' : `${silent.length} of its ${lost.voters.length} voters`
   return `group ${lost.group} has lost its quorum, so none of its hosts can be updated: ${count} cannot vote: ${silent.join(', ')}`
 }
 
-export const QUORUM_REMEDY =
-  'Start those voters again with their data directories. Only if they are permanently gone, recover the ledger:'
+/** What to do about it, and the command that the advice leads to. */
+export function quorumRemedy({ recover }: GroupVoters): { advice: string; command: string } {
+  if (recover === null)
+    return {
+      advice: 'Check that the other hosts run and that this one can reach them. See what another member lists:',
+      command: 'fleetctl members',
+    }
+  const advice = recover.includes(' --lost ')
+    ? 'Start those voters again with their data directories. Only if they are permanently gone, recover the ledger:'
+    : 'Those voters are running, so no host will be written off. Recover the ledger:'
+  return { advice, command: recover }
+}
+
+/** Applying the policy unchanged re-signs what removed operators signed. */
+export const RENEW_RECOVERIES = 'fleetctl policy show --yaml > policy.yaml && fleetctl policy apply policy.yaml'
 
 /** The loss and its remedy, with the command on a line of its own. */
-const quorumLines = (lost: GroupVoters): string[] => [quorumLoss(lost), QUORUM_REMEDY, `  ${lost.recover}`].map(plain)
+function quorumLines(lost: GroupVoters): string[] {
+  const { advice, command } = quorumRemedy(lost)
+  return [quorumLoss(lost), advice, `  ${command}`].map(plain)
+}
 
 /** Like `context.show`, but begins with the groups that have lost their quorum. In JSON they are `lostQuorums`. */
 export function showAfterQuorumLoss(
@@ -41,8 +59,10 @@ export function showAfterQuorumLoss(
   else context.show({ lostQuorums: lost, ...value }, () => [...lost.flatMap(quorumLines), '', text()].join('\n'))
 }
 
-export const quorumError = (lost: GroupVoters): FleetError =>
-  new FleetError('no-quorum', `${quorumLoss(lost)}. ${QUORUM_REMEDY} ${lost.recover}`)
+export function quorumError(lost: GroupVoters): FleetError {
+  const { advice, command } = quorumRemedy(lost)
+  return new FleetError('no-quorum', `${quorumLoss(lost)}. ${advice} ${command}`)
+}
 
 /** Throws `no-quorum` with the remedy, unless this host has a local ledger to show instead. */
 export async function assertQuorum(context: Context, group: string): Promise<void> {

@@ -22,6 +22,7 @@ export const LEDGER: Group = {
           parse: collect,
         },
         { flags: '--reason <text>', help: 'why the ledger is recovered', required: true },
+        { flags: '--dry-run', help: 'show what would be signed, and change nothing' },
       ],
       example: `fleetctl ledger recover web --lost beta --lost gamma --reason "the rack burnt"
     without --lost, lists the unreachable voters; after recovery each host holds a permit until it confirms that it is in service`,

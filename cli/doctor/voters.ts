@@ -1,7 +1,7 @@
 import type { GroupVoters, LedgerView } from '../../protocol/api/index.ts'
 import { toFleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
-import { QUORUM_REMEDY, quorumLoss, silentVoters } from '../quorum.ts'
+import { quorumLoss, quorumRemedy, RENEW_RECOVERIES, silentVoters } from '../quorum.ts'
 import { plural } from '../text.ts'
 import { type Check, type Facts, type Finding, isReachable, type LedgerFact, names } from './types.ts'
 
@@ -17,17 +17,22 @@ export const gatherVoters = (client: Context['client']): Promise<Pick<Facts, 'vo
 
 export const QUORUM: Check = {
   name: 'quorum',
-  inspect: facts => [...facts.ledgers.flatMap(fact => inspectGroup(facts, fact)), ...unasked(facts)],
+  inspect: facts => [
+    ...facts.ledgers.flatMap(fact => inspectGroup(facts, fact)),
+    ...orphaned(facts),
+    ...unasked(facts),
+  ],
   good: ({ ledgers }) =>
     ledgers.length === 0 ? 'no ledger to read' : `every voter of ${plural(ledgers.length, 'group')} can vote`,
 }
 
 function inspectGroup(facts: Facts, fact: LedgerFact): Finding[] {
   const asked = facts.voters?.find(({ group }) => group === fact.group)
-  if (asked !== undefined && asked.recover !== null)
-    return [
-      { severity: 'problem', what: quorumLoss(asked), mend: QUORUM_REMEDY, on: facts.info.name, run: asked.recover },
-    ]
+  if (asked !== undefined && (asked.recover !== null || asked.cutOff === true)) {
+    const { advice, command } = quorumRemedy(asked)
+    const on = asked.cutOff === true ? 'another member' : facts.info.name
+    return [{ severity: 'problem', what: quorumLoss(asked), mend: advice, on, run: command }]
+  }
   if (fact.ledger === null) return [unreadable(facts, fact.group, fact.error)]
   return minorityLost(facts, asked ?? byMembership(facts, fact.group, fact.ledger))
 }
@@ -75,6 +80,17 @@ function unreadable({ members, info }: Facts, group: string, error: string): Fin
     run: failed.length === 0 ? 'systemctl restart fleetd' : 'systemctl start fleetd',
   }
 }
+
+const orphaned = ({ voters = [], info }: Facts): Finding[] =>
+  voters
+    .filter(({ orphanedRecovery }) => orphanedRecovery === true)
+    .map(({ group }) => ({
+      severity: 'problem',
+      what: `the ledger of group ${group} was recovered by an operator who has been removed, so hosts that join cannot follow it`,
+      mend: 'Apply the policy unchanged with the key of a current operator, which signs the recovery again.',
+      on: info.name,
+      run: RENEW_RECOVERIES,
+    }))
 
 const unasked = ({ votersError, info }: Facts): Finding[] =>
   votersError === undefined

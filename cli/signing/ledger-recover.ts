@@ -2,6 +2,7 @@ import { setTimeout as wait } from 'node:timers/promises'
 import {
   FleetError,
   type Millis,
+  NO_NODE,
   type NodeId,
   RECOVERY,
   type RecoveryDraft,
@@ -11,6 +12,7 @@ import {
 } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { groupOr } from '../nodes.ts'
+import { plain, plural, short } from '../text.ts'
 import { assertOperator, readAuthority } from './authority.ts'
 import { checked } from './checked.ts'
 import { loadKey } from './key-store.ts'
@@ -18,6 +20,7 @@ import { loadKey } from './key-store.ts'
 interface Options {
   readonly lost?: readonly string[]
   readonly reason: string
+  readonly dryRun?: true
 }
 
 /** How long to wait for the new voters to receive the recovery before reporting an error. */
@@ -30,17 +33,24 @@ const RECOVERY_TIMEOUT_MS = 30_000
 export async function run(
   context: Context,
   group: string | undefined,
-  { lost = [], reason }: Options,
+  { lost = [], reason, dryRun }: Options,
 ): Promise<undefined> {
   const { client } = context
   const params = { group: await groupOr(context, group) }
-  const [{ recovery, silent }, { members }, authority] = await Promise.all([
+  const [draft, { members }, authority] = await Promise.all([
     client.call('GET /v1/ledger/:group/recovery', { params }),
     client.call('GET /v1/members'),
     readAuthority(context),
   ])
   const nameOf = (node: NodeId): string => members.find(member => member.id === node)?.name ?? node
+  const { recovery, silent } = draft
+  assertAsAsked(draft, params.group)
+  if (dryRun === true) {
+    context.show(draft, () => describe(draft, nameOf))
+    return
+  }
   assertNamed(silent, lost, nameOf, params.group)
+  if (!context.json) context.say(describe(draft, nameOf))
   const operator = await loadKey(context)
   assertOperator(authority, operator.publicKey, context.keyFile)
   const body = checked(recoverySchema, { ...recovery, reason })
@@ -49,12 +59,43 @@ export async function run(
   const ledger = await waitForLedger(context, params)
   const voters = ledger.voters.map(({ name }) => name).join(', ')
   context.show(
-    ledger,
+    { ...ledger, rebuilt: draft.rebuilt },
     () =>
       `recovered the ledger of group ${params.group} with voters ${voters} (epoch ${ledger.epoch}); ${ledger.permits.length} of ${recovery.members.length} permits are held until their hosts confirm that they are in service`,
   )
-  context.hint(`Write off hosts that are gone. List the permits with: fleetctl ledger show ${params.group}`)
+  if (ledger.permits.length > 0)
+    context.hint(`Write off hosts that are gone. List the permits with: fleetctl ledger show ${params.group}`)
   return
+}
+
+/** Throws `refused` if the draft is for another group, or declares a voter lost that the operator need not name. */
+function assertAsAsked({ recovery, silent }: RecoveryDraft, group: string): void {
+  const hidden = recovery.lost.find(node => node !== NO_NODE && !silent.some(each => each.node === node))
+  if (recovery.group === group && hidden === undefined) return
+  const fault = hidden === undefined ? `is for group ${recovery.group}` : `writes off ${hidden}, which answers`
+  throw new FleetError(
+    'refused',
+    `cannot recover the ledger of group ${group}: the daemon's draft ${fault}; nothing was signed, use another host`,
+  )
+}
+
+/** Everything that the signature vouches for. */
+function describe({ recovery, rebuilt }: RecoveryDraft, nameOf: (node: NodeId) => string): string {
+  const { group, voters, members, fenced, targets, denied } = recovery
+  const listOf = (items: readonly string[]): string => (items.length === 0 ? 'none' : items.toSorted().join(', '))
+  const lines = [
+    `recovery of the ledger of group ${group}:`,
+    `  new voters:     ${listOf(voters.map(nameOf))}`,
+    `  written off:    ${listOf(fenced.filter(node => node !== NO_NODE).map(nameOf))}`,
+    `  hold a permit:  ${listOf(members.map(({ node }) => nameOf(node)))} (${plural(members.length, 'host')})`,
+    `  targets:        ${listOf(Object.entries(targets).map(([layer, image]) => `${layer} ${short(image)}`))}`,
+    `  denied images:  ${listOf(denied.map(short))}`,
+  ]
+  if (rebuilt === true)
+    lines.push(
+      'Warning: no current copy of the ledger survives. The targets are what most members run. Denials and write-offs that are not listed were lost, so an image that failed can be rolled out again.',
+    )
+  return lines.map(plain).join('\n')
 }
 
 function assertNamed(
@@ -68,7 +109,7 @@ function assertNamed(
   if (stranger !== undefined)
     throw new FleetError(
       'refused',
-      `${stranger} is not an unreachable voter of group ${group}; the unreachable voters are ${silent.map(({ node }) => nameOf(node)).join(', ')}`,
+      `${stranger} is not an unreachable voter of group ${group}; ${silent.length === 0 ? 'every voter is running, so leave out --lost' : `the unreachable voters are ${silent.map(({ node }) => nameOf(node)).join(', ')}`}`,
     )
   if (silent.every(({ node }) => isNamed(node))) return
   const flags = silent.map(({ node }) => `--lost ${nameOf(node)}`).join(' ')

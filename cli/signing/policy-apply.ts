@@ -20,6 +20,7 @@ import { readAuthority } from './authority.ts'
 import { loadKey } from './key-store.ts'
 import { changes, nextPolicy, policyWarnings } from './policy-change.ts'
 import { type PolicyFile, readPolicyFile } from './policy-file.ts'
+import { renewRecoveries } from './renew-recoveries.ts'
 import { saveStatement } from './statement-file.ts'
 
 export interface PolicyApplyOptions {
@@ -61,7 +62,10 @@ export async function applyPolicy(
   if (changed.length === 0) {
     const { version } = authority.policy
     // An earlier run may have been interrupted after applying the policy but before renewing revocations.
-    if (dryRun !== true) await renewRevocations(context, authority, () => loadKey(context))
+    if (dryRun !== true) {
+      await renewRevocations(context, authority, () => loadKey(context))
+      await renewRecoveries(context, () => loadKey(context))
+    }
     context.show({ version, changes: [] }, () => `no changes: policy ${version} already has these settings`)
     return
   }
@@ -143,6 +147,7 @@ export function showSaved(context: Context, authority: Authority, signed: Statem
 export async function submitPolicy(context: Context, signed: Statement<Policy>, operator: KeyPair): Promise<void> {
   const view = await context.client.call('POST /v1/policy', { body: { statement: toDocument(signed.bytes) } })
   await renewRevocations(context, view, async () => operator)
+  await renewRecoveries(context, async () => operator)
   context.show(view, () => `policy ${view.policy.version} is in force here, and is spreading to the other members`)
 }
 

@@ -1,13 +1,5 @@
 // The parts of the daemon that its servers use, in five groups. Each consumer picks only the members that it needs.
-import type {
-  DocumentKind,
-  InviteToken,
-  KeptVote,
-  Millis,
-  Recovery,
-  RecoveryDraft,
-  Statement,
-} from '../../protocol/index.ts'
+import type { DocumentKind, InviteToken, KeptVote, Millis } from '../../protocol/index.ts'
 import type { ImageStore } from '../../rollout/index.ts'
 import type { LogTap } from '../base/log.ts'
 import type { DataDir } from '../base/state/index.ts'
@@ -28,7 +20,7 @@ import type { Secrets } from '../host/secrets/index.ts'
 import type { Images, Retention, Scrub, SpareCopies } from '../images/index.ts'
 import type { ReplicaOrders, Replicator } from '../images/replicas/index.ts'
 import type { Pushes } from '../images/tags/index.ts'
-import type { GroupLedgers, Plans, VoterReport } from '../ledger/index.ts'
+import type { GroupLedgers, Plans, Recoveries, VoterReport } from '../ledger/index.ts'
 import type { Network } from '../network/index.ts'
 import type { AppPeers } from '../rollout/apps/index.ts'
 import type { NodeOrders, Reboots, Rollouts } from '../rollout/index.ts'
@@ -102,11 +94,7 @@ export interface RolloutDeps {
   readonly keepOrders: NodeOrders
   readonly appPeers: AppPeers
   readonly reportVoters: VoterReport
-  acceptRecovery(statement: Statement<Recovery>): void
-  /** Drafts the recovery of a ledger that has lost its quorum. Throws `refused` while a majority of voters answers. */
-  draftRecovery(group: string, signal: AbortSignal): Promise<RecoveryDraft>
-  /** Throws `refused` while a majority of the ledger's voters answers. */
-  assertLost(group: string, signal: AbortSignal): Promise<void>
+  readonly recoveries: Recoveries
 }
 
 export interface ServerDeps {

@@ -55,6 +55,8 @@ export function createLedger(node: NodeContext, holdsPermit: () => boolean, vote
     onValue: values.emit,
   })
   const host: HostLedger = createHostLedger(node, { groups: cache, plans, validator, holdsPermit })
+  const recoveries = createRecoveries(node, { registers, news, cache }, plans)
+  const isLocal = (): boolean => host.local() !== undefined
 
   subscriptions.topic('rollouts', cache.gossip)
   // A host that was disconnected has results to report, or has missed decisions.
@@ -71,8 +73,8 @@ export function createLedger(node: NodeContext, holdsPermit: () => boolean, vote
     plans,
     validator,
     voters: createVoterUpkeep(node, { registers, groups: cache, members, replaceAfterMs: voterTimeoutMs }),
-    reportVoters: createVoterReport(node, { registers, cache, news, isLocal: () => host.local() !== undefined }),
-    recoveries: createRecoveries(node, registers, news, plans),
+    reportVoters: createVoterReport(node, { registers, cache, news, recoveries, isLocal }),
+    recoveries,
     async start(group) {
       await host.start()
       cache.follow(group)

@@ -43,7 +43,17 @@ export interface OwnVoterInit {
   /** Another voter has moved on to the epoch that begins with this value. */
   readonly onMoved: (first: LedgerValue) => void
   readonly votersOf: (group: string) => readonly NodeId[]
+  /** The group's newest recovery, with the first value of its era. */
+  readonly recovery: (group: string) => (RecoveryReview & { readonly first: LedgerValue }) | undefined
   readonly log: Logger
+}
+
+/** What a voter must know before it takes the seat that a recovery gives it. */
+export interface RecoveryReview {
+  /** It was drafted while this daemon ran, so state that was lost before cannot be of its era. */
+  readonly isNew: boolean
+  /** Why it is wrong, given the value on this voter's disk. */
+  objection(stored: LedgerValue | undefined): string | undefined
 }
 
 export interface Witnessed {
@@ -112,9 +122,25 @@ export function createOwnVoter(init: OwnVoterInit): OwnVoter {
     )
   }
 
+  /** Throws `unavailable` if this voter disputes the recovery that names it. */
+  async function enterRecovery(group: string, epoch: number): Promise<void> {
+    const recovery = init.recovery(group)
+    if (recovery === undefined || epoch > recovery.first.epoch || !recovery.first.voters.includes(self)) return
+    const { first, isNew } = recovery
+    const [state, lostUpTo] = await Promise.all([voter.recall(group), store.lostUpTo(group)])
+    const isUnknown = lostUpTo === Number.POSITIVE_INFINITY
+    const mayHaveVoted = isUnknown ? !isNew : Math.max(state?.first.epoch ?? 0, lostUpTo) >= first.epoch
+    if (mayHaveVoted) return
+    const reason = recovery.objection(state?.value)
+    if (reason !== undefined)
+      throw new FleetError('unavailable', `it disputes the last recovery, which ${reason}; recover again on that host`)
+    if (isUnknown) await voter.update(group, now => now ?? installedIn(first, null))
+  }
+
   async function answer(request: VoterRequest): Promise<VoterReply> {
     const { group } = request
     const epoch = request.type === 'install' ? request.first.epoch : request.epoch
+    await enterRecovery(group, epoch)
     if (epoch <= (await store.lostUpTo(group)))
       throw new FleetError('unavailable', lossText(true, init.votersOf(group).join() === self))
     const needsNoCatchUp = request.type === 'install' || (request.type === 'read' && request.peek === true)
@@ -131,6 +157,7 @@ export function createOwnVoter(init: OwnVoterInit): OwnVoter {
     recall: voter.recall,
     async reconcile(committed) {
       const { group, epoch, voters, successors } = committed
+      await enterRecovery(group, epoch)
       const lostUpTo = await store.lostUpTo(group)
       if (successors !== null || (lostUpTo === 0 && (await voter.recall(group)) === null)) return
       if (voters.includes(self) && epoch <= lostUpTo) await catchUpOnce(installedIn(committed, null), true)

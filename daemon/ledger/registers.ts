@@ -40,7 +40,7 @@ import type { Network } from '../network/index.ts'
 import type { CheckAsker } from './askers.ts'
 import { createForwarder } from './forwarder.ts'
 import type { LedgerMembers } from './members.ts'
-import { createOwnVoter, type OwnVoterInit } from './own-voter.ts'
+import { createOwnVoter, type OwnVoterInit, type RecoveryReview } from './own-voter.ts'
 import type { PlanValidator } from './plan-validator.ts'
 import { createProposalServer } from './proposal-server.ts'
 import { surveyVoters, type VoterSurvey } from './survey.ts'
@@ -73,7 +73,7 @@ export interface Registers {
   /** Gives a committed value to each live voter that it names and that lacks its epoch. Failures are only logged. */
   install(value: LedgerValue, signal: AbortSignal): Promise<void>
   /** Applies an operator's recovery, which must be stored already. False if it is not new. */
-  acceptRecovery(recovery: Recovery): boolean
+  acceptRecovery(recovery: Recovery, review?: RecoveryReview): boolean
   /** Each recovery begins an era. A value of a later era is unusable until this node has stored that recovery. */
   isKnownEra(value: LedgerValue): boolean
   /**
@@ -123,6 +123,7 @@ export function createRegisters(init: RegistersInit): Registers {
   const { self } = network
   const clients = new Map<string, LedgerClient>()
   const recoveries = new Map<string, LedgerValue>()
+  const reviews = new Map<string, ReturnType<OwnVoterInit['recovery']>>()
   const isKnownEra = ({ group, epoch }: LedgerValue): boolean =>
     eraOf(epoch) <= eraOf(recoveries.get(group)?.epoch ?? 0)
   const votersOf = (group: string): readonly NodeId[] => genesisVoters(trust.demand(), group)
@@ -143,6 +144,7 @@ export function createRegisters(init: RegistersInit): Registers {
     ...{ self, store, members, ask, log },
     voter: createVoter(context, store, openStoredPlan),
     witness: cache.witness,
+    recovery: group => reviews.get(group),
     onMoved: first => client(first.group).believe(first),
     votersOf: group => lastVoters(group).voters,
   })
@@ -275,10 +277,11 @@ export function createRegisters(init: RegistersInit): Registers {
       return groups
     },
     isKnownEra,
-    acceptRecovery(body) {
+    acceptRecovery(body, review) {
       const first = recovered(body)
       if (first.epoch <= (recoveries.get(body.group)?.epoch ?? 0)) return false
       recoveries.set(body.group, first)
+      reviews.set(body.group, review && { ...review, first })
       clients.get(body.group)?.believe(first)
       return true
     },
@@ -288,7 +291,9 @@ export function createRegisters(init: RegistersInit): Registers {
         value => value !== undefined && isKnownEra(value),
       )
       const newest = known.reduce((a, b) => (isNewer(b!, a!) ? b : a), genesis(group, votersOf(group)))!
-      return surveyVoters(newest, { ask: askAnyEra, isKnownEra }, signal)
+      const found = await surveyVoters(newest, { ask: askAnyEra, isKnownEra }, signal)
+      const hasLostState = found.hasLostState || (await store.lostUpTo(group).catch(() => 0)) > 0
+      return { ...found, hasLostState, stored: kept?.value }
     },
   }
 }

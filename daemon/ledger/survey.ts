@@ -1,5 +1,5 @@
 import { type NodeId, toFleetError } from '../../protocol/index.ts'
-import { isNewer, type LedgerValue, type VoterReply, type VoterRequest } from '../../rollout/index.ts'
+import { isNewer, type LedgerValue, majorityOf, type VoterReply, type VoterRequest } from '../../rollout/index.ts'
 import { alreadyRecoveredError } from './refusal-error.ts'
 
 /** What the surviving nodes know of a group's ledger. */
@@ -8,7 +8,17 @@ export interface VoterSurvey {
   readonly newest: LedgerValue
   /** The voters and designated successors of that value that did not answer, each with its error. */
   readonly silent: ReadonlyMap<NodeId, string>
+  /** The silent voters that are alive, and can vote again after a recovery. */
+  readonly abstaining: ReadonlySet<NodeId>
+  /** This node or one of the voters is known to have lost its ledger state. */
+  readonly hasLostState: boolean
+  /** The value on this node's disk. */
+  readonly stored?: LedgerValue | undefined
 }
+
+// The errors of own-voter.ts. A peer's error arrives as a code and a text, and the code is that of a dead peer too.
+const LOST_STATE = /it has lost its ledger state|its ledger state is older/
+const DISPUTE = /it disputes the last recovery/
 
 /** Asks each voter separately for its state. Throws `refused` if one has applied a recovery that this node lacks. */
 export async function surveyVoters(
@@ -40,6 +50,25 @@ export async function surveyVoters(
         if (isNewer(value, newest)) newest = value
       }),
     )
-    if (newest.epoch === epoch && (newest.successors === null || successors !== null)) return { newest, silent }
+    if (newest.epoch !== epoch || (newest.successors !== null && successors === null)) continue
+    const saying = (text: RegExp): NodeId[] => [...silent.keys()].filter(node => text.test(silent.get(node)!))
+    const forgetful = saying(LOST_STATE)
+    const abstaining = new Set([...forgetful, ...saying(DISPUTE)])
+    return { newest, silent, abstaining, hasLostState: forgetful.length > 0 }
   }
 }
+
+/** The voters that a recovery would write off. */
+export const lostVoters = ({ silent, abstaining }: VoterSurvey): NodeId[] =>
+  [...silent.keys()].filter(node => !abstaining.has(node))
+
+const hasMajority = (voters: readonly NodeId[], { silent }: VoterSurvey): boolean =>
+  voters.filter(node => !silent.has(node)).length >= majorityOf(voters.length)
+
+/** The voters, or the successors of a closed epoch if the ledger is stuck because too few of those answer. */
+export function decidingVoters(survey: VoterSurvey): readonly NodeId[] {
+  const { voters, successors } = survey.newest
+  return successors === null || hasMajority(successors, survey) ? voters : successors
+}
+
+export const isLost = (survey: VoterSurvey): boolean => !hasMajority(decidingVoters(survey), survey)

@@ -2,10 +2,10 @@ import pLimit from 'p-limit'
 import { type GroupVoters, genesisVotersOf, type NodeId } from '../../protocol/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
-import type { LedgerCache } from './cache.ts'
-import type { LedgerNews } from './news.ts'
-import { decidingVoters, isLost } from './recovery.ts'
-import type { Registers } from './registers.ts'
+import type { GroupLedgerParts } from './group-ledgers.ts'
+import type { Recoveries } from './recovery.ts'
+import { unreachedPeers } from './recovery-members.ts'
+import { decidingVoters, isLost, lostVoters } from './survey.ts'
 
 /** For the quorum read, and again for asking the members. The report must fit in fleetctl's 10 s with the survey. */
 const STEP_TIMEOUT_MS = 2_000
@@ -21,15 +21,14 @@ export interface VoterQuery {
 /** Asks each voter whether it can vote. */
 export type VoterReport = (query: VoterQuery, signal: AbortSignal) => Promise<GroupVoters[]>
 
-export function createVoterReport(
-  { directory, trust, labels }: NodeContext,
-  {
-    registers,
-    cache,
-    news,
-    isLocal,
-  }: { registers: Registers; cache: LedgerCache; news: LedgerNews; isLocal: () => boolean },
-): VoterReport {
+interface VoterReportInit extends GroupLedgerParts {
+  readonly recoveries: Pick<Recoveries, 'orphaned'>
+  readonly isLocal: () => boolean
+}
+
+export function createVoterReport(context: NodeContext, init: VoterReportInit): VoterReport {
+  const { directory, trust, labels } = context
+  const { registers, cache, news, recoveries, isLocal } = init
   const nameOf = (node: NodeId): string => directory.find(node)?.name ?? node
 
   async function reportOn(group: string, onlyLost: boolean, signal: AbortSignal): Promise<GroupVoters[]> {
@@ -45,14 +44,18 @@ export function createVoterReport(
       if (!survey.silent.has(node)) return null
       return status === 'alive' ? survey.silent.get(node)! : status
     }
-    const lost = [...survey.silent.keys()].map(node => `--lost ${nameOf(node)}`).sort()
+    const lost = lostVoters(survey).map(node => `--lost ${nameOf(node)}`)
+    const reason = lost.length === 0 ? '--reason "ledger state lost"' : '--reason "voters lost"'
+    const isCutOff = !hasMajority && (await unreachedPeers(context)) !== undefined
     return [
       {
         group,
         epoch: survey.newest.epoch,
         voters: decidingVoters(survey).map(node => ({ node, name: nameOf(node), problem: problemOf(node) })),
-        recover: hasMajority ? null : `fleetctl ledger recover ${group} ${lost.join(' ')} --reason "voters lost"`,
+        recover: hasMajority || isCutOff ? null : ['fleetctl ledger recover', group, ...lost.sort(), reason].join(' '),
         local: group === labels().group && isLocal(),
+        ...(isCutOff ? { cutOff: true } : {}),
+        ...(recoveries.orphaned().some(({ body }) => body.group === group) ? { orphanedRecovery: true } : {}),
       },
     ]
   }

@@ -241,5 +241,7 @@ export type LedgerView = z.infer<typeof ledgerSchema>
 export const recoveryDraftSchema = z.object({
   recovery: recoverySchema,
   silent: list(z.object({ node: nodeId, reason: z.string() })),
+  /** No copy of the ledger survives: the targets are what members run, and denials and write-offs are lost. */
+  rebuilt: z.boolean().optional(),
 })
 export type RecoveryDraft = z.infer<typeof recoveryDraftSchema>

@@ -8,10 +8,14 @@ const groupVotersSchema = z.object({
   epoch: counter,
   /** `name` is the id of a voter that is no longer listed. `problem` says why it cannot vote; null if it can. */
   voters: list(z.object({ node: nodeId, name: z.string(), problem: z.string().nullable() })),
-  /** The command that recovers the ledger. Null while a majority of the voters answers. */
+  /** The command that recovers the ledger. Null while a majority of the voters answers, and with `cutOff`. */
   recover: z.string().nullable(),
   /** This host follows a plan under its local ledger, which needs no voter. */
   local: z.boolean(),
+  /** No majority answers, but this host has reached no other member, so it cannot tell whether the quorum is lost. */
+  cutOff: z.boolean().optional(),
+  /** No current operator has signed the ledger's last recovery, so hosts that join cannot follow the ledger. */
+  orphanedRecovery: z.boolean().optional(),
 })
 export type GroupVoters = z.infer<typeof groupVotersSchema>
 
@@ -31,5 +35,9 @@ export const VOTER_ROUTES = {
     summary: 'Ask the voters of each group whether they can vote; with lost, list only groups without a majority',
     query: z.strictObject({ group: label.optional(), lost: z.literal('true').optional() }),
     result: z.object({ groups: list(groupVotersSchema) }),
+  },
+  'GET /v1/recoveries/orphaned': {
+    summary: 'List the ledger recoveries in force whose signers are no longer operators',
+    result: z.object({ statements: list(z.string()) }),
   },
 } as const satisfies Record<string, Route>

@@ -1,4 +1,5 @@
 import * as z from 'zod'
+import type { NodeId } from '../ids.ts'
 import { LIMITS } from '../limits.ts'
 import type { StatementKind } from '../statement.ts'
 import { counter, digest, label, nodeId, reason, recordOf, time } from './fields.ts'
@@ -10,11 +11,14 @@ import { counter, digest, label, nodeId, reason, recordOf, time } from './fields
 export const ERA = 1_000_000
 export const eraOf = (epoch: number): number => Math.floor(epoch / ERA)
 
+/** The id of the all-zero key. fleetd 0.1 accepts no recovery without a lost voter, so this is named if none is lost. */
+export const NO_NODE = '12D3KooW9pNAk8aiBuGVQtWRdbkLmo5qVL3e2h5UxbN2Nz9ttwiw' as NodeId
+
 /** An operator declares a group's voter majority permanently lost, and gives the state that the ledger resumes from. */
 export const recoverySchema = z
   .object({
     group: label,
-    /** The new era's first epoch, at a random offset so that two independent recoveries differ. The higher one wins. */
+    /** The new era's first epoch, chosen at random so that two independent recoveries differ. The higher one wins. */
     epoch: z.number().int().min(ERA).max(Number.MAX_SAFE_INTEGER),
     voters: z.array(nodeId).min(1).max(7),
     /** The lost voters, which are written off. */

@@ -1,9 +1,13 @@
-import { ERA, eraOf, type Millis, type NodeId, type Recovery } from '../../protocol/index.ts'
+import { ERA, eraOf, type Millis, NO_NODE, type NodeId, type Recovery } from '../../protocol/index.ts'
 import { genesis } from './apply.ts'
 import type { LedgerValue, Permit } from './value.ts'
 
 /** How far to skip ahead, past any tokens and generations that only the lost voters knew about. */
 const SAFETY_GAP = { tokens: 1_000_000, generations: 100 }
+/** A draft picks one of this many eras, so that a host uses neither of two rival recoveries without its document. */
+const ERA_CHOICES = 10_000
+/** The range of `chance`. It also picks the epoch within the era, which decides between rivals that picked one era. */
+export const RECOVERY_CHANCES = ERA_CHOICES * 100_000
 
 /**
  * The first value of a recovered ledger. It depends only on the signed statement, so every voter of every version
@@ -39,20 +43,45 @@ export function draftRecovery(
   base: LedgerValue,
   found: Pick<Recovery, 'voters' | 'lost' | 'members'> & { planned: number; now: Millis; chance: number },
 ): Recovery {
-  const fenced: NodeId[] = [...new Set([...base.fenced, ...found.lost])].slice(-256)
+  // fleetd 0.1 always drafts the next era, so that one is left out.
+  const eras = 2 + (found.chance % ERA_CHOICES)
+  const lost = found.lost.length === 0 ? [NO_NODE] : [...found.lost]
+  const fenced: NodeId[] = [...new Set([...base.fenced, ...lost])].slice(-256)
   return {
     group: base.group,
-    epoch: (eraOf(base.epoch) + 1) * ERA + found.chance,
+    epoch: (eraOf(base.epoch) + eras) * ERA + Math.floor(found.chance / ERA_CHOICES),
     voters: [...found.voters],
-    lost: [...found.lost],
+    lost,
     members: found.members.filter(({ node }) => !fenced.includes(node)),
     version: base.version + 1,
     generation: Math.max(base.generation, found.planned) + SAFETY_GAP.generations,
-    nextToken: base.nextToken + SAFETY_GAP.tokens,
+    nextToken: base.nextToken + eras * SAFETY_GAP.tokens,
     targets: { ...base.targets },
     denied: [...base.denied],
     fenced,
     at: found.now,
     reason: '',
   }
+}
+
+/**
+ * What is wrong with a recovery, judged by an earlier value and the members that may be out of service. The operator
+ * signed what one daemon drafted, and that daemon may have known too little, or lied.
+ */
+export function objectionTo(
+  recovery: Recovery,
+  known: LedgerValue | undefined,
+  mayBeOut: readonly { readonly node: NodeId }[],
+): string | undefined {
+  const counted = new Set([...recovery.members.map(({ node }) => node), ...recovery.fenced])
+  const omitted = mayBeOut.find(({ node }) => !counted.has(node))
+  if (omitted !== undefined) return `omits the member ${omitted.node}`
+  if (known === undefined) return undefined
+  if (recovery.nextToken < known.nextToken || recovery.generation < known.generation)
+    return 'would repeat tokens or generations'
+  // A full list has had to drop its oldest entries.
+  const image = recovery.denied.length < 64 && known.denied.find(each => !recovery.denied.includes(each))
+  if (image) return `drops the denial of image ${image.slice(0, 12)}`
+  const node = recovery.fenced.length < 256 && known.fenced.find(each => !recovery.fenced.includes(each))
+  return node ? `drops the write-off of node ${node}` : undefined
 }

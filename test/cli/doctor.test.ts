@@ -341,6 +341,16 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     facts({ voters: [asked([null, 'failed', 'left'], 'fleetctl ledger recover web --lost beta --reason "lost"')] }),
     [/^quorum problem: group web has lost its quorum.*beta \(failed\), gamma \(left\).*on alpha: fleetctl ledger rec/],
   ],
+  [
+    'a host that has reached nobody, without advice to recover',
+    facts({ voters: [{ ...asked(['failed'], null), cutOff: true }] }),
+    [/^quorum problem: this host has reached no other member(?!.*(recover|lost))/],
+  ],
+  [
+    'a recovery whose signer was removed',
+    facts({ voters: [{ ...asked([null], null), orphanedRecovery: true }] }),
+    [/^quorum problem: .*hosts that join cannot follow it.*fleetctl policy apply/],
+  ],
   ['voters that could not be asked', facts({ votersError: 'timed out' }), [/^quorum warning: .*asked.*timed out/]],
   [
     'a quorum that hangs on one more',

@@ -1,4 +1,4 @@
-import { FleetError, type NodeId, openRecovery } from '../../../protocol/index.ts'
+import { FleetError, NO_NODE, type NodeId, openRecovery, toDocument } from '../../../protocol/index.ts'
 import type { ClusterDeps, RolloutDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
@@ -6,7 +6,7 @@ import { auditRefusal } from './refusals.ts'
 
 interface Deps {
   readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'audit' | 'spread'>
-  readonly rollouts: Pick<RolloutDeps, 'groups' | 'draftRecovery' | 'assertLost' | 'acceptRecovery' | 'reportVoters'>
+  readonly rollouts: Pick<RolloutDeps, 'groups' | 'recoveries' | 'reportVoters'>
 }
 
 /** Routes that read a group's ledger and recover it after it has lost its quorum. */
@@ -33,7 +33,7 @@ export function ledgerHandlers({ cluster, rollouts }: Deps) {
         permits: value.permits.map(({ token, node, kind, since }) => ({ token, kind, since, ...named(node) })),
         targets: { ...value.targets },
         denied: value.denied,
-        fenced: value.fenced,
+        fenced: value.fenced.filter(node => node !== NO_NODE),
         progressAt: value.progressAt,
       }
     },
@@ -42,15 +42,18 @@ export function ledgerHandlers({ cluster, rollouts }: Deps) {
     }),
     async 'GET /v1/ledger/:group/recovery'({ params }, signal) {
       trust.demand()
-      return rollouts.draftRecovery(params.group, signal)
+      return rollouts.recoveries.draft(params.group, signal)
     },
+    'GET /v1/recoveries/orphaned': () => ({
+      statements: rollouts.recoveries.orphaned().map(({ bytes }) => toDocument(bytes)),
+    }),
     async 'POST /v1/recoveries'({ body: { statement } }, signal) {
       await auditRefusal(audit, 'recovery-refused', 'a recovery', async () => {
         const recovery = openRecovery(trust.demand(), statement)
-        await rollouts.assertLost(recovery.body.group, signal)
+        await rollouts.recoveries.assertNeeded(recovery.body, signal)
         // Store and gossip the recovery before acting on it.
         await cluster.spread('recovery', statement)
-        rollouts.acceptRecovery(recovery)
+        rollouts.recoveries.accept(recovery)
       })
       return {}
     },

@@ -34,8 +34,6 @@ export async function createRolloutServices(
     keepOrders: nodeOrders,
     appPeers: host.appPeers,
     reportVoters: ledger.reportVoters,
-    acceptRecovery: ledger.recoveries.accept,
-    draftRecovery: ledger.recoveries.draft,
-    assertLost: ledger.recoveries.assertLost,
+    recoveries: ledger.recoveries,
   }
 }

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { createPlans } from '../../../daemon/ledger/index.ts'
-import { recoveryOf } from '../../../daemon/ledger/recovery.ts'
+import { recoveryOf } from '../../../daemon/ledger/recovery-draft.ts'
 import { type Recovery, seededRandom } from '../../../protocol/index.ts'
 import { draftRecovery, genesis, type LedgerValue, successor } from '../../../rollout/index.ts'
 import { plan } from '../../rollout/ledger/fixtures.ts'
@@ -19,15 +19,13 @@ const start: typeof peers.start = (at, disk) => peers.start(at, disk)
 const survey = async ({ ledgers, news }: Peer) => ledgers.survey('web', await news.gather('web', soon()), soon())
 const draft = (found: Awaited<ReturnType<typeof survey>>, plans = createPlans()): Recovery =>
   recoveryOf(found, {
-    members: () =>
-      [1, 2, 3, 4, 5].map(at => ({
-        ...{ id: ids[at]!, name: `n${at}`, status: 'alive', health: 'passing' as const, group: 'web', zone: 'z' },
-        ...{ tags: {}, class: 'server', layers: [], features: [], taint: [], addresses: [] },
-      })),
+    all: [1, 2, 3, 4, 5].map(at => ({
+      ...{ id: ids[at]!, name: `n${at}`, status: 'alive', health: 'passing' as const, group: 'web', zone: 'z' },
+      ...{ tags: {}, class: 'server', layers: [], features: [], taint: [], addresses: [] },
+    })),
     plans,
-    now,
-    random: seededRandom(1),
-  })
+    ...{ now: now(), random: seededRandom(1), mayBeOut: [], unreached: undefined, disputed: undefined },
+  }).recovery
 
 beforeEach(() => {
   peers = ledgerPeers()

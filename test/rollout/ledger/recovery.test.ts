@@ -40,7 +40,7 @@ const first = recovered(draft)
 test('a recovery goes on above everything that is known, with a permit for everybody but those who are lost', () => {
   expect(recoverySchema.parse(draft)).toEqual(draft)
   expect(first).toMatchObject({
-    epoch: ERA + 7,
+    epoch: 9 * ERA,
     version: base.version + 1,
     generation: 104,
     phase: 'aborted',

@@ -240,6 +240,7 @@ const CASES = {
   'GET /v1/ledger/:group': { works: { params: WEB }, refuses: { params: WEB, ...fail('no-quorum') } },
   'GET /v1/voters': { works: { query: {} }, refuses: { query: {}, ...fail('refused') } },
   'GET /v1/ledger/:group/recovery': { works: { params: WEB }, refuses: { params: WEB, ...fail('refused') } },
+  'GET /v1/recoveries/orphaned': { works: {}, refuses: { before: unclaim, code: 'unclaimed' } },
   'POST /v1/recoveries': {
     works: { body: statement(signed(RECOVERY, RECOVERED, OPERATOR).bytes) },
     refuses: { body: statement(signed(RECOVERY, RECOVERED, PEER_KEY).bytes), code: 'unauthorized' },

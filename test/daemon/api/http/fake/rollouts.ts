@@ -131,6 +131,10 @@ export const rolloutCalls = ({ fake, trip, demand, find, listeners }: Ground) =>
         silent: RECOVERED.lost.map(node => ({ node, reason: 'connection refused' })),
       }
     },
+    'GET /v1/recoveries/orphaned'() {
+      demand()
+      return { statements: [] }
+    },
     async 'POST /v1/recoveries'({ body: { statement } }) {
       fake.recovery = openRecovery(demand(), statement).body
       return {}

@@ -1,0 +1,139 @@
+import {
+  type Digest,
+  FleetError,
+  LIMITS,
+  type Millis,
+  type NodeId,
+  type Random,
+  type Recovery,
+  type RecoveryDraft,
+} from '../../protocol/index.ts'
+import { draftRecovery, fillVoters, isLocalToken, type LedgerValue, RECOVERY_CHANCES } from '../../rollout/index.ts'
+import type { MemberLookup } from '../cluster/members/lookup.ts'
+import type { Plans } from './plans.ts'
+import { isLost, lostVoters, type VoterSurvey } from './survey.ts'
+
+export interface DraftInput {
+  /** This daemon's member list. */
+  readonly all: ReturnType<MemberLookup['all']>
+  /** The group's members that may be out of service, according to any live member. */
+  readonly mayBeOut: Recovery['members']
+  /** See `unreachedPeers`. */
+  readonly unreached: readonly NodeId[] | undefined
+  /** What this node knew before the last recovery, if it disputes that one. */
+  readonly disputed: LedgerValue | undefined
+  readonly plans: Plans
+  readonly now: Millis
+  readonly random: Random
+}
+
+const UNREACHED = 'a known peer that this host has not reached since it started'
+
+const cannotRecover = (group: string, cause: string): FleetError =>
+  new FleetError('refused', `cannot recover the ledger of group ${group}: ${cause}`)
+
+/**
+ * The recovery that drops the voters that do not answer. Throws `refused` if a majority answers, if no member can vote,
+ * if the ledger's state may be on a host that is off, or if the group is too large.
+ */
+export function recoveryOf(survey: VoterSurvey, input: DraftInput): RecoveryDraft {
+  assertLost(survey)
+  assertKnown(survey, input)
+  const { group, plan } = survey.newest
+  const rebuilt = survey.hasLostState && plan === null && input.disputed === undefined
+  const lost = lostVoters(survey)
+  // The operator has to name these too, since this daemon cannot tell which of them may be out of service.
+  const peers = (input.unreached ?? []).filter(node => !lost.includes(node) && !survey.newest.fenced.includes(node))
+  const known = withDisputed(survey.newest, input.disputed)
+  const base: LedgerValue = {
+    ...known,
+    fenced: [...known.fenced, ...peers],
+    targets: { ...known.targets, ...(rebuilt ? runningImages(input.all, group) : {}) },
+  }
+  const isOut = (node: NodeId): boolean => lost.includes(node) || base.fenced.includes(node)
+  const recovery = draftRecovery(base, {
+    voters: [...newVoters(base, input.all, isOut)],
+    lost,
+    members: membersOf(base, input.mayBeOut, isOut),
+    planned: input.plans.of(group)[0]?.body.generation ?? 0,
+    now: input.now,
+    chance: input.random.int(RECOVERY_CHANCES),
+  })
+  if (isLocalToken(recovery.nextToken * 2))
+    throw cannotRecover(group, 'it was recovered so often that its tokens are used up; move its hosts to a new group')
+  const silent = [
+    ...lost.map(node => ({ node, reason: survey.silent.get(node)! })),
+    ...peers.map(node => ({ node, reason: UNREACHED })),
+  ]
+  return { recovery, silent, ...(rebuilt ? { rebuilt } : {}) }
+}
+
+/** Puts back what a disputed recovery dropped. */
+const withDisputed = (base: LedgerValue, before: LedgerValue = base): LedgerValue => ({
+  ...base,
+  denied: [...new Set([...base.denied, ...before.denied])].slice(-64),
+  fenced: [...new Set([...base.fenced, ...before.fenced])],
+  generation: Math.max(base.generation, before.generation),
+  nextToken: Math.max(base.nextToken, before.nextToken),
+})
+
+function newVoters(base: LedgerValue, all: DraftInput['all'], isOut: (node: NodeId) => boolean): readonly NodeId[] {
+  const candidates = all.map(({ id, zone, group, status, class: of }) => ({
+    ...{ node: id, zone, group },
+    here: status === 'alive',
+    steady: status === 'alive' && of !== 'intermittent',
+  }))
+  const there = new Set(candidates.filter(({ steady }) => steady).map(({ node }) => node))
+  const staying = base.voters.filter(node => there.has(node) && !isOut(node))
+  const voters = fillVoters(base.group, staying, candidates, isOut)
+  if (voters.length > 0) return voters
+  throw cannotRecover(base.group, 'no member is alive and eligible to vote (intermittent hosts are not)')
+}
+
+function membersOf(base: LedgerValue, listed: Recovery['members'], isOut: (node: NodeId) => boolean) {
+  const all = [...base.permits, ...listed].filter(({ node }) => !isOut(node))
+  const members = new Map(all.map(({ node, zone }) => [node, { node, zone }]))
+  if (members.size <= LIMITS.recoveredMembers) return [...members.values()]
+  throw new FleetError(
+    'refused',
+    `group ${base.group} has ${members.size} members, and a ledger of more than ${LIMITS.recoveredMembers} cannot be recovered; move its hosts to a new group`,
+  )
+}
+
+/** By layer, the image that most of the group's live members run. */
+function runningImages(all: DraftInput['all'], group: string): Record<string, Digest> {
+  const running = all
+    .filter(member => member.group === group && member.status === 'alive')
+    .flatMap(({ layers }) => layers.flatMap(({ layer, digest }) => (digest === null ? [] : [{ layer, digest }])))
+  const rarestFirst = [...Map.groupBy(running, ({ layer, digest }) => `${layer} ${digest}`).values()].sort(
+    (a, b) => a.length - b.length,
+  )
+  return Object.fromEntries(rarestFirst.map(([first]) => [first!.layer, first!.digest]))
+}
+
+/** Throws `refused` while a majority of the voters answers: they could grant permits that the recovery would miss. */
+export function assertLost(survey: VoterSurvey): void {
+  if (isLost(survey)) return
+  const { group, voters } = survey.newest
+  const answering = voters.filter(node => !survey.silent.has(node)).length
+  throw new FleetError(
+    'refused',
+    `${answering} of the ${voters.length} voters of group ${group} answer, so its ledger is not lost; a failed voter is replaced within minutes, or at once after: fleetctl node write-off NODE`,
+  )
+}
+
+/** Throws `refused` if only the genesis value is known, and a host that was not reached may know more. */
+function assertKnown({ newest, hasLostState }: VoterSurvey, { plans, unreached }: DraftInput): void {
+  const { group, version, epoch } = newest
+  if (epoch > 1 || version > 0 || hasLostState) return
+  if (unreached?.length === 0)
+    throw cannotRecover(
+      group,
+      'this host has never reached another member, so it knows neither the ledger nor the members; check its network with "fleetctl doctor", or run the command on another member',
+    )
+  if (plans.of(group).length > 0)
+    throw cannotRecover(
+      group,
+      'it has plans, but no reachable host has any state of its ledger; start a host that does, or move the hosts to a new group',
+    )
+}

@@ -1,0 +1,78 @@
+import pLimit from 'p-limit'
+import * as z from 'zod'
+import { check, decode, encode, FleetError, fields, LIMITS, type NodeId, type Recovery } from '../../protocol/index.ts'
+import { timeLimit } from '../base/time-limit.ts'
+import type { MemberLookup } from '../cluster/members/lookup.ts'
+import type { NodeContext } from '../cluster/node-context.ts'
+
+/** Request: a group. Response: its members that may be out of service, as the peer lists them. */
+const SERVICE = 'ledger-members'
+const listSchema = z.array(z.object({ node: fields.nodeId, zone: fields.label })).max(LIMITS.recoveredMembers)
+const TIMEOUT_MS = 3_000
+const MAX_CONCURRENT_REQUESTS = 64
+
+type Members = Recovery['members']
+
+/** The members that may hold a permit of which no surviving host knows. */
+export const mayBeOut = (all: ReturnType<MemberLookup['all']>, group: string): Members =>
+  all
+    .filter(member => member.group === group && member.layers.length > 0)
+    .filter(({ status }) => status === 'alive' || status === 'suspect' || status === 'failed')
+    .map(({ id, zone }) => ({ node: id, zone }))
+
+/** Serves this node's list. The returned function gives the union of the lists of all live members. */
+export function createMemberCensus({
+  network,
+  directory,
+}: Pick<NodeContext, 'network' | 'directory'>): (group: string, signal: AbortSignal) => Promise<Members> {
+  network.serve(SERVICE, (_from, body) => {
+    const group = check(fields.label, decode(body, LIMITS.name * 2))
+    if (!group.success) throw new FleetError('corrupt', 'invalid ledger-members request')
+    return encode(mayBeOut(directory.all(), group.data).slice(0, LIMITS.recoveredMembers))
+  })
+
+  return async (group, outer) => {
+    const signal = timeLimit(TIMEOUT_MS, outer)
+    const limit = pLimit(MAX_CONCURRENT_REQUESTS)
+    const ask = async (peer: NodeId): Promise<Members> => {
+      const addresses = directory.find(peer)?.addresses ?? []
+      const answer = await network.request(peer, SERVICE, encode(group), { signal, addresses })
+      return listSchema.parse(decode(answer, LIMITS.recovery))
+    }
+    const peers = directory
+      .all()
+      .filter(({ id, status }) => status === 'alive' && id !== network.self)
+      .toSorted((a, b) => Number(b.group === group) - Number(a.group === group))
+    // fleetd 0.1 does not answer.
+    const lists = await Promise.all(peers.map(({ id }) => limit(ask, id).catch((): Members => [])))
+    const hasGone = (node: NodeId): boolean => {
+      const member = directory.find(node)
+      return member !== undefined && (member.status === 'left' || member.group !== group)
+    }
+    const heard = lists.map(list => list.filter(({ node }) => !hasGone(node)))
+    return unionOf(mayBeOut(directory.all(), group), heard)
+  }
+}
+
+/** One member must not block a recovery with made-up hosts, so a union that is too large needs two for each host. */
+function unionOf(own: Members, lists: readonly Members[]): Members {
+  const union = new Map([...lists.flat(), ...own].map(member => [member.node, member]))
+  if (union.size <= LIMITS.recoveredMembers) return [...union.values()]
+  const sets = [own, own, ...lists].map(list => new Set(list.map(({ node }) => node)))
+  return [...union.values()].filter(({ node }) => sets.filter(set => set.has(node)).length > 1)
+}
+
+/**
+ * If this daemon has reached no other member since it started, although the fleet has had others: the peers that it knew
+ * before, of which a new host has none. Such a daemon cannot tell a lost quorum from a fault of its own network.
+ */
+export async function unreachedPeers(
+  node: Pick<NodeContext, 'network' | 'directory' | 'trust' | 'dataDir'>,
+): Promise<readonly NodeId[] | undefined> {
+  const { self } = node.network
+  if (node.directory.all().some(({ id }) => id !== self)) return undefined
+  const peers = (await node.dataDir.peers.load().catch(() => [])).map(([peer]) => peer).filter(peer => peer !== self)
+  const firstGroups = Object.values(node.trust.demand().chain[0]!.body.groups)
+  const isFounder = firstGroups.some(({ genesisVoters }) => genesisVoters.includes(self))
+  return isFounder && peers.length === 0 ? undefined : peers
+}

@@ -1,0 +1,180 @@
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { createRecoveries } from '../../../daemon/ledger/recovery.ts'
+import { createVoterReport } from '../../../daemon/ledger/voter-report.ts'
+import {
+  eraOf,
+  generateKeyPair,
+  millis,
+  NO_NODE,
+  type NodeId,
+  nodeIdOf,
+  openRecovery,
+  RECOVERY,
+  type Recovery,
+  seededRandom,
+  sign,
+  withPolicy,
+} from '../../../protocol/index.ts'
+import { genesis, type LedgerValue, recovered } from '../../../rollout/index.ts'
+import { nextPolicy } from '../../protocol/fleet.ts'
+import { image, plan } from '../../rollout/ledger/fixtures.ts'
+import { quiet, soon } from '../network/support.ts'
+import { diskWith, ids, ledgerPeers, now } from './peers.ts'
+
+const first = { ...genesis('web', ids.slice(1, 4)), epoch: 2 }
+const last: LedgerValue = { ...first, version: 9, denied: [image('bad')], fenced: [ids[0]!] }
+const briefly = () => AbortSignal.timeout(500)
+
+let peers: ReturnType<typeof ledgerPeers>
+let authority: typeof peers.fleet.authority
+beforeEach(() => {
+  peers = ledgerPeers()
+  authority = peers.fleet.authority
+})
+afterEach(() => peers.stop())
+
+const signed = (body: Recovery, key = peers.fleet.operator) =>
+  openRecovery(authority, sign(RECOVERY, authority.fleet, now(), body, [key]).bytes)
+
+/** A member that lists those that run and `failed`, and had `knew` as peers before it started. */
+async function host(
+  at: number,
+  disk?: Map<string, Uint8Array>,
+  { failed = [] as NodeId[], knew = [] as NodeId[] } = {},
+) {
+  const peer = await peers.start(at, disk)
+  const member = (id: NodeId, status: string) => ({
+    ...{ id, status, name: `n${ids.indexOf(id)}`, group: 'web', zone: 'z', class: 'cloud', addresses: [] },
+    layers: [{ layer: 'app', digest: image('v1') }],
+  })
+  const all = () => [...peers.up.map(({ self }) => member(self, 'alive')), ...failed.map(id => member(id, 'failed'))]
+  const node = {
+    ...{ network: peer.network, now, random: seededRandom(at), log: quiet, labels: () => ({ group: 'web' }) },
+    trust: { demand: () => authority },
+    directory: { all, find: (id: NodeId) => all().find(each => each.id === id) },
+    documents: { subscribe: () => undefined },
+    audit: { note: () => undefined },
+    dataDir: { peers: { load: async () => knew.map(id => [id, []]) } },
+  } as never
+  const parts = { registers: peer.ledgers, news: peer.news, cache: peer.groups }
+  const recoveries = createRecoveries(node, parts, peers.plans)
+  const report = createVoterReport(node, { ...parts, recoveries, isLocal: () => false })
+  return {
+    ...{ ...peer, recoveries },
+    draft: () => recoveries.draft('web', soon()),
+    report: async () => (await report({ onlyLost: true }, soon()))[0],
+  }
+}
+const nodesOf = ({ members }: Recovery) => members.map(({ node }) => node)
+
+test('a host uses nothing of a rival recovery until it has the document, and their tokens differ', async () => {
+  const a = await host(1, diskWith(last, first), { failed: [ids[2]!] })
+  const drafts = [(await a.draft()).recovery, (await a.draft()).recovery]
+  const [lower, higher] = drafts.sort((x, y) => x.epoch - y.epoch) as [Recovery, Recovery]
+  a.recoveries.accept(signed(lower))
+  expect(eraOf(lower.epoch)).toBeGreaterThan(1)
+  expect(a.ledgers.isKnownEra(recovered(higher))).toBe(false)
+  expect(higher.nextToken - lower.nextToken).toBeGreaterThanOrEqual(1_000_000)
+})
+
+test('a recovery is refused before its tokens reach those of a local ledger', async () => {
+  const a = await host(1, diskWith({ ...last, nextToken: 2 ** 39 }, first), { failed: [ids[2]!] })
+  await expect(a.draft()).rejects.toThrow(/tokens are used up/)
+})
+
+test('a host that only another member lists gets a permit', async () => {
+  const [a] = [await host(1, diskWith(last, first)), await host(4, undefined, { failed: [ids[5]!] })]
+  expect(nodesOf((await a.draft()).recovery).sort()).toEqual([ids[1], ids[4], ids[5]].sort())
+})
+
+test('one member cannot block a recovery with a long list of hosts', async () => {
+  const failed = Array.from({ length: 400 }, () => nodeIdOf(generateKeyPair().publicKey))
+  const [a] = [await host(1, diskWith(last, first), { failed: [ids[5]!] }), await host(4, undefined, { failed })]
+  expect(nodesOf((await a.draft()).recovery).sort()).toEqual([ids[1], ids[4], ids[5]].sort())
+})
+
+test('a new host that has reached nobody neither advises a recovery nor drafts one', async () => {
+  const alone = await host(5)
+  await expect(alone.draft()).rejects.toThrow(/has never reached another member/)
+  expect(await alone.report()).toMatchObject({ cutOff: true, recover: null })
+})
+
+test('a host that has reached nobody since it started needs every peer that it knew named as lost', async () => {
+  const alone = await host(1, diskWith(last, first), { knew: [ids[2]!, ids[4]!] })
+  const { silent, recovery } = await alone.draft()
+  expect(silent.map(({ node }) => node).sort()).toEqual(ids.slice(2, 5).sort())
+  expect(recovery.fenced).toContain(ids[4])
+})
+
+test('a recovery of a removed operator is listed until a current one signs it again', async () => {
+  const a = await host(1, diskWith(last, first), { failed: [ids[2]!] })
+  const { recovery } = await a.draft()
+  a.recoveries.accept(signed(recovery))
+  expect(a.recoveries.orphaned()).toEqual([])
+  const [{ operator, first: policy }, heir] = [peers.fleet, generateKeyPair()]
+  authority = withPolicy(authority, nextPolicy(peers.fleet, policy, [heir], [operator, heir]).bytes)
+  expect(a.recoveries.orphaned()).toMatchObject([{ body: recovery }])
+  expect(() => signed(recovery, operator)).toThrow(/not signed by an operator/)
+  await expect(a.recoveries.assertNeeded({ ...recovery, denied: [] }, soon())).rejects.toThrow(/is not lost/)
+  await a.recoveries.assertNeeded(recovery, soon())
+  a.recoveries.accept(signed(recovery, heir))
+  expect(a.recoveries.orphaned()).toEqual([])
+})
+
+test.each<[string, (recovery: Recovery) => Partial<Recovery>]>([
+  ['omits the member', () => ({ members: [] })],
+  ['drops the denial', () => ({ denied: [] })],
+  ['drops the write-off', ({ lost }) => ({ fenced: lost })],
+  ['would repeat tokens', () => ({ nextToken: 1 })],
+])('a new voter does not vote under a recovery that %s, and drafts a sound one', async (fault, change) => {
+  const a = await host(1, diskWith({ ...last, nextToken: 7 }, first), { failed: [ids[2]!] })
+  const { recovery } = await a.draft()
+  a.recoveries.accept(signed({ ...recovery, ...change(recovery) }))
+  expect(await a.ledgers.read('web', briefly())).toBeNull()
+  expect((await a.ledgers.survey('web', undefined, soon())).silent.get(a.id)).toContain(fault)
+
+  a.recoveries.accept(signed((await a.draft()).recovery))
+  expect(await a.ledgers.read('web', soon())).toMatchObject({
+    ...{ denied: last.denied, permits: [{ node: a.id }] },
+    fenced: expect.arrayContaining([ids[0], ids[2], ids[3]]),
+  })
+})
+
+/** The founder has voted, and starts again without its ledger file, or with nothing but a damaged one. */
+async function forgetfulFounder(loss: string) {
+  const before = await peers.start(0)
+  await before.groups.propose(
+    'web',
+    { type: 'grant', node: before.id, zone: 'z', unavailable: [], drain: true, now: now() },
+    soon(),
+  )
+  await before.stop()
+  peers.plans.add(plan({ group: 'web' }))
+  before.disk.delete('ledger/web')
+  return host(0, loss === 'deleted' ? before.disk : new Map([['ledger/web', Uint8Array.of(1)]]))
+}
+
+test.each(['deleted', 'damaged'])('the only voter is recovered, not written off, when its state is %s', async loss => {
+  const founder = await forgetfulFounder(loss)
+  const { recovery, silent, rebuilt } = await founder.draft()
+  expect({ silent, rebuilt, lost: recovery.lost }).toEqual({ silent: [], rebuilt: true, lost: [NO_NODE] })
+  founder.recoveries.accept(signed(recovery))
+  expect(await founder.ledgers.read('web', soon())).toMatchObject({
+    ...{ voters: [founder.id], fenced: [NO_NODE], targets: { app: image('v1') } },
+  })
+})
+
+test('a voter that does not know what it has lost does not begin an old recovery again', async () => {
+  const founder = await forgetfulFounder('damaged')
+  founder.recoveries.accept(signed({ ...(await founder.draft()).recovery, at: millis(now() - 86_400_000) }))
+  expect(await founder.ledgers.read('web', briefly())).toBeNull()
+})
+
+test('of a dead voter and one that has lost its state, only the dead one is written off', async () => {
+  const [a] = [await host(1, diskWith(last, first)), await host(2, new Map([['ledger/web', Uint8Array.of(1)]]))]
+  const { recovery, rebuilt } = await a.draft()
+  expect({ lost: recovery.lost, rebuilt }).toEqual({ lost: [ids[3]], rebuilt: undefined })
+  expect(await a.report()).toMatchObject({
+    recover: `fleetctl ledger recover web --lost ${ids[3]} --reason "voters lost"`,
+  })
+})
