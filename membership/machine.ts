@@ -449,6 +449,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
     links: () => [...redial.links().keys()],
     neighbours: () => [...neighbours()],
     news: item => isNews(table, revoked, item),
+    hasRoomFor: document => table.documents.has(documentId(document)) || table.hasRoomFor(document),
     knows: node => tracker.members.has(node) || book.of(node).length > 0,
     stats() {
       const count = { alive: 0, failed: 0, left: 0 }

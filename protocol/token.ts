@@ -46,7 +46,8 @@ export function formatToken({
   bootstrap,
 }: Pick<InviteToken, 'chain' | 'invite' | 'key' | 'bootstrap'>): string {
   const content = encode([packChain(chain), invite.bytes, key.seed, bootstrap])
-  if (content.byteLength > MAX_TOKEN_BYTES)
+  const isReadable = chainSchema.safeParse(chain).success && encode(chain).byteLength <= MAX_CHAIN_BYTES
+  if (content.byteLength > MAX_TOKEN_BYTES || !isReadable)
     throw new FleetError('too-large', `the ${chain.length} policies of this fleet do not fit an invite token`)
   return PREFIX + Buffer.from(content).toString('base64url')
 }

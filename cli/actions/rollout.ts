@@ -107,8 +107,8 @@ export async function ledgerShow(context: Context, group: string | undefined): P
         ),
         ['next token', String(ledger.nextToken)],
         ...Object.entries(ledger.targets).map(([layer, digest]) => [`target ${layer}`, short(digest)] as const),
-        ['denied', ledger.denied.map(short).join(' ') || 'none'],
-        ['written off', ledger.fenced.join(' ') || 'none'],
+        ['denied', listed(ledger.denied.map(short), ledger.unlisted?.denied)],
+        ['written off', listed(ledger.fenced, ledger.unlisted?.fenced)],
         ['writes', ledger.version === 0 ? 'none yet' : `${ledger.version}, the last at ${stamp(ledger.progressAt)}`],
       ],
       context.paint,
@@ -145,4 +145,8 @@ export async function policyShow(context: Context, { yaml }: { readonly yaml?: t
     ),
   )
   return
+}
+
+function listed(entries: readonly string[], older = 0): string {
+  return `${entries.join(' ') || 'none'}${older === 0 ? '' : `, and ${older} older`}`
 }

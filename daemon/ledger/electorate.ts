@@ -1,5 +1,6 @@
 import type { Millis, NodeId } from '../../protocol/index.ts'
 import type { Electorate, LedgerValue, VoterCandidate } from '../../rollout/index.ts'
+import { isFenced } from '../../rollout/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 
 /** How long a member must have been alive before it may become a voter. */
@@ -19,7 +20,7 @@ export interface ElectorateInit extends Pick<NodeContext, 'now'> {
  */
 export function electorateOf(
   { directory, isRevoked, startedAt, replaceAfterMs, now }: ElectorateInit,
-  { group, voters, fenced }: Pick<LedgerValue, 'group' | 'voters' | 'fenced'>,
+  { group, voters, ...value }: Pick<LedgerValue, 'group' | 'voters' | 'fenced' | 'overflow'>,
   successor?: NodeId,
 ): Electorate {
   const all = directory.all()
@@ -40,7 +41,7 @@ export function electorateOf(
   )
   return {
     ...{ group, voters, candidates, replaceAfterMs },
-    isGone: node => fenced.includes(node) || isRevoked(node) || directory.find(node)?.status === 'left',
+    isGone: node => isFenced(value, node) || isRevoked(node) || directory.find(node)?.status === 'left',
     absentMs: node => now() - Math.max(directory.find(node)?.since ?? 0, startedAt),
   }
 }

@@ -1,5 +1,6 @@
 import {
   type Digest,
+  encode,
   FleetError,
   LIMITS,
   type Millis,
@@ -8,7 +9,17 @@ import {
   type Recovery,
   type RecoveryDraft,
 } from '../../protocol/index.ts'
-import { draftRecovery, fillVoters, isLocalToken, type LedgerValue, RECOVERY_CHANCES } from '../../rollout/index.ts'
+import {
+  draftRecovery,
+  encodeValue,
+  fillVoters,
+  isFenced,
+  isLocalToken,
+  type LedgerValue,
+  RECOVERY_CHANCES,
+  recovered,
+  withExclusionsOf,
+} from '../../rollout/index.ts'
 import type { MemberLookup } from '../cluster/members/lookup.ts'
 import type { Plans } from './plans.ts'
 import { isLost, lostVoters, type VoterSurvey } from './survey.ts'
@@ -27,6 +38,8 @@ export interface DraftInput {
   readonly random: Random
 }
 
+/** Leaves room for the operator's reason and the signatures. */
+const MAX_RECOVERY_BYTES = LIMITS.recovery - 4 * 1024
 const UNREACHED = 'a known peer that this host has not reached since it started'
 
 const cannotRecover = (group: string, cause: string): FleetError =>
@@ -43,14 +56,14 @@ export function recoveryOf(survey: VoterSurvey, input: DraftInput): RecoveryDraf
   const rebuilt = survey.hasLostState && plan === null && input.disputed === undefined
   const lost = lostVoters(survey)
   // The operator has to name these too, since this daemon cannot tell which of them may be out of service.
-  const peers = (input.unreached ?? []).filter(node => !lost.includes(node) && !survey.newest.fenced.includes(node))
+  const peers = (input.unreached ?? []).filter(node => !lost.includes(node) && !isFenced(survey.newest, node))
   const known = withDisputed(survey.newest, input.disputed)
   const base: LedgerValue = {
     ...known,
     fenced: [...known.fenced, ...peers],
     targets: { ...known.targets, ...(rebuilt ? runningImages(input.all, group) : {}) },
   }
-  const isOut = (node: NodeId): boolean => lost.includes(node) || base.fenced.includes(node)
+  const isOut = (node: NodeId): boolean => lost.includes(node) || isFenced(base, node)
   const recovery = draftRecovery(base, {
     voters: [...newVoters(base, input.all, isOut)],
     lost,
@@ -61,6 +74,8 @@ export function recoveryOf(survey: VoterSurvey, input: DraftInput): RecoveryDraf
   })
   if (isLocalToken(recovery.nextToken * 2))
     throw cannotRecover(group, 'it was recovered so often that its tokens are used up; move its hosts to a new group')
+  if (Math.max(encode(recovery).byteLength, encodeValue(recovered(recovery)).byteLength) > MAX_RECOVERY_BYTES)
+    throw cannotRecover(group, 'it has no room for a permit for each member; move its hosts to a new group')
   const silent = [
     ...lost.map(node => ({ node, reason: survey.silent.get(node)! })),
     ...peers.map(node => ({ node, reason: UNREACHED })),
@@ -70,9 +85,7 @@ export function recoveryOf(survey: VoterSurvey, input: DraftInput): RecoveryDraf
 
 /** Puts back what a disputed recovery dropped. */
 const withDisputed = (base: LedgerValue, before: LedgerValue = base): LedgerValue => ({
-  ...base,
-  denied: [...new Set([...base.denied, ...before.denied])].slice(-64),
-  fenced: [...new Set([...base.fenced, ...before.fenced])],
+  ...withExclusionsOf(base, before),
   generation: Math.max(base.generation, before.generation),
   nextToken: Math.max(base.nextToken, before.nextToken),
 })
@@ -105,10 +118,11 @@ function runningImages(all: DraftInput['all'], group: string): Record<string, Di
   const running = all
     .filter(member => member.group === group && member.status === 'alive')
     .flatMap(({ layers }) => layers.flatMap(({ layer, digest }) => (digest === null ? [] : [{ layer, digest }])))
-  const rarestFirst = [...Map.groupBy(running, ({ layer, digest }) => `${layer} ${digest}`).values()].sort(
-    (a, b) => a.length - b.length,
-  )
-  return Object.fromEntries(rarestFirst.map(([first]) => [first!.layer, first!.digest]))
+  const counts = new Map<string, number>()
+  const keyOf = ({ layer, digest }: (typeof running)[number]): string => `${layer} ${digest}`
+  for (const each of running) counts.set(keyOf(each), (counts.get(keyOf(each)) ?? 0) + 1)
+  const rarestFirst = running.toSorted((a, b) => counts.get(keyOf(a))! - counts.get(keyOf(b))!)
+  return Object.fromEntries(rarestFirst.map(({ layer, digest }) => [layer, digest]))
 }
 
 /** Throws `refused` while a majority of the voters answers: they could grant permits that the recovery would miss. */

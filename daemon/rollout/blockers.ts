@@ -3,6 +3,7 @@ import {
   activePhase,
   awaited,
   budgetOutsideRollout,
+  isFenced,
   isHostPermit,
   isOver,
   type LedgerValue,
@@ -74,7 +75,7 @@ function budgetBlockers(
     (plan.strategy === 'surge'
       ? members.down(value.group)
       : members.notServing(value.group, node, countsAllLayers?.(layer) === true ? undefined : layer)
-    ).filter(other => !value.fenced.includes(other.node))
+    ).filter(other => !isFenced(value, other.node))
   const goesFirst = (node: NodeId): boolean => {
     const member = members.find(node)
     if (member === undefined || !isLive(members, node) || !failingLayers(member).includes(layer)) return false

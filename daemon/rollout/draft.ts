@@ -1,5 +1,5 @@
 import type { Coordination, Digest, LayerStatus, NodeId } from '../../protocol/index.ts'
-import { type LedgerValue, settled } from '../../rollout/index.ts'
+import { isDenied, isFenced, type LedgerValue, settled } from '../../rollout/index.ts'
 import { failingLayers } from '../cluster/members/directory.ts'
 import type { MemberLookup } from '../cluster/members/lookup.ts'
 
@@ -47,6 +47,8 @@ export interface DraftScope {
   /** Tags that a member must have, as regular expressions. */
   readonly select: Readonly<Record<string, string>>
   readonly coordination: Coordination
+  /** The image of the plan. The draft lists it if it is denied, however long ago. */
+  readonly image?: Digest
   /** Set for a release, for which a selected host creates the layer if it lacks it. */
   readonly release?: { selects(tags: Member['tags']): boolean } | undefined
 }
@@ -56,7 +58,7 @@ const EMPTY_LAYER: Pick<LayerStatus, 'digest' | 'version' | 'surges'> = { digest
 /** Computes the roster and generation that a plan for this layer would have if it were signed now. */
 export function draftOf(
   ledger: LedgerValue,
-  { layer, select, coordination, release }: DraftScope,
+  { layer, select, coordination, image, release }: DraftScope,
   members: ReturnType<MemberLookup['all']>,
 ): Draft {
   const value = settled(ledger)
@@ -73,7 +75,7 @@ export function draftOf(
     const canCreate = release !== undefined && member.features.includes('releases')
     const running = member.layers.find(status => status.layer === layer) ?? (canCreate ? EMPTY_LAYER : undefined)
     if (!isSelected(member.tags)) {
-      if (running !== undefined && !value.fenced.includes(member.id)) unselected += 1
+      if (running !== undefined && !isFenced(value, member.id)) unselected += 1
       continue
     }
     // A drained host is included even if it is switched off. It catches up when it returns.
@@ -81,7 +83,7 @@ export function draftOf(
     const reason =
       running === undefined
         ? `it has no layer ${layer}`
-        : value.fenced.includes(member.id)
+        : isFenced(value, member.id)
           ? 'it was written off; it has to join again as a new node'
           : drained || ELIGIBLE_STATUSES[coordination].includes(member.status)
             ? surgeExclusion(member, members)
@@ -107,14 +109,14 @@ export function draftOf(
     generation: value.generation + 1,
     previous: value.targets[layer] ?? null,
     phase: value.phase,
-    denied: value.denied,
+    denied: image !== undefined && isDenied(value, image) ? [...new Set([image, ...value.denied])] : value.denied,
     past: pastOf(value, layer),
     roster,
     excluded,
     unselected,
     down: members
       .filter(({ id, group: of, status }) => of === group && (status === 'failed' || isDrained(id)))
-      .filter(({ id }) => !value.fenced.includes(id))
+      .filter(({ id }) => !isFenced(value, id))
       .map(({ id, name }) => ({ node: id, name })),
   }
 }

@@ -17,6 +17,7 @@ import {
   type DrainEffect,
   type DrainInput,
   type DrainIntent,
+  isFenced,
   type LedgerValue,
 } from '../../rollout/index.ts'
 import { createSerialQueue } from '../base/serial-queue.ts'
@@ -252,7 +253,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
       input({ type: 'ledger', value })
       const { intent } = machine.view()
       const stays = intent?.act === 'leave' || intent?.act === 'stay'
-      const isUnrecorded = held === undefined ? !value.fenced.includes(node) : held.kind === 'recover'
+      const isUnrecorded = held === undefined ? !isFenced(value, node) : held.kind === 'recover'
       if (!isUnrecorded || !stays || renewing || isLeaving) return
       // The ledger was recovered, or this host had left. Have the drain recorded again, or rollouts would wait for it.
       renewing = true

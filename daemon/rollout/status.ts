@@ -4,6 +4,7 @@ import {
   countSettled,
   endOf,
   hasBit,
+  isFenced,
   type LedgerValue,
   stageStart,
   stagesOf,
@@ -18,7 +19,7 @@ export function statusOf(
   const total = plan?.body.roster.length ?? 0
   const { ok, failed } = countSettled(value)
   const skipped = (plan?.body.roster ?? []).filter((_, at) => isSkipped(value, at))
-  const writtenOff = skipped.filter(node => value.fenced.includes(node)).length
+  const writtenOff = skipped.filter(node => isFenced(value, node)).length
   const passedOver = skipped.length - writtenOff
   return {
     group: value.group,

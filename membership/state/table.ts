@@ -1,14 +1,13 @@
 import type { Digest, Dismissal, NodeId, NodeRecord, Statement, Suspicion, Vitals } from '../../protocol/index.ts'
 import { BUCKETS, createBucketIndex, leafOf, PARTS_BYTES } from './digest-tree.ts'
 import { voids, withDismissal } from './dismissals.ts'
+import { createDocumentQuota } from './document-quota.ts'
 import type { Key, Rank } from './frames.ts'
 import type { IndexedNode, NodeIndex } from './node-index.ts'
 import { strength } from './suspicion-cause.ts'
 
 /** Table limits, which bound what a hostile member can make the others store. */
 export const MAX_MEMBERS = 20_000
-export const MAX_DOCUMENTS = 20_000
-const MAX_DOCUMENT_BYTES = 64 * 1024 * 1024
 /**
  * Suspicions kept per subject: enough for `2 * RINGS` possible observers on each hash ring, plus slack. Over this
  * limit, those with the smallest observer ids are kept.
@@ -63,6 +62,7 @@ export interface DocumentTable {
   readonly documents: ReadonlyMap<Digest, Uint8Array>
   /** False if the document is already held or the table is full. */
   addDocument(id: Digest, bytes: Uint8Array): boolean
+  hasRoomFor(document: Uint8Array): boolean
   removeDocument(id: Digest): void
 }
 
@@ -143,7 +143,7 @@ export function createTable(nodeIndex: NodeIndex): MembershipTable {
   const documents = new Map<Digest, Uint8Array>()
   let sums = new Array<number>(2 * BUCKETS).fill(0)
   const filed = createBucketIndex<Digest>()
-  let documentBytes = 0
+  const quota = createDocumentQuota()
   let digests: readonly number[] | undefined
 
   const at = (node: NodeId): MemberEntry | undefined => {
@@ -255,19 +255,19 @@ export function createTable(nodeIndex: NodeIndex): MembershipTable {
     },
 
     addDocument(id, bytes) {
-      if (documents.has(id)) return false
-      if (documents.size >= MAX_DOCUMENTS || documentBytes + bytes.byteLength > MAX_DOCUMENT_BYTES) return false
+      if (documents.has(id) || !quota.hasRoomFor(bytes)) return false
       documents.set(id, bytes)
-      documentBytes += bytes.byteLength
+      quota.add(bytes)
       filed.add(leafOf(id), id)
       toggle(leafOf(id).bucket, sumOf(id))
       return true
     },
+    hasRoomFor: quota.hasRoomFor,
     removeDocument(id) {
       const bytes = documents.get(id)
       if (bytes === undefined) return
       documents.delete(id)
-      documentBytes -= bytes.byteLength
+      quota.remove(bytes)
       filed.delete(leafOf(id), id)
       toggle(leafOf(id).bucket, sumOf(id))
     },
@@ -331,7 +331,7 @@ export function createTable(nodeIndex: NodeIndex): MembershipTable {
       return { members, documents: [...filed.in(bucket)] }
     },
     key: node => at(node)?.key,
-    stats: () => ({ documents: documents.size, documentBytes, orphans: orphans.size }),
+    stats: () => ({ documents: documents.size, documentBytes: quota.bytes(), orphans: orphans.size }),
     copy(other) {
       held = nodeIndex.nodes.map((_, row) => other.entries.at(row))
       entries.size = other.entries.size

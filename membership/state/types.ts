@@ -151,6 +151,8 @@ export interface Membership {
   neighbours(): readonly NodeId[]
   /** True if a gossiped statement is new here and so worth forwarding. */
   news(heard: VerifiedStatement): boolean
+  /** True if the document is held already, or can be added. */
+  hasRoomFor(document: Uint8Array): boolean
   /** True if the node's record was accepted in this run or an earlier one, and the node is not revoked. */
   knows(node: NodeId): boolean
   stats(): {

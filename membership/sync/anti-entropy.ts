@@ -1,7 +1,8 @@
 import { type Digest, type Millis, millis, type NodeId } from '../../protocol/index.ts'
 import { BUCKETS, numberOf } from '../state/digest-tree.ts'
+import { MAX_DOCUMENTS } from '../state/document-quota.ts'
 import { type Frame, type Item, type Key, MAX_KEYS, MAX_WANTED, type Rank } from '../state/frames.ts'
-import { MAX_DOCUMENTS, MAX_MEMBERS, type MemberEntry, type TableDigests } from '../state/table.ts'
+import { MAX_MEMBERS, type MemberEntry, type TableDigests } from '../state/table.ts'
 
 /**
  * Limit on an `items` frame, unless a single item is larger. Verifying it blocks the loop for about 20 ms. Well below
@@ -15,7 +16,7 @@ const KEYS_PER_FRAME = 1_000
 /** A larger bucket is compared by parts, whose digests cost as much as seven keys plus an extra frame. */
 const MAX_LISTED = 32
 /** Limit on names queued per neighbour: one full table. Offering names costs a hostile peer nothing. */
-const MAX_QUEUED = MAX_MEMBERS + MAX_DOCUMENTS
+const MAX_QUEUED = MAX_MEMBERS + 2 * MAX_DOCUMENTS
 /** How long a neighbour has to answer a `want` before another is asked. */
 const WANT_TIMEOUT_MS = 5_000
 

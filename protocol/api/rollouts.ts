@@ -229,6 +229,8 @@ export const ledgerSchema = z.object({
   denied: list(digest),
   /** Nodes that were written off. */
   fenced: list(nodeId),
+  /** How many older denied images and written-off nodes still count, but are no longer listed. */
+  unlisted: z.object({ denied: counter, fenced: counter }).optional(),
   /** The last grant, release or change of phase. */
   progressAt: time,
 })

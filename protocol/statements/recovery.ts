@@ -37,6 +37,8 @@ export const recoverySchema = z
     targets: recordOf(label, digest, 256),
     denied: z.array(digest).max(64),
     fenced: z.array(nodeId).max(256),
+    /** Fingerprints of older denied images and written-off nodes. fleetd 0.1 ignores them. */
+    overflow: z.object({ denied: z.base64(), fenced: z.base64() }).optional(),
     at: time,
     reason,
   })

@@ -1,6 +1,8 @@
-import { type Digest, FEATURES, type Millis, type NodeId, type Plan } from '../../protocol/index.ts'
+import { FEATURES, type Millis, type NodeId, type Plan } from '../../protocol/index.ts'
 import { clearBit, countBits, emptyBits, hasBit, setBit } from './bits.ts'
+import { refuseIfFull } from './capacity.ts'
 import { skip } from './departures.ts'
+import { deny, fence, isDenied, isFenced } from './exclusions.ts'
 import { grantPermit } from './grant-permit.ts'
 import { appendHistory } from './history.ts'
 import { isRefusal, refuse } from './refusal.ts'
@@ -24,10 +26,6 @@ import {
 } from './stages.ts'
 import { stalled } from './stall.ts'
 import { isHostPermit, type LedgerAction, type LedgerValue, type Permit, type Refusal } from './value.ts'
-
-/** How many failed images a group remembers. The oldest is dropped first. */
-const MAX_DENIED = 64
-const MAX_FENCED = 256
 
 /** The first value of a group's ledger: no plan, no permits, and the voters that the policy names. */
 export function genesis(group: string, voters: readonly NodeId[]): LedgerValue {
@@ -75,7 +73,8 @@ export function apply(value: LedgerValue, action: LedgerAction, plan: Plan | und
     refuseIfStale(value, action) ??
     refuseIfUsed(value, action) ??
     transition(value, action, plan)
-  return isRefusal(result) ? result : { ...withOrderUsed(result, action), version: value.version + 1 }
+  if (isRefusal(result)) return result
+  return refuseIfFull(value, action, result) ?? { ...withOrderUsed(result, action), version: value.version + 1 }
 }
 
 /** Fields that this release does not know are carried over, unless the value says that they must be understood. */
@@ -156,7 +155,7 @@ function start(before: LedgerValue, { plan, now }: Extract<LedgerAction, { type:
     )
   if (now > body.notAfter)
     return refuse('expired', `the plan expired on ${new Date(body.notAfter).toISOString()}; draft it again`)
-  if (value.denied.includes(body.image) && !body.force)
+  if (isDenied(value, body.image) && !body.force)
     return refuse(
       'denied',
       `image ${body.version} (${body.image.slice(0, 12)}) failed in this group before; --force overrides`,
@@ -164,6 +163,9 @@ function start(before: LedgerValue, { plan, now }: Extract<LedgerAction, { type:
   const running = value.targets[body.layer] ?? null
   if (running !== body.previous)
     return refuse('conflict', `the plan was drafted when layer ${body.layer} ran another image; draft it again`)
+  // fleetd 0.1 does not read the overflow, so it would compute other bits below.
+  const longGone = body.roster.find(node => isFenced(value, node) && !value.fenced.includes(node))
+  if (longGone !== undefined) return refuse('fenced', `node ${longGone} was written off; draft the plan again`)
   const count = body.roster.length
   // Written-off nodes never get a permit again, so the rollout must not wait for them.
   const writtenOff = body.roster.reduce(
@@ -232,19 +234,19 @@ function fail(value: LedgerValue, plan: Plan, index: number, reason: string): Le
   if (phase !== 'canary' && phase !== 'rolling' && phase !== 'soaking') return advance(failed, plan)
   const canary = index < plan.canary
   if (!hasFailed(failed, plan)) return advance(failed, plan)
-  const denied = deny(failed.denied, plan.image)
+  const denial = deny(failed, plan.image)
   // Stored in the value and compared by voters: do not reword (see `apply`).
   const why = `${canary ? 'the canary' : `node ${index + 1} of the roster`} failed: ${reason}`.slice(0, 512)
   if (rollbackImage(plan) === null) {
     return {
       ...failed,
-      denied,
+      ...denial,
       phase: 'paused',
       resumeTo: phase,
       reason: `${why}; ${storedNoRollbackText(plan)}`,
     }
   }
-  return advance({ ...failed, denied, phase: 'reversing', resumeTo: null, reason: why }, plan)
+  return advance({ ...failed, ...denial, phase: 'reversing', resumeTo: null, reason: why }, plan)
 }
 
 function recordUnhealthy(
@@ -354,7 +356,7 @@ function writeOff(
   { node, reason, now }: Extract<LedgerAction, { type: 'write-off' }>,
   plan: Plan | undefined,
 ): LedgerValue | Refusal {
-  if (value.fenced.includes(node)) return refuse('unchanged', 'this node is written off already')
+  if (isFenced(value, node)) return refuse('unchanged', 'this node is written off already')
   const held = value.permits.find(permit => permit.node === node)
   const index = plan?.roster.indexOf(held === undefined ? node : seatOf(held)) ?? -1
   // The node went down to try the new image and never came back.
@@ -362,7 +364,7 @@ function writeOff(
   const freed: LedgerValue = {
     ...value,
     permits: value.permits.filter(permit => permit.node !== node),
-    fenced: [...value.fenced, node].slice(-MAX_FENCED),
+    ...fence(value, [node]),
     writtenOff: index < 0 ? value.writtenOff : setBit(value.writtenOff, index),
     reason,
     progressAt: now,
@@ -385,7 +387,7 @@ function reconfigure(
     return refuse('phase', `a ledger has 1, 3, 5 or 7 voters, not ${voters.length}`)
   if (new Set(voters).size !== voters.length) return refuse('phase', 'a voter is named twice')
   // The request may predate the write-off. With too many lost voters, the next epoch could never be opened.
-  if (voters.some(voter => value.fenced.includes(voter))) return refuse('fenced', 'one of the voters was written off')
+  if (voters.some(voter => isFenced(value, voter))) return refuse('fenced', 'one of the voters was written off')
   if (voters.length === value.voters.length && voters.every(voter => value.voters.includes(voter)))
     return refuse('unchanged', 'the ledger already has these voters')
   return { ...value, successors: voters }
@@ -403,6 +405,3 @@ export function successor(closed: LedgerValue): LedgerValue {
     successors: null,
   }
 }
-
-const deny = (denied: readonly Digest[], image: Digest): readonly Digest[] =>
-  [...denied.filter(digest => digest !== image), image].slice(-MAX_DENIED)

@@ -1,4 +1,5 @@
 import type { NodeId, Plan } from '../../protocol/index.ts'
+import { isFenced } from './exclusions.ts'
 import type { LedgerValue, Refusal, UnavailableMember } from './value.ts'
 
 /**
@@ -23,7 +24,7 @@ export function overBudget(
   const down = new Set<NodeId>([node, ...value.permits.map(permit => permit.node)])
   const zoneNow = new Map<NodeId, string>(value.permits.map(permit => [permit.node, permit.zone]))
   for (const other of unavailable) {
-    if (value.fenced.includes(other.node)) continue
+    if (isFenced(value, other.node)) continue
     down.add(other.node)
     zoneNow.set(other.node, other.zone)
   }

@@ -1,5 +1,6 @@
 import type { NodeId, Plan } from '../../protocol/index.ts'
 import { countBits, hasBit, setBit } from './bits.ts'
+import { isFenced } from './exclusions.ts'
 import { refuse } from './refusal.ts'
 import { seatOf } from './seat.ts'
 import { activePhase, advance, isOver } from './stages.ts'
@@ -62,7 +63,7 @@ export function vacantSeat(
   if (value.permits.some(({ kind }) => kind === 'replace')) return undefined
   // A host that was written off may still be running, but gets no permit.
   const next = plan.roster.find(
-    (node, index) => !hasBit(value.failed, index) && !value.fenced.includes(node) && !isGone(node) && canStandIn(node),
+    (node, index) => !hasBit(value.failed, index) && !isFenced(value, node) && !isGone(node) && canStandIn(node),
   )
   const isNext = next === undefined ? self.selected && !plan.roster.includes(self.node) : next === self.node
   return isNext ? waiting[0] : undefined

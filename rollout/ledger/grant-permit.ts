@@ -1,6 +1,7 @@
 import type { Plan } from '../../protocol/index.ts'
 import { hasBit } from './bits.ts'
 import { budgetOutsideRollout, overBudget } from './budget.ts'
+import { isFenced } from './exclusions.ts'
 import { refuse } from './refusal.ts'
 import { seatOf } from './seat.ts'
 import { advance, hasFailed, isBehind, isForward, isOver, limitReached, settled, stageEnd, stagesOf } from './stages.ts'
@@ -40,7 +41,7 @@ export function grantPermit(
           `the host holds permit ${held.token} for another operation (${held.kind}${held.holder === undefined ? '' : ` for client ${JSON.stringify(held.holder)}`}) until it finishes`,
         )
   }
-  if (value.fenced.includes(node)) return refuse('fenced', 'this node was written off; it must rejoin as a new node')
+  if (isFenced(value, node)) return refuse('fenced', 'this node was written off; it must rejoin as a new node')
   if (whole !== undefined) return grantHost(value, action, whole, plan)
   if (plan === undefined) return refuse('phase', 'the ledger has no plan')
   const request = action.failing === true ? { ...action, unavailable: [] } : action

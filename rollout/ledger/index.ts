@@ -10,6 +10,7 @@ export { type CatchUp, type CatchUpInput, catchUp, lossText } from './catch-up.t
 export { type Claim, credibleClaim } from './claims.ts'
 export { createLedgerClient, type LedgerClient } from './client.ts'
 export { type Presence, skippable, vacantSeat } from './departures.ts'
+export { countOverflow, isDenied, isFenced, withExclusionsOf } from './exclusions.ts'
 export { fastReject } from './fast-reject.ts'
 export { endOf, generationsOf, refersTo } from './history.ts'
 export { invariants } from './invariants.ts'

@@ -1,3 +1,4 @@
+import { isFenced } from './exclusions.ts'
 import type { LedgerValue } from './value.ts'
 
 /** Describes each invariant that the value violates. Empty for a valid value. */
@@ -9,7 +10,7 @@ export function invariants(value: LedgerValue): string[] {
     broken.push('a token is held twice')
   if (new Set(value.permits.map(permit => permit.node)).size !== value.permits.length)
     broken.push('a node holds two permits')
-  if (value.permits.some(permit => value.fenced.includes(permit.node)))
+  if (value.permits.some(permit => isFenced(value, permit.node)))
     broken.push('a node that was written off holds a permit')
   if ((value.phase === 'paused') !== (value.resumeTo !== null))
     broken.push('resumeTo must be set exactly when the rollout is paused')

@@ -1,6 +1,8 @@
 import * as z from 'zod'
 import type { Millis, Plan, Statement } from '../../protocol/index.ts'
 import { check, decode, encode, FleetError, fields, issueText, LIMITS, PHASES } from '../../protocol/index.ts'
+import { MAX_TARGETS } from './capacity.ts'
+import { MAX_LISTED } from './exclusions.ts'
 import { MAX_HISTORY, MAX_OLDER } from './history.ts'
 import { MAX_ORDERS } from './replay.ts'
 import { type LedgerAction, type LedgerValue, type PermitKind, REFUSALS, type Refusal } from './value.ts'
@@ -66,8 +68,9 @@ const { counter: count, digest, label, nodeId: node, reason: text, time } = fiel
 const bits = z
   .custom<Uint8Array>(value => value instanceof Uint8Array && value.byteLength <= LIMITS.roster / 8)
   .transform(value => Uint8Array.from(value))
-/** The most layers that a group can ever have had plans for. */
-const MAX_TARGETS = 256
+const fingerprints = z
+  .custom<Uint8Array>(value => value instanceof Uint8Array)
+  .transform(value => Uint8Array.from(value))
 const voters = z.array(node).min(1).max(7)
 /** A permit of a kind from a newer release counts against the budget like any other. */
 const kind = z
@@ -121,8 +124,9 @@ const valueSchema: z.ZodType<LedgerValue> = z.looseObject({
   failed: bits,
   writtenOff: bits,
   targets: fields.recordOf(label, digest, MAX_TARGETS),
-  denied: z.array(digest).max(64),
-  fenced: z.array(node).max(256),
+  denied: z.array(digest).max(MAX_LISTED.denied),
+  fenced: z.array(node).max(MAX_LISTED.fenced),
+  overflow: z.looseObject({ denied: fingerprints, fenced: fingerprints }).optional(),
   history: z.array(past).max(MAX_HISTORY).default([]),
   older: z
     .array(z.looseObject({ generation: count, plan: digest, layer: label, image: digest, phase }))

@@ -1,5 +1,6 @@
 import { ERA, eraOf, type Millis, NO_NODE, type NodeId, type Recovery } from '../../protocol/index.ts'
 import { genesis } from './apply.ts'
+import { fence, isDenied, isFenced, packOverflow, unpackOverflow } from './exclusions.ts'
 import type { LedgerValue, Permit } from './value.ts'
 
 /** How far to skip ahead, past any tokens and generations that only the lost voters knew about. */
@@ -30,6 +31,7 @@ export function recovered(recovery: Recovery): LedgerValue {
   return {
     ...genesis(group, voters),
     ...{ epoch, version, generation, phase: 'aborted', reason, targets, denied, fenced, progressAt: at },
+    ...unpackOverflow(recovery),
     nextToken: nextToken + members.length,
     permits: members.map(permit),
   }
@@ -46,19 +48,20 @@ export function draftRecovery(
   // fleetd 0.1 always drafts the next era, so that one is left out.
   const eras = 2 + (found.chance % ERA_CHOICES)
   const lost = found.lost.length === 0 ? [NO_NODE] : [...found.lost]
-  const fenced: NodeId[] = [...new Set([...base.fenced, ...lost])].slice(-256)
+  const excluded = fence(base, lost)
   return {
     group: base.group,
     epoch: (eraOf(base.epoch) + eras) * ERA + Math.floor(found.chance / ERA_CHOICES),
     voters: [...found.voters],
     lost,
-    members: found.members.filter(({ node }) => !fenced.includes(node)),
+    members: found.members.filter(({ node }) => !isFenced(excluded, node)),
     version: base.version + 1,
     generation: Math.max(base.generation, found.planned) + SAFETY_GAP.generations,
     nextToken: base.nextToken + eras * SAFETY_GAP.tokens,
     targets: { ...base.targets },
     denied: [...base.denied],
-    fenced,
+    fenced: [...excluded.fenced],
+    ...packOverflow(excluded),
     at: found.now,
     reason: '',
   }
@@ -73,15 +76,15 @@ export function objectionTo(
   known: LedgerValue | undefined,
   mayBeOut: readonly { readonly node: NodeId }[],
 ): string | undefined {
-  const counted = new Set([...recovery.members.map(({ node }) => node), ...recovery.fenced])
-  const omitted = mayBeOut.find(({ node }) => !counted.has(node))
+  const first = recovered(recovery)
+  const counted = new Set(recovery.members.map(({ node }) => node))
+  const omitted = mayBeOut.find(({ node }) => !counted.has(node) && !isFenced(first, node))
   if (omitted !== undefined) return `omits the member ${omitted.node}`
   if (known === undefined) return undefined
   if (recovery.nextToken < known.nextToken || recovery.generation < known.generation)
     return 'would repeat tokens or generations'
-  // A full list has had to drop its oldest entries.
-  const image = recovery.denied.length < 64 && known.denied.find(each => !recovery.denied.includes(each))
+  const image = known.denied.find(each => !isDenied(first, each))
   if (image) return `drops the denial of image ${image.slice(0, 12)}`
-  const node = recovery.fenced.length < 256 && known.fenced.find(each => !recovery.fenced.includes(each))
+  const node = known.fenced.find(each => !isFenced(first, each))
   return node ? `drops the write-off of node ${node}` : undefined
 }

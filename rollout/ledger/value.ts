@@ -103,6 +103,11 @@ export interface LedgerValue {
   readonly denied: readonly Digest[]
   /** Written-off nodes, which never get a permit again. */
   readonly fenced: readonly NodeId[]
+  /**
+   * Fingerprints of the entries that no longer fit `denied` and `fenced`, so test with `isDenied` and `isFenced`. fleetd
+   * 0.1 drops this field when it writes.
+   */
+  readonly overflow?: { readonly denied: Uint8Array; readonly fenced: Uint8Array } | undefined
   /** Recent generations, oldest first. The last entry is the current one and has no `end`. */
   readonly history: readonly HistoryEntry[]
   /**

@@ -1,5 +1,6 @@
 import type { Digest, Millis, Plan, Statement } from '../../protocol/index.ts'
 import { generationsOf } from '../ledger/history.ts'
+import { isDenied } from '../ledger/index.ts'
 import { activePhase, hasFailed, isOver, settled } from '../ledger/stages.ts'
 import type { Generation, LedgerValue } from '../ledger/value.ts'
 
@@ -122,7 +123,7 @@ function exclusion({ generation, select, purpose }: Plan): Desired | undefined {
 
 function forwardTo(plan: Statement<Plan>, { now }: DesiredInput, value: LedgerValue): Desired {
   const { generation, image, version, force, coordination, notAfter } = plan.body
-  if ((value.denied.includes(image) && !force) || (value.plan === plan.id && hasFailed(value, plan.body)))
+  if ((isDenied(value, image) && !force) || (value.plan === plan.id && hasFailed(value, plan.body)))
     return stay('held', `the target ${version} has failed in this group; roll it out with --force, or another image`)
   // A local plan counts as done before any host has run it, so its expiry keeps applying.
   if (coordination === 'local' && now > notAfter)

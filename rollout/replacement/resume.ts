@@ -1,4 +1,5 @@
 import type { Millis } from '../../protocol/index.ts'
+import { isFenced } from '../ledger/index.ts'
 import type { LedgerValue } from '../ledger/value.ts'
 import { drain, reread, returnToService } from './drain-and-flip.ts'
 import { proposeRelease, released } from './release-permit.ts'
@@ -27,7 +28,7 @@ function resume(m: ReplacementState, now: Millis, intent: Intent, value: LedgerV
     // The node was written off, or a recovery replaced its permit with one that it releases once back in service.
     if (intent.act === 'release') return released(m, now, intent)
     // Written off during a surge: the new host takes over if it becomes healthy before the deadline.
-    if (m.surges && intent.failure === null && value.fenced.includes(m.node)) return verify(m, now, intent)
+    if (m.surges && intent.failure === null && isFenced(value, m.node)) return verify(m, now, intent)
     const reason = "the ledger no longer holds this node's permit"
     if (m.current === intent.from) return returnToService(m, intent, reason)
     m.stage = { at: 'recovering', intent, since: now, outcome: 'rolledback', reason }

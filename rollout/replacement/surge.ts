@@ -1,4 +1,5 @@
 import type { Millis } from '../../protocol/index.ts'
+import { isFenced } from '../ledger/index.ts'
 import type { LedgerValue } from '../ledger/value.ts'
 import { PERMIT_READ_VALID_MS, returnToService } from './drain-and-flip.ts'
 import { backoff, heldPermit, POLL_MS, type ReplacementState, setStatus } from './state.ts'
@@ -28,7 +29,7 @@ export function readBeforeDrain(m: ReplacementState, now: Millis, asked: Millis,
   }
   m.ledger = value
   // A written-off host hands over even without its permit, since it cannot stay in the group.
-  if (heldPermit(m, value, intent) === undefined && !value.fenced.includes(m.node))
+  if (heldPermit(m, value, intent) === undefined && !isFenced(value, m.node))
     return returnToService(m, intent, "the ledger no longer holds this node's permit")
   if (now - asked > PERMIT_READ_VALID_MS) return handOver(m, now, intent)
   drainLast(m, intent)

@@ -2,6 +2,7 @@ import type { Digest, Millis, NodeId, Plan, Statement } from '../../protocol/ind
 import { hasBit } from '../ledger/bits.ts'
 import { budgetOutsideRollout } from '../ledger/budget.ts'
 import { generationsOf } from '../ledger/history.ts'
+import { isFenced } from '../ledger/index.ts'
 import { activePhase, isBehind, isForward, isOver, settled } from '../ledger/stages.ts'
 import { type Desired, type DesiredInput, desiredImage, positionOf } from './desired.ts'
 import { consentGate, type Gate, gate, noPermitFree, queuePosition, stageGate, windowGate } from './gates.ts'
@@ -65,7 +66,7 @@ const nothing = (reason: string): Move => ({ type: 'nothing', reason })
  */
 export function nextMove(input: TargetInput): Move {
   const { node, layer, current, value, plan } = input
-  if (value.fenced.includes(node)) return nothing('the node was written off; it must rejoin as a new node')
+  if (isFenced(value, node)) return nothing('the node was written off; it must rejoin as a new node')
   if (value.plan !== null && plan?.id !== value.plan)
     return nothing(`plan ${value.generation} has not reached this node yet`)
   const situation = value.plan === null ? undefined : (input as Situation)

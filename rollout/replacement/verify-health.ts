@@ -1,4 +1,5 @@
 import { type Millis, millis } from '../../protocol/index.ts'
+import { isFenced } from '../ledger/index.ts'
 import { activePhase } from '../ledger/stages.ts'
 import { release } from './release-permit.ts'
 import { type ReplacementState, save, setStatus } from './state.ts'
@@ -44,7 +45,7 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
   if (m.ledger?.plan === intent.plan && activePhase(m.ledger) === 'reversing' && intent.kind === 'replace')
     return revert(m, intent, 'the rollout is rolling back')
   if (now - flippedAt >= intent.deadline) {
-    const isWrittenOff = m.surges && m.ledger?.fenced.includes(m.node) === true
+    const isWrittenOff = m.surges && m.ledger !== null && isFenced(m.ledger, m.node)
     if (intent.kind === 'replace' || isWrittenOff)
       return revert(m, intent, `not healthy within ${intent.deadline / 1000} s: ${m.health.reason}`)
     // A revert or a reinstall has nothing to fall back to. Outside a rollout, the failing checks use up the budget.

@@ -36,7 +36,6 @@ test('a single host recovers its damaged ledger, and a host that joins after the
   const status = await host.ctl('status')
   expect(status.stdout).toContain('\n  fleetctl ledger recover web --reason "ledger state lost"\n')
   const recovered = await host.ctl('ledger', 'recover', 'web', '--reason', 'ledger state lost')
-  console.log(status.stdout, recovered)
   expect(recovered).toMatchObject({ code: 0, stdout: expect.stringMatching(/Denials and write-offs .* were lost/) })
   await expect.poll(() => ledgerAt(host), POLL).toMatchObject({ targets, fenced: [], permits: [] })
   await rollOut(host, 'v2')
@@ -70,7 +69,6 @@ test('a new host that reaches nobody does not advise a recovery, and refuses one
   await terminate(founder)
   const alone = await box.start({ name: 'alone', group: 'web', join: [token] })
   for (const { stdout } of await Promise.all([alone.ctl('status'), alone.ctl('doctor')])) {
-    console.log(stdout)
     expect(stdout).toMatch(/has\s+reached\s+no\s+other\s+member/)
     expect(stdout).not.toMatch(/ledger\s+recover|lost\s+its\s+quorum/)
   }

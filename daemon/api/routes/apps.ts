@@ -10,7 +10,7 @@ import {
   type RolloutHost,
   toFleetError,
 } from '../../../protocol/index.ts'
-import { hasBit, type LedgerValue } from '../../../rollout/index.ts'
+import { hasBit, isFenced, type LedgerValue } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { appStatuses, canBeAsked, isReachable, selectorOf } from '../../rollout/apps/index.ts'
 import { statusOf } from '../../rollout/index.ts'
@@ -64,9 +64,7 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
           const value =
             (await groups.read(name, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => null)) ?? groups.known(name)
           if (value === undefined) return undefined
-          const inGroup = listed.filter(
-            each => each.group === name && (isReachable(each) || !value.fenced.includes(each.id)),
-          )
+          const inGroup = listed.filter(each => each.group === name && (isReachable(each) || !isFenced(value, each.id)))
           const { reason } = statusOf(value, planOf(value), nameOf)
           const blocked = rollouts.rollouts.list().find(({ group }) => group === name)?.blocked
           return appStatuses(
@@ -95,9 +93,9 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
       const isInvolved = (member: MemberSnapshot): boolean =>
         selects?.(member.tags) ??
         (member.layers.some(each => each.layer === layer) || (isUndeploy && canBeAsked(member)))
-      const fenced = groups.known(params.group)?.fenced ?? []
+      const value = groups.known(params.group) ?? { fenced: [] }
       const involved = present().filter(
-        member => member.group === params.group && !fenced.includes(member.id) && isInvolved(member),
+        member => member.group === params.group && !isFenced(value, member.id) && isInvolved(member),
       )
       const limit = pLimit(CONCURRENCY)
       let asked = 0
@@ -137,6 +135,6 @@ function outcomeOf(value: LedgerValue, node: NodeId, index: number): Pick<Rollou
   if (hasBit(value.failed, index)) return { outcome: 'failed' }
   const outcome = hasBit(value.ok, index) ? 'ok' : 'pending'
   if (!hasBit(value.writtenOff, index)) return { outcome }
-  if (value.fenced.includes(node)) return { outcome: 'written-off' }
+  if (isFenced(value, node)) return { outcome: 'written-off' }
   return outcome === 'ok' ? { outcome } : { outcome: 'written-off', passedOver: true }
 }

@@ -1,4 +1,5 @@
 import { FleetError, NO_NODE, type NodeId, openRecovery, toDocument } from '../../../protocol/index.ts'
+import { countOverflow } from '../../../rollout/index.ts'
 import type { ClusterDeps, RolloutDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
@@ -34,6 +35,7 @@ export function ledgerHandlers({ cluster, rollouts }: Deps) {
         targets: { ...value.targets },
         denied: value.denied,
         fenced: value.fenced.filter(node => node !== NO_NODE),
+        ...(value.overflow === undefined ? {} : { unlisted: countOverflow(value) }),
         progressAt: value.progressAt,
       }
     },

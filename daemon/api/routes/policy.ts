@@ -1,4 +1,12 @@
-import { assertNotFromTheFuture, open, POLICY, type PolicyView, toDocument } from '../../../protocol/index.ts'
+import {
+  assertNotFromTheFuture,
+  open,
+  POLICY,
+  type PolicyView,
+  REVOCATION,
+  toDocument,
+} from '../../../protocol/index.ts'
+import { assertRoomForPolicy, assertRoomForRevocation } from '../../cluster/trust/index.ts'
 import type { ClusterDeps, NodeDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { assertMembersSupportPolicy } from './deployer-checks.ts'
@@ -20,8 +28,10 @@ export function policyHandlers({ node, cluster }: Deps) {
     'GET /v1/policy': policyView,
     async 'POST /v1/policy'({ body: { statement } }) {
       assertMembersSupportPolicy(cluster, statement)
-      await auditRefusal(audit, 'policy-refused', 'a policy', () => {
-        assertNotFromTheFuture(open(POLICY, trust.demand().fleet, statement), node.now())
+      await auditRefusal(audit, 'policy-refused', 'a policy', async () => {
+        const policy = open(POLICY, trust.demand().fleet, statement)
+        assertNotFromTheFuture(policy, node.now())
+        await assertRoomForPolicy(trust.demand(), policy)
         return cluster.acceptPolicy(statement)
       })
       await cluster.spread('policy', statement)
@@ -31,7 +41,10 @@ export function policyHandlers({ node, cluster }: Deps) {
       revocations: [...trust.demand().revoked.values()].map(({ body, signers }) => ({ ...body, by: signers })),
     }),
     async 'POST /v1/revocations'({ body: { statement } }) {
-      await auditRefusal(audit, 'revocation-refused', 'a revocation', () => cluster.acceptRevocation(statement))
+      await auditRefusal(audit, 'revocation-refused', 'a revocation', () => {
+        assertRoomForRevocation(trust.demand(), open(REVOCATION, trust.demand().fleet, statement).body.node)
+        return cluster.acceptRevocation(statement)
+      })
       await cluster.spread('revocation', statement)
       return {}
     },

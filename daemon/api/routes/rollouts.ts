@@ -41,7 +41,11 @@ export function rolloutHandlers(deps: Deps) {
       const { name, version, reversible, requires, release } = stored.manifest
       const createsLayer = release?.layer === scope.layer
       const selection = createsLayer ? { selects: await selectorOf(release) } : undefined
-      const { past, roster, ...draft } = await rollouts.draft(group, { ...scope, release: selection }, signal)
+      const { past, roster, ...draft } = await rollouts.draft(
+        group,
+        { ...scope, image: stored.digest, release: selection },
+        signal,
+      )
       const select = await planSelectOf(scope.select, createsLayer ? release.select : {})
       return {
         ...draft,

@@ -22,7 +22,7 @@ import {
 import {
   type Address,
   documentId,
-  type FleetError,
+  FleetError,
   type Millis,
   NeedsUpgradeError,
   type NodeId,
@@ -77,7 +77,7 @@ export interface LocalMember {
 
 /** Replicates operators' documents to every member. */
 export interface DocumentGossip {
-  /** Stores and gossips a document. Resolves once it is on disk. */
+  /** Stores and gossips a document. Resolves once it is on disk. Throws `refused` if there is no room. */
   addDocument(document: Uint8Array): Promise<void>
   /** Deletes a document on this node only, and stops requesting it from peers. */
   dropDocument(document: Uint8Array): void
@@ -363,6 +363,11 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     record: () => own,
     setVitals: vitals => input({ type: 'vitals', vitals }),
     async addDocument(document) {
+      if (!machine.hasRoomFor(document))
+        throw new FleetError(
+          'refused',
+          'cannot store the signed document: the fleet holds 20,000 or 64 MiB of its class, which is the limit; use a new fleet for further groups',
+        )
       await keep(document)
       input({ type: 'document', bytes: document })
     },

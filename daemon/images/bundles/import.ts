@@ -138,6 +138,11 @@ async function takePolicy(
 ): Promise<boolean> {
   const { fleet, chain } = trust.demand()
   const policy = open(POLICY, fleet, bytes)
+  if (policy.body.version > chain.length + 1)
+    throw new FleetError(
+      'conflict',
+      `the bundle's policies begin at ${policy.body.version}, but this host has only policy ${chain.length}; connect it to another member, or import an older bundle first`,
+    )
   const known = chain[policy.body.version - 1]
   if (known === undefined) {
     await accept(bytes)

@@ -2,6 +2,7 @@ import type { MemberSnapshot } from '../../../membership/index.ts'
 import type { AppHost, AppView, Blocked, Digest, Health, LayerStatus } from '../../../protocol/index.ts'
 import { UNDEPLOY_VERSIONS } from '../../../protocol/index.ts'
 import type { HistoryEntry, LedgerValue } from '../../../rollout/index.ts'
+import { isDenied } from '../../../rollout/index.ts'
 import { type Observed, type ObservedGroup, observeLayer } from './observe.ts'
 import { type AppPeers, isReachable } from './peers.ts'
 
@@ -95,7 +96,7 @@ function earlierOf(app: string, { value, plan }: GroupState, hosts: readonly Obs
   const hasForgotten = (value.history[0]?.generation ?? 1) > 1
   if (completed.length > 0 || !hasForgotten) return [...new Map(completed.toReversed()).values()]
   const previous = hosts.find(({ layer, report }) => layer?.digest === target && report?.previous)?.report?.previous
-  const isUsable = previous != null && previous.digest !== target && !value.denied.includes(previous.digest)
+  const isUsable = previous != null && previous.digest !== target && !isDenied(value, previous.digest)
   return isUsable && !isUndeployment(previous.version) ? [previous] : []
 }
 

@@ -1,6 +1,7 @@
 import type { Blocked, Digest, HostProgress, LayerStatus, Millis, NodeId, Standing } from '../../../protocol/index.ts'
 import { hasBit } from '../../ledger/bits.ts'
 import { generationsOf } from '../../ledger/history.ts'
+import { isDenied, isFenced } from '../../ledger/index.ts'
 import { isBehind, isOver, settled } from '../../ledger/stages.ts'
 import type { LedgerValue } from '../../ledger/value.ts'
 import { type Desired, desiredImage, type KnownPlans } from '../../replacement/desired.ts'
@@ -35,8 +36,7 @@ export function standingOf(input: StandingInput): Standing | undefined {
   const target = settled(value).targets[layer]
   if (target === undefined || status?.digest === target) return undefined
   if (isUnselected(input)) return { state: 'unselected', reason: "the target's plan does not select it" }
-  if (value.fenced.includes(member.id))
-    return { state: 'held', reason: 'it was written off; it must rejoin as a new node' }
+  if (isFenced(value, member.id)) return { state: 'held', reason: 'it was written off; it must rejoin as a new node' }
   if (member.status !== 'alive' && member.status !== 'suspect')
     return { state: 'down', reason: `it is ${member.status}` }
   if (value.permits.some(({ node, kind }) => node === member.id && kind === 'drain'))
@@ -115,6 +115,6 @@ function remedyFor({ value, plans, layer, status }: StandingInput, target: Diges
     return `fleetctl rollout undo --group ${value.group}`
   // There is no way back from an irreversible image, so the others have to follow it.
   const image = isOnAborted && !isReversible ? last.image : target
-  const force = value.denied.includes(image) ? ' --force' : ''
+  const force = isDenied(value, image) ? ' --force' : ''
   return `fleetctl rollout start --group ${value.group} --layer ${layer} --image ${image}${force}`
 }

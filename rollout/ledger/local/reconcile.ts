@@ -1,5 +1,6 @@
 import type { Millis, NodeId, Plan, RolloutPhase, Statement } from '../../../protocol/index.ts'
 import { hasBit } from '../bits.ts'
+import { isFenced } from '../exclusions.ts'
 import { refuse } from '../refusal.ts'
 import { activePhase, isOver } from '../stages.ts'
 import { stalled } from '../stall.ts'
@@ -57,7 +58,8 @@ export function refusalOf(
   if (coordination !== 'local') return refuse('phase', `plan ${generation} needs permits from the group's ledger`)
   if (!roster.includes(node)) return refuse('not-in-roster', `plan ${generation} does not name this node`)
   if (own.value.plan === plan.id) return refuse('unchanged', `generation ${generation} is ${own.value.phase} here`)
-  if (group?.fenced.includes(node)) return refuse('fenced', 'the node was written off; it must rejoin as a new node')
+  if (group != null && isFenced(group, node))
+    return refuse('fenced', 'the node was written off; it must rejoin as a new node')
   const later = plans.find(
     ({ body }) =>
       body.generation > generation &&

@@ -132,3 +132,10 @@ test('a voter that goes by a recovery already is not counted among the silent on
   stranger.ledgers.acceptRecovery(recovery)
   expect((await survey(stranger)).newest.epoch).toBe(recovery.epoch)
 })
+
+test('a recovery that would not fit the ledger is refused before it is signed', () => {
+  const overflow = { denied: new Uint8Array(62 * 1024), fenced: new Uint8Array() }
+  const silent = new Map(second.voters.slice(1).map(node => [node, 'gone'] as const))
+  expect(draft({ newest: second, silent }).lost).toEqual([...silent.keys()])
+  expect(() => draft({ newest: { ...second, overflow }, silent })).toThrow(/has no room for a permit/)
+})

@@ -1,0 +1,62 @@
+import { promisify } from 'node:util'
+import { brotliCompress } from 'node:zlib'
+import {
+  type Authority,
+  encode,
+  FleetError,
+  type NodeId,
+  type Policy,
+  type Statement,
+} from '../../../protocol/index.ts'
+
+// Limits on what operators submit, checked before it takes effect anywhere. What peers pass on is not held to them, so
+// that members never disagree about the policy or about who is revoked.
+
+/** With the longest policy chain, this many fit every member's quota of documents. */
+export const MAX_REVOCATIONS = 16_000
+
+/**
+ * An invite token holds the whole chain: at most 1,024 policies and 16 MiB, compressed to 256 KiB. These limits leave
+ * room in it for policies that remove a key.
+ */
+export const MAX_CHAIN = { policies: 960, bytes: 14 * 1024 * 1024, packedBytes: 224 * 1024 }
+
+/** Throws `refused` if the fleet cannot store a revocation of this node. */
+export function assertRoomForRevocation({ revoked }: Pick<Authority, 'revoked'>, node: NodeId): void {
+  if (revoked.size < MAX_REVOCATIONS || revoked.has(node)) return
+  throw new FleetError(
+    'refused',
+    `cannot revoke node ${node}: the fleet has ${MAX_REVOCATIONS} revocations, which is the limit; move the other hosts to a new fleet`,
+  )
+}
+
+/** Throws `refused` if invites could soon no longer be made. Removing a key is urgent, so it is never refused. */
+export async function assertRoomForPolicy(
+  { chain, policy }: Pick<Authority, 'chain' | 'policy'>,
+  next: Statement<Policy>,
+): Promise<void> {
+  if (next.body.version <= policy.version || removesKey(policy, next.body)) return
+  if (await fits([...chain, next].map(({ bytes }) => bytes))) return
+  throw new FleetError(
+    'refused',
+    `cannot apply policy ${next.body.version}: an invite token holds every policy of the fleet, and there is room only for policies that remove a key; for other changes, move the hosts to a new fleet`,
+  )
+}
+
+const keysOf = ({ operators, publishers, deployers = [] }: Policy) => [
+  operators,
+  publishers,
+  deployers.map(({ key }) => key),
+]
+
+function removesKey(before: Policy, after: Policy): boolean {
+  const kept = keysOf(after)
+  return keysOf(before).some((keys, role) => keys.some(key => !kept[role]!.includes(key)))
+}
+
+async function fits(chain: readonly Uint8Array[]): Promise<boolean> {
+  const bytes = encode(chain)
+  if (chain.length > MAX_CHAIN.policies || bytes.byteLength > MAX_CHAIN.bytes) return false
+  if (bytes.byteLength <= MAX_CHAIN.packedBytes) return true
+  return (await promisify(brotliCompress)(bytes)).byteLength <= MAX_CHAIN.packedBytes
+}

@@ -1,0 +1,43 @@
+import { encode, LIMITS } from '../../protocol/index.ts'
+import { refuse } from './refusal.ts'
+import type { LedgerAction, LedgerValue, Refusal } from './value.ts'
+
+/** The most layers that a group can ever have had plans for. */
+export const MAX_TARGETS = 256
+
+/**
+ * Permits are refused beyond this size. The rest is room for what must never be refused: a release that denies an
+ * image, an operator's order with the longest reason, and a change of voters.
+ */
+const MAX_BYTES_TO_GRANT = LIMITS.ledgerValue - 5 * 1024
+/** Plans and write-offs are refused sooner, so that a rollout that has started still gets permits. */
+const MAX_BYTES_TO_ADD = MAX_BYTES_TO_GRANT - 2 * 1024
+
+const REMEDY = 'wait for permits to be released, or move the hosts to a new group'
+
+/** Refuses an action whose result would leave the ledger too full to go on, rather than forget anything. */
+export function refuseIfFull(before: LedgerValue, action: LedgerAction, after: LedgerValue): Refusal | undefined {
+  if (action.type === 'start') {
+    const layers = new Set([...Object.keys(after.targets), action.plan.body.layer])
+    if (layers.size > MAX_TARGETS)
+      return refuse(
+        'conflict',
+        `group ${after.group} has targets for ${MAX_TARGETS} layers, which is the limit; reuse a layer's name, or use a new group`,
+      )
+  }
+  const limit = sizeLimitOf(before, action, after)
+  if (limit === undefined) return undefined
+  const bytes = encode(after).byteLength
+  if (bytes <= limit) return undefined
+  return refuse(
+    action.type === 'grant' ? 'budget' : 'conflict',
+    `the ledger of group ${after.group} is full (${bytes} of ${limit} bytes, with ${before.permits.length} permits); ${REMEDY}`,
+  )
+}
+
+function sizeLimitOf(before: LedgerValue, { type }: LedgerAction, after: LedgerValue): number | undefined {
+  if (type === 'grant') return after.permits.length > before.permits.length ? MAX_BYTES_TO_GRANT : undefined
+  // Writing off a host that holds a permit frees more than it takes.
+  if (type === 'write-off') return after.permits.length < before.permits.length ? undefined : MAX_BYTES_TO_ADD
+  return type === 'start' ? MAX_BYTES_TO_ADD : undefined
+}

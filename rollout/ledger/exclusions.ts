@@ -1,0 +1,84 @@
+import { createHash } from 'node:crypto'
+import type { Digest, NodeId, Recovery } from '../../protocol/index.ts'
+import type { LedgerValue } from './value.ts'
+
+// The images that a group has denied and the nodes that it has written off. None is ever forgotten: fleetd 0.1 decodes
+// only lists of a fixed length, so older entries move to `overflow`, as fingerprints that fit the value for years.
+
+/** How many entries are listed in full. */
+export const MAX_LISTED = { denied: 64, fenced: 256 } as const
+/**
+ * After ten years of one entry a day, a new image matches by chance once in a million, and `--force` overrides that. A
+ * new node matches once in 300 million.
+ */
+const FINGERPRINT_BYTES = { denied: 4, fenced: 5 } as const
+
+type List = keyof typeof MAX_LISTED
+type Exclusions = Pick<LedgerValue, List | 'overflow'>
+
+const NO_OVERFLOW = { denied: new Uint8Array(), fenced: new Uint8Array() }
+
+const fingerprintOf = (list: List, id: string): Buffer =>
+  createHash('sha256').update(id).digest().subarray(0, FINGERPRINT_BYTES[list])
+
+function hasOverflowed({ overflow }: Pick<Exclusions, 'overflow'>, list: List, id: string): boolean {
+  if (overflow === undefined) return false
+  const all = Buffer.from(overflow[list].buffer, overflow[list].byteOffset, overflow[list].byteLength)
+  const wanted = fingerprintOf(list, id)
+  for (let at = all.indexOf(wanted); at >= 0; at = all.indexOf(wanted, at + 1))
+    if (at % wanted.length === 0) return true
+  return false
+}
+
+/** Whether the image failed in this group, and so needs `force`. */
+export const isDenied = (value: Pick<Exclusions, 'denied' | 'overflow'>, image: Digest): boolean =>
+  value.denied.includes(image) || hasOverflowed(value, 'denied', image)
+
+/** Whether the node was written off, and so never gets a permit again. */
+export const isFenced = (value: Pick<Exclusions, 'fenced' | 'overflow'>, node: NodeId): boolean =>
+  value.fenced.includes(node) || hasOverflowed(value, 'fenced', node)
+
+/** Adds the entries of `all` that are too old to be listed to the overflow. A value gets no overflow before that. */
+function spill(value: Exclusions, list: List, all: readonly string[]): Pick<Exclusions, 'overflow'> {
+  const dropped = all.slice(0, -MAX_LISTED[list]).filter(id => !hasOverflowed(value, list, id))
+  if (dropped.length === 0) return value.overflow === undefined ? {} : { overflow: value.overflow }
+  const overflow = value.overflow ?? NO_OVERFLOW
+  const grown = Buffer.concat([overflow[list], ...dropped.map(id => fingerprintOf(list, id))])
+  return { overflow: { ...overflow, [list]: new Uint8Array(grown) } }
+}
+
+/** The fields that change when an image is denied. */
+export function deny(value: Exclusions, image: Digest): Pick<Exclusions, 'denied' | 'overflow'> {
+  const all = [...value.denied.filter(digest => digest !== image), image]
+  return { denied: all.slice(-MAX_LISTED.denied), ...spill(value, 'denied', all) }
+}
+
+/** The fields that change when nodes are written off. */
+export function fence(value: Exclusions, nodes: readonly NodeId[]): Pick<Exclusions, 'fenced' | 'overflow'> {
+  const all = [...new Set([...value.fenced, ...nodes])]
+  return { fenced: all.slice(-MAX_LISTED.fenced), ...spill(value, 'fenced', all) }
+}
+
+/** `value` with the denials and write-offs that `other` lists. */
+export function withExclusionsOf(value: LedgerValue, other: Exclusions): LedgerValue {
+  const missing = other.denied.filter(image => !isDenied(value, image))
+  const denied = missing.reduce((before, image) => ({ ...before, ...deny(before, image) }), value)
+  return { ...denied, ...fence(denied, other.fenced) }
+}
+
+/** How many entries are kept only as fingerprints. */
+export const countOverflow = ({ overflow = NO_OVERFLOW }: Exclusions): Record<List, number> => ({
+  denied: Math.floor(overflow.denied.byteLength / FINGERPRINT_BYTES.denied),
+  fenced: Math.floor(overflow.fenced.byteLength / FINGERPRINT_BYTES.fenced),
+})
+
+/** The overflow for a recovery, whose draft travels as JSON. */
+export function packOverflow({ overflow }: Pick<Exclusions, 'overflow'>): Pick<Recovery, 'overflow'> {
+  const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64')
+  return overflow === undefined ? {} : { overflow: { denied: text(overflow.denied), fenced: text(overflow.fenced) } }
+}
+
+export function unpackOverflow({ overflow }: Recovery): Pick<Exclusions, 'overflow'> {
+  const bytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, 'base64'))
+  return overflow === undefined ? {} : { overflow: { denied: bytes(overflow.denied), fenced: bytes(overflow.fenced) } }
+}

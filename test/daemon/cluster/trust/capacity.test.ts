@@ -1,0 +1,40 @@
+import { randomBytes } from 'node:crypto'
+import { expect, test } from 'vitest'
+import {
+  assertRoomForPolicy,
+  assertRoomForRevocation,
+  MAX_CHAIN,
+  MAX_REVOCATIONS,
+} from '../../../../daemon/cluster/trust/capacity.ts'
+import type { NodeId } from '../../../../protocol/index.ts'
+import { fleet, keys, nextPolicy } from '../../../protocol/fleet.ts'
+
+const [publisher] = keys(1).map(({ publicKey }) => publicKey)
+const home = fleet(undefined, { publishers: [publisher!] })
+const next = (publishers: readonly (typeof publisher)[]) =>
+  nextPolicy(home, home.first, [home.operator], [home.operator], { publishers: publishers.map(key => key!) })
+const withChain = (length: number, bytes = () => home.first.bytes) => ({
+  policy: home.authority.policy,
+  chain: Array.from({ length }, () => ({ ...home.first, bytes: bytes() })),
+})
+
+test.each([
+  ['many', withChain(MAX_CHAIN.policies)],
+  ['large', withChain(240, () => new Uint8Array(64_000))],
+  ['varied', withChain(4, () => randomBytes(60_000))],
+])('when policies are too %s for an invite, only one that removes a key is accepted', async (_, authority) => {
+  await expect(assertRoomForPolicy(authority, next([publisher]))).rejects.toThrow(/room only for policies that remove/)
+  await expect(assertRoomForPolicy(authority, next([]))).resolves.toBeUndefined()
+})
+
+test('the last policy that fits is accepted', async () => {
+  await expect(assertRoomForPolicy(withChain(MAX_CHAIN.policies - 1), next([publisher]))).resolves.toBeUndefined()
+})
+
+test('one revocation too many is refused, but an earlier one can be signed again', () => {
+  const revoked = new Map(Array.from({ length: MAX_REVOCATIONS }, (_, at) => [`${at}` as NodeId, undefined as never]))
+  expect(() => assertRoomForRevocation({ revoked }, 'new' as NodeId)).toThrow(/16000 revocations/)
+  expect(() => assertRoomForRevocation({ revoked }, '0' as NodeId)).not.toThrow()
+  revoked.delete('0' as NodeId)
+  expect(() => assertRoomForRevocation({ revoked }, 'new' as NodeId)).not.toThrow()
+})
