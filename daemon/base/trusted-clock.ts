@@ -44,7 +44,6 @@ export interface TrustedClockStore {
   writeDurably(name: string, bytes: Uint8Array): Promise<void>
 }
 
-/** Throws `corrupt`. */
 export async function createTrustedClock(
   store: TrustedClockStore,
   wall: () => Millis,

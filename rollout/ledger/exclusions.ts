@@ -61,8 +61,8 @@ export function fence(value: Exclusions, nodes: readonly NodeId[]): Pick<Exclusi
 
 /** `value` with the denials and write-offs that `other` lists. */
 export function withExclusionsOf(value: LedgerValue, other: Exclusions): LedgerValue {
-  const missing = other.denied.filter(image => !isDenied(value, image))
-  const denied = missing.reduce((before, image) => ({ ...before, ...deny(before, image) }), value)
+  let denied = value
+  for (const image of other.denied) if (!isDenied(denied, image)) denied = { ...denied, ...deny(denied, image) }
   return { ...denied, ...fence(denied, other.fenced) }
 }
 
