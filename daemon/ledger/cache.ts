@@ -3,8 +3,10 @@ import type { Millis, Plan, Random, Statement } from '../../protocol/index.ts'
 import {
   isNewer,
   isOver,
+  isTrustedNotice,
   type LedgerAction,
   type LedgerValue,
+  MAX_VERSION_JUMP,
   type ProposerOutcome,
   refersTo,
 } from '../../rollout/index.ts'
@@ -24,8 +26,6 @@ const IDLE_POLL_MS = 60_000
 const DISCOVERY_TIMEOUTS_MS = [3_000, 6_000, 12_000, 24_000]
 /** How long a proposal waits for neighbours to name the voters. */
 const PROPOSAL_DISCOVERY_MS = 1_000
-/** How many versions a notice may be ahead of the cached value and still be plausible. */
-const MAX_VERSION_JUMP = 10_000
 /** A doubtful notice may reach every node, so the quorum reads that check it are spread over this time. */
 const VERIFY_JITTER_MS = 10_000
 
@@ -96,16 +96,10 @@ export function createLedgerCache(init: LedgerCacheInit): LedgerCache {
     return true
   }
 
-  /**
-   * Hosts install a target and ask voters on the strength of a cached value, so only a voter's notice is cached. While a
-   * voter runs fleetd 0.1, any member may have written a value of the known epoch.
-   */
   const isTrusted = ({ value, signer }: Report): boolean => {
     const { voters, epoch } = registers.lastVoters(value.group)
-    if (voters.includes(signer)) return true
-    const ahead = value.version - (values.get(value.group)?.version ?? value.version)
-    const isSameEpoch = value.epoch === epoch && value.voters.join() === voters.join()
-    return voters.some(members.isOldRelease) && isSameEpoch && ahead <= MAX_VERSION_JUMP
+    const context = { voters, epoch, cached: values.get(value.group), isOldRelease: members.isOldRelease }
+    return isTrustedNotice({ from: signer, value }, context)
   }
 
   /** Returns whether to pass the notice on. */

@@ -132,10 +132,8 @@ export function createLedgerNews(init: LedgerNewsInit): LedgerNews {
     const question = check(requestSchema, decode(body, LIMITS.name * 2))
     if (!question.success) throw new FleetError('corrupt', 'invalid ledger-news request')
     const [group, epoch, version] = question.data
-    // Others take a voter's notice for a committed value, so a voter must not sign hearsay.
-    const heard = newestKnown(group)
-    const isVoter = [heard, newestKnown(group, 'verified')].some(each => each?.voters.includes(network.self))
-    const value = isVoter ? newestKnown(group, 'verified') : heard
+    // Hearsay is never signed: the asker may take this node for a voter, or count it as a second member.
+    const value = newestKnown(group, 'verified')
     if (value === undefined || !isNewer(value, { epoch, version })) return new Uint8Array()
     const proof = kept.get(group)
     return (proof !== undefined && !isNewer(value, proof.value) && members.isMember(proof.signer) ? proof : sign(value))
@@ -155,8 +153,11 @@ export function createLedgerNews(init: LedgerNewsInit): LedgerNews {
   const claimsOf = (peer: NodeId, { value, signer }: Report): Claim[] =>
     [...new Set([peer, signer])].map(from => ({ from, value }))
 
-  const credible = (group: string, claims: readonly Claim[], isComplete: boolean): LedgerValue | undefined =>
-    credibleClaim(claims, { ...registers.lastVoters(group), isAlive: members.isAlive, isComplete })
+  const isNew = (group: string): boolean =>
+    init.known(group) === undefined && !registers.lastVoters(group).voters.includes(network.self)
+
+  const credible = (group: string, claims: readonly Claim[], asker: { isNew: boolean; isComplete: boolean }) =>
+    credibleClaim(claims, { ...registers.lastVoters(group), ...asker, isAlive: members.isAlive })
 
   return {
     open: openNotice,
@@ -179,7 +180,7 @@ export function createLedgerNews(init: LedgerNewsInit): LedgerNews {
       const asked = new Set([network.self])
       const claims: Claim[] = []
       const follow = (isComplete: boolean): void => {
-        const value = credible(group, claims, isComplete)
+        const value = credible(group, claims, { isNew: isNew(group), isComplete })
         const { epoch } = registers.lastVoters(group)
         if (value !== undefined) registers.useVotersOf(value, 'hearsay')
         if (registers.lastVoters(group).epoch !== epoch) options?.onFound()
@@ -210,7 +211,8 @@ export function createLedgerNews(init: LedgerNewsInit): LedgerNews {
           return report === undefined ? [] : claimsOf(peer, report)
         }),
       )
-      return credible(group, answers.flat(), true) ?? known
+      // The result is shown to an operator, and directs no request of this node.
+      return credible(group, answers.flat(), { isNew: true, isComplete: true }) ?? known
     },
     async witness({ first, value }, signal) {
       const { group } = first

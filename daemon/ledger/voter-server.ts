@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import { FleetError, type Millis, type NodeId, type Plan, type Statement } from '../../protocol/index.ts'
+import { FleetError, LIMITS, type Millis, type NodeId, type Plan, type Statement } from '../../protocol/index.ts'
 import {
   admit,
   agreesWith,
@@ -7,6 +7,7 @@ import {
   decodeRequest,
   encodeOutcome,
   encodeReply,
+  type LedgerAction,
   type LedgerValue,
   type VoterReply,
   type VoterRequest,
@@ -43,11 +44,19 @@ export function serveVoter(init: VoterServerInit): void {
   const { network, voter, members, proposeFor, openPlan, now, log } = init
   const verifying = new Map<string, Promise<unknown>>()
 
+  /** A member's clock must not move a soak or a deadline. Those two actions carry a time from the ledger instead. */
+  function stamped(action: LedgerAction, toleranceMs: number): LedgerAction {
+    if (!('now' in action) || action.type === 'soaked' || action.type === 'stall') return action
+    return Math.abs(action.now - now()) > toleranceMs ? { ...action, now: now() } : action
+  }
+
   async function admission(from: NodeId, request: VoterRequest): Promise<ReturnType<typeof admit>> {
     const { group } = request
     if (request.type === 'read') return 'vote'
     // This applies a recovery that the voter has received, and throws if it must not vote.
-    if (request.type !== 'install') await voter.answer({ type: 'read', group, epoch: request.epoch })
+    const own =
+      request.type === 'install' ? undefined : await voter.answer({ type: 'read', group, epoch: request.epoch })
+    if (own?.type === 'moved') return own
     const state = await voter.recall(group)
     return admit(state, request, {
       node: from,
@@ -70,7 +79,9 @@ export function serveVoter(init: VoterServerInit): void {
 
   async function proxy(from: NodeId, request: Extract<VoterRequest, { type: 'accept' }>, signal: AbortSignal) {
     const { group, change, value, ballot } = request
-    const outcome = await proposeFor(from, { group, action: change?.action ?? null }, signal)
+    // The proposer expects the value that its own time gives, so that is kept if it is plausible.
+    const action = change === null ? null : stamped(change.action, LIMITS.clockSkew)
+    const outcome = await proposeFor(from, { group, action }, signal)
     if (outcome.type === 'no-quorum') return { type: 'illegal', reason: outcome.reason } as const
     // After a rejection the proposer reads again, and finds whether its action has taken effect.
     return agreesWith(outcome.value, value)
@@ -102,10 +113,6 @@ export function serveVoter(init: VoterServerInit): void {
 
   network.serve(PROPOSE_SERVICE, async (from, body, signal) => {
     const { group, action } = decodeProposal(body, openPlan)
-    // A member's clock must not move a soak or a deadline. Those two actions carry a time from the ledger instead.
-    const isStamped = action !== null && 'now' in action && action.type !== 'soaked' && action.type !== 'stall'
-    return encodeOutcome(
-      await proposeFor(from, { group, action: isStamped ? { ...action, now: now() } : action }, signal),
-    )
+    return encodeOutcome(await proposeFor(from, { group, action: action && stamped(action, 0) }, signal))
   })
 }

@@ -103,8 +103,10 @@ export function admit(
     const changesNothing = state !== null && state.first.epoch >= first.epoch
     return changesNothing || isVoter || sender.isKnownVoter || isGenesis(first) ? 'vote' : 'verify'
   }
-  // The acceptor changes nothing for another epoch.
-  if (isVoter || state?.first.epoch !== request.epoch) return 'vote'
+  // Answered here, since the epoch could be installed before the request reaches the acceptor.
+  if (state === null || state.first.epoch < request.epoch) return { type: 'not-installed' }
+  // The acceptor changes nothing for an earlier epoch.
+  if (isVoter || state.first.epoch > request.epoch) return 'vote'
   if (!sender.mayPropose) return { type: 'illegal', reason: 'only voters write to the ledger' }
   if (request.type === 'accept') return 'proxy'
   return request.ballot.round - state.promised.round > MAX_ROUND_JUMP

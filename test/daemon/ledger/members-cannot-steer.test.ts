@@ -1,5 +1,5 @@
 import { afterEach, expect, test } from 'vitest'
-import { type Millis, NOTICE, ORDER, type Order, sign } from '../../../protocol/index.ts'
+import { encode, type Millis, NOTICE, ORDER, type Order, sign } from '../../../protocol/index.ts'
 import {
   apply,
   decodeReply,
@@ -139,4 +139,33 @@ test("a member's notice is not cached, and does not make it the voter of a new h
   rogue.network.serve('ledger-news', () => bytes)
   await holder.stop()
   expect(await (await peers.start(4)).groups.read('web', soon())).toEqual(running)
+})
+
+test("a voter does not take an implausible time from a member's accept", async () => {
+  const { send, ledger } = await startFleet()
+  peers.old.announced.add(ROGUE)
+  const already = { type: 'already', node: ROGUE, generation: 1, image: update.body.image, now: 0 as Millis } as const
+  await send(accept(apply(running, already, update.body) as LedgerValue, already))
+  const value = await ledger()
+  expect(value?.version).toBe(running.version + 1)
+  expect(value?.progressAt).toBeGreaterThanOrEqual(running.progressAt)
+})
+
+test('a host that is cut off with one member does not take it for the voter', async () => {
+  const { voters, rogue, holder } = await startFleet()
+  const value = encodeValue({ ...running, version: 99, epoch: 9, voters: [ROGUE] })
+  const { bytes } = sign(NOTICE, peers.fleet.id, now(), { group: 'web', epoch: 9, version: 99, value }, [rogue.key])
+  rogue.network.serve('ledger-news', () => bytes)
+  for (const voter of voters.slice(1)) await voter.stop()
+  for (const peer of [holder, voters[0]!]) {
+    await peer.news.discover('web', soon())
+    expect(peer.ledgers.lastVoters('web')).toMatchObject({ epoch: 2 })
+  }
+})
+
+test('a host does not sign a value that it has only from a claim', async () => {
+  const { rogue, holder } = await startFleet()
+  holder.ledgers.useVotersOf({ ...running, epoch: 9, voters: [ROGUE] }, 'hearsay')
+  const question = encode(['web', running.epoch, running.version])
+  expect(await rogue.network.request(HOLDER, 'ledger-news', question, { signal: soon() })).toHaveLength(0)
 })

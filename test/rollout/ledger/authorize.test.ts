@@ -1,0 +1,13 @@
+import { expect, test } from 'vitest'
+import { admit, genesis, installedIn } from '../../../rollout/index.ts'
+import { NODES } from './fixtures.ts'
+
+test("a member's accept for an epoch that is about to be installed does not reach the acceptor", () => {
+  const first = genesis('web', NODES.slice(0, 3))
+  const node = NODES[5]!
+  const value = { ...first, epoch: 2 }
+  const ballot = { round: 9, node }
+  const request = { type: 'accept', group: 'web', epoch: 2, ballot, value, change: null, plan: null } as const
+  for (const state of [null, installedIn(first, null)])
+    expect(admit(state, request, { node, isKnownVoter: false, mayPropose: false })).toEqual({ type: 'not-installed' })
+})
