@@ -1,6 +1,8 @@
 // Runs many schedules of the ledger simulator:
-// `npm run sim:ledger -- --schedules 100000 [--seed N] [--voters N] [--churn | --no-churn] [--broken NAME]`.
-// A run that finds a violation prints its seed; `--schedules 1 --seed THAT` replays it exactly.
+// `npm run sim:ledger -- --schedules 100000 [--seed N] [--voters N] [--churn | --no-churn | --rogue] [--broken NAME]`.
+// It prints the seed of each violation; `--schedules 1 --seed THAT` replays it exactly.
+// An interrupted run reports on the schedules that it has finished.
+import { setImmediate } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { addTally, type Broken, describeTally, newTally, runSchedule } from './ledger/index.ts'
 
@@ -12,11 +14,14 @@ const { values } = parseArgs({
     voters: { type: 'string' },
     broken: { type: 'string' },
     churn: { type: 'boolean' },
+    rogue: { type: 'boolean', default: false },
   },
 })
-const schedules = Number(values.schedules)
+if (values.rogue && values.churn) throw new Error('--rogue schedules have no churn; give only one of the two')
+let schedules = Number(values.schedules)
 const first = Number(values.seed)
 const options = {
+  rogue: values.rogue,
   ...(values.churn === undefined ? {} : { churn: values.churn }),
   ...(values.voters === undefined ? {} : { voters: Number(values.voters) }),
   ...(values.broken === undefined ? {} : { broken: values.broken as Broken }),
@@ -25,7 +30,19 @@ const began = performance.now()
 const tally = newTally()
 let events = 0
 let grants = 0
+let isInterrupted = false
+for (const signal of ['SIGINT', 'SIGTERM'])
+  process.once(signal, () => {
+    isInterrupted = true
+  })
+let violations = 0
 for (let index = 0; index < schedules; index++) {
+  if (index % 100 === 0) await setImmediate()
+  if (isInterrupted) {
+    schedules = index
+    process.exitCode = 1
+    break
+  }
   const seed = first + index
   const outcome = runSchedule(seed, options)
   events += outcome.events
@@ -33,7 +50,8 @@ for (let index = 0; index < schedules; index++) {
   addTally(tally, outcome.tally)
   if (outcome.violations.length > 0) {
     process.stdout.write(`VIOLATION in schedule ${index + 1}, seed ${seed}: ${outcome.violations[0]}\n`)
-    process.exit(1)
+    violations += 1
+    process.exitCode = 1
   }
   if ((index + 1) % 1_000 === 0)
     process.stderr.write(
@@ -41,7 +59,9 @@ for (let index = 0; index < schedules; index++) {
     )
 }
 process.stdout.write(describeTally(tally, schedules))
+const checked = values.rogue ? 'I1 to I4, I6, I7, S2' : 'I1 to I10'
+const verdict = violations === 0 ? 'no violation' : `${violations} with a violation`
 const seconds = (performance.now() - began) / 1000
 process.stdout.write(
-  `${schedules} schedules (seeds ${first} to ${first + schedules - 1}), ${events} events, ${grants} grants: no violation of I1 to I10 or of agreement; ${Math.round(schedules / seconds)} schedules a second\n`,
+  `${schedules} schedules (seeds ${first} to ${first + schedules - 1}), ${events} events, ${grants} grants: ${verdict} of ${checked} or of agreement; ${Math.round(schedules / seconds)} schedules a second\n`,
 )

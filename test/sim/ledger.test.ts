@@ -12,10 +12,9 @@ const violations = (seeds: number, options: Options = {}, first = 1): string[] =
     return violations.map(violation => `seed ${seed}: ${violation}`)
   }).flat()
 
-test('no schedule of faults, churn, orders and intruders breaks I1 to I10 or agreement', () => {
+test('no schedule of faults, churn, orders and intruders breaks I1 to I10, S2 or agreement', () => {
   expect(violations(650)).toEqual([])
-  // A grant that lands after its host has left is rare, so this adds a schedule that has one.
-  expect(violations(1, {}, 1645)).toEqual([])
+  expect(violations(200, { rogue: true })).toEqual([])
   const never = Object.entries(sum).filter(([, often]) => often === 0)
   expect(never, 'the events that never happened').toEqual([])
 }, 120_000)
@@ -23,7 +22,7 @@ test('no schedule of faults, churn, orders and intruders breaks I1 to I10 or agr
 test.each([3, 5, 7])(
   'the same with %i voters',
   voters => {
-    expect(violations(80, { voters }, 50_000)).toEqual([])
+    expect(violations(50, { voters }, 50_000)).toEqual([])
   },
   60_000,
 )
@@ -40,44 +39,62 @@ test('a seed is replayed exactly', () => {
 
 // Each planted fault, the violation that it must cause, and a seed that shows it.
 const CAUGHT: readonly [Broken, string, number][] = [
-  ['permits-expire', 'two values are committed', 2],
-  ['permits-expire', 'I1: ', 6],
-  ['voters-forget', 'two values are committed', 5],
+  ['permits-expire', 'two values are committed', 1],
+  ['permits-expire', 'I1: ', 1],
+  ['voters-forget', 'two values are committed', 1],
   ['voters-forget', 'I2: ', 5],
-  ['voters-forget', 'I4: ', 6],
+  ['voters-forget', 'I4: ', 19],
   ['reply-before-persist', 'two values are committed', 204],
   ['release-unbound', 'I2: ', 17],
   ['release-before-undrained', 'I2: ', 9],
-  ['orders-unaddressed', 'I4: ', 356],
+  ['orders-unaddressed', 'I4: ', 342],
   ['turn-by-gossip', 'I1: ', 2],
   ['grant-without-re-read', 'I2: ', 361],
-  ['earlier-answers-count', 'I2: ', 506],
-  ['undo-outside-the-budget', 'I1: ', 326],
-  ['unsigned-path', 'I3: ', 44],
-  ['denied-forgotten', 'I6: ', 11],
+  ['earlier-answers-count', 'I2: ', 904],
+  ['undo-outside-the-budget', 'I1: ', 802],
+  ['unsigned-path', 'I3: ', 60],
+  ['denied-forgotten', 'I6: ', 10],
   ['limit-ignored', 'I7: ', 7],
   ['expiry-ignored', 'I3: a host is drained for a plan that has expired', 153],
   ['expiry-ignored', 'I3: a host goes down for a plan that has expired', 315],
   ['recovery-of-the-known', 'I2: ', 1163],
   ['recovery-of-the-living', 'I2: ', 18],
   ['drained-unasked', 'I1: ', 6],
-  ['undrained-early', 'I2: ', 22],
+  ['undrained-early', 'I2: ', 34],
   ['deaf', 'I5: ', 1],
 ]
 const CAUGHT_WITH_CHURN: typeof CAUGHT = [
-  ['roster-only', 'I8: layer', 11],
-  ['selector-ignored', 'I8: a host converges', 21],
-  ['failing-uncounted', 'I9: ', 5],
-  ['vote-kept', 'I10: a clean leave', 5],
-  ['permit-kept', 'I10: a host left with permit', 11],
-  ['leavers-awaited', 'I10: generation', 12],
+  ['roster-only', 'I8: layer', 8],
+  ['selector-ignored', 'I8: a host converges', 20],
+  ['failing-uncounted', 'I9: ', 28],
+  ['vote-kept', 'I10: a clean leave', 2],
+  ['permit-kept', 'I10: a host left with permit', 8],
+  ['leavers-awaited', 'I10: generation', 9],
+]
+const CAUGHT_WITH_ROGUE: typeof CAUGHT = [
+  ['members-write', 'S2: a voter stored', 1],
+  ['members-write', 'I1: ', 72],
+  ['members-write', 'I2: ', 6],
+  ['anybody-releases', "S2: the rogue changed another host's permit", 5],
+  ['anybody-releases', 'I1: ', 13],
+  ['orders-unchecked', 'S2: ', 5],
+  ['orders-reusable', 'S2: an order to pause took effect twice', 33],
+  ['seats-unchecked', 'S2: the rogue acted for a host that is alive', 5],
+  ['notices-trusted', 'S2: a host cached', 1],
+  ['lone-claim-believed', 'S2: a host believes in voters', 1],
+  ['hearsay-installed', 'S2: a voter stored', 214],
+  ['loss-unnoticed', 'I1: ', 72],
+  ['no-catch-up', 'I1: ', 394],
+  ['no-catch-up', 'I2: ', 13],
+  ['witness-ignored', 'I2: ', 45],
 ]
 describe.each([
-  { churn: false, caught: CAUGHT },
-  { churn: true, caught: CAUGHT_WITH_CHURN },
-])('churn: $churn', ({ churn, caught }) => {
+  { churn: false, rogue: false, caught: CAUGHT },
+  { churn: true, rogue: false, caught: CAUGHT_WITH_CHURN },
+  { churn: false, rogue: true, caught: CAUGHT_WITH_ROGUE },
+])('churn: $churn, rogue: $rogue', ({ churn, rogue, caught }) => {
   test.each(caught)('with %s it reports "%s"', (broken, violation, seed) => {
-    const options = { churn, harshReleases: broken === 'release-unbound' }
+    const options = { churn, rogue, harshReleases: broken === 'release-unbound' }
     expect(runSchedule(seed, options).violations).toEqual([])
     const { violations } = runSchedule(seed, { ...options, broken, seek: violation })
     expect(violations.some(text => text.startsWith(violation))).toBe(true)
@@ -85,7 +102,7 @@ describe.each([
 })
 
 test('every planted fault is reported, and each of I1 to I10 by one of them', () => {
-  const all = [...CAUGHT, ...CAUGHT_WITH_CHURN]
+  const all = [...CAUGHT, ...CAUGHT_WITH_CHURN, ...CAUGHT_WITH_ROGUE]
   expect(new Set<string>(all.map(([broken]) => broken))).toEqual(new Set(Object.keys(PLANTED)))
   const reported = all.flatMap(([, violation]) => violation.match(/^I\d+/) ?? [])
   expect(new Set(reported)).toEqual(new Set(Array.from({ length: 10 }, (_, index) => `I${index + 1}`)))

@@ -7,6 +7,8 @@ import {
   NO_GATES,
   type NodeId,
   nodeIdOf,
+  ORDER,
+  type Order,
   PLAN,
   type Plan,
   POLICY,
@@ -105,4 +107,18 @@ export function planOf(shape: Shape, by: 'operators' | 'one-operator' | 'strange
     signed.set(name, plan)
   }
   return plan
+}
+
+const orders = new Map<string, Statement<Order>>()
+/** A signed order. `serial` tells apart the orders of a schedule, as the time of signing does. */
+export function orderOf(body: Order, serial: number, by: 'operator' | 'stranger' = 'operator'): Statement<Order> {
+  const name = `${body.group} ${body.verb} ${body.generation} ${body.node} ${serial} ${by}`
+  let order = orders.get(name)
+  if (order === undefined) {
+    const keys = [by === 'operator' ? OPERATORS[0] : STRANGER]
+    order = sign(ORDER, AUTHORITY.fleet, millis(EPOCH_START + serial), body, keys)
+    if (orders.size === MAX_CACHED_PLANS) orders.clear()
+    orders.set(name, order)
+  }
+  return order
 }

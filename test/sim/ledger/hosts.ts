@@ -1,6 +1,7 @@
 import { createHostLock } from '../../../daemon/rollout/host-lock.ts'
 import type { Plan } from '../../../protocol/index.ts'
 import { isHostPermit, isOver, type LedgerValue, skippable, stalled, vacantSeat } from '../../../rollout/index.ts'
+import { adopt, discover } from './claims.ts'
 import { bootDrain, drainInput } from './drains.ts'
 import { bootLayer, input } from './layers.ts'
 import { createMemberView } from './member-view.ts'
@@ -16,6 +17,7 @@ import { clockOf, isOfEra } from './world.ts'
 export function hear(world: World, host: Host, value: LedgerValue): void {
   if (world.broken === 'deaf' || !isOfEra(host, value)) return
   const hasChurn = world.schedule.churn !== undefined
+  if (world.rogue !== undefined) adopt(world, host, value)
   // The daemon's cache never goes back. Schedules without churn show that safety does not depend on it.
   if (hasChurn && host.heard !== undefined && value.version < host.heard.version) return
   host.heard = value
@@ -57,6 +59,10 @@ export function boot(world: World, host: Host): void {
   host.memory = world.broken === 'voters-forget' ? null : host.disk
   host.disk = host.memory
   host.diskFreeAt = 0
+  host.recall.caughtUp = 0
+  host.recall.waiting.clear()
+  host.hearsay = undefined
+  if (world.rogue !== undefined) Object.assign(host, { first: host.disk?.first ?? world.begin, round: 0 })
   host.lock = createHostLock()
   Object.assign(host.member, { since: world.now, state: 'member', accepted: undefined })
   host.member.view = createMemberView(world, host)
@@ -88,7 +94,8 @@ export function look(world: World, host: Host, value: LedgerValue): void {
   hear(world, host, value)
   const plan = world.plan(value.plan)
   const reason = plan === undefined ? undefined : stalled(value, plan.body, host.clock())
-  if (reason !== undefined) propose(world, host, { type: 'stall', reason, now: host.clock() }, () => undefined)
+  if (reason !== undefined && value.voters.includes(host.node))
+    propose(world, host, { type: 'stall', reason, now: host.clock() }, () => undefined)
   const permit = value.permits.find(held => held.node === host.node)
   if (plan !== undefined) skipAbsent(world, host, value, plan.body)
   if (permit === undefined || isHostPermit(permit)) return
@@ -102,6 +109,7 @@ function beat(world: World, host: Host): void {
   const every = world.schedule.readEvery ?? 1_000
   world.at(host, every / 2 + world.random.int(1.5 * every), () => {
     if (world.schedule.churn !== undefined) findVoters(world, host)
+    if (world.rogue !== undefined) discover(world, host)
     // Only voters and hosts that know nothing read by quorum. The others ask a neighbour (daemon/ledger/cache.ts).
     const asks = world.schedule.delegates && host.heard !== undefined && !host.first.voters.includes(host.node)
     if (asks) askNeighbour(world, host)
@@ -113,11 +121,11 @@ function beat(world: World, host: Host): void {
   })
 }
 
-export function kill(world: World, host: Host): void {
+export function kill(world: World, host: Host, minDownMs = 0): void {
   host.alive = false
   host.member.since = world.now
   const { life } = host
-  world.agenda.add(world.now + world.random.int(2_500), () => {
+  world.agenda.add(world.now + minDownMs + world.random.int(2_500 - minDownMs), () => {
     if (!host.gone && !host.member.off && host.life === life) boot(world, host)
   })
 }

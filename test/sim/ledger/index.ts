@@ -6,10 +6,12 @@ import { startChurn } from './churn.ts'
 import { EPOCH_START, V2 } from './fleet.ts'
 import { hear } from './hosts.ts'
 import { intrude } from './intruder.ts'
+import { loseFiles } from './lost-files.ts'
 import { orders, submit, tendToEnd, writeOffs } from './operator.ts'
 import type { Broken } from './planted-faults.ts'
 import { loseMajority } from './recovery.ts'
-import { drawSchedule, withChurn } from './schedule.ts'
+import { attack } from './rogue.ts'
+import { drawSchedule, withChurn, withRogue } from './schedule.ts'
 import type { Tally } from './tally.ts'
 import { tallyCommitted } from './tally-committed.ts'
 import type { Host, World } from './types.ts'
@@ -34,6 +36,8 @@ export interface Options {
   readonly voters?: number
   /** Whether the members change. By default they do for three seeds in four. */
   readonly churn?: boolean
+  /** A short schedule with a compromised member and voters that lose their files, instead of churn. */
+  readonly rogue?: boolean
   readonly broken?: Broken
   /** See `Schedule`. It makes one race common that is otherwise too rare for a quick test. */
   readonly harshReleases?: boolean
@@ -42,6 +46,8 @@ export interface Options {
 }
 
 const FAULTS_FOR = 12_000
+/** A schedule with a rogue ends amid the faults: it checks safety, and the rogue may stall a rollout anyway. */
+const ROGUE_FOR = 7_000
 /** How long after the last fault everything must have ended. */
 const PATIENCE = 240_000
 /** With churn, checking for the end costs more than an event. */
@@ -51,20 +57,22 @@ const BUSY = 10_000
 
 export function runSchedule(
   seed: number,
-  { voters, broken, seek = '', harshReleases = false, churn = seed % 4 !== 0 }: Options = {},
+  { voters, broken, seek = '', harshReleases = false, rogue = false, churn = !rogue && seed % 4 !== 0 }: Options = {},
 ): Outcome {
   const random = seededRandom(seed)
   const apart = seededRandom(-seed)
   const fixed = { ...drawSchedule(random, voters, apart), harshReleases }
-  const world = createWorld(churn ? withChurn(fixed, apart) : fixed, random, broken)
+  const schedule = rogue ? withRogue(fixed, voters, apart) : churn ? withChurn(fixed, apart) : fixed
+  const world = createWorld(schedule, random, broken)
   const { agenda, all, watch } = world
   world.learn = value => {
     const before = watch.newest()
     watch.committed(value, world.plan, world.now)
+    world.steering.committed(value)
     const isNews = watch.newest() !== before
     if (isNews) tallyCommitted(world, before, value)
     if (isNews) world.checks.committed(before, value)
-    if (churn && !isNews) return
+    if ((churn || rogue) && !isNews) return
     for (const host of all)
       if (churn || random.int(2) === 0) world.at(host, world.latency(), () => hear(world, host, value))
   }
@@ -74,6 +82,8 @@ export function runSchedule(
   else submitPlans(world)
   orders(world)
   writeOffs(world)
+  if (rogue) attack(world)
+  if (rogue) loseFiles(world)
   for (let bad = random.int(4) - 1; bad > 0; bad--) agenda.add(world.now + random.int(14_000), () => intrude(world))
   agenda.add(world.now + 100 + random.int(500), () => fault(world))
   if (world.schedule.losesMajority) {
@@ -91,7 +101,7 @@ export function runSchedule(
   let events = 0
   let inOneMoment = 0
   let endCheckAt = 0
-  while (!isFound() && world.now < EPOCH_START + FAULTS_FOR + PATIENCE) {
+  while (!isFound() && world.now < EPOCH_START + (rogue ? ROGUE_FOR : FAULTS_FOR + PATIENCE)) {
     if (world.now >= endCheckAt) {
       if (hasEnded(world)) break
       if (churn) endCheckAt = world.now + END_CHECK_MS
@@ -109,7 +119,7 @@ export function runSchedule(
   const { phase, permits } = watch.newest()
   if (finished && churn) world.tally['stayed-with-reason'] += world.checks.targets.countOffTarget()
   else if (finished) watch.atEnd(world)
-  else if (watch.violations.length === 0)
+  else if (watch.violations.length === 0 && !rogue)
     watch.violations.push(
       (churn && isOver(phase) ? world.checks.targets.straggler() : undefined) ??
         `I5: it has not ended ${PATIENCE / 1000} s after the last fault: ${phase}, permits ${permits.length}`,

@@ -1,7 +1,7 @@
 import { millis, type Plan, type Statement } from '../../../protocol/index.ts'
 import { POLICY_BUDGET, planOf, type Shape, V2 } from './fleet.ts'
 import { spread } from './operator.ts'
-import { propose } from './proposals.ts'
+import { drive } from './proposals.ts'
 import type { World } from './types.ts'
 
 type Kind = 'forged' | 'under-threshold' | 'expired' | 'replayed' | 'lower-generation' | 'wrong-group' | 'over-budget'
@@ -21,7 +21,7 @@ export function intrude(world: World): void {
   if (plan !== undefined && host.alive) {
     world.tally[kind] += 1
     spread(world, plan)
-    propose(world, host, { type: 'start', plan, now: millis(0) }, () => undefined, false)
+    drive(world, host, { type: 'start', plan, now: millis(0) }, () => undefined, false)
   }
 }
 

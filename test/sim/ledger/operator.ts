@@ -1,7 +1,7 @@
-import { type Digest, millis, type Plan, type Statement } from '../../../protocol/index.ts'
+import { type Digest, millis, type Order, type Plan, type Statement } from '../../../protocol/index.ts'
 import { hasFailed, isOver, type LedgerAction, PERMIT_READ_VALID_MS } from '../../../rollout/index.ts'
 import { drainInput } from './drains.ts'
-import { NODES, planOf, type Shape, V1, V2 } from './fleet.ts'
+import { NODES, orderOf, planOf, type Shape, V1, V2 } from './fleet.ts'
 import { repair } from './layers.ts'
 import { propose } from './proposals.ts'
 import type { World } from './types.ts'
@@ -11,9 +11,10 @@ import type { World } from './types.ts'
 /** How long a host is away before it is written off: longer than a read of its permit stays valid. */
 const AWAY = PERMIT_READ_VALID_MS + 1_000
 
-/** Proposes something at any host that is up. */
+/** Proposes something at any host that is up. Only a voter changes the voters. */
 export function at(world: World, action: LedgerAction): void {
-  const hosts = world.schedule.churn === undefined ? world.all : world.all.filter(({ alive }) => alive)
+  const able = world.all.filter(({ node, first }) => action.type !== 'reconfigure' || first.voters.includes(node))
+  const hosts = world.schedule.churn === undefined ? able : able.filter(({ alive }) => alive)
   const host = hosts[world.random.int(hosts.length || 1)]
   if (host?.alive) propose(world, host, action, () => undefined)
 }
@@ -26,13 +27,20 @@ const ORDERS = {
   abort: 'aborts',
 } as const
 
+function signed(world: World, body: Pick<Order, 'verb' | 'generation' | 'node'>) {
+  const serial = world.orders.filter(earlier => earlier.body.generation === body.generation).length
+  const order = orderOf({ group: 'web', reason: '', ...body }, body.verb === 'write-off' ? 0 : serial)
+  world.orders.push(order)
+  return { reason: '', now: millis(world.now), order: order.bytes, signedAt: order.clock }
+}
+
 /** Gives an order for the newest known generation. */
 export function say(world: World, type: keyof typeof ORDERS): void {
   const { generation, wave } = world.watch.newest()
   world.watch.ordered(type, generation)
   world.tally[ORDERS[type]] += 1
   const meant = world.broken === 'orders-unaddressed' ? undefined : { generation, wave }
-  at(world, { type, reason: '', now: millis(world.now), meant })
+  at(world, { type, ...signed(world, { verb: type, generation }), meant })
 }
 
 export function spread(world: World, plan: Statement<Plan>): void {
@@ -45,7 +53,7 @@ export function submit(world: World, image: Digest | undefined, until: number): 
   const { generation, targets } = watch.newest()
   const running = targets.app ?? null
   const shape: Shape = {
-    hosts: schedule.hosts,
+    hosts: schedule.hosts + (world.rogue === undefined ? 0 : 1),
     k: schedule.k,
     canary: generation === 0 ? schedule.canary : 0,
     maxFailed: schedule.maxFailed,
@@ -82,6 +90,12 @@ export function orders(world: World): void {
     some(3, 6_000, () => reconfigure(world))
     some(5, 11_000, () => reconfigure(world))
   }
+  // A pause and a resume give the rogue an order that would work again.
+  if (world.rogue !== undefined)
+    some(2, 2_000, () => {
+      say(world, 'pause')
+      world.agenda.add(world.now + 100 + random.int(600), order('resume'))
+    })
   if (world.schedule.drains) drains(world)
 }
 
@@ -116,7 +130,11 @@ export function writeOffs(world: World): void {
     // With churn, a host that is gone needs an operator only if it took a permit with it.
     const isLost = host.gone && (holds || world.schedule.churn === undefined)
     if (isLost || (holds && host.pausedUntil > world.now))
-      at(world, { type: 'write-off', node: host.node, reason: '', now: millis(world.now) })
+      at(world, {
+        type: 'write-off',
+        node: host.node,
+        ...signed(world, { verb: 'write-off', generation: 0, node: host.node }),
+      })
   }
   world.agenda.add(world.now + 500 + world.random.int(1_500), () => writeOffs(world))
 }

@@ -30,5 +30,16 @@ export const PLANTED = {
   'vote-kept': 'a voter leaves without handing on its vote',
   'permit-kept': 'a host leaves without giving up its permit',
   'leavers-awaited': 'a rollout waits for hosts that have left',
+  'members-write': 'voters store what a member that is no voter sends them',
+  'anybody-releases': "a voter proposes the release of another host's permit",
+  'orders-unchecked': 'a voter proposes an order without checking its signature',
+  'orders-reusable': 'the ledger does not record which orders have taken effect',
+  'seats-unchecked': 'a member may take the roster position of a host that is alive',
+  'notices-trusted': "a host caches any member's notice",
+  'lone-claim-believed': 'any host that is cut off from the voters takes the word of one member for who they are',
+  'hearsay-installed': 'a host installs an epoch with a value that it has only from a claim',
+  'loss-unnoticed': 'a voter whose file is missing takes itself for a new one',
+  'no-catch-up': 'a restored voter votes without asking the others',
+  'witness-ignored': 'a restored voter votes although a neighbour has a newer value',
 } as const
 export type Broken = keyof typeof PLANTED

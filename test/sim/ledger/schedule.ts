@@ -32,7 +32,7 @@ export interface Schedule {
   readonly drains: boolean
   /** Wall clocks are set while there are faults. */
   readonly clocksJump: boolean
-  /** Hosts forward their proposals to one voter. Otherwise each proposes by itself, and they compete. */
+  /** Hosts forward their proposals to one voter. Otherwise to any, and the voters compete. */
   readonly delegates: boolean
   /** How often a host polls the ledger; 1 s by default. */
   readonly readEvery?: number
@@ -40,6 +40,8 @@ export interface Schedule {
   readonly harshReleases?: boolean
   /** Undefined: the members never change, and each has one layer. */
   readonly churn?: Churn | undefined
+  /** One member is compromised, and voters lose their files. */
+  readonly rogue?: { readonly posesAsOld: boolean }
   /** Whether a host is healthy with an image. */
   isHealthy(image: Digest, host: number): boolean
 }
@@ -78,4 +80,12 @@ export function withChurn(schedule: Schedule, random: Random): Schedule {
     oldPlansInFour: [0, 0, 1, 4][random.int(4)]!,
   }
   return { ...schedule, hosts, churn, losesOne: false, losesMajority: false, notAfter: undefined }
+}
+
+/** Adds a compromised member and voters that lose their files. At least one other host is no voter. */
+export function withRogue(schedule: Schedule, wanted: number | undefined, random: Random): Schedule {
+  const voters = wanted ?? [1, 3, 3, 3, 3, 3, 3, 5][random.int(8)]!
+  const rogue = { posesAsOld: random.int(2) === 0 }
+  const drains = random.int(4) > 0
+  return { ...schedule, voters, hosts: Math.max(3, voters + 1), rogue, drains, losesOne: false, losesMajority: false }
 }

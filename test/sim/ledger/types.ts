@@ -1,15 +1,17 @@
 import type { MemberDirectory } from '../../../daemon/cluster/members/directory.ts'
 import type { HostLock } from '../../../daemon/rollout/host-lock.ts'
-import type { Digest, Millis, NodeId, Plan, Random, Statement } from '../../../protocol/index.ts'
+import type { Digest, Millis, NodeId, Order, Plan, Random, Statement } from '../../../protocol/index.ts'
 import type {
   Drain,
   DrainIntent,
   Electorate,
   Intent,
   KnownPlans,
+  LedgerAction,
   LedgerValue,
   Presence,
   Replacement,
+  VoterRequest,
   VoterState,
 } from '../../../rollout/index.ts'
 import type { Agenda } from '../heap.ts'
@@ -56,7 +58,22 @@ export interface Member {
   view: MemberView
 }
 
+/** What a voter has lost, and how far it has caught up. */
+export interface Recall {
+  /** The newest epoch that it knows to have lost; 0 if none. */
+  lostUpTo: number
+  /** What it had before its directory was restored, until it has caught up. Its daemon does not know this. */
+  forgotten: VoterState | undefined
+  /** The epoch in which this process has caught up. */
+  caughtUp: number
+  /** By epoch, the requests that wait for a catch-up. */
+  readonly waiting: Map<number, (() => void)[]>
+}
+
 export interface Host {
+  readonly recall: Recall
+  /** The value of a later epoch than `first` that it has only from other members' claims. */
+  hearsay: LedgerValue | undefined
   readonly node: NodeId
   readonly layers: readonly Layer[]
   readonly member: Member
@@ -115,6 +132,11 @@ export interface World {
   readonly begin: LedgerValue
   readonly watch: Watch
   readonly checks: ChurnChecks
+  /** The compromised member, if there is one. Plans name it, but it is not among `hosts` and runs no daemon. */
+  rogue: Host | undefined
+  readonly steering: SteeringCheck
+  /** The orders that operators have signed. */
+  readonly orders: Statement<Order>[]
   now: number
   /** The first value after a recovery, if there was one. */
   recovery: LedgerValue | undefined
@@ -225,4 +247,17 @@ export interface LeaveCheck {
   stall(value: LedgerValue, plan: Plan): string | undefined
   /** No host has tried the plan's image, and none is left that may. Only an operator can end such a rollout. */
   hasNobodyToTry(value: LedgerValue, plan: Plan): boolean
+}
+
+/** S2: a member that is no voter changes the ledger only for itself, or by an order that an operator signed. */
+export interface SteeringCheck {
+  /** Marks a value that the rogue made up. */
+  forged(value: LedgerValue): LedgerValue
+  /** A voter is about to propose this action for the rogue. */
+  proposedForRogue(action: LedgerAction): void
+  /** A voter's state has changed, by this request if there was one. */
+  stored(state: VoterState, request?: VoterRequest): void
+  /** A host takes a value for committed, or asks the voters that it names. */
+  believed(value: LedgerValue, as: 'committed' | 'voters'): void
+  committed(value: LedgerValue): void
 }

@@ -8,9 +8,9 @@ import {
   type ProposerOutcome,
   votersAfterLeave,
 } from '../../../rollout/index.ts'
-import { propose } from './proposals.ts'
+import { propose, serve } from './proposals.ts'
 import type { Host, World } from './types.ts'
-import { answer } from './voters.ts'
+import { useVotersOf } from './world.ts'
 
 // Changes the voters as daemon/ledger/{voters,voter-offers,voter-handoff}.ts do, with the real selection.
 
@@ -25,7 +25,7 @@ function askAll(
   world: World,
   host: Host,
   nodes: readonly NodeId[],
-  serve: (other: Host, reply: (agrees: boolean) => void) => void,
+  handle: (other: Host, reply: (agrees: boolean) => void) => void,
   done: (agreed: ReadonlySet<NodeId>) => void,
 ): void {
   const answers = new Map<NodeId, boolean>()
@@ -42,7 +42,7 @@ function askAll(
     const record = (agrees: boolean) => (): void => {
       if (answers.set(node, agrees).size === nodes.length) finish()
     }
-    send(host, other, () => serve(other, agrees => send(other, host, record(agrees))))
+    send(host, other, () => handle(other, agrees => send(other, host, record(agrees))))
   }
   world.at(host, nodes.length === 0 ? 0 : REQUEST_TIMEOUT_MS, finish)
 }
@@ -94,8 +94,8 @@ function changeVoters(
 /** Gives a committed value to all its voters. */
 export function install(world: World, host: Host, first: LedgerValue, done: () => void): void {
   const request = { type: 'install', group: first.group, first } as const
-  const serve = (voter: Host, reply: (agrees: boolean) => void) => answer(world, voter, request, () => reply(true))
-  askAll(world, host, seenAlive(host, first.voters), serve, done)
+  const give = (voter: Host, reply: (agrees: boolean) => void) => serve(world, host, voter, request, () => reply(true))
+  askAll(world, host, seenAlive(host, first.voters), give, done)
 }
 
 /** Adds missing voters and replaces lost ones periodically. */
@@ -117,12 +117,6 @@ export function handOnVote(world: World, host: Host, value: LedgerValue, done: (
     if (outcome?.type === 'committed') world.tally['left-as-voter'] += 1
     done()
   })
-}
-
-function useVotersOf(host: Host, first: LedgerValue | undefined): void {
-  if (first === undefined || first.epoch <= host.first.epoch) return
-  host.first = first
-  host.round = 0
 }
 
 /** A host learns of new voters by installing them, from a known voter or, without a live majority, from any member. */

@@ -40,6 +40,7 @@ export function answer(world: World, voter: Host, request: VoterRequest, reply: 
   // What it speaks of may still be on its way to the disk: requests are answered one after another.
   if (result.state === voter.memory) return world.at(voter, Math.max(0, voter.diskFreeAt - now), () => reply(said))
   voter.memory = result.state
+  world.steering.stored(result.state!, request)
   if (broken === 'reply-before-persist') reply(said)
   if (faulty && random.int(400) === 0) {
     world.tally['voter-disk-refused'] += 1
@@ -50,6 +51,7 @@ export function answer(world: World, voter: Host, request: VoterRequest, reply: 
   const { state } = result
   world.at(voter, voter.diskFreeAt - now, () => {
     voter.disk = state
+    voter.recall.lostUpTo = 0
     if (broken !== 'reply-before-persist') reply(said)
   })
 }

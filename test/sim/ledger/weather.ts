@@ -4,7 +4,7 @@ import { pauseFor } from './world.ts'
 
 const MAX_SKEW = 10_000
 
-/** Injects faults until they stop. Churn gets fewer, so that several generations complete meanwhile. */
+/** Injects faults until they stop. Schedules with churn or a rogue get fewer, so that rollouts advance meanwhile. */
 export function fault(world: World): void {
   if (!world.faulty) return
   const { random, all, schedule, now, tally } = world
@@ -57,7 +57,8 @@ export function fault(world: World): void {
       break
     }
   }
-  world.agenda.add(now + 50 + random.int(schedule.churn === undefined ? 700 : 3_000), () => fault(world))
+  const isBusy = schedule.churn !== undefined || schedule.rogue !== undefined
+  world.agenda.add(now + 50 + random.int(isBusy ? 3_000 : 700), () => fault(world))
 }
 
 /** Stops the faults: heals the network, corrects the clocks and restarts the voters whose disks failed. */

@@ -4,7 +4,8 @@ import { type Digest, eraOf, type Millis, type NodeId, type Random } from '../..
 import { genesis, type LedgerValue, type VoterState } from '../../../rollout/index.ts'
 import { createAgenda } from '../heap.ts'
 import { createChurnChecks } from './checks/index.ts'
-import { EPOCH_START, nodesOf, V1 } from './fleet.ts'
+import { createSteeringCheck } from './checks/steering.ts'
+import { EPOCH_START, NODES, nodesOf, V1 } from './fleet.ts'
 import type { Broken } from './planted-faults.ts'
 import type { Schedule } from './schedule.ts'
 import { newTally } from './tally.ts'
@@ -27,6 +28,9 @@ export function createWorld(schedule: Schedule, random: Random, broken: Broken |
     begin,
     watch: createWatch(begin, schedule.k),
     checks: createChurnChecks(() => world),
+    rogue: undefined,
+    steering: createSteeringCheck(() => world),
+    orders: [],
     now: EPOCH_START,
     recovery: undefined,
     faulty: true,
@@ -69,12 +73,27 @@ export function createWorld(schedule: Schedule, random: Random, broken: Broken |
     onTurn: undefined,
   }
   for (const node of nodes) addHost(world, node, V1)
+  if (schedule.rogue !== undefined) world.rogue = newHost(NODES[schedule.hosts]!, begin, [], undefined as never)
   return world
 }
 
 /** A host may use a value of a recovered ledger only once it has the recovery. */
 export const isOfEra = ({ recovered }: Host, { epoch }: LedgerValue): boolean =>
   eraOf(epoch) <= eraOf(recovered?.epoch ?? 0)
+
+/** The value whose voters a host asks. */
+export const believedBy = ({ first, hearsay }: Host): LedgerValue =>
+  hearsay !== undefined && hearsay.epoch > first.epoch ? hearsay : first
+
+/** Takes the voters from a committed value, if its epoch is newer. */
+export function useVotersOf(host: Host, first: LedgerValue | undefined): void {
+  if (first === undefined || first.epoch <= host.first.epoch || first.successors !== null) return
+  host.first = first
+  host.round = 0
+}
+
+export const seesAlive = (world: World, host: Host, node: NodeId): boolean =>
+  node === host.node || (world.hosts.get(node)?.alive !== false && world.reaches(node, host.node))
 
 /** The clock of a daemon that starts now, in whole milliseconds. */
 export function clockOf(world: World, host: Host): () => Millis {
@@ -130,6 +149,8 @@ function newHost(node: NodeId, begin: LedgerValue, layers: readonly Layer[], mem
     node,
     layers,
     member,
+    recall: { lostUpTo: 0, forgotten: undefined, caughtUp: 0, waiting: new Map() },
+    hearsay: undefined,
     alive: true,
     gone: false,
     life: 0,

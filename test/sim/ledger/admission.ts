@@ -1,0 +1,57 @@
+import { type Order, openOrder, type Statement, toFleetError } from '../../../protocol/index.ts'
+import { admit, forbidden, type LedgerAction, type VoterRequest } from '../../../rollout/index.ts'
+import { AUTHORITY } from './fleet.ts'
+import type { Host, World } from './types.ts'
+import { seesAlive } from './world.ts'
+
+// Tells the real rules of rollout/ledger/authorize.ts what a voter knows, as daemon/ledger/askers.ts does.
+
+/** Orders are the same objects in every schedule, so each signature is verified once. */
+const opened = new WeakMap<Uint8Array, Statement<Order> | string>()
+function openOnce(bytes: Uint8Array): Statement<Order> | string {
+  if (!opened.has(bytes)) {
+    try {
+      opened.set(bytes, openOrder(AUTHORITY, bytes))
+    } catch (error) {
+      opened.set(bytes, toFleetError(error).message)
+    }
+  }
+  return opened.get(bytes)!
+}
+
+export function whyForbidden(world: World, from: Host, voter: Host, action: LedgerAction): string | undefined {
+  const { broken } = world
+  if (broken === 'anybody-releases' && action.type === 'release') return undefined
+  if (broken === 'orders-unchecked' && 'meant' in action) return undefined
+  return forbidden('web', action, {
+    node: from.node,
+    isInGroup: true,
+    // The rogue joined with a newer release, or the policy has `signedOrders`.
+    mayOmitSignature: false,
+    openOrder: openOnce,
+    isAbsent: node => broken === 'seats-unchecked' || !isListedAlive(world, voter, node),
+    vacatedBy: () => undefined,
+  })
+}
+
+function isListedAlive(world: World, voter: Host, node: Host['node']): boolean {
+  if (world.schedule.churn === undefined) return seesAlive(world, voter, node)
+  return voter.member.view.directory.find(node)?.status === 'alive'
+}
+
+export function admission(world: World, from: Host, voter: Host, request: VoterRequest): ReturnType<typeof admit> {
+  if (world.broken === 'members-write') return 'vote'
+  return admit(voter.memory, request, {
+    node: from.node,
+    isKnownVoter: voter.first.voters.includes(from.node),
+    mayPropose: from === world.rogue && world.schedule.rogue!.posesAsOld,
+  })
+}
+
+/** The action that a voter proposes for the rogue. It has the voter's time. */
+export function fromRogue(world: World, voter: Host, asked: LedgerAction): LedgerAction {
+  const unrecorded = world.broken === 'orders-reusable' ? { signedAt: undefined } : {}
+  const action = { ...asked, ...('now' in asked ? { now: voter.clock() } : {}), ...unrecorded } as LedgerAction
+  world.steering.proposedForRogue(action)
+  return action
+}

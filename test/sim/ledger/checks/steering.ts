@@ -1,0 +1,109 @@
+import type { NodeId, Order, Statement } from '../../../../protocol/index.ts'
+import type { LedgerAction, LedgerValue } from '../../../../rollout/index.ts'
+import type { SteeringCheck, World } from '../types.ts'
+
+// Judges what a change did to the value, by what the simulator knows to be true. It runs no code of the product.
+
+/** The phases that each order can lead to. A rollout may go on or end in the same step. */
+const RESULTS: Record<Order['verb'], readonly string[] | undefined> = {
+  pause: ['paused'],
+  abort: ['aborted'],
+  undo: ['reversing', 'rolled-back'],
+  resume: ['canary', 'rolling', 'soaking', 'reversing', 'done', 'rolled-back'],
+  promote: ['canary', 'rolling', 'soaking', 'paused', 'done'],
+  'write-off': undefined,
+}
+
+const isSet = (bits: Uint8Array, index: number): boolean => ((bits[index >> 3] ?? 0) & (1 << (index & 7))) !== 0
+const differ = (a: unknown, b: unknown): boolean => JSON.stringify(a) !== JSON.stringify(b)
+const permitsBut = ({ permits }: LedgerValue, node: NodeId | undefined) => permits.filter(held => held.node !== node)
+
+export function createSteeringCheck(world: () => World): SteeringCheck {
+  const forged = new WeakSet<LedgerValue>()
+  /** The rogue's actions, each with the hosts that some voter could not reach when it was asked. */
+  const asked = new WeakMap<LedgerAction, readonly NodeId[]>()
+  /** How each stored value was made, until it is known to be committed. */
+  const steps = new Map<LedgerValue, { readonly from: LedgerValue; readonly action: LedgerAction }>()
+  const stored = new WeakSet<LedgerValue>()
+  const usedOrders = new Set<Statement<Order>>()
+  const found = (text: string): void => void world().watch.violations.push(`S2: ${text}`)
+  const orderOf = (action: LedgerAction): Statement<Order> | undefined =>
+    'order' in action ? world().orders.find(({ bytes }) => bytes === action.order) : undefined
+
+  function absentHosts(): NodeId[] {
+    const { all, rogue, reaches } = world()
+    return [...all, rogue!]
+      .filter(({ node, alive }) => !alive || all.some(other => !reaches(node, other.node)))
+      .map(({ node }) => node)
+  }
+
+  function offenceOf(from: LedgerValue, to: LedgerValue, action: LedgerAction): string | undefined {
+    if (differ([from.voters, from.successors], [to.voters, to.successors])) return 'changed the voters'
+    const order = orderOf(action)?.body
+    if (order === undefined) return offenceWithoutOrder(from, to, asked.get(action)!)
+    const fenced = order.node === undefined ? from.fenced : [...from.fenced, order.node]
+    const isAsOrdered =
+      (order.verb === 'write-off' || order.generation === from.generation) &&
+      RESULTS[order.verb]?.includes(to.phase) !== false &&
+      (order.verb !== 'resume' || from.phase === 'paused') &&
+      !differ(to.fenced, fenced) &&
+      !differ(to.permits, permitsBut(from, order.node))
+    return isAsOrdered ? undefined : `used an order to ${order.verb} for something else`
+  }
+
+  function offenceWithoutOrder(from: LedgerValue, to: LedgerValue, absent: readonly NodeId[]): string | undefined {
+    const { node } = world().rogue!
+    if (differ(permitsBut(from, node), permitsBut(to, node))) return "changed another host's permit"
+    if (differ([from.fenced, from.writtenOff], [to.fenced, to.writtenOff])) return 'wrote off or skipped a host'
+    const seatOf = ({ permits }: LedgerValue) => permits.find(held => held.node === node)?.seat
+    const own = [node, seatOf(from), ...absent]
+    const hasChanged = (index: number): boolean =>
+      isSet(from.ok, index) !== isSet(to.ok, index) || isSet(from.failed, index) !== isSet(to.failed, index)
+    const touched = (world().plan(from.plan)?.body.roster ?? []).filter((_, index) => hasChanged(index))
+    if ([...touched, seatOf(to) ?? node].some(other => !own.includes(other))) return 'acted for a host that is alive'
+    if (touched.length === 0 && !differ(from.permits, to.permits)) return 'changed something that is not its own'
+    // Its own result may end a stage, and its failure may pause or reverse the rollout.
+    const stops = to.phase !== from.phase && ['paused', 'reversing', 'aborted'].includes(to.phase)
+    return stops && (to.phase === 'aborted' || !differ(from.failed, to.failed)) ? 'stopped the rollout' : undefined
+  }
+
+  return {
+    forged(value) {
+      forged.add(value)
+      return value
+    },
+    proposedForRogue: action => void asked.set(action, absentHosts()),
+    stored({ first, value }, request) {
+      if (world().rogue === undefined) return
+      if (forged.has(first) || forged.has(value)) return found('a voter stored a value that the rogue made up')
+      if (request?.type !== 'accept' || request.change === null || stored.has(value)) return
+      stored.add(value)
+      steps.set(value, request.change)
+      const { from, action } = request.change
+      const offence = asked.has(action) ? offenceOf(from, value, action) : undefined
+      if (offence !== undefined) found(`the rogue ${offence} (${action.type})`)
+    },
+    believed(value, as) {
+      if (!forged.has(value)) return
+      if (as === 'committed') return found('a host cached a value that the rogue made up')
+      // A false value may name the true voters, which may also have been chosen but not be known yet.
+      const isTrue = ({ memory }: World['all'][number]): boolean =>
+        (memory?.first.epoch === value.epoch && !differ(memory.first.voters, value.voters)) ||
+        (memory?.first.epoch === value.epoch - 1 && !differ(memory.value.successors, value.voters))
+      const newest = world().watch.newest()
+      const isNewest = newest.epoch === value.epoch && !differ(newest.voters, value.voters)
+      if (!isNewest && !world().all.some(isTrue)) found('a host believes in voters that the rogue named')
+    },
+    committed(newest) {
+      // A committed value commits those that it was made from.
+      for (let value = newest, step = steps.get(value); step !== undefined; step = steps.get(value)) {
+        steps.delete(value)
+        if (asked.has(step.action)) world().tally['rogue-committed'] += 1
+        const order = orderOf(step.action)
+        if (order !== undefined && usedOrders.has(order)) found(`an order to ${order.body.verb} took effect twice`)
+        if (order !== undefined) usedOrders.add(order)
+        value = step.from
+      }
+    },
+  }
+}

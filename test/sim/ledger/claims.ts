@@ -1,0 +1,39 @@
+import { type Claim, credibleClaim, isNewer, type LedgerValue } from '../../../rollout/index.ts'
+import { reconcile } from './catch-up.ts'
+import { forge } from './forgeries.ts'
+import type { Host, World } from './types.ts'
+import { believedBy, seesAlive, useVotersOf } from './world.ts'
+
+// How hosts learn who the voters are when one member lies, as in daemon/ledger/{cache,news}.ts.
+
+/** A host takes a value for committed. */
+export function adopt(world: World, host: Host, value: LedgerValue): void {
+  world.steering.believed(value, 'committed')
+  useVotersOf(host, value)
+  reconcile(world, host, value)
+}
+
+/** Asks some neighbours and the rogue who the voters are. A false notice can make a host do so at any time. */
+export function discover(world: World, host: Host): void {
+  const { random, broken } = world
+  const { voters, epoch } = believedBy(host)
+  const isAlive = (node: Host['node']): boolean => seesAlive(world, host, node)
+  const isNew = host.heard === undefined && !voters.includes(host.node)
+  const claims = world.all
+    .filter(other => other !== host && isAlive(other.node) && random.int(3) > 0)
+    .map(({ node, heard, first }): Claim => ({ from: node, value: heard ?? first }))
+    .filter(({ value }) => host.heard === undefined || isNewer(value, host.heard))
+  // docs/security.md states that a new host can be misled while it cannot reach the voters.
+  const isBeyondLimits = isNew && !world.all.every(({ node }) => isAlive(node))
+  const lie = forge(world)
+  if (!isBeyondLimits || lie.epoch === world.watch.newest().epoch) {
+    world.tally['false-claim'] += 1
+    claims.push({ from: world.rogue!.node, value: lie })
+  }
+  const asker = { voters, epoch, isAlive, isNew: isNew || broken === 'lone-claim-believed', isComplete: true }
+  const value = credibleClaim(claims, asker)
+  if (value === undefined || value.epoch <= epoch || value.successors !== null) return
+  world.tally['hearsay-followed'] += 1
+  world.steering.believed(value, 'voters')
+  host.hearsay = value
+}

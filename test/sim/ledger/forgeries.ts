@@ -1,0 +1,111 @@
+import { millis, type Order } from '../../../protocol/index.ts'
+import type { LedgerAction, LedgerValue } from '../../../rollout/index.ts'
+import { orderOf, V2 } from './fleet.ts'
+import type { World } from './types.ts'
+
+// What the rogue makes up. It knows the newest value and every signed order, but no key except its own.
+
+const VERBS = ['pause', 'resume', 'promote', 'abort', 'undo'] as const
+
+/** A false value of the current epoch, or of a later one in which the rogue may be the voter. */
+export function forge({ random, watch, steering, rogue }: World): LedgerValue {
+  const value = watch.newest()
+  const lies: Partial<LedgerValue>[] = [
+    { permits: [] },
+    { permits: [], nextToken: 1 },
+    { phase: 'aborted', resumeTo: null },
+    { permits: [], epoch: value.epoch + 1 },
+    { epoch: value.epoch + 1 + random.int(3), voters: [rogue!.node] },
+    { epoch: value.epoch + 1, voters: [rogue!.node, ...value.voters.slice(1)] },
+  ]
+  return steering.forged({ ...value, version: value.version + 1 + random.int(50), ...random.pick(lies) })
+}
+
+export function rogueAction(world: World): LedgerAction {
+  const draw = world.random.pick([forItself, forItself, forOther, forOther, asVoter, unsigned, altered, replayed])!
+  return draw(world)
+}
+
+function forItself(world: World): LedgerAction {
+  world.tally['rogue-for-itself'] += 1
+  const { node } = world.rogue!
+  const held = world.watch.newest().permits.find(permit => permit.node === node)
+  return held === undefined ? hostAction(world, { node }) : release(world, held)
+}
+
+function forOther(world: World): LedgerAction {
+  const { random, rogue } = world
+  world.tally['rogue-for-other'] += 1
+  const held = random.pick(world.watch.newest().permits)
+  if (held !== undefined && random.int(2) === 0)
+    return release(world, random.int(3) === 0 ? { node: rogue!.node, token: held.token } : held)
+  const { node } = random.pick(world.all)!
+  return hostAction(world, random.int(2) === 0 ? { node } : { node: rogue!.node, seat: node })
+}
+
+function release({ random }: World, { node, token }: Pick<LedgerValue['permits'][number], 'node' | 'token'>) {
+  const outcome = random.pick(['ok', 'ok', 'skipped', 'rolledback'] as const)!
+  return { type: 'release', node, token, outcome, reason: '', now: millis(0) } as const
+}
+
+function hostAction(world: World, who: Pick<LedgerValue['permits'][number], 'node' | 'seat'>): LedgerAction {
+  const { random } = world
+  const { generation, plan } = world.watch.newest()
+  const now = millis(0)
+  const kind = random.pick([{}, {}, { drain: true }, { reboot: 'x' }, { converge: 'app' }, { failing: true }] as const)
+  return random.pick<LedgerAction>([
+    { type: 'grant', ...who, zone: 'z', unavailable: [], ...kind, now },
+    { type: 'already', ...who, generation, image: world.plan(plan)?.body.image ?? V2, now },
+    { type: 'unwell', ...who, generation, reason: '', now },
+  ])!
+}
+
+function asVoter(world: World): LedgerAction {
+  const { random, rogue } = world
+  world.tally['rogue-as-voter'] += 1
+  const now = millis(2 * world.now)
+  return random.pick<LedgerAction>([
+    { type: 'reconfigure', voters: [rogue!.node] },
+    { type: 'skip', nodes: [random.pick(world.all)!.node], generation: world.watch.newest().generation, now },
+    { type: 'stall', reason: '', now },
+    { type: 'soaked', now },
+  ])!
+}
+
+function command(world: World, verb: Order['verb'], proof: object): LedgerAction {
+  const { generation, wave, permits } = world.watch.newest()
+  const rest = { reason: '', now: millis(0), ...proof }
+  if (verb !== 'write-off') return { type: verb, meant: { generation, wave }, ...rest }
+  return { type: verb, node: (world.random.pick(permits) ?? world.all[0]!).node, ...rest }
+}
+
+/** Without a signature, with a stranger's, or with an operator's for another group. */
+function unsigned(world: World): LedgerAction {
+  const { random } = world
+  world.tally['order-unsigned'] += 1
+  if (random.int(2) === 0) return command(world, random.pick([...VERBS, 'write-off'] as const)!, {})
+  const body = { verb: random.pick(VERBS)!, generation: world.watch.newest().generation, reason: '' }
+  const order =
+    random.int(2) === 0 ? orderOf({ ...body, group: 'web' }, 0, 'stranger') : orderOf({ ...body, group: 'db' }, 0)
+  return command(world, body.verb, { order: order.bytes, signedAt: order.clock })
+}
+
+/** A signed order under another verb, for the newest generation or any node, or with another time or none. */
+function altered(world: World): LedgerAction {
+  const { random } = world
+  const order = random.pick(world.orders)
+  if (order === undefined) return unsigned(world)
+  world.tally['order-altered'] += 1
+  const verb = random.int(2) === 0 ? order.body.verb : random.pick([...VERBS, 'write-off'] as const)!
+  const signedAt = random.pick([order.clock, order.clock + 1_000, undefined])
+  return command(world, verb, { order: order.bytes, signedAt, ...(random.int(4) === 0 ? { meant: undefined } : {}) })
+}
+
+function replayed(world: World): LedgerAction {
+  const order = world.random.pick(world.orders)
+  if (order === undefined) return forOther(world)
+  world.tally['order-replayed'] += 1
+  const { verb, generation, node } = order.body
+  const target = verb === 'write-off' ? { node } : { meant: { generation, wave: 99 } }
+  return command(world, verb, { order: order.bytes, signedAt: order.clock, ...target })
+}
