@@ -204,5 +204,5 @@ test('a neighbour that offers without end is asked for no more than a table hold
       members: Array.from({ length: 2_000 }, (_, index) => `${offer} ${index}` as NodeId),
       documents: [],
     })
-  expect(puller.backlog()).toBe(40_000 + MAX_WANTED)
+  expect(puller.backlog()).toBe(60_000 + MAX_WANTED)
 })
