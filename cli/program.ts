@@ -5,6 +5,7 @@ import { COMPLETION } from './commands/completion.ts'
 import { DRIFT, EVIDENCE, HOTFIX } from './commands/drift.ts'
 import { FLEET } from './commands/fleet.ts'
 import { IMAGE } from './commands/image.ts'
+import { INVITES } from './commands/invites.ts'
 import { LEDGER } from './commands/ledger.ts'
 import { LOGS } from './commands/logs.ts'
 import { NODE } from './commands/node.ts'
@@ -16,7 +17,7 @@ import type { GlobalOptions } from './context.ts'
 import type { Group, Spec } from './spec.ts'
 import { duration, oneOf } from './values.ts'
 
-const GROUPS: readonly Group[] = [SECRET, IMAGE, ROLLOUT, NODE, LEDGER, HOTFIX, EVIDENCE, AUDIT, POLICY, KEY]
+const GROUPS: readonly Group[] = [SECRET, IMAGE, ROLLOUT, NODE, LEDGER, HOTFIX, EVIDENCE, AUDIT, INVITES, POLICY, KEY]
 const COMMANDS: readonly Spec[] = [...APPS, ...LOGS, ...FLEET, ...QUERIES, ...DRIFT, COMPLETION]
 
 /** Every command as data. --help, the man page and docs/reference.md are generated from it. */

@@ -21,6 +21,13 @@ export const LIMITS = {
   dismissal: 1024,
   certificate: 4 * 1024,
   invite: 2 * 1024,
+  inviteRevocation: 6 * 1024,
+  /** Recorded invites, and how long each is kept after it expires. As many again may be revoked or used up. */
+  invites: 4096,
+  inviteHistory: 30 * 24 * 60 * 60_000,
+  /** Recorded hosts of one invite, and of all. Members beyond that are listed from their own certificates. */
+  usesPerInvite: 64,
+  inviteUses: 8192,
   launch: 1024,
   claim: 1536,
   policy: 64 * 1024,

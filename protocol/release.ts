@@ -37,5 +37,5 @@ export function runSettingsOf({ run }: Release): RunSettings {
 }
 
 /** What a daemon announces that it can do. One that announces nothing is from before releases existed. */
-export const FEATURES = ['releases', 'converge', 'signed-orders', 'critical-fields'] as const
+export const FEATURES = ['releases', 'converge', 'signed-orders', 'critical-fields', 'invites'] as const
 export type Feature = (typeof FEATURES)[number]

@@ -86,7 +86,8 @@ export function parseToken(text: string, now: Millis): InviteToken {
   if (now > invite.body.expires)
     throw new FleetError(
       'unauthorized',
-      `the invite expired on ${new Date(invite.body.expires).toISOString()}; ask for a new one: fleetctl invite`,
+      `the invite expired on ${new Date(invite.body.expires).toISOString()}, and this host's clock reads ${new Date(now).toISOString()}; correct the clock if it is wrong, or ask for a new invite: fleetctl invite`,
+      { detail: { refusal: 'token-expired' } },
     )
   return { fleet: authority.fleet, chain, invite, key, bootstrap }
 }

@@ -21,6 +21,7 @@ export const FLEET: readonly Spec[] = [
     summary: 'Print a token that lets a new host join',
     flags: [
       { flags: '--ttl <time>', help: 'how long the token is valid (default: 24h)', parse: duration },
+      { flags: '--once', help: 'admit one host only' },
       { flags: '--class <class>', help: 'only for this class: cloud, physical or intermittent', parse: CLASSES },
       { flags: '--group <group>', help: 'only for this group' },
       { flags: '--zone <zone>', help: 'only for this zone' },

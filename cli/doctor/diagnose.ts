@@ -1,6 +1,7 @@
 import { DAMAGE } from './damage.ts'
 import { HOST } from './host.ts'
 import { HOLDERS } from './images.ts'
+import { INVITES } from './invites.ts'
 import { NETWORK } from './network.ts'
 import { RELEASES_AND_SETTINGS } from './releases.ts'
 import { ROLLOUTS_AND_IMAGES } from './rollouts.ts'
@@ -15,6 +16,7 @@ const CHECKS: readonly Check[] = [
   TARGETS,
   HOLDERS,
   ...RELEASES_AND_SETTINGS,
+  INVITES,
 ]
 
 /** The result of one check. */

@@ -3,6 +3,7 @@ import { toFleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 import { VERSION } from '../version.ts'
 import { gatherFetches } from './images.ts'
+import { gatherInvites } from './invites.ts'
 import { gatherReleases } from './release-facts.ts'
 import { gatherTargets } from './targets.ts'
 import type { Facts, LedgerFact } from './types.ts'
@@ -34,13 +35,27 @@ export async function gather({ client }: Context): Promise<Facts> {
     }
   }
   const groups = [...new Set(members.filter(({ status }) => status !== 'left').map(({ group }) => group))].sort()
-  const [checkup, releases, targets, voters, fetches, ...ledgers] = await Promise.all([
+  const [checkup, releases, targets, voters, fetches, invites, ...ledgers] = await Promise.all([
     client.call('GET /v1/checkup'),
     gatherReleases(client, members),
     gatherTargets(client),
     gatherVoters(client),
     gatherFetches(client, members),
+    gatherInvites(client),
     ...groups.map(group => limit(() => ledgerOf(group))),
   ])
-  return { fleetctl, info, checkup, members, rollouts, ledgers, promises, targets, fetches, ...releases, ...voters }
+  return {
+    fleetctl,
+    info,
+    checkup,
+    members,
+    rollouts,
+    ledgers,
+    promises,
+    targets,
+    fetches,
+    ...releases,
+    ...voters,
+    ...invites,
+  }
 }

@@ -1,5 +1,5 @@
 import type { MemberView } from '../../protocol/api/index.ts'
-import { REFUSAL_TEXTS } from '../../protocol/authority/refusals.ts'
+import { describeRejection } from '../../protocol/authority/refusals.ts'
 import { isLiving, withoutSuperseded } from '../../protocol/namesakes.ts'
 import { hostPort } from '../text.ts'
 import { type Check, type Facts, type Finding, names } from './types.ts'
@@ -73,14 +73,17 @@ function oldIdentities({ info, members }: Facts): Finding[] {
 /** Why members refuse this node. Undefined if they do not, or if it has a link after all. */
 export function lockedOut({ info, members, checkup: { at, links, refusal } }: Facts): Finding | undefined {
   if (refusal === undefined || links > 0 || at - refusal.at > REFUSAL_STALE_MS) return undefined
-  const { cause, remedy } = REFUSAL_TEXTS[refusal.reason]
+  const { cause, remedy } = describeRejection(refusal)
+  const member = members.find(({ id }) => id === refusal.by)?.name ?? refusal.by
   return {
     severity: 'problem',
-    what: `member ${members.find(({ id }) => id === refusal.by)?.name ?? refusal.by} refused to admit this node: ${cause}`,
+    what: `${refusal.by === info.id ? 'this host could not join' : `member ${member} refused to admit this node`}: ${cause}`,
     mend: `${remedy[0]!.toUpperCase()}${remedy.slice(1)}.`,
     ...(refusal.reason === 'invalid'
       ? { on: info.name, run: 'fleetctl policy show' }
-      : { on: 'a member', run: 'fleetctl invite' }),
+      : refusal.aheadMs !== undefined || refusal.reason === 'token-expired'
+        ? { on: info.name, run: 'timedatectl' }
+        : { on: 'a member', run: 'fleetctl invite' }),
   }
 }
 

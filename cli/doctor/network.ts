@@ -19,6 +19,8 @@ const FLEET: Check = {
   name: 'fleet',
   inspect(facts) {
     const { info, members, checkup } = facts
+    const refused = lockedOut(facts)
+    if (refused !== undefined) return [refused]
     if (info.fleet === null)
       return [
         {
@@ -29,8 +31,6 @@ const FLEET: Check = {
           run: 'fleetctl init',
         },
       ]
-    const refused = lockedOut(facts)
-    if (refused !== undefined) return [refused]
     const others = members.filter(({ id, status }) => id !== info.id && status !== 'left')
     if (others.length > 0 && checkup.links === 0)
       return [

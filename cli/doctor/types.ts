@@ -4,6 +4,7 @@ import type {
   GroupVoters,
   HostPromiseView,
   Info,
+  InviteView,
   LedgerView,
   MemberView,
   RolloutStatusView,
@@ -28,6 +29,9 @@ export interface Facts {
   readonly releases: readonly ReleaseFact[]
   /** The explanations of some hosts that are fetching an image. */
   readonly fetches?: readonly string[]
+  /** The fleet's invites, or why they could not be read. */
+  readonly invites?: readonly InviteView[]
+  readonly invitesError?: string
   /** Why `releases` could not be read. */
   readonly releasesError?: string
   /** What members run beside their targets, or why that could not be read. */

@@ -1,21 +1,29 @@
 import {
+  FleetError,
   formatToken,
   generateKeyPair,
   INVITE,
   type Invite,
   inviteSchema,
   LIMITS,
+  type MemberView,
   type Millis,
+  type Statement,
   sign,
+  toDocument,
+  toFleetError,
 } from '../../protocol/index.ts'
+import { printWarnings } from '../build/warnings.ts'
 import type { Context } from '../context.ts'
-import { stamp } from '../text.ts'
+import { ignoringInviteLimits } from '../invites.ts'
+import { short, stamp } from '../text.ts'
 import { assertOperator, readAuthority } from './authority.ts'
 import { checked } from './checked.ts'
 import { loadKey } from './key-store.ts'
 
 interface Options {
   readonly ttl?: number
+  readonly once?: true
   readonly class?: 'cloud' | 'physical' | 'intermittent'
   readonly group?: string
   readonly zone?: string
@@ -33,6 +41,7 @@ export async function run(context: Context, options: Options): Promise<undefined
     context.client.call('GET /v1/info'),
     context.client.call('GET /v1/members'),
   ])
+  if (options.once === true) assertEnforced(members)
   const operator = await loadKey(context)
   assertOperator(authority, operator.publicKey, context.keyFile)
 
@@ -41,6 +50,7 @@ export async function run(context: Context, options: Options): Promise<undefined
   const body: Invite = checked(inviteSchema, {
     key: key.publicKey,
     expires: (now + (options.ttl ?? DEFAULT_TTL_MS)) as Millis,
+    ...(options.once === true ? { once: true } : {}),
     ...(options.class === undefined ? {} : { class: options.class }),
     ...(options.group === undefined ? {} : { group: options.group }),
     ...(options.zone === undefined ? {} : { zone: options.zone }),
@@ -59,9 +69,31 @@ export async function run(context: Context, options: Options): Promise<undefined
   ])
   const token = formatToken({ chain, invite, key, bootstrap: [...bootstrap].slice(0, LIMITS.addresses) })
 
-  context.show({ token, expires: body.expires, fleet: authority.fleet }, () => token)
+  await record(context, invite)
+  context.show({ token, expires: body.expires, fleet: authority.fleet, id: invite.id }, () => token)
   context.hint(
-    `On the new host, before ${stamp(body.expires)}: fleetd --join TOKEN\nAnyone with the token can join; treat it like a password.`,
+    `On the new host, before ${stamp(body.expires)}: fleetd --join TOKEN\nAnyone with the token can join; treat it like a password.\nTo withdraw it: fleetctl invites revoke ${short(invite.id)}`,
   )
   return
+}
+
+function assertEnforced(members: readonly MemberView[]): void {
+  const old = ignoringInviteLimits(members)
+  if (old !== undefined)
+    throw new FleetError(
+      'refused',
+      `cannot limit the invite to one host: fleetd 0.1 would admit any number, and runs on ${old}; upgrade there, or use a short --ttl instead of --once`,
+    )
+}
+
+/** The token works without this, and its limit too, so a failure is only a warning. fleetd 0.1 lacks the route. */
+async function record(context: Context, invite: Statement<Invite>): Promise<void> {
+  try {
+    await context.client.call('POST /v1/invites', { body: { statement: toDocument(invite.bytes) } })
+  } catch (error) {
+    if (context.signal.aborted) throw error
+    const { code, message } = toFleetError(error)
+    if (code !== 'not-found')
+      printWarnings(context, [`the invite may not be listed, so keep the token to be able to revoke it: ${message}`])
+  }
 }

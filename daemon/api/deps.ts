@@ -7,6 +7,7 @@ import type { Audit, Auditor } from '../cluster/audit/index.ts'
 import type { CheckupRunner } from '../cluster/checkup/index.ts'
 import type { EventBus } from '../cluster/event-bus.ts'
 import type { Events } from '../cluster/events/index.ts'
+import type { Invites } from '../cluster/invites/index.ts'
 import type { Members } from '../cluster/members/index.ts'
 import type { Queries } from '../cluster/queries/index.ts'
 import type { NodeLabels, Trust } from '../cluster/trust/index.ts'
@@ -48,6 +49,7 @@ export interface NodeDeps {
 export interface ClusterDeps {
   readonly trust: Trust
   readonly network: Network
+  readonly invites: Invites
   readonly queries: Queries
   readonly checkup: CheckupRunner
   readonly happenings: EventBus

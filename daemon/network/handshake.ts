@@ -1,13 +1,14 @@
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto'
 import {
   decode,
+  describeRejection,
   encode,
   FleetError,
   LIMITS,
   type NodeId,
-  REFUSAL_TEXTS,
-  REFUSALS,
   type Refusal,
+  type Rejection,
+  SENT_REFUSALS,
 } from '../../protocol/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import { type Frames, nextFrame } from './frames.ts'
@@ -21,7 +22,7 @@ import type { Admission } from './network.ts'
  *   dialer   -> [nonce, proof]
  *   listener -> [nonce, proof over both nonces]      or an abort
  *   dialer   -> [certificate, boot]
- *   listener -> [certificate, boot]                  or ['refused', code]
+ *   listener -> [certificate, boot]                  or ['refused', code, clock]
  *   dialer   -> an empty frame: you are admitted too or an abort
  */
 
@@ -51,22 +52,25 @@ const REFUSAL_LINGER_MS = 1_000
 export interface ExplainedAdmission extends Admission {
   judge(
     ...peer: Parameters<Admission['judge']>
-  ): { admitted: true } | { admitted: false; reason: string; refusal?: Refusal }
-  refusedBy?(peer: NodeId, refusal: Refusal): void
+  ): { admitted: true } | { admitted: false; reason: string; refusal?: Refusal; clock?: number }
+  /** `clock`: the member's time, if it found the invite expired. Returns what to tell the operator. */
+  refusedBy?(peer: NodeId, refusal: Refusal, clock?: number): Rejection
 }
 
 /** The listener refused this node. */
 export class RefusedError extends FleetError {
   readonly refusal: Refusal
+  readonly memberClock: number | undefined
 
-  constructor(refusal: Refusal) {
-    const { cause, remedy } = REFUSAL_TEXTS[refusal]
+  constructor(rejection: Rejection, memberClock?: number) {
+    const { cause, remedy } = describeRejection(rejection)
     super('unauthorized', `the member refused to admit this node: ${cause}; ${remedy}`)
-    this.refusal = refusal
+    this.refusal = rejection.reason
+    this.memberClock = memberClock
   }
 }
 
-/** Throws if the peer must not be admitted. Of the error, only `detail.refusal` is sent to the peer. */
+/** Throws if the peer must not be admitted. Of the error, only `detail.refusal` and `detail.clock` are sent to it. */
 type Judge = (certificate: Uint8Array) => void
 
 /** The dialer's part. Resolves when both sides have admitted each other. */
@@ -104,7 +108,7 @@ export async function introduceAsListener(
   try {
     judge(shown.certificate)
   } catch (error) {
-    if (error instanceof FleetError) await explain(over, error.detail.refusal, signal)
+    if (error instanceof FleetError) await explain(over, error.detail, signal)
     throw error
   }
   await over.send(encode([us.certificate, us.boot]))
@@ -113,19 +117,20 @@ export async function introduceAsListener(
 }
 
 /** Sends the code of a refusal, and waits briefly for the dialer to hang up: a reset could overtake the frame. */
-async function explain(over: Frames, refusal: unknown, signal: AbortSignal): Promise<void> {
+async function explain(over: Frames, { refusal, clock }: FleetError['detail'], signal: AbortSignal): Promise<void> {
   if (typeof refusal !== 'string') return
   const hungUp = nextFrame(over, timeLimit(REFUSAL_LINGER_MS, signal))
-  await Promise.allSettled([over.send(encode(['refused', refusal])), hungUp])
+  await Promise.allSettled([over.send(encode(['refused', refusal, clock ?? null])), hungUp])
 }
 
 /** Reads the listener's answer to this node's certificate. Throws RefusedError unless that is its own certificate. */
 async function readVerdict(over: Frames, signal: AbortSignal): Promise<Uint8Array> {
   const frame = await nextFrame(over, signal).catch(() => undefined)
-  if (frame === undefined) throw new RefusedError('unexplained')
+  if (frame === undefined) throw new RefusedError({ reason: 'unexplained' })
   const value = decode(frame, ADMISSION_FRAME)
   if (!Array.isArray(value) || value[0] !== 'refused') return frame
-  throw new RefusedError(REFUSALS.find(known => known === value[1]) ?? 'unexplained')
+  const reason = SENT_REFUSALS.find(known => known === value[1]) ?? 'unexplained'
+  throw new RefusedError({ reason }, Number.isSafeInteger(value[2]) ? value[2] : undefined)
 }
 
 function proof(fleet: string, parts: readonly (string | Uint8Array)[]): Uint8Array {

@@ -158,8 +158,9 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
         introduceAsDialer,
       )
     } catch (error) {
-      if (error instanceof RefusedError) admission.refusedBy?.(entry.peer!, error.refusal)
-      refuse(entry, error)
+      const rejection =
+        error instanceof RefusedError ? admission.refusedBy?.(entry.peer!, error.refusal, error.memberClock) : undefined
+      refuse(entry, rejection === undefined ? error : new RefusedError(rejection))
     }
   }
 
@@ -245,8 +246,8 @@ export async function createSessions({ libp2p, self, boot, admission, log, heard
   function assertAdmitted({ peer, connection }: Entry, certificate: Uint8Array): void {
     const verdict = admission.judge(peer!, certificate, connection.direction === 'outbound')
     if (verdict.admitted) return
-    const { reason, refusal } = verdict
-    throw new FleetError('unauthorized', reason, { detail: refusal === undefined ? {} : { refusal } })
+    const { admitted: _admitted, reason, ...detail } = verdict
+    throw new FleetError('unauthorized', reason, { detail })
   }
 
   function refuse(entry: Entry, cause: unknown): void {

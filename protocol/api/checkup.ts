@@ -55,8 +55,8 @@ export const checkupSchema = z.object({
   links: counter,
   /** When and where another daemon was last seen using this node's key, which means a copied data directory. */
   twin: z.object({ at: time, addresses: list(address) }).nullable(),
-  /** When and why a member last refused to admit this node. */
-  refusal: z.object({ at: time, by: nodeId, reason: z.enum(REFUSALS) }).optional(),
+  /** When and why this node was last kept out. `aheadMs`: how far that member's clock is ahead, if that matters. */
+  refusal: z.object({ at: time, by: nodeId, reason: z.enum(REFUSALS), aheadMs: z.number().optional() }).optional(),
   /** The user that the daemon runs as. Older daemons omit it. */
   user: z.object({ uid: counter, name: z.string() }).optional(),
   /** A new sample of members each time; all of them in a small fleet. */

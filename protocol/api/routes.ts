@@ -10,6 +10,7 @@ import * as evidence from './evidence.ts'
 import { imageRef, nodeRef } from './fields.ts'
 import * as fleet from './fleet.ts'
 import * as images from './images.ts'
+import { INVITE_ROUTES } from './invites.ts'
 import { LOG_ROUTES } from './logs.ts'
 import * as promises from './promises.ts'
 import * as queries from './queries.ts'
@@ -320,6 +321,7 @@ export const ROUTES = {
     result: z.object({}),
   },
   ...APP_ROUTES,
+  ...INVITE_ROUTES,
   ...LOG_ROUTES,
   ...SECRET_ROUTES,
   ...UPLOAD_ROUTES,

@@ -1,13 +1,14 @@
 import { FleetError } from '../errors.ts'
 import type { Digest, FleetId, Millis, NodeId } from '../ids.ts'
 import { open, type Statement } from '../statement.ts'
-import { CERTIFICATE, INVITE, type Invite, REVOCATION } from '../statements/admission.ts'
+import { CERTIFICATE, type Certificate, type Invite, REVOCATION } from '../statements/admission.ts'
 import type { CopiesOrder } from '../statements/copies.ts'
 import type { NodeRecord } from '../statements/member.ts'
 import { POLICY, type Policy } from '../statements/policy.ts'
 import type { Plan } from '../statements/rollout.ts'
 import { assertOperator, isSignedByOperator, keyOf, signaturesMissing, wasEverOperator } from './checks.ts'
 import { planGrants } from './grants.ts'
+import { inviteOf } from './invites.ts'
 import type { Authority } from './types.ts'
 
 /** Verifies a policy chain and builds its authority. Throws `unauthorized` or `corrupt` on an invalid link. */
@@ -77,6 +78,7 @@ export function withStoredRevocation(authority: Authority, bytes: Uint8Array): A
 /** The result of verifying a certificate. */
 export interface Admitted {
   readonly node: NodeId
+  readonly certificate: Statement<Certificate>
   readonly invite: Statement<Invite>
   /**
    * Whether the invite is still usable: unexpired and signed by a current operator. A new certificate is accepted only
@@ -91,14 +93,9 @@ export function checkCertificate(authority: Authority, bytes: Uint8Array, now: M
   const { node } = certificate.body
   const revocation = authority.revoked.get(node)
   if (revocation !== undefined) throw new FleetError('refused', `node ${node} was revoked: ${revocation.body.reason}`)
-  const invite = open(INVITE, authority.fleet, certificate.body.invite)
-  if (!wasEverOperator(authority, invite))
-    throw new FleetError('unauthorized', 'the invite is not signed by an operator of this fleet')
-  if (certificate.signers.length !== 1 || certificate.signers[0] !== invite.body.key) {
-    throw new FleetError('unauthorized', 'the certificate is not signed with the key of its invite')
-  }
+  const invite = inviteOf(authority, certificate)
   const current = invite.signers.some(key => authority.policy.operators.includes(key))
-  return { node, invite, fresh: current && now <= invite.body.expires }
+  return { node, certificate, invite, fresh: current && now <= invite.body.expires }
 }
 
 /** Throws `unauthorized` when a record claims another class, group, zone or tag than its invite allows. */

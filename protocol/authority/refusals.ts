@@ -1,14 +1,24 @@
-/**
- * Why a member does not admit a node of its fleet. Only the code travels, so a peer cannot put text into a log.
- * `unexplained` is never sent: it stands for a member that hung up on seeing the certificate.
- */
-export const REFUSALS = ['revoked', 'expired', 'invalid', 'unexplained'] as const
+import { LIMITS } from '../limits.ts'
+
+/** Why a member does not admit a node of its fleet. Only the code travels, so a peer cannot put text into a log. */
+export const SENT_REFUSALS = ['revoked', 'expired', 'invalid', 'invite-revoked', 'invite-used'] as const
+/** The others are the refused host's own conclusions. `unexplained`: the member hung up on seeing the certificate. */
+export const REFUSALS = [...SENT_REFUSALS, 'unexplained', 'token-expired', 'own-clock', 'member-clock'] as const
 export type Refusal = (typeof REFUSALS)[number]
+
+/** Why a host is kept out. `aheadMs`: how far the member's clock is ahead of the host's, if that matters. */
+export interface Rejection {
+  readonly reason: Refusal
+  readonly aheadMs?: number | undefined
+}
+
+/** A smaller difference between two clocks may be network delay. */
+const CLOCK_TOLERANCE_MS = 5_000
 
 const JOIN_AGAIN = 'run "fleetctl invite" on a member, and "fleetctl join TOKEN" on this host'
 
 /** Each refusal in words, for the host that was refused. */
-export const REFUSAL_TEXTS: Readonly<Record<Refusal, { readonly cause: string; readonly remedy: string }>> = {
+const REFUSAL_TEXTS: Readonly<Record<Refusal, { readonly cause: string; readonly remedy: string }>> = {
   revoked: {
     cause: 'an operator has revoked this node',
     remedy: 'stop fleetd, empty its data directory and join with a new invite',
@@ -16,6 +26,21 @@ export const REFUSAL_TEXTS: Readonly<Record<Refusal, { readonly cause: string; r
   expired: {
     cause: "this node's invite has expired or its signer was removed, and the member has no record of this node",
     remedy: JOIN_AGAIN,
+  },
+  'invite-revoked': { cause: "an operator has revoked this node's invite", remedy: JOIN_AGAIN },
+  'invite-used': { cause: "this node's invite is for one host, and another has used it", remedy: JOIN_AGAIN },
+  'token-expired': {
+    cause: "the invite has expired by this host's clock",
+    remedy: `if "date" shows the wrong time here, correct the clock and join again; otherwise ${JOIN_AGAIN}`,
+  },
+  'own-clock': {
+    cause:
+      "the invite has expired by the member's clock, and this host's clock is wrong: it is before the invite was made",
+    remedy: `correct this host's clock (timedatectl set-ntp true); then ${JOIN_AGAIN}`,
+  },
+  'member-clock': {
+    cause: "the invite has expired by the member's clock but not by this host's, so one of the two clocks is wrong",
+    remedy: `compare "date" on both hosts and correct the wrong one (timedatectl set-ntp true); if that was this host's, ${JOIN_AGAIN}`,
   },
   invalid: {
     cause: "the member cannot verify this node's certificate, and may lack the policy that names the invite's signer",
@@ -26,4 +51,31 @@ export const REFUSAL_TEXTS: Readonly<Record<Refusal, { readonly cause: string; r
       "the member hung up on seeing this node's certificate, as fleetd 0.1 does if the node is revoked or its invite has expired",
     remedy: `unless this node was revoked, ${JOIN_AGAIN}`,
   },
+}
+
+export function describeRejection({ reason, aheadMs }: Rejection): { cause: string; remedy: string } {
+  const { cause, remedy } = REFUSAL_TEXTS[reason]
+  return { cause: aheadMs === undefined ? cause : `${cause} (the member's is ${roughly(aheadMs)} ahead)`, remedy }
+}
+
+function roughly(ms: number): string {
+  const minutes = ms / 60_000
+  if (minutes < 2) return `${Math.round(ms / 1000)} seconds`
+  if (minutes < 120) return `${Math.round(minutes)} minutes`
+  return minutes < 48 * 60 ? `${Math.round(minutes / 60)} hours` : `${Math.round(minutes / (24 * 60))} days`
+}
+
+/**
+ * Tells an expired invite from a wrong clock. The operator's clock, when it signed the invite, is the only third
+ * opinion: it can prove that this host is behind, but not that the member is ahead.
+ */
+export function explainExpiry(
+  invite: { readonly clock: number; readonly body: { readonly expires: number } },
+  ownClock: number,
+  memberClock: number,
+): Rejection {
+  const { expires } = invite.body
+  const aheadMs = memberClock - ownClock
+  if (ownClock > expires || memberClock <= expires || aheadMs <= CLOCK_TOLERANCE_MS) return { reason: 'expired' }
+  return { reason: ownClock < invite.clock - LIMITS.clockSkew ? 'own-clock' : 'member-clock', aheadMs }
 }

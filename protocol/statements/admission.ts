@@ -12,6 +12,8 @@ export const inviteSchema = z.object({
   group: label.optional(),
   zone: label.optional(),
   tags: tags.optional(),
+  /** Admits one node only. fleetd 0.1 ignores this. */
+  once: z.literal(true).optional(),
 })
 export type Invite = z.infer<typeof inviteSchema>
 export const INVITE: StatementKind<Invite> = {
@@ -42,4 +44,16 @@ export const REVOCATION: StatementKind<Revocation> = {
   domain: 'fleetd/revocation/1',
   schema: revocationSchema,
   maxBytes: LIMITS.revocation,
+}
+
+/** An operator withdraws an invite. The nodes that joined with it stay members. */
+export const inviteRevocationSchema = z.object({
+  /** The whole INVITE envelope, so that a member which has never seen it knows how long to keep this. */
+  invite: bytes(LIMITS.invite),
+  reason,
+})
+export const INVITE_REVOCATION: StatementKind<z.infer<typeof inviteRevocationSchema>> = {
+  domain: 'fleetd/invite-revocation/1',
+  schema: inviteRevocationSchema,
+  maxBytes: LIMITS.inviteRevocation,
 }

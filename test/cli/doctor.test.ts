@@ -98,6 +98,7 @@ test('a fleet with which all is well has no findings, and every check says what 
     'releases: none is deployed',
     'settings: no host reports run settings that wait for a restart',
     'isolation: fleetd is root, so releases run as another user',
+    'invites: this daemon is too old to list them',
   ])
 })
 

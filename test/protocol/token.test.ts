@@ -86,7 +86,10 @@ describe('an invite token', () => {
     const text = invite(fleet(), { expires: 0 })
     expect(parseToken(text, NOW)).toBeDefined()
     expect(thrown(() => parseToken(text, at(1)))).toEqual(
-      refusal('unauthorized', /^the invite expired on 2030-01-01T00:00:00\.000Z; ask for a new one: fleetctl invite$/),
+      refusal(
+        'unauthorized',
+        /^the invite expired on 2030-01-01T00:00:00\.000Z, and this host's clock reads 2030-01-01T00:00:00\.001Z; .* ask for a new invite: fleetctl invite$/,
+      ),
     )
   })
 

@@ -8,6 +8,7 @@ import { bundleHandlers } from './bundles.ts'
 import { driftHandlers } from './drift.ts'
 import { eventHandlers } from './events.ts'
 import { imageHandlers } from './images.ts'
+import { inviteHandlers } from './invites.ts'
 import { ledgerHandlers } from './ledger.ts'
 import { logHandlers } from './logs.ts'
 import { memberHandlers } from './members.ts'
@@ -26,6 +27,7 @@ export const createApiHandlers = (deps: ServerDeps): ApiHandlers => ({
   ...shutdownHandlers(deps),
   ...memberHandlers(deps),
   ...policyHandlers(deps),
+  ...inviteHandlers(deps),
   ...eventHandlers(deps),
   ...monitorHandlers(deps),
   ...imageHandlers(deps),

@@ -4,6 +4,7 @@ import type { MemberSnapshot } from '../../../membership/index.ts'
 import {
   type Address,
   FleetError,
+  type InviteToken,
   isLiving,
   isToken,
   type Join,
@@ -11,6 +12,7 @@ import {
   parseToken,
   type Tags,
   type TagsChange,
+  toFleetError,
 } from '../../../protocol/index.ts'
 import { wallClock } from '../../base/clock.ts'
 import { timeLimit } from '../../base/time-limit.ts'
@@ -31,7 +33,7 @@ export async function joinFleet({ cluster }: MemberActionDeps, join: Join, signa
   let addresses: readonly Address[]
   if ('token' in join) {
     if (!isToken(join.token)) throw new FleetError('bad-input', 'not an invite token')
-    const token = parseToken(join.token, wallClock())
+    const token = readToken(cluster, join.token)
     await cluster.enter(token)
     addresses = token.bootstrap
   } else {
@@ -58,6 +60,16 @@ export async function joinFleet({ cluster }: MemberActionDeps, join: Join, signa
     )
   }
   return { fleet: cluster.trust.demand().fleet, reached, failed }
+}
+
+/** An expired token is also reported to the log and to `fleetctl doctor`, like a member's refusal. */
+function readToken(cluster: MemberActionDeps['cluster'], text: string): InviteToken {
+  try {
+    return parseToken(text, wallClock())
+  } catch (error) {
+    if (toFleetError(error).detail.refusal === 'token-expired') cluster.trust.tokenExpired()
+    throw error
+  }
 }
 
 function whyNotReached(error: unknown): string {

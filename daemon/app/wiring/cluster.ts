@@ -76,6 +76,7 @@ export function createCluster(
     lifecycle,
     trust,
     network,
+    invites: context.invites,
     queries,
     checkup,
     happenings: eventBus,

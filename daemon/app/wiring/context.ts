@@ -7,6 +7,7 @@ import { createTrustedClock } from '../../base/trusted-clock.ts'
 import { type Auditor, createAuditor, createWitness, openAudit, type Witness } from '../../cluster/audit/index.ts'
 import { createEventBus, type EventBus } from '../../cluster/event-bus.ts'
 import { createFleetDocuments } from '../../cluster/fleet-documents.ts'
+import { createInviteRegistry, createInvites, type Invites } from '../../cluster/invites/index.ts'
 import { createMemberDirectory } from '../../cluster/members/directory.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import { createTimeCheck } from '../../cluster/time-check.ts'
@@ -32,6 +33,7 @@ export interface DaemonContext {
   /** `node.network`, dialling members at the addresses in their records. It reaches members that are not neighbours. */
   readonly memberNetwork: Network
   readonly refusals: RefusalLog
+  readonly invites: Invites
   readonly witness: Witness
   readonly auditor: Auditor
   readonly eventBus: EventBus
@@ -53,11 +55,14 @@ export async function createDaemonContext(
   const directory = createMemberDirectory(random)
   const roll = await openRoll(dataDir, log)
   const refusals = createRefusalLog(now, log)
+  const registry = createInviteRegistry()
   const trust = await openTrust({
     ...{ dataDir, directory, roll, now: wallClock, latest },
     onChange: () => network.reconsider(),
     onUnknown: () => syncRoll(),
     onRefused: refusals.note,
+    standingOf: registry.standing,
+    onUse: use => invites.admitted(use),
   })
   const network: Network = createLibp2pNetwork({
     key: dataDir.key,
@@ -103,6 +108,16 @@ export async function createDaemonContext(
   subscriptions.eventsTopic('audit', witness.gossip)
   const live = createLiveConfig(config, { store: dataDir, trust, directory, log })
   const documents = createFleetDocuments({ trust, directory, audit, latest, log })
+  const memberNetwork = withAddressLookup(network, node => directory.find(node)?.addresses ?? [])
+  const eventBus = createEventBus(error => log.error({ err: error }, 'event listener threw'))
+  const invites: Invites = await createInvites({
+    ...{ registry, trust, directory, audit, now: wallClock, log },
+    files: dataDir,
+    network: memberNetwork,
+  })
+  subscriptions.links({ linkUp: invites.linkUp })
+  documents.onPolicyChange(invites.policyChanged)
+  eventBus.subscribe(({ type }) => type === 'members' && invites.membersChanged())
   const { labels } = live
   return {
     node: { dataDir, network, subscriptions, trust, directory, documents, audit, labels, now, latest, random, log },
@@ -110,11 +125,12 @@ export async function createDaemonContext(
     live,
     version,
     exactNow,
-    memberNetwork: withAddressLookup(network, node => directory.find(node)?.addresses ?? []),
+    memberNetwork,
+    invites,
     refusals,
     witness,
     auditor: createAuditor({ network, trust, audit, witness, alive: directory.alivePeers, now }),
-    eventBus: createEventBus(error => log.error({ err: error }, 'event listener threw')),
+    eventBus,
     health: createHealthReporter(directory),
     launched: config.replaces === undefined ? undefined : parseLaunchToken(config.replaces),
   }

@@ -58,6 +58,7 @@ export interface DuplicateIdentity {
 export interface MemberReader {
   members(): readonly MemberSnapshot[]
   find(node: NodeId): MemberSnapshot | undefined
+  certificateOf(node: NodeId): Uint8Array | undefined
   links(): readonly NodeId[]
   knows(node: NodeId): boolean
   stats(): ReturnType<Membership['stats']>
@@ -354,6 +355,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
   return {
     members: () => machine.members(),
     find: node => machine.member(node),
+    certificateOf: node => machine.record(node)?.body.certificate,
     links: () => machine.links(),
     knows: node => machine.knows(node),
     stats: () => machine.stats(),

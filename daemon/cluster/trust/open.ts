@@ -7,7 +7,7 @@ import { createTrust, type Trust, type TrustInit } from './trust.ts'
 
 /** Loads this node's membership and revocations, and advances the trusted clock to the newest stored policy. */
 export async function openTrust(
-  init: Pick<TrustInit, 'onChange' | 'onUnknown' | 'onRefused'> & {
+  init: Pick<TrustInit, 'onChange' | 'onUnknown' | 'onRefused' | 'standingOf' | 'onUse'> & {
     readonly dataDir: DataDir
     readonly directory: MemberDirectory
     readonly now: () => Millis
@@ -30,6 +30,7 @@ export async function openTrust(
     now,
     known: node => directory.knows(node) || roll.has(node),
     remember: roll.add,
+    isNewcomer: () => roll.size() <= 1,
     alone: () => directory.all().every(({ id }) => id === self),
     ...listeners,
   })

@@ -17,6 +17,7 @@ const SAVE_RETRY_MS = 10_000
  */
 export interface Roll {
   has(node: NodeId): boolean
+  size(): number
   /** Adds a node that this daemon lists as a member. If the roll is full, the oldest entry makes room. */
   add(node: NodeId): void
   /** Adds nodes from a peer's roll while there is room, so that a peer cannot displace any. Returns how many. */
@@ -44,6 +45,7 @@ export async function openRoll(store: Pick<Files, 'readFile' | 'writeDurably'>, 
 
   return {
     has: node => nodes.has(node),
+    size: () => nodes.size,
     add(node) {
       if (nodes.has(node)) return
       if (nodes.size >= LIMITS.roll) {

@@ -5,16 +5,19 @@ import {
   authorityFrom,
   certify,
   checkCertificate,
+  explainExpiry,
   FleetError,
   type FleetId,
   type Invite,
+  type InviteFact,
   type InviteToken,
   type KeyPair,
   type Millis,
   type NodeId,
   type NodeRecord,
   nodeIdOf,
-  type Refusal,
+  openInviteUse,
+  type Rejection,
   type Statement,
   type StatementKind,
   sign,
@@ -25,6 +28,7 @@ import {
 } from '../../../protocol/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { ExplainedAdmission } from '../../network/index.ts'
+import type { InviteRegistry } from '../invites/registry.ts'
 
 /** The stored proof that a node belongs to a fleet: the policy chain and its certificate. */
 export interface StoredMembership {
@@ -53,8 +57,8 @@ export interface Trust extends ExplainedAdmission {
   demand(): Authority
   /**
    * Joins a fleet with an invite. Throws if this node belongs to another fleet. In the same fleet, a valid invite that
-   * allows `labels` replaces an expired one, so that members that forgot or never met this node admit it. True if the
-   * certificate changed.
+   * allows `labels` replaces one that has expired or has not got this node admitted, so that members that forgot or
+   * never met this node admit it. True if the certificate changed.
    */
   enter(token: InviteToken, labels: NodeLabels): Promise<boolean>
   /** Applies the constraints of this node's invite to its configured labels. Throws if they conflict. */
@@ -65,6 +69,8 @@ export interface Trust extends ExplainedAdmission {
   acceptRevocation(bytes: Uint8Array): Promise<NodeId | undefined>
   /** Records that a node is a member, so that it is admitted after its invite has expired. */
   remember(node: NodeId): void
+  /** Reports that this host was given a token that has expired by its own clock. */
+  tokenExpired(): void
   /** Signs a statement as this node. */
   sign<T>(kind: StatementKind<T>, body: T): Statement<T>
 }
@@ -79,16 +85,27 @@ export interface TrustInit {
   readonly known: (node: NodeId) => boolean
   /** True if this node has met no member in this run. */
   readonly alone: () => boolean
+  /** True if this node has never met a member, in any run. */
+  readonly isNewcomer?: () => boolean
+  readonly standingOf?: InviteRegistry['standing']
+  /** A node was admitted with this certificate. `standingOf` must reflect it at once. */
+  readonly onUse?: (use: InviteFact) => void
   readonly remember?: (node: NodeId) => void
   readonly onChange: () => void
-  /** A peer with an expired invite was refused as unknown. Other members may know it. */
+  /** A peer with an unusable invite was refused as unknown. Other members may know it. */
   readonly onUnknown?: () => void
   /** A member refused this node. */
-  readonly onRefused?: (peer: NodeId, refusal: Refusal) => void
+  readonly onRefused?: (peer: NodeId, rejection: Rejection) => void
 }
 
+const INVITE_PROBLEMS = {
+  expired: 'the invite has expired',
+  'invite-revoked': 'the invite was revoked',
+  'invite-used': 'another host has used the invite',
+} as const
+
 export function createTrust(init: TrustInit): Trust {
-  const { key, store, now, known, alone, onChange } = init
+  const { key, store, now, known, alone, onChange, standingOf = () => 'open' } = init
   const self = nodeIdOf(key.publicKey)
   let certificate: Uint8Array | undefined
   let authority: Authority | undefined
@@ -110,6 +127,33 @@ export function createTrust(init: TrustInit): Trust {
     return authority
   }
   const own = (): Admitted => checkCertificate(demand(), certificate!, now())
+  /** Unlike `own`, this works after this node was revoked. */
+  const ownInvite = (): Statement<Invite> => openInviteUse(demand(), certificate!).invite
+  let wasRefused = false
+
+  const recordUse = ({ certificate: statement, invite }: Admitted): void =>
+    init.onUse?.({ kind: 'use', statement, invite })
+
+  function refusalOf({ node, invite, fresh }: Admitted, dialled: boolean): keyof typeof INVITE_PROBLEMS | undefined {
+    const standing = standingOf(invite.id, node)
+    if (standing === 'holder' || known(node)) return undefined
+    if (standing !== 'open') return `invite-${standing}`
+    // Two new hosts with the same token may find each other before either has reached the fleet.
+    if (invite.body.once === true && invite.id === ownInvite().id) return 'invite-used'
+    // A node that has just joined knows no members, and the older ones have expired invites, so it admits the peers
+    // that it dials. It does not admit inbound ones: an attacker with an old invite could be waiting for such a node.
+    return fresh || (dialled && alone()) ? undefined : 'expired'
+  }
+
+  /** Whether `offered` should replace this node's certificate. Throws if its invite is known to be unusable. */
+  function isRenewal(offered: Admitted): boolean {
+    const { fresh, invite } = own()
+    const isNeeded = !fresh || wasRefused || init.isNewcomer?.() === true
+    if (!isNeeded || !offered.fresh || offered.invite.id === invite.id) return false
+    const standing = standingOf(offered.invite.id, self)
+    if (standing === 'open' || standing === 'holder') return true
+    throw new FleetError('unauthorized', `${INVITE_PROBLEMS[`invite-${standing}`]}; ask for a new one: fleetctl invite`)
+  }
 
   return {
     self,
@@ -124,36 +168,46 @@ export function createTrust(init: TrustInit): Trust {
         const admitted = checkCertificate(authority, shown, now())
         if (admitted.node !== node)
           return { admitted: false, refusal: 'invalid', reason: 'the peer presented the certificate of another node' }
-        // A node that has just joined knows no members, and the older ones have expired invites, so it admits the peers
-        // that it dials. It does not admit inbound ones: an attacker with an old invite could be waiting for such a
-        // node.
-        if (admitted.fresh || known(node) || (dialled && alone())) return { admitted: true }
-        init.onUnknown?.()
-        return {
-          admitted: false,
-          refusal: 'expired',
-          reason: "the peer's invite has expired and it is not a known member",
+        const refusal = refusalOf(admitted, dialled)
+        if (refusal === undefined) {
+          recordUse(admitted)
+          return { admitted: true }
         }
+        init.onUnknown?.()
+        const reason = `${INVITE_PROBLEMS[refusal]}, and the peer is not a known member`
+        return { admitted: false, refusal, reason, ...(refusal === 'expired' ? { clock: now() } : {}) }
       } catch (error) {
         const refusal = authority.revoked.has(node) ? 'revoked' : 'invalid'
         return { admitted: false, refusal, reason: toFleetError(error).message }
       }
     },
 
-    refusedBy(peer, refusal) {
+    refusedBy(peer, reason, clock) {
+      const invite = ownInvite()
+      const rejection = reason === 'expired' && clock !== undefined ? explainExpiry(invite, now(), clock) : { reason }
       // Connections also break for other reasons, so guess at a refusal only while this node is shut out.
-      if (refusal !== 'unexplained' || alone()) init.onRefused?.(peer, refusal)
+      if (reason === 'unexplained' && !alone()) return rejection
+      // A host that holds the same one-use token, and came too late, refuses the one that used it.
+      if (reason === 'invite-used' && standingOf(invite.id, self) === 'holder') return rejection
+      wasRefused = true
+      init.onRefused?.(peer, rejection)
+      return rejection
     },
+    tokenExpired: () => init.onRefused?.(self, { reason: 'token-expired' }),
     remember: node => init.remember?.(node),
 
     enter: (token, labels) =>
       inTurn(async () => {
         const made = certify(token, self, now())
         if (authority !== undefined && authority.fleet === token.fleet) {
-          if (own().fresh || !checkCertificate(authority, made.bytes, now()).fresh) return false
+          const offered = checkCertificate(authority, made.bytes, now())
+          if (!isRenewal(offered)) return false
           assertWithinInvite(labels, token.invite.body)
           await store.saveMembership({ chain: authority.chain.map(({ bytes }) => bytes), certificate: made.bytes })
           certificate = made.bytes
+          wasRefused = false
+          // Members that are connected already do not check the new certificate.
+          if (!alone()) recordUse(offered)
           onChange()
           return true
         }

@@ -1,4 +1,10 @@
-import { APP_ROUTES, LOG_ROUTES, SECRET_ROUTES, UPLOAD_ROUTES } from '../../../../../protocol/index.ts'
+import { APP_ROUTES, INVITE_ROUTES, LOG_ROUTES, SECRET_ROUTES, UPLOAD_ROUTES } from '../../../../../protocol/index.ts'
 
 /** Routes that are tested against real daemons. The fake answers them with `not-found`. */
-export const UNFAKED_ROUTES = { ...APP_ROUTES, ...LOG_ROUTES, ...SECRET_ROUTES, ...UPLOAD_ROUTES } as const
+export const UNFAKED_ROUTES = {
+  ...APP_ROUTES,
+  ...INVITE_ROUTES,
+  ...LOG_ROUTES,
+  ...SECRET_ROUTES,
+  ...UPLOAD_ROUTES,
+} as const

@@ -1,0 +1,82 @@
+import type { InviteView } from '../../protocol/api/index.ts'
+import { toFleetError } from '../../protocol/errors.ts'
+import { LIMITS } from '../../protocol/limits.ts'
+import type { Context } from '../context.ts'
+import { hostLabel, ignoringInviteLimits } from '../invites.ts'
+import { plural, short } from '../text.ts'
+import { type Check, type Facts, type Finding, names } from './types.ts'
+
+/** A daemon of version 0.1 lacks the route. */
+export const gatherInvites = (client: Context['client']): Promise<Pick<Facts, 'invites' | 'invitesError'>> =>
+  client.call('GET /v1/invites').catch((error: unknown) => {
+    const { code, message } = toFleetError(error)
+    return code === 'not-found' ? {} : { invitesError: message }
+  })
+
+function overused({ id, once, hosts }: InviteView, { info }: Facts): Finding[] {
+  const admitted = hosts.filter(({ revoked }) => !revoked)
+  if (!once || admitted.length < 2) return []
+  return [
+    {
+      severity: 'problem',
+      what: `invite ${short(id)} is for one host, but admitted ${hosts.length}: ${names(hosts.map(hostLabel))}`,
+      mend: 'They joined through members that had not heard of the first use, as in a partition. Find out which host is yours, and revoke the others; the order of joining does not prove it.',
+      on: info.name,
+      run: `fleetctl revoke ${admitted.at(-1)!.id} --reason "reused invite ${short(id)}"`,
+    },
+  ]
+}
+
+function usedAfterRevocation({ id, revocation, hosts }: InviteView, { info }: Facts): Finding[] {
+  const late = hosts.filter(({ revoked, joinedAt }) => !revoked && revocation !== null && joinedAt > revocation.at)
+  if (late.length === 0) return []
+  return [
+    {
+      severity: 'warning',
+      what: `${names(late.map(hostLabel))} joined with invite ${short(id)} after it was revoked`,
+      mend: 'The admitting member had not heard of the revocation, or runs fleetd 0.1. Revoke each host that is not yours.',
+      on: info.name,
+      run: `fleetctl revoke ${late[0]!.id} --reason "joined with revoked invite ${short(id)}"`,
+    },
+  ]
+}
+
+function unenforced({ invites = [], members, info, checkup }: Facts): Finding[] {
+  const old = ignoringInviteLimits(members)
+  const limited = invites.filter(
+    ({ once, revocation, expires }) => (once || revocation !== null) && expires > checkup.at,
+  )
+  if (old === undefined || limited.length === 0) return []
+  return [
+    {
+      severity: 'warning',
+      what: `fleetd 0.1 on ${old} admits any number of hosts with a revoked or one-use invite: ${names(limited.map(({ id }) => short(id)))}`,
+      mend: 'Upgrade fleetd there. Until then, or until the invite expires, watch which hosts join.',
+      on: info.name,
+      run: 'fleetctl invites list',
+    },
+  ]
+}
+
+export const INVITES: Check = {
+  name: 'invites',
+  inspect(facts) {
+    const { invites = [], invitesError, info, checkup } = facts
+    if (invitesError !== undefined) {
+      const what = `failed to list the invites: ${invitesError}`
+      return [
+        { severity: 'warning', what, mend: "Check the daemon's log.", on: info.name, run: 'fleetctl invites list' },
+      ]
+    }
+    // An operator who keeps the extra hosts is not reminded for ever.
+    const recent = invites.filter(({ expires }) => checkup.at - expires <= LIMITS.inviteHistory)
+    return [
+      ...recent.flatMap(invite => [...overused(invite, facts), ...usedAfterRevocation(invite, facts)]),
+      ...unenforced(facts),
+    ]
+  },
+  good: ({ invites }) =>
+    invites === undefined
+      ? 'this daemon is too old to list them'
+      : `${plural(invites.filter(({ state }) => state === 'open').length, 'open invite')}, and none used beyond its limit`,
+}

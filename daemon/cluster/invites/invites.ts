@@ -1,0 +1,145 @@
+import type { Logger } from 'pino'
+import {
+  FleetError,
+  hasCurrentSigner,
+  type InviteFact,
+  type InviteView,
+  LIMITS,
+  type Millis,
+  type NodeId,
+  openInviteFact,
+  toFleetError,
+} from '../../../protocol/index.ts'
+import type { Network } from '../../network/index.ts'
+import type { Audit } from '../audit/index.ts'
+import type { MemberDirectory } from '../members/directory.ts'
+import type { Trust } from '../trust/index.ts'
+import { invitePeers } from './peers.ts'
+import { type AddResult, factsOf, type InviteRegistry } from './registry.ts'
+import { createSaver, type InviteFiles, loadItems } from './store.ts'
+import { createInviteSync } from './sync.ts'
+import { listInvites } from './view.ts'
+import { type Item, toItem } from './wire.ts'
+
+/** Member events come in bursts, so the peers are worked out again at most this often. */
+const PEER_REVIEW_MS = 2_000
+
+export interface Invites {
+  list(): Promise<InviteView[]>
+  /** Records an operator's statement and sends it to the other members. Resolves once it is on disk. */
+  submit(kind: 'invite' | 'revocation', statement: Uint8Array): Promise<void>
+  /** Records that a node was admitted with an invite. It counts at once, before it is on disk. */
+  admitted(use: InviteFact): void
+  linkUp(peer: NodeId): void
+  membersChanged(): void
+  /** Fetches again what was refused because its signer was unknown. */
+  policyChanged(): void
+}
+
+export interface InvitesInit {
+  readonly registry: InviteRegistry
+  readonly files: InviteFiles
+  readonly trust: Pick<Trust, 'self' | 'authority' | 'demand'>
+  readonly directory: Pick<MemberDirectory, 'all' | 'members'>
+  /** Must reach members that are not neighbours. */
+  readonly network: Pick<Network, 'serve' | 'request' | 'links'>
+  readonly audit: Pick<Audit, 'note'>
+  readonly now: () => Millis
+  readonly log: Logger
+}
+
+/** Loads the registry, and keeps it on disk and in step with the other members. Call it before the network starts. */
+export async function createInvites(init: InvitesInit): Promise<Invites> {
+  const { registry, files, trust, directory, network, audit, now, log } = init
+  const peers = (): NodeId[] => invitePeers(trust.self, network.links(), directory.all())
+  const save = createSaver(files, () => registry.entries(now()).flatMap(factsOf).map(toItem), log)
+  const sync = createInviteSync({ registry, network, peers, receive, now, log })
+
+  function verify([kind, statement]: Item): InviteFact | undefined {
+    try {
+      return openInviteFact(trust.demand(), kind, statement)
+    } catch (error) {
+      log.debug({ kind, reason: toFleetError(error).message }, 'dropped a statement about an invite')
+      return undefined
+    }
+  }
+
+  function restore(item: Item): boolean {
+    const fact = verify(item)
+    if (fact !== undefined) registry.add(fact, now())
+    return fact !== undefined
+  }
+
+  /** A removed operator's invites admit nobody, and must not be able to fill the registry. */
+  const add = (fact: InviteFact): AddResult =>
+    registry.has(fact.invite.id) || hasCurrentSigner(trust.demand(), fact.invite) ? registry.add(fact, now()) : 'stale'
+
+  function announce(facts: readonly InviteFact[], from?: NodeId): void {
+    if (facts.length === 0) return
+    for (const fact of facts) auditRevocation(audit, fact)
+    sync.push(facts, from)
+    void save()
+  }
+
+  function receive(items: readonly Item[], from: NodeId): void {
+    const facts = items.flatMap(item => verify(item) ?? [])
+    const added = facts.filter(fact => add(fact) === 'added')
+    announce(added, from)
+  }
+
+  let isReviewDue = false
+  let reviewed: readonly NodeId[] = []
+  /** Neighbours are asked when their link comes up, and the other peers here. */
+  function reviewPeers(): void {
+    isReviewDue = false
+    const known = new Set([...reviewed, ...network.links()])
+    reviewed = peers()
+    for (const peer of reviewed) if (!known.has(peer)) sync.pull(peer)
+  }
+
+  if (trust.authority() !== undefined) await loadItems(files, restore, log)
+  return {
+    list() {
+      const members = directory.all().flatMap(({ id, name }) => {
+        const certificate = directory.members()?.certificateOf(id)
+        return certificate === undefined ? [] : [{ id, name, certificate }]
+      })
+      return listInvites(trust.demand(), registry.entries(now()), members, now())
+    },
+    async submit(kind, statement) {
+      const fact = openInviteFact(trust.demand(), kind, statement)
+      const result = add(fact)
+      if (result === 'full' || result === 'stale') throw notRecorded(fact, result)
+      if (result === 'added') announce([fact])
+      await save()
+    },
+    admitted(use) {
+      if (add(use) === 'added') announce([use])
+    },
+    linkUp: sync.pull,
+    membersChanged() {
+      if (!isReviewDue) setTimeout(reviewPeers, PEER_REVIEW_MS).unref()
+      isReviewDue = true
+    },
+    policyChanged: () => peers().forEach(sync.pull),
+  }
+}
+
+function notRecorded({ invite }: InviteFact, result: 'full' | 'stale'): FleetError {
+  const cause =
+    result === 'full'
+      ? `the fleet already keeps ${LIMITS.invites} invites or more; use a shorter --ttl, since an invite is kept until 30 days after it expires`
+      : "it has expired by the daemon's clock, or its signer was removed, so it admits no new host"
+  return new FleetError('refused', `cannot record invite ${invite.id.slice(0, 12)}: ${cause}`)
+}
+
+function auditRevocation(audit: InvitesInit['audit'], { kind, statement, invite }: InviteFact): void {
+  if (kind !== 'revocation') return
+  const { reason } = statement.body
+  audit.note({
+    kind: 'revocation',
+    by: statement.signers.join(' '),
+    text: `invite ${invite.id.slice(0, 12)} is revoked${reason === '' ? '' : `: ${reason}`}`,
+    detail: { revocation: statement.id, invite: invite.id },
+  })
+}

@@ -1,0 +1,125 @@
+import { type Digest, type InviteFact, LIMITS, type Millis, type NodeId } from '../../../protocol/index.ts'
+
+const BUCKETS = 64
+export const SUMMARY_LENGTH = BUCKETS
+
+type Fact<K extends InviteFact['kind']> = Extract<InviteFact, { kind: K }>
+
+export interface InviteEntry {
+  readonly invite: InviteFact['invite']
+  revocation: Fact<'revocation'> | undefined
+  readonly uses: Map<NodeId, Fact<'use'>>
+}
+
+/**
+ * What an invite means for one node. `holder`: a member has admitted the node with it. `used`: it is for one host, and
+ * that is another. Expiry is not considered.
+ */
+export type InviteStanding = 'holder' | 'revoked' | 'used' | 'open'
+
+/** `stale`: the invite expired too long ago to be kept. `full`: there is no room for another invite. */
+export type AddResult = 'added' | 'known' | 'stale' | 'full'
+
+/**
+ * A bounded set of statements about invites. The order of additions does not matter, and every daemon drops an invite
+ * at the same time, so copies converge.
+ */
+export interface InviteRegistry {
+  add(fact: InviteFact, now: Millis): AddResult
+  has(invite: Digest): boolean
+  standing(invite: Digest, node: NodeId): InviteStanding
+  /** Drops the invites that expired long ago, and returns the others. */
+  entries(now: Millis): InviteEntry[]
+  /** One checksum for each bucket of invites. */
+  summary(now: Millis): number[]
+  /** The statements in the buckets whose checksum differs from the one in `summary`, in the order of their ids. */
+  differing(summary: readonly number[], now: Millis): InviteFact[]
+}
+
+export function createInviteRegistry(): InviteRegistry {
+  const held = new Map<Digest, InviteEntry>()
+  let useCount = 0
+
+  const entries = (now: Millis): InviteEntry[] => {
+    for (const [id, { invite, uses }] of held) {
+      if (!isStale(invite, now)) continue
+      held.delete(id)
+      useCount -= uses.size
+    }
+    return [...held.values()]
+  }
+
+  /** Keeps the earliest uses. The first two of a one-use invite always fit: they enforce it, and show a breach. */
+  const addUse = ({ invite, uses }: InviteEntry, use: Fact<'use'>): boolean => {
+    const { node } = use.statement.body
+    const before = uses.get(node)
+    if (before !== undefined && byAge(before, use) <= 0) return false
+    const isNeeded = invite.body.once === true && uses.size < 2
+    const hasRoom = isNeeded || (uses.size < LIMITS.usesPerInvite && useCount < LIMITS.inviteUses)
+    uses.set(node, use)
+    if (before !== undefined) return true
+    if (hasRoom) useCount += 1
+    else uses.delete([...uses.values()].sort(byAge).at(-1)!.statement.body.node)
+    return uses.has(node)
+  }
+
+  const merge = (entry: InviteEntry, fact: InviteFact): boolean => {
+    if (fact.kind === 'use') return addUse(entry, fact)
+    if (fact.kind === 'invite' || (entry.revocation !== undefined && byAge(entry.revocation, fact) <= 0)) return false
+    entry.revocation = fact
+    return true
+  }
+
+  const summary = (now: Millis): number[] => {
+    const sums = new Uint32Array(BUCKETS)
+    for (const { invite, statement } of entries(now).flatMap(factsOf))
+      sums[bucketOf(invite.id)]! ^= Number.parseInt(statement.id.slice(0, 8), 16)
+    return [...sums]
+  }
+
+  return {
+    add(fact, now) {
+      const { invite } = fact
+      if (isStale(invite, now)) return 'stale'
+      const known = held.get(invite.id)
+      if (known !== undefined) return merge(known, fact) ? 'added' : 'known'
+      // Half of the room is reserved for the statements that keep hosts out.
+      const restricts = fact.kind === 'revocation' || (fact.kind === 'use' && invite.body.once === true)
+      const room = restricts ? 2 * LIMITS.invites : LIMITS.invites
+      if (held.size >= room && entries(now).length >= room) return 'full'
+      const entry: InviteEntry = { invite, revocation: undefined, uses: new Map() }
+      held.set(invite.id, entry)
+      merge(entry, fact)
+      return 'added'
+    },
+    has: invite => held.has(invite),
+    standing(invite, node) {
+      const entry = held.get(invite)
+      if (entry === undefined) return 'open'
+      if (entry.uses.has(node)) return 'holder'
+      if (entry.revocation !== undefined) return 'revoked'
+      return entry.invite.body.once === true && entry.uses.size > 0 ? 'used' : 'open'
+    },
+    entries,
+    summary,
+    differing(theirs, now) {
+      const ours = summary(now)
+      return [...held.values()]
+        .filter(({ invite }) => ours[bucketOf(invite.id)] !== theirs[bucketOf(invite.id)])
+        .flatMap(factsOf)
+        .sort(byId)
+    },
+  }
+}
+
+export const factsOf = ({ invite, revocation, uses }: InviteEntry): InviteFact[] => [
+  { kind: 'invite', statement: invite, invite },
+  ...(revocation === undefined ? [] : [revocation]),
+  ...uses.values(),
+]
+
+const isStale = (invite: InviteFact['invite'], now: Millis): boolean => now - invite.body.expires > LIMITS.inviteHistory
+const bucketOf = (invite: Digest): number => Number.parseInt(invite.slice(0, 2), 16) % BUCKETS
+const byId = ({ statement: a }: InviteFact, { statement: b }: InviteFact): number =>
+  a.id === b.id ? 0 : a.id < b.id ? -1 : 1
+const byAge = (a: InviteFact, b: InviteFact): number => a.statement.clock - b.statement.clock || byId(a, b)

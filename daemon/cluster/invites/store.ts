@@ -1,0 +1,46 @@
+import type { Logger } from 'pino'
+import * as z from 'zod'
+import { check, decode, encode, toFleetError } from '../../../protocol/index.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
+import type { Files } from '../../base/state/files.ts'
+import { type Item, itemSchema } from './wire.ts'
+
+const FILE = 'invites'
+const SAVE_RETRY_MS = 10_000
+
+export type InviteFiles = Pick<Files, 'readFile' | 'writeDurably'>
+
+/** Passes each stored statement to `restore`. Damage does not stop the daemon, because every peer has a copy. */
+export async function loadItems(files: InviteFiles, restore: (item: Item) => boolean, log: Logger): Promise<void> {
+  let cause = 'it is damaged'
+  try {
+    const stored = await files.readFile(FILE)
+    if (stored === undefined) return
+    const items = check(z.array(itemSchema), decode(stored, Number.MAX_SAFE_INTEGER))
+    if (items.success && !items.data.map(restore).includes(false)) return
+  } catch (error) {
+    cause = toFleetError(error).message
+  }
+  log.warn(`failed to load all of state/${FILE}: ${cause}; fetching the list of invites again from peers`)
+}
+
+/** Returns a function that saves `items()`. Calls made during a write share the next one, and failures are retried. */
+export function createSaver(files: InviteFiles, items: () => readonly Item[], log: Logger): () => Promise<void> {
+  const inTurn = createSerialQueue()
+  let queued: Promise<void> | undefined
+  let retry: NodeJS.Timeout | undefined
+  const save = (): Promise<void> => {
+    if (queued !== undefined) return queued
+    queued = inTurn(() => {
+      queued = undefined
+      clearTimeout(retry)
+      return files.writeDurably(FILE, encode(items()))
+    })
+    queued.catch(error => {
+      log.warn({ err: error }, 'failed to save the list of invites; retrying')
+      retry = setTimeout(save, SAVE_RETRY_MS).unref()
+    })
+    return queued
+  }
+  return save
+}

@@ -1,0 +1,129 @@
+import type { Logger } from 'pino'
+import * as z from 'zod'
+import {
+  check,
+  decode,
+  encode,
+  FleetError,
+  type InviteFact,
+  type Millis,
+  type NodeId,
+  toFleetError,
+} from '../../../protocol/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import type { Network } from '../../network/index.ts'
+import { type InviteRegistry, SUMMARY_LENGTH } from './registry.ts'
+import { type Item, itemSchema, toItem } from './wire.ts'
+
+/** The request has the caller's checksums and a cursor, and the reply the next statements in buckets that differ. */
+const PULL = 'invites-pull'
+/** The request has new statements. */
+const PUSH = 'invites-push'
+/** Verifying this many statements blocks the event loop for about 30 ms. */
+const ITEMS_PER_MESSAGE = 64
+const MAX_MESSAGE_BYTES = 512 * 1024
+/** Enough for a full registry. */
+const MAX_PAGES = 2_048
+const REQUEST_TIMEOUT_MS = 15_000
+const RETRY_MS = 5_000
+
+const cursor = z.string().max(64)
+const itemsSchema = z.array(itemSchema).max(ITEMS_PER_MESSAGE)
+const pullSchema = z.tuple([z.array(z.number().int().min(0)).length(SUMMARY_LENGTH), cursor])
+const pageSchema = z.tuple([itemsSchema, cursor.nullable()])
+
+export interface InviteSyncInit {
+  readonly registry: InviteRegistry
+  readonly network: Pick<Network, 'serve' | 'request'>
+  /** The members to exchange statements with now. */
+  readonly peers: () => readonly NodeId[]
+  readonly receive: (items: readonly Item[], from: NodeId) => void
+  readonly now: () => Millis
+  readonly log: Logger
+}
+
+export interface InviteSync {
+  /** Fetches what the peer has and this node lacks. */
+  pull(peer: NodeId): void
+  /** Sends new statements to all peers but the one that they came from. */
+  push(facts: readonly InviteFact[], from?: NodeId): void
+}
+
+/** Registers RPC services, so call it before the network starts. */
+export function createInviteSync(init: InviteSyncInit): InviteSync {
+  const { registry, network, peers, receive, now, log } = init
+  serve(init)
+  /** What is left to do for each peer. A peer has at most one request in flight. */
+  const work = new Map<NodeId, { pulls: number; readonly outbox: InviteFact[] }>()
+  const request = (peer: NodeId, service: string, body: unknown): Promise<Uint8Array> =>
+    network.request(peer, service, encode(body), { signal: timeLimit(REQUEST_TIMEOUT_MS) })
+
+  async function pullPages(peer: NodeId): Promise<void> {
+    let after: string | null = ''
+    for (let pages = 0; after !== null && pages < MAX_PAGES; pages++) {
+      const page: z.infer<typeof pageSchema> = parse(
+        pageSchema,
+        await request(peer, PULL, [registry.summary(now()), after]),
+      )
+      receive(page[0], peer)
+      after = page[1]
+    }
+  }
+
+  async function drain(peer: NodeId): Promise<void> {
+    const due = work.get(peer)!
+    try {
+      while (due.outbox.length > 0 || due.pulls > 0) {
+        const { pulls } = due
+        const batch = due.outbox.slice(0, ITEMS_PER_MESSAGE)
+        if (batch.length > 0) {
+          await request(peer, PUSH, batch.map(toItem))
+          due.outbox.splice(0, batch.length)
+        } else {
+          await pullPages(peer)
+          due.pulls -= pulls
+        }
+      }
+    } catch (error) {
+      const { code, message } = toFleetError(error)
+      log.debug({ peer }, `failed to exchange the list of invites: ${message}`)
+      // A peer that is gone pulls when its link returns. `not-found` is the answer of fleetd 0.1.
+      if (code !== 'not-found' && peers().includes(peer)) return void setTimeout(drain, RETRY_MS, peer).unref()
+    }
+    work.delete(peer)
+  }
+
+  function schedule(peer: NodeId, pulls: number, facts: readonly InviteFact[]): void {
+    const due = work.get(peer)
+    work.set(peer, due ?? { pulls, outbox: [...facts] })
+    if (due === undefined) return void drain(peer)
+    due.pulls += pulls
+    if (due.outbox.length < MAX_PAGES * ITEMS_PER_MESSAGE) due.outbox.push(...facts)
+  }
+
+  return {
+    pull: peer => schedule(peer, 1, []),
+    push(facts, from) {
+      for (const peer of peers()) if (peer !== from) schedule(peer, 0, facts)
+    },
+  }
+}
+
+function serve({ registry, network, receive, now }: InviteSyncInit): void {
+  network.serve(PUSH, (from, body) => {
+    receive(parse(itemsSchema, body), from)
+    return new Uint8Array()
+  })
+  network.serve(PULL, (_from, body) => {
+    const [summary, after] = parse(pullSchema, body)
+    const rest = registry.differing(summary, now()).filter(({ statement }) => statement.id > after)
+    const page = rest.slice(0, ITEMS_PER_MESSAGE)
+    return encode([page.map(toItem), rest.length > page.length ? page.at(-1)!.statement.id : null])
+  })
+}
+
+function parse<T>(schema: z.ZodType<T>, message: Uint8Array): T {
+  const parsed = check(schema, decode(message, MAX_MESSAGE_BYTES))
+  if (!parsed.success) throw new FleetError('corrupt', 'malformed message about invites')
+  return parsed.data
+}

@@ -1,0 +1,78 @@
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { invitePeers } from '../../../../daemon/cluster/invites/peers.ts'
+import { encode, generateKeyPair, type NodeId } from '../../../../protocol/index.ts'
+import { refusal } from '../../../protocol/fleet.ts'
+import { host, link, newcomer, revocationOf, token } from './support.ts'
+
+test('a revocation and a first use reach a member two links away', async () => {
+  const [a, b, c] = [await host(), await host(), await host()]
+  link(a, b)
+  link(b, c)
+  const [leaked, once] = [token(), token({ once: true })]
+  await a.invites.submit('revocation', revocationOf(leaked).bytes)
+  a.answer(newcomer(once))
+  await expect.poll(async () => (await c.invites.list()).length).toBe(2)
+  expect([leaked, once].map(each => c.answer(newcomer(each)))).toEqual(['invite-revoked', 'invite-used'])
+})
+
+test('each side of a partition admits one host with a one-use invite, and both list both after it heals', async () => {
+  const [a, b, once] = [await host(), await host(), token({ once: true })]
+  expect([a, b, a, b].map(side => side.answer(newcomer(once))).join()).toBe('admitted,admitted,invite-used,invite-used')
+  link(a, b)
+  await expect
+    .poll(async () => [(await a.entry(once))?.hosts.length, (await b.entry(once))?.hosts.length])
+    .toEqual([2, 2])
+})
+
+test('a list that needs several replies is copied whole', async () => {
+  const [a, b] = [await host(), await host()]
+  await Promise.all(Array.from({ length: 150 }, () => a.invites.submit('invite', token().invite.bytes)))
+  link(a, b)
+  await expect.poll(async () => (await b.invites.list()).length, { timeout: 20_000 }).toBe(150)
+})
+
+test('a revocation that could not be sent or saved is sent and saved later', async () => {
+  vi.useFakeTimers()
+  onTestFinished(() => void vi.useRealTimers())
+  const [a, b, leaked] = [await host(), await host(), token()]
+  a.state.links.push(b.trust.self)
+  Object.assign(a.state, { failingRequests: 1, isDiskFull: true })
+  await expect(a.invites.submit('revocation', revocationOf(leaked).bytes)).rejects.toEqual(refusal('no-space'))
+  expect(await b.entry(leaked)).toBeUndefined()
+  a.state.isDiskFull = false
+  await vi.advanceTimersByTimeAsync(60_000)
+  for (const member of [b, await host(token(), a.disk)]) expect(member.answer(newcomer(leaked))).toBe('invite-revoked')
+})
+
+test.each<[string, (bytes: Uint8Array) => Uint8Array]>([
+  ['emptied', () => new Uint8Array()],
+  ['cut short', bytes => bytes.slice(0, -9)],
+  ['changed', bytes => bytes.map((byte, index) => (index === bytes.length - 9 ? byte ^ 1 : byte))],
+])('a file that was %s is reported, and fetched again from a peer', async (_, damage) => {
+  const [a, leaked] = [await host(), token()]
+  await a.invites.submit('revocation', revocationOf(leaked).bytes)
+  const b = await host(token(), new Map([['invites', damage(a.disk.get('invites')!)]]))
+  expect(b.state.log.join()).toContain('state/invites')
+  link(a, b)
+  await expect.poll(async () => (await b.entry(leaked))?.state).toBe('revoked')
+})
+
+test('statements from a peer count only with the right signature', async () => {
+  const [a, once, stranger] = [await host(), token({ once: true }), generateKeyPair()]
+  const push = (body: unknown) => a.services.get('invites-push')!(a.trust.self, encode(body), AbortSignal.abort())
+  await push([
+    ['use', newcomer({ ...once, key: stranger })[1]],
+    ['revocation', revocationOf(once, stranger).bytes],
+    ['invite', token({}, undefined, stranger).invite.bytes],
+  ])
+  expect(await a.invites.list()).toEqual([])
+  expect(() => push({ not: 'a list' })).toThrow(/malformed/)
+})
+
+test('neighbours that run 0.1 are left alone, and the newer daemons reach each other past them', () => {
+  const ids = (text: string) => [...text] as NodeId[]
+  const members = (old: string) =>
+    ids('abcdef').map(id => ({ id, status: 'alive' as const, features: old.includes(id) ? [] : ['invites'] }))
+  expect(invitePeers('e' as NodeId, ids('df'), members(''))).toEqual(ids('df'))
+  expect(invitePeers('e' as NodeId, ids('df'), members('df'))).toEqual(ids('ac'))
+})
