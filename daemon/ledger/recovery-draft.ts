@@ -52,8 +52,9 @@ const cannotRecover = (group: string, cause: string): FleetError =>
 export function recoveryOf(survey: VoterSurvey, input: DraftInput): RecoveryDraft {
   assertLost(survey)
   assertKnown(survey, input)
-  const { group, plan } = survey.newest
-  const rebuilt = survey.hasLostState && plan === null && input.disputed === undefined
+  const { group, plan, voters } = survey.newest
+  const noneHasState = survey.hasLostState && voters.every(voter => survey.silent.has(voter))
+  const rebuilt = noneHasState && plan === null && input.disputed === undefined
   const lost = lostVoters(survey)
   // The operator has to name these too, since this daemon cannot tell which of them may be out of service.
   const peers = (input.unreached ?? []).filter(node => !lost.includes(node) && !isFenced(survey.newest, node))

@@ -349,7 +349,7 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
   ],
   [
     'a recovery whose signer was removed',
-    facts({ voters: [{ ...asked([null], null), orphanedRecovery: true }] }),
+    facts({ voters: [{ ...asked([null, null, null], null), orphanedRecovery: true }] }),
     [/^quorum problem: .*hosts that join cannot follow it.*fleetctl policy apply/],
   ],
   ['voters that could not be asked', facts({ votersError: 'timed out' }), [/^quorum warning: .*asked.*timed out/]],
@@ -472,9 +472,9 @@ describe('what is found', () => {
 })
 
 test('every command of fleetctl that is told to be run is one that it has', async () => {
-  const commands = CASES.flatMap(([, given]) => bySeverity(diagnose(given)).map(({ run }) => run)).filter(run =>
-    run.startsWith('fleetctl '),
-  )
+  const commands = CASES.flatMap(([, given]) =>
+    bySeverity(diagnose(given)).flatMap(({ run }) => run.replace(/ > \S+/, '').split(' && ')),
+  ).filter(run => run.startsWith('fleetctl '))
   expect(commands.length).toBeGreaterThan(10)
   for (const command of commands) {
     const words = [...command.matchAll(/"([^"]*)"|\S+/g)].map(([word, quoted]) => quoted ?? word).slice(1)
