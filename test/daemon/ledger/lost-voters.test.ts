@@ -136,6 +136,7 @@ test('a voter that goes by a recovery already is not counted among the silent on
 test('a recovery that would not fit the ledger is refused before it is signed', () => {
   const overflow = { denied: new Uint8Array(62 * 1024), fenced: new Uint8Array() }
   const silent = new Map(second.voters.slice(1).map(node => [node, 'gone'] as const))
-  expect(draft({ newest: second, silent }).lost).toEqual([...silent.keys()])
-  expect(() => draft({ newest: { ...second, overflow }, silent })).toThrow(/has no room for a permit/)
+  const found = { newest: second, silent, abstaining: new Set(), hasLostState: false }
+  expect(draft(found).lost).toEqual([...silent.keys()])
+  expect(() => draft({ ...found, newest: { ...second, overflow } })).toThrow(/has no room for a permit/)
 })
