@@ -3,8 +3,10 @@ import type { FileHandle } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { createDamageLog } from '../../../../daemon/base/state/damage.ts'
 import { writeDurably } from '../../../../daemon/base/state/durable.ts'
 import { openFiles } from '../../../../daemon/base/state/files.ts'
+import { createSpares } from '../../../../daemon/base/state/spares.ts'
 
 /** The step of a write that the disk refuses, and with what. What was done before is noted in `steps`. */
 const disk = vi.hoisted(() => ({
@@ -85,7 +87,8 @@ describe('a durable write', () => {
   })
 
   it('does not keep later writes of the name from being done', async () => {
-    const files = await openFiles(dir, [])
+    const damage = createDamageLog(dir, undefined)
+    const files = await openFiles(join(dir, 'state'), [], createSpares(dir, damage), damage)
     await files.writeDurably('a', Uint8Array.of(1))
     disk.fails = { step: 'write', code: 'ENOSPC' }
     const refused = files.writeDurably('a', Uint8Array.of(2))
