@@ -49,7 +49,7 @@ async function goesThroughItsLife(name: string, { build, complaint, answer = bod
   await eventually('v2 to answer again', async () => (await answers()).every(each => each === 'v2'))
 
   for (const host of [...hosts, ...hosts]) {
-    const { layers } = await host.json<{ layers: { layer: string }[] }>('drift', '--scan')
+    const { layers } = await host.json<{ layers: { layer: string }[] }>('drift', '--scan', '--timeout', '60s')
     expect(layers.find(({ layer }) => layer === name)).toMatchObject({ marks: [], compared: { total: 0, error: null } })
   }
   return port
