@@ -92,7 +92,7 @@ async function expectRecovery(version: string): Promise<void> {
   )
   await eventually('the health report to arrive', async () => {
     const member = (await first.json<MembersResult>('members')).members.find(({ name }) => name === 'ahead')
-    return member?.health === 'passing' && member.layers[0]?.version === version
+    return member?.health === 'passing' && member.layers[0]?.version === `app:${version}`
   })
   for (const { status, since } of (await ahead.json<MembersResult>('members')).members) {
     expect(status).toBe('alive')
