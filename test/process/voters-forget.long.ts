@@ -26,7 +26,7 @@ test.each(['deleted', 'restored from a snapshot'])(
     c.kill('SIGSTOP')
     // The stopped voter must not use up the budget.
     await expect.poll(async () => (await a.ctl('force-leave', 'n2')).code, POLL).toBe(0)
-    await a.json('node', 'drain', 'n0', '--reason', 'new disk')
+    expect(await a.ctl('node', 'drain', 'n0', '--reason', 'new disk')).toMatchObject({ code: 0 })
     await terminate(b, c)
     rmSync(join(state, 'ledger/web'))
     if (loss !== 'deleted') cpSync(snapshot, state, { recursive: true })
@@ -46,7 +46,7 @@ test('a voter that cannot write is reported, and gives its seat to another membe
   const voters = await votersBecome(hosts[0]!, 3)
   const broken = hosts.findLast(({ name }) => voters.includes(name))!
   mkdirSync(join(broken.dir, 'state/ledger/web~new/full'), { recursive: true })
-  await hosts[0]!.json('node', 'drain', 'n0', '--reason', 'a write')
+  expect(await hosts[0]!.ctl('node', 'drain', 'n0', '--reason', 'a write')).toMatchObject({ code: 0 })
   await expect.poll(async () => (await hosts[0]!.ctl('doctor')).stdout, POLL).toMatch(/failed\s+disk\s+write/)
   await votersBecome(
     hosts[0]!,
