@@ -18,7 +18,7 @@ const KINDS = {
   key: /^node\.key$/,
   /** Restored from their spare copies. */
   spared:
-    /^(state\/(accepts-releases|boot|consent|drain|epoch|fleet|group|mark-orders|peers|pins|reboot|revocations|tags|voted|(intent|local)\/.+)|layers\/\w+\/(slots|settings|program)\.json)$/,
+    /^(state\/(accepts-releases|boot|consent|drain|epoch|fleet|group|invites|mark-orders|peers|pins|reboot|revocations|tags|voted|(intent|local)\/.+)|layers\/\w+\/(slots|settings|program)\.json)$/,
   spare: /^spare\//,
   /** Rebuilt, or fetched again. */
   replaceable:
@@ -184,9 +184,10 @@ describe('a voter with a well-used data directory', () => {
   })
 
   test.each(WAYS)('runs when the files and their spares are %s together', SLOW, async (_, how) => {
+    // Without any trace of `accepts-releases`, the directory counts as one of 0.1 and refuses releases.
     await survives(() =>
       damage(
-        ofKind('spared', 'spare', 'replaceable').filter(file => !file.endsWith('fleet')),
+        ofKind('spared', 'spare', 'replaceable').filter(file => !file.endsWith('fleet') && file !== 'accepts-releases'),
         how,
       ),
     )
