@@ -2,7 +2,7 @@
 // `--install` first installs the dependencies unless the checkout has those of its lock file.
 import { spawnSync } from 'node:child_process'
 import { chmodSync, copyFileSync, cpSync, existsSync, readFileSync, rmSync } from 'node:fs'
-import { dirname, join, relative, resolve } from 'node:path'
+import { basename, dirname, join, relative, resolve } from 'node:path'
 
 const FROM_COMMONJS =
   "import{createRequire as __createRequire}from'node:module';const require=__createRequire(import.meta.url);"
@@ -59,6 +59,7 @@ export function isInstalled(checkout) {
  */
 export async function bundleDaemon(outfile, instead = {}, version = undefined) {
   const { build } = await import('esbuild')
+  const jobs = jobsInThreads()
   await build({
     ...common(version),
     entryPoints: ['daemon/app/main.ts'],
@@ -68,15 +69,8 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
     external: ['classic-level'],
     banner: { js: `${DAEMON_LINE}\n${FROM_COMMONJS}` },
     plugins: [
-      {
-        // zod's messages in other languages are a tenth of the bundle, and are never shown.
-        name: 'only-english',
-        setup({ onResolve }) {
-          onResolve({ filter: /\/locales\/index\.js$/ }, ({ resolveDir, importer }) =>
-            /\/zod\/v4\//.test(importer) ? { path: resolve(resolveDir, '../locales/en.js') } : undefined,
-          )
-        },
-      },
+      onlyEnglish(),
+      jobs.plugin,
       {
         name: 'instead',
         setup({ onResolve }) {
@@ -99,6 +93,63 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
       format: 'esm',
       banner: { js: FROM_COMMONJS },
     })
+  await Promise.all([...jobs.found].map(([name, source]) => bundleJob(source, join(dirname(outfile), name), version)))
+}
+
+/**
+ * zod's messages in other languages are a tenth of the bundle, and are never shown.
+ * @returns {import('esbuild').Plugin}
+ */
+function onlyEnglish() {
+  return {
+    name: 'only-english',
+    setup({ onResolve }) {
+      onResolve({ filter: /\/locales\/index\.js$/ }, ({ resolveDir, importer }) =>
+        /\/zod\/v4\//.test(importer) ? { path: resolve(resolveDir, '../locales/en.js') } : undefined,
+      )
+    },
+  }
+}
+
+/**
+ * Replaces each `NAME.job.ts` with a stub that runs it in a thread (daemon/base/jobs/messages.ts). `found` maps the
+ * bundles that the stubs expect to their sources.
+ * @returns {{ plugin: import('esbuild').Plugin, found: Map<string, string> }}
+ */
+function jobsInThreads() {
+  const found = new Map()
+  /** @type {import('esbuild').Plugin['setup']} */
+  const setup = ({ onLoad }) =>
+    onLoad({ filter: /\.job\.ts$/ }, ({ path }) => {
+      const name = `fleetd-${basename(path, '.job.ts')}.js`
+      if (found.has(name)) throw new Error(`${path} and ${found.get(name)} have the same name`)
+      found.set(name, path)
+      const contents = `import { inThread } from './daemon/base/jobs/in-thread.ts'
+        export const run = inThread(new URL('./${name}', import.meta.url))`
+      return { contents, resolveDir: '.' }
+    })
+  return { plugin: { name: 'jobs-in-threads', setup }, found }
+}
+
+/**
+ * Bundles a job as the program of its thread.
+ * @param {string} source
+ * @param {string} outfile
+ * @param {string} [version] instead of package.json's
+ */
+export async function bundleJob(source, outfile, version = undefined) {
+  const { build } = await import('esbuild')
+  const contents = `import { serve } from './daemon/base/jobs/serve.ts'
+    import { run } from ${JSON.stringify(resolve(source))}
+    await serve(run)`
+  await build({
+    ...common(version),
+    stdin: { contents, resolveDir: '.' },
+    outfile,
+    format: 'esm',
+    banner: { js: FROM_COMMONJS },
+    plugins: [onlyEnglish()],
+  })
 }
 
 /**
