@@ -1,8 +1,7 @@
-import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { posix, resolve } from 'node:path'
+import type { Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import { createGunzip } from 'node:zlib'
 import tar from 'tar-stream'
 import * as z from 'zod'
 import { FleetError } from '../../protocol/index.ts'
@@ -17,6 +16,7 @@ import {
   parseAs,
 } from './container-image.ts'
 import type { ContentBlob } from './content.ts'
+import { compressionOfFile, decompress } from './decompress.ts'
 
 const MAX_ENTRIES = 20_000
 const MAX_LINKS = 8
@@ -56,20 +56,11 @@ async function locate(location: string, directory: string): Promise<{ path: stri
   throw new FleetError('bad-input', `there is no file ${resolve(directory, file)}`)
 }
 
-async function compressionOf(bytes: AsyncIterable<Uint8Array>): Promise<'gzip' | 'zstd' | undefined> {
-  for await (const piece of bytes) {
-    const magic = Buffer.from(piece.subarray(0, 4)).toString('hex')
-    return magic.startsWith('1f8b') ? 'gzip' : magic === '28b52ffd' ? 'zstd' : undefined
-  }
-  return undefined
-}
-
 const normal = (path: string): string => posix.join('/', path)
 
 /** Files are stored by digest, so no name in the archive ever becomes a path on this machine. */
 async function extract(path: string, store: BlobStore): Promise<Files> {
-  const compression = await compressionOf(createReadStream(path, { end: 3 }))
-  if (compression === 'zstd') throw new FleetError('bad-input', 'it is compressed with zstd; run "zstd -d" on it first')
+  const compression = await compressionOfFile(path)
   const entries = new Map<string, ContentBlob | string>()
   const reader = tar.extract()
   const consume = async (): Promise<void> => {
@@ -83,8 +74,8 @@ async function extract(path: string, store: BlobStore): Promise<Files> {
       if (type === 'link') entries.set(normal(name), normal(linkname ?? ''))
     }
   }
-  const stages = [createReadStream(path), ...(compression === 'gzip' ? [createGunzip()] : []), reader]
-  await Promise.all([consume(), pipeline(stages as NodeJS.ReadWriteStream[])]).catch((error: Error) => {
+  const feeding = pipeline(decompress(path, compression), reader as unknown as Writable)
+  await Promise.all([consume(), feeding]).catch((error: Error) => {
     if (error instanceof FleetError) throw error
     throw new FleetError('bad-input', `it is not a complete tar archive (${error.message}); ${SAVE_AGAIN}`)
   })
@@ -141,18 +132,8 @@ async function savedRoot(files: Files, store: BlobStore, name: string | undefine
     throw new FleetError('corrupt', `${JSON.stringify(path)} is missing from the archive or damaged; ${SAVE_AGAIN}`)
   }
   const config = file(image.Config, /[0-9a-f]{64}/.exec(image.Config)?.[0])
-  const what = 'the image configuration'
-  const { diff_ids } = parseAs(rootfsSchema, await store.json(config, what), what).rootfs
-  const layers: BlobDescriptor[] = []
-  for (const [position, path] of (image.Layers ?? []).entries()) {
-    const compression = await compressionOf(file(path).bytes())
-    // The configuration has the digests of uncompressed layers. The engine checks the others when it loads them.
-    if (compression === undefined)
-      layers.push(describe(MEDIA_TYPE.layer, file(path, diff_ids[position]?.slice(7) ?? '')))
-    else layers.push(describe(`${MEDIA_TYPE.layer}+${compression}`, file(path)))
-  }
+  // `collectImage` decompresses the layers that need it, and verifies them all.
+  const layers = (image.Layers ?? []).map(path => describe(MEDIA_TYPE.layer, file(path)))
   const manifest = { mediaType: MEDIA_TYPE.manifest, config: describe(MEDIA_TYPE.config, config), layers }
   return addJson(store, { schemaVersion: 2, ...manifest })
 }
-
-const rootfsSchema = z.object({ rootfs: z.object({ diff_ids: z.array(z.string()) }) })

@@ -14,6 +14,7 @@ export const MAX_DOCUMENT_BYTES = 4 * 1024 * 1024
 export interface BlobStore {
   add(bytes: AsyncIterable<Uint8Array> | Iterable<Uint8Array>, maxBytes?: number): Promise<ContentBlob>
   get(digest: string): ContentBlob | undefined
+  pathOf(blob: ContentBlob): string
   /** Parses a blob. `what` names it in errors. */
   json(blob: ContentBlob, what: string): Promise<unknown>
   close(): Promise<void>
@@ -49,6 +50,7 @@ export async function createBlobStore(signal: AbortSignal): Promise<BlobStore> {
       return blob
     },
     get: digest => blobs.get(digest),
+    pathOf: ({ digest }) => join(directory, digest),
     async json({ digest, size }, what) {
       if (size > MAX_DOCUMENT_BYTES) throw new FleetError('too-large', `${what} is over ${MAX_DOCUMENT_BYTES} bytes`)
       const text = await readFile(join(directory, digest), 'utf8')

@@ -2,6 +2,7 @@ import pLimit from 'p-limit'
 import * as z from 'zod'
 import { check, FleetError, issueText, LIMITS } from '../../protocol/index.ts'
 import type { BlobStore } from './container-blobs.ts'
+import type { PlainLayers } from './container-layers.ts'
 import type { ContentBlob } from './content.ts'
 
 export const MEDIA_TYPE = {
@@ -34,7 +35,12 @@ const descriptorSchema = z.object({
 export type BlobDescriptor = z.infer<typeof descriptorSchema>
 
 export const indexSchema = z.object({ manifests: z.array(descriptorSchema).max(MAX_MANIFESTS).nullable() })
-const manifestSchema = z.object({ config: descriptorSchema, layers: z.array(descriptorSchema).max(LIMITS.blobs) })
+const manifestSchema = z.object({
+  config: descriptorSchema,
+  layers: z.array(descriptorSchema).max(LIMITS.blobs),
+  annotations: descriptorSchema.shape.annotations,
+})
+const rootfsSchema = z.object({ rootfs: z.object({ diff_ids: z.array(z.string()).nullish() }) })
 
 /** An archive or a registry. */
 export interface ContainerOrigin {
@@ -49,8 +55,9 @@ export interface ContainerOrigin {
 /** One platform's image, without its layers yet. */
 interface Image {
   readonly descriptor: BlobDescriptor & { readonly platform: Platform }
-  readonly documents: readonly ContentBlob[]
+  readonly config: ContentBlob
   readonly layers: readonly BlobDescriptor[]
+  readonly annotations: BlobDescriptor['annotations']
 }
 
 export function parseAs<T>(schema: z.ZodType<T>, raw: unknown, what: string): T {
@@ -83,6 +90,7 @@ const isIndex = (raw: unknown): boolean => typeof raw === 'object' && raw !== nu
 export async function collectImage(
   origin: ContainerOrigin,
   store: BlobStore,
+  plain: PlainLayers,
   wanted: readonly string[] | undefined,
 ): Promise<{ blobs: ContentBlob[]; warnings: string[] }> {
   const offered = await listImages(origin, store, origin.root, { depth: 0, visited: new Set() })
@@ -91,18 +99,52 @@ export async function collectImage(
   const layers = [...new Map(images.flatMap(image => image.layers).map(layer => [layer.digest, layer])).values()]
   if (layers.length + 2 * images.length >= LIMITS.blobs)
     throw new FleetError('too-large', `it has over ${LIMITS.blobs} objects; choose fewer platforms with ?platform=`)
-  const manifests = images.map(image => image.descriptor)
+  const fetched = await fetchLayers(origin, layers)
+  const unpacked: UnpackedImage[] = []
+  for (const image of images) unpacked.push(await unpackImage(image, fetched, store, plain))
+  const manifests = unpacked.map(image => image.descriptor)
   const index = { schemaVersion: 2, mediaType: MEDIA_TYPE.index, manifests }
-  const blobs = [
-    ...(images.length > 1 ? [await addJson(store, index)] : []),
-    ...images.flatMap(image => image.documents),
-    ...(await fetchLayers(origin, layers)),
-  ]
+  const blobs = [...(images.length > 1 ? [await addJson(store, index)] : []), ...unpacked.flatMap(image => image.blobs)]
   const kept = manifests.map(({ platform }) => nameOf(platform))
   const isNarrowed = wanted === undefined && offered.filter(isLinux).length > images.length
   return {
     blobs: [...new Map(blobs.map(blob => [blob.digest, blob])).values()],
     warnings: isNarrowed ? [`kept only ${kept.join(' and ')} of the image; choose others with ?platform=`] : [],
+  }
+}
+
+interface UnpackedImage {
+  readonly descriptor: Image['descriptor']
+  /** The manifest, the configuration and the layers. */
+  readonly blobs: readonly ContentBlob[]
+}
+
+/** Writes a manifest for the uncompressed layers. The configuration is untouched, so the image ID stays the same. */
+async function unpackImage(
+  { descriptor, config, layers, annotations }: Image,
+  fetched: ReadonlyMap<string, ContentBlob>,
+  store: BlobStore,
+  plain: PlainLayers,
+): Promise<UnpackedImage> {
+  const what = 'the image configuration'
+  const diffIds = parseAs(rootfsSchema, await store.json(config, what), what).rootfs.diff_ids ?? []
+  if (diffIds.length !== layers.length)
+    throw new FleetError(
+      'corrupt',
+      `its manifest has ${layers.length} layers and its configuration ${diffIds.length}; build the image again`,
+    )
+  const tars: ContentBlob[] = []
+  for (const [at, { digest }] of layers.entries()) tars.push(await plain.tarOf(fetched.get(digest)!, diffIds[at]!))
+  const manifest = await addJson(store, {
+    schemaVersion: 2,
+    mediaType: MEDIA_TYPE.manifest,
+    config: describe(MEDIA_TYPE.config, config),
+    layers: tars.map(tar => describe(MEDIA_TYPE.layer, tar)),
+    annotations: annotations ?? undefined,
+  })
+  return {
+    descriptor: { ...describe(MEDIA_TYPE.manifest, manifest), platform: descriptor.platform },
+    blobs: [manifest, config, ...tars],
   }
 }
 
@@ -155,14 +197,14 @@ async function readImage(origin: ContainerOrigin, store: BlobStore, entry: BlobD
   const { schemaVersion, mediaType } = parseAs(headSchema, raw, 'the manifest')
   if (schemaVersion !== 2 || isIndex(raw))
     throw new FleetError('bad-input', 'its manifest is in an unsupported format; push it again with a current tool')
-  const { config, layers } = parseAs(manifestSchema, raw, 'the manifest')
+  const { config, layers, annotations } = parseAs(manifestSchema, raw, 'the manifest')
   if (config.mediaType !== MEDIA_TYPE.config && config.mediaType !== MEDIA_TYPE.dockerConfig)
     throw new FleetError('bad-input', `it is not a container image, but an artifact of type ${config.mediaType}`)
   const configBlob = await origin.fetch(config, 'blobs')
   const what = 'the image configuration'
   const platform = entry.platform ?? parseAs(platformSchema, await store.json(configBlob, what), what)
   const descriptor = { ...describe(mediaType ?? MEDIA_TYPE.manifest, manifest), platform }
-  return { descriptor, documents: [manifest, configBlob], layers }
+  return { descriptor, config: configBlob, layers, annotations }
 }
 
 const headSchema = z.object({
@@ -170,10 +212,14 @@ const headSchema = z.object({
   mediaType: z.enum([MEDIA_TYPE.manifest, MEDIA_TYPE.dockerManifest]).optional(),
 })
 
-async function fetchLayers(origin: ContainerOrigin, layers: readonly BlobDescriptor[]): Promise<ContentBlob[]> {
+async function fetchLayers(
+  origin: ContainerOrigin,
+  layers: readonly BlobDescriptor[],
+): Promise<Map<string, ContentBlob>> {
   const limit = pLimit(PARALLEL_DOWNLOADS)
   try {
-    return await Promise.all(layers.map(layer => limit(() => origin.fetch(layer, 'blobs'))))
+    const blobs = await Promise.all(layers.map(layer => limit(() => origin.fetch(layer, 'blobs'))))
+    return new Map(blobs.map(blob => [`sha256:${blob.digest}`, blob]))
   } finally {
     limit.clearQueue()
   }

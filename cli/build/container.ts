@@ -1,17 +1,14 @@
 import { FleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
 import type { Content } from './content.ts'
+import { createMeter } from './meter.ts'
 
 const SOURCE = /^(oci-archive:|docker-archive:|docker:\/\/)(.*?)(?:\?platform=([^?]*))?$/s
 
 export const isContainerSource = (source: string): boolean => SOURCE.test(source)
 
 /** Reads an image from an archive or a registry into temporary files. Paths are relative to `directory`. */
-export async function openContainer(
-  context: Pick<Context, 'signal' | 'terminal'>,
-  source: string,
-  directory: string,
-): Promise<Content> {
+export async function openContainer(context: Context, source: string, directory: string): Promise<Content> {
   const [, transport, location = '', platforms] = SOURCE.exec(source) ?? []
   if (transport === undefined)
     throw new FleetError(
@@ -20,15 +17,18 @@ export async function openContainer(
     )
   const { createBlobStore } = await import('./container-blobs.ts')
   const { collectImage, parsePlatforms } = await import('./container-image.ts')
+  const { PlainLayers } = await import('./container-layers.ts')
   const { signal, terminal } = context
   const store = await createBlobStore(signal)
+  const meter = createMeter(context, 'decompressing')
+  const plain = new PlainLayers(store, { signal, onProgress: bytes => meter.update(bytes, null) })
   try {
     const wanted = platforms === undefined ? undefined : parsePlatforms(platforms)
     const origin =
       transport === 'docker://'
         ? await (await import('./container-registry.ts')).openRegistry(location, store, terminal.env, signal)
         : await (await import('./container-archive.ts')).openArchive(location, directory, store)
-    return { kind: 'oci', ...(await collectImage(origin, store, wanted)), close: store.close }
+    return { kind: 'oci', ...(await collectImage(origin, store, plain, wanted)), close: store.close }
   } catch (error) {
     await store.close()
     signal.throwIfAborted()
@@ -36,5 +36,7 @@ export async function openContainer(
     // A reference with a password in it is refused, and the password must not reach a CI log.
     const shown = source.replace(/^docker:\/\/[^/]*@(?!sha256:)/, 'docker://')
     throw new FleetError(code, `cannot read ${shown}: ${(error as Error).message}`, { cause: error })
+  } finally {
+    meter.clear()
   }
 }

@@ -1,5 +1,7 @@
 import { closeSync, createReadStream, openSync, readSync } from 'node:fs'
 import { pipeline, Readable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
+import { setImmediate } from 'node:timers/promises'
 import { createGunzip } from 'node:zlib'
 
 export type ArchiveCompression = 'gzip' | 'zstd' | 'xz'
@@ -15,6 +17,10 @@ export function compressionOf(head: Buffer): ArchiveCompression | undefined {
   // pzstd starts with a skippable frame.
   if (/^(28b52ffd|5.2a4d18)/.test(magic)) return 'zstd'
   return magic === 'fd377a585a00' ? 'xz' : undefined
+}
+
+export async function compressionOfFile(path: string): Promise<ArchiveCompression | undefined> {
+  return compressionOf(await buffer(createReadStream(path, { end: 5 })))
 }
 
 /** The content of a file. Throws if it is truncated or fails its checksum. */
@@ -51,7 +57,8 @@ async function* unzstd(path: string): AsyncGenerator<Uint8Array> {
   }
   try {
     for (const piece of decoder.decodeStreaming(input())) {
-      if (piece.byteLength > 0) yield piece
+      // The decoder is synchronous. Without a turn of the event loop, Ctrl-C would wait for the whole file.
+      if (piece.byteLength > 0) yield await setImmediate(piece)
       // The library does not report a decoding error. It retries the same input forever, with no output.
       else if (++emptyResults > MAX_EMPTY_RESULTS) throw new Error('the decoder makes no progress')
     }
@@ -64,9 +71,8 @@ async function* unzstd(path: string): AsyncGenerator<Uint8Array> {
 function* readPieces(path: string): Generator<Uint8Array> {
   const file = openSync(path, 'r')
   try {
-    const buffer = Buffer.allocUnsafe(PIECE_BYTES)
-    for (let length = readSync(file, buffer); length > 0; length = readSync(file, buffer))
-      yield buffer.subarray(0, length)
+    const piece = Buffer.allocUnsafe(PIECE_BYTES)
+    for (let length = readSync(file, piece); length > 0; length = readSync(file, piece)) yield piece.subarray(0, length)
   } finally {
     closeSync(file)
   }

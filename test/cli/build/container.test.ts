@@ -1,15 +1,18 @@
+import { execFileSync } from 'node:child_process'
 import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { buffer, text } from 'node:stream/consumers'
-import { gzipSync } from 'node:zlib'
+import { gunzipSync, gzipSync } from 'node:zlib'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { isContainerSource, openContainer } from '../../../cli/build/container.ts'
+import { createBlobStore } from '../../../cli/build/container-blobs.ts'
 import { assertAllowed } from '../../../cli/build/container-http.ts'
+import { PlainLayers } from '../../../cli/build/container-layers.ts'
 import { parseReference } from '../../../cli/build/container-reference.ts'
-import type { Terminal } from '../../../cli/context.ts'
+import type { Context } from '../../../cli/context.ts'
 import { sha256 } from '../../../protocol/index.ts'
 import { canRun, type Descriptor, type Files, Layout, run, tarOf, writeFiles } from '../../support/containers.ts'
 
@@ -36,7 +39,11 @@ afterEach(async () => {
 
 async function open(source: string) {
   const env = { HOME: dir, XDG_RUNTIME_DIR: join(dir, 'run'), PATH: join(dir, 'bin') }
-  const context = { signal: new AbortController().signal, terminal: { env } as unknown as Terminal }
+  const context = {
+    signal: new AbortController().signal,
+    json: true,
+    terminal: { env, stderr: {} },
+  } as unknown as Context
   const content = await openContainer(context, source, dir)
   if (content.kind !== 'oci') throw new Error(`got a ${content.kind}`)
   const bytes = await Promise.all(content.blobs.map(blob => buffer(blob.bytes())))
@@ -53,7 +60,18 @@ async function openFiles(files: Files, suffix = '') {
   return open(`oci-archive:image.tar${suffix}`)
 }
 
-const layerOf = (manifest: Descriptor): string => JSON.parse(String(layout.blobs.get(manifest.digest))).layers[0].digest
+const manifestOf = ({ digest }: Descriptor) => JSON.parse(String(layout.blobs.get(digest)))
+const layerOf = (manifest: Descriptor): string => manifestOf(manifest).layers[0].digest
+
+/** The same image, with each tar encoded by `encode`. */
+function recoded(of: Descriptor, suffix: string, encode: (tar: Buffer) => Buffer): Descriptor {
+  const manifest = manifestOf(of)
+  const layers = manifest.layers.map(({ digest }: Descriptor) =>
+    layout.add(`application/vnd.oci.image.layer.v1.tar${suffix}`, encode(gunzipSync(layout.blobs.get(digest)!))),
+  )
+  return { ...of, ...layout.add(of.mediaType, { ...manifest, layers }) }
+}
+const plain = (of: Descriptor): Descriptor => recoded(of, '', tar => tar)
 
 it('tells container sources from paths', () => {
   const sources = ['oci-archive:a.tar', 'docker-archive:a.tar', 'docker://nginx', './docker', 'fleet://a:1']
@@ -63,8 +81,8 @@ it('tells container sources from paths', () => {
 describe('an archive', () => {
   it('gives the manifest first and each object once, the same when gzipped', async () => {
     const { digests } = await openFiles(layout.files(image))
-    expect(digests[0]).toBe(image.digest)
-    expect(digests.toSorted()).toEqual([...layout.blobs.keys()].toSorted())
+    const { config, layers } = manifestOf(plain(image))
+    expect(digests).toEqual([plain(image), config, layers[0], layers[1]].map(({ digest }) => digest))
     await writeFile(join(dir, 'a:b.tgz'), gzipSync(await tarOf(layout.files(image))))
     expect((await open('docker-archive:a:b.tgz')).digests).toEqual(digests)
   })
@@ -88,7 +106,7 @@ describe('an archive', () => {
       'manifest.json': JSON.stringify([{ Config: 'c.json', RepoTags: null, Layers: ['x/layer.tar', 'y/layer.tar'] }]),
     }
     expect((await openFiles(files)).digests).toHaveLength(3)
-    await expect(openFiles({ ...files, 'x/layer.tar': 'other' })).rejects.toThrow(/x\/layer.tar.* damaged/)
+    await expect(openFiles({ ...files, 'x/layer.tar': 'other' })).rejects.toThrow(/does not match its diff_id/)
     await expect(openFiles({ ...files, 'y/layer.tar': { link: 'layer.tar' } })).rejects.toThrow(
       /y\/layer.tar.* missing/,
     )
@@ -99,7 +117,7 @@ describe('an archive', () => {
     const other = await layout.image([{ c: '3' }])
     const files = layout.files(named(image, 'docker.io/library/a:1'), named(other, 'docker.io/library/b:latest'))
     await expect(openFiles(files)).rejects.toThrow(/holds 2 images; write FILE:NAME .*a:1/)
-    expect((await openFiles(files, ':b')).digests[0]).toBe(other.digest)
+    expect((await openFiles(files, ':b')).digests[0]).toBe(plain(other).digest)
   })
 
   it('is refused when it is missing, cut off, damaged or no image', async () => {
@@ -117,6 +135,51 @@ describe('an archive', () => {
   })
 })
 
+describe('the layers of an image', () => {
+  const zstd = (input: Buffer): Buffer => execFileSync('zstd', ['-c'], { input })
+  const halves = (encode: (part: Buffer) => Buffer) => (tar: Buffer) =>
+    Buffer.concat([encode(tar.subarray(0, 700)), encode(tar.subarray(700))])
+  const digestsOf = async (of: Descriptor): Promise<string[]> => (await openFiles(layout.files(of))).digests
+  const edited = (changes: object): Descriptor => layout.add(image.mediaType, { ...manifestOf(image), ...changes })
+
+  it('are stored uncompressed under the same image ID, and annotations are kept', async () => {
+    const { root } = await openFiles(layout.files(edited({ annotations: { a: 'b' } })))
+    expect(root).toEqual({ ...manifestOf(plain(image)), config: manifestOf(image).config, annotations: { a: 'b' } })
+  })
+
+  it('give the same image when they are plain, in several gzip members or mislabelled', async () => {
+    const expected = await digestsOf(image)
+    expect(await digestsOf(plain(image))).toEqual(expected)
+    expect(await digestsOf(recoded(image, '+gzip', halves(gzipSync)))).toEqual(expected)
+    expect(await digestsOf(recoded(image, '', gzipSync))).toEqual(expected)
+  })
+
+  it.skipIf(!canRun('zstd layers', ['zstd']))('give the same image with zstd, as does the archive', async () => {
+    const expected = await digestsOf(image)
+    expect(await digestsOf(recoded(image, '+zstd', halves(zstd)))).toEqual(expected)
+    await writeFile(join(dir, 'image.zst'), zstd(await tarOf(layout.files(image))))
+    expect((await open('oci-archive:image.zst')).digests).toEqual(expected)
+    await expect(digestsOf(recoded(image, '+zstd', tar => zstd(tar).subarray(0, 40)))).rejects.toThrow(/decompressed/)
+  })
+
+  it('are refused when they are cut off or differ from the configuration', async () => {
+    const cut = recoded(image, '+gzip', tar => gzipSync(tar).subarray(0, 40))
+    await expect(digestsOf(cut)).rejects.toThrow(`layer ${layerOf(cut)} cannot be decompressed`)
+    const [a, b] = manifestOf(image).layers
+    await expect(digestsOf(edited({ layers: [a, b, b] }))).rejects.toThrow(`${b.digest} does not match its diff_id`)
+    await expect(digestsOf(edited({ layers: [a, b] }))).rejects.toThrow(/has 2 layers and its configuration 3/)
+  })
+
+  it('are refused when together they expand beyond the limit', async () => {
+    const { signal } = new AbortController()
+    const store = await createBlobStore(signal)
+    const layers = new PlainLayers(store, { signal, maxBytes: 150_000 })
+    const unpack = async (tar: Buffer) => layers.tarOf(await store.add([gzipSync(tar)]), `sha256:${sha256(tar)}`)
+    expect((await unpack(Buffer.alloc(100_000))).size).toBe(100_000)
+    await expect(unpack(Buffer.alloc(100_000, 1)).finally(store.close)).rejects.toThrow(/expand to over 150000/)
+  })
+})
+
 describe('a multi-platform image', () => {
   const indexOf = async (...names: string[]): Promise<Descriptor[]> =>
     Promise.all(names.map(name => layout.image([{ name }], {}, name)))
@@ -125,17 +188,17 @@ describe('a multi-platform image', () => {
     const all = await indexOf('linux/amd64', 'linux/arm/v7', 'linux/arm64/v8', 'windows/amd64', 'unknown/unknown')
     const files = layout.files(layout.index(all))
     const { root, digests, warnings } = await openFiles(files)
-    expect(root.manifests).toEqual(JSON.parse(JSON.stringify([all[0], all[2]])))
+    expect(root.manifests).toEqual(JSON.parse(JSON.stringify([plain(all[0]!), plain(all[2]!)])))
     expect(digests).toHaveLength(7)
     expect(warnings).toEqual([expect.stringMatching(/kept only linux\/amd64 and linux\/arm64/)])
-    expect((await openFiles(files, '?platform=linux/arm/v7')).digests[0]).toBe(all[1]!.digest)
+    expect((await openFiles(files, '?platform=linux/arm/v7')).digests[0]).toBe(plain(all[1]!).digest)
     await expect(openFiles(files, '?platform=s390x')).rejects.toThrow(/no image for linux\/s390x; .* linux\/amd64/)
   })
 
   it('skips the platforms that docker save lists and leaves out', async () => {
     const all = await indexOf('linux/amd64', 'linux/arm64')
     layout.blobs.delete(all[0]!.digest)
-    expect((await openFiles(layout.files(layout.index(all)))).digests[0]).toBe(all[1]!.digest)
+    expect((await openFiles(layout.files(layout.index(all)))).digests[0]).toBe(plain(all[1]!).digest)
   })
 
   it('is refused without a Linux platform', async () => {
@@ -190,7 +253,7 @@ describe('a registry', () => {
       await writeFiles(dir, { [file]: JSON.stringify({ auths: { [`${host}/other`]: { auth: LOGIN } } }) })
       await expect(open(`docker://${host}/shop:1`)).rejects.toThrow(/no credentials are stored.*docker login/)
       await writeFiles(dir, { [file]: JSON.stringify({ auths: { [`https://${host}/v1/`]: { auth: LOGIN } } }) })
-      expect((await open(`docker://${host}/shop:1`)).digests[0]).toBe(image.digest)
+      expect((await open(`docker://${host}/shop:1`)).digests[0]).toBe(plain(image).digest)
     },
   )
 
@@ -199,7 +262,7 @@ describe('a registry', () => {
     await writeFiles(dir, { '.docker/config.json': '{"credsStore":"fake"}', 'bin/.keep': '' })
     const script = `#!/bin/sh\nread host; [ "$1 $host" = "get ${host}" ] && echo '{"Username":"<token>","Secret":"r"}'`
     await writeFile(join(dir, 'bin/docker-credential-fake'), script, { mode: 0o755 })
-    expect((await open(`docker://${host}/shop:1`)).digests[0]).toBe(image.digest)
+    expect((await open(`docker://${host}/shop:1`)).digests[0]).toBe(plain(image).digest)
   })
 
   it('may redirect to a server that never sees the credentials', async () => {
@@ -212,7 +275,7 @@ describe('a registry', () => {
       response.writeHead(307, { location: `http://${storage}${url}` }).end()
     const host = await serve(behind(`Basic ${LOGIN}`, 'Basic realm="r"', redirect))
     await writeFiles(dir, { '.docker/config.json': JSON.stringify({ auths: { [host]: { auth: LOGIN } } }) })
-    expect((await open(`docker://${host}/shop:1`)).digests[0]).toBe(image.digest)
+    expect((await open(`docker://${host}/shop:1`)).digests[0]).toBe(plain(image).digest)
     expect([...seen]).toEqual([undefined])
   })
 
