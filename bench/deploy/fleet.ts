@@ -1,0 +1,109 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { type ApiClient, createClient } from '../../cli/client.ts'
+import { type Daemon, FLEETCTL, type Sandbox } from '../../test/support/daemons.ts'
+
+const POLL_MS = 250
+const GROUP = 'web'
+const DEPLOY_FILE = `name: app
+group: ${GROUP}
+source: tree
+run:
+  command: exec sleep 100000
+  checks: [{ exec: test -d copy0 }]
+rollout: { minHealthy: 0s, deadline: 10m }
+`
+
+export interface Timing {
+  readonly seconds: number
+  /** Consecutive parts of `seconds`. */
+  readonly phases: Readonly<Record<string, number>>
+}
+
+export interface Pair {
+  /** Deploys the directory `tree` of the sandbox, and resolves when the second host runs it. */
+  deploy(): Promise<Timing>
+  /** The seconds of `deploy --dry-run`, which builds and uploads nothing. It has a build cache of its own. */
+  build(): Promise<number>
+  peakMb(): Record<string, number>
+  /** How often either daemon has listed a member as suspect or failed. */
+  suspicions(): number
+  /** The longest that either daemon has taken to list its members. A probe would have waited as long. */
+  slowestAnswerMs(): number
+  stop(): void
+}
+
+/** Two daemons: the first takes the upload, and the second runs the app. */
+export async function startPair(box: Sandbox): Promise<Pair> {
+  writeFileSync(join(box.dir, 'deploy.yaml'), DEPLOY_FILE)
+  const daemons = await box.fleet(2, index => ({ group: index === 0 ? 'ops' : GROUP, flags: ['--log-level', 'info'] }))
+  const stopped = new AbortController()
+  const clients = daemons.map(({ socket }) =>
+    createClient({ endpoint: { address: `unix:${socket}` }, timeout: 60_000, signal: stopped.signal }),
+  )
+  let suspicions = 0
+  let slowestAnswerMs = 0
+  const watch = async (client: ApiClient): Promise<void> => {
+    for (;;) {
+      const asked = performance.now()
+      const { members } = await client.call('GET /v1/members')
+      slowestAnswerMs = Math.max(slowestAnswerMs, performance.now() - asked)
+      if (members.some(({ status }) => status === 'suspect' || status === 'failed')) suspicions += 1
+      await sleep(POLL_MS, undefined, { signal: stopped.signal })
+    }
+  }
+  for (const client of clients) watch(client).catch(error => stopped.signal.aborted || Promise.reject(error))
+  return {
+    async deploy() {
+      const { began, uploaded, ended } = await fleetctlDeploy(box, daemons[0]!, 'cache')
+      const { hosts } = await clients[0]!.call('GET /v1/rollouts/:group/hosts', { params: { group: GROUP } })
+      if (hosts[0]?.outcome !== 'ok') throw new Error(`the second host does not run the app: ${JSON.stringify(hosts)}`)
+      const { steps } = hosts[0]
+      const [unpacking, waiting] = ['unpacking', 'waiting'].map(name => steps.find(({ stage }) => stage === name)!.at)
+      const phases = {
+        'build and upload': (uploaded - began) / 1000,
+        fetch: (unpacking! - uploaded) / 1000,
+        unpack: (waiting! - unpacking!) / 1000,
+        'permit and checks': (ended - waiting!) / 1000,
+      }
+      return { seconds: (ended - began) / 1000, phases }
+    },
+    async build() {
+      const { began, ended } = await fleetctlDeploy(box, daemons[0]!, 'dry-run-cache', '--dry-run')
+      return (ended - began) / 1000
+    },
+    peakMb: () => ({ 'first daemon': peakMb(daemons[0]!), 'second daemon': peakMb(daemons[1]!) }),
+    suspicions: () => suspicions,
+    slowestAnswerMs: () => slowestAnswerMs,
+    stop: () => stopped.abort(),
+  }
+}
+
+/** Runs `fleetctl deploy`, and notes the time at which it reports that the upload is complete. */
+async function fleetctlDeploy(
+  box: Sandbox,
+  daemon: Daemon,
+  cache: string,
+  ...flags: string[]
+): Promise<{ began: number; uploaded: number; ended: number }> {
+  const args = [FLEETCTL, '--api', `unix:${daemon.socket}`, '--key', box.operatorKey, 'deploy', box.dir, ...flags]
+  const began = Date.now()
+  const child = spawn(process.execPath, args, { env: { ...process.env, XDG_CACHE_HOME: join(box.dir, cache) } })
+  let uploaded = 0
+  let output = ''
+  for (const stream of [child.stdout, child.stderr])
+    stream.on('data', text => {
+      output += text
+      if (uploaded === 0 && /^deploying /m.test(output)) uploaded = Date.now()
+    })
+  const [code] = await once(child, 'close')
+  if (code !== 0) throw new Error(`fleetctl deploy exited with ${code}:\n${output}`)
+  return { began, uploaded, ended: Date.now() }
+}
+
+function peakMb({ process: { pid } }: Daemon): number {
+  return (Number(/VmHWM:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))![1]) * 1024) / 1e6
+}
