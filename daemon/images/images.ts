@@ -28,6 +28,7 @@ import {
 import { allowHeapGrowth } from '../base/heap-headroom.ts'
 import type { Network } from '../network/index.ts'
 import type { Retention } from './retention.ts'
+import { ConcurrentDownloads } from './transfer/concurrent-downloads.ts'
 import { download } from './transfer/download.ts'
 import { createManifestFetcher, type FetchManifest } from './transfer/manifest-fetch.ts'
 import { indexResponse } from './transfer/manifest-serve.ts'
@@ -180,6 +181,7 @@ export function createImages(init: ImagesInit): Images {
   const traffic = createTraffic()
   const pacer = createPacer(init.now)
   const writeWindow = createWriteWindow()
+  const concurrent = new ConcurrentDownloads()
   const hints = createReceivedHints(init.now)
   const uploads = new Set<PeerUpload>()
   const stopping = new AbortController()
@@ -246,6 +248,7 @@ export function createImages(init: ImagesInit): Images {
     throttle: init.throttle.down,
     pacer,
     writeWindow,
+    concurrent,
     providers: init.providers,
     isNear: init.isNear,
     now: init.now,

@@ -68,6 +68,7 @@ export function createChunkPicker(init: {
   readonly chunks: readonly ChunkRef[]
   readonly peers: ReadonlyMap<NodeId, SwarmPeer>
   readonly asked: ReadonlyMap<number, unknown>
+  readonly isTaken: (index: number) => boolean
   readonly missing: Missing
   readonly availability: Availability
   readonly random: Random
@@ -109,6 +110,7 @@ export function createChunkPicker(init: {
 
   const rankOf = (peer: SwarmPeer, index: number, { patient, trusting }: PickMode): number => {
     if (asked.has(index) || !holds(peer, index) || (trusting && !peer.near && isOfZone(index))) return RANK.never
+    if (init.isTaken(index)) return RANK.never
     if (!patient) return RANK.timely
     const idle = peer.askedBytes === 0
     if (!complete(peer)) return !isEnding || isTurn(index) ? RANK.timely : idle ? RANK.untimely : RANK.never

@@ -87,6 +87,8 @@ export interface Swarm {
   step(now: Millis, ...inputs: readonly SwarmInput[]): SwarmEffect[]
   /** A peer's outstanding requests. */
   asked(peer: NodeId): { readonly bytes: number; readonly chunks: number }
+  /** Whether a request for a chunk is outstanding. */
+  isAsked(index: number): boolean
   /** Whether a peer has announced a chunk. */
   holds(peer: NodeId, index: number): boolean
   progress(): { readonly done: number; readonly total: number; readonly missing: number; readonly peers: number }
@@ -105,8 +107,10 @@ export function createSwarm(init: {
   isNear?: (peer: NodeId) => boolean
   /** Whether this node's link has proved fast. */
   isFast?: () => boolean
+  /** Whether the same content is already requested, at another position or by another download of this node. */
+  isTaken?: (index: number) => boolean
 }): Swarm {
-  const { self, chunks, random, isNear = () => true, isFast = () => false } = init
+  const { self, chunks, random, isNear = () => true, isFast = () => false, isTaken = () => false } = init
   const peers = new Map<NodeId, SwarmPeer>()
   const banned = new Set<NodeId>()
   const availability = createAvailability(chunks.length)
@@ -114,7 +118,7 @@ export function createSwarm(init: {
   /** The peers that each chunk is requested from. The lists are immutable, and shared by the chunks of a run. */
   const asked = new Map<number, readonly NodeId[]>()
   const missing = createMissing(chunks, init.have, random)
-  const picker = createChunkPicker({ self, chunks, peers, asked, missing, availability, random })
+  const picker = createChunkPicker({ self, chunks, peers, asked, isTaken, missing, availability, random })
   let beganAt: Millis | undefined
   let finished = false
   let idleSince: Millis | null = null
@@ -178,7 +182,7 @@ export function createSwarm(init: {
     }
     if (!busy && asked.size === 0) idleSince ??= now
     else idleSince = null
-    if (missing.indexes.length === asked.size && asked.size > 0) endgame(now, mode)
+    if (asked.size > 0 && missing.indexes.every(index => asked.has(index) || isTaken(index))) endgame(now, mode)
   }
 
   const recentBytesAt = (now: Millis): number => recent.bytes * 2 ** ((recent.at - now) / HALF_LIFE_MS)
@@ -246,8 +250,9 @@ export function createSwarm(init: {
     const peer = peers.get(id)
     if (index < 0 || index >= chunks.length) return ban(id, `it sent chunk ${index}, which the image does not have`)
     if (peer === undefined) {
-      if (good && missing.has(index)) settle(index)
-      return
+      if (!good || !missing.has(index)) return
+      lastChunkAt = now
+      return settle(index)
     }
     if (good) {
       // A chunk that took longer than the half-life counts only in part as recent.
@@ -401,6 +406,7 @@ export function createSwarm(init: {
       const peer = peers.get(id)
       return { bytes: peer?.askedBytes ?? 0, chunks: peer?.asked.size ?? 0 }
     },
+    isAsked: index => asked.has(index),
     holds(id, index) {
       const peer = peers.get(id)
       return peer !== undefined && holds(peer, index)

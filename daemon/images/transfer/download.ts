@@ -2,6 +2,7 @@ import { type Digest, FleetError, type Millis, millis, type NodeId, type Random 
 import { createSwarm, type SwarmEffect, type SwarmInput } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
+import { ConcurrentDownloads, type RunningDownload } from './concurrent-downloads.ts'
 import { createPeerBackoff } from './peer-backoff.ts'
 import { createPeerSelector, MAX_PEERS, PICK_INTERVAL_MS } from './peer-selection.ts'
 import { createSources, type PeerSource, type SourcesInit } from './source.ts'
@@ -21,6 +22,8 @@ const RESCAN_EVERY_POLLS = 8
 export interface DownloadInit
   extends Pick<SourcesInit, 'image' | 'store' | 'traffic' | 'throttle' | 'pacer' | 'writeWindow' | 'log' | 'partCame'> {
   readonly network: Network
+  /** The node's other downloads. Default: none. */
+  readonly concurrent?: ConcurrentDownloads
   readonly providers: (image: Digest) => readonly NodeId[]
   /** Peers that are downloading this image from this node. */
   readonly downloaders?: () => readonly NodeId[]
@@ -51,6 +54,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     wanted = () => true,
     downloaders = () => [],
     isSeed = () => false,
+    concurrent = new ConcurrentDownloads(),
   } = init
   const { digest, index } = image
   const swarm = createSwarm({
@@ -60,6 +64,8 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     random: init.random,
     isNear: init.isNear,
     isFast: () => init.pacer.free,
+    // This runs for every candidate of every pick, and usually there is nothing to look up.
+    isTaken: at => (hasRepeats || concurrent.count > 1) && concurrent.isRequested(index[at]!.digest),
   })
   /** The missing chunks and their positions. A chunk may occur several times in an image. */
   const lacking = new Map<Digest, number[]>()
@@ -69,6 +75,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     if (others === undefined) lacking.set(chunk, [at])
     else others.push(at)
   }
+  const hasRepeats = [...lacking.values()].some(positions => positions.length > 1)
   const sources = new Map<NodeId, PeerSource>()
   const connecting = new Set<NodeId>()
   const backoff = createPeerBackoff()
@@ -90,6 +97,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     const end = (error?: FleetError): void => {
       if (over.signal.aborted) return
       over.abort()
+      leave()
       clearTimeout(wakeTimer)
       clearInterval(pollTimer)
       startupPolls.forEach(clearTimeout)
@@ -211,8 +219,11 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       }
       lacking.delete(chunk)
     }
+    const running: RunningDownload = { lacking, isAsked: swarm.isAsked, arrived, partCame: init.partCame }
+    const leave = concurrent.add(running)
     const sourceOf = createSources({
       ...init,
+      partCame: () => concurrent.partCame(running),
       signal: either,
       asked: swarm.asked,
       // A partial download is about to be read, so it should go through the page cache.
@@ -223,6 +234,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
         for (let at = first; at < first + count; at++) {
           input({ type: 'chunk', peer, index: at, good: true })
           arrived(index[at]!.digest, at)
+          concurrent.stored(index[at]!.digest)
         }
       },
       failed: end,
@@ -236,7 +248,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
       lose(peer)
     }
 
-    /** Picks up chunks that another download or a bundle import has stored. */
+    /** Picks up chunks that a build, a push or a bundle import has stored. */
     const findArrived = (): void => {
       for (const chunk of lacking.keys()) if (store.has(chunk)) arrived(chunk)
     }

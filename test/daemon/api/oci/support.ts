@@ -234,10 +234,14 @@ export interface TestImage {
 
 /** A container image with layers of random bytes. */
 export function testImage(sizes: readonly number[], extra: Record<string, unknown> = {}): TestImage {
+  const layers = sizes.map(size => randomBytes(size))
+  return imageOf(layers, extra)
+}
+
+export function imageOf(layers: readonly Uint8Array[], extra: Record<string, unknown> = {}): TestImage {
   const config = Buffer.from(
     JSON.stringify({ architecture: 'amd64', os: 'linux', salt: randomBytes(8).toString('hex') }),
   )
-  const layers = sizes.map(size => randomBytes(size))
   const describe = (mediaType: string, bytes: Uint8Array) => ({
     mediaType,
     digest: digestOf(bytes),

@@ -1,0 +1,83 @@
+import { randomBytes } from 'node:crypto'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { addOciImage, type StoredImage } from '../../../../rollout/index.ts'
+import { eventually } from '../../../support/wait.ts'
+import { ask, digestOf, imageOf, pushImage, type RegistryNode, type RegistryWorld, registryWorld } from './support.ts'
+
+// Replicas and rollouts both call `images.fetch`, and a pull fetches parts of an image.
+
+const { signal } = new AbortController()
+const layer = randomBytes(2_000_000)
+/** Allows for manifests and configurations, and is less than any chunk of the layer but its last. */
+const DOCUMENT_BYTES = 4_000
+
+let world: RegistryWorld
+let origin: RegistryNode
+let node: RegistryNode
+
+beforeEach(async () => {
+  world = await registryWorld(2, { copies: false })
+  ;[origin, node] = world.nodes as [RegistryNode, RegistryNode]
+})
+afterEach(() => world.close())
+
+/** Pushes an image to the origin, and lets the other node learn its index. */
+async function published(repository: string, layers: readonly Uint8Array[]): Promise<StoredImage> {
+  await pushImage(origin, repository, 'v1', imageOf(layers))
+  await eventually('the tag to be known', () => node.pushes.resolve(repository, 'v1') !== undefined)
+  return node.images.learn(node.pushes.resolve(repository, 'v1')!.body.pushed.image, signal)
+}
+
+async function pull(repository: string): Promise<void> {
+  const { bytes } = await ask(node, 'GET', `/v2/${repository}/blobs/${digestOf(layer)}`)
+  expect(digestOf(bytes)).toBe(digestOf(layer))
+}
+
+async function fetch(image: StoredImage): Promise<void> {
+  await node.images.fetch(image.digest, { signal })
+  expect(node.images.heldChunks(image)).toBe(image.index.length)
+}
+
+const expectSentOnce = (bytes = layer.length): void =>
+  expect(origin.images.traffic().sent).toBeLessThan(bytes + DOCUMENT_BYTES)
+
+test('a layer that is pulled while its image is being fetched is sent once', async () => {
+  const image = await published('shop', [layer])
+  await Promise.all([fetch(image), pull('shop'), pull('shop')])
+  expectSentOnce()
+})
+
+test('a layer of two images that are fetched at once is sent once', async () => {
+  const images = [await published('shop', [layer]), await published('blog', [randomBytes(500), layer])]
+  await Promise.all(images.map(fetch))
+  expectSentOnce()
+})
+
+test('overlapping parts and a repair share their chunks', async () => {
+  const image = await published('shop', [layer])
+  const { length } = image.index
+  await Promise.all([
+    node.images.fetchPart(image, { from: 0, to: length - 3 }, signal),
+    node.images.fetchPart(image, { from: 3, to: length }, signal),
+    node.images.mend(image, [4, 5, 6], signal),
+  ])
+  expect(node.images.heldChunks(image)).toBe(length)
+  expectSentOnce()
+})
+
+test('a pull takes over what a cancelled fetch had requested', async () => {
+  const image = await published('shop', [layer])
+  const cancel = new AbortController()
+  const onProgress = ({ done }: { done: number }): void => void (done > 0 && cancel.abort())
+  const fetching = node.images.fetch(image.digest, { signal: cancel.signal, onProgress })
+  await Promise.all([expect(fetching).rejects.toThrow('cancelled'), pull('shop')])
+})
+
+test('a fetch without providers does not hold up another, and completes with its chunks', async () => {
+  const image = await published('shop', [layer])
+  const [digest] = image.manifest.blobs![0]!
+  const orphan = await addOciImage(node.store, 'orphan', 'v1', [{ digest, refs: image.index }])
+  await node.store.endorse(orphan.digest, new Uint8Array(1))
+  await Promise.all([fetch(orphan), fetch(image)])
+  expectSentOnce()
+})

@@ -1,0 +1,29 @@
+import { expect, test, vi } from 'vitest'
+import { ConcurrentDownloads } from '../../../../daemon/images/transfer/concurrent-downloads.ts'
+import type { Digest } from '../../../../protocol/index.ts'
+
+const [A, B] = ['a', 'b'] as [Digest, Digest]
+
+const downloadOf = (lacking: [Digest, number[]][], asked: number[] = []) => ({
+  lacking: new Map(lacking),
+  isAsked: (index: number) => asked.includes(index),
+  arrived: vi.fn(),
+  partCame: vi.fn(),
+})
+
+test('a chunk is reserved while a running download has requested it at any position', () => {
+  const downloads = new ConcurrentDownloads()
+  downloads.add(downloadOf([[B, [0]]]))
+  const leave = downloads.add(downloadOf([[A, [1, 7]]], [7]))
+  expect([downloads.isRequested(A), downloads.isRequested(B)]).toEqual([true, false])
+  leave()
+  expect(downloads.isRequested(A)).toBe(false)
+})
+
+test('part of a chunk is progress for the downloads that wait for it, and for no others', () => {
+  const downloads = new ConcurrentDownloads()
+  const all = [downloadOf([[A, [0]]], [0]), downloadOf([[A, [3]]]), downloadOf([[B, [0]]])]
+  for (const each of all) downloads.add(each)
+  downloads.partCame(all[0]!)
+  expect(all.map(({ partCame }) => partCame.mock.calls.length)).toEqual([1, 1, 0])
+})
