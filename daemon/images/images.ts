@@ -14,16 +14,15 @@ import {
   type BuildRequest,
   type BuiltImage,
   buildImage,
+  bytesOnDisk,
   type ChunkReader,
   type ChunkWriter,
-  contentOf,
   createSuperSeeder,
+  type Donor,
   type ImageCatalog,
   imageNotFound,
   type StoredImage,
-  unpackFile,
-  unpackLayout,
-  unpackTree,
+  unpackImage,
 } from '../../rollout/index.ts'
 import { allowHeapGrowth } from '../base/heap-headroom.ts'
 import type { Network } from '../network/index.ts'
@@ -117,7 +116,7 @@ export interface ImageContent {
     image: Digest,
     options: { signal: AbortSignal; repair: boolean; onProgress?: (bytes: number) => void },
   ): Promise<{ chunks: number; bad: Digest[]; missing: Digest[]; repaired: number }>
-  unpack(image: Digest, directory: string, signal: AbortSignal): Promise<void>
+  unpack(image: Digest, directory: string, signal: AbortSignal, donor?: Donor): Promise<void>
 }
 
 /** Chunk traffic since the daemon started. */
@@ -427,16 +426,13 @@ export function createImages(init: ImagesInit): Images {
     },
     peers: digest => traffic.of(digest),
     traffic: traffic.total,
-    unpack: (digest, directory, signal) =>
+    unpack: (digest, directory, signal, donor) =>
       init.during(digest, async () => {
         const image = store.image(digest)
         if (image === undefined) throw imageNotFound(digest)
-        const { kind, size } = image.manifest
         // Check space first: a full disk would also stop the ledger and the database.
-        await init.makeRoomBeside(size)
-        if (kind === 'oci') return unpackLayout(store, image, directory, signal)
-        const unpack = kind === 'tree' ? unpackTree : unpackFile
-        await unpack(contentOf(store, digest), directory, signal)
+        await init.makeRoomBeside(bytesOnDisk(image))
+        await unpackImage(store, digest, directory, { signal, donor })
       }),
     holdings: () => {
       const all = store.images()

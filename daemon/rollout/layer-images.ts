@@ -1,5 +1,5 @@
 import { assertMayRun, type Digest, type Millis, type Plan, type Statement } from '../../protocol/index.ts'
-import { type Conditions, isOver } from '../../rollout/index.ts'
+import { type Conditions, type Donor, isOver } from '../../rollout/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Holders, Images } from '../images/index.ts'
 import type { Ledger } from '../ledger/index.ts'
@@ -21,7 +21,7 @@ export interface LayerImages {
   ): Promise<void>
   /** Throws `unauthorized` unless the signers of the image and of the plan may run it in this layer. */
   authorize(image: Digest, plan: Statement<Plan> | undefined): void
-  unpack(image: Digest, directory: string, signal: AbortSignal): Promise<void>
+  unpack(image: Digest, directory: string, signal: AbortSignal, donor?: Donor): Promise<void>
   /** `name:version`, or null if this node lacks the manifest. */
   labelOf(image: Digest): string | null
   /** What the image requires, and whether it is reversible. Undefined if this node lacks the manifest. */
@@ -67,7 +67,7 @@ export function createLayerImages(
       const own = plan?.body.layer === layer && installs(plan.body, image) ? plan : undefined
       assertMayRun(trust.demand(), { manifest, endorsement, layer, group: labels().group, plan: own })
     },
-    unpack: (image, directory, signal) => images.unpack(image, directory, signal),
+    unpack: images.unpack,
     labelOf,
     conditionsOf: image => images.get(image)?.manifest,
   }

@@ -45,7 +45,7 @@ export function createStaging(
         parts.progress.unpacking()
         await keepMarked(either)
         await init.evidence.replicated()
-        await driver.stage({ digest: image }, (directory, until) => init.images.unpack(image, directory, until), either)
+        await driver.stage({ digest: image }, (...where) => init.images.unpack(image, ...where), either)
         audit.staged(image)
         parts.progress.blocked(undefined)
         const conditions = init.images.conditionsOf(image)

@@ -15,10 +15,9 @@ export {
 export { openBundleFile } from './bundle-file.ts'
 export { checksumBefore, HEADROOM } from './chunk-store.ts'
 export { type Collection, type CollectOptions, decideCollection, RECENT_USE_MS, type StoreState } from './collect.ts'
-export { differenceOf, type ImageChange, type ImageDifference, MAX_CHANGES } from './difference.ts'
-export { type Difference, type Drift, driftOf } from './drift.ts'
-export { addOciImage, type OciBlob, type Span, spansOf, unpackLayout } from './oci.ts'
+export { addOciImage, type OciBlob, type Span, spansOf } from './oci.ts'
 export { MAX_DOCUMENT_BYTES, MEDIA_TYPE, type OciDescriptor, type OciDocument, parseDocument } from './oci-document.ts'
+export * from './slot/index.ts'
 export { type Amount, createSpace, mib, type Space, type SpaceInit, type SpaceLimits, type SpaceUse } from './space.ts'
 export {
   type ChunkReader,
@@ -33,6 +32,5 @@ export {
   type StoredImage,
   type StoreMaintenance,
 } from './store.ts'
-export { unpackFile, unpackTree } from './unpack.ts'
 export { ImageUploads, parseIndexPart } from './uploads.ts'
 export { type VerifiedChunk, verifyChunk, verifyRun } from './verify-chunk.ts'

@@ -5,7 +5,7 @@ import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { stringify } from 'yaml'
-import { unseal } from '../../daemon/host/drivers/slots/seal.ts'
+import { unseal } from '../../rollout/images/slot/seal.ts'
 import { eventually } from './wait.ts'
 
 /** Real fleetd and fleetctl processes from dist/ on loopback, in a temporary directory of their own. */

@@ -10,6 +10,7 @@ import {
   type NodeId,
   type Random,
 } from '../../../protocol/index.ts'
+import { type Donor, makeWritable } from '../../../rollout/index.ts'
 import type { Shell } from '../../base/command.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import { type SparedFiles, writeDurably } from '../../base/state/index.ts'
@@ -18,8 +19,7 @@ import type { CommonConfig } from './config.ts'
 import type { ActiveSettings, Driver, FlipOptions, HookAnswer, ProgramState } from './driver.ts'
 import { fixedSettings } from './driver.ts'
 import { runLayerHook } from './hooks.ts'
-import { makeWritable } from './slots/seal.ts'
-import { createSlots, type Slots } from './slots/slots.ts'
+import { createSlots, type Sharing, type Slots } from './slots/slots.ts'
 
 export interface DriverInit {
   readonly layer: string
@@ -95,6 +95,8 @@ export interface PerImageSettings {
   shell(image: Digest): Shell | undefined
   /** Rejects if this host cannot run the image, before a slot is given up for it. */
   verify(image: Digest, signal: AbortSignal): Promise<void>
+  /** Undefined unless the image's slot may share files with the current one. */
+  sharing(image: Digest): Promise<Sharing | undefined>
   restore(): Promise<void>
   healthChanged(health: Health): void
 }
@@ -241,11 +243,11 @@ export function createBaseDriver(
         try {
           for (const end of ends) end.throwIfAborted()
           await runner.perImage?.verify(digest, either.signal)
-          const fill = async (target: string): Promise<void> => {
-            await unpack(target, either.signal)
+          const fill = async (target: string, donor?: Donor): Promise<void> => {
+            await unpack(target, either.signal, donor)
             await runner.prepare?.(digest, target, either.signal)
           }
-          await slots.fill(digest, fill, either.signal)
+          await slots.fill(digest, fill, either.signal, await runner.perImage?.sharing(digest))
         } finally {
           for (const end of ends) end.removeEventListener('abort', abort)
         }

@@ -7,7 +7,7 @@ import {
   type RunSettings,
   toFleetError,
 } from '../../../protocol/index.ts'
-import type { SlotMark } from '../../../rollout/index.ts'
+import type { Donor, SlotMark } from '../../../rollout/index.ts'
 import type { Shell } from '../../base/command.ts'
 
 /** The result of a hook. `busy` means retry later (exit 75, EX_TEMPFAIL in sysexits.h). */
@@ -95,7 +95,7 @@ export interface DriverSteps {
    */
   stage(
     image: { digest: Digest },
-    unpack: (directory: string, signal: AbortSignal) => Promise<void>,
+    unpack: (directory: string, signal: AbortSignal, donor?: Donor) => Promise<void>,
     signal: AbortSignal,
   ): Promise<void>
   /** Asks whether the layer may go out of service for `image` now. `ok` if there is no hook or nothing is installed. */

@@ -141,7 +141,7 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
       staging(async () => {
         const either = AbortSignal.any([signal, life.signal])
         either.throwIfAborted()
-        await slots.fill(digest, target => unpack(target, either), either)
+        await slots.fill(digest, (target, donor) => unpack(target, either, donor), either)
       }),
 
     ready: (image, signal) => hook('ready', image, signal),

@@ -47,6 +47,8 @@ export interface Runtime {
    * expanded.
    */
   verify(workload: Pick<Workload, 'run' | 'fromRelease'>): Promise<void>
+  /** Whether the program can never change its slot, apart from private files and the paths that it may write to. */
+  isConfined(workload: Pick<Workload, 'run' | 'fromRelease'>): Promise<boolean>
   /** Slow work on a slot that was just unpacked, while the old program still serves. */
   load(image: Digest, slot: string, signal: AbortSignal): Promise<void>
   /** Prepares a sealed slot for these settings. Called once before it becomes current, while nothing runs in it. */

@@ -1,6 +1,6 @@
-import { rm } from 'node:fs/promises'
-import { join } from 'node:path'
+import { join, posix } from 'node:path'
 import { type Digest, FleetError, type Health } from '../../../protocol/index.ts'
+import { erase } from '../../../rollout/index.ts'
 import type { Shell } from '../../base/command.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import {
@@ -15,7 +15,7 @@ import { createProgram, type Program, type ProgramSpec } from './process/program
 import type { ProgramHost, ProgramInstance } from './runtime.ts'
 import { createRuntimes, type Runtimes } from './runtimes.ts'
 import { createPinnedSettings, PINNED_SETTINGS, type Pin } from './slots/pinned-settings.ts'
-import { unseal } from './slots/seal.ts'
+import type { Sharing } from './slots/slots.ts'
 import { DEFAULT_RUN, isSameWorkload, releaseWorkload, type Workload, withImmediate } from './workload.ts'
 
 /** After this long in good health, a program's settings count as proven. */
@@ -87,6 +87,15 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     await this.init.host.secrets.resolve(workload.secrets, signal)
   }
 
+  async sharing(image: Digest): Promise<Sharing | undefined> {
+    const except: string[] = []
+    for (const workload of [this.current(), this.desired(image)]) {
+      if (workload === undefined || !(await this.isConfined(workload))) return undefined
+      except.push(...workload.run.writable, ...workload.run.drift.ignore)
+    }
+    return { except: except.map(path => posix.normalize(`${path}/`).slice(0, -1)) }
+  }
+
   async prepare(image: Digest, directory: string, signal: AbortSignal): Promise<void> {
     await this.runtimes.of(this.desired(image))?.load(image, directory, signal)
   }
@@ -108,11 +117,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   async settle(): Promise<void> {
     const workload = this.current()
     if (workload?.runtime === 'nothing') await this.context.slots.clearOthers()
-    if (workload?.purge === true) {
-      const data = this.init.host.dataDirectory(this.init.layer)
-      await unseal(data)
-      await rm(data, { recursive: true, force: true })
-    }
+    if (workload?.purge === true) await erase(this.init.host.dataDirectory(this.init.layer))
     const held = this.context.slots.list().flatMap(({ digest }) => digest ?? [])
     for (const [image, pin] of await this.pins.retain(held)) await this.runtimes.of(pin.workload)?.unload(image)
   }
@@ -219,6 +224,10 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     }
   }
 
+  private async isConfined(workload: Workload): Promise<boolean> {
+    return (await this.runtimes.of(workload)?.isConfined(workload)) === true
+  }
+
   private instanceOf(workload: Workload, image: Digest, slot: string): Promise<ProgramInstance> {
     const placement = { image, slot, variables: this.context.variables(image) }
     return this.runtimes.instance(workload, placement, timeLimit(SECRETS_TIMEOUT_MS))
@@ -237,9 +246,13 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     const { directory: cwd } = this.context.slots.current()
     const workload = this.current()
     const runtime = workload && this.runtimes.of(workload)
-    if (cwd === undefined || runtime === undefined) return undefined
-    const { stopTimeout } = this.active()
-    return { cwd, stopTimeout, invocation: async () => runtime.invocation(await this.resolve()) }
+    if (cwd === undefined || workload === undefined || runtime === undefined) return undefined
+    const invocation: ProgramSpec['invocation'] = async () => {
+      // The host's configuration may have taken the layer over since its slot was filled.
+      if (!(await this.isConfined(workload))) await this.context.slots.unshare()
+      return runtime.invocation(await this.resolve())
+    }
+    return { cwd, stopTimeout: this.active().stopTimeout, invocation }
   }
 
   private async startProgram(): Promise<void> {

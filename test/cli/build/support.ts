@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
 import { openSource, type SourceOptions } from '../../../cli/build/index.ts'
-import { unpackTree } from '../../../rollout/index.ts'
+import { unpackTree } from '../../support/unpack.ts'
 
 export const signal: AbortSignal = new AbortController().signal
 

@@ -1,10 +1,11 @@
-import { guardTar } from '../../../rollout/images/tar-guard.ts'
+import { type Entry, entriesOf } from '../../../rollout/images/slot/entries.ts'
+import { bufferReader } from '../../../rollout/images/slot/reader.ts'
 import { tarHeader } from '../../support/tar-header.ts'
 import { Broken, HOSTILE, type Target } from '../target.ts'
 
 const padded = (text: string): Buffer => Buffer.concat([Buffer.from(text), Buffer.alloc(512 - text.length)])
 
-/** The content of an image of kind `tree`, before it is parsed. */
+/** The content of an image of kind `tree`. */
 export const tar: Target = {
   name: 'tar',
   maxBytes: 64 * 1024,
@@ -25,14 +26,15 @@ export const tar: Target = {
     tarHeader('g', '0'),
   ],
   async run(input) {
-    async function* pieces() {
-      for (let at = 0; at < input.byteLength; at += 100) yield input.subarray(at, at + 100)
-    }
-    const passed: Uint8Array[] = []
-    for await (const piece of guardTar(pieces())) passed.push(piece)
-    return Buffer.concat(passed)
+    const entries: Entry[] = []
+    for await (const entry of entriesOf(bufferReader(input), 'tar')) entries.push(entry)
+    return entries
   },
-  verify(passed: Buffer, input) {
-    if (Buffer.compare(passed, input) !== 0) throw new Broken('what was passed on is not what came in')
+  verify(entries: Entry[], input) {
+    for (const entry of entries) {
+      if (entry.path.split('/').some(part => ['', '.', '..'].includes(part))) throw new Broken('a path leaves the slot')
+      if (entry.type === 'file' && entry.offset + entry.size > input.byteLength)
+        throw new Broken('a file reaches past the end of the image')
+    }
   },
 }

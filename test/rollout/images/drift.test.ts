@@ -1,17 +1,9 @@
 import { chmodSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { seal, unseal } from '../../../daemon/host/drivers/slots/seal.ts'
 import type { Digest } from '../../../protocol/index.ts'
-import {
-  buildImage,
-  contentOf,
-  driftOf,
-  type ImageStore,
-  openStore,
-  unpackFile,
-  unpackTree,
-} from '../../../rollout/index.ts'
+import { seal, unseal } from '../../../rollout/images/slot/seal.ts'
+import { buildImage, driftOf, type ImageStore, openStore, unpackImage } from '../../../rollout/index.ts'
 import { imageOf, memoryMetadata, noise, type Scratch, scratch } from './support.ts'
 
 const { signal } = new AbortController()
@@ -33,7 +25,7 @@ beforeEach(async () => {
   image = (await buildImage(store, request, { signal })).digest
   slot = join(disk.dir, 'slot')
   mkdirSync(slot)
-  await unpackTree(contentOf(store, image), slot, signal)
+  await unpackImage(store, image, slot, { signal })
   await seal(slot, signal)
 })
 afterEach(async () => {
@@ -108,7 +100,7 @@ describe('a slot beside its image', () => {
     const { digest } = await imageOf(store, disk.dir, 'blob', noise(100_000, 2))
     const other = join(disk.dir, 'other')
     mkdirSync(other)
-    await unpackFile(contentOf(store, digest), other, signal)
+    await unpackImage(store, digest, other, { signal })
     await seal(other, signal)
     const compare = () => driftOf(store, digest, other, { signal, ignore: [], pace: async () => undefined })
     expect((await compare()).total).toBe(0)

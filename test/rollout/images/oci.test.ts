@@ -13,7 +13,7 @@ import {
   parseDocument,
   spansOf,
   storeContent,
-  unpackLayout,
+  unpackImage,
 } from '../../../rollout/index.ts'
 import { refusal, thrown } from '../../protocol/fleet.ts'
 
@@ -68,7 +68,7 @@ test('unpacked it is an OCI image layout', async () => {
   )
   const slot = join(directory, 'slot')
   await mkdir(slot)
-  await unpackLayout(store, image, slot, signal)
+  await unpackImage(store, image.digest, slot, { signal })
   for (const bytes of [ROOT, CONFIG, ...LAYERS])
     expect(Buffer.compare(readFileSync(join(slot, 'blobs/sha256', sha256(bytes))), bytes)).toBe(0)
   expect(readdirSync(join(slot, 'blobs/sha256'))).toHaveLength(5)
@@ -86,7 +86,9 @@ test('a blob that is not what its name says is not unpacked', async () => {
   const wrong = await blob(layer(9, 1_000), sha256(Buffer.from('another')))
   const image = await addOciImage(store, 'shop', 'v1', [await blob(ROOT), wrong])
   await mkdir(join(directory, 'slot'))
-  await expect(unpackLayout(store, image, join(directory, 'slot'), signal)).rejects.toEqual(refusal('corrupt'))
+  await expect(unpackImage(store, image.digest, join(directory, 'slot'), { signal })).rejects.toEqual(
+    refusal('corrupt'),
+  )
 })
 
 test('blobs that end within a chunk are refused', async () => {

@@ -5,8 +5,8 @@ import { pack } from 'tar-stream'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { FleetError } from '../../../protocol/index.ts'
 import { readDirectory } from '../../../protocol/tree/index.ts'
-import { unpackTree } from '../../../rollout/index.ts'
 import { tarHeader } from '../../support/tar-header.ts'
+import { unpackTree } from '../../support/unpack.ts'
 import { type Scratch, scratch } from './support.ts'
 
 type Entry = Parameters<ReturnType<typeof pack>['entry']>[0] & { content?: string }

@@ -48,6 +48,10 @@ class ContainerRuntime implements Runtime {
     this.found = await findEngine(await this.lastEngine())
   }
 
+  async isConfined(): Promise<boolean> {
+    return true
+  }
+
   async load(image: Digest, slot: string, signal: AbortSignal): Promise<void> {
     const { kind = 'oci' } = this.init.host.manifestOf(image) ?? {}
     if (kind !== 'oci')

@@ -1,9 +1,9 @@
-import { chmod, lchown, lstat, mkdir, realpath, rm } from 'node:fs/promises'
+import { chmod, lchown, lstat, mkdir, realpath } from 'node:fs/promises'
 import { join, posix } from 'node:path'
 import { FleetError, settings } from '../../../../protocol/index.ts'
+import { erase } from '../../../../rollout/index.ts'
 import { isRoot } from '../process/accounts.ts'
 import { prepareData } from '../slots/permissions.ts'
-import { unseal } from '../slots/seal.ts'
 import type { Workload } from '../workload.ts'
 import type { Engine } from './engine.ts'
 import type { ContainerUser } from './user.ts'
@@ -118,9 +118,7 @@ export async function prepareMounts(
 
 /** What a container wrote as another user may not be ours to delete. It then stays for the next container. */
 export async function clearScratch(scratch: string): Promise<void> {
-  await unseal(scratch)
-    .then(() => rm(scratch, { recursive: true, force: true }))
-    .catch(() => undefined)
+  await erase(scratch).catch(() => undefined)
 }
 
 interface Access {

@@ -1,10 +1,11 @@
 import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { FleetError } from '../../../../protocol/index.ts'
+import { handOverPrivateFiles } from '../../../../rollout/index.ts'
 import type { Shell } from '../../../base/command.ts'
 import { diskError, isUnwritable } from '../../../base/state/index.ts'
 import type { ProgramInstance, Runtime, RuntimeInit } from '../runtime.ts'
-import { assertReachable, handOverPrivateFiles, openPaths, prepareData } from '../slots/permissions.ts'
+import { assertReachable, openPaths, prepareData } from '../slots/permissions.ts'
 import type { Workload } from '../workload.ts'
 import { type Account, DEFAULT_USER, findAccount, isRoot, releaseAccount } from './accounts.ts'
 
@@ -55,6 +56,11 @@ export function createProcessRuntime({ layer, host }: RuntimeInit): Runtime {
       if (workload.run.command === undefined) throw new FleetError('refused', 'the release has no run.command')
       const account = await accountOf(workload)
       if (account !== undefined) await assertReachable(dirname(dirname(data)), account)
+    },
+    async isConfined(workload) {
+      // The settings of a configured layer can change under its slot.
+      const account = workload.fromRelease ? await accountOf(workload).catch(() => undefined) : undefined
+      return account !== undefined && account.uid !== 0
     },
     load: async () => undefined,
     async activate(instance) {

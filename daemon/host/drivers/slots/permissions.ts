@@ -18,12 +18,6 @@ async function walk(path: string, visit: (path: string, info: Stats) => Promise<
   if (info.isDirectory()) for (const name of await readdir(path)) await walk(join(path, name), visit)
 }
 
-/** Hands the files that only their owner may read, such as keys, to the program's user. The rest stays the daemon's. */
-export const handOverPrivateFiles = (slot: string, { uid, gid }: Account): Promise<void> =>
-  walk(slot, async (path, info) => {
-    if ((info.mode & 0o004) === 0 && (info.uid !== uid || info.gid !== gid)) await lchown(path, uid, gid)
-  })
-
 /** `nginx.pid` is taken for a file; `tmp`, `.cache` and `conf.d/` for directories. */
 const looksLikeFile = (path: string): boolean => !path.endsWith('/') && /^[^.].*\.\w+$/.test(basename(path))
 

@@ -1,40 +1,19 @@
 import { randomUUID } from 'node:crypto'
-import { chmod, lstat, mkdir, readdir, rename, rm } from 'node:fs/promises'
-import { join } from 'node:path'
-import * as z from 'zod'
-import { type Digest, FleetError, LIMITS, type Millis, parseDigest } from '../../../../protocol/index.ts'
-import { type SlotMark, slotMarkSchema } from '../../../../rollout/index.ts'
+import { chmod, lstat, mkdir, readdir, rename } from 'node:fs/promises'
+import { basename, join } from 'node:path'
+import { type Digest, FleetError, LIMITS, type Millis, toFleetError } from '../../../../protocol/index.ts'
+import { type Donor, erase, isEditedSince, type SlotMark, seal, unshare } from '../../../../rollout/index.ts'
 import { createSerialQueue } from '../../../base/serial-queue.ts'
 import { PLAIN_FILES, type SparedFiles, syncDirectory } from '../../../base/state/index.ts'
 import type { SlotInfo } from '../driver.ts'
-import { seal, unseal } from './seal.ts'
-
-const MAX_MARKS = 16
+import { MAX_MARKS, readState, type SlotState, victim, without, withSlot } from './slot-state.ts'
 
 const ASIDE = 'aside-'
 
-const slotName = z.string().regex(/^[a-i]$/)
-const stateSchema = z.object({
-  /** The complete slots. One that is empty or being filled is not listed. */
-  slots: z.record(
-    slotName,
-    z.object({
-      image: z
-        .string()
-        .regex(/^[0-9a-f]{64}$/)
-        .transform(parseDigest),
-      /** Grows with each staging: the smallest is the oldest. */
-      order: z.number().int().nonnegative(),
-      /** When it last became current, by the wall clock. Absent in what an older fleetd wrote. */
-      since: z.number().int().nonnegative().optional(),
-      /** The slot's taints. They last until its content is replaced. */
-      marks: z.array(slotMarkSchema).max(MAX_MARKS).default([]),
-    }),
-  ),
-  current: slotName.nullable(),
-  previous: slotName.nullable(),
-})
-type SlotState = z.infer<typeof stateSchema>
+/** Lets a new slot link the unchanged files of the current one, `except` for what a program may write to. */
+export type Sharing = Pick<Donor, 'except'>
+
+type Unpack = (directory: string, donor?: Donor) => Promise<void>
 
 /**
  * A layer's slots a, b, ..., of which one is current. A slot is listed as holding an image only once that is synced.
@@ -44,8 +23,13 @@ export interface Slots {
   load(): Promise<readonly string[]>
   /** Removes crash leftovers and slots beyond `keep`. Returns the paths that this user may not delete. */
   sweep(): Promise<readonly string[]>
-  /** Unpacks the image into a slot and seals it, unless a slot holds it. The caller must serialize calls. */
-  fill(image: Digest, unpack: (directory: string) => Promise<void>, signal: AbortSignal): Promise<void>
+  /**
+   * Unpacks the image into a slot and seals it, unless a slot holds it. Without `sharing`, unchanged files are moved
+   * from what that slot held before. The caller must serialize calls.
+   */
+  fill(image: Digest, unpack: Unpack, signal: AbortSignal, sharing?: Sharing): Promise<void>
+  /** Gives the current slot its own copy of each file that it shares. */
+  unshare(): Promise<void>
   /** Makes the slot with this image current. Throws `not-found`. */
   use(image: Digest): Promise<void>
   /** Records that this slot (null: none) was made current by other means. Throws `corrupt` if the slot is empty. */
@@ -95,19 +79,62 @@ export function createSlots(directory: string, keep: () => number, files: Spared
   const find = (image: Digest): string | undefined => holding(image).find(isClean) ?? holding(image)[0]
   const held = (slot: string | null): Digest | undefined => (slot === null ? undefined : state.slots[slot]?.image)
 
-  const erase = async (name: string): Promise<void> => {
-    await unseal(path(name))
-    await rm(path(name), { recursive: true, force: true })
+  const moveAside = async (slot: string): Promise<string> => {
+    const aside = path(`${ASIDE}${randomUUID()}`)
+    await rename(path(slot), aside)
+    return aside
   }
   /** Deletes a slot. If another user's files prevent that, it is moved aside, and each start tries again. */
-  const remove = async (slot: string): Promise<string | undefined> => {
+  const remove = (slot: string): Promise<string | undefined> =>
+    erase(path(slot)).then(
+      () => undefined,
+      () => moveAside(slot),
+    )
+
+  /** Root can write to a sealed file of the current slot, and so to every slot that shares it. */
+  const dropIfEdited = async (slot: string): Promise<void> => {
+    const sharedAt = state.slots[slot]?.sharedAt
+    if (slot === state.current || sharedAt === undefined || !(await isEditedSince(path(slot), sharedAt))) return
+    await commit(now => (slot === now.current ? now : without(now, slot)))
+    if (state.slots[slot] === undefined) await remove(slot)
+  }
+
+  /** Unpacks and seals, in place of whatever the slot's directory holds. */
+  const write = async (slot: string, unpack: Unpack, signal: AbortSignal, donor?: Donor): Promise<void> => {
+    await remove(slot)
+    await mkdir(path(slot))
+    // Override the umask: the program may run as another user.
+    for (const each of [root, path(slot)]) await chmod(each, 0o755)
+    await unpack(path(slot), donor)
+    await seal(path(slot), signal)
+    await syncDirectory(root)
+  }
+
+  /** Returns false if the current slot stopped being fit to share before the new one was complete. */
+  const writeLinked = async (slot: string, unpack: Unpack, signal: AbortSignal, sharing: Sharing): Promise<boolean> => {
+    const from = state.current
+    if (from === null || !isClean(from)) return false
+    await commit(now =>
+      now.slots[from]?.sharedAt === undefined && from in now.slots
+        ? withSlot(now, from, { sharedAt: Date.now() })
+        : now,
+    )
+    await write(slot, unpack, signal, { ...sharing, directory: path(from), how: 'link' })
+    return isClean(from) && state.slots[from]?.sharedAt !== undefined
+  }
+
+  /** Returns false if the disk has no room for both the old and the new content. */
+  const writeMoved = async (slot: string, unpack: Unpack, signal: AbortSignal): Promise<boolean> => {
+    const directory = await moveAside(slot).catch(() => undefined)
+    if (directory === undefined) return false
     try {
-      await erase(slot)
-      return undefined
-    } catch {
-      const aside = path(`${ASIDE}${randomUUID()}`)
-      await rename(path(slot), aside)
-      return aside
+      await write(slot, unpack, signal, { directory, how: 'move', except: [] })
+      return true
+    } catch (error) {
+      if (toFleetError(error).code !== 'no-space') throw error
+      return false
+    } finally {
+      await remove(basename(directory))
     }
   }
 
@@ -165,33 +192,33 @@ export function createSlots(directory: string, keep: () => number, files: Spared
       const left: string[] = []
       for (const name of await readdir(root)) {
         if (state.slots[name] !== undefined || name === filling) continue
-        if (name.startsWith(ASIDE)) await erase(name).catch(() => left.push(path(name)))
+        if (name.startsWith(ASIDE)) await erase(path(name)).catch(() => left.push(path(name)))
         else left.push(...([await remove(name)].filter(aside => aside !== undefined) as string[]))
       }
       return left
     },
 
-    async fill(image, unpack, signal) {
+    async fill(image, unpack, signal, sharing) {
+      for (const slot of holding(image)) await dropIfEdited(slot)
       // A tainted slot does not count, because it is the one to be replaced.
       if (holding(image).some(isClean)) return
+      const isReinstall = holding(image).length > 0
+      let isRecyclable = false
       // Record the slot as empty before touching it, and as full only after it is synced.
       await commit(now => {
         filling = victim(names(), now)
+        isRecyclable = isClean(filling) && !isReinstall
         return without(now, filling)
       })
       const slot = filling!
       try {
-        await remove(slot)
-        await mkdir(path(slot))
-        // Override the umask: the program may run as another user.
-        for (const each of [root, path(slot)]) await chmod(each, 0o755)
-        await unpack(path(slot))
-        await seal(path(slot), signal)
-        await syncDirectory(root)
+        const isLinked = sharing !== undefined && (await writeLinked(slot, unpack, signal, sharing))
+        const isMoved = sharing === undefined && isRecyclable && (await writeMoved(slot, unpack, signal))
+        if (!isLinked && !isMoved) await write(slot, unpack, signal)
         await commit(now => {
           signal.throwIfAborted()
           const order = 1 + Math.max(0, ...Object.values(now.slots).map(other => other.order))
-          return { ...now, slots: { ...now.slots, [slot]: { image, order, marks: [] } } }
+          return withSlot(now, slot, { image, order, marks: [], sharedAt: isLinked ? Date.now() : undefined })
         })
       } catch (error) {
         // Free the space. If this fails too, the next fill or start does it.
@@ -202,72 +229,35 @@ export function createSlots(directory: string, keep: () => number, files: Spared
       }
     },
 
+    async unshare() {
+      const slot = state.current
+      if (slot === null || state.slots[slot]?.sharedAt === undefined) return
+      await unshare(path(slot))
+      await commit(now => (slot in now.slots ? withSlot(now, slot, { sharedAt: undefined }) : now))
+    },
+
     use: image =>
       commit(now => {
         const slot = find(image)
         if (slot === undefined)
           throw new FleetError('not-found', `no slot holds image ${image.slice(0, 12)}; stage it first`)
         if (slot === now.current) return now
-        const slots = { ...now.slots, [slot]: { ...now.slots[slot]!, since: Date.now() } }
-        return { ...now, slots, current: slot, previous: now.current }
+        return { ...withSlot(now, slot, { since: Date.now() }), current: slot, previous: now.current }
       }),
 
     correct: slot =>
       commit(now => {
         if (slot === now.current) return now
         if (slot === null) return { ...now, current: null, previous: null }
-        const held = now.slots[slot]
-        if (held === undefined)
+        if (now.slots[slot] === undefined)
           throw new FleetError('corrupt', `slot ${slot} of ${root} is running but is recorded as empty`)
-        const slots = { ...now.slots, [slot]: { ...held, since: Date.now() } }
-        return { ...now, slots, current: slot, previous: now.current }
+        return { ...withSlot(now, slot, { since: Date.now() }), current: slot, previous: now.current }
       }),
 
     mark: change =>
       commit(now => {
         if (now.current === null) return now
-        const slot = now.slots[now.current]!
-        const marks = change(slot.marks).slice(0, MAX_MARKS)
-        return { ...now, slots: { ...now.slots, [now.current]: { ...slot, marks: [...marks] } } }
+        return withSlot(now, now.current, { marks: change(now.slots[now.current]!.marks).slice(0, MAX_MARKS) })
       }),
   }
-}
-
-/** The slot to fill next: an empty one, else the oldest unused one, and the previous one only as a last resort. */
-function victim(names: readonly string[], state: SlotState): string {
-  const oldestFirst = names
-    .filter(name => name !== state.current)
-    .sort((a, b) => (state.slots[a]?.order ?? 0) - (state.slots[b]?.order ?? 0))
-  return (
-    oldestFirst.find(name => state.slots[name] === undefined) ??
-    oldestFirst.find(name => name !== state.previous) ??
-    oldestFirst[0]!
-  )
-}
-
-function without(state: SlotState, slot: string): SlotState {
-  if (state.slots[slot] === undefined) return state
-  const { [slot]: _, ...slots } = state.slots
-  return {
-    slots,
-    current: state.current === slot ? null : state.current,
-    previous: state.previous === slot ? null : state.previous,
-  }
-}
-
-async function readState(file: string, root: string, files: SparedFiles): Promise<SlotState> {
-  const empty = { slots: {}, current: null, previous: null }
-  const text = (await files.read(file))?.toString()
-  if (text === undefined) return empty
-  try {
-    const state = stateSchema.parse(JSON.parse(text))
-    if ([state.current, state.previous].every(slot => slot === null || state.slots[slot] !== undefined)) return state
-  } catch {
-    // Reported below.
-  }
-  if (await files.discard(file)) return empty
-  throw new FleetError(
-    'corrupt',
-    `${file} is damaged; check in ${root} what was running, then remove the file to start with empty slots`,
-  )
 }

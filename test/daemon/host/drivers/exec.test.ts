@@ -3,7 +3,7 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { type Driver, flipFailure } from '../../../../daemon/host/drivers/index.ts'
-import { unseal } from '../../../../daemon/host/drivers/slots/seal.ts'
+import { unseal } from '../../../../rollout/images/slot/seal.ts'
 import { eventually } from '../../../support/wait.ts'
 import { driverOf, image, type Lab, lab, never } from './support.ts'
 

@@ -6,8 +6,8 @@ import { join } from 'node:path'
 import pino from 'pino'
 import * as z from 'zod'
 import { createDriver, type Driver, layerSchema, type ProgramHost } from '../../../../daemon/host/drivers/index.ts'
-import { unseal } from '../../../../daemon/host/drivers/slots/seal.ts'
 import { type Digest, generateKeyPair, nodeIdOf, seededRandom, sha256 } from '../../../../protocol/index.ts'
+import { unseal } from '../../../../rollout/images/slot/seal.ts'
 
 export const quiet = pino({ level: process.env.TEST_LOG ?? 'silent' })
 export const never = new AbortController().signal

@@ -2,9 +2,9 @@ import { existsSync, statSync } from 'node:fs'
 import { chmod, mkdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { unseal } from '../../../../../daemon/host/drivers/slots/seal.ts'
 import { createSlots, type Slots } from '../../../../../daemon/host/drivers/slots/slots.ts'
 import type { Millis } from '../../../../../protocol/index.ts'
+import { unseal } from '../../../../../rollout/images/slot/seal.ts'
 import { image, type Lab, lab, never, textOf } from '../support.ts'
 
 const content =

@@ -2,7 +2,7 @@ import { chmod, mkdir, mkdtemp, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { seal, unseal } from '../../../../../daemon/host/drivers/slots/seal.ts'
+import { seal, unseal } from '../../../rollout/index.ts'
 
 test('a directory that has its group from the one above it is sealed like any other, or each comparison would find drift', async () => {
   const root = await mkdtemp(join(tmpdir(), 'fleetd-'))

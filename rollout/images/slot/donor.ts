@@ -1,0 +1,71 @@
+import { chmodSync, closeSync, constants, linkSync, lstatSync, openSync, renameSync, type Stats } from 'node:fs'
+import { isPrivate } from '../../../protocol/tree/index.ts'
+import { type FileEntry, hasContent, isBelowAny, parentOf } from './entries.ts'
+import type { ContentReader } from './reader.ts'
+
+/** Another slot, whose unchanged files need not be written again. */
+export interface Donor {
+  readonly directory: string
+  /** `link`: both slots have the file afterwards, and it stays sealed. `move`: the donor is about to be deleted. */
+  readonly how: 'link' | 'move'
+  /** Paths to leave alone, with everything below them. */
+  readonly except: readonly string[]
+}
+
+export const OPEN_TO_COMPARE = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK
+const STICKY = 0o1000
+
+/** Takes files from a donor. Nothing about the donor is trusted: each file is compared with the image first. */
+export class DonorFiles {
+  readonly #usable = new Map<string, boolean>()
+  readonly #uid = process.geteuid?.()
+
+  constructor(
+    private readonly donor: Donor,
+    private readonly reader: ContentReader,
+  ) {}
+
+  /** Puts the donor's file at `target` if it equals the entry. `target` must not exist. */
+  async take(entry: FileEntry, target: string): Promise<boolean> {
+    const source = `${this.donor.directory}/${entry.path}`
+    try {
+      if (isBelowAny(entry.path, this.donor.except) || !this.#isUsable(parentOf(entry.path))) return false
+      const info = lstatSync(source, { throwIfNoEntry: false })
+      if (info === undefined || !this.#fits(info, entry)) return false
+      const file = openSync(source, OPEN_TO_COMPARE)
+      if (!(await hasContent(file, this.reader, entry).finally(() => closeSync(file)))) return false
+      if (this.donor.how === 'link') linkSync(source, target)
+      else renameSync(source, target)
+      return true
+    } catch {
+      // Writing the file either works or reports the cause.
+      return false
+    }
+  }
+
+  #fits(info: Stats, { size, mode, mtimeSeconds }: FileEntry): boolean {
+    if (!info.isFile() || info.size !== size || info.uid !== this.#uid) return false
+    if (this.donor.how === 'move') return info.nlink === 1
+    // Private files are handed to the program's user, who can then write to them.
+    if (isPrivate('file', mode) || (info.mode & 0o7777) !== ((mode & 0o555) | 0o400)) return false
+    return mtimeSeconds === 0 || info.mtimeMs === mtimeSeconds * 1000
+  }
+
+  /** Whether the path is a directory in which no other user can have put a link in place of an entry. */
+  #isUsable(path: string): boolean {
+    let usable = this.#usable.get(path)
+    if (usable === undefined) {
+      usable = (path === '' || this.#isUsable(parentOf(path))) && this.#enter(`${this.donor.directory}/${path}`)
+      this.#usable.set(path, usable)
+    }
+    return usable
+  }
+
+  #enter(directory: string): boolean {
+    const info = lstatSync(directory, { throwIfNoEntry: false })
+    if (info === undefined || !info.isDirectory() || info.uid !== this.#uid) return false
+    if ((info.mode & 0o022) !== 0 && (info.mode & STICKY) === 0) return false
+    if (this.donor.how === 'move') chmodSync(directory, 0o700)
+    return true
+  }
+}

@@ -1,0 +1,11 @@
+// Images as files: unpacking one into a slot, sealing the slot, and comparing it with its image. The work is done by
+// jobs, which run in threads of their own and may not import the store.
+
+export type { ImageChange, ImageDifference } from './difference.job.ts'
+export { differenceOf } from './difference.ts'
+export type { Donor } from './donor.ts'
+export type { Difference, Drift } from './drift.job.ts'
+export { driftOf } from './drift.ts'
+export { erase, handOverPrivateFiles, isEditedSince, makeWritable, seal, unseal, unshare } from './seal.ts'
+export { bytesOnDisk } from './source.ts'
+export { unpackImage } from './unpack.ts'

@@ -1,0 +1,147 @@
+import { spawnSync } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
+import * as fs from 'node:fs'
+import { dirname } from 'node:path'
+import { SparseWriter } from './sparse.ts'
+
+/** seal.ts says what each action does. */
+export type Task = { readonly root: string } & (
+  | { readonly action: 'seal' | 'unseal' | 'erase' | 'unshare' | 'open' }
+  | { readonly action: 'hand-over'; readonly uid: number; readonly gid: number }
+  | { readonly action: 'find-edit'; readonly sinceMs: number }
+)
+
+/** Up to this many entries are synced one by one. Syncing the file system also waits for other programs' writes. */
+const MAX_SINGLE_SYNCS = 100
+const COPY_BYTES = 1024 * 1024
+
+export async function run(task: Task, _daemon: object, signal: AbortSignal): Promise<boolean | undefined> {
+  const { root } = task
+  signal.throwIfAborted()
+  if (task.action === 'find-edit') return hasEdit(root, task.sinceMs)
+  if (task.action === 'hand-over') handOver(root, task.uid, task.gid)
+  else ({ seal, unseal, erase, unshare, open })[task.action](root)
+  return undefined
+}
+
+/** Yields each entry, and lists a directory only after that. */
+function* walk(path: string): Generator<[string, fs.Stats]> {
+  const info = fs.lstatSync(path, { throwIfNoEntry: false })
+  if (info === undefined) return
+  yield [path, info]
+  if (info.isDirectory()) for (const name of fs.readdirSync(path)) yield* walk(`${path}/${name}`)
+}
+
+function seal(root: string): void {
+  let count = 0
+  for (const [path, info] of walk(root)) {
+    if (info.isSymbolicLink()) continue
+    // The owner must be able to run, scan and sync it. An inherited set-group-id bit would count as drift.
+    const mode = info.isDirectory() ? (info.mode & 0o555) | 0o500 : (info.mode & 0o7555) | 0o400
+    if ((info.mode & 0o7777) !== mode) fs.chmodSync(path, mode)
+    count += 1
+  }
+  makeDurable(root, count)
+}
+
+/** Node has no syncfs(2), so `sync -f` calls it. */
+function makeDurable(root: string, changedEntries: number): void {
+  if (changedEntries > MAX_SINGLE_SYNCS && spawnSync('sync', ['-f', root], { stdio: 'ignore' }).status === 0) return
+  for (const [path, info] of walk(root)) if (info.isFile() || info.isDirectory()) using(path, 'r', fs.fsyncSync)
+}
+
+function unseal(root: string): void {
+  for (const [path, info] of walk(root)) if (info.isDirectory()) unsealDirectory(path, info)
+}
+
+function unsealDirectory(path: string, { mode }: fs.Stats): void {
+  try {
+    fs.chmodSync(path, mode | 0o700)
+  } catch (error) {
+    // A program that runs as another user created this directory. The rest can still be removed.
+    if ((error as NodeJS.ErrnoException).code !== 'EPERM') throw error
+  }
+}
+
+function erase(path: string): void {
+  const info = fs.lstatSync(path)
+  if (!info.isDirectory()) fs.unlinkSync(path)
+  else {
+    unsealDirectory(path, info)
+    for (const entry of fs.readdirSync(path, { withFileTypes: true }))
+      (entry.isDirectory() ? erase : fs.unlinkSync)(`${path}/${entry.name}`)
+    fs.rmdirSync(path)
+  }
+}
+
+const isOurs = ({ uid }: fs.Stats): boolean => uid === process.geteuid?.()
+
+/** The copies are durable before they replace anything, so a power cut leaves every file whole. */
+function unshare(root: string): void {
+  const shared = [...sharedFiles(root)]
+  if (shared.length === 0) return
+  // Beside the slots, where the next start deletes what a crash has left.
+  const copies = `${dirname(root)}/copies-${randomUUID()}`
+  fs.mkdirSync(copies, 0o700)
+  try {
+    for (const [position, path] of shared.entries()) copy(path, `${copies}/${position}`)
+    makeDurable(copies, shared.length)
+    for (const [position, path] of shared.entries()) {
+      const { mode } = fs.lstatSync(dirname(path))
+      fs.chmodSync(dirname(path), mode | 0o200)
+      fs.renameSync(`${copies}/${position}`, path)
+      fs.chmodSync(dirname(path), mode)
+    }
+  } finally {
+    erase(copies)
+  }
+  makeDurable(root, shared.length)
+}
+
+function* sharedFiles(root: string): Generator<string> {
+  for (const [path, info] of walk(root)) if (info.isFile() && info.nlink > 1 && isOurs(info)) yield path
+}
+
+let buffer: Buffer | undefined
+
+function copy(from: string, to: string): void {
+  buffer ??= Buffer.allocUnsafeSlow(COPY_BYTES)
+  const piece = buffer
+  using(from, fs.constants.O_RDONLY | fs.constants.O_NOFOLLOW, source =>
+    using(to, 'wx', target => {
+      const writer = new SparseWriter(target)
+      for (let read = fs.readSync(source, piece); read > 0; read = fs.readSync(source, piece))
+        writer.append(piece.subarray(0, read))
+      writer.finish()
+      const { mode, atimeMs, mtimeMs } = fs.fstatSync(source)
+      fs.fchmodSync(target, mode & 0o777)
+      fs.futimesSync(target, atimeMs / 1000, mtimeMs / 1000)
+    }),
+  )
+}
+
+function open(root: string): void {
+  unshare(root)
+  for (const [path, info] of walk(root))
+    if (info.isDirectory() || info.isFile()) fs.chmodSync(path, (info.mode & 0o7777) | (info.isFile() ? 0o200 : 0o700))
+}
+
+function handOver(root: string, uid: number, gid: number): void {
+  for (const [path, info] of walk(root))
+    if ((info.mode & 0o004) === 0 && (info.uid !== uid || info.gid !== gid)) fs.lchownSync(path, uid, gid)
+}
+
+function hasEdit(root: string, sinceMs: number): boolean {
+  for (const [, info] of walk(root))
+    if (info.isFile() && isOurs(info) && (Math.floor(info.mtimeMs) > sinceMs || (info.mode & 0o222) !== 0)) return true
+  return false
+}
+
+function using(path: string, flags: fs.OpenMode, work: (file: number) => void): void {
+  const file = fs.openSync(path, flags, 0o600)
+  try {
+    work(file)
+  } finally {
+    fs.closeSync(file)
+  }
+}

@@ -1,0 +1,110 @@
+import { CHUNK, type ChunkRef, type Digest, FleetError, sha256 } from '../../../protocol/index.ts'
+import { HEADROOM } from '../chunk-store.ts'
+import { layoutFiles, spansOf } from '../oci.ts'
+import { type ChunkReader, type ImageCatalog, imageNotFound, type StoredImage } from '../store.ts'
+import type { Entry, ImageLayout } from './entries.ts'
+import type { ChunkCalls, LoadedChunk } from './reader.ts'
+
+// The store's side of a job that reads images.
+
+export type ImageSource = ChunkReader & Pick<ImageCatalog, 'image'>
+
+const MAX_WINDOW_CHUNKS = 64
+/** What the holes of a sparse file are cut into. */
+const ZERO_CHUNK = sha256(Buffer.alloc(CHUNK.max))
+
+/** About how much room an image takes once it is unpacked. */
+export const bytesOnDisk = ({ index }: StoredImage): number =>
+  index.reduce((sum, { digest, length }) => sum + (digest === ZERO_CHUNK ? 0 : length), 0)
+
+/** Describes an image to a job. Throws `not-found`, or `corrupt` for a container image with an invalid layout. */
+export async function layoutOf(store: ImageSource, digest: Digest): Promise<ImageLayout> {
+  const image = store.image(digest)
+  if (image === undefined) throw imageNotFound(digest)
+  const { kind, size } = image.manifest
+  if (kind === 'tree') return { digest, size, entries: 'tar' }
+  return { digest, size, entries: kind === 'file' ? [fileAt('image', 0, size)] : await ociEntries(store, image) }
+}
+
+const fileAt = (path: string, offset: number, size: number): Extract<Entry, { type: 'file' }> => ({
+  type: 'file',
+  path,
+  mode: 0o644,
+  mtimeSeconds: 0,
+  offset,
+  size,
+})
+
+/** An OCI image layout (image-spec, image-layout.md), which skopeo and podman read as `oci:DIRECTORY`. */
+async function ociEntries(store: ChunkReader, image: StoredImage): Promise<Entry[]> {
+  const entries: Entry[] = ['blobs', 'blobs/sha256'].map(path => ({ type: 'directory', path, mode: 0o755 }))
+  let offset = 0
+  for (const { digest, size } of spansOf(image)) {
+    entries.push({ ...fileAt(`blobs/sha256/${digest}`, offset, size), sha256: digest })
+    offset += size
+  }
+  for (const [path, inline] of await layoutFiles(store, image))
+    entries.push({ ...fileAt(path, 0, inline.byteLength), inline })
+  return entries
+}
+
+/** `pace` is awaited with the size of each read. */
+export function chunkCalls(store: ImageSource, pace?: (bytes: number) => Promise<void>): ChunkCalls {
+  /** Each image's chunk that was loaded last. Reads are close to each other, so the search starts there. */
+  const cursors = new Map<Digest, { position: number; offset: number }>()
+  return {
+    async load(digest, offset, memory) {
+      const image = store.image(digest)
+      if (image === undefined) throw imageNotFound(digest)
+      const cursor = cursors.get(digest) ?? { position: 0, offset: 0 }
+      cursors.set(digest, cursor)
+      while (cursor.offset > offset) cursor.offset -= image.index[--cursor.position]!.length
+      while (cursor.offset + image.index[cursor.position]!.length <= offset)
+        cursor.offset += image.index[cursor.position++]!.length
+      const refs = image.index.slice(cursor.position, cursor.position + MAX_WINDOW_CHUNKS)
+      const chunks = placeChunks(refs, cursor.offset, memory.byteLength)
+      const stored = chunks.filter(({ at }) => at !== null)
+      await pace?.(stored.reduce((sum, { length }) => sum + length, 0))
+      await readInto(store, image, stored, Buffer.from(memory))
+      return chunks
+    },
+    async reject(chunk) {
+      await store.get(chunk)
+      throw new FleetError('corrupt', `chunk ${chunk.slice(0, 12)} was read wrongly from this disk; try again`)
+    },
+  }
+}
+
+/** Lays out as many chunks as fit, as `readMany` does. */
+function placeChunks(refs: readonly ChunkRef[], firstOffset: number, roomBytes: number): LoadedChunk[] {
+  const chunks: LoadedChunk[] = []
+  let offset = firstOffset
+  let used = 0
+  for (const { digest, length } of refs) {
+    const at = digest === ZERO_CHUNK ? null : used + HEADROOM
+    if (at !== null) used = at + length
+    if (used > roomBytes) break
+    chunks.push({ digest, offset, length, at })
+    offset += length
+  }
+  return chunks
+}
+
+async function readInto(
+  store: ChunkReader,
+  { manifest }: StoredImage,
+  chunks: readonly LoadedChunk[],
+  memory: Buffer,
+): Promise<void> {
+  const found = await store.readMany(chunks, memory)
+  for (const [position, { digest, at }] of chunks.entries()) {
+    if (found[position] !== undefined) continue
+    const bytes = await store.read(digest)
+    if (bytes === undefined)
+      throw new FleetError(
+        'not-found',
+        `chunk ${digest.slice(0, 12)} of ${manifest.name}:${manifest.version} is not on this host; fetch the image first`,
+      )
+    memory.set(bytes, at!)
+  }
+}

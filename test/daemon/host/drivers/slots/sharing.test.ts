@@ -1,0 +1,80 @@
+import { existsSync, linkSync, readdirSync, statSync, utimesSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { createSlots, type Sharing, type Slots } from '../../../../../daemon/host/drivers/slots/slots.ts'
+import { FleetError, millis } from '../../../../../protocol/index.ts'
+import type { Donor } from '../../../../../rollout/index.ts'
+import { image, type Lab, lab, never } from '../support.ts'
+
+const SHARING = { except: [] }
+let place: Lab
+let slots: Slots
+/** How each unpacking got its files. */
+let calls: string[]
+beforeEach(async () => {
+  place = lab()
+  calls = []
+  slots = createSlots(place.directory, () => 1)
+  await slots.load()
+})
+afterEach(() => place.close())
+
+const fileOf = (slot: string): string => join(place.directory, 'slots', slot, 'file')
+const taint = () => slots.mark(() => [{ why: 'hotfix', reason: '', by: '', at: millis(0), due: millis(0) }])
+
+async function install(name: string, sharing?: Sharing, meanwhile?: (donor: Donor) => Promise<void>): Promise<void> {
+  const unpack = async (directory: string, donor?: Donor): Promise<void> => {
+    calls.push(donor?.how ?? 'write')
+    if (donor?.how === 'link') linkSync(join(donor.directory, 'file'), join(directory, 'file'))
+    else writeFileSync(join(directory, 'file'), 'same')
+    if (donor !== undefined) await meanwhile?.(donor)
+  }
+  await slots.fill(image(name), unpack, never, sharing)
+  await slots.use(image(name))
+}
+
+test('a program that could write to its slot gets files only from the slot that is discarded', async () => {
+  for (const name of ['v1', 'v2']) await install(name)
+  await install('v3', undefined, async ({ directory }) => expect(existsSync(join(directory, 'file'))).toBe(true))
+  expect(calls).toEqual(['write', 'write', 'move'])
+  expect(readdirSync(join(place.directory, 'slots'))).toEqual(['a', 'b'])
+})
+
+test('the discarded slot is deleted first if the disk has no room for both', async () => {
+  for (const name of ['v1', 'v2']) await install(name)
+  await install('v3', undefined, () => Promise.reject(new FleetError('no-space', 'full')))
+  expect(calls.slice(2)).toEqual(['move', 'write'])
+  expect(slots.current().digest).toBe(image('v3'))
+})
+
+test('a reinstall takes nothing from other slots, and no slot takes anything from a tainted one', async () => {
+  for (const name of ['v1', 'v2']) await install(name)
+  await taint()
+  await install('v2')
+  await install('v3')
+  await taint()
+  await install('v4', SHARING)
+  expect(calls.slice(2)).toEqual(['write', 'write', 'write'])
+})
+
+test('a hotfix that starts while files are being linked makes the new slot start again', async () => {
+  await install('v1', SHARING)
+  await install('v2', SHARING, taint)
+  expect(calls).toEqual(['write', 'link', 'write'])
+  expect(statSync(fileOf('b')).nlink).toBe(1)
+})
+
+test('a rollback reuses a shared slot, unless root has written to it', async () => {
+  for (const name of ['v1', 'v2', 'v1', 'v2']) await install(name, SHARING)
+  expect(calls).toEqual(['write', 'link'])
+  utimesSync(fileOf('b'), new Date(), new Date(Date.now() + 1_000))
+  await install('v1', SHARING)
+  expect(calls).toHaveLength(3)
+})
+
+test('the current slot can stop sharing', async () => {
+  for (const name of ['v1', 'v2']) await install(name, SHARING)
+  expect(statSync(fileOf('b')).nlink).toBe(2)
+  await slots.unshare()
+  expect(statSync(fileOf('b'))).toMatchObject({ nlink: 1, size: 4, mode: 0o100444 })
+})
