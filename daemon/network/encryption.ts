@@ -2,6 +2,7 @@ import { Socket } from 'node:net'
 import { noise } from '@chainsafe/libp2p-noise'
 import type { ConnectionEncrypter, MultiaddrConnection } from '@libp2p/interface'
 import type { Uint8ArrayList } from 'uint8arraylist'
+import { noiseCrypto } from './noise-crypto.ts'
 
 /** The session keys from a Noise handshake. `decrypt` may write its plaintext into `room`. */
 interface Keys {
@@ -44,7 +45,7 @@ export const rawSocketProtector = () => ({
 
 /** Noise that reads and writes the socket directly once its handshake is done. */
 export function directNoise(): (components: Parameters<ReturnType<typeof noise>>[0]) => ConnectionEncrypter {
-  const create = noise()
+  const create = noise({ crypto: noiseCrypto })
   return components => {
     const encrypter = create(components) as ConnectionEncrypter & NoiseInternals
     const wrapped = encrypter.createSecureConnection.bind(encrypter)
@@ -100,6 +101,7 @@ function createWire(socket: Socket): Wire {
   socket.on('close', () => finish(new Error('the connection was cut')))
   socket.on('drain', () => wakeWriter())
   socket.resume()
+  const uncork = (): void => socket.uncork()
 
   const wire: Wire = {
     async read() {
@@ -118,6 +120,11 @@ function createWire(socket: Socket): Wire {
     },
     write(bytes) {
       if (socket.destroyed || !socket.writable) throw broken ?? new Error('the connection is closed')
+      // The frames that one event causes share a system call and a packet, and wake the peer once.
+      if (socket.writableCorked === 0) {
+        socket.cork()
+        process.nextTick(uncork)
+      }
       if (socket.write(bytes)) return undefined
       return new Promise(resolve => {
         wakeWriter = resolve

@@ -170,7 +170,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
       up(session: Session) {
         linked.set(session.peer, session)
         running?.presence?.gossip.join(session)
-        running?.relaying?.look()
+        running?.relaying?.look(session.peer)
         events.linkUp(session.peer)
       },
       down(session: Session, cause: 'closed' | 'reset') {

@@ -65,6 +65,8 @@ export async function createNode({ key, lanOnly }: NodeOptions, onTls: (socket: 
     },
   })
   if (components === undefined) throw new FleetError('internal', 'libp2p did not initialize its transport')
+  // libp2p records the protocol of every new stream in its peer store, under a lock. Nothing reads it.
+  Object.assign(libp2p.peerStore, { merge: async () => {} })
   return { libp2p, components }
 }
 

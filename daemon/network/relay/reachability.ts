@@ -20,8 +20,8 @@ const MAX_CONCURRENT = 8
 const MIN_INTERVAL_MS = 1_000
 
 export interface Reachability {
-  /** Schedules a check, after a new link or an address change. */
-  look(): void
+  /** Schedules a check, after a new link to `peer`, or else after an address change. */
+  look(peer?: NodeId): void
   stop(): void
 }
 
@@ -45,23 +45,29 @@ export function createReachability({ peers, ask, changed }: ReachabilityInit): R
   let timer: NodeJS.Timeout | undefined
   let dueAt = Number.POSITIVE_INFINITY
   let asking = false
+  /** Each answer costs a handshake, so between routine checks a reachable node asks only its new peers. */
+  const newPeers = new Set<NodeId>()
+  let routineAt = 0
 
   const within = (ms: number): void => {
     const at = performance.now() + ms
     if (stopping.signal.aborted || asking || at >= dueAt) return
     clearTimeout(timer)
     dueAt = at
-    timer = setTimeout(() => void round(), ms)
+    timer = setTimeout(() => void round(), Math.max(0, ms))
     timer.unref()
   }
   const round = async (): Promise<void> => {
     dueAt = Number.POSITIVE_INFINITY
-    const there = new Set(peers())
+    const isRoutine = !dialled || doubts.length > 0 || performance.now() >= routineAt
+    const there = new Set(peers().filter(peer => isRoutine || newPeers.has(peer)))
+    newPeers.clear()
     const asked = [...new Set([...doubts.filter(peer => there.has(peer)), ...shuffled([...there])])].slice(
       0,
       PEERS_PER_ROUND,
     )
-    if (asked.length === 0) return
+    if (asked.length === 0) return isRoutine ? undefined : within(routineAt - performance.now())
+    if (isRoutine) routineAt = performance.now() + RECHECK_MS + randomInt(RECHECK_MS / 5)
     asking = true
     const signal = timeLimit(REQUEST_TIMEOUT_MS, stopping.signal)
     const answers = await Promise.all(asked.map(peer => ask(peer, signal).catch(() => undefined)))
@@ -74,11 +80,15 @@ export function createReachability({ peers, ask, changed }: ReachabilityInit): R
     const next = confirmed ? false : failed.length === 0 && answers.includes(true) ? true : dialled
     if (next !== dialled) changed(next)
     dialled = next
-    within(doubted ? CONFIRM_MS : RECHECK_MS + randomInt(RECHECK_MS / 5))
+    within(doubted ? CONFIRM_MS : newPeers.size > 0 ? FIRST_CHECK_MS : routineAt - performance.now())
   }
 
   return {
-    look: () => within(FIRST_CHECK_MS),
+    look(peer) {
+      if (peer === undefined) routineAt = 0
+      else newPeers.add(peer)
+      within(FIRST_CHECK_MS)
+    },
     stop() {
       stopping.abort()
       clearTimeout(timer)

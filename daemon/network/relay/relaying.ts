@@ -28,8 +28,8 @@ export interface Relaying {
   addresses(): readonly Address[]
   /** A connection through a relay that is connected already. */
   dial(node: NodeId, via: RelayedAddress, signal: AbortSignal): Promise<Connection>
-  /** Call after a link or an address has changed. */
-  look(): void
+  /** Call after a link to `peer` has come up, or else after an address has changed. */
+  look(peer?: NodeId): void
   stop(): Promise<void>
 }
 
@@ -57,8 +57,8 @@ export async function startRelaying(init: RelayingInit): Promise<Relaying> {
   return {
     addresses: reservations.addresses,
     dial: circuits.dial,
-    look() {
-      reachability.look()
+    look(peer) {
+      reachability.look(peer)
       if (!dialled) reservations.tend()
     },
     async stop() {

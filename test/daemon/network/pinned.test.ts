@@ -7,7 +7,7 @@ import { expect, test } from 'vitest'
  */
 const PINNED: Record<string, readonly [version: string, users: string]> = {
   '@chainsafe/libp2p-gossipsub': ['14.1.2', 'gossip-limits.ts, latecomers.ts'],
-  '@chainsafe/libp2p-noise': ['16.1.5', 'encryption.ts, unadmitted.ts'],
+  '@chainsafe/libp2p-noise': ['16.1.5', 'encryption.ts, noise-crypto.ts, unadmitted.ts'],
   '@chainsafe/libp2p-yamux': ['7.0.4', 'muxer.ts'],
   '@libp2p/circuit-relay-v2': ['3.2.24', 'relay/circuits.ts, relay/components.ts'],
   '@libp2p/crypto': ['5.1.8', 'ed25519-only.ts'],

@@ -35,6 +35,22 @@ describe('whether others can dial this node', () => {
     expect(asked).toEqual([])
   })
 
+  test('is asked only of a new peer between routine checks, which still take place', async () => {
+    const answers = new Map([peer(), peer()].map(id => [id, () => true] as const))
+    const { asked, reachability } = world(answers)
+    reachability.look()
+    await vi.advanceTimersByTimeAsync(2_500)
+    const added = peer()
+    answers.set(added, () => true)
+    reachability.look(added)
+    await vi.advanceTimersByTimeAsync(2_500)
+    reachability.look(peer())
+    await vi.advanceTimersByTimeAsync(2_500)
+    expect(asked.splice(0).slice(2)).toEqual([added])
+    await vi.advanceTimersByTimeAsync(6 * 60_000)
+    expect(asked).toHaveLength(3)
+  })
+
   test('is doubted once, and denied when the same peer fails again', async () => {
     const { told, asked, reachability } = world(new Map([[peer(), () => false]]))
     reachability.look()
