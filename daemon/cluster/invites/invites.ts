@@ -1,5 +1,6 @@
 import type { Logger } from 'pino'
 import {
+  type Digest,
   FleetError,
   hasCurrentSigner,
   type InviteFact,
@@ -8,6 +9,7 @@ import {
   type Millis,
   type NodeId,
   openInviteFact,
+  sha256,
   toFleetError,
 } from '../../../protocol/index.ts'
 import type { Network } from '../../network/index.ts'
@@ -23,6 +25,8 @@ import { type Item, toItem } from './wire.ts'
 
 /** Member events come in bursts, so the peers are worked out again at most this often. */
 const PEER_REVIEW_MS = 2_000
+/** Received statements that are remembered by their hash. */
+const MAX_REMEMBERED = 4_096
 
 export interface Invites {
   list(): Promise<InviteView[]>
@@ -81,9 +85,19 @@ export async function createInvites(init: InvitesInit): Promise<Invites> {
     void save()
   }
 
+  /** Every neighbour sends the same statements, and verifying one costs far more than hashing it. */
+  const recorded = new Set<Digest>()
   function receive(items: readonly Item[], from: NodeId): void {
-    const facts = items.flatMap(item => verify(item) ?? [])
-    const added = facts.filter(fact => add(fact) === 'added')
+    if (recorded.size > MAX_REMEMBERED) recorded.clear()
+    const added: InviteFact[] = []
+    for (const item of items) {
+      const hash = sha256(item[1])
+      const fact = recorded.has(hash) ? undefined : verify(item)
+      if (fact === undefined) continue
+      const result = add(fact)
+      if (result === 'added') added.push(fact)
+      if (result === 'added' || result === 'known') recorded.add(hash)
+    }
     announce(added, from)
   }
 

@@ -26,6 +26,11 @@ const MAX_MESSAGE_BYTES = 512 * 1024
 const MAX_PAGES = 2_048
 const REQUEST_TIMEOUT_MS = 15_000
 const RETRY_MS = 5_000
+/**
+ * Uses of a reusable invite are pushed at most this often. Every push crosses every link, so one for each host would
+ * make the cost of forming a fleet grow with the square of its size.
+ */
+const USE_INTERVAL_MS = 30_000
 
 const cursor = z.string().max(64)
 const itemsSchema = z.array(itemSchema).max(ITEMS_PER_MESSAGE)
@@ -45,7 +50,7 @@ export interface InviteSyncInit {
 export interface InviteSync {
   /** Fetches what the peer has and this node lacks. */
   pull(peer: NodeId): void
-  /** Sends new statements to all peers but the one that they came from. */
+  /** Sends new statements to all peers but the one that they came from. Uses of a reusable invite may wait. */
   push(facts: readonly InviteFact[], from?: NodeId): void
 }
 
@@ -101,13 +106,31 @@ export function createInviteSync(init: InviteSyncInit): InviteSync {
     if (due.outbox.length < MAX_PAGES * ITEMS_PER_MESSAGE) due.outbox.push(...facts)
   }
 
+  const unsent: { readonly fact: InviteFact; readonly from: NodeId | undefined }[] = []
+  /** Set while uses wait. */
+  let timer: NodeJS.Timeout | undefined
+  function flush(): void {
+    clearTimeout(timer)
+    timer = unsent.length === 0 ? undefined : setTimeout(flush, USE_INTERVAL_MS).unref()
+    const all = unsent.splice(0)
+    for (const peer of peers()) {
+      const facts = all.filter(({ from }) => from !== peer).map(({ fact }) => fact)
+      if (facts.length > 0) schedule(peer, 0, facts)
+    }
+  }
+
   return {
     pull: peer => schedule(peer, 1, []),
     push(facts, from) {
-      for (const peer of peers()) if (peer !== from) schedule(peer, 0, facts)
+      unsent.push(...facts.map(fact => ({ fact, from })))
+      // A revocation takes the waiting uses along, since it spares the hosts that they name.
+      if (timer === undefined || !facts.every(canWait)) flush()
     },
   }
 }
+
+/** The use of a reusable invite keeps no host out. */
+const canWait = ({ kind, invite }: InviteFact): boolean => kind === 'use' && invite.body.once !== true
 
 function serve({ registry, network, receive, now }: InviteSyncInit): void {
   network.serve(PUSH, (from, body) => {

@@ -15,6 +15,25 @@ test('a revocation and a first use reach a member two links away', async () => {
   expect([leaked, once].map(each => c.answer(newcomer(each)))).toEqual(['invite-revoked', 'invite-used'])
 })
 
+test('uses of a reusable invite are pushed in batches, and at once with a revocation', async () => {
+  vi.useFakeTimers()
+  onTestFinished(() => void vi.useRealTimers())
+  const [a, b, shared] = [await host(), await host(), token()]
+  link(a, b)
+  await vi.advanceTimersByTimeAsync(60_000)
+  const admitAndCount = async (waitMs: number) => {
+    a.answer(newcomer(shared))
+    await vi.advanceTimersByTimeAsync(waitMs)
+    return (await b.entry(shared))?.hosts.length
+  }
+  expect([await admitAndCount(1), await admitAndCount(1), await admitAndCount(30_000)]).toEqual([1, 1, 3])
+  const last = newcomer(shared)
+  a.answer(last)
+  await a.invites.submit('revocation', revocationOf(shared).bytes)
+  await vi.advanceTimersByTimeAsync(1)
+  expect([b.answer(last), b.answer(newcomer(shared))]).toEqual(['admitted', 'invite-revoked'])
+})
+
 test('each side of a partition admits one host with a one-use invite, and both list both after it heals', async () => {
   const [a, b, once] = [await host(), await host(), token({ once: true })]
   expect([a, b, a, b].map(side => side.answer(newcomer(once))).join()).toBe('admitted,admitted,invite-used,invite-used')
