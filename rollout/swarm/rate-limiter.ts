@@ -42,6 +42,8 @@ export interface BudgetTracker {
   /** The bytes left in the current window. Infinite without a budget. */
   left(budget: ByteBudget | undefined, now: Millis): number
   spend(bytes: number): void
+  /** Takes back bytes that were spent in advance and not used. */
+  refund(bytes: number): void
   spent(): Spending
 }
 
@@ -60,6 +62,9 @@ export function createBudgetTracker(before: Spending = { window: -1, bytes: 0 })
     },
     spend(more) {
       bytes += more
+    },
+    refund(unused) {
+      bytes = Math.max(0, bytes - unused)
     },
     spent: () => ({ window, bytes }),
   }

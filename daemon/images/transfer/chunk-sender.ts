@@ -76,8 +76,9 @@ export function createChunkSender(init: ChunkSenderInit): ChunkSender {
     return store.readMany(refs, memory).then(chunks => ({ first, chunks, memory }))
   }
 
+  /** Under a rate limit or a budget, of either end, bytes cost more than time does. */
   const shouldCompress = (bytes: Uint8Array): boolean =>
-    accepts.includes('br') && policy.shouldCompress && looksCompressible(bytes)
+    accepts.includes('br') && (policy.shouldCompress || !parts.isFree()) && looksCompressible(bytes)
   const fitsOneFrame = ({ first, chunks, memory }: Run): boolean =>
     (chunks.length === 1 || accepts.includes('runs')) &&
     parts.isFree() &&

@@ -75,17 +75,25 @@ function persistentTracker(
 ): BudgetTracker {
   const tracker = createBudgetTracker(before)
   let written: Spending = before ?? { window: -1, bytes: 0 }
+  const save = (): void => {
+    const budget = limits().zoneBudget
+    if (budget === undefined) return
+    const spent = tracker.spent()
+    written = { window: spent.window, bytes: Math.ceil(spent.bytes + budget.bytes * WRITE_AHEAD_SHARE) }
+    db.put(KEY, encode([written.window, written.bytes])).catch(error =>
+      log.error({ err: error }, 'failed to save --zone-budget usage'),
+    )
+  }
   return {
     ...tracker,
     spend(bytes) {
       tracker.spend(bytes)
-      const budget = limits().zoneBudget
       const spent = tracker.spent()
-      if (budget === undefined || (spent.window === written.window && spent.bytes <= written.bytes)) return
-      written = { window: spent.window, bytes: Math.ceil(spent.bytes + budget.bytes * WRITE_AHEAD_SHARE) }
-      db.put(KEY, encode([written.window, written.bytes])).catch(error =>
-        log.error({ err: error }, 'failed to save --zone-budget usage'),
-      )
+      if (spent.window !== written.window || spent.bytes > written.bytes) save()
+    },
+    refund(bytes) {
+      tracker.refund(bytes)
+      save()
     },
   }
 }

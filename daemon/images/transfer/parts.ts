@@ -187,6 +187,9 @@ export function createCreditGranter(init: {
     },
     starves: () => unused !== undefined && unused <= 0,
     close() {
+      // Credit is granted for plain chunks, so compression leaves some unused. With nothing asked, none is in flight.
+      if (!closing.signal.aborted && unused !== undefined && init.asked().bytes === 0)
+        throttle.refund(channel.peer, unused)
       closing.abort()
       lane.settled(0)
     },

@@ -37,6 +37,8 @@ export interface Throttle {
    * reason when aborted.
    */
   take(peer: NodeId, bytes: number, signal: AbortSignal): Promise<number>
+  /** Returns to the budget bytes that were taken and will never pass. */
+  refund(peer: NodeId, bytes: number): void
 }
 
 interface Waiting {
@@ -81,6 +83,9 @@ export function createThrottle(init: ThrottleInit): Throttle {
 
   return {
     limits: isLimited,
+    refund(peer, bytes) {
+      if (isLimited(peer) && isMetered(peer)) init.tracker.refund(bytes)
+    },
     take(peer, bytes, signal) {
       if (!isLimited(peer)) return Promise.resolve(bytes)
       return new Promise((resolve, reject) => {

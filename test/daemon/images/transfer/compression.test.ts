@@ -39,6 +39,14 @@ describe('a packed chunk', () => {
     )
   })
 
+  test('is made off the event loop, so that probes are answered meanwhile', async () => {
+    const order: string[] = []
+    const packed = compress(Buffer.from(randomBytes(CHUNK.max / 2).toString('hex'))).then(() => order.push('packed'))
+    await new Promise(resolve => setImmediate(resolve)).then(() => order.push('turn'))
+    await packed
+    expect(order).toEqual(['turn', 'packed'])
+  })
+
   test('has the length that it should have, or is none', async () => {
     const mebibytes = Buffer.alloc(64 * 2 ** 20)
     expect(await decompress(brotli(mebibytes, 18), CHUNK.max)).toBeUndefined()

@@ -12,7 +12,13 @@ import { decodeMessage, encodeMessage, type SwarmMessage } from '../../../../dae
 import { createWriteWindow } from '../../../../daemon/images/transfer/write-window.ts'
 import type { Channel, Network } from '../../../../daemon/network/index.ts'
 import { CHUNK, type ChunkRef, millis, seededRandom, sha256 } from '../../../../protocol/index.ts'
-import { createSuperSeeder, type ImageStore, type StoredImage, verifyChunk } from '../../../../rollout/index.ts'
+import {
+  createBudgetTracker,
+  createSuperSeeder,
+  type ImageStore,
+  type StoredImage,
+  verifyChunk,
+} from '../../../../rollout/index.ts'
 import { nodeNumber } from '../../../membership/support.ts'
 import { memoryChannel } from '../../../support/memory-channel.ts'
 import { quiet } from '../../network/support.ts'
@@ -100,6 +106,31 @@ test.each([
   expect(types.has('part')).toBe(true)
   expect(types.has('chunk')).toBe(false)
   for (const message of said) if (message.type === 'part') expect(message.bytes.byteLength).toBeLessThan(10_000)
+})
+
+/** 3 MB of text. A fast link without limits gets only the first mebibyte of it compressed. */
+const text = Array.from({ length: 48 }, (_, at) => Buffer.alloc(64_000, `line of chunk ${at}\n`))
+const BUDGET = { bytes: 100_000_000, window: 86_400_000 }
+
+test.each([
+  ["the sender's budget", { budget: BUDGET }, {}],
+  ["the receiver's budget", {}, { budget: BUDGET }],
+  ["the sender's rate limit", { total: 1e9 }, {}],
+  ["the receiver's rate limit for a zone", {}, { zones: { far: 1e9 } }],
+] as const)('chunks that count against %s are all compressed, however fast the link', async (_, up, down) => {
+  const { said, held } = await transfer(limitOf(up), limitOf(down), unpaced, text)
+  expect(held.size).toBe(text.length)
+  const sent = said.reduce((sum, message) => sum + encodeMessage(message).byteLength, 0)
+  expect(sent).toBeLessThan(text[0]!.byteLength)
+})
+
+test("the receiver's budget is charged for the compressed bytes, not for the credit that it granted", async () => {
+  const tracker = createBudgetTracker()
+  const down = throttled(() => ({ zones: {}, budget: BUDGET }), tracker)
+  const { said } = await transfer(unthrottled, down, unpaced, text.slice(0, 8))
+  const came = said.reduce((sum, message) => sum + (message.type === 'part' ? message.bytes.byteLength : 0), 0)
+  expect(tracker.spent().bytes).toBeGreaterThanOrEqual(came)
+  expect(tracker.spent().bytes).toBeLessThan(text[0]!.byteLength)
 })
 
 test('a limit on the way in gives credit, and no byte comes without it', async () => {

@@ -5,12 +5,12 @@ import { checksumOf, writeHead } from '../../../../rollout/images/packs/format.t
 import { createBudgetTracker, HEADROOM, type ImageStore, type VerifiedChunk } from '../../../../rollout/index.ts'
 
 /** A throttle with these limits; every peer is of zone `far`, this node of zone `near`. */
-export const throttled = (limits: () => ThrottleLimits) =>
+export const throttled = (limits: () => ThrottleLimits, tracker = createBudgetTracker()) =>
   createThrottle({
     zone: () => 'near',
     zoneOf: () => 'far',
     limits,
-    tracker: createBudgetTracker(),
+    tracker,
     now: () => millis(Date.now()),
   })
 
