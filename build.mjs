@@ -23,6 +23,9 @@ const APART = {
   'daemon/api/http/certificate.ts': 'fleetd-certificate.js',
 }
 
+/** Large libraries that load on first use. Inside the bundle, their source would stay in every daemon's memory. */
+const LAZY_LIBRARIES = ['fastify', 'prom-client', 'pino-pretty']
+
 if (import.meta.filename === process.argv[1]) {
   if (process.argv.includes('--install') && !isInstalled('.')) {
     // The build tools are dev dependencies, which npm omits when NODE_ENV is production.
@@ -71,6 +74,7 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
     plugins: [
       onlyEnglish(),
       jobs.plugin,
+      lazyLibraries(),
       {
         name: 'instead',
         setup({ onResolve }) {
@@ -93,7 +97,30 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
       format: 'esm',
       banner: { js: FROM_COMMONJS },
     })
+  await build({
+    ...common(version),
+    entryPoints: Object.fromEntries(LAZY_LIBRARIES.map(name => [`fleetd-${name}`, name])),
+    outdir: dirname(outfile),
+    outExtension: { '.js': '.cjs' },
+    format: 'cjs',
+  })
   await Promise.all([...jobs.found].map(([name, source]) => bundleJob(source, join(dirname(outfile), name), version)))
+}
+
+/**
+ * Replaces each of LAZY_LIBRARIES with a module that requires its file. An external import would load it at the start.
+ * @returns {import('esbuild').Plugin}
+ */
+function lazyLibraries() {
+  const namespace = 'lazy-library'
+  return {
+    name: namespace,
+    setup({ onResolve, onLoad }) {
+      onResolve({ filter: new RegExp(`^(${LAZY_LIBRARIES.join('|')})$`) }, ({ path }) => ({ path, namespace }))
+      onResolve({ filter: /./, namespace }, ({ path }) => ({ path, external: true }))
+      onLoad({ filter: /./, namespace }, ({ path }) => ({ contents: `module.exports=require('./fleetd-${path}.cjs')` }))
+    },
+  }
 }
 
 /**
@@ -202,6 +229,9 @@ async function bundleControl(outdir) {
     splitting: true,
     chunkNames: 'fleetctl-[hash]',
     minifyIdentifiers: true,
+    // esbuild makes a file for each set of modules that share their importers. With this import everywhere, all that
+    // every command needs is one file instead of a dozen, each of which takes a millisecond to load.
+    inject: ['cli/run.ts'],
     // commander imports it for external subcommands. fleetctl has none, and loading it costs 5 ms.
     alias: { 'node:child_process': './cli/no-child-process.ts' },
     banner: { js: `#!/usr/bin/env node\n${FROM_COMMONJS}` },

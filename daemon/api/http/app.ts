@@ -32,8 +32,8 @@ const MAX_BODY_BYTES = 16 * 1024
 export interface AppInit {
   readonly handlers: ApiHandlers
   readonly log: Logger
-  /** Served at `/metrics`. */
-  readonly metrics?: Registry
+  /** Loads what is served at `/metrics`. */
+  readonly metrics?: () => Promise<Registry>
   /** If set, a TLS client may authenticate with a deployer key instead of the token. */
   readonly deployers?: Deployers
 }
@@ -99,7 +99,8 @@ export async function createApp({ handlers: all, log, metrics, deployers }: AppI
     openapi((await all['GET /v1/version']({}, goneSignal(reply))).version),
   )
   if (metrics !== undefined) {
-    app.get('/metrics', async (_request, reply) => reply.type(metrics.contentType).send(await metrics.metrics()))
+    const registry = await metrics()
+    app.get('/metrics', async (_request, reply) => reply.type(registry.contentType).send(await registry.metrics()))
   }
   await app.ready()
   return {

@@ -4,7 +4,6 @@ import type { ServerDeps } from '../../api/deps.ts'
 import { serveDns } from '../../api/dns/serve.ts'
 import { serveFleetLock } from '../../api/fleetlock/serve.ts'
 import { apiAddresses, configuredAccess, createApi } from '../../api/http/index.ts'
-import { createMetrics } from '../../api/metrics.ts'
 import { serveRegistry } from '../../api/oci/serve.ts'
 import { createApiHandlers, createDeployers } from '../../api/routes/index.ts'
 import { serveSerf } from '../../api/serf/serve.ts'
@@ -40,7 +39,7 @@ export async function startServers(deps: ServerDeps, { eventHandlers, random, lo
   const api = createApi({
     handlers: service,
     log,
-    metrics: createMetrics(deps, gc),
+    metrics: async () => (await import('../../api/metrics.ts')).createMetrics(deps, gc),
     access,
     deployers: createDeployers(deps),
   })

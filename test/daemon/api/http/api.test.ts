@@ -22,7 +22,7 @@ const log = pino({ level: 'silent' })
 beforeEach(async () => {
   dir = await mkdtemp(join(tmpdir(), 'fleetd-api-'))
   fake = fakeService()
-  api = createApi({ handlers: fake.handlers, log, metrics: new Registry() })
+  api = createApi({ handlers: fake.handlers, log, metrics: async () => new Registry() })
 })
 afterEach(async () => {
   await api.close()

@@ -265,7 +265,7 @@ const service = new Proxy({} as ApiHandlers, {
 })
 beforeAll(async () => {
   dir = await mkdtemp(join(tmpdir(), 'fleetd-api-'))
-  api = createApi({ handlers: service, log: pino({ level: 'silent' }), metrics: new Registry() })
+  api = createApi({ handlers: service, log: pino({ level: 'silent' }), metrics: async () => new Registry() })
   address = await api.listen(`unix:${join(dir, 'api.sock')}`)
 })
 afterAll(async () => {
@@ -366,7 +366,11 @@ describe('every route', () => {
 
   test('no route is served that is not in the table, described and tested', async () => {
     const { createApp } = await import('../../../../daemon/api/http/app.ts')
-    const app = await createApp({ handlers: service, log: pino({ level: 'silent' }), metrics: new Registry() })
+    const app = await createApp({
+      handlers: service,
+      log: pino({ level: 'silent' }),
+      metrics: async () => new Registry(),
+    })
     expect(app.routes.toSorted()).toEqual([...Object.keys(CASES), ...Object.keys(UNFAKED_ROUTES), ...OTHERS].toSorted())
     const description = (await ask(address, '/v1/openapi.json')).json() as unknown as { paths: Record<string, object> }
     const described = Object.entries(description.paths).flatMap(([path, methods]) =>
