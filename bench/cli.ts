@@ -1,34 +1,37 @@
-// How long `fleetctl members` takes beside `node -e 0`, in one run: the price of asking a daemon over and above starting Node.
+// How long `fleetctl members` takes beside `node -e 0` and beside the released build, each with daemons of its own.
 import { execFileSync } from 'node:child_process'
-import { FLEETCTL, sandbox } from '../test/support/daemons.ts'
+import { sandbox } from '../test/support/daemons.ts'
+import { CURRENT, noWorseThan, RELEASED } from './builds.ts'
 import { median, report } from './report.ts'
 
-const ROUNDS = 10
+const WARM_UP_ROUNDS = 2
+const ROUNDS = 40
 const TARGET = 1.6
 
-const box = await sandbox()
+const boxes = [await sandbox(), await sandbox()]
 try {
-  const [daemon] = await box.fleet(3)
-  const once = (args: readonly string[]): number => {
-    const began = performance.now()
-    execFileSync(process.execPath, args)
-    return performance.now() - began
+  const commands = [['-e', '0']]
+  for (const [index, { fleetd, fleetctl }] of [RELEASED, CURRENT].entries()) {
+    const [daemon] = await boxes[index]!.fleet(3, () => ({ program: fleetd }))
+    commands.push([fleetctl, '--api', `unix:${daemon!.socket}`, 'members'])
   }
-  const bare: number[] = []
-  const members: number[] = []
-  // Taken in turns, so that whatever else the machine does falls on both alike.
-  for (let round = 0; round < ROUNDS + 2; round++) {
-    const samples = [once(['-e', '0']), once([FLEETCTL, '--api', `unix:${daemon!.socket}`, 'members'])] as const
-    if (round < 2) continue
-    bare.push(samples[0])
-    members.push(samples[1])
-  }
-  const ratio = median(members) / median(bare)
+  // Taken in turns, so that whatever else the machine does falls on all alike.
+  const rounds = Array.from({ length: WARM_UP_ROUNDS + ROUNDS }, () => commands.map(timeMs)).slice(WARM_UP_ROUNDS)
+  const medianOf = (index: number): number => median(rounds.map(round => round[index]!))
+  const [bare, released, current] = [medianOf(0), medianOf(1), medianOf(2)]
+  const ratio = current / bare
   report('cli', [
-    { what: 'node -e 0', value: median(bare), unit: 'ms' },
-    { what: 'fleetctl members', value: median(members), unit: 'ms' },
-    { what: 'ratio', value: ratio, unit: 'x', target: `at most ${TARGET}`, held: ratio <= TARGET },
+    { what: 'node -e 0', value: bare, unit: 'ms' },
+    { what: `fleetctl members of ${RELEASED.name}`, value: released, unit: 'ms' },
+    { what: 'fleetctl members', value: current, unit: 'ms', ...noWorseThan(released, current) },
+    { what: 'fleetctl / node', value: ratio, unit: 'x', target: `at most ${TARGET}`, held: ratio <= TARGET },
   ])
 } finally {
-  await box.close()
+  for (const box of boxes) await box.close()
+}
+
+function timeMs(args: readonly string[]): number {
+  const began = performance.now()
+  execFileSync(process.execPath, args)
+  return performance.now() - began
 }

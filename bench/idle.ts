@@ -1,67 +1,60 @@
-// What a daemon costs while nothing happens: resident memory and processor time in a fleet.
-import { readFileSync } from 'node:fs'
+// What a daemon costs while nothing happens: resident memory and processor time in a fleet. A fleet of the released
+// build runs at the same time.
+import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import { sandbox } from '../test/support/daemons.ts'
+import { type Sandbox, sandbox } from '../test/support/daemons.ts'
 import { eventually } from '../test/support/wait.ts'
-import { report } from './report.ts'
+import { type Build, CURRENT, noWorseThan, RELEASED } from './builds.ts'
+import { type Figure, report } from './report.ts'
+import { cpuSeconds, mean, residentMb } from './usage.ts'
 
-const { values } = parseArgs({ options: { count: { type: 'string', default: '20' } } })
+const { values } = parseArgs({ options: { count: { type: 'string', default: '10' } } })
 const COUNT = Number(values.count)
-/** A young fleet is not idle: connections made on the way in that the overlay does not want are closed after 30 s. */
-const SETTLE_MS = 75_000
+/** A young fleet is not idle: unwanted connections close after 30 s, and the first collection comes after 60 s. */
+const SETTLE_MS = 70_000
 const WINDOW_MS = 60_000
-const TICKS_PER_SECOND = 100 // USER_HZ, which is 100 on every Linux that Node runs on
-const TARGET = { rssMb: 90, cpuPercent: 1 }
 
-const box = await sandbox()
+const boxes = [await sandbox(), await sandbox()] as const
 try {
-  const daemons = await box.fleet(COUNT, () => ({ flags: ['--profile', 'lan', '--log-level', 'info'] }))
+  const fleets = await Promise.all([startFleet(RELEASED, boxes[0]), startFleet(CURRENT, boxes[1])])
+  await sleep(SETTLE_MS)
+  const [released, current] = await Promise.all([measure(fleets[0]), measure(fleets[1])])
+  const figures = (what: string, key: keyof typeof current, unit: string): Figure[] => [
+    { what: `${COUNT} daemons: ${RELEASED.name}, ${what}`, value: released[key], unit },
+    {
+      what: `${COUNT} daemons: ${CURRENT.name}, ${what}`,
+      value: current[key],
+      unit,
+      ...noWorseThan(released[key], current[key]),
+    },
+  ]
+  report('idle', [
+    ...figures('resident memory, mean', 'memoryMb', 'MB'),
+    ...figures('CPU, mean', 'cpuPercent', '% of a core'),
+  ])
+} finally {
+  for (const box of boxes) await box.close()
+}
+
+/** Returns the daemons' process ids. */
+async function startFleet({ fleetd }: Build, box: Sandbox): Promise<number[]> {
+  const daemons = await box.fleet(COUNT, () => ({
+    program: fleetd,
+    flags: ['--profile', 'lan', '--log-level', 'info'],
+  }))
   await eventually(`all ${COUNT} alive`, async () => {
     const { members } = await daemons[0]!.json<{ members: { status: string }[] }>('members')
     return members.filter(member => member.status === 'alive').length === COUNT
   })
-  await pause(SETTLE_MS)
-  const before = daemons.map(daemon => ticks(daemon.process.pid!))
-  const began = performance.now()
-  await pause(WINDOW_MS)
-  const elapsed = (performance.now() - began) / 1000
-  const cpu = daemons.map(
-    (daemon, index) => ((ticks(daemon.process.pid!) - before[index]!) / TICKS_PER_SECOND / elapsed) * 100,
-  )
-  const rss = daemons.map(daemon => residentBytes(daemon.process.pid!) / 1e6)
-  const mean = (values: readonly number[]): number => values.reduce((sum, value) => sum + value, 0) / values.length
-  report('idle', [
-    { what: `${COUNT} daemons: resident memory, mean`, value: mean(rss), unit: 'MB' },
-    {
-      what: `${COUNT} daemons: resident, largest`,
-      value: Math.max(...rss),
-      unit: 'MB',
-      target: `under ${TARGET.rssMb}`,
-      held: Math.max(...rss) < TARGET.rssMb,
-    },
-    { what: `${COUNT} daemons: processor, mean`, value: mean(cpu), unit: '% of a core' },
-    {
-      what: `${COUNT} daemons: processor, largest`,
-      value: Math.max(...cpu),
-      unit: '% of a core',
-      target: `under ${TARGET.cpuPercent}`,
-      held: Math.max(...cpu) < TARGET.cpuPercent,
-    },
-  ])
-} finally {
-  await box.close()
+  return daemons.map(daemon => daemon.process.pid!)
 }
 
-/** User and system time so far: fields 14 and 15 of /proc/PID/stat, see proc(5). */
-function ticks(pid: number): number {
-  const fields = readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1]!.split(' ')
-  return Number(fields[11]) + Number(fields[12])
-}
-
-function residentBytes(pid: number): number {
-  return Number(/VmRSS:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))![1]) * 1024
-}
-
-function pause(ms: number): Promise<void> {
-  return new Promise(resolve => setTimeout(resolve, ms))
+async function measure(pids: readonly number[]): Promise<{ memoryMb: number; cpuPercent: number }> {
+  const [before, began] = [cpuSeconds(...pids), performance.now()]
+  await sleep(WINDOW_MS)
+  const seconds = (performance.now() - began) / 1_000
+  return {
+    memoryMb: mean(pids.map(pid => residentMb(pid))),
+    cpuPercent: (100 * (cpuSeconds(...pids) - before)) / pids.length / seconds,
+  }
 }

@@ -1,18 +1,20 @@
 // One sender and one receiver on loopback: an image fetched by a daemon from another, verified and stored, beside raw TCP with AES-GCM (the limit)
-// and node:https, each between two processes as well.
+// and node:https and the released build, each between two processes as well.
 import { spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { createWriteStream, readFileSync } from 'node:fs'
+import { createWriteStream } from 'node:fs'
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { pipeline } from 'node:stream/promises'
 import { parseArgs } from 'node:util'
-import { build } from 'esbuild'
+import { build as bundle } from 'esbuild'
 import { type Daemon, sandbox } from '../test/support/daemons.ts'
+import { type Build, buildImage, CURRENT, RELEASED } from './builds.ts'
 import { fetcherOf } from './fetching.ts'
 import { type Figure, median, report } from './report.ts'
+import { cpuSeconds } from './usage.ts'
 
 const { values } = parseArgs({
   options: { mib: { type: 'string', default: '1024' }, rounds: { type: 'string', default: '5' } },
@@ -38,15 +40,16 @@ try {
     createWriteStream(file, { flush: true }),
   )
   // By turns, and each beside the limit of its own minute: the speed of a shared machine changes by a half within some.
-  const rounds: { https: Transfer; limit: Transfer; ours: Transfer; share: number }[] = []
+  const rounds: { https: Transfer; limit: Transfer; ours: Transfer; released: Transfer; share: number }[] = []
   while (rounds.length < Number(values.rounds)) {
-    const [https, limit, ours] = [await beside('https'), await beside('gcm'), await fetched(file)]
+    const [https, limit] = [await beside('https'), await beside('gcm')]
+    const [ours, released] = [await fetched(CURRENT, file), await fetched(RELEASED, file)]
     const share = ours.megabytesPerSecond / limit.megabytesPerSecond
-    rounds.push({ https, limit, ours, share })
+    rounds.push({ https, limit, ours, released, share })
     const [of, to] = [ours, limit].map(({ megabytesPerSecond }) => megabytesPerSecond.toFixed(0))
     process.stdout.write(`round ${rounds.length}: ${of} of ${to} MB/s, ${share.toFixed(2)}\n`)
   }
-  const figuresOf = (what: string, whose: 'https' | 'limit' | 'ours'): Figure[] => [
+  const figuresOf = (what: string, whose: 'https' | 'limit' | 'ours' | 'released'): Figure[] => [
     { what, value: median(rounds.map(round => round[whose].megabytesPerSecond)), unit: 'MB/s' },
     {
       what: `${what}: CPU time, both ends`,
@@ -55,12 +58,15 @@ try {
     },
   ]
   const share = median(rounds.map(round => round.share))
+  const gain = median(rounds.map(({ ours, released }) => ours.megabytesPerSecond / released.megabytesPerSecond))
   report('stream', [
     ...figuresOf('raw TCP with AES-GCM', 'limit'),
     ...figuresOf('node:https', 'https'),
     { what: 'the disk alone, through the cache', value: await written(), unit: 'MB/s' },
+    ...figuresOf(RELEASED.name, 'released'),
     ...figuresOf('fleetd, verified and stored', 'ours'),
     { what: 'fleetd / raw TCP', value: share, unit: 'x', target: `at least ${TARGET}`, held: share >= TARGET },
+    { what: `fleetd / ${RELEASED.name}`, value: gain, unit: 'x', target: 'at least 1', held: gain >= 1 },
   ])
 } finally {
   await box.close()
@@ -69,7 +75,7 @@ try {
 /** Two processes of bench/stream/limit.ts. */
 async function beside(kind: 'gcm' | 'https'): Promise<Transfer> {
   const program = join(box.dir, 'limit.mjs')
-  await build({
+  await bundle({
     entryPoints: [join(import.meta.dirname, 'stream/limit.ts')],
     outfile: program,
     platform: 'node',
@@ -95,19 +101,20 @@ async function beside(kind: 'gcm' | 'https'): Promise<Transfer> {
 }
 
 /** Between two daemons that have just started. */
-async function fetched(file: string): Promise<Transfer> {
+async function fetched(build: Build, file: string): Promise<Transfer> {
   const pair = await sandbox()
   try {
-    const [sender, receiver] = (await pair.fleet(2, () => ({ flags: ['--log-level', 'info'] }))) as [Daemon, Daemon]
+    const options = { program: build.fleetd, flags: ['--log-level', 'info'] }
+    const [sender, receiver] = (await pair.fleet(2, () => options)) as [Daemon, Daemon]
     const fetch = await fetcherOf(receiver)
-    const image = ['--name', 'disk', '--version', '1', '--kind', 'file']
-    const { digest } = await sender.json<{ digest: string }>('--timeout', '300s', 'image', 'build', file, ...image)
-    const before = cpuOf(sender) + cpuOf(receiver)
+    const digest = await buildImage(build, pair, sender, file)
+    const used = (): number => cpuSeconds(sender.process.pid!, receiver.process.pid!)
+    const before = used()
     const start = performance.now()
     await fetch(digest)
     return {
       megabytesPerSecond: SIZE / 1e3 / (performance.now() - start),
-      cpuSeconds: perGiB(cpuOf(sender) + cpuOf(receiver) - before),
+      cpuSeconds: perGiB(used() - before),
     }
   } finally {
     await pair.close()
@@ -130,11 +137,4 @@ async function written(): Promise<number> {
 
 function perGiB(seconds: number): number {
   return (seconds * 2 ** 30) / SIZE
-}
-
-/** User and system time of a daemon so far, in seconds. Linux counts in hundredths (proc(5), stat). */
-function cpuOf(daemon: Daemon): number {
-  const [, fields] = readFileSync(`/proc/${daemon.process.pid}/stat`, 'utf8').split(') ')
-  const [user, system] = fields!.split(' ').slice(11, 13)
-  return (Number(user) + Number(system)) / 100
 }

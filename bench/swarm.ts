@@ -1,20 +1,37 @@
-// One image from one seed to many receivers behind slow links: fleetd's swarm, BitTorrent and plain HTTP beside the physical limit.
+// One image from one seed to many receivers behind slow links: fleetd's swarm and BitTorrent beside the physical limit.
+// `npm run bench:swarm [-- --receivers 16 --mbit 8 --mib 64 --only links,fleetd,36cb64e,aria2,http]`.
 import { randomBytes } from 'node:crypto'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { cpus, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { cannot } from '../test/support/netns.ts'
-import { type Figure, report } from './report.ts'
-import { aria2, type Contender, fleetd, http, links } from './swarm/contenders.ts'
+import { CURRENT, RELEASED } from './builds.ts'
+import { type Figure, median, report } from './report.ts'
+import { aria2, type Contender, daemonsOf, http, links } from './swarm/contenders.ts'
 import { createHosts, offload, sentBytes } from './swarm/hosts.ts'
+import { cpuSeconds, stopwatch } from './usage.ts'
+
+interface Setting {
+  readonly receivers: number
+  readonly mbit: number
+  readonly contenders: readonly string[]
+  /** fleetd's aim: a median no higher than this contender's, nor than `times` T*. */
+  readonly aim: { readonly rival: string; readonly times?: number }
+}
+
+const SETTINGS: readonly Setting[] = [
+  { receivers: 8, mbit: 32, contenders: ['links', 'fleetd', RELEASED.name, 'aria2'], aim: { rival: RELEASED.name } },
+  { receivers: 16, mbit: 8, contenders: ['links', 'fleetd', 'aria2'], aim: { rival: 'aria2', times: 1.15 } },
+]
+const CONTENDERS = [links, daemonsOf(CURRENT), daemonsOf(RELEASED), aria2, http]
 
 const { values } = parseArgs({
   options: {
-    receivers: { type: 'string', default: '8,16' },
+    receivers: { type: 'string' },
+    mbit: { type: 'string' },
     mib: { type: 'string', default: '64' },
-    mbit: { type: 'string', default: '32' },
-    only: { type: 'string', default: 'links,fleetd,aria2,http' },
+    only: { type: 'string' },
     offload: { type: 'boolean', default: false },
   },
 })
@@ -23,70 +40,80 @@ if (cannot !== undefined) {
   process.exit(1)
 }
 const size = Number(values.mib) * 2 ** 20
-const mbit = Number(values.mbit)
 /** Chunks of 64 KiB on average: the pieces that the limit counts with. */
 const PIECES = size / (64 * 1024)
-const TARGET = { median: 1.15, slowest: 1.3, upload: 1.3 }
 
 const dir = mkdtempSync(join(tmpdir(), 'fleetd-bench-'))
 const file = join(dir, 'bench.img')
-writeFileSync(file, randomBytes(size))
-const figures: Figure[] = []
+writeFileSync(file, randomBytes(size), { flush: true })
 try {
-  for (const receivers of values.receivers.split(',').map(Number)) {
-    // Mundinger, Weber, Weiss: Optimal scheduling of peer-to-peer file dissemination, J. Scheduling 2008.
-    const limit = (size / ((mbit * 1e6) / 8)) * (1 + Math.floor(Math.log2(receivers)) / PIECES)
-    const to = `${values.mib} MiB to ${receivers} at ${mbit}mbit`
-    figures.push({ what: `${to}: the limit T*`, value: limit, unit: 's' })
-    for (const contender of [links, fleetd, aria2, http]) {
-      if (!values.only.split(',').includes(contender.name)) continue
-      process.stdout.write(`${to}: ${contender.name} ...\n`)
-      const { median, slowest, upload, busy } = await measure(contender, receivers)
-      const what = `${to}: ${contender.name}`
-      const ours = contender === fleetd
-      const figure = (name: string, value: number, times: string, unit: string, target: number): void => {
-        const goal = { target: `at most ${target} ${times}`, held: value <= target }
-        figures.push({ what: `${what}, ${name}`, value, unit: `${times}${unit}`, ...(ours ? goal : {}) })
-      }
-      figure('median receiver', median / limit, 'T*', ` (${median.toFixed(1)} s)`, TARGET.median)
-      figure('slowest receiver', slowest / limit, 'T*', ` (${slowest.toFixed(1)} s)`, TARGET.slowest)
-      figure('sent by the seed', upload / size, 'F', '', TARGET.upload)
-      // Near 100 it is this machine that was measured, which plays all hosts and their links.
-      figures.push({ what: `${what}, CPU use`, value: 100 * busy, unit: `% of ${cpus().length}` })
-    }
-  }
+  for (const setting of chosenSettings())
+    report(`swarm-${setting.receivers}${values.offload ? '-offload' : ''}`, await compare(setting))
 } finally {
   rmSync(dir, { recursive: true, force: true })
 }
-report(values.offload ? 'swarm-offload' : 'swarm', figures)
 
-/** Of an average processor, so far. Milliseconds. */
-function idleTime(): number {
-  return cpus().reduce((sum, { times }) => sum + times.idle, 0) / cpus().length
+function chosenSettings(): Setting[] {
+  const receivers = values.receivers?.split(',').map(Number) ?? SETTINGS.map(setting => setting.receivers)
+  return receivers.map(count => {
+    const like = SETTINGS.find(setting => setting.receivers === count) ?? SETTINGS[0]!
+    const contenders = values.only?.split(',') ?? like.contenders
+    return { ...like, receivers: count, mbit: Number(values.mbit ?? like.mbit), contenders }
+  })
 }
 
-async function measure(contender: Contender, receivers: number) {
+async function compare(setting: Setting): Promise<Figure[]> {
+  const { receivers, mbit, aim } = setting
+  // Mundinger, Weber, Weiss: Optimal scheduling of peer-to-peer file dissemination, J. Scheduling 2008.
+  const limit = (size / ((mbit * 1e6) / 8)) * (1 + Math.floor(Math.log2(receivers)) / PIECES)
+  const to = `${values.mib} MiB to ${receivers} at ${mbit} Mbit/s`
+  const results = new Map<string, Awaited<ReturnType<typeof measure>>>()
+  for (const contender of CONTENDERS.filter(({ name }) => setting.contenders.includes(name))) {
+    const result = await measure(contender, setting)
+    process.stdout.write(`${to}: ${contender.name} took ${result.median.toFixed(1)} s\n`)
+    results.set(contender.name, result)
+  }
+  const most = Math.min((results.get(aim.rival)?.median ?? Infinity) / limit, aim.times ?? Infinity)
+  const timed = (seconds: number) => ({ value: seconds / limit, unit: `T* (${seconds.toFixed(1)} s)` })
+  const figures = [...results].flatMap(([name, { median, slowest, sent, cpu, busyPercent }]): Figure[] => {
+    const isJudged = name === CURRENT.name && most < Infinity
+    const goal = isJudged ? { target: `at most ${most.toFixed(2)} T*`, held: median / limit <= most } : {}
+    return [
+      { what: `${to}: ${name}, median receiver`, ...timed(median), ...goal },
+      { what: `${to}: ${name}, slowest receiver`, ...timed(slowest) },
+      { what: `${to}: ${name}, sent by the seed`, value: sent / size, unit: 'F' },
+      ...(cpu > 0
+        ? [{ what: `${to}: ${name}, CPU time`, value: (cpu * 2 ** 30) / (size * receivers), unit: 's a GiB' }]
+        : []),
+      // Near 100 it is this machine that was measured, which plays all hosts and their links.
+      { what: `${to}: ${name}, CPU use`, value: busyPercent, unit: `% of ${cpus().length}` },
+    ]
+  })
+  return [{ what: `${to}: the limit T*`, value: limit, unit: 's' }, ...figures]
+}
+
+async function measure(contender: Contender, { receivers, mbit }: Setting) {
   const hosts = createHosts(receivers, mbit)
   try {
     if (values.offload) for (const node of [hosts.seed, ...hosts.receivers]) offload(node)
     // A folder for each run: a receiver that found the file of the run before would be a seed.
     const started = await contender.start(hosts, file, mkdtempSync(join(dir, 'run-')))
     try {
-      const before = sentBytes(hosts.seed)
-      const idleBefore = idleTime()
-      const began = performance.now()
+      const used = (): number => cpuSeconds(...(started.pids?.() ?? []))
+      const before = { sent: sentBytes(hosts.seed), cpu: used() }
+      const elapsed = stopwatch()
       const seconds = await Promise.all(
         hosts.receivers.map(async (receiver, index) => {
           await started.fetch(receiver, index)
-          return (performance.now() - began) / 1000
+          return elapsed().seconds
         }),
       )
-      seconds.sort((a, b) => a - b)
       return {
-        median: seconds[Math.floor((seconds.length - 1) / 2)]!,
-        slowest: seconds.at(-1)!,
-        upload: sentBytes(hosts.seed) - before,
-        busy: 1 - (idleTime() - idleBefore) / (performance.now() - began),
+        median: median(seconds),
+        slowest: Math.max(...seconds),
+        cpu: used() - before.cpu,
+        busyPercent: elapsed().busyPercent,
+        sent: sentBytes(hosts.seed) - before.sent,
       }
     } finally {
       await started.close()

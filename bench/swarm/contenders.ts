@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { sandbox } from '../../test/support/daemons.ts'
 import { eventually } from '../../test/support/wait.ts'
+import { type Build, buildImage } from '../builds.ts'
 import { type Fetcher, fetcherOf } from '../fetching.ts'
 import type { Hosts, Node } from './hosts.ts'
 import { torrent } from './torrent.ts'
@@ -17,6 +18,8 @@ export interface Contender {
 
 export interface Started {
   fetch(receiver: Node, index: number): Promise<unknown>
+  /** The processes that move the file, whose processor time is reported. */
+  pids?(): number[]
   close(): Promise<void>
 }
 
@@ -24,29 +27,33 @@ const run = promisify(execFile)
 const LONG = { timeout: 900_000 }
 
 /** One daemon on each host; a receiver asks its own daemon for the image. */
-export const fleetd: Contender = {
-  name: 'fleetd',
+export const daemonsOf = (build: Build): Contender => ({
+  name: build.name,
   async start({ seed, receivers }, file) {
     const box = await sandbox()
     try {
       const nodes = [seed, ...receivers]
       const daemons = await box.fleet(nodes.length, index => ({
+        program: build.fleetd,
         within: nodes[index]!.host.within,
         listen: [`${nodes[index]!.address}:7946`],
         port: 7946,
         flags: ['--profile', 'lan', '--log-level', 'info'],
       }))
-      const image = ['image', 'build', file, '--name', 'bench', '--version', '1', '--kind', 'file']
-      const { digest } = await daemons[0]!.json<{ digest: string }>('--timeout', '120s', ...image)
+      const digest = await buildImage(build, box, daemons[0]!, file)
       const fetchers: Fetcher[] = []
       for (const daemon of daemons) fetchers.push(await fetcherOf(daemon))
-      return { fetch: (_, index) => fetchers[index + 1]!(digest), close: () => box.close() }
+      return {
+        fetch: (_, index) => fetchers[index + 1]!(digest),
+        pids: () => daemons.map(daemon => daemon.process.pid!),
+        close: () => box.close(),
+      }
     } catch (error) {
       await box.close()
       throw error
     }
   },
-}
+})
 
 /** BitTorrent with a tracker of its own on the seed, no DHT, and aria2's own settings otherwise. */
 export const aria2: Contender = {
@@ -87,6 +94,7 @@ export const aria2: Contender = {
           everyMs: 50,
         })
       },
+      pids: () => children.filter(child => child !== tracker).map(({ pid }) => pid!),
       close: () => end(children),
     }
   },

@@ -1,0 +1,26 @@
+import { buildOldRelease, OLD_COMMIT, OLD_FLEETCTL, OLD_FLEETD } from '../test/compat/old-build.ts'
+import { operator } from '../test/compat/support.ts'
+import { type Daemon, FLEETCTL, FLEETD, type Sandbox } from '../test/support/daemons.ts'
+import type { Figure } from './report.ts'
+
+export interface Build {
+  readonly name: string
+  readonly fleetd: string
+  readonly fleetctl: string
+}
+
+export const CURRENT: Build = { name: 'fleetd', fleetd: FLEETD, fleetctl: FLEETCTL }
+export const RELEASED: Build = { name: OLD_COMMIT.slice(0, 7), fleetd: OLD_FLEETD, fleetctl: OLD_FLEETCTL }
+await buildOldRelease()
+
+/** Builds an image of one file with the fleetctl of the daemon's build, and returns its digest. */
+export async function buildImage(build: Build, box: Sandbox, daemon: Daemon, file: string): Promise<string> {
+  const command = ['--timeout', '300s', 'image', 'build', file, '--name', 'bench', '--version', '1', '--kind', 'file']
+  return (await operator(build.fleetctl, box, daemon).json<{ digest: string }>(...command)).digest
+}
+
+/** The aim that a cost is no higher than that of the released build in the same run. */
+export const noWorseThan = (released: number, value: number): Pick<Figure, 'target' | 'held'> => ({
+  target: `at most ${RELEASED.name}`,
+  held: value <= released,
+})
