@@ -14,6 +14,8 @@ interface GossipSubInternals {
 
 /** The most message ids announced to one new subscriber. */
 const MAX_ANNOUNCED = 512
+/** A subscriber joins the mesh only at a heartbeat, and nothing is forwarded to it before. So it is told again. */
+const REPEATS = 2
 
 /**
  * Announces the last three seconds of `topic` to each new subscriber. gossipsub sends IHAVE only to peers outside the
@@ -22,11 +24,11 @@ const MAX_ANNOUNCED = 512
  */
 export function announceToNewSubscribers(pubsub: GossipSub, topic: string): void {
   const internals = pubsub as unknown as GossipSubInternals
-  const late = new Set<string>()
+  /** New subscribers, and the heartbeats at which each is still to be told. */
+  const late = new Map<string, number>()
 
   const tell = (peer: string): void => {
     if (!internals.streamsOutbound.has(peer)) return
-    late.delete(peer)
     const messageIDs = (internals.mcache.getGossipIDs(new Set([topic])).get(topic) ?? []).slice(0, MAX_ANNOUNCED)
     if (messageIDs.length === 0) return
     const control = { ihave: [{ topicID: topic, messageIDs }], iwant: [], graft: [], prune: [], idontwant: [] }
@@ -36,14 +38,16 @@ export function announceToNewSubscribers(pubsub: GossipSub, topic: string): void
   pubsub.addEventListener('subscription-change', ({ detail: { peerId, subscriptions } }) => {
     if (!subscriptions.some(each => each.subscribe && each.topic === topic)) return
     const peer = peerId.toString()
-    late.add(peer)
+    late.set(peer, REPEATS)
     tell(peer)
   })
   pubsub.addEventListener('gossipsub:heartbeat', () => {
     if (late.size === 0) return
     const listening = new Set(pubsub.getSubscribers(topic).map(String))
-    for (const peer of late) {
+    for (const [peer, repeats] of late) {
+      const left = listening.has(peer) ? repeats - Number(internals.streamsOutbound.has(peer)) : 0
       if (listening.has(peer)) tell(peer)
+      if (left > 0) late.set(peer, left)
       else late.delete(peer)
     }
   })
