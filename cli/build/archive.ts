@@ -18,14 +18,14 @@ export async function openArchive(
   select: PathSelection,
   signal: AbortSignal,
 ): Promise<Content | undefined> {
-  const read = readerOf(location, await headOf(file, HEAD_BYTES))
+  const read = readerOf(location, headOf(file, HEAD_BYTES))
   if (read === undefined) return undefined
   const unpacking = { listing: new Listing(select), spool: await Spool.open(), warnings: new Warnings(), signal }
   const close = (): Promise<void> => unpacking.spool.close()
   try {
     // Reading from `file` throws if the archive has changed, which is then the cause of any other error too.
     await read(unpacking).finally(() => headOf(file, 0))
-    return { kind: 'tree', close, ...(await openTree(unpacking.listing.entries(), unpacking.warnings, signal)) }
+    return { kind: 'tree', close, ...openTree(unpacking.listing.entries(), unpacking.warnings) }
   } catch (error) {
     await close()
     signal.throwIfAborted()

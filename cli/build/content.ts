@@ -1,4 +1,5 @@
 import type { Digest, Manifest } from '../../protocol/index.ts'
+import type { Tree } from '../../protocol/tree/index.ts'
 
 /** One object of a container image: its manifest, its configuration or a layer. */
 export interface ContentBlob {
@@ -15,11 +16,11 @@ export type Content = {
   /** Removes temporary files. */
   close(): Promise<void>
 } & (
-  | {
+  | (Tree & {
       readonly kind: 'tree' | 'file'
-      /** The canonical tar, or the file. May be called more than once. */
-      bytes(): AsyncIterable<Uint8Array>
-    }
+      /** The path under which the build cache remembers its chunks. */
+      readonly location?: string
+    })
   | {
       readonly kind: 'oci'
       /** The image manifest or index first, then every object that it refers to, each once. */

@@ -8,16 +8,21 @@ import {
   type Manifest,
   sha256,
 } from '../../protocol/index.ts'
+import { cutTree, type Tree } from '../../protocol/tree/index.ts'
 import type { Context } from '../context.ts'
-import type { Content, ContentFields } from './content.ts'
+import { type BuildCache, openBuildCache } from './cache.ts'
+import type { Content, ContentBlob, ContentFields } from './content.ts'
+import { knownChunks, recordOf } from './known-chunks.ts'
 import { createMeter } from './meter.ts'
 import { isUnknownRoute } from './unsupported.ts'
 
-/** A stream of bytes that is cut into chunks by itself: a tar, a file, or one blob of a container image. */
-export interface MeasuredPart {
-  readonly refs: readonly ChunkRef[]
-  bytes(): AsyncIterable<Uint8Array>
-}
+const MIN_CACHED_BYTES = 512 * 1024
+
+/** Bytes that are cut into chunks by themselves: a tar, a file, or one blob of a container image. */
+export type MeasuredPart = { readonly refs: readonly ChunkRef[] } & (
+  | { readonly tree: Tree; readonly cache: BuildCache | undefined }
+  | { readonly blob: ContentBlob }
+)
 
 /** Content whose chunks are known: either read on this machine, or that of an image in the fleet. */
 export type Measured = { readonly fields: ContentFields } & (
@@ -27,31 +32,59 @@ export type Measured = { readonly fields: ContentFields } & (
 
 const sizeOf = (refs: readonly ChunkRef[]): number => refs.reduce((sum, { length }) => sum + length, 0)
 
-/** Reads the content once and hashes its chunks. Needs no daemon. */
+/** Finds the chunks of the content, reading only what has changed since its last build. Needs no daemon. */
 export async function measure(context: Context, content: Content): Promise<Measured> {
-  const sources = content.kind === 'oci' ? content.blobs : [content]
   const meter = createMeter(context, 'reading')
-  const parts: MeasuredPart[] = []
+  const total = content.kind === 'oci' ? content.blobs.reduce((sum, { size }) => sum + size, 0) : content.size
   let done = 0
+  const onChunk = ({ length }: ChunkRef): void => {
+    done += length
+    meter.update(done, total)
+  }
+  const parts: MeasuredPart[] = []
   try {
-    for (const source of sources) {
-      const refs: ChunkRef[] = []
-      const blob = 'digest' in source ? { digest: source.digest, hash: createHash('sha256') } : undefined
-      for await (const chunk of chunks(source.bytes())) {
-        context.signal.throwIfAborted()
-        refs.push({ digest: sha256(chunk), length: chunk.byteLength })
-        blob?.hash.update(chunk)
-        done += chunk.byteLength
-        meter.update(done, null)
-      }
-      if (blob !== undefined && blob.hash.digest('hex') !== blob.digest)
-        throw new FleetError('corrupt', `blob sha256:${blob.digest} of the container image does not match its digest`)
-      parts.push({ refs, bytes: () => source.bytes() })
-    }
+    if (content.kind !== 'oci') parts.push(await measureTree(context, content, onChunk))
+    else for (const blob of content.blobs) parts.push(await measureBlob(context, blob, onChunk))
   } finally {
     meter.clear()
   }
   return { fields: fieldsOf(content, parts), parts }
+}
+
+async function measureTree(
+  { signal, terminal }: Context,
+  tree: Extract<Content, Tree>,
+  onChunk: (ref: ChunkRef) => void,
+): Promise<MeasuredPart> {
+  const cache = tree.location === undefined ? undefined : openBuildCache(terminal.env, tree.kind, tree.location)
+  const previous = await cache?.load()
+  const refs: ChunkRef[] = []
+  for await (const { ref } of cutTree(tree, signal, previous && knownChunks(previous, tree.parts))) {
+    refs.push(ref)
+    onChunk(ref)
+  }
+  // A small source is read faster than its record, which would only displace others.
+  if (tree.size >= MIN_CACHED_BYTES) await cache?.save(recordOf(tree.parts, refs))
+  return { refs, tree, cache }
+}
+
+async function measureBlob(
+  { signal }: Context,
+  blob: ContentBlob,
+  onChunk: (ref: ChunkRef) => void,
+): Promise<MeasuredPart> {
+  const refs: ChunkRef[] = []
+  const hash = createHash('sha256')
+  for await (const chunk of chunks(blob.bytes())) {
+    signal.throwIfAborted()
+    const ref = { digest: sha256(chunk), length: chunk.byteLength }
+    refs.push(ref)
+    hash.update(chunk)
+    onChunk(ref)
+  }
+  if (hash.digest('hex') !== blob.digest)
+    throw new FleetError('corrupt', `blob sha256:${blob.digest} of the container image does not match its digest`)
+  return { refs, blob }
 }
 
 function fieldsOf(content: Content, parts: readonly MeasuredPart[]): ContentFields {

@@ -25,21 +25,21 @@ export interface SourceOptions {
 /** Opens a directory, an archive or a file as the content of an image. The caller closes it. */
 export async function openSource(path: string, options: SourceOptions, signal: AbortSignal): Promise<Content> {
   const location = resolve(path)
-  const info = await stat(location).catch((error: NodeJS.ErrnoException) => {
+  const info = await stat(location, { bigint: true }).catch((error: NodeJS.ErrnoException) => {
     throw error.code === 'ENOENT' ? new FleetError('bad-input', `there is no ${location}`) : cannotRead(location, error)
   })
   const kind = options.kind ?? (info.isDirectory() ? 'tree' : 'file')
   const select = selectionOf(options.exclude, options.include)
   if (info.isDirectory()) {
     if (kind === 'file') throw new FleetError('bad-input', `${quote(location)} is a directory; use --kind tree`)
-    return { kind, close, ...(await readDirectory(location, signal, { select })) }
+    return { kind, location, close, ...(await readDirectory(location, signal, { select })) }
   }
   if (!info.isFile()) throw new FleetError('bad-input', `${quote(location)} is neither a regular file nor a directory`)
-  if (kind === 'file') return { kind, close, ...(await readPlainFile(location, info, signal)) }
+  if (kind === 'file') return { kind, location, close, ...(await readPlainFile(location, info, signal)) }
   const file = readFileEntry(await realpath(location), basename(location), info)
   const archive = await openArchive(location, file, select, signal)
   if (archive !== undefined) return archive
-  if (await isExecutable(file)) return { kind, close, ...(await readExecutable(location, info, signal)) }
+  if (isExecutable(file)) return { kind, location, close, ...(await readExecutable(location, info, signal)) }
   throw new FleetError(
     'bad-input',
     `${quote(location)} is neither an archive (tar, tar.gz, tar.zst, tar.xz, zip) nor an executable; ` +

@@ -1,11 +1,10 @@
 import { randomUUID } from 'node:crypto'
+import { readSync } from 'node:fs'
 import { type FileHandle, open, unlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { FleetError } from '../../protocol/index.ts'
 import type { FileEntry } from '../../protocol/tree/index.ts'
-
-const PIECE_BYTES = 256 * 1024
 
 function failed(error: Error): never {
   throw new FleetError(
@@ -40,16 +39,14 @@ export class Spool {
       this.#size += piece.byteLength
     }
     const size = this.#size - start
-    return { size, read: (limit = size) => this.#read(start, start + Math.min(limit, size)) }
+    return { size, read: (into, position) => this.#read(into, start + position) }
   }
 
-  async *#read(start: number, end: number): AsyncGenerator<Uint8Array> {
-    for (let at = start; at < end; ) {
-      const piece = Buffer.allocUnsafe(Math.min(PIECE_BYTES, end - at))
-      const { bytesRead } = await this.#file.read(piece, 0, piece.byteLength, at)
-      if (bytesRead === 0) failed(new Error('the temporary file was truncated'))
-      at += bytesRead
-      yield piece.subarray(0, bytesRead)
+  #read(into: Uint8Array, position: number): void {
+    for (let filled = 0; filled < into.byteLength; ) {
+      const bytes = readSync(this.#file.fd, into, filled, into.byteLength - filled, position + filled)
+      if (bytes === 0) failed(new Error('the temporary file was truncated'))
+      filled += bytes
     }
   }
 

@@ -57,7 +57,12 @@ async function send(context: Context, measured: Local, manifest: string): Promis
       client.stream('POST /v1/uploads/:id/index', { params, body }, ignore),
     )
     await sendChunks(context, params.id, measured, missing)
-    return await client.stream('POST /v1/uploads/:id/commit', { params, body: { manifest } }, ignore)
+    const meter = createMeter(context, 'verifying')
+    return await client
+      .stream('POST /v1/uploads/:id/commit', { params, body: { manifest } }, ({ done, total }) =>
+        meter.update(done, total),
+      )
+      .finally(meter.clear)
   } catch (error) {
     // If this fails too, the upload expires by itself.
     await client.call('POST /v1/uploads/:id/cancel', { params }).catch(ignore)
@@ -100,7 +105,7 @@ async function findMissing(
   return missing
 }
 
-async function sendChunks(context: Context, id: string, { fields, parts }: Local, missing: Missing): Promise<void> {
+async function sendChunks(context: Context, id: string, { parts }: Local, missing: Missing): Promise<void> {
   const meter = createMeter(context, 'uploading')
   const total = totalOf(missing)
   const batches = new Batches(
@@ -110,37 +115,52 @@ async function sendChunks(context: Context, id: string, { fields, parts }: Local
   try {
     let position = 0
     for (const part of parts) {
-      // A blob is named by its digest and cannot change. Files can, so they are read again even if nothing is missing.
-      if (fields.kind === 'oci' && !part.refs.some(({ digest }) => missing.has(digest))) {
-        position += part.refs.length
-        continue
-      }
-      for await (const [ref, chunk] of reread(part)) {
-        context.signal.throwIfAborted()
-        if (missing.delete(ref.digest)) await batches.add(position, chunk)
-        await batches.keepAlive()
-        position += 1
-      }
+      if (!part.refs.some(({ digest }) => missing.has(digest))) position += part.refs.length
+      else
+        for await (const [{ digest, length }, fill] of 'tree' in part ? rangesOf(part) : reread(part)) {
+          context.signal.throwIfAborted()
+          if (missing.delete(digest)) await batches.add(position, length, fill)
+          await batches.keepAlive()
+          position += 1
+        }
     }
     await batches.finish()
+  } catch (error) {
+    // The daemon checks each chunk against its digest. A file can change and keep its times, as through mmap(2).
+    const [part] = parts
+    if (!(error instanceof FleetError && error.code === 'corrupt' && part !== undefined && 'tree' in part)) throw error
+    await part.cache?.forget()
+    throw sourceChanged()
   } finally {
     meter.clear()
   }
 }
 
-/** The chunks of a part. Throws `conflict` unless they are those that were measured. */
-async function* reread(part: MeasuredPart): AsyncGenerator<[ChunkRef, Uint8Array]> {
-  let count = 0
-  let isSame = true
-  // After a difference the rest is still read, because the source can then name the file that changed.
-  for await (const chunk of chunks(part.bytes())) {
-    const ref = part.refs[count++]
-    isSame &&= ref?.digest === sha256(chunk)
-    if (isSame) yield [ref!, chunk]
+/** A chunk, and a function that writes its bytes. */
+type ChunkSource = [ChunkRef, (into: Uint8Array) => void]
+
+function* rangesOf({ refs, tree }: Extract<MeasuredPart, { tree: unknown }>): Generator<ChunkSource> {
+  let end = 0
+  for (const ref of refs) {
+    const start = end
+    end += ref.length
+    yield [ref, into => tree.read(into, start)]
   }
-  if (!isSame || count !== part.refs.length)
-    throw new FleetError(
-      'conflict',
-      'the source changed while the image was being built; wait until nothing writes to it, then try again',
-    )
 }
+
+/** The chunks of a blob. Throws `conflict` unless they are those that were measured. */
+async function* reread({ refs, blob }: Extract<MeasuredPart, { blob: unknown }>): AsyncGenerator<ChunkSource> {
+  let count = 0
+  for await (const chunk of chunks(blob.bytes())) {
+    const ref = refs[count++]
+    if (ref?.digest !== sha256(chunk)) throw sourceChanged()
+    yield [ref, into => into.set(chunk)]
+  }
+  if (count !== refs.length) throw sourceChanged()
+}
+
+const sourceChanged = (): FleetError =>
+  new FleetError(
+    'conflict',
+    'the source changed while the image was being built; wait until nothing writes to it, then try again',
+  )

@@ -1,4 +1,5 @@
 import { type AppView, type Digest, FleetError, type Manifest, UNDEPLOY_VERSIONS } from '../../protocol/index.ts'
+import { openTree, Warnings } from '../../protocol/tree/index.ts'
 import { measure } from '../build/index.ts'
 import type { Context } from '../context.ts'
 import { follow } from '../follow.ts'
@@ -139,9 +140,6 @@ function releaseNamed({ app, group, target, earlier }: AppView, text: string): I
   )
 }
 
-/** A tar archive with no entries. */
-const EMPTY_TAR = new Uint8Array(1024)
-
 export async function undeploy(
   context: Context,
   name: string,
@@ -152,14 +150,8 @@ export async function undeploy(
     (await findApp(context, name, flags.group, purge === true)) ?? (await demandApp(context, name, flags.group))
   const { group } = app
   const signer = await signerFor(context, app)
-  const measured = await measure(context, {
-    kind: 'tree',
-    warnings: [],
-    close: async () => undefined,
-    async *bytes() {
-      yield EMPTY_TAR
-    },
-  })
+  const empty = openTree([], new Warnings())
+  const measured = await measure(context, { kind: 'tree', ...empty, close: async () => undefined })
   const release = {
     layer: name,
     run: {},

@@ -12,15 +12,16 @@ const MAX_MTIME_SECONDS = 2 ** 31 - 1
 const STALE = 'the bytecode does not match its source, so Python will compile it again; run "python3 -m compileall"'
 
 /** The Python sources whose bytecode is valid only as long as they keep their mtime, with that mtime in seconds. */
-export async function mtimesToKeep(entries: readonly SourceEntry[], warnings: Warnings): Promise<Map<string, number>> {
+export function mtimesToKeep(entries: readonly SourceEntry[], warnings: Warnings): Map<string, number> {
   const sources = new Map<string, FileEntry>()
   for (const entry of entries) if (entry.type === 'file' && entry.path.endsWith('.py')) sources.set(entry.path, entry)
   const kept = new Map<string, number>()
   for (const entry of entries) {
+    if (!entry.path.endsWith('.pyc')) continue
     const [, directory, name] = CACHED.exec(entry.path) ?? []
     const source = name === undefined ? undefined : sources.get(`${directory}${name}.py`)
     if (source === undefined || entry.type !== 'file' || entry.size < HEADER_BYTES) continue
-    const header = await headOf(entry, HEADER_BYTES)
+    const header = headOf(entry, HEADER_BYTES)
     if (header.toString('latin1', 2, 4) !== '\r\n' || (header.readUInt32LE(4) & HASH_BASED) !== 0) continue
     const mtime = Math.max(0, Math.min(source.mtimeSeconds, MAX_MTIME_SECONDS))
     kept.set(source.path, mtime)

@@ -36,12 +36,12 @@ export async function warnOfCapabilities(
     const capable = (await askGetcap(root, paths, signal)) ?? (await askTar(root, paths, signal))
     signal.throwIfAborted()
     for (const path of capable ?? []) warnings.add(CAPABILITY_LOST, path.slice('./'.length))
-    if (capable === undefined) for (const entry of some) if (await isElf(entry)) warnings.add(UNCHECKED, entry.path)
+    if (capable === undefined) for (const entry of some) if (isElf(entry)) warnings.add(UNCHECKED, entry.path)
   }
 }
 
-const isElf = async (entry: SourceEntry): Promise<boolean> =>
-  entry.type === 'file' && (await headOf(entry, 4)).toString('latin1') === '\x7fELF'
+const isElf = (entry: SourceEntry): boolean =>
+  entry.type === 'file' && headOf(entry, 4).toString('latin1') === '\x7fELF'
 
 async function askGetcap(root: string, paths: string[], signal: AbortSignal): Promise<string[] | undefined> {
   const output = await run('getcap', paths, root, signal, text)

@@ -12,8 +12,10 @@ export interface FileEntry {
   readonly mode: number
   readonly size: number
   readonly mtimeSeconds: number
-  /** The content, or at most its first `limit` bytes. Each piece has memory of its own. */
-  read(limit?: number): AsyncIterable<Uint8Array>
+  /** Equal in two builds only if the content is. Absent if a change to the file could go unnoticed. */
+  readonly version?: string | undefined
+  /** Fills `into` with the content from `position` on. */
+  read(into: Uint8Array, position: number): void
 }
 
 /** A file, directory or symbolic link of the source. `path` is relative, with no `.`, `..` or trailing slash. */
@@ -35,13 +37,14 @@ export function assertPath(path: string, shown: string): void {
   }
   // Decoding leaves this character in place of invalid bytes.
   if (path.includes('\ufffd') || path.includes('\0')) refuse('its name is not valid UTF-8')
-  if (Buffer.byteLength(path) > MAX_PATH_BYTES) refuse(`its path is longer than ${MAX_PATH_BYTES} bytes`)
-  if (path.split('/').some(name => Buffer.byteLength(name) > MAX_NAME_BYTES))
+  const bytes = Buffer.byteLength(path)
+  if (bytes > MAX_PATH_BYTES) refuse(`its path is longer than ${MAX_PATH_BYTES} bytes`)
+  if (bytes > MAX_NAME_BYTES && path.split('/').some(name => Buffer.byteLength(name) > MAX_NAME_BYTES))
     refuse(`its name is longer than ${MAX_NAME_BYTES} bytes`)
 }
 
-export async function headOf(file: FileEntry, bytes: number): Promise<Buffer> {
-  const pieces: Uint8Array[] = []
-  for await (const piece of file.read(bytes)) pieces.push(piece)
-  return Buffer.concat(pieces)
+export function headOf(file: FileEntry, bytes: number): Buffer {
+  const head = Buffer.allocUnsafe(Math.min(bytes, file.size))
+  file.read(head, 0)
+  return head
 }

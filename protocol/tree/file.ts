@@ -1,11 +1,9 @@
-import { constants, type Stats } from 'node:fs'
-import { open } from 'node:fs/promises'
+import { type BigIntStats, closeSync, constants, fstatSync, openSync, readSync } from 'node:fs'
 import { getSystemErrorMap } from 'node:util'
 import { FleetError } from '../errors.ts'
 import type { FileEntry } from './entry.ts'
 import { quote } from './warnings.ts'
 
-const PIECE_BYTES = 256 * 1024
 /** Opening must not block or follow a link if the file was replaced after it was listed. */
 const OPEN_FLAGS = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK
 
@@ -28,35 +26,46 @@ export const lost = (path: string, error: unknown): FleetError =>
   (error as NodeJS.ErrnoException).code === 'ENOENT' ? changed(path, 'was removed') : cannotRead(path, error)
 
 /** Differs whenever a file was written to or replaced. */
-export const stampOf = ({ ino, size, mode, mtimeMs, ctimeMs }: Stats): string =>
-  `${ino} ${size} ${mode} ${mtimeMs} ${ctimeMs}`
+export const stampOf = ({ ino, size, mode, mtimeNs, ctimeNs }: BigIntStats): string =>
+  `${ino} ${size} ${mode} ${mtimeNs} ${ctimeNs}`
 
-/** The regular file at `location`, as the entry `path`. Reading throws `conflict` once it differs from `info`. */
-export function readFileEntry(location: string, path: string, info: Stats): FileEntry {
-  const { mode, size } = info
+/**
+ * The regular file at `location`, as the entry `path`. Reading throws `conflict` once it differs from `info`.
+ * `isSettled` says whether every later change to the file will change its stamp.
+ */
+export function readFileEntry(
+  location: string,
+  path: string,
+  info: BigIntStats,
+  isSettled: (location: string, info: BigIntStats) => boolean = () => false,
+): FileEntry & { readonly stamp: string } {
   const stamp = stampOf(info)
   return {
     type: 'file',
     path,
-    mode,
-    size,
-    mtimeSeconds: Math.floor(info.mtimeMs / 1000),
-    read: (limit = size) => readUnchanged(location, Math.min(limit, size), stamp),
+    mode: Number(info.mode),
+    size: Number(info.size),
+    mtimeSeconds: Math.floor(Number(info.mtimeMs) / 1000),
+    stamp,
+    version: isSettled(location, info) ? `${info.dev} ${stamp}` : undefined,
+    read: (into, position) => readUnchanged(location, stamp, into, position),
   }
 }
 
-async function* readUnchanged(location: string, length: number, stamp: string): AsyncGenerator<Uint8Array> {
-  const file = await open(location, OPEN_FLAGS).catch(error => Promise.reject(lost(location, error)))
+// Synchronous, because a round trip through the thread pool costs more than reading a small file.
+function readUnchanged(location: string, stamp: string, into: Uint8Array, position: number): void {
+  let file: number | undefined
   try {
-    for (let left = length; left > 0; ) {
-      const piece = Buffer.allocUnsafe(Math.min(left, PIECE_BYTES))
-      const { bytesRead } = await file.read(piece).catch(error => Promise.reject(cannotRead(location, error)))
-      if (bytesRead === 0) throw changed(location)
-      left -= bytesRead
-      yield piece.subarray(0, bytesRead)
+    file = openSync(location, OPEN_FLAGS)
+    for (let filled = 0; filled < into.byteLength; ) {
+      const bytes = readSync(file, into, filled, into.byteLength - filled, position + filled)
+      if (bytes === 0) throw changed(location)
+      filled += bytes
     }
-    if (stampOf(await file.stat()) !== stamp) throw changed(location)
+    if (stampOf(fstatSync(file, { bigint: true })) !== stamp) throw changed(location)
+  } catch (error) {
+    throw lost(location, error)
   } finally {
-    await file.close()
+    if (file !== undefined) closeSync(file)
   }
 }

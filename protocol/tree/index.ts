@@ -2,6 +2,7 @@
 // builds it. It is the only part of protocol/ that does I/O, and protocol/index.ts does not export it.
 
 export { warnOfAttributes } from './capabilities.ts'
+export { cutTree } from './cut-tree.ts'
 export { type PathSelection, readDirectory } from './directory.ts'
 export {
   assertPath,
@@ -14,6 +15,7 @@ export {
   type SourceEntry,
 } from './entry.ts'
 export { cannotRead, readFileEntry } from './file.ts'
+export type { Part, Tree } from './parts.ts'
 export { isExecutable, readExecutable, readPlainFile } from './single-file.ts'
-export { openTree, type Tree } from './tree.ts'
+export { openTree } from './tree.ts'
 export { quote, Warnings } from './warnings.ts'

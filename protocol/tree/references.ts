@@ -8,16 +8,12 @@ const SCRIPT =
   'start it through the interpreter, as in "venv/bin/python -m MODULE"'
 
 /** Warns about links and scripts that work only where they were built. `roots` name the source directory. */
-export async function warnOfReferences(
-  entries: readonly SourceEntry[],
-  roots: readonly string[],
-  warnings: Warnings,
-): Promise<void> {
+export function warnOfReferences(entries: readonly SourceEntry[], roots: readonly string[], warnings: Warnings): void {
   for (const entry of entries) {
     if (entry.type === 'symlink' && roots.some(root => `${entry.target}/`.startsWith(`${root}/`)))
       warnings.add(LINK, entry.path)
     if (entry.type !== 'file' || (entry.mode & 0o100) === 0) continue
-    const interpreter = interpreterOf((await headOf(entry, SHEBANG_BYTES)).toString())
+    const interpreter = interpreterOf(headOf(entry, SHEBANG_BYTES).toString())
     if (roots.some(root => ['!', ' ', '"', "'"].some(before => interpreter.includes(`${before}${root}/`))))
       warnings.add(SCRIPT, entry.path)
   }

@@ -1,44 +1,39 @@
-import type { Writable } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
-import { pack } from 'tar-stream'
 import { FleetError } from '../errors.ts'
 import { mtimesToKeep } from './bytecode.ts'
-import { type FileEntry, headOf, isPrivate, MAX_PATH_BYTES, type SourceEntry } from './entry.ts'
+import { isPrivate, MAX_PATH_BYTES, type SourceEntry } from './entry.ts'
+import { joinParts, type Part, type Tree } from './parts.ts'
+import { BLOCK_BYTES, encodeHeader, headerBytes, padded, type TarHeader } from './tar-header.ts'
 import { quote, type Warnings } from './warnings.ts'
 
-export interface Tree {
-  /** What the image cannot keep, and what will not work on a host. */
-  readonly warnings: readonly string[]
-  /** The canonical tar. May be called more than once. */
-  bytes(): AsyncIterable<Uint8Array>
-}
-
-const READ_AHEAD_FILES = 32
-const SMALL_FILE_BYTES = 128 * 1024
-
-type Pack = ReturnType<typeof pack>
-type Header = Parameters<Pack['entry']>[0]
+const END_OF_TAR: Part = { size: 2 * BLOCK_BYTES, identity: 'end', read: into => void into.fill(0) }
 
 /**
  * The canonical tar is part of the image format. Entries are in depth-first order, sorted by the bytes of their names.
  * Owners are zero. Modes are 0644 or 0755, or 0600 or 0700 for what others cannot read. Times are zero, except for
  * Python sources with bytecode. Hard links are separate files. `entries` must hold the directories of every entry.
  */
-export async function openTree(
+export function openTree(
   entries: readonly SourceEntry[],
   warnings: Warnings,
-  signal: AbortSignal,
-): Promise<Tree> {
+  assertUnchanged: Tree['assertUnchanged'] = () => undefined,
+): Tree {
   const sorted = entries
-    .map(entry => ({ entry, key: Buffer.from(entry.path.replaceAll('/', '\0')) }))
-    .sort((a, b) => Buffer.compare(a.key, b.key))
+    .map(entry => ({ entry, key: sortKeyOf(entry.path) }))
+    .sort((a, b) => (a.key < b.key ? -1 : 1))
     .map(({ entry }) => entry)
   for (const entry of sorted) {
     if (entry.type === 'symlink') assertTarget(entry.path, entry.target)
     else warnOfMode(entry.type, entry.path, entry.mode, warnings)
   }
-  const mtimes = await mtimesToKeep(sorted, warnings)
-  return { warnings: warnings.lines(), bytes: () => tarOf(sorted, mtimes, signal) }
+  const mtimes = mtimesToKeep(sorted, warnings)
+  const members = sorted.map(entry => new Member(entry, mtimes.get(entry.path) ?? 0))
+  return joinParts([...members, END_OF_TAR], warnings.lines(), assertUnchanged)
+}
+
+/** One character for each byte, so that strings compare as the bytes do. */
+function sortKeyOf(path: string): string {
+  const bytes = Buffer.byteLength(path) === path.length ? path : Buffer.from(path).toString('latin1')
+  return bytes.replaceAll('/', '\0')
 }
 
 function assertTarget(path: string, target: string): void {
@@ -56,62 +51,40 @@ export function warnOfMode(type: 'file' | 'directory', path: string, mode: numbe
     warnings.add('a file that its owner cannot execute is not executable on a host', path)
 }
 
-async function* tarOf(
-  entries: readonly SourceEntry[],
-  mtimes: ReadonlyMap<string, number>,
-  signal: AbortSignal,
-): AsyncGenerator<Uint8Array> {
-  const tar = pack()
-  const write = async (): Promise<void> => {
-    for (const entry of readAhead(entries)) {
-      signal.throwIfAborted()
-      await append(tar, entry, headerOf(entry, mtimes.get(entry.path) ?? 0))
-    }
-    tar.finalize()
-  }
-  const writing = write().catch(error => tar.destroy(error as Error))
-  try {
-    for await (const piece of tar) yield piece as Uint8Array
-  } finally {
-    tar.destroy()
-    await writing
-  }
-}
+/** An entry in the tar: its header, its content, and zeros up to the next block. */
+class Member implements Part {
+  readonly #entry: SourceEntry
+  readonly #header: TarHeader
+  readonly #headerBytes: number
+  readonly size: number
 
-/** Starts to read small files before their turn, so that their system calls overlap. */
-function* readAhead(entries: readonly SourceEntry[]): Generator<SourceEntry> {
-  const started: SourceEntry[] = []
-  for (const entry of entries) {
-    started.push(entry.type === 'file' && entry.size <= SMALL_FILE_BYTES ? preloaded(entry) : entry)
-    if (started.length > READ_AHEAD_FILES) yield started.shift()!
+  constructor(entry: SourceEntry, mtimeSeconds: number) {
+    this.#entry = entry
+    this.#header = headerOf(entry, mtimeSeconds)
+    this.#headerBytes = headerBytes(this.#header)
+    this.size = this.#headerBytes + padded(this.#header.size)
   }
-  yield* started
-}
 
-function preloaded(file: FileEntry): FileEntry {
-  const content = headOf(file, file.size)
-  // A failure surfaces when it is the file's turn.
-  content.catch(() => undefined)
-  return {
-    ...file,
-    async *read() {
-      const bytes = await content
-      if (bytes.byteLength > 0) yield bytes
-    },
+  get identity(): string | undefined {
+    const { name, linkname, mode, mtimeSeconds } = this.#header
+    const content = this.#entry.type === 'file' ? this.#entry.version : linkname
+    return content === undefined ? undefined : `${name}\0${mode} ${mtimeSeconds} ${content}`
+  }
+
+  read(into: Uint8Array, position: number): void {
+    const start = position < this.#headerBytes ? encodeHeader(this.#header).copy(into, 0, position) : 0
+    const end = Math.max(start, Math.min(into.byteLength, this.#headerBytes + this.#header.size - position))
+    if (end > start && this.#entry.type === 'file')
+      this.#entry.read(into.subarray(start, end), position + start - this.#headerBytes)
+    into.fill(0, end)
   }
 }
 
-function headerOf(entry: SourceEntry, mtimeSeconds: number): Header {
-  const common = { name: entry.path, mtime: new Date(mtimeSeconds * 1000), uid: 0, gid: 0, uname: '', gname: '' }
-  if (entry.type === 'symlink') return { ...common, type: 'symlink', linkname: entry.target, mode: 0o777 }
-  const mask = isPrivate(entry.type, entry.mode) ? 0o700 : 0o777
-  if (entry.type === 'directory') return { ...common, name: `${entry.path}/`, type: 'directory', mode: 0o755 & mask }
-  return { ...common, type: 'file', size: entry.size, mode: ((entry.mode & 0o100) !== 0 ? 0o755 : 0o644) & mask }
-}
-
-function append(tar: Pack, entry: SourceEntry, header: Header): Promise<void> {
-  if (entry.type === 'file') return pipeline(entry.read(), tar.entry(header) as unknown as Writable)
-  return new Promise((resolve, reject) => {
-    tar.entry(header, error => (error == null ? resolve() : reject(error)))
-  })
+function headerOf(entry: SourceEntry, mtimeSeconds: number): TarHeader {
+  const { type, path: name } = entry
+  if (type === 'symlink') return { type, name, linkname: entry.target, mode: 0o777, size: 0, mtimeSeconds }
+  const mask = isPrivate(type, entry.mode) ? 0o700 : 0o777
+  if (type === 'directory') return { type, name: `${name}/`, linkname: '', mode: 0o755 & mask, size: 0, mtimeSeconds }
+  const mode = ((entry.mode & 0o100) !== 0 ? 0o755 : 0o644) & mask
+  return { type, name, linkname: '', mode, size: entry.size, mtimeSeconds }
 }

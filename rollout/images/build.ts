@@ -1,16 +1,14 @@
-import { stat } from 'node:fs/promises'
 import {
   type ChunkRef,
   chunks,
   type Digest,
   encodeIndex,
   encodeManifest,
-  FleetError,
   type Manifest,
   sha256,
   toFleetError,
 } from '../../protocol/index.ts'
-import { readDirectory, readPlainFile } from '../../protocol/tree/index.ts'
+import { run as readSource } from './build.job.ts'
 import type { ChunkReader, ChunkWriter, Hold, ImageCatalog } from './store.ts'
 import { chunkOf, type VerifiedChunk } from './verify-chunk.ts'
 
@@ -48,22 +46,28 @@ export async function buildImage(
   options: { signal: AbortSignal; onProgress?: (bytes: number) => void },
 ): Promise<BuiltImage> {
   const { path, kind } = request
-  const info = await stat(path).catch((error: NodeJS.ErrnoException) => {
-    throw new FleetError(
-      'bad-input',
-      `cannot build an image of ${path}: ${error.code === 'ENOENT' ? "there is no such file or directory on the daemon's host" : toFleetError(error).message}`,
-    )
-  })
-  if (kind === 'tree' && !info.isDirectory())
-    throw new FleetError('bad-input', `${path} is not a directory; use --kind file for a file`)
-  if (kind === 'file' && !info.isFile())
-    throw new FleetError('bad-input', `${path} is not a file; use --kind tree for a directory`)
-  const source = await (kind === 'tree'
-    ? readDirectory(path, options.signal)
-    : readPlainFile(path, info, options.signal))
   const hold = store.hold()
   try {
-    const { refs, size, newChunks } = await storeContent(store, source.bytes(), hold, options)
+    const refs: ChunkRef[] = []
+    const fresh = new Set<Digest>()
+    let size = 0
+    const storeBatch = async (batch: readonly ChunkRef[], bytes: Uint8Array): Promise<void> => {
+      const lacking: VerifiedChunk[] = []
+      let at = 0
+      for (const ref of batch) {
+        refs.push(ref)
+        hold.keep(ref.digest)
+        if (!store.has(ref.digest) && !fresh.has(ref.digest)) {
+          fresh.add(ref.digest)
+          lacking.push(chunkOf(bytes.subarray(at, at + ref.length)))
+        }
+        at += ref.length
+      }
+      size += at
+      options.onProgress?.(size)
+      await store.put(...lacking)
+    }
+    const warnings = await readSource({ path, kind }, { store: storeBatch }, options.signal)
     const index = encodeIndex(refs)
     const manifest: Manifest = {
       format: 1,
@@ -82,7 +86,9 @@ export async function buildImage(
     const bytes = encodeManifest(manifest)
     const digest = sha256(bytes)
     await store.addImage(digest, bytes, index)
-    return { digest, manifest, newChunks, warnings: source.warnings }
+    return { digest, manifest, newChunks: fresh.size, warnings }
+  } catch (error) {
+    throw toFleetError(error)
   } finally {
     hold.release()
   }

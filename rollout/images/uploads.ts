@@ -80,7 +80,7 @@ export class ImageUpload {
   }
 
   /** The encoded index. Throws unless the store holds exactly the content that the manifest describes. */
-  async verify(manifest: Manifest, signal: AbortSignal): Promise<Uint8Array> {
+  async verify(manifest: Manifest, signal: AbortSignal, onProgress?: (bytes: number) => void): Promise<Uint8Array> {
     const index = encodeIndex(this.#index)
     indexBytes(manifest)
     assertIndex(index, manifest)
@@ -88,7 +88,7 @@ export class ImageUpload {
     for (const { digest, length } of this.#index)
       if (stored.get(digest)?.length !== length)
         throw new FleetError('bad-input', `the upload is incomplete: chunk ${digest.slice(0, 12)} was not sent`)
-    await verifyBlobs(this.#store, manifest, this.#index, signal)
+    await verifyBlobs(this.#store, manifest, this.#index, signal, onProgress)
     return index
   }
 
@@ -114,12 +114,16 @@ async function verifyBlobs(
   manifest: Manifest,
   index: readonly ChunkRef[],
   signal: AbortSignal,
+  onProgress?: (bytes: number) => void,
 ): Promise<void> {
+  let done = 0
   for (const { digest, from, to } of spansOf({ manifest, index })) {
     const hash = createHash('sha256')
     for (const ref of index.slice(from, to)) {
       signal.throwIfAborted()
       hash.update((await store.read(ref.digest)) ?? '')
+      done += ref.length
+      onProgress?.(done)
     }
     if (hash.digest('hex') !== digest)
       throw new FleetError('corrupt', `uploaded blob ${digest.slice(0, 12)} does not match its digest`)

@@ -41,9 +41,10 @@ export function uploadHandlers(deps: Deps): Handlers<keyof typeof UPLOAD_ROUTES>
       await uploads.with(params.id, upload => upload.put(body))
       return {}
     },
-    'POST /v1/uploads/:id/commit': ({ params, body }, _update, signal) =>
+    'POST /v1/uploads/:id/commit': ({ params, body }, update, signal) =>
       uploads.with(params.id, async upload => {
-        const index = await upload.verify(parseManifest(body.manifest), signal)
+        const manifest = parseManifest(body.manifest)
+        const index = await upload.verify(manifest, signal, done => void update({ done, total: manifest.size }))
         const image = await images.add(body.manifest, index)
         uploads.close(params.id)
         return builtOf(image, upload.newChunks)

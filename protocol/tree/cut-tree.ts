@@ -1,0 +1,87 @@
+import { hash } from 'node:crypto'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { CHUNK, cut } from '../chunker.ts'
+import type { Digest } from '../ids.ts'
+import type { ChunkRef } from '../manifest.ts'
+import type { Tree } from './parts.ts'
+
+/** Small enough to stay in the processor's cache while it is read, cut and hashed. */
+const WINDOW_BYTES = 4 * CHUNK.max
+
+export interface CutChunk {
+  readonly ref: ChunkRef
+  /** Valid until the next chunk is requested. Absent if the chunk was known without reading it. */
+  readonly bytes?: Buffer
+}
+
+/**
+ * The chunks of a tree, as `chunks(tree.bytes())` cuts them. `known` may give the chunk that starts at a position, which
+ * is then not read. Throws `conflict` at the end if the source has changed.
+ */
+export async function* cutTree(
+  tree: Tree,
+  signal: AbortSignal,
+  known: (position: number) => ChunkRef | undefined = () => undefined,
+): AsyncGenerator<CutChunk> {
+  const window = new Window(tree)
+  const cutFirst = createCutter()
+  for (let position = 0; position < tree.size; ) {
+    const ref = known(position)
+    if (ref === undefined && !window.holds(position)) {
+      await nextTurn()
+      signal.throwIfAborted()
+      window.moveTo(position)
+    }
+    const chunk = ref === undefined ? cutFirst(window.from(position)) : { ref }
+    yield chunk
+    position += chunk.ref.length
+  }
+  await tree.assertUnchanged()
+}
+
+/** Remembers the last chunk of the maximum size. A hole in a sparse file repeats it, and comparing beats hashing. */
+function createCutter(): (data: Buffer) => CutChunk {
+  const longest = Buffer.allocUnsafeSlow(CHUNK.max)
+  let longestRef: ChunkRef | undefined
+  return data => {
+    const head = data.subarray(0, CHUNK.max)
+    if (longestRef !== undefined && head.equals(longest)) return { ref: longestRef, bytes: head }
+    const bytes = data.subarray(0, cut(data))
+    const ref = { digest: hash('sha256', bytes) as Digest, length: bytes.byteLength }
+    if (ref.length === CHUNK.max) {
+      bytes.copy(longest)
+      longestRef = ref
+    }
+    return { ref, bytes }
+  }
+}
+
+/** A range of a tree in memory. It only moves forward. */
+class Window {
+  readonly #tree: Tree
+  readonly #memory = Buffer.allocUnsafeSlow(WINDOW_BYTES)
+  #start = 0
+  #end = 0
+
+  constructor(tree: Tree) {
+    this.#tree = tree
+  }
+
+  /** Whether it has all the bytes that decide the chunk at `position`. */
+  holds(position: number): boolean {
+    return this.#end >= Math.min(position + CHUNK.max, this.#tree.size)
+  }
+
+  moveTo(position: number): void {
+    const kept = position < this.#end ? this.from(position).copy(this.#memory) : 0
+    // After a jump, the changed stretch is often short.
+    const length = Math.min(kept === 0 ? CHUNK.max : WINDOW_BYTES, this.#tree.size - position)
+    this.#tree.read(this.#memory.subarray(kept, length), position + kept)
+    this.#start = position
+    this.#end = position + length
+  }
+
+  from(position: number): Buffer {
+    return this.#memory.subarray(position - this.#start, this.#end - this.#start)
+  }
+}

@@ -1,0 +1,61 @@
+const PIECE_BYTES = 256 * 1024
+
+/** A stretch of an image's content, such as one member of a tar with its header and padding. */
+export interface Part {
+  readonly size: number
+  /** Equal in two builds only if the bytes are. Undefined if that cannot be known without reading them. */
+  readonly identity: string | undefined
+  /** Fills `into` with the bytes from `position` on. */
+  read(into: Uint8Array, position: number): void
+}
+
+/** The content of an image: a canonical tar, or one file. Reading throws `conflict` if it meets a changed file. */
+export interface Tree {
+  /** What the image cannot keep, and what will not work on a host. */
+  readonly warnings: readonly string[]
+  readonly size: number
+  readonly parts: readonly Part[]
+  /** Fills `into` with the bytes from `position` on. It blocks, and reads only the files in that range. */
+  read(into: Uint8Array, position: number): void
+  /** Throws `conflict`, naming the path, if the source has changed since it was listed. */
+  assertUnchanged(): void | Promise<void>
+  /** All bytes, followed by `assertUnchanged`. May be called more than once. */
+  bytes(): AsyncIterable<Uint8Array>
+}
+
+export function joinParts(
+  parts: readonly Part[],
+  warnings: readonly string[],
+  assertUnchanged: Tree['assertUnchanged'],
+): Tree {
+  const starts = new Float64Array(parts.length + 1)
+  for (const [index, part] of parts.entries()) starts[index + 1] = starts[index]! + part.size
+  const size = starts[parts.length]!
+  const read: Tree['read'] = (into, position) => {
+    for (let index = indexAt(starts, position), filled = 0; filled < into.byteLength; index++) {
+      const end = Math.min(into.byteLength, starts[index + 1]! - position)
+      parts[index]!.read(into.subarray(filled, end), position + filled - starts[index]!)
+      filled = end
+    }
+  }
+  async function* bytes(): AsyncGenerator<Uint8Array> {
+    for (let position = 0; position < size; position += PIECE_BYTES) {
+      const piece = Buffer.allocUnsafe(Math.min(PIECE_BYTES, size - position))
+      read(piece, position)
+      yield piece
+    }
+    await assertUnchanged()
+  }
+  return { warnings, size, parts, read, assertUnchanged, bytes }
+}
+
+/** The last index whose start is at or before `position`. */
+function indexAt(starts: Float64Array, position: number): number {
+  let [low, high] = [0, starts.length - 1]
+  while (low < high) {
+    const middle = (low + high + 1) >>> 1
+    if (starts[middle]! <= position) low = middle
+    else high = middle - 1
+  }
+  return low
+}

@@ -1,0 +1,38 @@
+import { type BigIntStats, statfsSync } from 'node:fs'
+
+/**
+ * A file that is written twice within one tick of its file system's clock keeps its times ("racily clean" in git). The
+ * coarsest tick is a second.
+ */
+const RACY_MS = 2_000
+
+/**
+ * Linux file systems whose ctime moves with every change, by their magic numbers in statfs(2): ext2 to ext4, XFS, Btrfs,
+ * tmpfs, overlayfs, ZFS, F2FS and bcachefs. Others cache it (NFS), derive it from the mtime (FAT, FUSE), or have none.
+ */
+const EXACT_CTIME = new Set([
+  0xef53, 0x5846_5342, 0x9123_683e, 0x0102_1994, 0x794c_7630, 0x2fc1_2fc1, 0xf2f5_2010, 0xca45_1a4e,
+])
+
+/** Returns a test for whether every change to a file from now on will change its ctime. */
+export function settledFiles(): (location: string, info: BigIntStats) => boolean {
+  const before = BigInt(Date.now() - RACY_MS)
+  const devices = new Map<bigint, boolean>()
+  return (location, { dev, ctimeMs, ctimeNs }) => {
+    if (ctimeMs >= before) return false
+    // Whole seconds are the sign of a made-up ctime, as in a squashfs image below an overlay.
+    if (ctimeNs % 1_000_000_000n === 0n) return false
+    if (!devices.has(dev)) devices.set(dev, hasExactCtime(location))
+    return devices.get(dev)!
+  }
+}
+
+function hasExactCtime(location: string): boolean {
+  try {
+    const { type } = statfsSync(location)
+    // Other systems have no fixed numbers. There, only the kind of file system that holds the system itself is trusted.
+    return process.platform === 'linux' ? EXACT_CTIME.has(type >>> 0) : type === statfsSync('/').type
+  } catch {
+    return false
+  }
+}

@@ -1,0 +1,64 @@
+import { stat } from 'node:fs/promises'
+import { FleetError, toFleetError } from '../../protocol/errors.ts'
+import type { ChunkRef } from '../../protocol/index.ts'
+import { cutTree, readDirectory, readPlainFile, type Tree } from '../../protocol/tree/index.ts'
+
+/** Chunks go to the daemon in batches of up to this size, because syncs dominate the cost. */
+const BATCH_BYTES = 2 * 1024 * 1024
+/** Batches in flight: being collected, written or synced. */
+const MAX_BATCHES = 3
+
+interface Source {
+  readonly path: string
+  readonly kind: 'tree' | 'file'
+}
+
+interface Daemon {
+  /** Takes the next chunks of the image, which lie back to back in `bytes`. The memory is reused once it resolves. */
+  store(refs: readonly ChunkRef[], bytes: Uint8Array): Promise<void>
+}
+
+/** Reads a directory or file, and hands its chunks to the daemon in order. Returns the warnings. */
+export async function run(source: Source, daemon: Daemon, signal: AbortSignal): Promise<readonly string[]> {
+  const tree = await openSource(source, signal)
+  /** Oldest first. Each resolves to its memory, for reuse. */
+  const storing: Promise<Uint8Array>[] = []
+  let batch = { refs: [] as ChunkRef[], memory: sharedMemory(), filled: 0 }
+  const flush = (): void => {
+    const { refs, memory, filled } = batch
+    const stored = daemon.store(refs, memory.subarray(0, filled)).then(() => memory)
+    stored.catch(() => undefined) // awaited below, so a failed write fails the build
+    storing.push(stored)
+  }
+  try {
+    for await (const { ref, bytes } of cutTree(tree, signal)) {
+      if (batch.filled + ref.length > BATCH_BYTES) {
+        flush()
+        batch = { refs: [], memory: storing.length < MAX_BATCHES ? sharedMemory() : await storing.shift()!, filled: 0 }
+      }
+      batch.memory.set(bytes!, batch.filled)
+      batch.refs.push(ref)
+      batch.filled += ref.length
+    }
+    flush()
+    await Promise.all(storing)
+  } finally {
+    await Promise.allSettled(storing)
+  }
+  return tree.warnings
+}
+
+const sharedMemory = (): Uint8Array => new Uint8Array(new SharedArrayBuffer(BATCH_BYTES))
+
+async function openSource({ path, kind }: Source, signal: AbortSignal): Promise<Tree> {
+  const info = await stat(path, { bigint: true }).catch((error: NodeJS.ErrnoException) => {
+    const cause =
+      error.code === 'ENOENT' ? "there is no such file or directory on the daemon's host" : toFleetError(error).message
+    throw new FleetError('bad-input', `cannot build an image of ${path}: ${cause}`)
+  })
+  if (kind === 'tree' && !info.isDirectory())
+    throw new FleetError('bad-input', `${path} is not a directory; use --kind file for a file`)
+  if (kind === 'file' && !info.isFile())
+    throw new FleetError('bad-input', `${path} is not a file; use --kind tree for a directory`)
+  return kind === 'tree' ? readDirectory(path, signal) : readPlainFile(path, info, signal)
+}
