@@ -20,7 +20,7 @@ export interface ApiClient {
   download<N extends DownloadName>(
     name: N,
     input: Call<N>,
-  ): Promise<{ readonly size: number; readonly bytes: AsyncIterable<Uint8Array> }>
+  ): Promise<{ readonly size: number | undefined; readonly bytes: AsyncIterable<Uint8Array> }>
 }
 
 /** Streams that end by themselves, with a result. */
@@ -140,12 +140,13 @@ export function createClient({ endpoint, prover, timeout, signal }: ClientInit):
       const response = await send(name, input as Parts, undefined)
       if (response.statusCode !== 200)
         throw problemError(jsonOf(await textOf(response, address), address), response, address)
-      const size = Number(response.headers['content-length'])
+      const length = response.headers['content-length']
+      const size = length === undefined ? undefined : Number(length)
       return { size, bytes: bytesOf(response, size) }
     },
   }
 
-  async function* bytesOf(response: IncomingMessage, size: number): AsyncGenerator<Uint8Array> {
+  async function* bytesOf(response: IncomingMessage, size: number | undefined): AsyncGenerator<Uint8Array> {
     let received = 0
     try {
       for await (const piece of response as AsyncIterable<Buffer>) {
@@ -155,10 +156,10 @@ export function createClient({ endpoint, prover, timeout, signal }: ClientInit):
     } catch (error) {
       if (signal.aborted) throw error
     }
-    if (received < size)
+    if (size === undefined ? !response.complete : received < size)
       throw new FleetError(
         'unavailable',
-        `the daemon at ${address} stopped after ${received} of ${size} bytes; its log says why`,
+        `the daemon at ${address} stopped after ${received}${size === undefined ? '' : ` of ${size}`} bytes; its log says why`,
       )
   }
 

@@ -10,7 +10,7 @@ import type { ChunkRef } from './manifest.ts'
 export const SHORT_NAME_BYTES = 6
 
 /** The concatenated digest prefixes of the chunks in [from, to). */
-export function shortNames(refs: readonly ChunkRef[], from = 0, to = refs.length): Uint8Array {
+export function shortNames(refs: readonly Pick<ChunkRef, 'digest'>[], from = 0, to = refs.length): Uint8Array {
   const some = refs.slice(from, to)
   const names = Buffer.alloc(some.length * SHORT_NAME_BYTES)
   for (const [at, { digest }] of some.entries())

@@ -158,22 +158,38 @@ interface ImageExportOptions {
   readonly output: string
   readonly since?: string
   readonly withPlan?: true
+  readonly bundleFormat?: '1' | '2'
+}
+
+async function requestBundle({ client }: Context, ref: string, options: ImageExportOptions) {
+  const { since, withPlan, bundleFormat: format } = options
+  const query = { since, plan: withPlan === true ? 'true' : 'false' } as const
+  const request = (more: { format?: '2' | 'auto' }) =>
+    client.download('GET /v1/images/:ref/bundle', { params: { ref }, query: { ...query, ...more } })
+  // A 0.1 daemon writes only format 1, which is the route's default, and rejects the parameter.
+  if (format === '1') return request({})
+  return request({ format: format ?? 'auto' }).catch(error => {
+    if (!(error instanceof FleetError && error.code === 'bad-input' && error.message.includes('format'))) throw error
+    if (format === undefined) return request({})
+    throw new FleetError(
+      'refused',
+      'cannot export in format 2: the daemon runs fleetd 0.1; upgrade it, or omit --bundle-format',
+    )
+  })
 }
 
 /** Writes to a temporary file and renames it once it is complete and synced. `-` is standard output. */
 export async function imageExport(context: Context, ref: string, options: ImageExportOptions): Promise<undefined> {
   const { output } = options
-  const { size: total, bytes } = await context.client.download('GET /v1/images/:ref/bundle', {
-    params: { ref },
-    query: { since: options.since, plan: options.withPlan === true ? 'true' : 'false' },
-  })
+  const { size: total, bytes } = await requestBundle(context, ref, options)
+  let done = 0
   const line = progressLine(context)
   async function* withProgress(): AsyncGenerator<Uint8Array> {
-    let done = 0
     for await (const piece of bytes) {
       yield piece
       done += piece.byteLength
-      line.draw(`exporting ${bar(done / total)} ${size(done)} of ${size(total)}`)
+      const written = total === undefined ? size(done) : `${bar(done / total)} ${size(done)} of ${size(total)}`
+      line.draw(`exporting ${written}`)
     }
   }
   if (output === '-') {
@@ -193,7 +209,9 @@ export async function imageExport(context: Context, ref: string, options: ImageE
   } finally {
     line.clear()
   }
-  context.show({ file: output, size: total }, () => `${output}: ${size(total)}`)
+  context.show({ file: output, size: done }, () => `${output}: ${size(done)}`)
+  if (total !== undefined && options.bundleFormat === undefined)
+    context.hint('It is not compressed, so that fleetd 0.1 can import it. For a newer host, add --bundle-format 2.')
   context.hint(`Next, on the offline host: fleetctl image import ${output}`)
   return
 }

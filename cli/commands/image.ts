@@ -89,8 +89,13 @@ export const IMAGE: Group = {
       summary: 'Write an image and its signatures to a bundle file, for an offline host',
       flags: [
         { flags: '-o, --output <file>', help: 'the file to write, or - for standard output', required: true },
-        { flags: '--since <image>', help: 'omit the chunks of this image, which the importing host already has' },
+        { flags: '--since <image>', help: 'write only the changes from this image, which the importing host has' },
         { flags: '--with-plan', help: 'include the newest signed plans that roll out the image' },
+        {
+          flags: '--bundle-format <1|2>',
+          help: '2 is compressed; fleetd 0.1 imports only 1 (default: 2, or 1 while a member runs 0.1)',
+          parse: oneOf('1', '2'),
+        },
       ],
       example: `fleetctl image export shop:v2 --since shop:v1 --with-plan -o /media/usb/shop-v2.bundle
     the bundle includes the fleet's policies; the importing host needs a certificate of the same fleet`,

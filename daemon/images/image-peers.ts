@@ -9,6 +9,7 @@ export interface TransferPeers {
   isSeed(peer: NodeId, image: Digest): boolean
   /** Whether the peer is in this node's zone. An unknown peer is assumed to be. */
   isNear(peer: NodeId): boolean
+  knowsPatches(peer: NodeId): boolean
   groupSize(): number
 }
 
@@ -26,5 +27,6 @@ export const imagePeersOf = (
   },
   isSeed: (peer, image) => directory.find(peer)?.whole.includes(image) === true,
   isNear: peer => (directory.find(peer)?.zone ?? labels().zone) === labels().zone,
+  knowsPatches: peer => directory.find(peer)?.features.includes('releases') === true,
   groupSize: () => directory.all().filter(({ group }) => group === labels().group).length,
 })

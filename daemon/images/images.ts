@@ -26,11 +26,12 @@ import {
 } from '../../rollout/index.ts'
 import { allowHeapGrowth } from '../base/heap-headroom.ts'
 import type { Network } from '../network/index.ts'
+import { createPatches } from './patches/index.ts'
 import type { Retention } from './retention.ts'
 import { ConcurrentDownloads } from './transfer/concurrent-downloads.ts'
 import { download } from './transfer/download.ts'
 import { createManifestFetcher, type FetchManifest } from './transfer/manifest-fetch.ts'
-import { indexResponse } from './transfer/manifest-serve.ts'
+import { describeImage } from './transfer/manifest-serve.ts'
 import { untilNeighbourHas } from './transfer/neighbours.ts'
 import { createPacer } from './transfer/pacer.ts'
 import { createReceivedHints } from './transfer/received-delta-hints.ts'
@@ -38,7 +39,7 @@ import { createSingleFlight } from './transfer/single-flight.ts'
 import type { Throttle } from './transfer/throttle.ts'
 import { createTraffic, type PeerTraffic } from './transfer/traffic.ts'
 import { type PeerUpload, serve } from './transfer/upload.ts'
-import { decodeManifestRequest, encodeManifestResponse, SERVICE } from './transfer/wire.ts'
+import { SERVICE } from './transfer/wire.ts'
 import { createWriteWindow } from './transfer/write-window.ts'
 
 /** A partial fetch fails after this long without progress. */
@@ -139,6 +140,8 @@ export interface ImageProviders {
   readonly isSeed: (peer: NodeId, image: Digest) => boolean
   /** Whether a peer is in this node's zone. */
   readonly isNear: (peer: NodeId) => boolean
+  /** Whether a peer's release exchanges patches. */
+  readonly knowsPatches: (peer: NodeId) => boolean
   /** The number of hosts in this node's group, which will all want the same image. */
   readonly groupSize: () => number
 }
@@ -186,18 +189,7 @@ export function createImages(init: ImagesInit): Images {
   const stopping = new AbortController()
   const { share, settled } = createSingleFlight<StoredImage, ImageFetchProgress>(stopping.signal)
 
-  network.serve(SERVICE.describe, async (_from, body) => {
-    const request = decodeManifestRequest(body)
-    const image = store.image(request.image)
-    const isTrusted = image !== undefined && (image.endorsement !== undefined || init.vouched(image.digest))
-    const manifest = isTrusted ? await store.manifestBytes(image.digest) : undefined
-    if (manifest === undefined) throw new FleetError('not-found', 'this node does not have that image')
-    return encodeManifestResponse({
-      manifest,
-      endorsement: image!.endorsement ?? new Uint8Array(),
-      ...indexResponse(image!.index, request),
-    })
-  })
+  network.serve(SERVICE.describe, (_from, body) => describeImage(init, body))
   network.acceptChannels(SERVICE.chunks, channel => {
     void serve(channel, {
       store,
@@ -238,6 +230,7 @@ export function createImages(init: ImagesInit): Images {
   }
 
   const learn = createManifestFetcher({ ...init, assertTrusted, admit })
+  const patches = createPatches({ ...init, traffic, offer })
 
   const swarmOf = (image: StoredImage) => ({
     image,
@@ -279,6 +272,7 @@ export function createImages(init: ImagesInit): Images {
       })
     }
     tell(reused, 0)
+    await patches.fetch({ image, signal, onStored: () => tell(storedBytes(store, image.index), 1) })
     await download({ ...swarmOf(image), progressed: ({ done, peers }) => tell(done, peers) }, signal)
     tell(image.manifest.size, 0)
     if (reused < image.manifest.size) init.onComplete?.(image, 'fetched')
@@ -443,7 +437,7 @@ export function createImages(init: ImagesInit): Images {
     async stop() {
       stopping.abort()
       for (const upload of uploads) upload.close()
-      await settled()
+      await Promise.all([settled(), patches.stop()])
     },
   }
   return images

@@ -181,6 +181,8 @@ export const exportQuerySchema = z.strictObject({
   since: imageRef.optional(),
   /** `true` includes the newest plans that roll out this image. */
   plan: z.enum(['true', 'false']).default('false'),
+  /** 2 is compressed and has no Content-Length. `auto` is 2, unless a member that runs 0.1 might import the bundle. */
+  format: z.enum(['1', '2', 'auto']).default('1'),
 })
 
 export const importSchema = z.strictObject({

@@ -1,31 +1,37 @@
 import * as z from 'zod'
 import {
+  applyIndexDelta,
   type ChunkRef,
   check,
   type Digest,
   decode,
   encode,
   encodeIndex,
+  encodeIndexDelta,
   FleetError,
   fields,
   indexBytes,
   LIMITS,
   type Manifest,
+  maxIndexDeltaBytes,
   openIndex,
   openManifest,
 } from '../../protocol/index.ts'
+import { decodeWindow, encodeWindow, MAX_ENCODED_WINDOW_BYTES, type PatchWindow } from './patches/window.ts'
 import { type VerifiedChunk, verifyChunk } from './verify-chunk.ts'
 
 /**
- * A bundle is an image in one file, for offline hosts. It has these 16 bytes, then frames in the order of `FRAMES` (a
- * letter, a 4-byte big-endian length, the content), then the chunks marked in frame `c`, back to back. Chunk lengths
- * and digests come from the verified index, so every length is checked before it is read and chunks can be skipped. See
+ * A bundle is an image in one file, for offline hosts. It has 16 bytes of magic, then frames in the order of `FRAMES`
+ * (a letter, a 4-byte big-endian length, the content). The chunks marked in frame `c` come last: back to back in format
+ * 1, and as the windows of a patch (`w`) in format 2. Every length is checked before it is read. See
  * docs/internals/formats.md.
  */
-export const BUNDLE_MAGIC = Buffer.from('fleetd bundle 1\n')
+export type BundleFormat = 1 | 2
+const magicOf = (format: BundleFormat): Buffer => Buffer.from(`fleetd bundle ${format}\n`)
+export const BUNDLE_MAGIC = magicOf(1)
 
 /** Frame letters in the order in which they come. */
-const FRAMES = ['h', 'p', 'o', 'l', 'm', 'e', 'i', 'c'] as const
+const FRAMES = ['h', 'p', 'o', 'l', 'm', 'e', 'i', 'c', 'w'] as const
 type Letter = (typeof FRAMES)[number]
 const STATEMENTS = { p: 'policy', o: 'push', l: 'plan' } as const
 /** The kinds of statement in a bundle: policies, registry pushes and rollout plans. */
@@ -59,11 +65,13 @@ export interface BundleParts {
   readonly index: readonly ChunkRef[]
   /** Chunks that are left out. */
   readonly without: { has(chunk: Digest): boolean }
+  /** Selects format 2, whose index is a delta from this one: that of `head.since`, or an empty one. */
+  readonly base?: readonly ChunkRef[] | undefined
 }
 
 /** Encodes the part of a bundle before its chunks, and lists the chunks that must follow, in order. */
 export function bundleOf(parts: BundleParts): { readonly before: Uint8Array; readonly chunks: readonly ChunkRef[] } {
-  const { index: refs, without } = parts
+  const { index: refs, without, base } = parts
   const marks = Buffer.alloc(Math.ceil(refs.length / 8))
   const seen = new Set<Digest>()
   const chunks = refs.filter((ref, at) => {
@@ -79,17 +87,22 @@ export function bundleOf(parts: BundleParts): { readonly before: Uint8Array; rea
     ...parts.statements.map(({ kind, bytes }): [Letter, Uint8Array] => [letterOf(kind), bytes]),
     ['m', parts.manifest],
     ['e', parts.endorsement],
-    ['i', encodeIndex(refs)],
+    ['i', base === undefined ? encodeIndex(refs) : encodeIndexDelta(refs, base)],
     ['c', marks],
   ]
   frames.sort(([a], [b]) => FRAMES.indexOf(a) - FRAMES.indexOf(b))
-  const pieces = frames.flatMap(([letter, content]) => {
-    const head = Buffer.alloc(FRAME_HEADER_BYTES)
-    head.write(letter, 'latin1')
-    head.writeUInt32BE(content.byteLength, 1)
-    return [head, content]
-  })
-  return { before: Buffer.concat([BUNDLE_MAGIC, ...pieces]), chunks }
+  const pieces = frames.map(([letter, content]) => frameOf(letter, content))
+  return { before: Buffer.concat([magicOf(base === undefined ? 1 : 2), ...pieces]), chunks }
+}
+
+/** Encodes a window of a format 2 bundle. */
+export const windowFrame = (window: PatchWindow): Uint8Array => frameOf('w', encodeWindow(window))
+
+function frameOf(letter: Letter, content: Uint8Array): Uint8Array {
+  const head = Buffer.alloc(FRAME_HEADER_BYTES)
+  head.write(letter, 'latin1')
+  head.writeUInt32BE(content.byteLength, 1)
+  return Buffer.concat([head, content])
 }
 
 /** A stream that a bundle is read from. The caller owns the returned bytes. */
@@ -125,12 +138,11 @@ export type BundlePart =
     }
   /** `take` reads and verifies the chunk. If it is not called, the chunk is skipped. */
   | { readonly type: 'chunk'; readonly at: number; readonly take: () => Promise<VerifiedChunk> }
+  /** In place of `chunk` parts. The consumer must read all windows. Their targets are the listed chunks, in order. */
+  | { readonly type: 'patch'; readonly windows: AsyncIterable<PatchWindow> }
 
-/**
- * Parses an untrusted bundle, holding one frame at a time. Throws `corrupt` if it is malformed, truncated or does not
- * match its digests, and `too-large` if it exceeds a limit.
- */
-export async function* readBundle(source: BundleSource): AsyncGenerator<BundlePart> {
+/** Reads the frames of a bundle, and counts its bytes. */
+function frameReader(source: BundleSource) {
   let at = 0
   const read = async (length: number, what: string): Promise<Uint8Array> => {
     const bytes = await source.read(length)
@@ -140,22 +152,51 @@ export async function* readBundle(source: BundleSource): AsyncGenerator<BundlePa
   }
   /** The letter and length of the frame that comes next. */
   const next = async (): Promise<{ letter: Letter; length: number }> => {
-    const head = Buffer.from(await read(FRAME_HEADER_BYTES, 'before its content'))
+    const head = Buffer.from(await read(FRAME_HEADER_BYTES, 'before the end of its content'))
     const letter = head.toString('latin1', 0, 1) as Letter
     if (!FRAMES.includes(letter)) throw broken('it has a section of unknown type')
     return { letter, length: head.readUInt32BE(1) }
   }
-  const expect = async (letter: Letter, most: number, found?: { letter: Letter; length: number }) => {
-    const frame = found ?? (await next())
-    if (frame.letter !== letter) throw broken('its sections are out of order')
-    if (frame.length > most) throw tooLarge(frame.length, most)
-    return read(frame.length, 'before its content')
+  return {
+    read,
+    next,
+    position: () => at,
+    async format(): Promise<BundleFormat> {
+      const magic = await source.read(BUNDLE_MAGIC.byteLength)
+      at += magic.byteLength
+      const format = ([1, 2] as const).find(each => magicOf(each).equals(magic))
+      if (format === undefined)
+        throw new FleetError('corrupt', 'this file is not a bundle that this version of fleetd can read')
+      return format
+    },
+    async expect(letter: Letter, most: number, found?: { letter: Letter; length: number }): Promise<Uint8Array> {
+      const frame = found ?? (await next())
+      if (frame.letter !== letter) throw broken('its sections are out of order')
+      if (frame.length > most) throw tooLarge(frame.length, most)
+      return read(frame.length, 'before the end of its content')
+    },
+    async skip(length: number): Promise<void> {
+      await source.skip(length)
+      at += length
+    },
   }
+}
+type FrameReader = ReturnType<typeof frameReader>
 
-  const magic = await source.read(BUNDLE_MAGIC.byteLength)
-  at += magic.byteLength
-  if (Buffer.compare(magic, BUNDLE_MAGIC) !== 0)
-    throw new FleetError('corrupt', 'this file is not a bundle that this version of fleetd can read')
+/** Looks up the index of an image on the importing host. */
+export type IndexLookup = (image: Digest) => readonly ChunkRef[] | undefined
+
+/**
+ * Parses an untrusted bundle, holding one frame at a time. Throws `corrupt` if it is malformed, truncated or does not
+ * match its digests, `too-large` if it exceeds a limit, and `refused` if it needs a base image that is unknown.
+ */
+export async function* readBundle(
+  source: BundleSource,
+  indexOf: IndexLookup = () => undefined,
+): AsyncGenerator<BundlePart> {
+  const reader = frameReader(source)
+  const { next, expect } = reader
+  const format = await reader.format()
 
   const head = check(headSchema, decode(await expect('h', MAX_HEADER_BYTES), MAX_HEADER_BYTES))
   if (!head.success) throw broken('its header is malformed')
@@ -180,7 +221,11 @@ export async function* readBundle(source: BundleSource): AsyncGenerator<BundlePa
   const manifest = openManifest(bytes, head.data.image)
   yield { type: 'image', digest: head.data.image, manifest, bytes, endorsement: await expect('e', LIMITS.endorsement) }
 
-  const index = await expect('i', indexBytes(manifest))
+  const indexSize = indexBytes(manifest)
+  const index =
+    format === 1
+      ? await expect('i', indexSize)
+      : indexFromDelta(await expect('i', maxIndexDeltaBytes(manifest.chunks)), head.data, manifest, indexOf)
   const refs = openIndex(index, manifest)
   const marks = await expect('c', Math.ceil(refs.length / 8))
   if (marks.byteLength !== Math.ceil(refs.length / 8)) throw broken('its list of chunks is malformed')
@@ -191,9 +236,42 @@ export async function* readBundle(source: BundleSource): AsyncGenerator<BundlePa
     chunks.push(number)
     size += length
   }
-  if (source.size !== undefined && source.size < at + size) throw truncated(source.size, `of ${at + size} bytes`)
+  const end = reader.position() + size
+  if (format === 1 && source.size !== undefined && source.size < end) throw truncated(source.size, `of ${end} bytes`)
   yield { type: 'index', bytes: index, refs, chunks, size }
 
+  if (format === 1) yield* plainChunks(reader, refs, chunks)
+  else yield { type: 'patch', windows: windowsOf(reader, chunks) }
+  if ((await source.read(1)).byteLength > 0) throw broken('it has trailing data')
+}
+
+function indexFromDelta(delta: Uint8Array, head: BundleHead, manifest: Manifest, indexOf: IndexLookup): Uint8Array {
+  const base = head.since === null ? [] : indexOf(head.since)
+  if (base !== undefined) return applyIndexDelta(delta, base, manifest.chunks)
+  // A bundle may be imported again for its plan, after its base has been collected.
+  const known = indexOf(head.image)
+  if (known !== undefined) return encodeIndex(known)
+  throw new FleetError(
+    'refused',
+    `cannot import the bundle: it was exported with --since image ${head.since!.slice(0, 12)}, which is not on this host; import that one first, or export the image without --since`,
+  )
+}
+
+async function* windowsOf(reader: FrameReader, chunks: readonly number[]): AsyncGenerator<PatchWindow> {
+  for (let done = 0; done < chunks.length; ) {
+    const window = decodeWindow(await reader.expect('w', MAX_ENCODED_WINDOW_BYTES))
+    if (window.targets.length === 0 || window.targets.some((target, at) => target !== chunks[done + at]))
+      throw broken('its content does not match its list of chunks')
+    done += window.targets.length
+    yield window
+  }
+}
+
+async function* plainChunks(
+  { read, skip }: FrameReader,
+  refs: readonly ChunkRef[],
+  chunks: readonly number[],
+): AsyncGenerator<BundlePart> {
   for (const number of chunks) {
     const ref = refs[number]!
     let taken = false
@@ -207,11 +285,8 @@ export async function* readBundle(source: BundleSource): AsyncGenerator<BundlePa
       return chunk
     }
     yield { type: 'chunk', at: number, take }
-    if (taken) continue
-    await source.skip(ref.length)
-    at += ref.length
+    if (!taken) await skip(ref.length)
   }
-  if ((await source.read(1)).byteLength > 0) throw broken('it has trailing data')
 }
 
 const broken = (why: string): FleetError =>

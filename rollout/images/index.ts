@@ -5,18 +5,32 @@ export { type BuildRequest, type BuiltImage, buildImage, storeContent } from './
 export {
   BUNDLE_MAGIC,
   type BundledKind,
+  type BundleFormat,
   type BundleHead,
   type BundlePart,
   type BundleParts,
   type BundleSource,
   bundleOf,
   readBundle,
+  windowFrame,
 } from './bundle.ts'
 export { openBundleFile } from './bundle-file.ts'
 export { checksumBefore, HEADROOM } from './chunk-store.ts'
 export { type Collection, type CollectOptions, decideCollection, RECENT_USE_MS, type StoreState } from './collect.ts'
 export { addOciImage, type OciBlob, type Span, spansOf } from './oci.ts'
 export { MAX_DOCUMENT_BYTES, MEDIA_TYPE, type OciDescriptor, type OciDocument, parseDocument } from './oci-document.ts'
+export { MAX_WINDOW_CHUNKS } from './patches/layout.ts'
+export { applyImagePatch, makePatch, positionsNotIn } from './patches/patch.ts'
+export {
+  decodeWindow,
+  encodeWindow,
+  fromRuns,
+  invalidPatch,
+  isInvalidPatch,
+  MAX_ENCODED_WINDOW_BYTES,
+  type PatchWindow,
+  toRuns,
+} from './patches/window.ts'
 export * from './slot/index.ts'
 export { type Amount, createSpace, mib, type Space, type SpaceInit, type SpaceLimits, type SpaceUse } from './space.ts'
 export {

@@ -266,3 +266,23 @@ test('gc tells what goes and what the store takes, and with --dry-run only tells
   expect((await ctl.run(['image', 'gc', '--all'])).stdout).toContain('removed shop:v1\n')
   expect(fake.images.size).toBe(0)
 })
+
+test('export notices that a bundle of unknown size broke off, and leaves no file', async () => {
+  let breaks = false
+  fake.handlers['GET /v1/images/:ref/bundle'] = async ({ query }) => ({
+    name: 'shop.bundle',
+    size: undefined,
+    async send(write) {
+      await write(Buffer.from(`format ${query.format}`))
+      await new Promise(done => setImmediate(done))
+      if (breaks) throw new FleetError('corrupt', 'a chunk is damaged')
+    },
+  })
+  const file = join(ctl.dir, 'unsized.bundle')
+  expect(await ctl.json('image', 'export', 'shop:v1', '-o', file)).toEqual({ file, size: 'format auto'.length })
+  expect((await ctl.run(['image', 'export', 'shop:v1', '--bundle-format', '1', '-o', '-'])).stdout).toBe('format 1')
+  breaks = true
+  const cut = await ctl.run(['image', 'export', 'shop:v1', '-o', join(ctl.dir, 'broken.bundle')])
+  expect(cut).toMatchObject({ code: 8, stderr: expect.stringMatching(/stopped after \d+ bytes/) })
+  expect((await readdir(ctl.dir)).filter(name => name.startsWith('broken'))).toEqual([])
+})

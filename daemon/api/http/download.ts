@@ -16,7 +16,7 @@ export async function sendDownload(
 ): Promise<void> {
   response.writeHead(200, {
     'content-type': 'application/octet-stream',
-    'content-length': download.size,
+    ...(download.size !== undefined && { 'content-length': download.size }),
     'content-disposition': `attachment; filename="${download.name}"`,
     'cache-control': 'no-store',
   })

@@ -8,11 +8,12 @@ import type {
   Update,
 } from '../../../protocol/index.ts'
 
-/** A binary response of known size. */
+/** A binary response. */
 export interface Download {
   /** The suggested file name. */
   readonly name: string
-  readonly size: number
+  /** Undefined if it is not known in advance. */
+  readonly size: number | undefined
   /** Passes the content to `write`, in order. */
   send(write: (bytes: Uint8Array) => Promise<void>, signal: AbortSignal): Promise<void>
 }

@@ -3,7 +3,7 @@ import type { ApiHandlers } from '../http/index.ts'
 
 interface Deps {
   readonly node: Pick<NodeDeps, 'labels'>
-  readonly cluster: Pick<ClusterDeps, 'trust' | 'acceptPolicy' | 'spread'>
+  readonly cluster: Pick<ClusterDeps, 'trust' | 'acceptPolicy' | 'spread' | 'members'>
   readonly images: Pick<ImageDeps, 'store' | 'images' | 'pushes' | 'retention'>
   readonly rollouts: Pick<RolloutDeps, 'plans' | 'rollouts'>
 }
@@ -17,9 +17,11 @@ export function bundleHandlers(deps: Deps) {
   const bundleDeps = { store, trust, images, pushes, plans, retention, rollouts, acceptPolicy, spread, labels }
   return {
     async 'GET /v1/images/:ref/bundle'({ params, query }) {
-      const { exportImage } = await import('../../images/bundles/index.ts')
+      const { exportImage, formatFor } = await import('../../images/bundles/index.ts')
       const since = query.since === undefined ? undefined : images.resolve(query.since)
-      return exportImage(bundleDeps, images.resolve(params.ref), { since, withPlan: query.plan === 'true' })
+      const image = images.resolve(params.ref)
+      const format = { 1: 1, 2: 2, auto: formatFor(image, deps.cluster.members()?.members() ?? []) } as const
+      return exportImage(bundleDeps, image, { since, withPlan: query.plan === 'true', format: format[query.format] })
     },
     async 'POST /v1/images/import'({ body }, update, signal) {
       const { importImage } = await import('../../images/bundles/index.ts')

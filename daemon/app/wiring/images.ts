@@ -70,6 +70,7 @@ export async function createImageServices(context: DaemonContext, demand: ImageD
     providers: peers.providers,
     isNear: peers.isNear,
     isSeed: peers.isSeed,
+    knowsPatches: peers.knowsPatches,
     groupSize: peers.groupSize,
     vouched: image => pushes.naming(image).length > 0,
     tagged: reference => imageTagged(pushes, reference),

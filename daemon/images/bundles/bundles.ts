@@ -1,8 +1,8 @@
 import { type Imported, type Plan, type Statement, toFleetError } from '../../../protocol/index.ts'
-import { openBundleFile, type StoredImage } from '../../../rollout/index.ts'
+import { type BundleFormat, openBundleFile, type StoredImage } from '../../../rollout/index.ts'
 import type { ImageIntake } from '../images.ts'
 import type { BundleContext } from './context.ts'
-import { type BundleExport, exportBundle } from './export.ts'
+import { type BundleExport, type ExportOptions, exportBundle } from './export.ts'
 import { importBundle } from './import.ts'
 
 /** The parts of the daemon that exporting and importing a bundle use. */
@@ -49,11 +49,20 @@ const contextOf = ({
   during: retention.during,
 })
 
+/** Format 2, unless a member that runs 0.1 might import the bundle. Such a member cannot use a release in any format. */
+export function formatFor(
+  { manifest }: Pick<StoredImage, 'manifest'>,
+  members: readonly { readonly status: string; readonly features: readonly string[] }[],
+): BundleFormat {
+  const hasOldMember = members.some(({ status, features }) => status !== 'left' && !features.includes('releases'))
+  return hasOldMember && manifest.release === undefined ? 1 : 2
+}
+
 /** Prepares an image for download as a bundle. Throws `refused` if it is incomplete or unsigned. */
 export async function exportImage(
   deps: BundleDeps,
   image: StoredImage,
-  options: { since: StoredImage | undefined; withPlan: boolean },
+  options: ExportOptions,
 ): Promise<BundleDownload> {
   const { size, send } = await exportBundle(contextOf(deps), image, options)
   const { name, version } = image.manifest

@@ -1,17 +1,37 @@
-import { FleetError } from '../../../protocol/index.ts'
-import { type BundledKind, bundleOf, type StoredImage } from '../../../rollout/index.ts'
+import pLimit from 'p-limit'
+import { type ChunkRef, type Digest, FleetError } from '../../../protocol/index.ts'
+import {
+  type BundledKind,
+  type BundleFormat,
+  bundleOf,
+  makePatch,
+  type PatchWindow,
+  type StoredImage,
+  windowFrame,
+} from '../../../rollout/index.ts'
 import { type BundleContext, titleOf } from './context.ts'
 
 /** The most statements of each kind in a bundle. The newest are kept. */
 const MAX_STATEMENTS = { policies: 512, pushes: 64, plans: 16 }
 
+/** Each compression takes a thread and some 50 MB, so further exports wait. */
+const compressors = pLimit(2)
+
+export interface ExportOptions {
+  readonly since: StoredImage | undefined
+  readonly withPlan: boolean
+  readonly format: BundleFormat
+}
+
+type Write = (bytes: Uint8Array) => Promise<void>
+
 /** A bundle that is ready to be written. */
 export interface BundleExport {
   readonly image: StoredImage
-  /** Total size in bytes. */
-  readonly size: number
+  /** Total size in bytes. Undefined in format 2, which is compressed while it is sent. */
+  readonly size: number | undefined
   /** Streams the bundle. Throws `corrupt` or `not-found` if a chunk cannot be read. */
-  send(write: (bytes: Uint8Array) => Promise<void>, signal: AbortSignal): Promise<void>
+  send(write: Write, signal: AbortSignal): Promise<void>
 }
 
 /**
@@ -22,7 +42,7 @@ export interface BundleExport {
 export async function exportBundle(
   context: BundleContext,
   image: StoredImage,
-  { since, withPlan }: { since: StoredImage | undefined; withPlan: boolean },
+  { since, withPlan, format }: ExportOptions,
 ): Promise<BundleExport> {
   const { store, trust, images, pushes } = context
   const title = titleOf(image)
@@ -55,20 +75,46 @@ export async function exportBundle(
     endorsement: image.endorsement ?? new Uint8Array(),
     index: image.index,
     without: new Set(since?.index.map(ref => ref.digest)),
+    base: format === 2 ? (since?.index ?? []) : undefined,
   })
   return {
     image,
-    size: chunks.reduce((sum, { length }) => sum + length, before.byteLength),
+    size: format === 1 ? chunks.reduce((sum, { length }) => sum + length, before.byteLength) : undefined,
     send: (write, signal) =>
       context.during(image.digest, async () => {
         await write(before)
-        for (const { digest } of chunks) {
-          signal.throwIfAborted()
-          const chunk = await store.get(digest)
-          if (chunk === undefined)
-            throw new FleetError('not-found', `chunk ${digest.slice(0, 12)} of ${title} was removed during the export`)
-          await write(chunk.bytes)
-        }
+        if (format === 1) await sendChunks(context, title, chunks, write, signal)
+        else await context.during((since ?? image).digest, () => sendPatch(context, image, since, write, signal))
       }),
   }
+}
+
+async function sendChunks(
+  { store }: BundleContext,
+  title: string,
+  chunks: readonly ChunkRef[],
+  write: Write,
+  signal: AbortSignal,
+): Promise<void> {
+  for (const { digest } of chunks) {
+    signal.throwIfAborted()
+    const chunk = await store.get(digest)
+    if (chunk === undefined)
+      throw new FleetError('not-found', `chunk ${digest.slice(0, 12)} of ${title} was removed during the export`)
+    await write(chunk.bytes)
+  }
+}
+
+function sendPatch(
+  { store }: BundleContext,
+  image: StoredImage,
+  since: StoredImage | undefined,
+  write: Write,
+  signal: AbortSignal,
+): Promise<void> {
+  // Verify digests, not only checksums: the importer cannot ask for a chunk again.
+  const verifying = { has: store.has, read: async (chunk: Digest) => (await store.get(chunk))?.bytes }
+  const emit = (window: PatchWindow): Promise<boolean> => write(windowFrame(window)).then(() => true)
+  const pair = { image: image.index, base: since?.index ?? [] }
+  return compressors(() => makePatch(verifying, pair, { similarOnly: false, signal, emit }))
 }

@@ -10,6 +10,7 @@ import {
 } from '../../../protocol/index.ts'
 import { type BundleHead, type BundleSource, readBundle, type StoredImage } from '../../../rollout/index.ts'
 import { type BundleContext, titleOf } from './context.ts'
+import { importPatch } from './import-patch.ts'
 
 /** Concurrent chunk writes: enough to keep the disk busy while the next chunk is read and hashed. */
 const MAX_CONCURRENT_WRITES = 8
@@ -34,7 +35,7 @@ export async function importBundle(
   source: BundleSource,
   options: { signal: AbortSignal; onProgress: (progress: { done: number; total: number }) => void },
 ): Promise<BundleImport> {
-  const parts = readBundle(source)
+  const parts = readBundle(source, digest => context.store.image(digest)?.index)
   try {
     const { value: head } = await parts.next()
     if (head?.type !== 'head') throw new FleetError('corrupt', 'the bundle has no header')
@@ -116,6 +117,11 @@ async function take(
           }
           done += ref.length
           onProgress({ done, total })
+          break
+        }
+        case 'patch': {
+          const onDone = (bytes: number): void => onProgress({ done: bytes, total })
+          newChunks = await importPatch({ store, images }, image!, head.since, part.windows, { signal, onDone })
           break
         }
         default:

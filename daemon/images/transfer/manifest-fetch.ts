@@ -1,5 +1,6 @@
 import type { Logger } from 'pino'
 import {
+  applyIndexDelta,
   assertIndex,
   type ChunkRef,
   chunksNamed,
@@ -15,6 +16,7 @@ import {
   openManifest,
   type Random,
   sha256,
+  shortNames,
   toFleetError,
 } from '../../../protocol/index.ts'
 import type { ImageCatalog, StoredImage } from '../../../rollout/index.ts'
@@ -44,6 +46,9 @@ const RETRY_MS = 500
 
 /** The number of images whose increased timeout is remembered. */
 const MAX_REMEMBERED_TIMEOUTS = 64
+
+/** The images that are named to a provider as bases for the index. */
+const MAX_OFFERED_BASES = 128
 
 type Ask = (question: Partial<ManifestRequest>) => Promise<ManifestResponse>
 
@@ -96,11 +101,14 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
       return decodeManifestResponse(answer)
     }
     // Short chunk names help only if this node already knows some chunks.
-    const first = await ask({ short: store.images().length > 0 })
+    const held = store.images().slice(-MAX_OFFERED_BASES)
+    const first = await ask(held.length === 0 ? {} : { short: true, bases: shortNames(held) })
     const manifest: Manifest = openManifest(first.manifest, digest)
     assertTrusted(digest, first.endorsement, `${manifest.name}:${manifest.version}`)
     const size = indexBytes(manifest)
+    const base = held.find(image => image.digest === first.base)
     const index =
+      (base && applyIndexDelta(first.part, base.index, manifest.chunks)) ??
       (first.short ? await fetchShortIndex(ask, first, manifest) : undefined) ??
       (await fetchFullIndex(ask, first, size))
     assertIndex(index, manifest)

@@ -1,5 +1,64 @@
-import { type ChunkRef, encodeIndex, INDEX_ENTRY_BYTES, indexPart, shortNames } from '../../../protocol/index.ts'
-import { INDEX_PART_BYTES, type ManifestRequest, type ManifestResponse, SHORT_NAMES_PER_PART } from './wire.ts'
+import {
+  type ChunkRef,
+  type Digest,
+  encodeIndex,
+  encodeIndexDelta,
+  FleetError,
+  INDEX_ENTRY_BYTES,
+  indexPart,
+  SHORT_NAME_BYTES,
+  shortNames,
+} from '../../../protocol/index.ts'
+import type { ImageCatalog, StoredImage } from '../../../rollout/index.ts'
+import {
+  decodeManifestRequest,
+  encodeManifestResponse,
+  INDEX_PART_BYTES,
+  type ManifestRequest,
+  type ManifestResponse,
+  SHORT_NAMES_PER_PART,
+} from './wire.ts'
+
+/** Limit on the index entries that are compared for one request, which happens on the event loop. */
+const MAX_COMPARED_ENTRIES = 200_000
+
+/** Answers a request for an image's metadata. Throws `not-found` unless the image is here and trusted. */
+export async function describeImage(
+  { store, vouched }: { readonly store: ImageCatalog; readonly vouched: (image: Digest) => boolean },
+  body: Uint8Array,
+): Promise<Uint8Array> {
+  const request = decodeManifestRequest(body)
+  const image = store.image(request.image)
+  const isTrusted = image !== undefined && (image.endorsement !== undefined || vouched(image.digest))
+  const manifest = isTrusted ? await store.manifestBytes(image.digest) : undefined
+  if (image === undefined || manifest === undefined)
+    throw new FleetError('not-found', 'this node does not have that image')
+  return encodeManifestResponse({
+    manifest,
+    endorsement: image.endorsement ?? new Uint8Array(),
+    ...(indexAsDelta(store, image, request) ?? indexResponse(image.index, request)),
+  })
+}
+
+/** The smallest delta from another version that the asker holds. Undefined if there is none that fits a response. */
+function indexAsDelta(
+  store: ImageCatalog,
+  image: StoredImage,
+  { bases }: ManifestRequest,
+): Pick<ManifestResponse, 'part' | 'short' | 'base'> | undefined {
+  if (bases === undefined) return undefined
+  const names = Buffer.from(bases).toString('hex')
+  let best: { part: Uint8Array; short: false; base: Digest } | undefined
+  let compared = 0
+  for (const { digest, manifest, index } of store.images().toReversed()) {
+    if (manifest.name !== image.manifest.name || !names.includes(digest.slice(0, 2 * SHORT_NAME_BYTES))) continue
+    compared += index.length + image.index.length
+    if (compared > MAX_COMPARED_ENTRIES) break
+    const part = encodeIndexDelta(image.index, index)
+    if (part.byteLength < (best?.part.byteLength ?? INDEX_PART_BYTES)) best = { part, short: false, base: digest }
+  }
+  return best
+}
 
 /** Returns the requested portion of an index, at most INDEX_PART_BYTES. */
 export function indexResponse(

@@ -204,6 +204,8 @@ export interface ManifestRequest {
    * Asks for these ranges of entries in place of a part, up to INDEX_PART_BYTES. Only for peers that support `short`.
    */
   readonly runs: readonly (readonly [first: number, count: number])[]
+  /** Short names of images that the asker holds. The index may come as a delta from one. Older peers ignore them. */
+  readonly bases?: Uint8Array | undefined
 }
 
 /** A peer's response with image metadata. Untrusted until verified. */
@@ -213,15 +215,17 @@ export interface ManifestResponse {
   readonly part: Uint8Array
   /** Whether `part` holds short chunk names. */
   readonly short: boolean
+  /** Set if `part` is the whole index as a delta from this image. */
+  readonly base?: Digest | undefined
 }
 
-export const encodeManifestRequest = ({ image, part, short, runs }: ManifestRequest): Uint8Array =>
-  encode(runs.length > 0 || short ? [image, part, short, runs.flat()] : [image, part])
+export const encodeManifestRequest = ({ image, part, short, runs, bases }: ManifestRequest): Uint8Array =>
+  encode(runs.length > 0 || short ? [image, part, short, runs.flat(), ...(bases ? [bases] : [])] : [image, part])
 
 /** Throws `corrupt` or `too-large` on an invalid request. */
 export function decodeManifestRequest(body: Uint8Array): ManifestRequest {
   const raw = decode(body, 256 + 2 * 9 * MAX_RUNS)
-  const [image, part, short, numbers = []] = Array.isArray(raw) ? (raw as unknown[]) : []
+  const [image, part, short, numbers = [], bases] = Array.isArray(raw) ? (raw as unknown[]) : []
   if (
     !isDigest(image) ||
     !Number.isSafeInteger(part) ||
@@ -232,18 +236,18 @@ export function decodeManifestRequest(body: Uint8Array): ManifestRequest {
   )
     throw new FleetError('corrupt', 'malformed image manifest request')
   const runs = Array.from({ length: numbers.length / 2 }, (_, at) => [numbers[2 * at]!, numbers[2 * at + 1]!] as const)
-  return { image, part: part as number, short: short === true, runs }
+  return { image, part: part as number, short: short === true, runs, ...(bases instanceof Uint8Array && { bases }) }
 }
 
-export const encodeManifestResponse = ({ manifest, endorsement, part, short }: ManifestResponse): Uint8Array =>
-  encode([manifest, endorsement, part, ...(short ? [true] : [])])
+export const encodeManifestResponse = ({ manifest, endorsement, part, short, base }: ManifestResponse): Uint8Array =>
+  encode([manifest, endorsement, part, ...(base ? [short, base] : short ? [true] : [])])
 
 /** Throws `corrupt` or `too-large` on an invalid response. */
 export function decodeManifestResponse(body: Uint8Array): ManifestResponse {
   const raw = decode(body, LIMITS.rpcMessage)
-  const [manifest, endorsement, part, short] = Array.isArray(raw) ? (raw as unknown[]) : []
+  const [manifest, endorsement, part, short, base] = Array.isArray(raw) ? (raw as unknown[]) : []
   const isBytes = (value: unknown): value is Uint8Array => value instanceof Uint8Array
   if (!isBytes(manifest) || !isBytes(endorsement) || !isBytes(part) || part.byteLength > INDEX_PART_BYTES)
     throw new FleetError('corrupt', 'malformed image manifest response')
-  return { manifest, endorsement, part, short: short === true }
+  return { manifest, endorsement, part, short: short === true, ...(isDigest(base) && { base }) }
 }

@@ -85,6 +85,7 @@ export async function registryWorld(
       throttle: { up: unthrottled, down: unthrottled },
       isNear: () => true,
       isSeed: () => false,
+      knowsPatches: () => true,
       now,
       random,
       log: quiet,

@@ -81,15 +81,17 @@ export async function endorse({ store }: Host, fleet: TestFleet, image: Digest):
 export async function bundleBytes(
   from: Host,
   image: StoredImage,
-  options: { since?: StoredImage; withPlan?: boolean } = {},
+  options: { since?: StoredImage; withPlan?: boolean; format?: 1 | 2 } = {},
 ): Promise<Buffer> {
   const pieces: Uint8Array[] = []
   const { size, send } = await exportBundle(from, image, {
     since: options.since,
     withPlan: options.withPlan === true,
+    format: options.format ?? 1,
   })
   await send(async bytes => void pieces.push(bytes), new AbortController().signal)
   const bundle = Buffer.concat(pieces)
-  if (bundle.byteLength !== size) throw new Error(`${bundle.byteLength} bytes were written of a bundle of ${size}`)
+  if (size !== undefined && bundle.byteLength !== size)
+    throw new Error(`${bundle.byteLength} bytes were written of a bundle of ${size}`)
   return bundle
 }

@@ -57,7 +57,8 @@ async function learn(
     network,
     store: {
       image: (_: Digest) => undefined,
-      images: () => (known.length === 0 ? [] : [{ index: known } as unknown as StoredImage]),
+      images: () =>
+        known.length === 0 ? [] : [{ digest: sha256(Buffer.from('old')), index: known } as unknown as StoredImage],
     } as Partial<ImageStore> as ImageStore,
     random: seededRandom(1),
     log: quiet,

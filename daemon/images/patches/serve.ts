@@ -1,0 +1,116 @@
+import pLimit from 'p-limit'
+import { type Digest, FleetError, type NodeId, toFleetError } from '../../../protocol/index.ts'
+import { encodeWindow, makePatch, type StoredImage, toRuns } from '../../../rollout/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import type { CachedPatch, PatchCache } from './cache.ts'
+import { allowance, type PatchContext } from './context.ts'
+import { bytesNotIn, isComplete, isWorthPatching } from './policy.ts'
+import { MAX_RELAYS, openRequest, openResponse, patchId, readRequest, readResponse, SERVICE } from './wire.ts'
+
+/** How long a read waits for its window before it answers `pending`. */
+const WAIT_MS = 2_000
+/** Patches that are being computed or wait for their turn. */
+const MAX_JOBS = 3
+/** The chunk bytes that peers can have this host compare in one period. A job counts as at least `min`. */
+const WORK = { bytes: 2 * 1024 ** 3, min: 16 * 1024 ** 2, periodMs: 10 * 60_000 } as const
+/** Readers in this zone that are served before the others are sent to them. */
+const FAN_OUT = 4
+/** A smaller patch costs less to send than a connection to a relay does. */
+const MIN_RELAYED_BYTES = 64 * 1024
+
+const noPatch = (): FleetError => new FleetError('not-found', 'this node has no patch for that image')
+
+/** Serves patches from the cache, and computes those that it lacks. Returns a function that waits for the jobs. */
+export function servePatches(context: PatchContext, cache: PatchCache, stopping: AbortSignal): () => Promise<unknown> {
+  const { store, network, throttle, traffic } = context
+  const maker = createPatchMaker(context, cache)
+
+  const find = (image: StoredImage, base: Digest, scarce: boolean): CachedPatch | undefined => {
+    const stored = store.image(base)
+    return cache.get(patchId(image.digest, base)) ?? (stored && maker.start(image, stored, scarce))
+  }
+  /** Only earlier readers are named, so relays never wait for each other in a circle. */
+  const relaysFor = (peer: NodeId, patch: CachedPatch): NodeId[] => {
+    if (patch.readers.has(peer)) return []
+    const alike = [...patch.readers].filter(reader => context.isNear(reader) === context.isNear(peer))
+    if (!context.isNear(peer)) return alike.slice(0, MAX_RELAYS)
+    if (alike.length < FAN_OUT || (patch.size() ?? MIN_RELAYED_BYTES) < MIN_RELAYED_BYTES) return []
+    return context.random.shuffle(alike).slice(0, FAN_OUT)
+  }
+
+  network.serve(SERVICE.open, async (peer, body) => {
+    const request = openRequest.decode(body)
+    const image = store.image(request.image)
+    if (image === undefined || stopping.aborted) throw noPatch()
+    const scarce = request.scarce || throttle.up.limits(peer)
+    for (const base of request.bases) {
+      const patch = find(image, base, scarce)
+      if (patch === undefined) continue
+      const relays = relaysFor(peer, patch)
+      patch.readers.add(peer)
+      return openResponse.encode({ base, relays })
+    }
+    throw noPatch()
+  })
+
+  network.serve(SERVICE.read, async (peer, body, signal) => {
+    const { patch: id, window: at, offset, length } = readRequest.decode(body)
+    const patch = cache.get(id)
+    if (patch === undefined) throw noPatch()
+    const window = await patch.window(at, timeLimit(WAIT_MS, signal))
+    if (typeof window === 'string') return readResponse.encode(window)
+    const wanted = window.encoded.subarray(offset, offset + length)
+    const bytes = wanted.subarray(0, await allowance(throttle.up, peer, wanted.byteLength, signal))
+    traffic.at(patch.image, peer).sent += bytes.byteLength
+    return readResponse.encode({ size: window.encoded.byteLength, targets: window.targets, bytes })
+  })
+
+  return maker.settled
+}
+
+/** Computes patches into the cache, one at a time and within the budget of work. */
+function createPatchMaker({ store, now, log }: PatchContext, cache: PatchCache) {
+  const oneAtATime = pLimit(1)
+  const jobs = new Set<Promise<void>>()
+  let period = { start: now(), bytes: 0 }
+
+  const compute = async (image: StoredImage, base: StoredImage, patch: CachedPatch): Promise<void> => {
+    const names = { image: image.digest, base: base.digest }
+    try {
+      await makePatch(
+        store,
+        { image: image.index, base: base.index },
+        {
+          similarOnly: true,
+          signal: patch.dropped,
+          emit: async window => patch.append({ targets: toRuns(window.targets), encoded: encodeWindow(window) }),
+        },
+      )
+      patch.finish()
+      log.debug({ ...names, bytes: patch.size() }, 'computed an image patch')
+    } catch (error) {
+      if (!patch.dropped.aborted)
+        log.warn({ ...names, reason: toFleetError(error).message }, 'failed to compute an image patch')
+      patch.drop()
+    }
+  }
+
+  return {
+    /** Undefined if this host cannot or will not compute the patch now. */
+    start(image: StoredImage, base: StoredImage, scarce: boolean): CachedPatch | undefined {
+      if (now() - period.start >= WORK.periodMs) period = { start: now(), bytes: 0 }
+      // On a free link, chunks arrive sooner than a patch that has to wait for its turn.
+      if (jobs.size >= (scarce ? MAX_JOBS : 1) || period.bytes >= WORK.bytes) return undefined
+      if (image.manifest.name !== base.manifest.name || !isComplete(store, image) || !isComplete(store, base))
+        return undefined
+      const [added, replaced] = [bytesNotIn(image.index, base.index), bytesNotIn(base.index, image.index)]
+      if (added === 0 || !isWorthPatching(Math.max(added, replaced / 4), scarce)) return undefined
+      period.bytes += Math.max(WORK.min, added + replaced)
+      const patch = cache.begin(patchId(image.digest, base.digest), image.digest)
+      const job: Promise<void> = oneAtATime(() => compute(image, base, patch)).finally(() => jobs.delete(job))
+      jobs.add(job)
+      return patch
+    },
+    settled: () => Promise.all(jobs),
+  }
+}

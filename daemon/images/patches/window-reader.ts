@@ -1,0 +1,76 @@
+import { type Digest, FleetError, type NodeId } from '../../../protocol/index.ts'
+import { fromRuns, invalidPatch } from '../../../rollout/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import { allowance, type PatchContext } from './context.ts'
+import { MAX_PIECE_BYTES, patchId, readRequest, readResponse, SERVICE } from './wire.ts'
+
+const REQUEST_TIMEOUT_MS = 10_000
+/** A peer is given up when it takes this long to send another MIN_PIECE_BYTES, or the rest of a window. */
+const STALL_MS = 30_000
+const MIN_PIECE_BYTES = 4 * 1024
+/** Pieces are sized to take about this much longer than an empty request, so that they do not delay probes. */
+const QUEUE_MS = 250
+
+/** Reads the windows of one patch from one peer, a piece at a time and within this host's rate limits. */
+export interface WindowReader {
+  /** What a window holds, without its content. Undefined past the last one. */
+  describe(window: number): Promise<{ readonly size: number; readonly targets: number[] } | undefined>
+  read(window: number, size: number): Promise<Uint8Array>
+}
+
+/** Its methods throw `timeout` if the peer stalls, `corrupt` on an invalid response, and whatever a request throws. */
+export function createWindowReader(
+  { network, throttle, traffic, now }: PatchContext,
+  { peer, image, base }: { peer: NodeId; image: Digest; base: Digest },
+  signal: AbortSignal,
+): WindowReader {
+  let pieceBytes = MIN_PIECE_BYTES
+  let roundTripMs = Number.POSITIVE_INFINITY
+  /** Bytes that the throttle has given and that have not arrived yet. */
+  let credit = 0
+
+  const ask = async (window: number, offset: number, length: number) => {
+    const start = now()
+    const request = readRequest.encode({ patch: patchId(image, base), window, offset, length })
+    const bytes = await network.request(peer, SERVICE.read, request, { signal: timeLimit(REQUEST_TIMEOUT_MS, signal) })
+    const tookMs = now() - start
+    roundTripMs = Math.min(roundTripMs, tookMs)
+    return { response: readResponse.decode(bytes), tookMs, queuedMs: tookMs - roundTripMs }
+  }
+  const stalled = (): FleetError => new FleetError('timeout', `the patch made no progress for ${STALL_MS / 1000} s`)
+
+  return {
+    async describe(window) {
+      for (const start = now(); now() - start < STALL_MS; ) {
+        const { response } = await ask(window, 0, 0)
+        if (response === 'end') return undefined
+        if (response !== 'pending') return { size: response.size, targets: fromRuns(response.targets) }
+      }
+      throw stalled()
+    },
+    async read(window, size) {
+      const encoded = new Uint8Array(size)
+      let progress = { offset: 0, waitedMs: 0 }
+      for (let offset = 0; offset < size; ) {
+        signal.throwIfAborted()
+        const wanted = Math.min(pieceBytes, size - offset)
+        if (credit < wanted) credit += await allowance(throttle.down, peer, wanted - credit, signal)
+        const length = Math.min(wanted, credit)
+        if (length === 0) continue
+        const { response, tookMs, queuedMs } = await ask(window, offset, length)
+        if (typeof response === 'string' || response.bytes.byteLength > length)
+          throw invalidPatch('the peer did not send the piece that was asked for')
+        encoded.set(response.bytes, offset)
+        offset += response.bytes.byteLength
+        credit -= response.bytes.byteLength
+        traffic.at(image, peer).received += response.bytes.byteLength
+        if (queuedMs > QUEUE_MS) pieceBytes = Math.max(MIN_PIECE_BYTES, pieceBytes / 2)
+        else if (queuedMs < QUEUE_MS / 2 && length === pieceBytes) pieceBytes = Math.min(MAX_PIECE_BYTES, 2 * length)
+        progress.waitedMs += tookMs
+        if (offset - progress.offset >= MIN_PIECE_BYTES) progress = { offset, waitedMs: 0 }
+        if (progress.waitedMs > STALL_MS) throw stalled()
+      }
+      return encoded
+    },
+  }
+}

@@ -1,0 +1,52 @@
+import * as z from 'zod'
+import { check, decode, encode, FleetError, fields } from '../../../protocol/index.ts'
+import { MAX_ENCODED_WINDOW_BYTES, MAX_WINDOW_CHUNKS } from '../../../rollout/index.ts'
+
+/** The two RPCs: one agrees on a base image, and the other reads a piece of a window. */
+export const SERVICE = { open: 'patch', read: 'patch-read' } as const
+
+export const MAX_BASES = 4
+export const MAX_RELAYS = 32
+export const MAX_PIECE_BYTES = 512 * 1024
+const MAX_MESSAGE_BYTES = MAX_PIECE_BYTES + 32 * 1024
+
+const count = z.number().int().nonnegative()
+
+function message<T>(schema: z.ZodType<T>) {
+  return {
+    encode: (value: T): Uint8Array => encode(value),
+    /** Throws `corrupt` or `too-large`. */
+    decode(bytes: Uint8Array): T {
+      const parsed = check(schema, decode(bytes, MAX_MESSAGE_BYTES))
+      if (!parsed.success) throw new FleetError('corrupt', 'malformed image patch message')
+      return parsed.data
+    },
+  }
+}
+
+/** `bases` are images that the receiver holds, best first. `scarce`: its link to this peer is limited or metered. */
+export const openRequest = message(
+  z.object({ image: fields.digest, bases: z.array(fields.digest).max(MAX_BASES), scarce: z.boolean() }),
+)
+
+/** `relays` asked for the same patch earlier, and can pass it on. */
+export const openResponse = message(z.object({ base: fields.digest, relays: z.array(fields.nodeId).max(MAX_RELAYS) }))
+
+/** `patch` is the `patchId`. A `length` of 0 asks only what the window holds. */
+export const readRequest = message(
+  z.object({ patch: z.string().max(64), window: count, offset: count, length: count.max(MAX_PIECE_BYTES) }),
+)
+
+/** `pending`: the window does not exist yet, so ask again. `targets` are runs of positions. */
+export const readResponse = message(
+  z.union([
+    z.enum(['pending', 'end']),
+    z.object({
+      size: count.min(1).max(MAX_ENCODED_WINDOW_BYTES),
+      targets: z.array(count).max(2 * MAX_WINDOW_CHUNKS),
+      bytes: z.custom<Uint8Array>(value => value instanceof Uint8Array),
+    }),
+  ]),
+)
+
+export const patchId = (image: string, base: string): string => image.slice(0, 16) + base.slice(0, 16)

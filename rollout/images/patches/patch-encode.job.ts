@@ -1,0 +1,84 @@
+import { MAX_WINDOW_CHUNKS, SHARED, WINDOW_BYTES } from './layout.ts'
+import { createSimilarityIndex } from './similarity.ts'
+import type { PatchWindow } from './window.ts'
+import { loadZstd } from './zstd.ts'
+
+/** The lowest level whose hash table covers a whole dictionary. Level 7 gives a fifth more, and is hardly faster. */
+const LEVEL = 9
+/** A window counts as similar if this share of its fingerprints is found. Unrelated files share a few by chance. */
+const MIN_SIMILARITY = 1 / 32
+
+export interface EncodeInput {
+  /** The length of the chunk at each position. */
+  readonly lengths: Uint32Array
+  /** The chunks to encode, in ascending order. */
+  readonly targets: readonly number[]
+  /** The base image's chunks that may serve as sources. */
+  readonly candidates: readonly number[]
+  /** Whether to leave out the targets that resemble no source. */
+  readonly similarOnly: boolean
+  readonly shared: SharedArrayBuffer
+}
+
+export type EncodeCalls = {
+  /** Copies chunks into the shared memory, back to back from `offset`. */
+  read(positions: readonly number[], offset: number): Promise<void>
+  /** Takes the next window. Resolves to false to end the patch there. */
+  emit(window: PatchWindow): Promise<boolean>
+}
+
+/** Encodes the targets window by window, each against the chunks that resemble it most. */
+export async function run(input: EncodeInput, daemon: EncodeCalls, signal: AbortSignal): Promise<void> {
+  const { lengths } = input
+  const zstd = await loadZstd()
+  const memory = new Uint8Array(input.shared)
+  const sizeOf = (positions: readonly number[]): number => positions.reduce((sum, at) => sum + lengths[at]!, 0)
+  const similar = createSimilarityIndex(sizeOf(input.candidates) + sizeOf(input.targets))
+
+  /** Reads chunks into the place of the targets, and returns the fingerprints of each. */
+  const load = async (positions: readonly number[]): Promise<number[][]> => {
+    signal.throwIfAborted()
+    await daemon.read(positions, SHARED.targetsAt)
+    let end: number = SHARED.targetsAt
+    return positions.map(at => {
+      end += lengths[at]!
+      return similar.fingerprintsOf(memory.subarray(end - lengths[at]!, end))
+    })
+  }
+
+  for (const batch of batches(input.candidates, lengths, WINDOW_BYTES.targets))
+    for (const [at, fingerprints] of (await load(batch)).entries()) similar.add(batch[at]!, fingerprints)
+
+  for (const targets of batches(input.targets, lengths, WINDOW_BYTES.targets)) {
+    const fingerprints = await load(targets)
+    const { chunks, similarity } = similar.matches(fingerprints.flat())
+    if (input.similarOnly && similarity < MIN_SIMILARITY) continue
+    const [best = []] = batches(chunks, lengths, WINDOW_BYTES.sources)
+    const sources = best.sort((a, b) => a - b)
+    await daemon.read(sources, SHARED.sourcesAt)
+    const frame = zstd.compress(
+      memory.subarray(SHARED.targetsAt, SHARED.targetsAt + sizeOf(targets)),
+      memory.subarray(SHARED.dictionaryAt, SHARED.sourcesAt + sizeOf(sources)),
+      LEVEL,
+    )
+    if (!(await daemon.emit({ targets, sources, frame }))) return
+    // The same change is often made in several files, so later windows may refer to this one.
+    for (const [at, each] of fingerprints.entries()) similar.add(targets[at]!, each)
+  }
+}
+
+/** Splits chunks, in order, into groups that fit a window. */
+function* batches(positions: readonly number[], lengths: Uint32Array, maxBytes: number): Generator<number[]> {
+  let batch: number[] = []
+  let bytes = 0
+  for (const at of positions) {
+    if (bytes + lengths[at]! > maxBytes || batch.length === MAX_WINDOW_CHUNKS) {
+      yield batch
+      batch = []
+      bytes = 0
+    }
+    batch.push(at)
+    bytes += lengths[at]!
+  }
+  if (batch.length > 0) yield batch
+}

@@ -1,0 +1,130 @@
+import { type ChunkRef, type Digest, FleetError } from '../../../protocol/index.ts'
+import type { ChunkReader } from '../store.ts'
+import { type VerifiedChunk, verifyChunk } from '../verify-chunk.ts'
+import { SHARED, WINDOW_BYTES } from './layout.ts'
+import { run as decodeWindows } from './patch-decode.job.ts'
+import { run as encodeWindows } from './patch-encode.job.ts'
+import { invalidPatch, type PatchWindow } from './window.ts'
+
+/** The indexes of an image and of the base image that its receiver holds. Without a base, a patch only compresses. */
+export interface PatchPair {
+  readonly image: readonly ChunkRef[]
+  readonly base: readonly ChunkRef[]
+}
+
+type Reader = Pick<ChunkReader, 'has' | 'read'>
+
+/** The position of the first occurrence of each chunk of `index` that `other` does not have. */
+export function positionsNotIn(index: readonly ChunkRef[], other: readonly ChunkRef[]): number[] {
+  const seen = new Set<Digest>(other.map(({ digest }) => digest))
+  const positions: number[] = []
+  for (const [at, { digest }] of index.entries()) {
+    if (!seen.has(digest)) positions.push(at)
+    seen.add(digest)
+  }
+  return positions
+}
+
+export interface MakePatchOptions {
+  /** Whether to leave out the windows that resemble nothing in the base image. */
+  readonly similarOnly: boolean
+  readonly signal: AbortSignal
+  /** Takes the next window. Resolves to false to end the patch there. */
+  emit(window: PatchWindow): Promise<boolean>
+}
+
+/**
+ * Encodes the chunks that the base image lacks, off the event loop. The same stored chunks give the same windows.
+ * Throws `not-found` or `corrupt` if a chunk cannot be read.
+ */
+export async function makePatch(store: Reader, pair: PatchPair, options: MakePatchOptions): Promise<void> {
+  const refs = pair.image.concat(pair.base)
+  const shared = new SharedArrayBuffer(SHARED.bytes)
+  // What a new chunk replaces is among the chunks that the image no longer has.
+  const candidates = positionsNotIn(pair.base, pair.image)
+    .map(at => pair.image.length + at)
+    .filter(at => store.has(refs[at]!.digest))
+  await encodeWindows(
+    {
+      lengths: Uint32Array.from(refs, ({ length }) => length),
+      targets: positionsNotIn(pair.image, pair.base),
+      candidates,
+      similarOnly: options.similarOnly,
+      shared,
+    },
+    {
+      read: (positions, offset) => readInto(store, refsAt(refs, positions), new Uint8Array(shared, offset)),
+      emit: window => options.emit(window),
+    },
+    options.signal,
+  )
+}
+
+export interface ApplyPatchOptions {
+  readonly signal: AbortSignal
+  /** Stores a window's chunks. Later windows read them from the store, and their memory is reused afterwards. */
+  keep(chunks: readonly VerifiedChunk[], positions: readonly number[]): Promise<void>
+}
+
+/**
+ * Rebuilds chunks from untrusted windows, off the event loop, and verifies each against the image's index. Throws
+ * `corrupt` on an invalid window, and `not-found` if one of its sources is not in the store.
+ */
+export async function applyImagePatch(
+  store: Reader,
+  pair: PatchPair,
+  windows: AsyncIterator<PatchWindow>,
+  { signal, keep }: ApplyPatchOptions,
+): Promise<void> {
+  const refs = pair.image.concat(pair.base)
+  const shared = new SharedArrayBuffer(SHARED.bytes)
+  let positions: readonly number[] = []
+  await decodeWindows(
+    shared,
+    {
+      async next() {
+        const { done, value: window } = await windows.next()
+        if (done) return undefined
+        positions = window.targets
+        const sources = refsAt(refs, window.sources)
+        const [sourceBytes, targetBytes] = [sizeOf(sources), sizeOf(refsAt(pair.image, positions))]
+        if (sourceBytes > WINDOW_BYTES.sources || targetBytes > WINDOW_BYTES.targets)
+          throw invalidPatch('a window is too large')
+        await readInto(store, sources, new Uint8Array(shared, SHARED.sourcesAt))
+        return { frame: window.frame, sourceBytes, targetBytes }
+      },
+      async decoded(isValid) {
+        if (!isValid) throw invalidPatch('a window cannot be decompressed')
+        await keep(verified(refsAt(pair.image, positions), new Uint8Array(shared, SHARED.targetsAt)), positions)
+      },
+    },
+    signal,
+  )
+}
+
+const sizeOf = (refs: readonly ChunkRef[]): number => refs.reduce((sum, { length }) => sum + length, 0)
+
+function refsAt(refs: readonly ChunkRef[], positions: readonly number[]): ChunkRef[] {
+  if (positions.some(at => at >= refs.length)) throw invalidPatch('a window names a chunk that is not in the index')
+  return positions.map(at => refs[at]!)
+}
+
+function verified(refs: readonly ChunkRef[], content: Uint8Array): VerifiedChunk[] {
+  let end = 0
+  return refs.map(({ digest, length }) => {
+    end += length
+    const chunk = verifyChunk(digest, content.subarray(end - length, end))
+    if (chunk === undefined) throw invalidPatch(`chunk ${digest.slice(0, 12)} does not match its digest`)
+    return chunk
+  })
+}
+
+async function readInto(store: Reader, refs: readonly ChunkRef[], into: Uint8Array): Promise<void> {
+  let offset = 0
+  for (const { digest, length } of refs) {
+    const bytes = await store.read(digest)
+    if (bytes === undefined) throw new FleetError('not-found', `chunk ${digest.slice(0, 12)} is not on this host`)
+    into.set(bytes, offset)
+    offset += length
+  }
+}

@@ -1,0 +1,58 @@
+import { CHUNK, decode, encode, FleetError } from '../../../protocol/index.ts'
+import { MAX_WINDOW_CHUNKS, WINDOW_BYTES } from './layout.ts'
+
+/** Limit on an encoded window. Zstandard adds little to content that it cannot compress. */
+export const MAX_ENCODED_WINDOW_BYTES = WINDOW_BYTES.targets + CHUNK.max
+
+/**
+ * One step of a patch: some chunks of an image, compressed with other chunks as the dictionary. Chunks are given by
+ * position in the image's index, followed by the base image's index.
+ */
+export interface PatchWindow {
+  readonly targets: readonly number[]
+  /** Chunks of the base image, or targets of earlier windows. */
+  readonly sources: readonly number[]
+  /** A Zstandard frame. */
+  readonly frame: Uint8Array
+}
+
+export const encodeWindow = ({ targets, sources, frame }: PatchWindow): Uint8Array =>
+  encode([toRuns(targets), toRuns(sources), frame])
+
+/** Throws `corrupt` or `too-large`. The positions are not yet checked against any index. */
+export function decodeWindow(bytes: Uint8Array): PatchWindow {
+  const raw = decode(bytes, MAX_ENCODED_WINDOW_BYTES)
+  const [targets, sources, frame] = Array.isArray(raw) ? (raw as unknown[]) : []
+  if (!(frame instanceof Uint8Array)) throw invalidPatch('a window is malformed')
+  return { targets: fromRuns(targets), sources: fromRuns(sources), frame }
+}
+
+/** Encodes ascending positions as pairs: the gap since the previous run, and the length of this one. */
+export function toRuns(positions: readonly number[]): number[] {
+  const runs: number[] = []
+  let next = 0
+  for (const position of positions) {
+    if (runs.length > 0 && position === next) runs[runs.length - 1]! += 1
+    else runs.push(position - next, 1)
+    next = position + 1
+  }
+  return runs
+}
+
+/** Throws `corrupt` unless these are the runs of at most MAX_WINDOW_CHUNKS positions. */
+export function fromRuns(runs: unknown): number[] {
+  if (!Array.isArray(runs) || runs.length % 2 > 0 || !runs.every(each => Number.isSafeInteger(each) && each >= 0))
+    throw invalidPatch('a list of chunks is malformed')
+  const positions: number[] = []
+  for (let at = 0, next = 0; at < runs.length; at += 2) {
+    if (positions.length + runs[at + 1] > MAX_WINDOW_CHUNKS) throw invalidPatch('a window has too many chunks')
+    next += runs[at]
+    for (let left: number = runs[at + 1]; left > 0; left--) positions.push(next++)
+  }
+  return positions
+}
+
+const INVALID = 'invalid image patch: '
+export const invalidPatch = (why: string): FleetError => new FleetError('corrupt', INVALID + why)
+/** Tells a bad patch from a damaged chunk in the store. A subclass would not survive the way through a job's thread. */
+export const isInvalidPatch = ({ message }: FleetError): boolean => message.startsWith(INVALID)
