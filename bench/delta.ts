@@ -1,10 +1,12 @@
-// The next version of an image on a host that has the one before: what goes over the wire with fleetd, casync and zsync.
-import { mkdirSync, mkdtempSync, rmSync, statSync } from 'node:fs'
+// The bytes that bring the next version of an image to a host that has the one before.
+// `real` or `synthetic` as an argument measures only those pairs.
+import { mkdtempSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { cannot } from '../test/support/netns.ts'
-import { type Contender, casync, fleetd, zsync } from './delta/contenders.ts'
+import { type Contender, casync, fleetd, rsync, zstdBytes, zsync } from './delta/contenders.ts'
 import { type Pair, pairs } from './delta/pairs.ts'
+import { realPairs } from './delta/real-pairs.ts'
 import { type Figure, report } from './report.ts'
 import { createHosts, passedBytes } from './swarm/hosts.ts'
 
@@ -14,41 +16,68 @@ if (cannot !== undefined) {
 }
 /** An image that has nothing in common with any that is there costs at most so many times its size. */
 const UNRELATED = 1.02
+/** On a real pair, fleetd may take this many times the size of zstd's patch, plus these bytes. */
+const NEAR_ZSTD = { times: 2, plusBytes: 20_000 }
 
 const dir = mkdtempSync(join(tmpdir(), 'fleetd-bench-'))
-const figures: Figure[] = []
 const hosts = createHosts(1)
 const ours = await fleetd(hosts)
 try {
-  for (const { missing } of [casync(hosts), zsync(hosts)])
+  for (const { missing } of [casync(hosts), zsync(hosts), rsync(hosts)])
     if (missing !== undefined) process.stdout.write(`not compared: ${missing}\n`)
-  let at = 0
-  for (const pair of pairs(dir, resolve(import.meta.dirname, '../node_modules'))) {
-    const folder = join(dir, String(at++))
-    mkdirSync(folder)
-    const theirs = await measure(casync(hosts), pair, folder)
-    const bytes = (await measure(ours, pair, folder))!
-    const others: [string, number | undefined][] = [
-      ['casync', theirs],
-      ['zsync', await measure(zsync(hosts), pair, folder)],
-    ]
-    const most = theirs === undefined ? {} : { target: `at most casync's ${kilobytes(theirs)}`, held: bytes <= theirs }
-    figures.push({ what: `${pair.name}: fleetd`, value: bytes / 1000, unit: 'kB', ...most })
-    for (const [name, value] of others)
-      if (value !== undefined) figures.push({ what: `${pair.name}: ${name}`, value: value / 1000, unit: 'kB' })
-    if (pair.unrelated === true) {
-      const times = bytes / statSync(pair.after).size
-      const goal = { target: `at most ${UNRELATED}`, held: times <= UNRELATED }
-      figures.push({ what: `${pair.name}: fleetd, of its size`, value: times, unit: 'x', ...goal })
-    }
-    for (const path of [folder, pair.before, pair.after]) rmSync(path, { recursive: true })
-  }
+  if (!process.argv.includes('synthetic')) report('delta-real', await compareAll(realPairs(dir), compareReal))
+  if (!process.argv.includes('real'))
+    report('delta', await compareAll(pairs(dir, resolve(import.meta.dirname, '../node_modules')), compareSynthetic))
 } finally {
   await ours.close()
   hosts.close()
   rmSync(dir, { recursive: true, force: true })
 }
-report('delta', figures)
+
+async function compareAll(all: Iterable<Pair>, compare: typeof compareReal): Promise<Figure[]> {
+  const figures: Figure[] = []
+  for (const pair of all) {
+    const folder = mkdtempSync(join(dir, 'pair-'))
+    figures.push(...(await compare(pair, folder)))
+    for (const path of [folder, pair.before, pair.after]) rmSync(path, { recursive: true })
+  }
+  return figures
+}
+
+async function compareReal(pair: Pair, folder: string): Promise<Figure[]> {
+  const zstd = zstdBytes(pair, folder)
+  const byRsync = await measure(rsync(hosts), pair, folder)
+  const most = Math.min(NEAR_ZSTD.times * zstd + NEAR_ZSTD.plusBytes, byRsync ?? Number.POSITIVE_INFINITY)
+  return [
+    ...figure(pair, 'tree', await measure(ours.fetch, pair, folder), most),
+    ...figure(pair, 'container', await measure(ours.container, pair, folder), most),
+    ...figure(pair, 'bundle', await ours.bundleBytes(pair, folder), most),
+    ...figure(pair, 'zstd', zstd),
+    ...figure(pair, 'rsync', byRsync),
+    ...figure(pair, 'casync', await measure(casync(hosts), pair, folder)),
+  ]
+}
+
+async function compareSynthetic(pair: Pair, folder: string): Promise<Figure[]> {
+  const byCasync = await measure(casync(hosts), pair, folder)
+  const bytes = (await measure(ours.fetch, pair, folder))!
+  const figures = [
+    ...figure(pair, 'fleetd', bytes, byCasync),
+    ...figure(pair, 'casync', byCasync),
+    ...figure(pair, 'zsync', await measure(zsync(hosts), pair, folder)),
+  ]
+  if (pair.unrelated !== true) return figures
+  const times = bytes / statSync(pair.after).size
+  const goal = { target: `at most ${UNRELATED}`, held: times <= UNRELATED }
+  return [...figures, { what: `${pair.name}: fleetd, of its size`, value: times, unit: 'x', ...goal }]
+}
+
+/** None if it was not measured. */
+function figure({ name }: Pair, column: string, bytes: number | undefined, most?: number): Figure[] {
+  if (bytes === undefined) return []
+  const goal = most === undefined ? {} : { target: `at most ${kilobytes(most)}`, held: bytes <= most }
+  return [{ what: `${name}: ${column}`, value: bytes / 1000, unit: 'kB', ...goal }]
+}
 
 /** Bytes both ways, with all headers; undefined where it cannot be measured. A daemon's probes and gossip are among them. */
 async function measure(contender: Contender, pair: Pair, folder: string): Promise<number | undefined> {
@@ -60,7 +89,7 @@ async function measure(contender: Contender, pair: Pair, folder: string): Promis
     await bring()
     return passedBytes(hosts.receivers[0]!) - before
   } finally {
-    if (contender !== ours) await contender.close()
+    await contender.close()
   }
 }
 

@@ -65,6 +65,13 @@ const SECTIONS: readonly Section[] = [
     files: { delta: '' },
     split: /^(?<row>.*): (?<column>\w+)$/,
   },
+  {
+    title: 'Bytes for the next version of real packages',
+    command: 'delta real',
+    method: '`zstd -12 --patch-from` on the plain tars and the bundle are file sizes. The rest is counted on the wire.',
+    files: { 'delta-real': '' },
+    split: /^(?<row>.*): (?<column>\w+)$/,
+  },
   { title: 'fleetctl start-up', command: 'cli', method: '', files: { cli: 'measured' } },
 ]
 

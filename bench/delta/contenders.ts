@@ -1,11 +1,13 @@
 import { type ChildProcess, execFile, execFileSync, spawn, spawnSync } from 'node:child_process'
-import { mkdirSync } from 'node:fs'
+import { mkdirSync, statSync, writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { promisify } from 'node:util'
 import { type Daemon, type Sandbox, sandbox } from '../../test/support/daemons.ts'
 import { eventually } from '../../test/support/wait.ts'
 import type { Hosts, Node } from '../swarm/hosts.ts'
+import { containerOf, storeContainer } from './container.ts'
 import type { Pair } from './pairs.ts'
+import { tarOf } from './real-pairs.ts'
 
 /** A way to bring the next version to a host that has the one before. */
 export interface Contender {
@@ -23,8 +25,18 @@ const missing = (...programs: string[]): string | undefined =>
     ? undefined
     : `the Debian package ${programs[0]} is not installed`
 
-/** One daemon on each host; the one that has the version before asks for the next. */
-export async function fleetd({ seed, receivers }: Hosts): Promise<Contender> {
+export interface Fleetd {
+  /** Both hosts have the version before, and the receiver fetches the next. */
+  readonly fetch: Contender
+  /** The same, with a tree as the gzip layer of a container. */
+  readonly container: Contender
+  /** The size of `image export --since`, after the receiver has imported it. */
+  bundleBytes(pair: Pair, dir: string): Promise<number>
+  close(): Promise<void>
+}
+
+/** One daemon on each host. */
+export async function fleetd({ seed, receivers }: Hosts): Promise<Fleetd> {
   const box: Sandbox = await sandbox()
   const nodes = [seed, receivers[0]!]
   const [sender, receiver] = (await box.fleet(2, index => ({
@@ -34,23 +46,76 @@ export async function fleetd({ seed, receivers }: Hosts): Promise<Contender> {
     flags: ['--profile', 'lan', '--log-level', 'info'],
   }))) as [Daemon, Daemon]
   let made = 0
-  return {
-    name: 'fleetd',
+  const onReceiver = async (...args: string[]): Promise<void> => {
+    const { code, stderr } = await receiver.ctl('--timeout', '300s', ...args)
+    if (code !== 0) throw new Error(stderr)
+  }
+
+  type Store = (daemon: Daemon, path: string, name: string, version: string) => Promise<string>
+  const build =
+    ({ kind }: Pair): Store =>
+    async (daemon, path, name, version) => {
+      const args = ['image', 'build', path, '--kind', kind, '--name', name, '--version', version]
+      return (await daemon.json<{ digest: string }>('--timeout', '120s', ...args)).digest
+    }
+  const storeBoth = async (store: Store, before: string, after: string) => {
+    // What the receiver holds of an earlier measurement would make this one smaller.
+    const { images } = await receiver.json<{ images: { digest: string }[] }>('image', 'list')
+    for (const { digest } of images) await onReceiver('image', 'rm', digest)
+    const name = `image${made++}`
+    const [old] = await Promise.all([store(sender, before, name, '1'), store(receiver, before, name, '1')])
+    const next = await store(sender, after, name, '2')
+    return { old, next }
+  }
+  const contender = (name: string, store: (pair: Pair, dir: string) => Promise<{ next: string }>): Contender => ({
+    name,
     missing: undefined,
-    async prepare({ kind, before, after }) {
-      const name = `image${made++}`
-      const build = (daemon: Daemon, path: string, version: string) =>
-        daemon.json<{ digest: string }>(
-          ...['--timeout', '120s', 'image', 'build', path, '--kind', kind, '--name', name, '--version', version],
-        )
-      await build(receiver, before, '1')
-      const { digest } = await build(sender, after, '2')
-      return async () => {
-        const { code, stderr } = await receiver.ctl('--timeout', '300s', 'image', 'fetch', digest)
-        if (code !== 0) throw new Error(stderr)
-      }
+    async prepare(pair, dir) {
+      const { next } = await store(pair, dir)
+      return () => onReceiver('image', 'fetch', next)
+    },
+    close: async () => undefined,
+  })
+  return {
+    fetch: contender('fleetd', pair => storeBoth(build(pair), pair.before, pair.after)),
+    container: contender('container', async ({ before, after }, dir) =>
+      storeBoth(storeContainer, await containerOf(before, dir), await containerOf(after, dir)),
+    ),
+    async bundleBytes(pair, dir) {
+      const { old, next } = await storeBoth(build(pair), pair.before, pair.after)
+      const file = join(dir, 'next.bundle')
+      await sender.json('image', 'export', next, '--since', old, '-o', file)
+      await onReceiver('image', 'import', file)
+      return statSync(file).size
     },
     close: () => box.close(),
+  }
+}
+
+/** The size of the patch between the plain tars. */
+export function zstdBytes({ before, after }: Pair, dir: string): number {
+  const [old, next] = [tarOf(before, join(dir, 'zstd.1')), tarOf(after, join(dir, 'zstd.2'))]
+  return execFileSync('zstd', ['-q', '-12', '--patch-from', old, '-c', next], { maxBuffer: 2 ** 30, stdio: 'pipe' })
+    .length
+}
+
+/** From its daemon into a copy of the version before. By checksum, since npm gives all files the same time. */
+export function rsync({ seed, receivers }: Hosts): Contender {
+  let server: ChildProcess | undefined
+  return {
+    name: 'rsync',
+    missing: missing('rsync'),
+    async prepare({ before, after }, dir) {
+      const [config, copy] = [join(dir, 'rsyncd.conf'), join(dir, 'rsync-out')]
+      writeFileSync(config, `use chroot = no\nreverse lookup = no\nuid = 0\ngid = 0\n[next]\npath = ${after}\n`)
+      execFileSync('cp', ['-a', before, copy])
+      const [command, ...args] = [...seed.host.within, 'rsync', '--daemon', '--no-detach', `--config=${config}`]
+      server = spawn(command!, [...args, `--address=${seed.address}`], { stdio: 'ignore' })
+      const url = `rsync://${seed.address}/next/`
+      await eventually(`${url} to answer`, () => within(receivers[0]!, 'rsync', url).catch(() => undefined))
+      return () => within(receivers[0]!, 'rsync', '-az', '--checksum', '--delete', url, copy)
+    },
+    close: () => end(server),
   }
 }
 
@@ -83,12 +148,8 @@ export function zsync({ seed, receivers }: Hosts): Contender {
     async prepare({ kind, before, after }, dir) {
       const folder = join(dir, 'zsync')
       mkdirSync(folder)
-      const asFile = (path: string): string => {
-        if (kind === 'file') return path
-        const tar = join(folder, `${basename(path)}.tar`)
-        execFileSync('tar', ['--sort=name', '--mtime=@0', '--owner=0', '--group=0', '-cf', tar, '-C', path, '.'])
-        return tar
-      }
+      const asFile = (path: string): string =>
+        kind === 'file' ? path : tarOf(path, join(folder, `${basename(path)}.tar`))
       const [old, next] = [asFile(before), asFile(after)]
       execFileSync('ln', [next, join(folder, 'next')])
       const url = `http://${seed.address}:8080`
