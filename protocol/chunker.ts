@@ -16,24 +16,47 @@ export const GEAR = Int32Array.from(
 // masks take the high bits, which depend on the last 32 bytes; the low bits depend on fewer.
 const MASK_BEFORE_TARGET = 0xffff_c000 | 0
 const MASK_AFTER_TARGET = 0xfffc_0000 | 0
+/** Older bytes have been shifted out of the hash. */
+const HASH_WINDOW_BYTES = 32
 
 /** The length of the first chunk of `data`, which is the rest of the input or at least CHUNK.max bytes of it. */
 export function cut(data: Uint8Array, from = 0): number {
   const length = data.byteLength - from
   if (length <= CHUNK.min) return length
-  const target = from + Math.min(length, CHUNK.target)
-  const end = from + Math.min(length, CHUNK.max)
+  const view = new DataView(data.buffer, data.byteOffset + from, Math.min(length, CHUNK.max))
+  const target = Math.min(length, CHUNK.target)
+  return (
+    findCut(view, CHUNK.min, target, MASK_BEFORE_TARGET) ||
+    findCut(view, target, view.byteLength, MASK_AFTER_TARGET) ||
+    view.byteLength
+  )
+}
+
+/** The position after the first byte in [start, end) at which the hash matches the mask, or 0. */
+function findCut(view: DataView, start: number, end: number, mask: number): number {
+  // Locals that are known to be integers, and one load for four bytes, make this twice as fast.
+  const gear = GEAR
+  const bits = mask | 0
+  const last = end | 0
   let hash = 0
-  let at = from + CHUNK.min
-  for (; at < target; at++) {
-    hash = ((hash << 1) + GEAR[data[at]!]!) | 0
-    if ((hash & MASK_BEFORE_TARGET) === 0) return at + 1 - from
+  let at = Math.max(CHUNK.min, start - HASH_WINDOW_BYTES) | 0
+  for (; at < start; at++) hash = ((hash << 1) + gear[view.getUint8(at)]!) | 0
+  for (; at + 4 <= last; at += 4) {
+    const word = view.getInt32(at, true)
+    hash = ((hash << 1) + gear[word & 0xff]!) | 0
+    if ((hash & bits) === 0) return at + 1
+    hash = ((hash << 1) + gear[(word >>> 8) & 0xff]!) | 0
+    if ((hash & bits) === 0) return at + 2
+    hash = ((hash << 1) + gear[(word >>> 16) & 0xff]!) | 0
+    if ((hash & bits) === 0) return at + 3
+    hash = ((hash << 1) + gear[word >>> 24]!) | 0
+    if ((hash & bits) === 0) return at + 4
   }
-  for (; at < end; at++) {
-    hash = ((hash << 1) + GEAR[data[at]!]!) | 0
-    if ((hash & MASK_AFTER_TARGET) === 0) return at + 1 - from
+  for (; at < last; at++) {
+    hash = ((hash << 1) + gear[view.getUint8(at)]!) | 0
+    if ((hash & bits) === 0) return at + 1
   }
-  return end - from
+  return 0
 }
 
 /** The size of the chunking buffer. */
