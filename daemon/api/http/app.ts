@@ -19,6 +19,7 @@ import {
   toProblem,
 } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
+import { readBinaryBody } from './binary-body.ts'
 import type { Deployers } from './deployer.ts'
 import { DEPLOYER_ROUTES } from './deployer-routes.ts'
 import { scopeOf } from './deployer-scope.ts'
@@ -70,8 +71,8 @@ export async function createApp({ handlers: all, log, metrics, deployers }: AppI
     ),
   )
 
-  app.addContentTypeParser('application/octet-stream', { parseAs: 'buffer' }, (_request, body, done) =>
-    done(null, body),
+  app.addContentTypeParser('application/octet-stream', (request: FastifyRequest, payload: IncomingMessage) =>
+    readBinaryBody(payload, request.headers['content-length'], request.routeOptions.bodyLimit ?? MAX_BODY_BYTES),
   )
 
   const callers = new WeakMap<IncomingMessage, PublicKey>()

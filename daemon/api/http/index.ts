@@ -2,6 +2,7 @@
 // It authenticates and validates requests, then calls the handlers that it is given (see ../routes).
 export { apiAddresses, configuredAccess, tcpAddresses } from './addresses.ts'
 export { type Api, createApi } from './api.ts'
+export { recycleBody } from './binary-body.ts'
 export type { Deployers } from './deployer.ts'
 export { assertNotFromAPage } from './guard.ts'
 export type { ApiHandlers, Download, Handlers } from './handlers.ts'

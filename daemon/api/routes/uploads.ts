@@ -10,7 +10,7 @@ import {
 import { ImageUploads, mib, parseIndexPart, type StoredImage } from '../../../rollout/index.ts'
 import type { Retention } from '../../images/index.ts'
 import type { ClusterDeps, ImageDeps } from '../deps.ts'
-import type { Handlers } from '../http/index.ts'
+import { type Handlers, recycleBody } from '../http/index.ts'
 import { findInFleet } from './image-lookup.ts'
 
 interface Deps {
@@ -39,6 +39,7 @@ export function uploadHandlers(deps: Deps): Handlers<keyof typeof UPLOAD_ROUTES>
       }),
     async 'POST /v1/uploads/:id/chunks'({ params, body }) {
       await uploads.with(params.id, upload => upload.put(body))
+      recycleBody(body)
       return {}
     },
     'POST /v1/uploads/:id/commit': ({ params, body }, update, signal) =>
