@@ -52,6 +52,17 @@ export interface ClientInit {
   readonly timeout: number
   /** Aborts all requests in flight. */
   readonly signal: AbortSignal
+  /** Called when a call starts that may take long. Returns the function to call at its end. */
+  readonly onLongCall?: (activity: string) => () => void
+}
+
+/** Calls that take as long as the daemon has data to read or move, with what it does meanwhile. They have no timeout. */
+const LONG_CALLS: Partial<Record<PlainName, string>> = {
+  'GET /v1/images/:ref/diff': 'comparing the images',
+  'POST /v1/images/:ref/remove': 'removing the image',
+  'POST /v1/images/gc': 'collecting unused images',
+  'POST /v1/drift': 'scanning for drift',
+  'GET /v1/audit/verify': 'verifying the audit log',
 }
 
 /** The member list of a fleet of 4,000 is about 4 MiB. */
@@ -60,7 +71,7 @@ const MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 /** Idle time before TCP keep-alive probes start. Ten unanswered probes, a second apart, close the connection. */
 const KEEP_ALIVE_MS = 15_000
 
-export function createClient({ endpoint, prover, timeout, signal }: ClientInit): ApiClient {
+export function createClient({ endpoint, prover, timeout, signal, onLongCall }: ClientInit): ApiClient {
   const { address } = endpoint
   const where = target(endpoint)
   let credential: Promise<Prover | undefined> | undefined
@@ -120,11 +131,16 @@ export function createClient({ endpoint, prover, timeout, signal }: ClientInit):
   return {
     address,
     async call<N extends PlainName>(name: N, ...input: CallArgs<N>) {
-      const response = await send(name, input[0] ?? {}, timeout)
-      const text = await textOf(response, address)
-      const answer = jsonOf(text, address)
-      if (response.statusCode !== 200) throw problemError(answer, response, address)
-      return answer as Result<N>
+      const activity = LONG_CALLS[name]
+      const onEnd = activity === undefined ? undefined : onLongCall?.(activity)
+      try {
+        const response = await send(name, input[0] ?? {}, activity === undefined ? timeout : undefined)
+        const answer = jsonOf(await textOf(response, address), address)
+        if (response.statusCode !== 200) throw problemError(answer, response, address)
+        return answer as Result<N>
+      } finally {
+        onEnd?.()
+      }
     },
     async stream<N extends FiniteName>(name: N, input: Call<N>, onUpdate: (update: Update<N>) => void) {
       for await (const { event, value } of events(name, input)) {

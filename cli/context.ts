@@ -6,6 +6,7 @@ import { type ApiClient, type ApiEndpoint, createClient, type Prover } from './c
 import { fitted } from './fit.ts'
 import { keyFileOf } from './key-source.ts'
 import { createPaint, type Paint } from './paint.ts'
+import { showElapsed } from './progress.ts'
 
 /** The options that every command accepts. */
 export interface GlobalOptions {
@@ -77,6 +78,7 @@ export function createContext(
       prover: async () => proverOf?.(context),
       timeout: options.timeout ?? REQUEST_TIMEOUT_MS,
       signal,
+      onLongCall: activity => showElapsed({ json, terminal }, activity),
     }),
     terminal,
     json,

@@ -61,6 +61,8 @@ export function watchHostStages({ client }: Context, group: string, print: (line
     const isStuck = outcome === 'pending' && performance.now() - last.printedAt > EXPLAIN_AFTER_MS
     const detail = problem ?? (isStuck && current?.reason ? `${LABELS[current.stage]}: ${current.reason}` : last.detail)
     if (detail !== last.detail) say(problem === null ? detail : `${problem}; retrying`)
+    else if (isStuck && problem === null && (current?.stage === 'fetching' || current?.stage === 'unpacking'))
+      say(`still ${LABELS[current.stage]}`)
     last.detail = detail
     if (outcome !== last.outcome) say(outcomeText(host))
     last.outcome = outcome

@@ -1,16 +1,46 @@
-import type { Context } from './context.ts'
+/** Without a terminal, a long step writes a line this often, so that a CI job does not look stuck. */
+const LOG_MS = 10_000
+const ELAPSED_MS = 1_000
 
-/** A progress line that is redrawn in place on standard error. Silent if that is not a terminal. */
+/** The part of a command's context that progress needs. */
+interface Output {
+  readonly json: boolean
+  readonly terminal: { readonly stderr: NodeJS.WriteStream }
+}
+
+/** A progress line on standard error: redrawn in place on a terminal, and otherwise written now and then. */
 export interface ProgressLine {
   draw(text: string): void
   clear(): void
 }
 
-export function progressLine({ json, terminal: { stderr } }: Context): ProgressLine {
-  const shown = stderr.isTTY === true && !json
+export function progressLine({ json, terminal: { stderr } }: Output): ProgressLine {
+  let isDrawn = false
+  let loggedAt = performance.now()
   return {
-    draw: text => void (shown && stderr.write(`\r\x1b[K${text.slice(0, (stderr.columns || 80) - 1)}`)),
-    clear: () => void (shown && stderr.write('\r\x1b[K')),
+    draw(text) {
+      if (json) return
+      if (stderr.isTTY === true) {
+        isDrawn = true
+        stderr.write(`\r\x1b[K${text.slice(0, (stderr.columns || 80) - 1)}`)
+      } else if (performance.now() - loggedAt >= LOG_MS) {
+        loggedAt = performance.now()
+        stderr.write(`${text.replace(/[█░]+ /, '')}\n`)
+      }
+    },
+    clear: () => void (isDrawn && stderr.write('\r\x1b[K')),
+  }
+}
+
+/** Shows how long an activity has lasted, for work that reports no progress. Returns the function that ends it. */
+export function showElapsed(output: Output, activity: string): () => void {
+  const line = progressLine(output)
+  const began = performance.now()
+  const draw = (): void => line.draw(`${activity}: ${Math.round((performance.now() - began) / 1000)} s`)
+  const timer = setInterval(draw, ELAPSED_MS)
+  return () => {
+    clearInterval(timer)
+    line.clear()
   }
 }
 

@@ -88,7 +88,7 @@ export const DRIFT: readonly Spec[] = [
     usage: 'drift [node]',
     summary: "Show how a node's files differ from its images (default: this node)",
     flags: [{ flags: '--scan', help: 'scan now, instead of showing the last scan' }],
-    example: `fleetctl drift gamma --scan --timeout 5m
+    example: `fleetctl drift gamma --scan
     exits with 1 if a layer differs, is tainted or could not be scanned`,
     load: async () => drift,
   },

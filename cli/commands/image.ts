@@ -66,7 +66,7 @@ export const IMAGE: Group = {
       usage: 'diff <image> <newer>',
       summary: 'List the files that differ between two local images, and the size of the upgrade',
       example: `fleetctl image diff shop:v1 shop:v2
-    reads both images in full; raise --timeout for large ones`,
+    reads both images in full`,
       load: async () => imageDiff,
     },
     {

@@ -9,7 +9,9 @@ import { assertDeployerMayRun } from './deployer-checks.ts'
 import { memberFinder } from './member-finder.ts'
 
 /** How often a watch polls the ledger cache for a newer value. */
-const POLL_INTERVAL_MS = 250
+const POLL_INTERVAL_MS = 25
+/** A busy ledger is read no more often than this. */
+const MIN_READ_INTERVAL_MS = 200
 /** How often a watch reads from the voters while the cache is unchanged. Each read costs every voter a reply. */
 const READ_INTERVAL_MS = 5_000
 /** After this long without a quorum, a watch reports the last known status with that reason. */
@@ -98,7 +100,7 @@ async function* watchRollout(
   let readAt = Number.NEGATIVE_INFINITY
   let seen: unknown
   for (; !signal.aborted; await sleep(POLL_INTERVAL_MS)) {
-    if (groups.known(group) === seen && performance.now() - readAt < READ_INTERVAL_MS) continue
+    if (performance.now() - readAt < (groups.known(group) === seen ? READ_INTERVAL_MS : MIN_READ_INTERVAL_MS)) continue
     readAt = performance.now()
     let status: RolloutStatusView
     try {
