@@ -21,6 +21,8 @@ interface Section {
   readonly split?: RegExp
 }
 
+const BY_CONTENDER = /^(?<size>.*): (?<column>\w+), (?<row>.*)$/
+
 const SECTIONS: readonly Section[] = [
   {
     title: 'Membership beside Serf',
@@ -46,17 +48,24 @@ const SECTIONS: readonly Section[] = [
   },
   {
     title: 'One sender, one receiver',
-    command: 'stream',
-    method: '1 GiB of random bytes on loopback, as the median of five rounds. Raw TCP with AES-GCM is the limit.',
+    command: 'stream --mib 256 --rounds 3',
+    method: 'Random bytes on loopback, as medians. Raw TCP with AES-GCM is the limit, and 36cb64e is release 0.1.',
     files: { stream: 'measured' },
   },
   {
     title: 'Swarm beside BitTorrent',
-    command: 'swarm',
+    command: 'swarm --receivers 8',
     method:
-      'T* is the least time that the shaped links allow, and F the size of the image. `links` copies the file from host to host with no encryption or checks. With 16 receivers the two cores are the limit.',
-    files: { swarm: '' },
-    split: /^(?<size>.*): (?<column>\w+), (?<row>.*)$/,
+      'T* is the least time that the shaped links allow, and F the size of the image. `links` copies the file from host to host with no encryption or checks. CPU time is that of all hosts, for each GiB received.',
+    files: { 'swarm-8': '' },
+    split: BY_CONTENDER,
+  },
+  {
+    title: 'A larger swarm',
+    command: 'swarm --receivers 16 --mib 32 --only fleetd,aria2',
+    method: '',
+    files: { 'swarm-16': '' },
+    split: BY_CONTENDER,
   },
   {
     title: 'Bytes for the next version',
@@ -72,6 +81,7 @@ const SECTIONS: readonly Section[] = [
     files: { 'delta-real': '' },
     split: /^(?<row>.*): (?<column>\w+)$/,
   },
+  { title: 'Idle daemons', command: 'idle --count 6', method: '', files: { idle: '' }, split: BY_CONTENDER },
   { title: 'fleetctl start-up', command: 'cli', method: '', files: { cli: 'measured' } },
 ]
 
