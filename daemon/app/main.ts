@@ -1,4 +1,4 @@
-import './late-compiling.ts'
+import '../base/late-compiling.ts'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'

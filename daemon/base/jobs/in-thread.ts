@@ -1,39 +1,52 @@
 import { Worker } from 'node:worker_threads'
-import { type FromJob, type Job, type JobStart, type Outcome, outcomeOf, type ToJob, unwrap } from './messages.ts'
+import { compilingPromptly } from '../late-compiling.ts'
+import {
+  type DaemonCalls,
+  type FromJob,
+  type Job,
+  type JobStart,
+  type Outcome,
+  outcomeOf,
+  type ToJob,
+  unwrap,
+} from './messages.ts'
 
 /**
  * Runs the job in `bundle` in a new thread for each call, so that an idle daemon holds no memory for it. A call settles
  * only after the thread and its calls to the daemon have ended.
  */
-export function inThread(bundle: URL): Job {
-  return async (input, daemon, signal) => {
-    signal.throwIfAborted()
-    const thread = new Worker(bundle, { workerData: { input, calls: Object.keys(daemon) } satisfies JobStart })
-    const calls = new Set<Promise<void>>()
-    let ending: Outcome | undefined
-    let failure: unknown
-    const stop = (): void => void thread.terminate()
-    const fail = (error: unknown): void => {
-      failure ??= error
-      stop()
-    }
-    thread.on('error', fail).on('message', (message: FromJob) => {
-      if (message.type === 'end') {
-        ending = message.outcome
-        return stop()
-      }
-      const call: Promise<void> = outcomeOf(() => daemon[message.name]!(...message.args))
-        .then(outcome => thread.postMessage({ id: message.id, outcome } satisfies ToJob))
-        .catch(fail)
-        .finally(() => calls.delete(call))
-      calls.add(call)
-    })
-    signal.addEventListener('abort', stop)
-    await new Promise(resolve => thread.once('exit', resolve))
-    signal.removeEventListener('abort', stop)
-    await Promise.all(calls)
-    if (ending !== undefined) return unwrap(ending)
-    signal.throwIfAborted()
-    throw failure ?? new Error(`the thread of ${bundle.pathname} ended without a result`)
+export const inThread =
+  (bundle: URL): Job =>
+  (input, daemon, signal) =>
+    compilingPromptly(() => runThread(bundle, input, daemon, signal))
+
+async function runThread(bundle: URL, input: unknown, daemon: DaemonCalls, signal: AbortSignal): Promise<unknown> {
+  signal.throwIfAborted()
+  const thread = new Worker(bundle, { workerData: { input, calls: Object.keys(daemon) } satisfies JobStart })
+  const calls = new Set<Promise<void>>()
+  let ending: Outcome | undefined
+  let failure: unknown
+  const stop = (): void => void thread.terminate()
+  const fail = (error: unknown): void => {
+    failure ??= error
+    stop()
   }
+  thread.on('error', fail).on('message', (message: FromJob) => {
+    if (message.type === 'end') {
+      ending = message.outcome
+      return stop()
+    }
+    const call: Promise<void> = outcomeOf(() => daemon[message.name]!(...message.args))
+      .then(outcome => thread.postMessage({ id: message.id, outcome } satisfies ToJob))
+      .catch(fail)
+      .finally(() => calls.delete(call))
+    calls.add(call)
+  })
+  signal.addEventListener('abort', stop)
+  await new Promise(resolve => thread.once('exit', resolve))
+  signal.removeEventListener('abort', stop)
+  await Promise.all(calls)
+  if (ending !== undefined) return unwrap(ending)
+  signal.throwIfAborted()
+  throw failure ?? new Error(`the thread of ${bundle.pathname} ended without a result`)
 }

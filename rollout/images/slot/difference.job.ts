@@ -56,7 +56,7 @@ async function summaryOf(entry: Entry, reader: ContentReader): Promise<Summary> 
   if (type === 'directory') return { type, content: '', access }
   if (entry.sha256 !== undefined) return { type, content: entry.sha256, access }
   const hash = createHash('sha256')
-  await readContent(reader, entry, piece => void hash.update(piece))
+  await readContent(reader, entry, piece => hash.update(piece))
   return { type, content: hash.digest('hex'), access }
 }
 

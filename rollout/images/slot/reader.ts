@@ -95,7 +95,7 @@ const holding = (chunks: readonly LoadedChunk[], offset: number): LoadedChunk | 
 export async function readRange(
   reader: ContentReader,
   { offset, size, sha256 }: Range,
-  take: (piece: Buffer, position: number) => boolean | undefined,
+  take: (piece: Buffer, position: number) => unknown,
 ): Promise<boolean> {
   const digest = sha256 === undefined ? undefined : createHash('sha256')
   for (let done = 0; done < size; ) {

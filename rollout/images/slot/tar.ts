@@ -63,7 +63,7 @@ const isExtension = (type: TarHeader['type']): boolean => type === 'pax' || type
 
 async function fill(into: Buffer, reader: ContentReader, offset: number): Promise<Buffer> {
   if (offset + into.byteLength > reader.size) throw truncated()
-  await readRange(reader, { offset, size: into.byteLength }, (piece, position) => void into.set(piece, position))
+  await readRange(reader, { offset, size: into.byteLength }, (piece, position) => into.set(piece, position))
   return into
 }
 

@@ -13,6 +13,7 @@ import {
 } from './entries.ts'
 import { type ChunkCalls, type ContentReader, ImageReader } from './reader.ts'
 import { SparseWriter } from './sparse.ts'
+import { WriteBehind } from './write-behind.ts'
 
 interface Unpacking {
   readonly image: ImageLayout
@@ -27,6 +28,7 @@ export async function run(
 ): Promise<void> {
   const reader = new ImageReader(image.digest, image.size, store, signal)
   const donated = donor && new DonorFiles(donor, reader)
+  const disk = new WriteBehind(directory)
   const made = new Map<string, Entry['type']>([['', 'directory']])
   for await (const entry of entriesOf(reader, image.entries)) {
     assertPlace(entry.path, made)
@@ -34,9 +36,10 @@ export async function run(
     const target = `${directory}/${entry.path}`
     if (entry.type === 'symlink') symlinkSync(entry.target, target)
     else if (entry.type === 'directory') makeDirectory(target, entry.mode)
-    else if (donated === undefined || !(await donated.take(entry, target))) await writeFile(target, entry, reader)
+    else if (donated === undefined || !(await donated.take(entry, target))) await writeFile(target, entry, reader, disk)
     else if (donor?.how === 'move') renew(target, entry)
   }
+  await disk.finish()
 }
 
 /** The directory started empty, so `made` tells what each part of the path is. */
@@ -56,11 +59,14 @@ function makeDirectory(path: string, mode: number): void {
   if (!isPrivate('directory', mode)) chmodSync(path, 0o755)
 }
 
-async function writeFile(path: string, entry: FileEntry, reader: ContentReader): Promise<void> {
+async function writeFile(path: string, entry: FileEntry, reader: ContentReader, disk: WriteBehind): Promise<void> {
   const file = openSync(path, 'wx', 0o600)
   try {
     const writer = new SparseWriter(file)
-    await readContent(reader, entry, piece => void writer.append(piece))
+    await readContent(reader, entry, piece => {
+      writer.append(piece)
+      disk.wrote(piece.byteLength)
+    })
     writer.finish()
     fchmodSync(file, entry.mode & 0o755)
     if (entry.mtimeSeconds > 0) futimesSync(file, entry.mtimeSeconds, entry.mtimeSeconds)

@@ -1,0 +1,25 @@
+// Makes V8 wait for much more work before it optimizes a function, which saves memory in an idle daemon (see
+// docs/internals/runtime.md). This runs before anything else is loaded. The flag cannot go in the shebang line: its
+// name changed in Node 22, and node refuses to start with an unknown flag.
+import { setFlagsFromString } from 'node:v8'
+
+const FLAG =
+  Number.parseInt(process.versions.node, 10) < 22
+    ? { name: '--interrupt-budget', late: 2_000_000, usual: 67_584 }
+    : { name: '--invocation-count-for-turbofan', late: 45_000, usual: 3_000 }
+
+let jobs = 0
+const applyFlag = (): void => setFlagsFromString(`${FLAG.name}=${jobs === 0 ? FLAG.late : FLAG.usual}`)
+applyFlag()
+
+/** Restores V8's default while `work` runs. The flag applies to every thread, and would make a job half as fast. */
+export async function compilingPromptly<T>(work: () => Promise<T>): Promise<T> {
+  jobs += 1
+  applyFlag()
+  try {
+    return await work()
+  } finally {
+    jobs -= 1
+    applyFlag()
+  }
+}
