@@ -31,6 +31,7 @@ import {
   beginRecovery,
   checkVerification,
   goBack,
+  nextConfirmation,
   onClockJump,
   recover,
   revert,
@@ -327,7 +328,7 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
     case 'confirmed':
       if (m.stage.at !== 'verifying' || m.stage.confirm !== 'asked') return
       if (input.enough) return m.surges ? handOver(m, now, m.stage.intent) : succeed(m, m.stage.intent)
-      m.stage = { ...m.stage, confirm: millis(now + POLL_MS.confirm) }
+      m.stage = { ...m.stage, confirm: nextConfirmation(now, m.stage.healthySince) }
       setStatus(m, 'verifying', input.reason)
       return checkVerification(m, now)
     case 'released':

@@ -15,7 +15,7 @@ import type { ReplacementTarget } from './target.ts'
 import type { Conditions, Consent, Intent, Mark, ReleaseIntent, ReplaceIntent, ReplacementEffect } from './types.ts'
 
 /** Retry delays for a busy hook or flip, and for peers that have not confirmed the node's health. */
-export const POLL_MS = { busy: 10_000, confirm: 1_000 }
+export const POLL_MS = { busy: 10_000, firstConfirm: 50, confirm: 1_000 }
 /** Exponential backoff for a failed step. */
 const RETRY_MS = { first: 500, last: 15_000 }
 /**

@@ -2,7 +2,7 @@ import { type Millis, millis } from '../../protocol/index.ts'
 import { isFenced } from '../ledger/index.ts'
 import { activePhase } from '../ledger/stages.ts'
 import { release } from './release-permit.ts'
-import { type ReplacementState, save, setStatus } from './state.ts'
+import { POLL_MS, type ReplacementState, save, setStatus } from './state.ts'
 import type { ReplaceIntent } from './types.ts'
 
 // After the flip: wait until the layer has stayed healthy and peers confirm it, or revert to the previous image.
@@ -68,6 +68,10 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
     setStatus(m, 'verifying', 'healthy; waiting for peers to confirm it')
   }
 }
+
+/** Peers have usually just not heard yet of a layer that became healthy moments ago, so they are asked again soon. */
+export const nextConfirmation = (now: Millis, healthySince: Millis | null): Millis =>
+  millis(now + Math.min(POLL_MS.confirm, Math.max(POLL_MS.firstConfirm, now - (healthySince ?? 0))))
 
 export function succeed(m: ReplacementState, intent: ReplaceIntent): void {
   if (intent.passing === true)
