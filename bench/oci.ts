@@ -1,66 +1,98 @@
-// A container image with one large layer through the registry: pushed with skopeo at one node and pulled at another while the first is dead.
-// Beside it, in the same run, Docker's registry (Debian package docker-registry), which is one process with one copy.
-import { execFile, spawn, spawnSync } from 'node:child_process'
+// A container image with one large layer, pushed with skopeo to one of three nodes and pulled from another after the
+// first was killed. Beside it runs docker-registry (the Debian package), which is one process with one copy.
+import { execFile, spawnSync } from 'node:child_process'
 import { createHash, randomFillSync } from 'node:crypto'
 import { once } from 'node:events'
 import { createWriteStream, readFileSync } from 'node:fs'
 import { mkdir, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { finished } from 'node:stream/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
+import { startRegistry } from '../test/support/containers.ts'
 import { type Daemon, freePort, sandbox } from '../test/support/daemons.ts'
 import { eventually } from '../test/support/wait.ts'
-import { type Figure, report } from './report.ts'
+import { type Figure, median, report } from './report.ts'
 
-const { values } = parseArgs({ options: { mib: { type: 'string', default: '1024' } } })
+const { values } = parseArgs({
+  options: { mib: { type: 'string', default: '512' }, rounds: { type: 'string', default: '3' } },
+})
 const MIB = Number(values.mib)
 const TARGET_MB = 160
+const TARGET_RATIO = 1.5
+const PROBE_INTERVAL_MS = 20
 
-if (spawnSync('skopeo', ['--version']).status !== 0) {
-  process.stdout.write('bench:oci needs skopeo (apt-get install skopeo)\n')
-  process.exit(1)
-}
+for (const program of ['skopeo', 'docker-registry'])
+  if (spawnSync(program, ['--version']).status !== 0) {
+    process.stdout.write(`bench:oci needs ${program} (apt-get install ${program})\n`)
+    process.exit(1)
+  }
 const box = await sandbox()
-const figures: Figure[] = []
+const peer = await startRegistry(box.dir)
 try {
-  await writeLayout(join(box.dir, 'layout'))
   const registries = await Promise.all([0, 1, 2].map(async () => `127.0.0.1:${await freePort()}`))
   const daemons = await box.fleet(3, index => ({ flags: ['--oci', registries[index]!, '--log-level', 'info'] }))
-  figures.push(await timed('fleetd: push', () => push(registries[0]!)))
-  figures.push(await timed('fleetd: until two others have it too', () => copied(daemons.slice(1))))
-  const peaks = daemons.map(daemon => peakMb(daemon.process.pid!))
+  const rounds: { ours: Push; theirs: Push; copySeconds: number }[] = []
+  for (let round = 1; round <= Number(values.rounds); round++) {
+    await writeLayout(join(box.dir, 'layout'))
+    const ours = await probedPush(registries[0]!)
+    const copySeconds = await timed(() => copied(daemons.slice(1), round))
+    const theirs = await probedPush(peer.address)
+    rounds.push({ ours, theirs, copySeconds })
+    process.stdout.write(`round ${round}: ${ours.seconds.toFixed(2)} s beside ${theirs.seconds.toFixed(2)} s\n`)
+  }
+  const originMb = peakMb(daemons[0]!.process.pid!)
   daemons[0]!.kill('SIGKILL')
   await daemons[0]!.exited()
-  figures.push(await timed('fleetd: pull elsewhere, the first dead', () => pull(registries[1]!, 'out')))
-  for (const daemon of daemons.slice(1)) peaks.push(peakMb(daemon.process.pid!))
-  const peak = Math.max(...peaks)
-  const target = `under ${TARGET_MB}`
-  figures.push({ what: 'fleetd: most resident', value: peak, unit: 'MB', target, held: peak < TARGET_MB })
-  await rm(join(box.dir, 'out'), { recursive: true })
-  if (spawnSync('docker-registry', ['--version']).status === 0) await besideIt()
-  else process.stdout.write('docker-registry is not installed: only fleetd was measured\n')
-  report('oci', figures)
+  const pulls = [await timed(() => pull(registries[1]!, 'ours')), await timed(() => pull(peer.address, 'theirs'))]
+  const peak = Math.max(originMb, ...daemons.slice(1).map(daemon => peakMb(daemon.process.pid!)))
+  const ratio = median(rounds.map(({ ours, theirs }) => ours.seconds / theirs.seconds))
+  const sides = (side: 'ours' | 'theirs'): Push[] => rounds.map(round => round[side])
+  const pushFigures = (name: string, pushes: readonly Push[]): Figure[] => [
+    { what: `${name}: push of ${MIB} MiB`, value: median(pushes.map(({ seconds }) => seconds)), unit: 's' },
+    { what: `${name}: slowest answer meanwhile`, value: Math.max(...pushes.map(({ waitMs }) => waitMs)), unit: 'ms' },
+  ]
+  report('oci', [
+    ...pushFigures('fleetd', sides('ours')),
+    ...pushFigures('docker-registry', sides('theirs')),
+    { what: 'fleetd: ratio of push times', value: ratio, unit: '', ...atMost(TARGET_RATIO, ratio) },
+    { what: 'fleetd: two more copies', value: median(rounds.map(({ copySeconds }) => copySeconds)), unit: 's' },
+    { what: 'fleetd: pull', value: pulls[0]!, unit: 's' },
+    { what: 'docker-registry: pull', value: pulls[1]!, unit: 's' },
+    { what: 'fleetd: peak memory', value: peak, unit: 'MB', ...atMost(TARGET_MB, peak) },
+    { what: 'docker-registry: peak memory', value: peakMb(peer.pid), unit: 'MB' },
+  ])
 } finally {
+  peer.stop()
   await box.close()
 }
 
-async function besideIt(): Promise<void> {
-  const address = `127.0.0.1:${await freePort()}`
-  const config = join(box.dir, 'registry.yml')
-  const rootdirectory = join(box.dir, 'registry')
-  await writeFile(
-    config,
-    JSON.stringify({ version: 0.1, storage: { filesystem: { rootdirectory } }, http: { addr: address } }),
-  )
-  const registry = spawn('docker-registry', ['serve', config], { stdio: 'ignore' })
-  try {
-    await eventually('docker-registry to answer', async () => (await fetch(`http://${address}/v2/`)).ok)
-    figures.push(await timed('docker-registry: push', () => push(address)))
-    figures.push(await timed('docker-registry: pull', () => pull(address, 'other')))
-    figures.push({ what: 'docker-registry: most resident', value: peakMb(registry.pid!), unit: 'MB' })
-  } finally {
-    registry.kill('SIGKILL')
+function atMost(limit: number, value: number): Pick<Figure, 'target' | 'held'> {
+  return { target: `at most ${limit}`, held: value <= limit }
+}
+
+interface Push {
+  readonly seconds: number
+  /** The longest wait for `GET /v2/`. In fleetd it shares the event loop with probes. */
+  readonly waitMs: number
+}
+
+async function probedPush(address: string): Promise<Push> {
+  // Neither side should pay for writes that are left over from before.
+  spawnSync('sync', ['--file-system', box.dir])
+  const probe = async (): Promise<unknown> => (await fetch(`http://${address}/v2/`)).text()
+  await probe()
+  let isPushing = true
+  const pushing = timed(() => push(address)).finally(() => {
+    isPushing = false
+  })
+  const probing = async (): Promise<number> => {
+    let waitMs = 0
+    for (; isPushing; await sleep(PROBE_INTERVAL_MS)) waitMs = Math.max(waitMs, 1000 * (await timed(probe)))
+    return waitMs
   }
+  const [seconds, waitMs] = await Promise.all([pushing, probing()])
+  return { seconds, waitMs }
 }
 
 function push(address: string): Promise<void> {
@@ -78,14 +110,14 @@ function skopeo(...args: string[]): Promise<void> {
   })
 }
 
-function copied(daemons: readonly Daemon[]): Promise<unknown> {
+function copied(daemons: readonly Daemon[], count: number): Promise<unknown> {
   return Promise.all(
     daemons.map(daemon =>
       eventually(
         `${daemon.name} to have a copy`,
         async () => {
           const { images } = await daemon.json<{ images: { held: number; chunks: number }[] }>('image', 'list')
-          return images.some(({ held, chunks }) => held === chunks)
+          return images.filter(({ held, chunks }) => held === chunks).length === count
         },
         { seconds: 300, everyMs: 500 },
       ),
@@ -93,10 +125,11 @@ function copied(daemons: readonly Daemon[]): Promise<unknown> {
   )
 }
 
-async function timed(what: string, work: () => Promise<unknown>): Promise<Figure> {
+/** In seconds. */
+async function timed(work: () => Promise<unknown>): Promise<number> {
   const began = performance.now()
   await work()
-  return { what: `${what} ${MIB} MiB`, value: (performance.now() - began) / 1000, unit: 's' }
+  return (performance.now() - began) / 1000
 }
 
 function peakMb(pid: number): number {
@@ -106,6 +139,7 @@ function peakMb(pid: number): number {
 /** An OCI image layout with one layer of random bytes. It is no tar: nobody unpacks it. */
 async function writeLayout(directory: string): Promise<void> {
   const blobs = join(directory, 'blobs/sha256')
+  await rm(directory, { recursive: true, force: true })
   await mkdir(blobs, { recursive: true })
   const put = async (mediaType: string, value: unknown) => {
     const bytes = Buffer.from(JSON.stringify(value))

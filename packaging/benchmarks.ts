@@ -82,6 +82,13 @@ const SECTIONS: readonly Section[] = [
     split: /^(?<row>.*): (?<column>\w+)$/,
   },
   { title: 'Idle daemons', command: 'idle --count 6', method: '', files: { idle: '' }, split: BY_CONTENDER },
+  {
+    title: 'Registry beside docker-registry',
+    command: 'oci',
+    method: 'skopeo pushes one layer to one of three nodes. Push times are medians of three rounds.',
+    files: { oci: '' },
+    split: /^(?<column>[\w-]+): (?<row>.*)$/,
+  },
   { title: 'fleetctl start-up', command: 'cli', method: '', files: { cli: 'measured' } },
 ]
 

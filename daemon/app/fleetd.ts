@@ -53,14 +53,15 @@ export async function startFleetd(
   const handlers = await wireHandlers(context)
   const layers = createLayerSet()
   const ledger = createLedger(node, layers.holdsPermit, config.voterTimeout)
+  let servers: Servers | undefined
   const imageServices = await createImageServices(context, {
-    inUse: layers.imagesInUse,
+    // Nothing may be collected until the registry has claimed the chunks of blobs that await their manifest.
+    inUse: () => servers && layers.imagesInUse(),
     isBeingRolledOut: image => isBeingRolledOut(ledger, image, wallClock()),
   })
   const host = await createHost(context, { imageServices, ledger, layers, requestStop })
   const rolloutServices = await createRolloutServices(node, { ledger, layers, host, holders: imageServices.holders })
   const cluster = createCluster(context, { handlers, imageServices, ledger, host })
-  let servers: Servers | undefined
   let prepared: ReturnType<NodeDeps['prepareToLeave']> | undefined
   const prepareToLeave: NodeDeps['prepareToLeave'] = () => (prepared ??= host.giveUpPermit().then(ledger.voters.leave))
   const nodeDeps: NodeDeps = {

@@ -47,4 +47,4 @@ export {
   type StoreMaintenance,
 } from './store.ts'
 export { ImageUploads, parseIndexPart } from './uploads.ts'
-export { type VerifiedChunk, verifyChunk, verifyRun } from './verify-chunk.ts'
+export { chunkOf, type VerifiedChunk, verifyChunk, verifyRun } from './verify-chunk.ts'

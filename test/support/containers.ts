@@ -137,12 +137,12 @@ tmp_dir = "${dir}/tmp"
 }
 
 /** Debian's docker-registry on loopback, with plain HTTP. */
-export async function startRegistry(directory: string): Promise<{ address: string; stop(): void }> {
+export async function startRegistry(directory: string): Promise<{ address: string; pid: number; stop(): void }> {
   const address = `127.0.0.1:${await freePort()}`
   const storage = { filesystem: { rootdirectory: join(directory, 'registry') } }
   const config = join(directory, 'registry.yaml')
   await writeFile(config, JSON.stringify({ version: '0.1', storage, http: { addr: address } }))
   const child = spawn('docker-registry', ['serve', config], { stdio: 'ignore' })
   await eventually('the registry to answer', async () => (await fetch(`http://${address}/v2/`)).ok)
-  return { address, stop: () => void child.kill('SIGKILL') }
+  return { address, pid: child.pid!, stop: () => void child.kill('SIGKILL') }
 }

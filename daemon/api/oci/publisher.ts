@@ -1,5 +1,3 @@
-import { createHash } from 'node:crypto'
-import type { Readable } from 'node:stream'
 import { type Digest, FleetError, type NodeId, type Pushed, sha256, toFleetError } from '../../../protocol/index.ts'
 import {
   addOciImage,
@@ -16,7 +14,7 @@ import type { Pushes } from '../../images/tags/index.ts'
 import { OciError } from './errors.ts'
 import type { Library } from './library.ts'
 import { sha256Of } from './names.ts'
-import type { Staging } from './staging.ts'
+import { type Staging, sizeOf } from './staging.ts'
 
 /** The maximum nesting depth of indexes. */
 const MAX_DEPTH = 4
@@ -45,16 +43,15 @@ export interface Publisher {
 }
 
 export function createPublisher({ node, store, staging, library, pushes, signal }: PublisherInit): Publisher {
-  // Manifests are stored one at a time, so a blob that two of them share is stored once before its staged file goes.
+  // Manifests are stored one at a time, so a blob that two of them share is always either staged or in an image.
   const inTurn = createSerialQueue()
 
   /** Puts a blob's chunks into the store. Returns undefined if the blob is neither staged nor in any image. */
   const collect = async (repository: string, digest: Digest, hold: Hold): Promise<OciBlob | undefined> => {
-    if (staging.sizeOf(digest) !== undefined) {
-      const hash = createHash('sha256')
-      const { refs } = await storeContent(store, hashed(staging.read(digest), hash), hold, { signal })
-      if (hash.digest('hex') === digest) return { digest, refs }
-      await staging.remove(digest)
+    const staged = staging.refsOf(digest)
+    if (staged !== undefined) {
+      for (const ref of staged) hold.keep(ref.digest)
+      return { digest, refs: staged }
     }
     const blobAt = await library.find(repository, digest)
     if (blobAt === undefined) return undefined
@@ -186,7 +183,7 @@ function checked(bytes: Uint8Array, contentType: string | undefined): string | u
 }
 
 function assertSize({ digest, size }: OciDescriptor, { refs }: OciBlob): void {
-  const actual = refs.reduce((sum, { length }) => sum + length, 0)
+  const actual = sizeOf(refs)
   if (size !== actual) throw invalid(`it gives the size of ${digest} as ${size} bytes, but the blob has ${actual}`)
 }
 
@@ -196,11 +193,4 @@ const invalid = (why: string): OciError => new OciError(400, 'MANIFEST_INVALID',
 
 async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   yield bytes
-}
-
-async function* hashed(input: Readable, hash: ReturnType<typeof createHash>): AsyncGenerator<Uint8Array> {
-  for await (const piece of input as AsyncIterable<Buffer>) {
-    hash.update(piece)
-    yield piece
-  }
 }

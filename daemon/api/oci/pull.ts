@@ -8,7 +8,7 @@ import type { Library } from './library.ts'
 import { isReference, sha256Of } from './names.ts'
 import { page } from './pages.ts'
 import { parseRange } from './ranges.ts'
-import type { Staging } from './staging.ts'
+import { type Staging, sizeOf } from './staging.ts'
 
 /** The page size for referrers. Each one is a manifest that may have to be fetched from a peer. */
 const MAX_REFERRERS = 100
@@ -37,12 +37,12 @@ export function createPull({ library, staging, pushes }: PullInit): Pull {
   ): Promise<
     { size: number; isAvailable: boolean; open(start: number, end: number, signal: AbortSignal): Readable } | undefined
   > => {
-    const staged = staging.sizeOf(digest)
+    const staged = staging.refsOf(digest)
     if (staged !== undefined)
       return {
-        size: staged,
+        size: sizeOf(staged),
         isAvailable: true,
-        open: (start, end) => (end === start ? Readable.from([]) : staging.read(digest, { start, end: end - 1 })),
+        open: (start, end) => Readable.from(staging.read(staged, start, end), { objectMode: false }),
       }
     const blobAt = await library.find(repository, digest)
     if (blobAt === undefined) return undefined

@@ -46,7 +46,7 @@ export function createPush({ uploads, staging, library, publisher, assertMayPush
       .send()
 
   const isHere = async (repository: string, blob: Digest): Promise<boolean> => {
-    if (staging.sizeOf(blob) !== undefined) return true
+    if (staging.refsOf(blob) !== undefined) return true
     const blobAt = await library.find(repository, blob)
     return blobAt !== undefined && library.isAvailable(blobAt)
   }
@@ -61,7 +61,7 @@ export function createPush({ uploads, staging, library, publisher, assertMayPush
         if (blob !== undefined && (await isHere(from ?? repository, blob))) return created(reply, repository, blob)
       }
       const expected = digest === undefined ? undefined : expectedDigest(digest)
-      const upload = await uploads.begin(repository)
+      const upload = uploads.begin(repository)
       if (expected === undefined) return withUploadHeaders(reply, upload).code(202).send()
       await uploads.finish(upload, expected, incoming(request)).catch(async error => {
         await uploads.cancel(upload).catch(() => undefined) // The client never got its id, so it cannot resume.

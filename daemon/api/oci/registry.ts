@@ -8,7 +8,9 @@ import { connectionLimit } from '../../base/descriptors.ts'
 import type { Images } from '../../images/index.ts'
 import type { Pushes } from '../../images/tags/index.ts'
 import { assertNotFromAPage, listen } from '../http/index.ts'
+import { BlobWriter } from './blob-writer.ts'
 import { bodyOf, OciError, toOciError } from './errors.ts'
+import { importStagedFiles } from './legacy-staging.ts'
 import { createLibrary } from './library.ts'
 import { parseResourcePath } from './names.ts'
 import { createPublisher } from './publisher.ts'
@@ -19,22 +21,18 @@ import { createUploads, UPLOAD_LIMITS, type UploadLimits } from './uploads.ts'
 
 /** Each client opens a handful of connections. */
 const MAX_CONNECTIONS = 256
-/**
- * Idle connections are closed after this long. It is generous, because storing a manifest with large layers is slow.
- */
+/** Idle connections are closed after this long. It is generous, because a request may wait for the disk or a peer. */
 const IDLE_TIMEOUT_MS = 600_000
 const SWEEP_INTERVAL_MS = 60_000
 
 export interface RegistryInit {
-  /** Where uploads are kept until a manifest names them. */
+  /** The data directory. */
   readonly directory: string
   readonly store: ImageStore
   readonly images: Images
   readonly pushes: Pushes
   readonly node: NodeId
   readonly assertMayPush: () => void
-  /** Frees space for this many bytes if necessary. Returns false if they do not fit. */
-  readonly makeRoom: (bytes: number) => Promise<boolean>
   readonly limits?: UploadLimits
   readonly log: Logger
 }
@@ -51,8 +49,13 @@ export interface Registry {
 export async function createRegistry(init: RegistryInit): Promise<Registry> {
   const { store, images, pushes, log } = init
   const stopping = new AbortController()
-  const staging = await openStaging(join(init.directory, 'oci'))
-  const uploads = createUploads(staging, locationOf, init.makeRoom, init.limits ?? UPLOAD_LIMITS)
+  const directory = join(init.directory, 'oci')
+  const staging = await openStaging(directory, store)
+  const writer = new BlobWriter(store)
+  const imported = importStagedFiles(directory, staging, writer, stopping.signal).catch(error =>
+    log.warn({ err: error }, `cannot import the blobs in ${directory}/blobs; clients must push them again`),
+  )
+  const uploads = createUploads(staging, writer, locationOf, init.limits ?? UPLOAD_LIMITS)
   const library = createLibrary({ store, images, pushes, log })
   const publisher = createPublisher({ node: init.node, store, staging, library, pushes, signal: stopping.signal })
   const pull = createPull({ library, staging, pushes })
@@ -72,6 +75,7 @@ export async function createRegistry(init: RegistryInit): Promise<Registry> {
   app.addHook('onRequest', async (request, reply) => {
     reply.header('docker-distribution-api-version', 'registry/2.0')
     assertNotFromAPage(request.raw)
+    await imported
   })
   app.setErrorHandler((error, request, reply) => refuse(reply, request, toOciError(error), log))
   app.setNotFoundHandler((request, reply) =>
@@ -124,9 +128,8 @@ export async function createRegistry(init: RegistryInit): Promise<Registry> {
 
   await app.ready()
   const sweeping = setInterval(() => {
-    Promise.all([uploads.sweep(Date.now()), staging.sweep(Date.now())]).catch(error =>
-      log.error({ err: error }, 'failed to clean up expired registry uploads'),
-    )
+    uploads.sweep(Date.now())
+    staging.sweep(Date.now()).catch(error => log.error({ err: error }, 'failed to clean up expired registry uploads'))
   }, SWEEP_INTERVAL_MS)
   let server: Server | undefined
 
@@ -149,6 +152,8 @@ export async function createRegistry(init: RegistryInit): Promise<Registry> {
       await closed
       await app.close()
       await uploads.close()
+      await imported
+      await writer.close()
     },
   }
 }

@@ -8,7 +8,7 @@ import type { Registry } from './registry.ts'
 interface Deps {
   readonly node: Pick<NodeDeps, 'config' | 'dataDir'>
   readonly cluster: Pick<ClusterDeps, 'trust' | 'audit'>
-  readonly images: Pick<ImageDeps, 'store' | 'images' | 'retention' | 'pushes'>
+  readonly images: Pick<ImageDeps, 'store' | 'images' | 'pushes'>
 }
 
 /** Loads and starts the OCI registry if `--oci` is set. */
@@ -16,7 +16,7 @@ export async function serveRegistry(deps: Deps, log: Logger): Promise<Registry |
   const { config, dataDir } = deps.node
   if (config.oci === undefined) return undefined
   const { trust, audit } = deps.cluster
-  const { store, images, retention, pushes } = deps.images
+  const { store, images, pushes } = deps.images
   const { createRegistry } = await import('./index.ts')
   const registry = await createRegistry({
     store,
@@ -26,7 +26,6 @@ export async function serveRegistry(deps: Deps, log: Logger): Promise<Registry |
     log,
     node: trust.self,
     assertMayPush: () => assertMayPush(trust.demand(), trust.self),
-    makeRoom: retention.makeRoom,
   })
   const address = await registry.listen(config.oci)
   log.info({ address }, `a registry for container images is at ${address}`)

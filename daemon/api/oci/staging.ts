@@ -1,23 +1,26 @@
-import { createReadStream } from 'node:fs'
-import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises'
+import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Readable } from 'node:stream'
-import type { Digest } from '../../../protocol/index.ts'
-import { syncDirectory } from '../../base/state/index.ts'
+import { type ChunkRef, type Digest, decodeEntries, encodeIndex, FleetError, sha256 } from '../../../protocol/index.ts'
+import type { ChunkReader, ChunkWriter, Hold } from '../../../rollout/index.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
+import { syncDirectory, writeDurably } from '../../base/state/index.ts'
 
 /** How long a blob is kept if no manifest refers to it. */
-const RETENTION_MS = 24 * 3_600_000
+export const RETENTION_MS = 24 * 3_600_000
+/** A record is the SHA-256 of the blob's chunk index, in hex, and then that index. */
+const CHECKSUM_BYTES = 64
 
-/** Uploaded blobs that are waiting for their manifest, one file each. They survive a restart and expire after a day. */
+/**
+ * Uploaded blobs that are waiting for their manifest. Their chunks are in the store, and a file for each blob lists
+ * them. They survive a restart and expire after a day.
+ */
 export interface Staging {
-  /** The directory for uploads in progress. It is emptied at each start. */
-  readonly uploads: string
-  /** The size of a blob; undefined when it is not here. */
-  sizeOf(blob: Digest): number | undefined
-  /** Durably moves a synced file with this digest out of `uploads` and into the staging area. */
-  add(blob: Digest, file: string, size: number): Promise<void>
-  /** `range` includes both ends. */
-  read(blob: Digest, range?: { start: number; end: number }): Readable
+  /** The chunks of a blob. Undefined if it is not here, or one of them was lost. */
+  refsOf(blob: Digest): readonly ChunkRef[] | undefined
+  /** Durably records a blob whose chunks are stored, and protects them from garbage collection. */
+  add(blob: Digest, refs: readonly ChunkRef[]): Promise<void>
+  /** Streams the bytes from `start` up to, excluding, `end`. */
+  read(refs: readonly ChunkRef[], start: number, end: number): AsyncGenerator<Uint8Array>
   remove(blob: Digest): Promise<void>
   /** The total size of all staged blobs. */
   bytes(): number
@@ -26,36 +29,83 @@ export interface Staging {
   sweep(now: number): Promise<void>
 }
 
-export async function openStaging(directory: string): Promise<Staging> {
-  const uploads = join(directory, 'uploads')
-  const blobs = join(directory, 'blobs')
-  await rm(uploads, { recursive: true, force: true })
-  for (const folder of [uploads, blobs]) await mkdir(folder, { recursive: true, mode: 0o700 })
-  const known = new Map<Digest, { size: number; since: number }>()
-  for (const name of await readdir(blobs)) {
-    const { size, mtimeMs } = await stat(join(blobs, name))
-    if (/^[0-9a-f]{64}$/.test(name)) known.set(name as Digest, { size, since: mtimeMs })
+interface Staged {
+  readonly refs: readonly ChunkRef[]
+  readonly size: number
+  readonly since: number
+  readonly hold: Hold
+}
+
+export const sizeOf = (refs: readonly ChunkRef[]): number => refs.reduce((sum, { length }) => sum + length, 0)
+
+/** Must be opened before the store's first garbage collection. */
+export async function openStaging(directory: string, store: ChunkReader & ChunkWriter): Promise<Staging> {
+  const folder = join(directory, 'staged')
+  if ((await mkdir(folder, { recursive: true, mode: 0o700 })) !== undefined)
+    for (const parent of [directory, join(directory, '..')]) await syncDirectory(parent)
+  const known = new Map<Digest, Staged>()
+  const inTurn = createSerialQueue()
+  const remember = (blob: Digest, refs: readonly ChunkRef[], since: number): void => {
+    const hold = store.hold()
+    for (const { digest } of refs) hold.keep(digest)
+    known.get(blob)?.hold.release()
+    known.set(blob, { refs, size: sizeOf(refs), since, hold })
   }
-  const pathOf = (blob: Digest): string => join(blobs, blob)
-  const remove = async (blob: Digest): Promise<void> => {
-    known.delete(blob)
-    await rm(pathOf(blob), { force: true })
+  const remove = (blob: Digest): Promise<void> =>
+    inTurn(async () => {
+      known.get(blob)?.hold.release()
+      if (known.delete(blob)) await rm(join(folder, blob), { force: true })
+    })
+
+  for (const name of await readdir(folder)) {
+    const path = join(folder, name)
+    const refs = /^[0-9a-f]{64}$/.test(name) ? await readRecord(path) : undefined
+    if (refs === undefined) await rm(path, { force: true, recursive: true })
+    else remember(name as Digest, refs, (await stat(path)).mtimeMs)
   }
 
   return {
-    uploads,
-    sizeOf: blob => known.get(blob)?.size,
-    async add(blob, file, size) {
-      await rename(file, pathOf(blob))
-      await syncDirectory(blobs)
-      known.set(blob, { size, since: Date.now() })
+    refsOf(blob) {
+      const refs = known.get(blob)?.refs
+      return refs?.every(({ digest }) => store.has(digest)) ? refs : undefined
     },
-    read: (blob, range) => createReadStream(pathOf(blob), { highWaterMark: 256 * 1024, ...range }),
+    add: (blob, refs) =>
+      inTurn(async () => {
+        const index = encodeIndex(refs)
+        await writeDurably(join(folder, blob), Buffer.concat([Buffer.from(sha256(index)), index]))
+        remember(blob, refs, Date.now())
+      }),
+    read: (refs, start, end) => readRange(store, refs, start, end),
     remove,
     bytes: () => [...known.values()].reduce((sum, { size }) => sum + size, 0),
     count: () => known.size,
     async sweep(now) {
       for (const [blob, { since }] of known) if (now - since > RETENTION_MS) await remove(blob)
     },
+  }
+}
+
+/** Undefined if the file is damaged. The client then finds the blob missing, and uploads it again. */
+async function readRecord(path: string): Promise<ChunkRef[] | undefined> {
+  const record = await readFile(path).catch(() => Buffer.alloc(0))
+  const index = record.subarray(CHECKSUM_BYTES)
+  return record.toString('latin1', 0, CHECKSUM_BYTES) === sha256(index) ? decodeEntries(index) : undefined
+}
+
+async function* readRange(
+  store: ChunkReader,
+  refs: readonly ChunkRef[],
+  start: number,
+  end: number,
+): AsyncGenerator<Uint8Array> {
+  let at = 0
+  for (const { digest, length } of refs) {
+    const [from, to] = [Math.max(0, start - at), Math.min(length, end - at)]
+    at += length
+    if (from >= to) continue
+    const chunk = await store.get(digest)
+    if (chunk === undefined)
+      throw new FleetError('unavailable', `chunk ${digest.slice(0, 12)} of the blob was lost; push the blob again`)
+    yield chunk.bytes.subarray(from, to)
   }
 }

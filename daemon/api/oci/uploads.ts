@@ -1,8 +1,7 @@
 import { createHash, type Hash, randomUUID } from 'node:crypto'
-import { type FileHandle, open, rm } from 'node:fs/promises'
-import { join } from 'node:path'
 import type { Readable } from 'node:stream'
-import type { Digest } from '../../../protocol/index.ts'
+import { type Digest, FleetError } from '../../../protocol/index.ts'
+import type { BlobWriter, GrowingBlob } from './blob-writer.ts'
 import { OciError } from './errors.ts'
 import { parseContentRange, uploadRange } from './ranges.ts'
 import type { Staging } from './staging.ts'
@@ -30,10 +29,7 @@ export const UPLOAD_LIMITS: UploadLimits = {
   stall: 60_000,
 }
 
-/** Disk space is reserved in steps of this size. */
-const RESERVE_BYTES = 16 * 2 ** 20
-
-/** A blob upload in progress. Its file is not synced, and it does not survive a restart. */
+/** A blob upload in progress. It does not survive a restart. */
 export interface BlobUpload {
   readonly id: string
   readonly repository: string
@@ -48,9 +44,9 @@ export interface UploadBody {
   readonly contentLength?: string | undefined
 }
 
-/** Uploads are streamed to files and hashed on the way, so they take almost no memory. */
+/** Uploads are streamed into the chunk store. What a dropped one leaves there goes with the next collection. */
 export interface BlobUploads {
-  begin(repository: string): Promise<BlobUpload>
+  begin(repository: string): BlobUpload
   /** Throws `BLOB_UPLOAD_UNKNOWN`. */
   find(repository: string, id: string): BlobUpload
   /** Appends a body, which must start at the upload's end. If the client disconnects, the received part is kept. */
@@ -61,32 +57,33 @@ export interface BlobUploads {
   finish(upload: BlobUpload, digest: Digest, incoming: UploadBody): Promise<void>
   cancel(upload: BlobUpload): Promise<void>
   /** Cancels uploads that have been idle for too long. */
-  sweep(now: number): Promise<void>
+  sweep(now: number): void
+  /** Waits for the requests in progress, whose connections the caller has closed. */
   close(): Promise<void>
 }
 
 interface Session extends BlobUpload {
   bytes: number
   hash: Hash
-  readonly file: FileHandle
-  readonly path: string
+  readonly blob: GrowingBlob
   touched: number
-  busy: boolean
+  /** The request in progress. Never rejects. */
+  busy: Promise<unknown> | undefined
+  /** Whether that request's body is still open. Afterwards it only waits for the disk. */
+  isReceiving: boolean
 }
 
 export function createUploads(
   staging: Staging,
+  writer: BlobWriter,
   locationOf: (upload: BlobUpload) => string,
-  /** Frees space for this many bytes if necessary. Returns false if they do not fit above `--min-free`. */
-  makeRoom: (bytes: number) => Promise<boolean>,
   limits: UploadLimits = UPLOAD_LIMITS,
 ): BlobUploads {
   const sessions = new Map<string, Session>()
 
-  const end = async (session: Session): Promise<void> => {
+  const end = (session: Session): void => {
     sessions.delete(session.id)
-    await session.file.close().catch(() => undefined)
-    await rm(session.path, { force: true })
+    session.blob.hold.release()
   }
   const sessionOf = ({ id }: BlobUpload): Session => {
     const session = sessions.get(id)
@@ -95,17 +92,24 @@ export function createUploads(
   }
   /** Allows one request per upload at a time, because concurrent writes would be interleaved. */
   const exclusively = async (upload: BlobUpload, work: (session: Session) => Promise<void>): Promise<void> => {
+    // A client that resumes after a broken connection may be back before the received part is stored.
+    if (!sessionOf(upload).isReceiving) await sessionOf(upload).busy
     const session = sessionOf(upload)
-    if (session.busy)
+    if (session.busy !== undefined)
       throw new OciError(409, 'BLOB_UPLOAD_INVALID', 'another request is writing to this upload; wait for it to finish')
-    session.busy = true
-    try {
-      await work(session)
-    } finally {
-      session.busy = false
+    const done = work(session).finally(() => {
+      session.busy = undefined
       session.touched = Date.now()
-    }
+    })
+    session.busy = done.catch(() => undefined)
+    await done
   }
+  /** A failed write leaves a gap in the blob, so the upload cannot go on. */
+  const orEnd = (session: Session, writing: Promise<void>): Promise<void> =>
+    writing.catch(error => {
+      end(session)
+      throw error instanceof FleetError && error.code === 'no-space' ? full(error) : error
+    })
   const status = (session: Session): Readonly<Record<string, string>> => ({
     location: locationOf(session),
     range: uploadRange(session.bytes),
@@ -129,45 +133,45 @@ export function createUploads(
     if (stated !== undefined && contentLength !== undefined && Number(contentLength) !== stated)
       throw outOfRange(session, `Content-Range says ${stated} bytes, Content-Length ${contentLength.slice(0, 20)}`)
     if (body === undefined) return
-    const before = { bytes: session.bytes, hash: session.hash.copy() }
-    await writeBody(session, body, limits)
+    const { blob } = session
+    const before = { bytes: session.bytes, hash: session.hash.copy(), chunks: blob.refs.length, tail: blob.tail }
+    await writeBody(session, body)
     if (range !== undefined && session.bytes !== range.end + 1) {
       const received = session.bytes - before.bytes
-      Object.assign(session, before)
+      Object.assign(session, { bytes: before.bytes, hash: before.hash })
+      blob.refs.length = before.chunks
+      blob.tail = before.tail
       throw outOfRange(session, `Content-Range says ${stated} bytes, but ${received} were received`)
     }
   }
-  const writeBody = async (session: Session, body: Readable, { stall }: UploadLimits): Promise<void> => {
-    const timer = setTimeout(() => body.destroy(new Error(`no data received for ${stall / 1000} s`)), stall)
-    let room = 0
-    try {
-      for await (const piece of body as AsyncIterable<Buffer>) {
-        timer.refresh()
-        assertRoom(session, piece.byteLength)
-        if (room < piece.byteLength) {
-          if (!(await makeRoom(RESERVE_BYTES))) throw full()
-          room = RESERVE_BYTES
+  const writeBody = async (session: Session, body: Readable): Promise<void> => {
+    const { stall } = limits
+    let interruption: Error | undefined
+    async function* pieces(): AsyncGenerator<Uint8Array> {
+      const timer = setTimeout(() => body.destroy(new Error(`no data received for ${stall / 1000} s`)), stall)
+      session.isReceiving = true
+      try {
+        for await (const piece of body as AsyncIterable<Buffer>) {
+          timer.refresh()
+          assertRoom(session, piece.byteLength)
+          session.hash.update(piece)
+          session.bytes += piece.byteLength
+          yield piece
         }
-        room -= piece.byteLength
-        await session.file.write(piece, 0, piece.byteLength, session.bytes)
-        session.hash.update(piece)
-        session.bytes += piece.byteLength
+      } catch (error) {
+        if (error instanceof OciError) throw error
+        // End normally, so that the received part is kept.
+        interruption = error as Error
+      } finally {
+        session.isReceiving = false
+        clearTimeout(timer)
       }
-    } catch (error) {
-      if (error instanceof OciError) {
-        await end(session)
-        throw error
-      }
-      if ((error as NodeJS.ErrnoException).code === 'ENOSPC') {
-        await end(session)
-        throw full()
-      }
-      throw new OciError(400, 'BLOB_UPLOAD_INVALID', `the request body was interrupted: ${(error as Error).message}`, {
-        cause: error,
-      })
-    } finally {
-      clearTimeout(timer)
     }
+    await orEnd(session, writer.append(session.blob, pieces()))
+    if (interruption !== undefined)
+      throw new OciError(400, 'BLOB_UPLOAD_INVALID', `the request body was interrupted: ${interruption.message}`, {
+        cause: interruption,
+      })
   }
   const assertRoom = (session: Session, more: number): void => {
     const headers = { connection: 'close' }
@@ -183,7 +187,7 @@ export function createUploads(
   }
 
   return {
-    async begin(repository) {
+    begin(repository) {
       if (sessions.size >= limits.sessions)
         throw new OciError(
           429,
@@ -199,18 +203,18 @@ export function createUploads(
           'TOOMANYREQUESTS',
           `${staging.count()} uploaded blobs are waiting for a manifest; push it before uploading more`,
         )
-      const id = randomUUID()
-      const path = join(staging.uploads, id)
-      // Register the session before opening its file, so that concurrent requests cannot exceed the limit.
-      const session = { id, repository, bytes: 0, hash: createHash('sha256'), path, touched: Date.now(), busy: true }
-      sessions.set(id, session as unknown as Session)
-      try {
-        const opened: Session = Object.assign(session, { file: await open(path, 'wx', 0o600), busy: false })
-        return opened
-      } catch (error) {
-        sessions.delete(id)
-        throw error
+      const session: Session = {
+        id: randomUUID(),
+        repository,
+        bytes: 0,
+        hash: createHash('sha256'),
+        blob: writer.begin(),
+        touched: Date.now(),
+        busy: undefined,
+        isReceiving: false,
       }
+      sessions.set(session.id, session)
+      return session
     },
     find(repository, id) {
       const session = sessions.get(id)
@@ -223,34 +227,31 @@ export function createUploads(
         await write(session, incoming)
         const actual = session.hash.copy().digest('hex')
         if (actual !== digest) {
-          await end(session)
+          end(session)
           throw new OciError(400, 'DIGEST_INVALID', `the content has digest sha256:${actual}, not sha256:${digest}`)
         }
-        await session.file.truncate(session.bytes)
-        await session.file.sync()
-        await staging.add(digest, session.path, session.bytes)
-        await end(session)
+        await orEnd(session, writer.finish(session.blob))
+        await orEnd(session, staging.add(digest, session.blob.refs))
+        end(session)
       }),
-    cancel: upload => exclusively(upload, end),
-    async sweep(now) {
+    cancel: upload => exclusively(upload, async session => end(session)),
+    sweep(now) {
       for (const session of sessions.values())
-        if (!session.busy && now - session.touched > limits.idle) await end(session)
+        if (session.busy === undefined && now - session.touched > limits.idle) end(session)
     },
     async close() {
-      for (const session of [...sessions.values()]) await end(session)
+      for (const session of [...sessions.values()]) {
+        await session.busy
+        end(session)
+      }
     },
   }
 }
 
-const full = (): OciError =>
-  new OciError(
-    507,
-    'UNAVAILABLE',
-    'no room for the upload on the disk of this node; push to another node, or run "fleetctl image gc"',
-    {
-      headers: { connection: 'close' },
-    },
-  )
+const full = (cause: FleetError): OciError =>
+  new OciError(507, 'UNAVAILABLE', `no room for the upload on this node: ${cause.message}`, {
+    headers: { connection: 'close' },
+  })
 
 const unknown = (id: string): OciError =>
   new OciError(404, 'BLOB_UPLOAD_UNKNOWN', `unknown upload ${JSON.stringify(id.slice(0, 80))}; start the upload again`)

@@ -1,4 +1,5 @@
 import { afterEach, expect, test } from 'vitest'
+import { FleetError } from '../../../../protocol/index.ts'
 import { ask, digestOf, pushImage, type RegistryNode, type RegistryWorld, registryWorld, testImage } from './support.ts'
 
 // What a registry answers when its disk has lost something, or has no room.
@@ -26,14 +27,12 @@ test('an image that lost a chunk for good is whole again once it is pushed again
 })
 
 test('a push that the disk has no room for is refused with 507, and what came of it is gone', async () => {
-  let full = false
-  world = await registryWorld(1, { full: () => full })
+  world = await registryWorld(1)
   const node = world.nodes[0]!
   const { headers } = await ask(node, 'POST', '/v2/team/shop/blobs/uploads/')
-  full = true
-  const refused = await ask(node, 'PATCH', headers.location!, { body: Buffer.alloc(1_000) })
+  node.store.guard(() => Promise.reject(new FleetError('no-space', 'the disk is full')))
+  const refused = await ask(node, 'PATCH', headers.location!, { body: Buffer.alloc(300_000) })
   expect(refused.status).toBe(507)
   expect(Buffer.from(refused.bytes).toString()).toContain('no room')
-  full = false
   expect((await ask(node, 'GET', headers.location!)).status).toBe(404)
 })

@@ -77,7 +77,7 @@ test('a body that stops coming is not waited for, and the upload can go on', asy
   expect(await received(location)).toBe('0-9')
 })
 
-test('a body without end is cut at the most that a blob may have, and its file is gone', async () => {
+test('a body without end is cut at the most that a blob may have, and its upload is dropped', async () => {
   await start(1, { limits: { blob: 5_000_000, sessions: 1 } })
   const location = await begin()
   const { socket, heard, isClosed } = dial()

@@ -18,7 +18,7 @@ import {
   seededRandom,
   sign,
 } from '../../../../protocol/index.ts'
-import { type ImageStore, openStore } from '../../../../rollout/index.ts'
+import { type Hold, type ImageStore, openStore } from '../../../../rollout/index.ts'
 import { fleet, node as newNode, type TestFleet } from '../../../protocol/fleet.ts'
 import { createMemoryHub, type MemoryHub } from '../../../support/memory-network.ts'
 import { member } from '../../host/handlers/support.ts'
@@ -34,6 +34,8 @@ export interface RegistryWorld {
   settle(): void
   /** From now on this node is not there any more. */
   kill(node: RegistryNode): void
+  /** Replaces the node's registry, which loses its holds on the store as in a restart. */
+  restartRegistry(node: RegistryNode): Promise<RegistryNode>
   /** The fleet has other rules, or other members, from now on. */
   changeAuthority(authority: Authority): void
   close(): Promise<void>
@@ -48,12 +50,13 @@ export interface RegistryNode {
   readonly images: Images
   readonly pushes: Pushes
   readonly keeper: Replicator
+  readonly directory: string
   readonly registry: Registry
 }
 
 export async function registryWorld(
   count: number,
-  options: { policy?: Partial<Policy>; limits?: Partial<UploadLimits>; copies?: boolean; full?: () => boolean } = {},
+  options: { policy?: Partial<Policy>; limits?: Partial<UploadLimits>; copies?: boolean } = {},
 ): Promise<RegistryWorld> {
   const dir = await mkdtemp(join(tmpdir(), 'fleetd-oci-'))
   const hub = createMemoryHub()
@@ -62,6 +65,19 @@ export async function registryWorld(
   const now = () => millis(Math.max(Date.now(), Date.UTC(2030, 0, 1)))
   const alive = new Set<NodeId>()
   const nodes: RegistryNode[] = []
+  const holds = new Map<NodeId, Hold[]>()
+  const registryOf = (node: Pick<RegistryNode, 'id' | 'directory' | 'store' | 'images' | 'pushes'>) => {
+    const own: Hold[] = []
+    holds.set(node.id, own)
+    return createRegistry({
+      ...node,
+      store: { ...node.store, hold: () => own[own.push(node.store.hold()) - 1]! },
+      node: node.id,
+      assertMayPush: () => assertMayPush(authority, node.id),
+      limits: { ...UPLOAD_LIMITS, ...options.limits },
+      log: quiet,
+    })
+  }
 
   for (let index = 0; index < count; index++) {
     const { key, id, certificate } = newNode(of)
@@ -130,17 +146,7 @@ export async function registryWorld(
       log: quiet,
       onChange: () => undefined,
     })
-    const registry = await createRegistry({
-      directory,
-      store,
-      images,
-      pushes,
-      node: id,
-      assertMayPush: () => assertMayPush(authority, id),
-      makeRoom: async () => options.full?.() !== true,
-      limits: { ...UPLOAD_LIMITS, ...options.limits },
-      log: quiet,
-    })
+    const registry = await registryOf({ id, directory, store, images, pushes })
     await network.start({
       linkUp: pushes.linkUp,
       linkDown: () => undefined,
@@ -150,7 +156,7 @@ export async function registryWorld(
       gossip: (_topic, message) => dispatchEvents(message, { push: pushes.gossip }),
     })
     alive.add(id)
-    nodes.push({ id, key, certificate, network, store, images, pushes, keeper, registry })
+    nodes.push({ id, key, certificate, network, store, images, pushes, keeper, directory, registry })
   }
   for (const [index, { network }] of nodes.entries())
     for (const other of nodes.slice(0, index))
@@ -166,6 +172,11 @@ export async function registryWorld(
     kill(node) {
       alive.delete(node.id)
       hub.kill(node.id)
+    },
+    async restartRegistry(node) {
+      await node.registry.close()
+      for (const hold of holds.get(node.id)!) hold.release()
+      return Object.assign(node, { registry: await registryOf(node) })
     },
     changeAuthority(next) {
       authority = next
