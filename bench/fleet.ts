@@ -23,9 +23,9 @@ const COUNT = Number(values.count)
 const DAEMON_PORT = 20_000
 const APP_PORT = 20_001
 const PAYLOAD_BYTES = 2 ** 20
-const ROLLOUT = { maxUnavailable: '25%', minHealthy: '2s', deadline: '2m' }
+const ROLLOUT = { maxUnavailable: '25%', minHealthy: '2s', deadline: '10m' }
 const REST_MS = 5_000
-const PATIENCE_SECONDS = 600
+const PATIENCE_SECONDS = 3_600
 
 const box = await sandbox()
 const finished = new AbortController()

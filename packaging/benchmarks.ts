@@ -47,6 +47,14 @@ const SECTIONS: readonly Section[] = [
     files: { 'rollout-fleetd': 'fleetd', 'rollout-ansible': 'Ansible', 'rollout-simulated': 'simulated' },
   },
   {
+    title: 'One fleet, one deploy',
+    command: 'fleet --count 30',
+    method:
+      'Real daemons with the `wan` profile deploy 1 MiB, a quarter of them at a time. The two shared cores limit every phase.',
+    files: { fleet: '' },
+    split: /^(?<column>.*): (?<row>.*)$/,
+  },
+  {
     title: 'One sender, one receiver',
     command: 'stream --mib 256 --rounds 3',
     method: 'Random bytes on loopback, as medians. Raw TCP with AES-GCM is the limit, and 36cb64e is release 0.1.',
