@@ -28,6 +28,7 @@ beforeAll(async () => {
   }
   await origin.json('image', 'export', 'disk:v1', '-o', bundle('v1'))
   await origin.json('image', 'export', 'disk:v2', '--since', 'disk:v1', '-o', bundle('delta'))
+  await origin.json('image', 'export', 'disk:v1', '--bundle-format', '1', '-o', bundle('cut-plain'))
   const { token } = await origin.json<{ token: string }>('invite', '--ttl', '1h')
   origin.kill('SIGKILL')
   await origin.exited()
@@ -88,10 +89,11 @@ test('a bundle that was cut, changed or is none is refused in a sentence', async
   changed[400]! ^= 1
   writeFileSync(bundle('changed'), changed)
   writeFileSync(bundle('cut'), readFileSync(bundle('v1')))
-  truncateSync(bundle('cut'), SIZE / 2)
+  for (const name of ['cut', 'cut-plain']) truncateSync(bundle(name), SIZE / 2)
   for (const [file, why] of [
     [bundle('changed'), /^fleetctl: image import: .+\n$/],
-    [bundle('cut'), /the bundle is truncated: it ends after \d+ bytes of \d+ bytes/],
+    [bundle('cut'), /the bundle is truncated: it ends after \d+ bytes before the end of its content/],
+    [bundle('cut-plain'), /the bundle is truncated: it ends after \d+ bytes of \d+ bytes/],
     [join(box.dir, 'v1'), /not a bundle that this version of fleetd can read/],
     [join(box.dir, 'nothing'), /there is no such file on the daemon's host/],
   ] as const) {
