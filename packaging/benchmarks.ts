@@ -91,6 +91,13 @@ const SECTIONS: readonly Section[] = [
   },
   { title: 'Idle daemons', command: 'idle --count 6', method: '', files: { idle: '' }, split: BY_CONTENDER },
   {
+    title: 'Deploys beside rsync',
+    command: 'deploy',
+    method: 'This project’s node_modules, until it runs on a second host. After a change, rsync uses `--link-dest`.',
+    files: { deploy: '' },
+    split: /^(?<column>[^:]*): (?<row>.*)$/,
+  },
+  {
     title: 'Registry beside docker-registry',
     command: 'oci',
     method: 'skopeo pushes one layer to one of three nodes. Push times are medians of three rounds.',

@@ -168,6 +168,19 @@ test('a node that verifies its image when another plan begins is judged by its o
   })
 })
 
+test('peers that do not confirm are asked again soon at first, and then once a second', () => {
+  const waitAfter = (healthyForMs: number): number => {
+    const machine = restarted('v2', { ...INTENT, minHealthy: millis(0) })
+    machine.step(NOW, { type: 'ledger', value: granted, plan: p })
+    machine.step(NOW, { type: 'reread', asked: NOW, value: granted })
+    machine.step(NOW, WELL)
+    const at = millis(NOW + healthyForMs)
+    const effects = machine.step(at, { type: 'confirmed', enough: false, reason: '' })
+    return effects.find(effect => effect.type === 'wakeAt')!.at - at
+  }
+  expect([5, 200, 5_000].map(waitAfter)).toEqual([50, 200, 1_000])
+})
+
 test('while a healthy image has to stay so, the node says until when, and not what it waited for before', () => {
   const machine = restarted('v2')
   const waits = (input: ReplacementInput): string => {
