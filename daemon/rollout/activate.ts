@@ -64,7 +64,8 @@ export function createActivation(
         // This is the last chance to record how the failed program ended: its slot is about to be dropped.
         if (shared.intent?.act === 'replace' && shared.intent.failure !== null)
           await init.evidence.collect('failed', shared.intent.failure, timeLimit(EVIDENCE_TIMEOUT_MS))
-        await driver.flip(image, signal, flipOptions(shared, layer))
+        const unpack = (directory: string): Promise<void> => init.images.unpack(image, directory, signal)
+        await driver.flip(image, signal, { ...flipOptions(shared, layer), unpack })
         audit.flipped(image, from)
         if (driver.current().slot !== slot) audit.unmarked(marks)
         onFlipped()

@@ -277,7 +277,11 @@ export function createBaseDriver(
           const name = `image ${image.slice(0, 12)}`
           throw new FleetError('not-found', `no slot of layer ${layer} holds ${name}; stage it first`)
         }
-        const { keepSettings = false, restartFor = restartedFor } = options
+        const { keepSettings = false, restartFor = restartedFor, unpack } = options
+        if (unpack !== undefined)
+          await slots
+            .repair(image, unpack, signal)
+            .catch(error => log.error({ err: error, image }, 'cannot repair a slot that was edited; using it as it is'))
         const runs = slots.current().slot === slots.find(image) && runner.state().state === 'running'
         if (!runs || (active().changed && !keepSettings)) await runner.flip(image, signal, options)
         else if (restartFor !== restartedFor) await runner.restart()

@@ -41,6 +41,8 @@ export interface FlipOptions {
   readonly keepSettings?: boolean
   /** The id of a restart plan. The program is restarted once for it, even if nothing else changes. */
   readonly restartFor?: Digest | undefined
+  /** Unpacks the image again, should its slot have been changed through a file that it shares. */
+  readonly unpack?: (directory: string) => Promise<void>
 }
 
 /** The settings in force for the current slot, as far as they matter outside the driver. */

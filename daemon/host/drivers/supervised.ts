@@ -225,7 +225,9 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   }
 
   private async isConfined(workload: Workload): Promise<boolean> {
-    return (await this.runtimes.of(workload)?.isConfined(workload)) === true
+    // Some settings of a configured layer apply at once, also to a release that it still runs.
+    const fromRelease = workload.fromRelease && this.configured === undefined
+    return (await this.runtimes.of(workload)?.isConfined({ ...workload, fromRelease })) === true
   }
 
   private instanceOf(workload: Workload, image: Digest, slot: string): Promise<ProgramInstance> {

@@ -1,12 +1,13 @@
 import { spawnSync } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import * as fs from 'node:fs'
+import { release } from 'node:os'
 import { dirname } from 'node:path'
 import { SparseWriter } from './sparse.ts'
 
 /** seal.ts says what each action does. */
 export type Task = { readonly root: string } & (
-  | { readonly action: 'seal' | 'unseal' | 'erase' | 'unshare' | 'open' }
+  | { readonly action: 'seal' | 'unseal' | 'unshare' | 'open' }
   | { readonly action: 'hand-over'; readonly uid: number; readonly gid: number }
   | { readonly action: 'find-edit'; readonly sinceMs: number }
 )
@@ -20,7 +21,7 @@ export async function run(task: Task, _daemon: object, signal: AbortSignal): Pro
   signal.throwIfAborted()
   if (task.action === 'find-edit') return hasEdit(root, task.sinceMs)
   if (task.action === 'hand-over') handOver(root, task.uid, task.gid)
-  else ({ seal, unseal, erase, unshare, open })[task.action](root)
+  else ({ seal, unseal, unshare, open })[task.action](root)
   return undefined
 }
 
@@ -44,9 +45,15 @@ function seal(root: string): void {
   makeDurable(root, count)
 }
 
-/** Node has no syncfs(2), so `sync -f` calls it. */
+/** Node has no syncfs(2), so `sync -f` calls it. Before Linux 5.8 it reports no write errors. */
+function syncFileSystem(path: string): boolean {
+  const [major = 0, minor = 0] = release().split('.').map(Number)
+  if (process.platform !== 'linux' || major < 5 || (major === 5 && minor < 8)) return false
+  return spawnSync('sync', ['-f', path], { stdio: 'ignore' }).status === 0
+}
+
 function makeDurable(root: string, changedEntries: number): void {
-  if (changedEntries > MAX_SINGLE_SYNCS && spawnSync('sync', ['-f', root], { stdio: 'ignore' }).status === 0) return
+  if (changedEntries > MAX_SINGLE_SYNCS && syncFileSystem(root)) return
   for (const [path, info] of walk(root)) if (info.isFile() || info.isDirectory()) using(path, 'r', fs.fsyncSync)
 }
 
@@ -60,17 +67,6 @@ function unsealDirectory(path: string, { mode }: fs.Stats): void {
   } catch (error) {
     // A program that runs as another user created this directory. The rest can still be removed.
     if ((error as NodeJS.ErrnoException).code !== 'EPERM') throw error
-  }
-}
-
-function erase(path: string): void {
-  const info = fs.lstatSync(path)
-  if (!info.isDirectory()) fs.unlinkSync(path)
-  else {
-    unsealDirectory(path, info)
-    for (const entry of fs.readdirSync(path, { withFileTypes: true }))
-      (entry.isDirectory() ? erase : fs.unlinkSync)(`${path}/${entry.name}`)
-    fs.rmdirSync(path)
   }
 }
 
@@ -93,7 +89,7 @@ function unshare(root: string): void {
       fs.chmodSync(dirname(path), mode)
     }
   } finally {
-    erase(copies)
+    fs.rmSync(copies, { recursive: true })
   }
   makeDurable(root, shared.length)
 }
@@ -132,8 +128,10 @@ function handOver(root: string, uid: number, gid: number): void {
 }
 
 function hasEdit(root: string, sinceMs: number): boolean {
-  for (const [, info] of walk(root))
-    if (info.isFile() && isOurs(info) && (Math.floor(info.mtimeMs) > sinceMs || (info.mode & 0o222) !== 0)) return true
+  for (const [, info] of walk(root)) {
+    if (!info.isFile()) continue
+    if (isOurs(info) ? Math.floor(info.mtimeMs) > sinceMs || (info.mode & 0o222) !== 0 : info.nlink > 1) return true
+  }
   return false
 }
 

@@ -1,14 +1,17 @@
+import { spawn } from 'node:child_process'
 import { lstat } from 'node:fs/promises'
 import { run, type Task } from './seal.job.ts'
 
 // Changes to a whole directory tree. None follows a symbolic link, and each does nothing if the tree is missing.
 
-async function start(task: Task, signal = new AbortController().signal): Promise<boolean> {
-  const isMissing = await lstat(task.root).then(
+const isMissing = (root: string): Promise<boolean> =>
+  lstat(root).then(
     () => false,
     (error: NodeJS.ErrnoException) => error.code === 'ENOENT',
   )
-  return !isMissing && (await run(task, {}, signal)) === true
+
+async function start(task: Task, signal = new AbortController().signal): Promise<boolean> {
+  return !(await isMissing(task.root)) && (await run(task, {}, signal)) === true
 }
 
 /** Makes a tree read-only and syncs it to disk. Slots are replaced, never edited. Rejects if aborted. */
@@ -18,8 +21,28 @@ export const seal = async (root: string, signal: AbortSignal): Promise<void> =>
 /** Makes the parts of a sealed tree that this user owns removable. */
 export const unseal = async (root: string): Promise<void> => void (await start({ action: 'unseal', root }))
 
-/** Deletes a sealed tree. */
-export const erase = async (root: string): Promise<void> => void (await start({ action: 'erase', root }))
+/** Deletes as much of a sealed tree as it can, and throws if anything is left. */
+export async function erase(root: string): Promise<void> {
+  if ((await isMissing(root)) || (await remove(root)) === undefined) return
+  await unseal(root).catch(() => undefined)
+  const failure = await remove(root)
+  if (failure !== undefined) throw new Error(`cannot delete ${root}: ${failure}`)
+}
+
+/**
+ * Resolves to the first complaint, if it fails. Unlike Node's `rm`, the program is not misled by a directory that another
+ * user replaces with a link meanwhile.
+ */
+function remove(root: string): Promise<string | undefined> {
+  return new Promise(resolve => {
+    const child = spawn('/bin/rm', ['-rf', '--', root], { stdio: ['ignore', 'ignore', 'pipe'] })
+    let said = ''
+    child.stderr.on('data', text => {
+      said ||= String(text).split('\n', 1)[0]!
+    })
+    child.on('error', ({ message }) => resolve(message)).on('close', code => resolve(code === 0 ? undefined : said))
+  })
+}
 
 /** Replaces each file that the tree shares with another slot by a copy. */
 export const unshare = async (root: string): Promise<void> => void (await start({ action: 'unshare', root }))
@@ -31,6 +54,6 @@ export const makeWritable = async (root: string): Promise<void> => void (await s
 export const handOverPrivateFiles = async (root: string, { uid, gid }: { uid: number; gid: number }): Promise<void> =>
   void (await start({ action: 'hand-over', root, uid, gid }))
 
-/** Whether one of the daemon's files in a sealed tree was made writable, or written to after `sinceMs`. */
+/** Whether a sealed file was made writable, given away while it is shared, or written to after `sinceMs`. */
 export const isEditedSince = (root: string, sinceMs: number): Promise<boolean> =>
   start({ action: 'find-edit', root, sinceMs })

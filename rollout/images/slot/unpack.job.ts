@@ -1,4 +1,4 @@
-import { chmodSync, closeSync, fchmodSync, futimesSync, mkdirSync, openSync, symlinkSync, utimesSync } from 'node:fs'
+import { chmodSync, fchmodSync, futimesSync, mkdirSync, openSync, symlinkSync, utimesSync } from 'node:fs'
 import { FleetError } from '../../../protocol/errors.ts'
 import { isPrivate } from '../../../protocol/tree/index.ts'
 import { type Donor, DonorFiles } from './donor.ts'
@@ -28,7 +28,7 @@ export async function run(
 ): Promise<void> {
   const reader = new ImageReader(image.digest, image.size, store, signal)
   const donated = donor && new DonorFiles(donor, reader)
-  const disk = new WriteBehind(directory)
+  const disk = new WriteBehind()
   const made = new Map<string, Entry['type']>([['', 'directory']])
   for await (const entry of entriesOf(reader, image.entries)) {
     assertPlace(entry.path, made)
@@ -63,15 +63,12 @@ async function writeFile(path: string, entry: FileEntry, reader: ContentReader, 
   const file = openSync(path, 'wx', 0o600)
   try {
     const writer = new SparseWriter(file)
-    await readContent(reader, entry, piece => {
-      writer.append(piece)
-      disk.wrote(piece.byteLength)
-    })
+    await readContent(reader, entry, piece => writer.append(piece))
     writer.finish()
     fchmodSync(file, entry.mode & 0o755)
     if (entry.mtimeSeconds > 0) futimesSync(file, entry.mtimeSeconds, entry.mtimeSeconds)
   } finally {
-    closeSync(file)
+    disk.close(file, entry.size)
   }
 }
 

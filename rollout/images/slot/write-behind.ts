@@ -1,28 +1,30 @@
-import { spawn } from 'node:child_process'
+import { closeSync, fdatasync } from 'node:fs'
 
-const STEP_BYTES = 48 * 1024 * 1024
+const MIN_BYTES = 1024 * 1024
+/** Half of libuv's thread pool, which the daemon needs too. */
+const MAX_FLUSHING = 2
 
-/** Starts to flush a file system while more is being written to it, so that the sync that counts has little left. */
+/** Flushes large files while others are being written, so that the sync that seals a slot has little left to do. */
 export class WriteBehind {
-  #pendingBytes = 0
-  #flushing: Promise<void> | undefined
+  readonly #flushing = new Set<Promise<void>>()
+  #failure: Error | undefined
 
-  constructor(private readonly directory: string) {}
-
-  wrote(bytes: number): void {
-    this.#pendingBytes += bytes
-    if (this.#pendingBytes < STEP_BYTES || this.#flushing !== undefined) return
-    this.#pendingBytes = 0
-    this.#flushing = new Promise<void>(resolve => {
-      // A failure is of no consequence here: sealing syncs again, and reports it.
-      const end = (): void => resolve()
-      spawn('sync', ['-f', this.directory], { stdio: 'ignore' }).on('error', end).on('close', end)
-    }).finally(() => {
-      this.#flushing = undefined
-    })
+  /** Closes a file that is complete, now or later. */
+  close(file: number, bytes: number): void {
+    if (bytes < MIN_BYTES || this.#flushing.size >= MAX_FLUSHING) closeSync(file)
+    else {
+      const flush: Promise<void> = new Promise<Error | null>(resolve => fdatasync(file, resolve)).then(error => {
+        this.#failure ??= error ?? undefined
+        this.#flushing.delete(flush)
+        closeSync(file)
+      })
+      this.#flushing.add(flush)
+    }
   }
 
+  /** Throws if a flush has failed. The kernel reports a write error only once. */
   async finish(): Promise<void> {
-    await this.#flushing
+    await Promise.all(this.#flushing)
+    if (this.#failure !== undefined) throw this.#failure
   }
 }

@@ -2,7 +2,7 @@ import { chmod, mkdir, mkdtemp, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { seal, unseal } from '../../../rollout/index.ts'
+import { erase, seal, unseal } from '../../../rollout/index.ts'
 
 test('a directory that has its group from the one above it is sealed like any other, or each comparison would find drift', async () => {
   const root = await mkdtemp(join(tmpdir(), 'fleetd-'))
@@ -16,4 +16,12 @@ test('a directory that has its group from the one above it is sealed like any ot
     await unseal(root)
     await rm(root, { recursive: true })
   }
+})
+
+test('a sealed tree is erased although a program has left a name that is not UTF-8', async () => {
+  const root = await mkdtemp(join(tmpdir(), 'fleetd-'))
+  await writeFile(Buffer.from(`${root}/caf\u00e9`, 'latin1'), 'x')
+  await seal(root, new AbortController().signal)
+  await erase(root)
+  await expect(stat(root)).rejects.toMatchObject({ code: 'ENOENT' })
 })

@@ -28,6 +28,11 @@ export interface Slots {
    * from what that slot held before. The caller must serialize calls.
    */
   fill(image: Digest, unpack: Unpack, signal: AbortSignal, sharing?: Sharing): Promise<void>
+  /**
+   * Unpacks the image again if its slot is not current and a file in it has changed. Root can write to a sealed file of
+   * the current slot, and so to every slot that shares it.
+   */
+  repair(image: Digest, unpack: Unpack, signal: AbortSignal): Promise<void>
   /** Gives the current slot its own copy of each file that it shares. */
   unshare(): Promise<void>
   /** Makes the slot with this image current. Throws `not-found`. */
@@ -79,6 +84,9 @@ export function createSlots(directory: string, keep: () => number, files: Spared
   const find = (image: Digest): string | undefined => holding(image).find(isClean) ?? holding(image)[0]
   const held = (slot: string | null): Digest | undefined => (slot === null ? undefined : state.slots[slot]?.image)
 
+  const markUnshared = (slot: string): Promise<void> =>
+    commit(now => (slot in now.slots ? withSlot(now, slot, { sharedAt: undefined }) : now))
+
   const moveAside = async (slot: string): Promise<string> => {
     const aside = path(`${ASIDE}${randomUUID()}`)
     await rename(path(slot), aside)
@@ -90,14 +98,6 @@ export function createSlots(directory: string, keep: () => number, files: Spared
       () => undefined,
       () => moveAside(slot),
     )
-
-  /** Root can write to a sealed file of the current slot, and so to every slot that shares it. */
-  const dropIfEdited = async (slot: string): Promise<void> => {
-    const sharedAt = state.slots[slot]?.sharedAt
-    if (slot === state.current || sharedAt === undefined || !(await isEditedSince(path(slot), sharedAt))) return
-    await commit(now => (slot === now.current ? now : without(now, slot)))
-    if (state.slots[slot] === undefined) await remove(slot)
-  }
 
   /** Unpacks and seals, in place of whatever the slot's directory holds. */
   const write = async (slot: string, unpack: Unpack, signal: AbortSignal, donor?: Donor): Promise<void> => {
@@ -199,7 +199,6 @@ export function createSlots(directory: string, keep: () => number, files: Spared
     },
 
     async fill(image, unpack, signal, sharing) {
-      for (const slot of holding(image)) await dropIfEdited(slot)
       // A tainted slot does not count, because it is the one to be replaced.
       if (holding(image).some(isClean)) return
       const isReinstall = holding(image).length > 0
@@ -229,11 +228,31 @@ export function createSlots(directory: string, keep: () => number, files: Spared
       }
     },
 
+    async repair(image, unpack, signal) {
+      const slot = find(image)
+      if (slot === undefined || slot === state.current || !isClean(slot)) return
+      const { sharedAt } = state.slots[slot]!
+      if (sharedAt === undefined || !(await isEditedSince(path(slot), sharedAt))) return
+      // The slot is replaced only by a complete copy, since it may be the last way back.
+      let spare = `${ASIDE}${randomUUID()}`
+      try {
+        await write(spare, unpack, signal)
+        if (held(slot) !== image) return
+        const copy = path(spare)
+        spare = basename(await moveAside(slot))
+        await rename(copy, path(slot))
+        await syncDirectory(root)
+        await markUnshared(slot)
+      } finally {
+        await remove(spare)
+      }
+    },
+
     async unshare() {
       const slot = state.current
       if (slot === null || state.slots[slot]?.sharedAt === undefined) return
       await unshare(path(slot))
-      await commit(now => (slot in now.slots ? withSlot(now, slot, { sharedAt: undefined }) : now))
+      await markUnshared(slot)
     },
 
     use: image =>

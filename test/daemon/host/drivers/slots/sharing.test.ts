@@ -64,12 +64,18 @@ test('a hotfix that starts while files are being linked makes the new slot start
   expect(statSync(fileOf('b')).nlink).toBe(1)
 })
 
-test('a rollback reuses a shared slot, unless root has written to it', async () => {
-  for (const name of ['v1', 'v2', 'v1', 'v2']) await install(name, SHARING)
-  expect(calls).toEqual(['write', 'link'])
+test('a slot that root has written to through a shared file is unpacked again, or kept if that fails', async () => {
+  for (const name of ['v1', 'v2']) await install(name, SHARING)
+  const repair = (unpack: (directory: string) => Promise<void>) => slots.repair(image('v1'), unpack, never)
+  const failing = () => Promise.reject(new Error('no chunks'))
+  await repair(failing)
   utimesSync(fileOf('b'), new Date(), new Date(Date.now() + 1_000))
-  await install('v1', SHARING)
-  expect(calls).toHaveLength(3)
+  await expect(repair(failing)).rejects.toThrow('no chunks')
+  expect(statSync(fileOf('a')).nlink).toBe(2)
+  await repair(async directory => writeFileSync(join(directory, 'file'), 'repaired'))
+  expect(statSync(fileOf('a'))).toMatchObject({ nlink: 1, size: 8 })
+  expect(slots.current().previous).toBe(image('v1'))
+  expect(readdirSync(join(place.directory, 'slots'))).toEqual(['a', 'b'])
 })
 
 test('the current slot can stop sharing', async () => {
