@@ -93,7 +93,7 @@ export const IMAGE: Group = {
         { flags: '--with-plan', help: 'include the newest signed plans that roll out the image' },
         {
           flags: '--bundle-format <1|2>',
-          help: '2 is compressed; fleetd 0.1 imports only 1 (default: 2, or 1 while a member runs 0.1)',
+          help: '2 is compressed; fleetd 0.1 imports only 1 (default: 2, or 1 in a fleet that has run 0.1)',
           parse: oneOf('1', '2'),
         },
       ],

@@ -2,7 +2,7 @@ import type { ClusterDeps, ImageDeps, NodeDeps, RolloutDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 
 interface Deps {
-  readonly node: Pick<NodeDeps, 'labels'>
+  readonly node: Pick<NodeDeps, 'labels' | 'dataDir'>
   readonly cluster: Pick<ClusterDeps, 'trust' | 'acceptPolicy' | 'spread' | 'members'>
   readonly images: Pick<ImageDeps, 'store' | 'images' | 'pushes' | 'retention'>
   readonly rollouts: Pick<RolloutDeps, 'plans' | 'rollouts'>
@@ -20,7 +20,8 @@ export function bundleHandlers(deps: Deps) {
       const { exportImage, formatFor } = await import('../../images/bundles/index.ts')
       const since = query.since === undefined ? undefined : images.resolve(query.since)
       const image = images.resolve(params.ref)
-      const format = { 1: 1, 2: 2, auto: formatFor(image, deps.cluster.members()?.members() ?? []) } as const
+      const auto = formatFor(image, deps.cluster.members()?.members() ?? [], !deps.node.dataDir.acceptsReleases)
+      const format = { 1: 1, 2: 2, auto } as const
       return exportImage(bundleDeps, image, { since, withPlan: query.plan === 'true', format: format[query.format] })
     },
     async 'POST /v1/images/import'({ body }, update, signal) {

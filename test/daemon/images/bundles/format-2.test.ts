@@ -72,8 +72,9 @@ test('a truncated, altered or extended bundle is refused', async () => {
 test('the format is 1 only while a 0.1 member could import the image', () => {
   const [plain, release] = [{ manifest: {} as Manifest }, { manifest: { release: {} } as Manifest }]
   const current = { status: 'alive', features: ['releases'] }
-  expect(formatFor(plain, [current])).toBe(2)
-  expect(formatFor(plain, [current, { status: 'away', features: [] }])).toBe(1)
-  expect(formatFor(plain, [current, { status: 'left', features: [] }])).toBe(2)
-  expect(formatFor(release, [current, { status: 'away', features: [] }])).toBe(2)
+  expect(formatFor(plain, [current], false)).toBe(2)
+  expect(formatFor(plain, [current], true)).toBe(1)
+  expect(formatFor(plain, [current, { status: 'away', features: [] }], false)).toBe(1)
+  expect(formatFor(plain, [current, { status: 'left', features: [] }], false)).toBe(2)
+  expect(formatFor(release, [current, { status: 'away', features: [] }], false)).toBe(2)
 })
