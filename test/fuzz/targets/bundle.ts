@@ -1,5 +1,12 @@
 import { encodeManifest, LIMITS, openManifest, sha256 } from '../../../protocol/index.ts'
-import { BUNDLE_MAGIC, type BundleParts, bundleOf, readBundle, type VerifiedChunk } from '../../../rollout/index.ts'
+import {
+  BUNDLE_MAGIC,
+  type BundleParts,
+  bundleOf,
+  readBundle,
+  type VerifiedChunk,
+  windowFrame,
+} from '../../../rollout/index.ts'
 import { memorySource } from '../../rollout/images/bundle-support.ts'
 import { manifestOf } from '../../support/manifest.ts'
 import { Broken, HOSTILE, type Target } from '../target.ts'
@@ -51,6 +58,9 @@ export const bundle: Target = {
     ...HOSTILE,
     ...HOSTILE.map(head => Buffer.concat([BUNDLE_MAGIC, frame('h', head)])),
     written(),
+    written({ ...PARTS, head: { ...PARTS.head, since: null }, base: [] }, [
+      windowFrame({ targets: [0, 1], sources: [], frame: new Uint8Array(20) }),
+    ]),
     written({ ...PARTS, statements: [], without: new Set([index[0]!.digest]) }, CONTENT.slice(1)),
     written(PARTS, [CONTENT[1]!, CONTENT[0]!]),
     written(PARTS, [CONTENT[0]!]),
@@ -63,6 +73,7 @@ export const bundle: Target = {
     for await (const part of readBundle(source)) {
       if (part.type === 'image') openManifest(part.bytes, part.digest)
       if (part.type === 'chunk') chunks.push(await part.take())
+      if (part.type === 'patch') for await (const _window of part.windows);
     }
     if (source.largest > Math.max(LIMITS.plan, input.byteLength))
       throw new Broken(`${source.largest} bytes were asked for at once`)
@@ -80,7 +91,7 @@ export const bundle: Target = {
     const { before } = bundleOf({ ...PARTS, head: { ...PARTS.head, image: sha256(named[1]) } })
     const head = framesOf(before).frames[0]!
     return Buffer.concat([
-      BUNDLE_MAGIC,
+      input.subarray(0, BUNDLE_MAGIC.byteLength),
       ...[head, ...frames.slice(1)].map(([letter, content]) => frame(letter, content)),
       rest,
     ])

@@ -11,6 +11,7 @@ import { mdns } from './mdns.ts'
 import { framing, handshake, linkOpen, rpc } from './network.ts'
 import { ociDocument, ociRequest, pushMessage } from './oci.ts'
 import { ociHttp } from './oci-http.ts'
+import { indexDelta, patchMessage, patchWindow } from './patches.ts'
 import { tagPatterns } from './patterns.ts'
 import { answerBatch } from './queries.ts'
 import { reach } from './relay.ts'
@@ -25,6 +26,7 @@ export const TARGETS: readonly Target[] = [
   ...[statement, document, token],
   ...[ledgerValue, ledgerRequest, ledgerReply, ledgerProposal, ledgerOutcome],
   ...[swarmMessage, imageDescription, manifest, chunkIndex, chunkPatch, bundle, tar],
+  ...[patchMessage, patchWindow, indexDelta],
   ...[ociRequest, ociDocument, ociHttp, pushMessage],
   ...[auditMessage, keptReport, evidenceBundle],
   ...[api, serfRpc, dns, tagPatterns],
