@@ -46,7 +46,7 @@ export function createMembership(init: MembershipInit, like?: Membership): Membe
   const { leadMs = () => 0 } = init
   const failedAt = (row: number): Millis | undefined => tracker.members.failedAt(row)
   const timers = createSuspicionTimers(profile, overlay, awareness, nodeIndex, failedAt, leadMs)
-  const localNode = createLocalNode(init)
+  const localNode = createLocalNode(init, () => table.entries.size)
   const book = createAddressBook(
     strays,
     init.peers.some(([node]) => node !== self),

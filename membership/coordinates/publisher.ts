@@ -9,6 +9,11 @@ const MAX_DELAY_MS = 3_600_000
 /** The minimum interval after a jump, such as a move to another network. */
 const JUMP_DELAY_MS = 60_000
 /**
+ * Every member processes each publication. On busy hosts all coordinates jump, so after the first one the interval is at
+ * least this long for each member. Otherwise the reports alone can keep a fleet of 60 overloaded.
+ */
+const DELAY_PER_MEMBER_MS = 10_000
+/**
  * Movement below this is not published. It is less than a busy host adds to a round trip, and too little to make a peer
  * near or far.
  */
@@ -26,7 +31,7 @@ export interface CoordinatePublisher {
   say(now: Millis): Coordinate | undefined
 }
 
-export function createCoordinatePublisher(): CoordinatePublisher {
+export function createCoordinatePublisher(members: () => number = () => 1): CoordinatePublisher {
   let current: Coordinate | undefined
   let published: Coordinate | undefined
   let since = 0
@@ -34,6 +39,7 @@ export function createCoordinatePublisher(): CoordinatePublisher {
   const due = (now: Millis): boolean => {
     if (current === undefined) return false
     if (published === undefined) return now - since >= wait
+    if (now - since < Math.min(MAX_DELAY_MS, members() * DELAY_PER_MEMBER_MS)) return false
     const moved = change(published, current)
     return (
       (moved >= DRIFT_SECONDS && now - since >= wait) ||

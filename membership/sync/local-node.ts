@@ -50,19 +50,22 @@ export interface LocalNode {
   nextAt(): number
 }
 
-export function createLocalNode(init: {
-  readonly self: NodeId
-  readonly epoch: number
-  readonly record: SelfRecord
-  readonly now: Millis
-  readonly profile: Profile
-  readonly sign: <T>(kind: StatementKind<T>, body: T) => Statement<T>
-}): LocalNode {
+export function createLocalNode(
+  init: {
+    readonly self: NodeId
+    readonly epoch: number
+    readonly record: SelfRecord
+    readonly now: Millis
+    readonly profile: Profile
+    readonly sign: <T>(kind: StatementKind<T>, body: T) => Statement<T>
+  },
+  members?: () => number,
+): LocalNode {
   const { self, profile } = init
   const never = Number.POSITIVE_INFINITY
   let vitals: SelfVitals = { health: 'unknown', reason: '', layers: [], images: [], taint: [] }
   let vitalsSeq = 0
-  const publisher = createCoordinatePublisher()
+  const publisher = createCoordinatePublisher(members)
   let recordAt: number = init.now
   let recordDue: number = init.now
   let duplicatedUntil = never

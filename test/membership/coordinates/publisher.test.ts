@@ -60,3 +60,13 @@ test('a jump is told after a minute, however long nothing was', () => {
   expect(where.due(time(40_059))).toBe(false)
   expect(where.due(time(40_060))).toBe(true)
 })
+
+test('a fleet whose coordinates all keep jumping publishes at most one in ten seconds', () => {
+  const members = 100
+  const publisher = createCoordinatePublisher(() => members)
+  publisher.moved(time(0), at(0.001))
+  publisher.say(time(0))
+  publisher.moved(time(1), at(0.5))
+  expect(publisher.due(time(10 * members - 1))).toBe(false)
+  expect(publisher.due(time(10 * members))).toBe(true)
+})
