@@ -3,7 +3,7 @@ import { createSwarm, type SwarmEffect, type SwarmInput } from '../../../rollout
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
 import { ConcurrentDownloads, type RunningDownload } from './concurrent-downloads.ts'
-import { createPeerBackoff } from './peer-backoff.ts'
+import { createPeerBackoff, isSlowFailure } from './peer-backoff.ts'
 import { createPeerSelector, MAX_PEERS, PICK_INTERVAL_MS } from './peer-selection.ts'
 import { createSources, type PeerSource, type SourcesInit } from './source.ts'
 import { SERVICE } from './wire.ts'
@@ -275,6 +275,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
     const connect = async (peer: NodeId): Promise<void> => {
       const timeoutMs = backoff.connectTimeout(peer)
       const limit = timeLimit(timeoutMs, either)
+      const startedAt = init.now()
       connecting.add(peer)
       try {
         const channel = await network.openChannel(peer, SERVICE.chunks, { signal: limit })
@@ -284,7 +285,7 @@ export function download(init: DownloadInit, signal: AbortSignal): Promise<void>
         connecting.delete(peer)
         poll()
       } catch (error) {
-        if (limit.aborted && !either.aborted) backoff.late(peer, init.now())
+        if ((limit.aborted || isSlowFailure(init.now() - startedAt)) && !either.aborted) backoff.late(peer, init.now())
         else backoff.unavailable(peer, init.now())
         log.debug({ peer, reason: (error as Error).message }, 'failed to connect to image provider')
       } finally {

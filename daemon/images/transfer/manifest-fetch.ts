@@ -23,6 +23,7 @@ import type { ImageCatalog, StoredImage } from '../../../rollout/index.ts'
 import { pause, timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
 import { linkedFirst } from './neighbours.ts'
+import { isSlowFailure, overloadPauseMs } from './peer-backoff.ts'
 import {
   decodeManifestResponse,
   encodeManifestRequest,
@@ -39,7 +40,7 @@ import {
  * LIMITS.lowestRate.
  */
 const INITIAL_TIMEOUT_MS = 5_000
-/** The timeout doubles, up to this limit, after each round in which a provider timed out and none answered. */
+/** The timeout doubles, up to this limit, each time that a provider does not answer in time. */
 const MAX_TIMEOUT_MS = 120_000
 /** Delay between two rounds over the providers. */
 const RETRY_MS = 500
@@ -152,34 +153,39 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
 
   return async (digest, signal, onPart = () => undefined) => {
     let lastError = ''
+    let timedOut = 0
     for (;;) {
-      const timeoutMs = timeouts.get(digest) ?? INITIAL_TIMEOUT_MS
-      let late = false
       const known = store.image(digest)
       if (known !== undefined && (known.endorsement !== undefined || init.vouched(digest))) return known
       for (const peer of linkedFirst(
         init,
         init.providers(digest).filter(provider => provider !== network.self),
       )) {
+        const timeoutMs = timeouts.get(digest) ?? INITIAL_TIMEOUT_MS
+        const startedAt = performance.now()
         let parts: ImageMetadata | undefined
         try {
           parts = await describe(peer, digest, timeoutMs, signal, onPart)
         } catch (error) {
           const { code, message } = toFleetError(error)
-          late ||= code === 'timeout'
           if (message !== lastError)
             log.warn(
               { peer, image: digest, reason: message },
               `failed to fetch the manifest of image ${digest.slice(0, 12)}: ${message}`,
             )
           lastError = message
+          if (code === 'timeout' || isSlowFailure(performance.now() - startedAt)) {
+            timeouts.set(digest, Math.min(MAX_TIMEOUT_MS, timeoutMs * 2))
+            await pause(overloadPauseMs(++timedOut), signal)
+            // The providers have changed meanwhile, and a neighbour may be among them.
+            if (overloadPauseMs(timedOut) > 0) break
+          }
         }
         signal.throwIfAborted()
         if (parts === undefined) continue
         timeouts.delete(digest)
         return admit(digest, parts)
       }
-      if (late) timeouts.set(digest, Math.min(MAX_TIMEOUT_MS, timeoutMs * 2))
       if (timeouts.size > MAX_REMEMBERED_TIMEOUTS) timeouts.delete(timeouts.keys().next().value!)
       await pause(RETRY_MS, signal)
       if (signal.aborted) throw new FleetError('timeout', 'cancelled')

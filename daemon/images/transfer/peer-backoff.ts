@@ -11,6 +11,22 @@ const MAX_STALL_BACKOFF_MS = 600_000
 /** Backoff for a peer that does not have the image or refuses the connection. */
 const UNAVAILABLE_BACKOFF_MS = 2_000
 
+/** After this many timeouts in a row, whatever the peers, the cause is more likely overload than a dead host. */
+const OVERLOAD_TIMEOUTS = 3
+const MAX_OVERLOAD_PAUSE_MS = 60_000
+
+/**
+ * How long to dial nobody after so many timeouts in a row. A handshake that is given up has cost both ends as much as
+ * one that works, so going straight on to the next provider would keep a busy fleet busy.
+ */
+export const overloadPauseMs = (timeouts: number): number =>
+  timeouts < OVERLOAD_TIMEOUTS
+    ? 0
+    : Math.min(MAX_OVERLOAD_PAUSE_MS, CONNECT_TIMEOUT_MS * 2 ** (timeouts - OVERLOAD_TIMEOUTS))
+
+/** Whether an attempt that failed after this long counts as timed out. Each step of a dial has a limit of its own. */
+export const isSlowFailure = (tookMs: number): boolean => tookMs > 0.9 * CONNECT_TIMEOUT_MS
+
 /** Backoff and connect timeouts for the providers of one image. */
 export interface PeerBackoff {
   isBackedOff(peer: NodeId, now: Millis): boolean
@@ -35,15 +51,27 @@ export interface PeerBackoff {
 export function createPeerBackoff(): PeerBackoff {
   const late = new Map<NodeId, { readonly timeoutMs: number; readonly until: Millis }>()
   const stalls = new Map<NodeId, { readonly wait: number; readonly until: Millis }>()
-  const connectTimeout = (peer: NodeId): number => late.get(peer)?.timeoutMs ?? CONNECT_TIMEOUT_MS
+  /** Timeouts since any peer was reached. */
+  let timeouts = 0
+  let pausedUntil = 0
+  const connectTimeout = (peer: NodeId): number =>
+    Math.max(
+      late.get(peer)?.timeoutMs ?? CONNECT_TIMEOUT_MS,
+      Math.min(MAX_CONNECT_TIMEOUT_MS, CONNECT_TIMEOUT_MS * 2 ** Math.max(0, timeouts - 1)),
+    )
   return {
-    isBackedOff: (peer, now) => Math.max(late.get(peer)?.until ?? 0, stalls.get(peer)?.until ?? 0) > now,
+    isBackedOff: (peer, now) => Math.max(pausedUntil, late.get(peer)?.until ?? 0, stalls.get(peer)?.until ?? 0) > now,
     wasLate: peer => late.has(peer),
     connectTimeout,
-    reached: peer => void late.delete(peer),
+    reached(peer) {
+      late.delete(peer)
+      timeouts = 0
+      pausedUntil = 0
+    },
     late(peer, now) {
       const timeoutMs = connectTimeout(peer)
       late.set(peer, { timeoutMs: Math.min(MAX_CONNECT_TIMEOUT_MS, 2 * timeoutMs), until: millis(now + timeoutMs) })
+      pausedUntil = now + overloadPauseMs(++timeouts)
     },
     rotatedOut: (peer, now) =>
       void late.set(peer, { timeoutMs: CONNECT_TIMEOUT_MS, until: millis(now + ROTATED_BACKOFF_MS) }),
