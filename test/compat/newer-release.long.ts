@@ -36,7 +36,7 @@ const post = ({ socket }: Daemon, path: string, statement: string): Promise<numb
 test('a fleet with a newer release loses nothing in a rollout and a policy change, and refuses what it must', async () => {
   const box = await sandbox()
   onTestFinished(() => box.close())
-  const program = join(ROOT, 'dist/test/newer-fleetd.js')
+  const program = join(ROOT, 'dist/test/newer/fleetd.js')
   const replaced = {
     'protocol/statement.ts': 'test/compat/newer/statement.ts',
     'protocol/newer.ts': 'test/compat/newer/newer.ts',

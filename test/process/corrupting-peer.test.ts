@@ -19,7 +19,7 @@ let corrupter: Daemon
 let receivers: Daemon[]
 
 beforeAll(async () => {
-  const program = resolve(import.meta.dirname, '../../dist/test/corrupting-fleetd.js')
+  const program = resolve(import.meta.dirname, '../../dist/test/corrupting/fleetd.js')
   await bundleDaemon(program, { 'daemon/images/transfer/upload.ts': 'test/process/corrupting-upload.ts' })
   box = await sandbox()
   const daemons = await box.fleet(5, index => (index === 1 ? { name: 'corrupter', program } : {}))

@@ -17,7 +17,7 @@ let box: Sandbox
 let daemons: Daemon[]
 
 beforeAll(async () => {
-  const program = resolve(import.meta.dirname, '../../dist/test/answering-fleetd.js')
+  const program = resolve(import.meta.dirname, '../../dist/test/answering/fleetd.js')
   await bundleDaemon(program, { 'daemon/cluster/event-bus.ts': 'test/process/answering-event-bus.ts' })
   box = await sandbox()
   daemons = await box.fleet(5, index => ({

@@ -38,7 +38,7 @@ let good: Plan
 let watched: ReturnType<typeof disruptions>
 
 beforeAll(async () => {
-  const program = resolve(import.meta.dirname, '../../dist/test/rogue-fleetd.js')
+  const program = resolve(import.meta.dirname, '../../dist/test/rogue/fleetd.js')
   await bundleDaemon(program, {
     'daemon/cluster/members/documents.ts': 'test/process/rogue/documents.ts',
     'daemon/rollout/rollouts.ts': 'test/process/rogue/rollouts.ts',

@@ -8,7 +8,7 @@ import { K, rolloutFleet } from './fleet.ts'
 test.skipIf(skipped('rollouts/broken.long.ts'))(
   'daemons that were built without a budget are found out',
   async () => {
-    const program = resolve(import.meta.dirname, '../../../dist/test/fleetd-without-budget.js')
+    const program = resolve(import.meta.dirname, '../../../dist/test/without-budget/fleetd.js')
     await bundleDaemon(program, { 'rollout/ledger/budget.ts': 'test/netns/rollouts/no-budget.ts' })
     const fleet = await rolloutFleet(7, { program })
     try {

@@ -180,7 +180,7 @@ test('a host that is alone starts the program with its secret', SLOW, async () =
 })
 
 test('the check of S3 fails for a daemon that believes the group a member claims', SLOW, async () => {
-  const program = join(dirname(FLEETD), 'test/trusting-fleetd.js')
+  const program = join(dirname(FLEETD), 'test/trusting/fleetd.js')
   await bundleDaemon(program, { 'daemon/host/secrets/admission.ts': 'test/process/deploy/trusting-admission.ts' })
   const faulty = await sandbox()
   try {

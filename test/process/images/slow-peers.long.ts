@@ -20,7 +20,7 @@ describe.skipIf(skipped('slow-peers.long.ts'))('an image on its way to four rece
   let slow: Daemon
   let fast: readonly Daemon[]
   beforeAll(async () => {
-    const program = resolve(import.meta.dirname, '../../../dist/test/mute-fleetd.js')
+    const program = resolve(import.meta.dirname, '../../../dist/test/mute/fleetd.js')
     await bundleDaemon(program, { 'daemon/images/transfer/upload.ts': 'test/process/images/mute-upload.ts' })
     site = await createSite(6, index => (index === 1 ? { program } : {}))
     mute = site.daemons[1]!
