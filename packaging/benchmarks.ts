@@ -48,12 +48,9 @@ const SECTIONS: readonly Section[] = [
   },
   {
     title: 'One fleet, one deploy',
-    command: 'fleet',
+    command: 'fleet --count 30 --profile wan',
     method:
-      'Real daemons deploy 1 MiB, a quarter of them at a time. They share two cores, which limit every phase, so their
-' +
- 'probe timeout and health report interval are raised to 20 s, and relays are off. Otherwise false suspicions and failed\n' +
- 'dial-backs use up the cores from about 70 daemons on.',
+      'Real daemons with the `wan` profile deploy 1 MiB, a quarter of them at a time. The two shared cores limit every phase.',
     files: { fleet: '' },
     split: /^(?<column>.*): (?<row>.*)$/,
   },
@@ -61,53 +58,53 @@ const SECTIONS: readonly Section[] = [
     title: 'One sender, one receiver',
     command: 'stream --mib 256 --rounds 3',
     method: 'Random bytes on loopback, as medians. Raw TCP with AES-GCM is the limit, and 36cb64e is release 0.1.',
-    files: stream: 'measured' ,
+    files: { stream: 'measured' },
   },
   {
     title: 'Swarm beside BitTorrent',
     command: 'swarm --receivers 8',
     method:
       'T* is the least time that the shaped links allow, and F the size of the image. `links` copies the file from host to host with no encryption or checks. CPU time is that of all hosts, for each GiB received.',
-    files: 'swarm-8': '' ,
+    files: { 'swarm-8': '' },
     split: BY_CONTENDER,
   },
   {
     title: 'A larger swarm',
     command: 'swarm --receivers 16 --only fleetd,aria2',
     method: '',
-    files: 'swarm-16': '' ,
+    files: { 'swarm-16': '' },
     split: BY_CONTENDER,
   },
   {
     title: 'Bytes for the next version',
     command: 'delta',
     method: 'Everything on the wire in both directions, with headers and gossip.',
-    files: delta: '' ,
+    files: { delta: '' },
     split: /^(?<row>.*): (?<column>\w+)$/,
   },
   {
     title: 'Bytes for the next version of real packages',
     command: 'delta real',
     method: '`zstd -12 --patch-from` on the plain tars and the bundle are file sizes. The rest is counted on the wire.',
-    files: 'delta-real': '' ,
+    files: { 'delta-real': '' },
     split: /^(?<row>.*): (?<column>\w+)$/,
   },
-  { title: 'Idle daemons', command: 'idle --count 6', method: '', files: idle: '' , split: BY_CONTENDER },
+  { title: 'Idle daemons', command: 'idle --count 6', method: '', files: { idle: '' }, split: BY_CONTENDER },
   {
     title: 'Deploys beside rsync',
     command: 'deploy',
     method: 'This project’s node_modules, until it runs on a second host. After a change, rsync uses `--link-dest`.',
-    files: deploy: '' ,
+    files: { deploy: '' },
     split: /^(?<column>[^:]*): (?<row>.*)$/,
   },
   {
     title: 'Registry beside docker-registry',
     command: 'oci',
     method: 'skopeo pushes one layer to one of three nodes. Push times are medians of three rounds.',
-    files: oci: '' ,
+    files: { oci: '' },
     split: /^(?<column>[\w-]+): (?<row>.*)$/,
   },
-  { title: 'fleetctl start-up', command: 'cli', method: '', files: cli: 'measured' },
+  { title: 'fleetctl start-up', command: 'cli', method: '', files: { cli: 'measured' } },
 ]
 
 const read = <T>(name: string): T => JSON.parse(readFileSync(`bench/results/${name}.json`, 'utf8')) as T
