@@ -9,8 +9,6 @@ import { segmentsOf } from './segments.ts'
 const SAMPLE_SIZE = 512
 /** A downloader that gains no chunk for this long is not relied on to fetch chunks for others. */
 const IDLE_MS = 3_000
-/** How long a chunk that a seed has given to another downloader is awaited. A busy seed needs seconds for a segment. */
-const AWAITED_MS = 9_000
 /** Downloaders take turns once no more than this is missing. Before that, random picks rarely collide. */
 const ENDING_BYTES = 2 * 1024 * 1024
 
@@ -192,7 +190,7 @@ export function createChunkPicker(init: {
     },
     isOfZone,
     given(now, index) {
-      awaited[index] ||= now + AWAITED_MS
+      awaited[index] ||= now + IDLE_MS
     },
     forget(index) {
       owners.forget(index)
