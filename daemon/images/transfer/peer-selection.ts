@@ -84,8 +84,9 @@ export function createPeerSelector(init: {
     // Retry timed-out peers one at a time: on a slow link, concurrent handshakes starve each other.
     const late = [...connecting].some(backoff.wasLate) ? [] : init.random.shuffle(candidates.filter(backoff.wasLate))
     const retried = [...late.filter(init.isSeed), ...late].slice(0, 1)
-    // Prefer a seed to a neighbour only for a large image with few providers.
-    const wantsSeed = enough >= TARGET_PEERS && providers.length <= MAX_PEERS && ![...picked].some(init.isSeed)
+    // Prefer a seed to a neighbour only for a large image, or when the neighbours have nothing, and never in a crowd.
+    const isCrowd = providers.length > MAX_PEERS * Math.max(1, providers.filter(init.isSeed).length)
+    const wantsSeed = (enough >= TARGET_PEERS || idle > 1) && !isCrowd && ![...picked].some(init.isSeed)
     const seed = wantsSeed ? [...others, ...retried].filter(init.isSeed).slice(0, 1) : []
     const own = [...new Set([...seed, ...others, ...retried])].slice(
       0,

@@ -46,6 +46,12 @@ test('neither a crowd nor who lacks little calls a seed in place of a neighbour'
   expect(downloading([...nodes(5), SEED]).look(0, { missing: 2 ** 20 })).not.toContain(SEED)
 })
 
+test('a small download whose neighbours have nothing turns to a seed', () => {
+  const { look } = downloading([...nodes(15), SEED])
+  look(0, { missing: 2 ** 20 })
+  expect(look(1_500, { missing: 2 ** 20, idle: 3 })[0]).toBe(SEED)
+})
+
 test('whoever downloads from here is called back, and however many do they leave room for those that it picks', () => {
   const { open, look } = downloading(nodes(30))
   const downloaders = nodes(40, 'taker')
