@@ -90,7 +90,7 @@ async function formFleet(): Promise<void> {
     )
 }
 
-/** Lets the fleet absorb the last joins. Otherwise handshakes time out and are repeated, until nothing else gets done. */
+/** Lets the fleet absorb the last joins. Otherwise handshakes time out, and repeating them takes all the time. */
 async function untilIdle(): Promise<void> {
   for (let tries = 0; tries < 40; tries++) {
     const elapsed = stopwatch()

@@ -30,8 +30,8 @@ export async function erase(root: string): Promise<void> {
 }
 
 /**
- * Resolves to the first complaint, if it fails. Unlike Node's `rm`, the program is not misled by a directory that another
- * user replaces with a link meanwhile.
+ * Resolves to the first complaint, if it fails. Unlike Node's `rm`, the program is not misled by a directory that
+ * another user replaces with a link meanwhile.
  */
 function remove(root: string): Promise<string | undefined> {
   return new Promise(resolve => {
