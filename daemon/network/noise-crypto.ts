@@ -1,4 +1,4 @@
-import { createHmac, createPrivateKey, createPublicKey, diffieHellman } from 'node:crypto'
+import { createHmac } from 'node:crypto'
 import type { ICryptoInterface } from '@chainsafe/libp2p-noise'
 // The package does not export its default functions, so they are imported by path. package.json pins the version.
 import { defaultCrypto } from '../../node_modules/@chainsafe/libp2p-noise/dist/src/crypto/index.js'
@@ -6,12 +6,7 @@ import { defaultCrypto } from '../../node_modules/@chainsafe/libp2p-noise/dist/s
 const hmac = (key: Uint8Array, ...parts: readonly Uint8Array[]): Buffer =>
   createHmac('sha256', key).update(Buffer.concat(parts)).digest()
 
-const jwkOf = (key: Uint8Array): string => Buffer.from(key).toString('base64url')
-
-/**
- * Noise's primitives, with a cheaper handshake. The library derives keys in JavaScript, which a daemon runs too rarely
- * to compile, and passes X25519 keys as DER, which OpenSSL 3 takes longer to parse than to use.
- */
+/** Noise's primitives. The library derives keys in JavaScript, which a daemon runs too rarely to compile. */
 export const noiseCrypto: ICryptoInterface = {
   ...defaultCrypto,
   /** The Noise specification, section 4.3. */
@@ -20,13 +15,5 @@ export const noiseCrypto: ICryptoInterface = {
     const first = hmac(key, Uint8Array.of(1))
     const second = hmac(key, first, Uint8Array.of(2))
     return [first, second, hmac(key, second, Uint8Array.of(3))]
-  },
-  generateX25519SharedKey(privateKey, publicKey) {
-    const curve = { kty: 'OKP', crv: 'X25519' }
-    return diffieHellman({
-      // Node.js requires `x`, and derives it from `d` all the same.
-      privateKey: createPrivateKey({ format: 'jwk', key: { ...curve, d: jwkOf(privateKey.subarray()), x: '' } }),
-      publicKey: createPublicKey({ format: 'jwk', key: { ...curve, x: jwkOf(publicKey.subarray()) } }),
-    })
   },
 }
