@@ -48,9 +48,10 @@ const SECTIONS: readonly Section[] = [
   },
   {
     title: 'One fleet, one deploy',
-    command: 'fleet --count 30 --profile wan',
+    command: 'fleet --count 50',
     method:
-      'Real daemons with the `wan` profile deploy 1 MiB, a quarter of them at a time. The two shared cores limit every phase.',
+      'Real daemons deploy 1 MiB, a quarter of them at a time. The two shared cores limit every phase, so relays ' +
+      'are off, and the probe timeout and the health report interval are 20 s. A deploy to 100 has not completed on them.',
     files: { fleet: '' },
     split: /^(?<column>.*): (?<row>.*)$/,
   },
