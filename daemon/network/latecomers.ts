@@ -14,7 +14,7 @@ interface GossipSubInternals {
 
 /** The most message ids announced to one new subscriber. */
 const MAX_ANNOUNCED = 512
-/** A subscriber joins the mesh only at a heartbeat, and nothing is forwarded to it before. So it is told again. */
+/** Heartbeats that repeat the announcement. A new subscriber misses messages until a heartbeat adds it to the mesh. */
 const REPEATS = 2
 
 /**
@@ -24,7 +24,7 @@ const REPEATS = 2
  */
 export function announceToNewSubscribers(pubsub: GossipSub, topic: string): void {
   const internals = pubsub as unknown as GossipSubInternals
-  /** New subscribers, and the heartbeats at which each is still to be told. */
+  /** The remaining announcements for each new subscriber. */
   const late = new Map<string, number>()
 
   const tell = (peer: string): void => {
