@@ -105,6 +105,7 @@ async function start(index: number, how: { init: true } | { join: string[] }): P
     name: `n${index}`,
     group: 'web',
     program,
+    readySeconds: PATIENCE_SECONDS,
     within: index < FAVOURED ? [] : ['nice', '-n', '10'],
     listen: [`${addressOf(index)}:${DAEMON_PORT}`],
     // A dial-back that waits for a processor would look like NAT.

@@ -38,6 +38,8 @@ export interface DaemonOptions {
   readonly mdns?: boolean
   /** Another build of the daemon. */
   readonly program?: string
+  /** How long the daemon may take to be ready. */
+  readonly readySeconds?: number
 }
 
 export interface Daemon {
@@ -143,7 +145,7 @@ export async function sandbox(): Promise<Sandbox> {
     }
     running.add(daemon)
     await eventually(`${options.name} to be ready`, () => hasEnded || text.includes('fleetd ready'), {
-      seconds: 90,
+      seconds: options.readySeconds ?? 90,
       everyMs: 20,
       seen: () => text.slice(-2000),
     })
