@@ -21,6 +21,7 @@ export function createGroupLedgerParts(init: GroupLedgerPartsInit): GroupLedgerP
     cache: {
       read: (group, signal) => cache.read(group, signal),
       witness: (state, signal) => news.witness(state, signal),
+      known: group => cache.known(group),
       announce: value => cache.announce(value),
       verifySoon: group => cache.verifySoon(group),
     },

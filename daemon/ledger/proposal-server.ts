@@ -1,6 +1,6 @@
 import pLimit from 'p-limit'
 import { FleetError, type Millis, type NodeId, type Plan } from '../../protocol/index.ts'
-import { fastReject, type LedgerValue, type Proposal, type ProposerOutcome } from '../../rollout/index.ts'
+import { fastReject, isNewer, type LedgerValue, type Proposal, type ProposerOutcome } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { CheckAsker } from './askers.ts'
 
@@ -26,6 +26,8 @@ export interface ProposalServerInit {
   readonly checkAsker: CheckAsker
   /** Proposes or reads from this node, without forwarding. */
   readonly run: (proposal: Proposal, signal: AbortSignal) => Promise<ProposerOutcome>
+  /** The newest value that this node has heard of, which includes what it committed for itself. */
+  readonly cached: (group: string) => LedgerValue | undefined
   /** The value's current plan, if this node has it. */
   readonly planOf: (value: LedgerValue) => Plan | undefined
   readonly now: () => Millis
@@ -38,9 +40,15 @@ export function createProposalServer(init: ProposalServerInit): ProposeFor {
   /** By group, the last value that a forwarded proposal returned. */
   const committed = new Map<string, { readonly value: LedgerValue; readonly at: Millis }>()
 
+  function lastCommitted(group: string): ReturnType<typeof committed.get> {
+    const last = committed.get(group)
+    const cached = init.cached(group)
+    return last !== undefined && cached !== undefined && isNewer(cached, last.value) ? undefined : last
+  }
+
   async function propose(proposal: Proposal, since: Millis, signal: AbortSignal): Promise<ProposerOutcome> {
     const { group, action } = proposal
-    const rejection = action === null ? undefined : fastReject(committed.get(group), action, init.planOf, now())
+    const rejection = action === null ? undefined : fastReject(lastCommitted(group), action, init.planOf, now())
     if (rejection !== undefined) return rejection
     if (now() - since > QUEUE_TIMEOUT_MS) return BUSY
     const began = now()

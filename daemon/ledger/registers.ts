@@ -99,6 +99,7 @@ export interface RegistersInit {
   /** What the cache, which is built on these registers, does for them. */
   readonly cache: Pick<OwnVoterInit, 'witness'> & {
     read(group: string, signal: AbortSignal): Promise<unknown>
+    known(group: string): LedgerValue | undefined
     /** This node has committed a value for another. */
     announce(value: LedgerValue): void
     /** Has a quorum read made soon, because this node was made a voter or has lost its state. */
@@ -218,6 +219,7 @@ export function createRegisters(init: RegistersInit): Registers {
         if (outcome.type !== 'no-quorum') cache.announce(outcome.value)
         return outcome
       },
+      cached: cache.known,
       planOf: ({ plan: id }) => (id === null ? undefined : plans.get(id)?.body),
     }),
     openPlan(bytes) {

@@ -33,12 +33,14 @@ interface Peer {
 let hub: MemoryHub
 let peers: Peer[]
 let clock: number
+let cached: typeof value | undefined
 let gone: Set<NodeId>
 let oldReleases: Set<NodeId>
 
 beforeEach(async () => {
   hub = createMemoryHub()
   clock = 1_000_000
+  cached = undefined
   gone = new Set()
   oldReleases = new Set()
   peers = []
@@ -77,6 +79,7 @@ async function start(key: (typeof keys)[number]): Promise<Peer> {
       peer.proposed.push(action!)
       return peer.outcome()
     },
+    cached: () => cached,
     planOf: () => undefined,
     now: () => clock as Millis,
   })
@@ -136,6 +139,20 @@ test('who asks for a permit in vain learns so without a quorum', async () => {
   // What was seen too long ago does not count.
   clock += 3_000
   expect((await propose(3, grant))?.type).toBe('committed')
+})
+
+test('a voter asks a quorum again once it knows of a newer value, such as its own release', async () => {
+  await propose(1)
+  expect((await propose(3, grant))?.type).toBe('refused')
+  cached = { ...value, version: value.version + 1 }
+  expect((await propose(3, grant))?.type).toBe('committed')
+})
+
+test.each([{ drain: true }, { reboot: 'holder' }] as const)('only a quorum refuses a permit for %o', async purpose => {
+  await propose(1)
+  const unavailable = [{ node: ids[1]!, zone: 'z' }]
+  await propose(3, { ...grant, ...purpose, unavailable })
+  expect(peers[0]!.proposed.map(({ type }) => type)).toEqual(['unwell', 'grant'])
 })
 
 test('the first voter that is here proposes for itself', async () => {

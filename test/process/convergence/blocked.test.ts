@@ -34,7 +34,7 @@ async function runRemedy(): Promise<void> {
 }
 
 test('a drained host that uses up the budget is named, and the remedy lets the rollout finish', LONG, async () => {
-  expectExit(await group.ctl('node', 'drain', 'n2', '--reason', 'new disk'), 0)
+  await group.drain('n2')
   const { exit } = await followUntil('the budget of 1 is used up: n2 is drained', group.startArgs('v2'))
   await runRemedy()
   expect(await exit).toBe(0)

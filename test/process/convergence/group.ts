@@ -19,9 +19,20 @@ export interface Group {
   /** Waits until the hosts run these versions, in order, and none holds a permit. */
   untilRunning(...versions: string[]): Promise<void>
   untilMember(name: string, holds: (member: MemberView) => boolean): Promise<void>
+  /** Drains a host once it has heard that no member is failing, since it counts those against the budget. */
+  drain(name: string): Promise<void>
   /** Makes a host's check fail until it is repaired, or until its layer is next drained. */
   breakCheck(name: string): Promise<void>
   repair(name: string): void
+}
+
+/** Health reports trail a rollout whose `minHealthy` is as short as in these tests. */
+async function untilAllPass(host: Daemon): Promise<void> {
+  await eventually(`${host.name} to see every member healthy on one image`, async () => {
+    const { members } = await host.json<{ members: MemberView[] }>('members')
+    const image = members[0]!.layers[0]?.digest
+    return members.every(({ health, layers }) => health === 'passing' && layers[0]?.digest === image)
+  })
 }
 
 export async function startGroup(box: Sandbox, count: number): Promise<Group> {
@@ -86,6 +97,10 @@ export async function startGroup(box: Sandbox, count: number): Promise<Group> {
     async untilMember(name, holds) {
       const read = async () => (await first.json<{ members: MemberView[] }>('members')).members
       await until(`${name} to change`, read, members => members.some(each => each.name === name && holds(each)))
+    },
+    async drain(name) {
+      await untilAllPass(hosts.find(host => host.name === name)!)
+      expectExit(await first.ctl('node', 'drain', name, '--reason', 'new disk'), 0)
     },
     async breakCheck(name) {
       writeFileSync(brokenFile(name), '')

@@ -16,7 +16,7 @@ test('hosts that leave while drained or being replaced hold up no rollout, and c
   const poll = { timeout: 30_000, interval: 100 }
   await group.roll('v1', '--strategy', 'at-once')
 
-  expectExit(await group.ctl('node', 'drain', 'n2', '--reason', 'new disk'), 0)
+  await group.drain('n2')
   await third!.json('leave')
   await third!.exited()
   expect(await holders()).toEqual([])

@@ -31,7 +31,7 @@ test.each([
 test('undo only ends an active restart, and goes to the earlier image after a finished one', LONG, async () => {
   await group.roll('v3')
   // The drained host uses up the budget, which keeps the restart active.
-  expectExit(await group.ctl('node', 'drain', 'n1', '--reason', 'new disk'), 0)
+  await group.drain('n1')
   expectExit(await group.ctl('restart', 'app', '--detach'), 0)
   expectExit(await group.ctl('rollout', 'undo'), 0)
   expect(await group.untilPhase('rolled-back')).toMatchObject({ image: { version: 'shop:v3' } })
