@@ -51,7 +51,9 @@ const SECTIONS: readonly Section[] = [
     command: 'fleet --count 50',
     method:
       'Real daemons deploy 1 MiB, a quarter of them at a time. The two shared cores limit every phase, so relays ' +
-      'are off, and the probe timeout and the health report interval are 20 s. A deploy to 100 has not completed on them.',
+      'are off, and the probe timeout and the health report interval are 20 s. With 100, joining took 429 s, and ' +
+      '91 hosts had finished the deploy when the run was stopped 22 minutes later. About half of that went to the ' +
+      'first fetches, and the rest to permits and their gossip.',
     files: { fleet: '' },
     split: /^(?<column>.*): (?<row>.*)$/,
   },
