@@ -1,4 +1,4 @@
-import { execFileSync, spawn, spawnSync } from 'node:child_process'
+import { execFile, execFileSync, spawn, spawnSync } from 'node:child_process'
 import {
   chmodSync,
   existsSync,
@@ -12,15 +12,14 @@ import {
   rmSync,
 } from 'node:fs'
 import { homedir, tmpdir } from 'node:os'
-import { join, resolve } from 'node:path'
+import { basename, join, resolve } from 'node:path'
 import { eventually } from './wait.ts'
 
-/*
- * A Debian that is installed from this machine's mirror and booted with its own systemd in namespaces of its own: what a package does to a
- * machine is seen on one, and the tests' machine is not touched. Debian 13, because fleetd needs its Node.
- */
+// A minimal Debian 12, booted with its own systemd in namespaces of its own, so that packages can be tested without
+// touching this machine. It has systemd and sshd, and no Node. D-Bus and procps are there for the tests' own use.
 
-const SUITE = 'trixie'
+const SUITE = 'bookworm'
+const PACKAGES = 'systemd,openssh-server,dbus,procps'
 const TOOLS = ['debootstrap', 'dpkg-deb', 'unshare', 'nsenter', 'ip']
 
 /** Why this machine cannot boot one; undefined where it can. */
@@ -34,10 +33,14 @@ export const cannot: string | undefined = (() => {
 export interface Debian {
   /** Its files, seen from outside. */
   readonly root: string
+  /** The pid of its systemd, seen from outside. */
+  pid(): string
   /** Runs a command inside and gives what it printed. Throws when it fails, with both outputs. */
   run(command: string, ...args: readonly string[]): string
   /** The same, with the exit code in place of throwing. */
   attempt(command: string, ...args: readonly string[]): { readonly code: number; readonly output: string }
+  /** Runs a shell command inside without blocking. Rejects if it fails. */
+  shell(command: string): Promise<string>
   /** Has its own systemd shut down in order, and boots the same files again. */
   reboot(): Promise<void>
   /** Ends everything inside and removes it. */
@@ -49,7 +52,7 @@ export async function bootDebian(): Promise<Debian> {
   const base = installed()
   const root = mkdtempSync(join(tmpdir(), 'fleetd-debian-'))
   execFileSync('tar', ['-xf', base, '-C', root])
-  const group = join(controlGroups()!, `fleetd-test-${process.pid}`)
+  const group = join(controlGroups()!, basename(root))
   let said = ''
   const powerOn = () => {
     const child = spawn('sh', [join(import.meta.dirname, 'boot.sh'), root, group], {
@@ -64,7 +67,7 @@ export async function bootDebian(): Promise<Debian> {
 
   const first = (): string =>
     readFileSync(`/proc/${machine.pid}/task/${machine.pid}/children`, 'utf8').trim().split(' ')[0]!
-  const attempt = (command: string, ...args: readonly string[]): { code: number; output: string } => {
+  const enter = (): string[] => {
     const inside = ['--target', first(), '--mount', '--uts', '--ipc', '--net', '--pid', '--cgroup', '--root', '--wd=/']
     const env = [
       'env',
@@ -74,7 +77,10 @@ export async function bootDebian(): Promise<Debian> {
       'LC_ALL=C.UTF-8',
       'DEBIAN_FRONTEND=noninteractive',
     ]
-    const { status, stdout, stderr } = spawnSync('nsenter', [...inside, ...env, command, ...args], { encoding: 'utf8' })
+    return [...inside, ...env]
+  }
+  const attempt = (command: string, ...args: readonly string[]): { code: number; output: string } => {
+    const { status, stdout, stderr } = spawnSync('nsenter', [...enter(), command, ...args], { encoding: 'utf8' })
     return { code: status ?? 1, output: stdout + stderr }
   }
   // Degraded is as good: a container loads no kernel modules, and Debian's unit for that says so.
@@ -89,12 +95,19 @@ export async function bootDebian(): Promise<Debian> {
     )
   const debian: Debian = {
     root,
+    pid: first,
     attempt,
     run(command, ...args) {
       const { code, output } = attempt(command, ...args)
       if (code !== 0) throw new Error(`${command} ${args.join(' ')} exited with ${code}: ${output}`)
       return output
     },
+    shell: command =>
+      new Promise((done, fail) =>
+        execFile('nsenter', [...enter(), 'sh', '-ec', `cd; ${command}`], (error, stdout, stderr) =>
+          error === null ? done(stdout + stderr) : fail(new Error(`${command} failed: ${stdout}${stderr}`)),
+        ).stdin?.end(),
+      ),
     async reboot() {
       // Only ever the systemd that was booted here: its PID namespace must not be this process's.
       if (readlinkSync(`/proc/${first()}/ns/pid`) === readlinkSync('/proc/self/ns/pid'))
@@ -118,7 +131,7 @@ export async function bootDebian(): Promise<Debian> {
   return debian
 }
 
-/** A tar file of a minimal Debian with systemd and Node, made once on a machine. */
+/** The path of the Debian as a tar file, which is made once on a machine. */
 export function installed(): string {
   const cache = resolve(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'fleetd-test')
   const base = join(cache, `${SUITE}.tar`)
@@ -126,8 +139,7 @@ export function installed(): string {
   mkdirSync(cache, { recursive: true })
   const tree = mkdtempSync(join(cache, 'making-'))
   try {
-    const packages = 'systemd,dbus,nodejs,adduser,procps'
-    execFileSync('debootstrap', ['--variant=minbase', `--include=${packages}`, SUITE, tree, mirror()], {
+    execFileSync('debootstrap', ['--variant=minbase', `--include=${PACKAGES}`, SUITE, tree, mirror()], {
       stdio: 'ignore',
     })
     chmodSync(tree, 0o755)
