@@ -1,18 +1,21 @@
 // Builds dist/fleetd.js and dist/fleetctl.js as bundles, so that they start fast.
 // `--install` first installs the dependencies unless the checkout has those of its lock file.
+// `--self-contained DIR [--version V]` builds into DIR, for a package that has a `node` beside the programs.
 import { spawnSync } from 'node:child_process'
 import { chmodSync, copyFileSync, cpSync, existsSync, readFileSync, rmSync } from 'node:fs'
 import { basename, dirname, join, relative, resolve } from 'node:path'
+import { parseArgs } from 'node:util'
 
 const FROM_COMMONJS =
   "import{createRequire as __createRequire}from'node:module';const require=__createRequire(import.meta.url);"
 
-/** The daemon's first line tunes Node and malloc for a process that is mostly idle (docs/internals/runtime.md). */
-const DAEMON_LINE =
-  '#!/usr/bin/env -S MALLOC_ARENA_MAX=1 MALLOC_MMAP_THRESHOLD_=32768 MALLOC_TRIM_THRESHOLD_=65536 MALLOC_TOP_PAD_=16384 ' +
-  'node --max-semi-space-size=2 --optimize-for-size --no-memory-reducer --no-sparkplug --single-threaded-gc'
-// Linux silently cuts off a longer line (BINPRM_BUF_SIZE in execve(2), since 5.1).
-if (DAEMON_LINE.length > 254) throw new Error(`the daemon's first line has ${DAEMON_LINE.length} characters`)
+/** These tune malloc and Node for a daemon that is mostly idle (docs/internals/runtime.md). */
+const DAEMON_VARIABLES =
+  'MALLOC_ARENA_MAX=1 MALLOC_MMAP_THRESHOLD_=32768 MALLOC_TRIM_THRESHOLD_=65536 MALLOC_TOP_PAD_=16384'
+const DAEMON_FLAGS =
+  '--max-semi-space-size=2 --optimize-for-size --no-memory-reducer --no-sparkplug --single-threaded-gc'
+
+export const DAEMON_HEADER = shellHeader(DAEMON_VARIABLES, DAEMON_FLAGS)
 
 /**
  * Modules that few daemons need are bundled separately. Maps each source to its file beside the daemon.
@@ -27,16 +30,42 @@ const APART = {
 const LAZY_LIBRARIES = ['fastify', 'prom-client', 'pino-pretty']
 
 if (import.meta.filename === process.argv[1]) {
-  if (process.argv.includes('--install') && !isInstalled('.')) {
-    // The build tools are dev dependencies, which npm omits when NODE_ENV is production.
-    const { status } = spawnSync('npm', ['ci', '--include=dev', '--no-audit', '--no-fund'], { stdio: 'inherit' })
-    if (status !== 0) process.exit(status ?? 1)
-  }
-  rmSync('dist', { recursive: true, force: true })
-  await bundleDaemon('dist/fleetd.js')
-  copyLauncher('dist')
-  await bundleControl('dist')
-  await bundlePage('dist/page')
+  const { values } = parseArgs({
+    options: { install: { type: 'boolean' }, 'self-contained': { type: 'string' }, version: { type: 'string' } },
+  })
+  if (values.install && !isInstalled('.')) installDependencies()
+  const selfContained = values['self-contained']
+  if (selfContained === undefined) rmSync('dist', { recursive: true, force: true })
+  const outdir = selfContained ?? 'dist'
+  await bundleDaemon(join(outdir, 'fleetd.js'), {}, values.version)
+  copyLauncher(outdir)
+  // fleetctl runs in loops, so it starts through a shell only where it has to find its own Node.
+  await bundleControl(outdir, selfContained === undefined ? '#!/usr/bin/env node' : shellHeader(), values.version)
+  await bundlePage(join(outdir, 'page'))
+}
+
+function installDependencies() {
+  // The build tools are dev dependencies, which npm omits when NODE_ENV is production.
+  const { status } = spawnSync('npm', ['ci', '--include=dev', '--no-audit', '--no-fund'], { stdio: 'inherit' })
+  if (status !== 0) process.exit(status ?? 1)
+}
+
+/**
+ * The first two lines of a program. To JavaScript the second is a string and a comment. To sh it is a script that
+ * replaces the shell with Node: the `node` beside the real file if there is one, or else that of the PATH. `env -S` in
+ * the first line cannot choose, and neither BusyBox nor pnpm's shims understand it.
+ */
+function shellHeader(variables = '', flags = '') {
+  const script = [
+    'fleetd_file=$0',
+    '[ ! -L "$0" ] || fleetd_file=$(readlink -f -- "$0")',
+    'case $fleetd_file in */*) ;; *) fleetd_file=./$fleetd_file; esac',
+    'fleetd_node=${fleetd_file%/*}/node',
+    '[ -f "$fleetd_node" ] || fleetd_node=node',
+    ...(variables === '' ? [] : [`export ${variables}`]),
+    `exec "$fleetd_node" ${flags} -- "$0" "$@"`,
+  ]
+  return `#!/bin/sh\n':' //; ${script.join('; ')}`
 }
 
 /**
@@ -70,7 +99,7 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
     format: 'esm',
     // classic-level finds its native prebuild beside its own package.json, so it stays outside the bundle.
     external: ['classic-level'],
-    banner: { js: `${DAEMON_LINE}\n${FROM_COMMONJS}` },
+    banner: { js: `${DAEMON_HEADER}\n${FROM_COMMONJS}` },
     plugins: [
       onlyEnglish(),
       jobs.plugin,
@@ -220,11 +249,13 @@ function copyLauncher(outdir) {
 /**
  * Bundles fleetctl, split at its dynamic imports so that quick commands do not load schemas and archive formats.
  * @param {string} outdir
+ * @param {string} header the lines that make it executable
+ * @param {string} [version] instead of package.json's
  */
-async function bundleControl(outdir) {
+async function bundleControl(outdir, header, version) {
   const { build } = await import('esbuild')
   await build({
-    ...common(),
+    ...common(version),
     entryPoints: { fleetctl: 'cli/main.ts' },
     outdir,
     format: 'esm',
@@ -234,11 +265,26 @@ async function bundleControl(outdir) {
     // esbuild makes a file for each set of modules that share their importers. With this import everywhere, all that
     // every command needs is one file instead of a dozen, each of which takes a millisecond to load.
     inject: ['cli/run.ts'],
-    // commander imports it for external subcommands. fleetctl has none, and loading it costs 5 ms.
-    alias: { 'node:child_process': './cli/no-child-process.ts' },
-    banner: { js: `#!/usr/bin/env node\n${FROM_COMMONJS}` },
+    plugins: [commanderWithoutProcesses()],
+    banner: { js: `${header}\n${FROM_COMMONJS}` },
   })
   chmodSync(`${outdir}/fleetctl.js`, 0o755)
+}
+
+/**
+ * commander imports node:child_process for external subcommands. fleetctl has none, and loading it costs 5 ms.
+ * @returns {import('esbuild').Plugin}
+ */
+export function commanderWithoutProcesses() {
+  const path = join(import.meta.dirname, 'cli/no-child-process.ts')
+  return {
+    name: 'commander-without-processes',
+    setup({ onResolve }) {
+      onResolve({ filter: /^node:child_process$/ }, ({ importer }) =>
+        importer.includes('/node_modules/commander/') ? { path } : undefined,
+      )
+    },
+  }
 }
 
 /**

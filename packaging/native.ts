@@ -8,11 +8,11 @@ import { ROOT } from './project.ts'
  */
 const OUTSIDE = 'classic-level'
 
-/** Debian's architectures, and the prebuilt native module of each. */
+/** Debian's architectures, and the prebuilt native modules of each. Raspberry Pi OS's armhf Node is built for ARMv6. */
 export const ARCHITECTURES = {
-  amd64: 'linux-x64/classic-level.node',
-  arm64: 'linux-arm64/classic-level.armv8.node',
-  armhf: 'linux-arm/classic-level.armv7.node',
+  amd64: ['linux-x64/classic-level.node'],
+  arm64: ['linux-arm64/classic-level.armv8.node'],
+  armhf: ['linux-arm/classic-level.armv6.node', 'linux-arm/classic-level.armv7.node'],
 } as const
 export type Architecture = keyof typeof ARCHITECTURES
 
@@ -23,7 +23,7 @@ const { version } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'
 export const outside: Readonly<Record<string, string>> = { [OUTSIDE]: version }
 
 /**
- * Writes that package into `target`/node_modules: its JavaScript as one bundle, and one architecture's native module.
+ * Writes that package into `target`/node_modules: its JavaScript as one bundle, and one architecture's native modules.
  */
 export async function writeNative(target: string, architecture: Architecture): Promise<void> {
   const into = join(target, 'node_modules', OUTSIDE)
@@ -39,6 +39,10 @@ export async function writeNative(target: string, architecture: Architecture): P
     outfile: join(into, 'index.js'),
   })
   writeFileSync(join(into, 'package.json'), `${JSON.stringify({ name: OUTSIDE, version, main: 'index.js' })}\n`)
-  const native = join('prebuilds', ARCHITECTURES[architecture])
-  cpSync(join(folder, native), join(into, native))
+  for (const name of ARCHITECTURES[architecture]) cpSync(prebuild(name), join(into, 'prebuilds', name))
 }
+
+/** The paths of an architecture's native modules in the checkout. */
+export const prebuilds = (architecture: Architecture): string[] => ARCHITECTURES[architecture].map(prebuild)
+
+const prebuild = (name: string): string => join(folder, 'prebuilds', name)

@@ -1,0 +1,73 @@
+// Reads what an ELF file asks of the system (elf(5)). Unlike ldd and dpkg-shlibdeps, it works for any architecture.
+
+export interface Elf {
+  /** e_machine. */
+  readonly machine: number
+  /** The shared libraries that it loads, such as `libc.so.6`. */
+  readonly libraries: readonly string[]
+  /** The symbol versions that it needs from them, such as `GLIBC_2.28`. */
+  readonly versions: readonly string[]
+}
+
+interface Section {
+  readonly type: number
+  readonly bytes: Buffer
+  /** The index of its string table. */
+  readonly link: number
+}
+
+const SHT_DYNAMIC = 6
+const SHT_GNU_VERNEED = 0x6ffffffe
+const DT_NEEDED = 1
+
+/** Undefined unless the file is a complete little-endian ELF file. */
+export function parseElf(file: Buffer): Elf | undefined {
+  if (file.toString('latin1', 0, 4) !== '\x7fELF' || file[5] !== 1) return undefined
+  const wordBytes = file[4] === 2 ? 8 : 4
+  try {
+    const sections = sectionsOf(file, wordBytes)
+    const names = (type: number, offsetsIn: (bytes: Buffer) => number[]): string[] =>
+      sections
+        .filter(section => section.type === type)
+        .flatMap(({ bytes, link }) => offsetsIn(bytes).map(offset => stringAt(sections[link]!.bytes, offset)))
+    return {
+      machine: file.readUInt16LE(18),
+      libraries: names(SHT_DYNAMIC, bytes => neededLibraries(bytes, wordBytes)),
+      versions: names(SHT_GNU_VERNEED, neededVersions),
+    }
+  } catch (error) {
+    if (error instanceof RangeError) return undefined
+    throw error
+  }
+}
+
+/** Every value that is read here fits in the low 32 bits of its word. */
+function sectionsOf(file: Buffer, wordBytes: number): Section[] {
+  const table = file.readUInt32LE(24 + 2 * wordBytes)
+  const entryBytes = file.readUInt16LE(34 + 3 * wordBytes)
+  return Array.from({ length: file.readUInt16LE(36 + 3 * wordBytes) }, (_, index) => {
+    const at = table + index * entryBytes
+    const field = (words: number): number => file.readUInt32LE(at + 8 + words * wordBytes)
+    return { type: file.readUInt32LE(at + 4), bytes: file.subarray(field(2), field(2) + field(3)), link: field(4) }
+  })
+}
+
+function neededLibraries(dynamic: Buffer, wordBytes: number): number[] {
+  const offsets = []
+  for (let at = 0; at < dynamic.length; at += 2 * wordBytes)
+    if (dynamic.readUInt32LE(at) === DT_NEEDED) offsets.push(dynamic.readUInt32LE(at + wordBytes))
+  return offsets
+}
+
+/** The section is a linked list of libraries, each with a linked list of versions. */
+function neededVersions(section: Buffer): number[] {
+  const list = (at: number): number[] => {
+    const next = section.readUInt32LE(at + 12)
+    return next === 0 ? [at] : [at, ...list(at + next)]
+  }
+  return list(0)
+    .flatMap(library => list(library + section.readUInt32LE(library + 8)))
+    .map(version => section.readUInt32LE(version + 8))
+}
+
+const stringAt = (table: Buffer, offset: number): string => table.toString('latin1', offset, table.indexOf(0, offset))
