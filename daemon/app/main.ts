@@ -11,6 +11,7 @@ import { type RunningDaemon, startFleetd } from './fleetd.ts'
 import { askLauncherForTime, stopLauncher } from './launcher.ts'
 import { createReload } from './reload.ts'
 import { extendStopTimeout, notify, notifyReady } from './sd-notify.ts'
+import { withSerfTokenFile } from './serf-token.ts'
 import type { StopRequest } from './wiring/index.ts'
 
 declare const __VERSION__: string | undefined
@@ -114,7 +115,10 @@ async function main(): Promise<void> {
     process.exit(1)
   })
   const dataDir = await openOrStandBy(config, log)
-  fleetd = await startFleetd(config, dataDir, VERSION, log, tap, { requestStop: stop, shutDown })
+  fleetd = await startFleetd(await withSerfTokenFile(config, dataDir), dataDir, VERSION, log, tap, {
+    requestStop: stop,
+    shutDown,
+  })
   const { network } = fleetd.node
   log.info({ id: network.self, addresses: network.addresses(), api: fleetd.servers.api() }, 'fleetd ready')
   void notifyReady(log)

@@ -20,10 +20,12 @@ export async function loadConfig(
   argv: readonly string[],
   env: NodeJS.ProcessEnv,
   version: string,
+  /** Settings that every other source overrides: those of a Serf agent. */
+  base: readonly ConfigSource[] = [],
 ): Promise<LoadedConfig | undefined> {
   const commandLine = fromCommandLine(argv, version)
   if (commandLine === undefined) return undefined
-  const sources: ConfigSource[] = []
+  const sources: ConfigSource[] = [...base]
   for (const file of commandLine.files.length > 0 ? commandLine.files : filesOf(env)) sources.push(await fromFile(file))
   sources.push(fromEnvironment(env), commandLine.source)
   for (const source of sources) check(source)

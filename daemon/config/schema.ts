@@ -249,6 +249,8 @@ export const configSchema = z.strictObject({
   web: webAddress.optional(),
   serfRpc: serfAddress.optional(),
   serfRpcAuthFile: z.string().min(1).optional(),
+  /** Serf's `rpc_auth`, which `fleetd agent` has validated. Coerced, so that no error ever quotes it. */
+  serfRpcAuth: z.coerce.string().optional(),
   dns: dnsAddress.optional(),
   oci: ociAddress.optional(),
   fleetlock: fleetlockAddress.optional(),
@@ -296,7 +298,7 @@ export function complete(given: Readonly<Record<string, unknown>>): Config {
     )
   if (config.apiCertFile !== undefined && config.apiTokenFile === undefined)
     throw new FleetError('bad-input', 'apiCertFile requires a token; set one with --api-token-file')
-  if (config.serfRpc !== undefined && config.serfRpcAuthFile === undefined && !isLoopback(config.serfRpc))
+  if (config.serfRpc !== undefined && !(config.serfRpcAuthFile ?? config.serfRpcAuth) && !isLoopback(config.serfRpc))
     throw new FleetError(
       'bad-input',
       `serfRpc: ${config.serfRpc} can be reached from other hosts, which would give them full control of this daemon; set a token with --serf-rpc-auth-file, or use loopback`,

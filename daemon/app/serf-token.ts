@@ -1,0 +1,16 @@
+import { join } from 'node:path'
+import { writeDurably } from '../base/state/durable.ts'
+import type { DataDir } from '../base/state/index.ts'
+import type { Config } from '../config/index.ts'
+
+/**
+ * Moves Serf's `rpc_auth` into a private file, where the RPC server expects a token. The rest of the daemon then holds
+ * a configuration without the secret. --serf-rpc-auth-file takes precedence.
+ */
+export async function withSerfTokenFile(config: Config, dataDir: Pick<DataDir, 'path'>): Promise<Config> {
+  const { serfRpcAuth, ...rest } = config
+  if (serfRpcAuth === undefined || rest.serfRpcAuthFile !== undefined) return rest
+  const serfRpcAuthFile = join(dataDir.path, 'serf-rpc.token')
+  await writeDurably(serfRpcAuthFile, serfRpcAuth)
+  return { ...rest, serfRpcAuthFile }
+}
