@@ -8,8 +8,7 @@ import type { ProgramInstance, Runtime, RuntimeInit } from '../runtime.ts'
 import { assertReachable, openPaths, prepareData } from '../slots/permissions.ts'
 import type { Workload } from '../workload.ts'
 import { type Account, DEFAULT_USER, findAccount, isRoot, releaseAccount } from './accounts.ts'
-
-const SETPRIV = '/usr/bin/setpriv'
+import { canGrantLowPorts, SETPRIV } from './low-ports.ts'
 
 /**
  * What goes before a release's command so that setuid files give it nothing. A container could have left one in
@@ -73,7 +72,9 @@ export function createProcessRuntime({ layer, host }: RuntimeInit): Runtime {
       await openPaths(instance.slot, { writable, ignored: drift.ignore }, context.account).catch(unlessUnwritable)
       await prepareData(data, context.account).catch(unlessUnwritable)
       const argv = typeof command === 'string' ? ['/bin/sh', '-c', command] : command
-      return { ...context, command: [...confinement(instance, context.account), ...argv] }
+      const { account } = context
+      const lowPorts = instance.fromRelease && account !== undefined && (await canGrantLowPorts(account))
+      return { ...context, command: [...confinement(instance, account), ...argv], lowPorts }
     },
     shell,
     stopped: async () => undefined,

@@ -1,4 +1,4 @@
-import { type ChildProcess, spawn } from 'node:child_process'
+import { type ChildProcess, type SpawnOptions, spawn } from 'node:child_process'
 import { openSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
@@ -13,6 +13,7 @@ import { createWakeTimer } from '../../../base/wake-timer.ts'
 import type { ProgramState } from '../driver.ts'
 import { LOG_FILE } from '../logs/log-view.ts'
 import { createProgramLog } from '../logs/program-log.ts'
+import { type Launch, withLowPorts } from './low-ports.ts'
 import { processInfo } from './process-table.ts'
 import { createProgramRecord } from './program-record.ts'
 import { RUN_VARIABLE, withDescriptors } from './run-markers.ts'
@@ -29,6 +30,8 @@ const DEFAULT_STOP_TIMEOUT_MS = 10_000
 export interface Invocation extends Pick<Shell, 'env' | 'isolated' | 'account'> {
   /** The program and its arguments. */
   readonly command: readonly string[]
+  /** Whether `account` may listen on ports below 1024. */
+  readonly lowPorts?: boolean
 }
 
 export interface ProgramSpec {
@@ -178,17 +181,11 @@ export function createProgram(init: {
     await recorded(record.begin(name, cwd))
     let child: ChildProcess
     try {
-      const { command, env, isolated, account } = await invocation()
+      const invoked = await invocation()
+      const { command, ...options } = spawnArguments(invoked, name)
       const [file, ...args] = command
-      child = withDescriptors({ name, directory, log: await openOutput(account?.uid) }, stdio =>
-        spawn(file!, args, {
-          cwd,
-          env: environmentWith({ ...env, [RUN_VARIABLE]: name }, isolated),
-          uid: account?.uid,
-          gid: account?.gid,
-          stdio,
-          detached: true,
-        }),
+      child = withDescriptors({ name, directory, log: await openOutput(invoked.account?.uid) }, stdio =>
+        spawn(file!, args, { ...options, cwd, stdio, detached: true }),
       )
     } catch (error) {
       return input({ type: 'ended', run, why: (error as Error).message })
@@ -340,4 +337,11 @@ export function createProgram(init: {
     },
   }
   return program
+}
+
+function spawnArguments(invocation: Invocation, runName: string): Launch & Pick<SpawnOptions, 'uid' | 'gid'> {
+  const { command, env, isolated, account, lowPorts } = invocation
+  const launch = { command, env: environmentWith({ ...env, [RUN_VARIABLE]: runName }, isolated) }
+  if (lowPorts === true && account !== undefined) return withLowPorts(launch, account)
+  return { ...launch, uid: account?.uid, gid: account?.gid }
 }
