@@ -13,12 +13,13 @@ import { KEY, POLICY } from './commands/policy.ts'
 import { QUERIES } from './commands/queries.ts'
 import { ROLLOUT } from './commands/rollout.ts'
 import { SECRET } from './commands/secret.ts'
+import { UPGRADE } from './commands/upgrade.ts'
 import type { GlobalOptions } from './context.ts'
 import type { Group, Spec } from './spec.ts'
 import { duration, oneOf } from './values.ts'
 
 const GROUPS: readonly Group[] = [SECRET, IMAGE, ROLLOUT, NODE, LEDGER, HOTFIX, EVIDENCE, AUDIT, INVITES, POLICY, KEY]
-const COMMANDS: readonly Spec[] = [...APPS, ...LOGS, ...FLEET, ...QUERIES, ...DRIFT, COMPLETION]
+const COMMANDS: readonly Spec[] = [...APPS, ...LOGS, ...FLEET, ...QUERIES, ...DRIFT, UPGRADE, COMPLETION]
 
 /** Every command as data. --help, the man page and docs/reference.md are generated from it. */
 export const TREE = { commands: COMMANDS, groups: GROUPS } as const

@@ -45,18 +45,23 @@ export interface Rollout {
   readonly hosts?: readonly NodeId[] | undefined
 }
 
-/** Signs and submits the plan, and follows it unless `options.detach` is set. Returns the exit code. */
-export async function rollOut(context: Context, signer: Signer, rollout: Rollout): Promise<number> {
-  const { group, layer, image, options, purpose, hosts } = rollout
-  await endFailedFirstRollout(context, signer, group, layer)
+/** Fills in the defaults for replacing a program, rather than a host. */
+export function withQuickPace(options: RolloutStartOptions): RolloutStartOptions {
   const {
     deadline = Math.max(DEADLINE_MS, 2 * (options.minHealthy ?? 0)),
     minHealthy = Math.min(MIN_HEALTHY_MS, Math.floor(deadline / 2)),
   } = options
+  return { maxFailed: 1, ...options, minHealthy, deadline }
+}
+
+/** Signs and submits the plan, and follows it unless `options.detach` is set. Returns the exit code. */
+export async function rollOut(context: Context, signer: Signer, rollout: Rollout): Promise<number> {
+  const { group, layer, image, options, purpose, hosts } = rollout
+  await endFailedFirstRollout(context, signer, group, layer)
   const { plan, draft } = await draftPlan(
     context,
     signer.authority,
-    { maxFailed: 1, ...options, minHealthy, deadline, group, layer, image },
+    { ...withQuickPace(options), group, layer, image },
     // An image that completed here before is not held to a later failure, such as that of a restart.
     { hosts, forceIfDenied: purpose !== undefined },
   )

@@ -1,5 +1,6 @@
 import { FleetError } from '../../protocol/errors.ts'
 import {
+  AGENT_LAYER,
   type Authority,
   authorityFrom,
   covers,
@@ -39,6 +40,8 @@ export function assertMayDeploy({ policy }: Authority, key: PublicKey, use: Requ
   const grants = grantsOf(policy, [key])
   if (policy.operators.includes(key) || grants.some(grant => covers(grant, use))) return
   const { app, layer, group, secrets } = use
+  if (layer === AGENT_LAYER)
+    throw new FleetError('refused', `cannot deploy ${app}: layer ${layer} is reserved for fleetd; choose another name`)
   const nearest = grants.find(grant => covers(grant, { app, layer, group }))
   const cause =
     grants.length === 0

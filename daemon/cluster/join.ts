@@ -69,6 +69,8 @@ export interface JoinHooks {
 export interface JoinInit {
   readonly name: string
   readonly version: string
+  /** What this host can do, beyond what every daemon of its version can. */
+  readonly features: readonly string[]
   readonly profile: () => Profile
   /** Set if another host launched this one as its successor. */
   readonly launched: LaunchToken | undefined
@@ -108,7 +110,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
       group: labels.group,
       tags: labels.tags,
       version: init.version,
-      features: [...FEATURES],
+      features: [...FEATURES, ...init.features],
       certificate: trust.credentials()!.certificate,
       ...(launched === undefined ? {} : { replaces: claimPredecessor(node, launched) }),
       ...(services === undefined ? {} : { services }),

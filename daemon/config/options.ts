@@ -58,6 +58,18 @@ export const OPTIONS = {
       help: "Run only the layers in this host's configuration",
     },
     {
+      key: 'agentLayer',
+      flags: '--agent-layer',
+      kind: 'switch',
+      help: 'Let "fleetctl upgrade" replace this daemon, if fleetd-launcher started it (default)',
+    },
+    {
+      key: 'agentLayer',
+      flags: '--no-agent-layer',
+      kind: 'switch',
+      help: 'Have no agent layer unless one is configured',
+    },
+    {
       key: 'releaseUsers',
       flags: '--release-users <user>',
       kind: 'list',

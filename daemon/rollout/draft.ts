@@ -1,4 +1,11 @@
-import type { Coordination, Digest, LayerStatus, NodeId } from '../../protocol/index.ts'
+import {
+  AGENT_LAYER,
+  agentArchitectureOf,
+  type Coordination,
+  type Digest,
+  type LayerStatus,
+  type NodeId,
+} from '../../protocol/index.ts'
 import { isDenied, isFenced, type LedgerValue, settled } from '../../rollout/index.ts'
 import { failingLayers } from '../cluster/members/directory.ts'
 import type { MemberLookup } from '../cluster/members/lookup.ts'
@@ -72,7 +79,8 @@ export function draftOf(
   let unselected = 0
   for (const member of members) {
     if (member.group !== group || member.status === 'left') continue
-    const canCreate = release !== undefined && member.features.includes('releases')
+    const hasAgent = layer === AGENT_LAYER && agentArchitectureOf(member.features) !== undefined
+    const canCreate = release === undefined ? hasAgent : member.features.includes('releases')
     const running = member.layers.find(status => status.layer === layer) ?? (canCreate ? EMPTY_LAYER : undefined)
     if (!isSelected(member.tags)) {
       if (running !== undefined && !isFenced(value, member.id)) unselected += 1

@@ -2,6 +2,7 @@
 // folder feeds them ledger values and performs their effects. Start with layer.ts (one layer's replacement),
 // observer.ts (how ledger values reach the layers) and rollouts.ts (what operators submit).
 
+export { agentFeatures, type BuiltInAgent, builtInAgent } from './agent-layer.ts'
 export { createHostAvailability } from './availability.ts'
 export { openBootRecord } from './boot-record.ts'
 export { askForConfirmation } from './confirmation.ts'

@@ -1,4 +1,12 @@
-import { assertMayRun, type Digest, type Millis, type Plan, type Statement } from '../../protocol/index.ts'
+import {
+  agentImageProblem,
+  assertMayRun,
+  type Digest,
+  FleetError,
+  type Millis,
+  type Plan,
+  type Statement,
+} from '../../protocol/index.ts'
 import { type Conditions, type Donor, isOver } from '../../rollout/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Holders, Images } from '../images/index.ts'
@@ -33,6 +41,7 @@ export function createLayerImages(
   images: Pick<Images, 'fetch' | 'resolve' | 'unpack' | 'get'>,
   holders: Pick<Holders, 'whyMissing'>,
   layer: string,
+  isAgent: boolean,
 ): LayerImages {
   const labelOf = (image: Digest): string | null => {
     const manifest = images.get(image)?.manifest
@@ -66,6 +75,9 @@ export function createLayerImages(
       const { manifest, endorsement } = images.resolve(image)
       const own = plan?.body.layer === layer && installs(plan.body, image) ? plan : undefined
       assertMayRun(trust.demand(), { manifest, endorsement, layer, group: labels().group, plan: own })
+      const problem = isAgent ? agentImageProblem(manifest, process.arch) : undefined
+      if (problem !== undefined)
+        throw new FleetError('unauthorized', `${labelOf(image)} may not run in layer ${layer}: ${problem}`)
     },
     unpack: images.unpack,
     labelOf,

@@ -13,6 +13,8 @@ import type { LayerMembers } from './layer-members.ts'
 
 /** The collaborators of one layer. */
 export interface LayerInit {
+  /** The built-in agent layer. The host does not report it while it has no image. */
+  readonly isBuiltIn?: boolean
   readonly layer: string
   readonly node: NodeId
   readonly driver: Driver

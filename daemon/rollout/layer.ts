@@ -34,7 +34,7 @@ export interface LayerView {
   progress(): { readonly plan: Digest | null; readonly progress: HostProgress }
   /** The image that it ran before, if a slot still holds it. */
   previous(): { readonly digest: Digest; readonly version: string | null } | null
-  /** The layer was created for a release and has nothing to run, so the host no longer reports it. */
+  /** The layer was created on demand and has nothing to run, so the host no longer reports it. */
   isGone(): boolean
   /** No replacement is in progress or about to start, so no permit belongs to this layer. */
   idle(): boolean
@@ -287,9 +287,14 @@ export function createLayer(init: LayerInit): Layer {
     },
     isGone() {
       const { fromRelease, undeployed } = driver.settings()
-      return fromRelease && (undeployed || driver.current().digest === undefined) && machine.view().stage === 'idle'
+      const isOnDemand = fromRelease || init.isBuiltIn === true
+      return isOnDemand && (undeployed || driver.current().digest === undefined) && machine.view().stage === 'idle'
     },
-    health: () => driver.health(),
+    // Until the built-in agent layer has an image, the packaged fleetd runs in its place.
+    health: () =>
+      init.isBuiltIn === true && driver.current().digest === undefined
+        ? { health: 'passing', reason: 'the packaged fleetd is running' }
+        : driver.health(),
     marksChanged: checkMarks,
     consentChanged,
     siblingsChanged,

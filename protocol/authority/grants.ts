@@ -1,3 +1,4 @@
+import { AGENT_LAYER } from '../agent.ts'
 import { FleetError } from '../errors.ts'
 import type { PublicKey } from '../ids.ts'
 import type { Manifest } from '../manifest.ts'
@@ -17,7 +18,9 @@ export interface Use {
 export const grantsOf = ({ deployers = [] }: Policy, keys: readonly PublicKey[]): Deployer[] =>
   deployers.filter(({ key }) => keys.includes(key))
 
+/** No grant covers the agent layer: whoever replaces fleetd controls the host. */
 export const covers = (grant: Deployer, { app, layer, group, secrets = [] }: Use): boolean =>
+  layer !== AGENT_LAYER &&
   (app === undefined || grant.apps.includes(app)) &&
   (layer === undefined || grant.apps.includes(layer)) &&
   (group === undefined || grant.groups.includes(group)) &&

@@ -59,6 +59,7 @@ export function createCluster(
       now,
     }),
     name: config.name,
+    features: host.features,
     profile: () => ({ ...PROFILES[config.profile](), reapAfter: config.reapAfter }),
     labels: live,
     plans: { isCurrent: ledger.isCurrent, auditForged: ledger.validator.auditForged },

@@ -1,3 +1,4 @@
+import { AGENT_LAYER } from '../../../protocol/index.ts'
 import { wallClock } from '../../base/clock.ts'
 import { createLogs, type Logs } from '../../host/logs/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
@@ -9,6 +10,8 @@ import {
   createReleaseLayers,
 } from '../../rollout/apps/index.ts'
 import {
+  agentFeatures,
+  builtInAgent,
   type Consents,
   createConsents,
   createDowntime,
@@ -41,6 +44,8 @@ export interface HostParts {
   readonly drains: Drains
   readonly reboots: Reboots
   readonly hostLock: HostLock
+  /** What the host announces beside the features of its version. */
+  readonly features: readonly string[]
   start(): void
   /** Drains the host and stops its programs. Only `stop` may follow. Resolves with what went wrong. */
   shutDown(onStep: (step: string) => void): Promise<readonly string[]>
@@ -90,6 +95,10 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     ...{ consents, hostLock, downtime, holders, onChange, requestStop },
   })
   for (const [name, layerConfig] of directories.initial) await factory.add(name, layerConfig)
+  const agent = builtInAgent(config, process.env.FLEET_LAUNCHER, [...layers.drivers.keys()])
+  if (agent.warning !== undefined) log.warn(agent.warning)
+  if (agent.config !== undefined && agent.isInUse) await factory.add(AGENT_LAYER, agent.config)
+  const builtIn = agent.config === undefined ? {} : { [AGENT_LAYER]: agent.config }
 
   const appPeers = createAppPeers({
     network: memberNetwork,
@@ -99,7 +108,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     random,
     preflight: createPreflight({
       node: network.self,
-      config,
+      config: { ...config, layers: { ...config.layers, ...builtIn } },
       acceptsReleases,
       host: programHost,
       layers: layers.all,
@@ -111,15 +120,17 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     node: network.self,
     peers: appPeers,
     tags: () => node.labels().tags,
+    acceptsReleases,
+    hasAgent: agent.config !== undefined,
     has: name => layers.drivers.has(name),
     async create(name) {
-      const layer = await factory.add(name)
+      const layer = await factory.add(name, name === AGENT_LAYER ? agent.config : undefined)
       factory.start(layer)
       layers.catchUp(layer)
     },
     log,
   })
-  if (acceptsReleases) layers.subscribe(({ value, plan }) => releaseLayers.observe(value, plan))
+  layers.subscribe(({ value, plan }) => releaseLayers.observe(value, plan))
   const logs = createLogs({
     network: memberNetwork,
     roster: directory,
@@ -139,6 +150,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   layers.markLoaded()
   return {
     ...{ shared, logs, appPeers, consents, hostLock, ...maintenance },
+    features: agentFeatures(config, agent),
     start() {
       for (const layer of layers.all) factory.start(layer)
       secrets.start()

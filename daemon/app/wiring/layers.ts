@@ -63,7 +63,7 @@ export function createLayerFactory({ node, config, launched }: DaemonContext, in
 
   async function add(name: string, layerConfig?: LayerConfig): Promise<Layer> {
     await directories.shareIfNeeded(name, layerConfig)
-    const images = createLayerImages(node, init.images, init.holders, name)
+    const images = createLayerImages(node, init.images, init.holders, name, layerConfig?.driver === 'agent')
     const bare = createDriver(layerConfig, {
       host: init.programHost,
       layer: name,
@@ -80,6 +80,7 @@ export function createLayerFactory({ node, config, launched }: DaemonContext, in
     await driver.start()
     const layer: Layer = createLayer({
       layer: name,
+      isBuiltIn: layerConfig !== undefined && config.layers[name] === undefined,
       node: network.self,
       driver,
       ledger: ledger.host,

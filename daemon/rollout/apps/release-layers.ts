@@ -1,7 +1,14 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
-import type { Digest, NodeId, Plan, Statement } from '../../../protocol/index.ts'
+import {
+  AGENT_LAYER,
+  agentImageProblem,
+  type Digest,
+  type NodeId,
+  type Plan,
+  type Statement,
+} from '../../../protocol/index.ts'
 import { isOver, type LedgerValue } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import { pause } from '../../base/time-limit.ts'
@@ -12,7 +19,7 @@ import { selectorOf } from './selector.ts'
 /** Between attempts to get a manifest. Gossip about who has a new image takes a moment. */
 const RETRY_MS = { first: 50, last: 10_000 }
 
-/** Creates a layer when the group's ledger wants a release in it that is for this host. */
+/** Creates a layer when the group's ledger wants a release, or a fleetd, in it that is for this host. */
 export interface ReleaseLayers {
   observe(value: LedgerValue, plan: Statement<Plan> | undefined): void
   stop(): Promise<void>
@@ -22,12 +29,17 @@ export interface ReleaseLayersInit {
   readonly node: NodeId
   readonly peers: Pick<AppPeers, 'manifest'>
   readonly tags: () => Readonly<Record<string, string>>
+  readonly acceptsReleases: boolean
+  /** The host has the built-in agent layer. */
+  readonly hasAgent: boolean
   readonly has: (layer: string) => boolean
   readonly create: (layer: string) => Promise<void>
   readonly log: Logger
 }
 
-export function createReleaseLayers({ node, peers, tags, has, create, log }: ReleaseLayersInit): ReleaseLayers {
+export function createReleaseLayers(init: ReleaseLayersInit): ReleaseLayers {
+  const { node, peers, tags, has, create, log } = init
+  const isAgent = (layer: string): boolean => init.hasAgent && layer === AGENT_LAYER
   /** By layer, the image that the ledger wants in it, and the retry loop that creates the layer. */
   const pending = new Map<string, { readonly image: Digest; readonly cancel: AbortController }>()
   const enqueue = createSerialQueue()
@@ -38,8 +50,12 @@ export function createReleaseLayers({ node, peers, tags, has, create, log }: Rel
     const manifest = await peers.manifest(image, signal)
     if (manifest === undefined) return false
     const { release } = manifest
-    if (release?.layer !== layer || release.undeploy !== undefined) return true
-    if (!(await selectorOf(release))(tags())) return false
+    if (isAgent(layer)) {
+      if (agentImageProblem(manifest, process.arch) !== undefined) return true
+    } else {
+      if (release?.layer !== layer || release.undeploy !== undefined) return true
+      if (!(await selectorOf(release))(tags())) return false
+    }
     await enqueue(async () => (signal.aborted || has(layer) ? undefined : create(layer)))
     return true
   }
@@ -62,7 +78,7 @@ export function createReleaseLayers({ node, peers, tags, has, create, log }: Rel
       pending.delete(layer)
     }
     for (const [layer, image] of images) {
-      if (has(layer) || pending.has(layer)) continue
+      if (has(layer) || pending.has(layer) || !(init.acceptsReleases || isAgent(layer))) continue
       const cancel = new AbortController()
       pending.set(layer, { image, cancel })
       void retryUntilCreated(layer, image, cancel.signal)
