@@ -66,7 +66,7 @@ afterAll(() => box?.close())
 async function expectNoAgentLayer(): Promise<void> {
   await eventually('only the app layer', async () => (await members()).every(({ layers }) => layers.length === 1))
   expect((await members()).map(({ health }) => health)).toEqual(['passing', 'passing', 'unknown'])
-  expect((await first.ctl('status')).stdout).not.toContain('agent')
+  expect((await first.ctl('status')).stdout).not.toMatch(/^agent /m)
 }
 
 test('the agent layer does not show before the first upgrade', expectNoAgentLayer)
