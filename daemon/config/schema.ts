@@ -221,7 +221,7 @@ export const configSchema = z.strictObject({
   replaces: launchToken.optional(),
   stateful: z.boolean().default(false),
   releases: z.boolean().optional(),
-  agentLayer: z.boolean().default(true),
+  agentLayer: z.boolean().optional(),
   releaseUsers: z.array(z.string().min(1).max(129)).max(256).optional(),
   class: fields.knownClass.default(DEFAULT_LABELS.class),
   zone: zone.default(DEFAULT_LABELS.zone),

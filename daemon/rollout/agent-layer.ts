@@ -14,7 +14,7 @@ export type BuiltInAgent =
 
 interface HostConfig {
   readonly dataDir: string
-  readonly agentLayer: boolean
+  readonly agentLayer?: boolean | undefined
   readonly layers: Readonly<Record<string, LayerConfig>>
 }
 
@@ -25,7 +25,7 @@ export function builtInAgent(
   apps: readonly string[],
 ): BuiltInAgent {
   const isConfigured = Object.values(layers).some(({ driver }) => driver === 'agent')
-  if (launcher === undefined || !agentLayer || isConfigured) return {}
+  if (launcher === undefined || agentLayer === false || isConfigured) return {}
   const without = (why: string): BuiltInAgent => ({ warning: `"fleetctl upgrade" cannot upgrade this host: ${why}` })
   if (AGENT_LAYER in layers || apps.includes(AGENT_LAYER))
     return without(`another layer is named ${AGENT_LAYER}; rename it`)
