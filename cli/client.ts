@@ -1,10 +1,12 @@
 import { type IncomingMessage, request as startRequest } from 'node:http'
 import { connect } from 'node:net'
+import type { Duplex } from 'node:stream'
 import type { TLSSocket } from 'node:tls'
 import type { Call, DownloadName, PlainName, Problem, Result, StreamName, Update } from '../protocol/api/index.ts'
 import { type ErrorCode, FleetError } from '../protocol/errors.ts'
 import { eventsOf } from './events.ts'
 import { plainFingerprint } from './fingerprint.ts'
+import type { SshOptions, Tunnel } from './ssh/index.ts'
 import type { TlsTarget } from './tls.ts'
 import { readToken } from './token-file.ts'
 
@@ -34,7 +36,7 @@ interface Parts {
 
 /** A daemon's address, with what client and daemon need to authenticate each other. */
 export interface ApiEndpoint {
-  /** `unix:PATH`, `HOST:PORT` or `https://HOST:PORT`. */
+  /** `unix:PATH`, `HOST:PORT`, `https://HOST:PORT` or `ssh://USER@HOST`. */
   readonly address: string
   /** Used only with `https`, so that the token is never sent in the clear. */
   readonly tokenFile?: string | undefined
@@ -54,6 +56,12 @@ export interface ClientInit {
   readonly signal: AbortSignal
   /** Called when a call starts that may take long. Returns the function to call at its end. */
   readonly onLongCall?: (activity: string) => () => void
+  readonly ssh?: Omit<SshOptions, 'signal'>
+}
+
+export interface OwnedClient extends ApiClient {
+  /** Ends the SSH connection, if there is one. */
+  close(): Promise<void>
 }
 
 /** Calls that take as long as the daemon has data to read or move, with what it does meanwhile. They have no timeout. */
@@ -71,7 +79,7 @@ const MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 /** Idle time before TCP keep-alive probes start. Ten unanswered probes, a second apart, close the connection. */
 const KEEP_ALIVE_MS = 15_000
 
-export function createClient({ endpoint, prover, timeout, signal, onLongCall }: ClientInit): ApiClient {
+export function createClient({ endpoint, prover, timeout, signal, onLongCall, ssh }: ClientInit): OwnedClient {
   const { address } = endpoint
   const where = target(endpoint)
   let credential: Promise<Prover | undefined> | undefined
@@ -81,19 +89,30 @@ export function createClient({ endpoint, prover, timeout, signal, onLongCall }: 
     return () => `Bearer ${token}`
   }
 
+  let tunnel: Promise<Tunnel> | undefined
+  const loadTunnel = (): Promise<Tunnel> =>
+    (tunnel ??= import('./ssh/index.ts').then(({ createTunnel, parseSshTarget }) =>
+      createTunnel(parseSshTarget(address), { ...ssh, signal }),
+    ))
+  const dial = async (stop: AbortSignal): Promise<Duplex> => {
+    if (where === SSH) return (await loadTunnel()).connect(stop)
+    const socket = isTls(where) ? await (await import('./tls.ts')).connectTls(where, stop) : connect(where)
+    // Without keep-alive, a stream from a host that vanished would hang forever.
+    return socket.setKeepAlive(true, KEEP_ALIVE_MS)
+  }
+
   const send = async (name: string, parts: Parts, timeoutMs: number | undefined): Promise<IncomingMessage> => {
     signal.throwIfAborted()
     if (isTls(where)) credential ??= loadCredential()
     const authorize = await credential
+    if (where === SSH) await (await loadTunnel()).open()
     const limit = timeoutMs === undefined ? UNLIMITED : limitOf(timeoutMs, address)
     const stop = AbortSignal.any([signal, ...limit.signals])
     const [method, path] = name.split(' ') as [string, string]
     const body = parts.body === undefined || parts.body instanceof Uint8Array ? parts.body : JSON.stringify(parts.body)
     const type = typeof body === 'string' ? 'application/json' : 'application/octet-stream'
     try {
-      const socket = isTls(where) ? await (await import('./tls.ts')).connectTls(where, stop) : connect(where)
-      // Without keep-alive, a stream from a host that vanished would hang forever.
-      socket.setKeepAlive(true, KEEP_ALIVE_MS)
+      const socket = await dial(stop)
       return await new Promise((done, fail) => {
         const request = startRequest({
           // One connection per request and no agent, since most commands make only one or two requests.
@@ -130,6 +149,7 @@ export function createClient({ endpoint, prover, timeout, signal, onLongCall }: 
 
   return {
     address,
+    close: async () => (await tunnel?.catch(() => undefined))?.close(),
     async call<N extends PlainName>(name: N, ...input: CallArgs<N>) {
       const activity = LONG_CALLS[name]
       const onEnd = activity === undefined ? undefined : onLongCall?.(activity)
@@ -196,17 +216,24 @@ export function createClient({ endpoint, prover, timeout, signal, onLongCall }: 
 }
 
 const HTTPS = 'https://'
-type Target = { path: string } | { host: string; port: number } | TlsTarget
-const isTls = (where: Target): where is TlsTarget => 'address' in where
+const SSH = 'ssh://'
+type Target = typeof SSH | { path: string } | { host: string; port: number } | TlsTarget
+const isTls = (where: Target): where is TlsTarget => where !== SSH && 'address' in where
+
+/** Throws `bad-input` for an invalid address or fingerprint, without connecting. */
+export async function assertEndpoint(endpoint: ApiEndpoint): Promise<void> {
+  if (target(endpoint) === SSH) (await import('./ssh/index.ts')).parseSshTarget(endpoint.address)
+}
 
 function target({ address, fingerprint }: ApiEndpoint): Target {
   if (address.startsWith('unix:')) return { path: address.slice('unix:'.length) }
+  if (address.startsWith(SSH)) return SSH
   const secure = address.startsWith(HTTPS)
   const match = /^(\[[^\]/]+\]|[^:/]+):(\d{1,5})$/.exec(secure ? address.slice(HTTPS.length) : address)
   if (match === null)
     throw new FleetError(
       'bad-input',
-      `--api ${JSON.stringify(address)} is not an address; use unix:PATH, HOST:PORT or https://HOST:PORT`,
+      `--api ${JSON.stringify(address)} is not an address; use unix:PATH, HOST:PORT or https://HOST:PORT, or ssh://USER@HOST`,
     )
   const where = { host: match[1]!.replace(/^\[|\]$/g, ''), port: Number(match[2]) }
   if (!secure) return where
@@ -257,19 +284,19 @@ function unreachable(error: Error, address: string): Error {
     return new FleetError(
       'unavailable',
       `no permission to use ${address}; run fleetctl as root, or as the user that runs fleetd`,
-      {
-        cause: error,
-      },
+      { cause: error, detail: { forbidden: true } },
     )
   }
   if (code === 'ECONNREFUSED' || code === 'ENOENT' || code === 'ENOTDIR') {
-    return new FleetError(
-      'unavailable',
-      `no daemon answers at ${address}; start one with "fleetd" (in a checkout: npm start), or name another with --api`,
-      { cause: error, detail: { absent: address.startsWith('unix:') } },
-    )
+    const remedy = address.startsWith(SSH)
+      ? 'start it there with "systemctl start fleetd", or add the path of its socket to the address'
+      : 'start one with "fleetd" (in a checkout: npm start), or name another with --api'
+    return new FleetError('unavailable', `no daemon answers at ${address}; ${remedy}`, {
+      cause: error,
+      detail: { absent: address.startsWith('unix:'), stopped: true },
+    })
   }
-  const plain = !address.startsWith('unix:') && !address.startsWith(HTTPS)
+  const plain = !['unix:', HTTPS, SSH].some(scheme => address.startsWith(scheme))
   const hint = plain && code === 'ECONNRESET' ? `; if it speaks TLS, use --api ${HTTPS}${address}` : ''
   return new FleetError('unavailable', `the daemon at ${address} cannot be reached: ${error.message}${hint}`, {
     cause: error,

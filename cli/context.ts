@@ -1,18 +1,13 @@
-import { existsSync } from 'node:fs'
-import { homedir } from 'node:os'
-import { join } from 'node:path'
 import { FleetError } from '../protocol/errors.ts'
-import { type ApiClient, type ApiEndpoint, createClient, type Prover } from './client.ts'
+import { type ApiClient, createClient, type Prover } from './client.ts'
+import { type Selection, type SelectOptions, select } from './contexts/select.ts'
 import { fitted } from './fit.ts'
 import { keyFileOf } from './key-source.ts'
 import { createPaint, type Paint } from './paint.ts'
 import { showElapsed } from './progress.ts'
 
 /** The options that every command accepts. */
-export interface GlobalOptions {
-  readonly api?: string
-  readonly apiTokenFile?: string
-  readonly apiFingerprint?: string
+export interface GlobalOptions extends SelectOptions {
   readonly format: 'text' | 'json'
   readonly timeout?: number
   readonly color: boolean
@@ -30,6 +25,8 @@ export interface Terminal {
 /** What every action receives: the API client, the output helpers and the abort signal. */
 export interface Context {
   readonly client: ApiClient
+  readonly selection: Selection
+  readonly options: GlobalOptions
   readonly terminal: Terminal
   readonly json: boolean
   readonly paint: Paint
@@ -61,8 +58,9 @@ export function createContext(
   terminal: Terminal,
   interrupted: AbortSignal,
   proverOf?: (context: Context) => Promise<Prover | undefined>,
-): Context {
+): Context & { close(): Promise<void> } {
   const { stdout, stderr, env } = terminal
+  const selection = select(options, env)
   const json = options.format === 'json'
   const live = stdout.isTTY === true && !json
   const signal = options.timeout === undefined ? interrupted : AbortSignal.any([interrupted, deadline(options.timeout)])
@@ -72,20 +70,25 @@ export function createContext(
   const width = live ? stdout.columns || undefined : undefined
   const say = (text: string): void => print(fitted(text, width))
   const emit = (value: unknown): void => print(JSON.stringify(value))
-  const context: Context = {
-    client: createClient({
-      endpoint: endpointOf(options, env),
-      prover: async () => proverOf?.(context),
-      timeout: options.timeout ?? REQUEST_TIMEOUT_MS,
-      signal,
-      onLongCall: activity => showElapsed({ json, terminal }, activity),
-    }),
+  const client = createClient({
+    endpoint: selection.endpoint,
+    prover: async () => proverOf?.(context),
+    timeout: options.timeout ?? REQUEST_TIMEOUT_MS,
+    signal,
+    onLongCall: activity => showElapsed({ json, terminal }, activity),
+    ssh: { env },
+  })
+  const context: Context & { close(): Promise<void> } = {
+    client,
+    close: client.close,
+    selection,
+    options,
     terminal,
     json,
     live,
     paint: createPaint(color),
     width,
-    keyFile: keyFileOf(options.key, env),
+    keyFile: keyFileOf(options.key ?? (env.FLEETCTL_KEY ? undefined : selection.context?.key), env),
     signal,
     print,
     say,
@@ -96,27 +99,6 @@ export function createContext(
     },
   }
   return context
-}
-
-/** The daemon's address and credentials: from the options, then the environment, then the local socket. */
-export function endpointOf(
-  { api, apiTokenFile, apiFingerprint }: Pick<GlobalOptions, 'api' | 'apiTokenFile' | 'apiFingerprint'>,
-  env: NodeJS.ProcessEnv,
-): ApiEndpoint {
-  return {
-    address: api ?? env.FLEETCTL_API ?? defaultAddress(env),
-    tokenFile: (apiTokenFile ?? env.FLEETCTL_API_TOKEN_FILE) || undefined,
-    fingerprint: apiFingerprint ?? env.FLEETCTL_API_FINGERPRINT,
-  }
-}
-
-/** The data directory of a daemon that runs as root or from the Debian package. */
-const SYSTEM_DATA_DIR = '/var/lib/fleetd'
-
-function defaultAddress(env: NodeJS.ProcessEnv): string {
-  const own = join(homedir(), '.local/share/fleetd')
-  const isSystem = process.getuid?.() === 0 || (!existsSync(join(own, 'fleetd.sock')) && existsSync(SYSTEM_DATA_DIR))
-  return `unix:${env.FLEETD_DATA_DIR ?? (isSystem ? SYSTEM_DATA_DIR : own)}/fleetd.sock`
 }
 
 function deadline(timeout: number): AbortSignal {

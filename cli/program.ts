@@ -4,6 +4,7 @@ import { AUDIT } from './commands/audit.ts'
 import { COMPLETION } from './commands/completion.ts'
 import { DRIFT, EVIDENCE, HOTFIX } from './commands/drift.ts'
 import { FLEET } from './commands/fleet.ts'
+import { CONTEXT, HOST } from './commands/hosts.ts'
 import { IMAGE } from './commands/image.ts'
 import { INVITES } from './commands/invites.ts'
 import { LEDGER } from './commands/ledger.ts'
@@ -18,7 +19,21 @@ import type { GlobalOptions } from './context.ts'
 import type { Group, Spec } from './spec.ts'
 import { duration, oneOf } from './values.ts'
 
-const GROUPS: readonly Group[] = [SECRET, IMAGE, ROLLOUT, NODE, LEDGER, HOTFIX, EVIDENCE, AUDIT, INVITES, POLICY, KEY]
+const GROUPS: readonly Group[] = [
+  HOST,
+  CONTEXT,
+  SECRET,
+  IMAGE,
+  ROLLOUT,
+  NODE,
+  LEDGER,
+  HOTFIX,
+  EVIDENCE,
+  AUDIT,
+  INVITES,
+  POLICY,
+  KEY,
+]
 const COMMANDS: readonly Spec[] = [...APPS, ...LOGS, ...FLEET, ...QUERIES, ...DRIFT, UPGRADE, COMPLETION]
 
 /** Every command as data. --help, the man page and docs/reference.md are generated from it. */
@@ -53,7 +68,11 @@ export function createProgram(version: string, argv: readonly string[], perform:
   const program = new Command('fleetctl')
     .description('Control a fleet through one of its fleetd daemons.')
     .helpCommand(false)
-    .option('--api <addr>', "the daemon's address: unix:PATH, HOST:PORT or https://HOST:PORT (env FLEETCTL_API)")
+    .option(
+      '--api <addr>',
+      "the daemon's address: unix:PATH, HOST:PORT, https://HOST:PORT or ssh://USER@HOST (env FLEETCTL_API)",
+    )
+    .option('--context <name>', 'use this saved context instead of the current one (env FLEETCTL_CONTEXT)')
     .option('--api-token-file <file>', 'the token for https://, in a file of mode 0600 (env FLEETCTL_API_TOKEN_FILE)')
     .option(
       '--api-fingerprint <sha256>',

@@ -1,7 +1,8 @@
 import type { Command } from 'commander'
 import { CommanderError } from 'commander'
 import { EXIT_CODE, FleetError, toFleetError } from '../protocol/errors.ts'
-import { createContext, type Terminal } from './context.ts'
+import { type Context, createContext, type Terminal } from './context.ts'
+import { LOCAL } from './contexts/store.ts'
 import { withoutKeys } from './key-source.ts'
 import { createProgram, pathOf } from './program.ts'
 import { plain } from './text.ts'
@@ -22,15 +23,20 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
   let what = ''
   const program: Command = createProgram(VERSION, argv, async (name, options, load, args) => {
     what = name
-    const context = createContext(options, terminal, interrupted, async own =>
+    // These commands must work when the selected context is missing.
+    const chosen = name.startsWith('context ') ? { ...options, context: LOCAL } : options
+    const context = createContext(chosen, terminal, interrupted, async own =>
       (await import('./signing/index.ts')).proverOf(own),
     )
+    checkSelection(name, context)
     const action = await load()
     try {
       code = (await action(context, ...(args as never[]))) ?? 0
     } catch (error) {
       // Aborted operations throw all sorts of errors, so report the abort's reason instead.
       throw context.signal.aborted ? context.signal.reason : error
+    } finally {
+      await context.close()
     }
   })
   try {
@@ -52,6 +58,20 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
     report(error, what, argv, terminal)
     return EXIT_CODE[error.code] ?? 1
   }
+}
+
+/** Commands that stop or speak for one host. Typed on a host, they would reach another through the current context. */
+const FOR_ONE_HOST = ['shutdown', 'leave', 'join', 'report']
+
+function checkSelection(command: string, { selection, options, terminal, json }: Context): void {
+  const { source, context, endpoint } = selection
+  if (source === 'current' && FOR_ONE_HOST.includes(command) && !endpoint.address.startsWith('unix:'))
+    throw new FleetError(
+      'bad-input',
+      `this acts on one host, and the current context leads to ${endpoint.address}; pass --context ${context!.name} for that host, or --context ${LOCAL} for this one`,
+    )
+  if (source === 'address' && options.api === undefined && context !== undefined && !json)
+    terminal.stderr.write(plain(`warning: FLEETCTL_API overrides the address of context ${context.name}`) + '\n')
 }
 
 function report(error: FleetError, what: string, argv: readonly string[], { stderr }: Terminal): void {
@@ -96,7 +116,7 @@ function commandIn(program: Command, argv: readonly string[]): Command {
 
 const takesValue = (word: string | undefined): boolean =>
   word !== undefined &&
-  ['--api', '--api-token-file', '--api-fingerprint', '--format', '--timeout', '--key'].includes(word)
+  ['--api', '--context', '--api-token-file', '--api-fingerprint', '--format', '--timeout', '--key'].includes(word)
 
 /** Reads `argv` directly, so that it also works when parsing failed. */
 function wantsJson(argv: readonly string[]): boolean {

@@ -1,11 +1,12 @@
 // Shell completion: the scripts for each shell, and the hidden `__complete` command that they call.
 import { createClient } from '../client.ts'
-import { endpointOf, type Terminal } from '../context.ts'
+import type { Terminal } from '../context.ts'
+import { select } from '../contexts/select.ts'
 import { createProgram } from '../program.ts'
 import { plain } from '../text.ts'
 import { VERSION } from '../version.ts'
 import { liveNames } from './live.ts'
-import { beginning, type Completion, wantedBy } from './wanted.ts'
+import { beginning, type Completion, type Live, wantedBy } from './wanted.ts'
 
 /** Short, because the user is waiting at the prompt. */
 const TIMEOUT_MS = 1_500
@@ -23,12 +24,26 @@ export async function complete(line: readonly string[], terminal: Terminal, inte
   const program = createProgram(VERSION, line, async () => undefined)
   const { words, live, files, typed, before, given } = wantedBy(program, line)
   let candidates: readonly Completion[] = words
-  if (live !== undefined) {
-    const client = createClient({ endpoint: endpointOf(given, terminal.env), timeout: TIMEOUT_MS, signal: interrupted })
-    candidates = beginning(await liveNames(client, live, given.group).catch(() => []), typed)
-  }
+  if (live !== undefined)
+    candidates = beginning(await askDaemon(live, given, terminal, interrupted).catch(() => []), typed)
   for (const { word, help } of candidates.slice(0, MAX_CANDIDATES))
     if (SHELL_SAFE.test(word)) terminal.stdout.write(`${before}${word}\t${plain(help)}\n`)
   if (files) terminal.stdout.write(':files\n')
   return 0
+}
+
+async function askDaemon(
+  live: Live,
+  given: Readonly<Record<string, string>>,
+  { env }: Terminal,
+  interrupted: AbortSignal,
+): Promise<Completion[]> {
+  const client = createClient({
+    endpoint: select(given, env).endpoint,
+    timeout: TIMEOUT_MS,
+    // An SSH login is outside the time limit of a request, and must not ask the user anything here.
+    signal: AbortSignal.any([interrupted, AbortSignal.timeout(2 * TIMEOUT_MS)]),
+    ssh: { env, flags: ['-o', 'BatchMode=yes'] },
+  })
+  return liveNames(client, live, given.group).finally(client.close)
 }

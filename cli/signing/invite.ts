@@ -1,10 +1,12 @@
 import {
   FleetError,
+  type FleetId,
   formatToken,
   generateKeyPair,
   INVITE,
   type Invite,
   inviteSchema,
+  type KeyPair,
   LIMITS,
   type MemberView,
   type Millis,
@@ -35,6 +37,21 @@ const DEFAULT_TTL_MS = 24 * 60 * 60_000
 const MAX_BOOTSTRAP_PEERS = 4
 
 export async function run(context: Context, options: Options): Promise<undefined> {
+  const { token, invite, fleet } = await createInvite(context, options)
+  const { body } = invite
+  context.show({ token, expires: body.expires, fleet, id: invite.id }, () => token)
+  context.hint(
+    `On the new host, before ${stamp(body.expires)}: fleetd --join TOKEN\nAnyone with the token can join; treat it like a password.\nTo withdraw it: fleetctl invites revoke ${short(invite.id)}`,
+  )
+  return
+}
+
+/** Signs an invite with `signer`, or else with the context's key, and records it in the fleet. */
+export async function createInvite(
+  context: Context,
+  options: Options,
+  signer?: KeyPair,
+): Promise<{ token: string; invite: Statement<Invite>; fleet: FleetId }> {
   // Read the fleet before the key, so that a user without a fleet is pointed to "fleetctl init".
   const [authority, info, { members }] = await Promise.all([
     readAuthority(context),
@@ -42,7 +59,7 @@ export async function run(context: Context, options: Options): Promise<undefined
     context.client.call('GET /v1/members'),
   ])
   if (options.once === true) assertEnforced(members)
-  const operator = await loadKey(context)
+  const operator = signer ?? (await loadKey(context))
   assertOperator(authority, operator.publicKey, context.keyFile)
 
   const now = Date.now() as Millis
@@ -70,11 +87,7 @@ export async function run(context: Context, options: Options): Promise<undefined
   const token = formatToken({ chain, invite, key, bootstrap: [...bootstrap].slice(0, LIMITS.addresses) })
 
   await record(context, invite)
-  context.show({ token, expires: body.expires, fleet: authority.fleet, id: invite.id }, () => token)
-  context.hint(
-    `On the new host, before ${stamp(body.expires)}: fleetd --join TOKEN\nAnyone with the token can join; treat it like a password.\nTo withdraw it: fleetctl invites revoke ${short(invite.id)}`,
-  )
-  return
+  return { token, invite, fleet: authority.fleet }
 }
 
 function assertEnforced(members: readonly MemberView[]): void {

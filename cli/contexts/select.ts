@@ -1,0 +1,56 @@
+import { existsSync } from 'node:fs'
+import { homedir } from 'node:os'
+import { join } from 'node:path'
+import type { ApiEndpoint } from '../client.ts'
+import { demandContext, LOCAL, type NamedContext, readContexts } from './store.ts'
+
+export interface SelectOptions {
+  readonly api?: string
+  readonly apiTokenFile?: string
+  readonly apiFingerprint?: string
+  readonly context?: string
+}
+
+/** The daemon that a command talks to, and why that one. */
+export interface Selection {
+  readonly endpoint: ApiEndpoint
+  /** `address` is --api or its variable, `named` is --context or its variable, and `local` is the default socket. */
+  readonly source: 'address' | 'named' | 'current' | 'local'
+  /** With `address`, a named context supplies only its key. */
+  readonly context: (NamedContext & { readonly name: string }) | undefined
+}
+
+/** Chooses by --api, FLEETCTL_API, --context, FLEETCTL_CONTEXT, FLEETD_DATA_DIR and the current context, in that order. */
+export function select(options: SelectOptions, env: NodeJS.ProcessEnv): Selection {
+  const address = options.api ?? env.FLEETCTL_API
+  const named = options.context ?? (env.FLEETCTL_CONTEXT || undefined)
+  // The package's unit and scripts set FLEETD_DATA_DIR, and must reach their own daemon whatever root's context is.
+  const usesCurrent = address === undefined && env.FLEETD_DATA_DIR === undefined
+  const context = contextOf(named, usesCurrent, env)
+  // A context's token must not go to another address.
+  const saved = address === undefined ? context : undefined
+  const endpoint = {
+    address: address ?? saved?.api ?? localAddress(env),
+    tokenFile: (options.apiTokenFile ?? env.FLEETCTL_API_TOKEN_FILE) || saved?.tokenFile,
+    fingerprint: options.apiFingerprint ?? env.FLEETCTL_API_FINGERPRINT ?? saved?.fingerprint,
+  }
+  if (address !== undefined) return { endpoint, context, source: 'address' }
+  if (context === undefined) return { endpoint, context, source: 'local' }
+  return { endpoint, context, source: named === undefined ? 'current' : 'named' }
+}
+
+function contextOf(named: string | undefined, usesCurrent: boolean, env: NodeJS.ProcessEnv): Selection['context'] {
+  if (named === LOCAL || (named === undefined && !usesCurrent)) return undefined
+  const all = readContexts(env)
+  const name = named ?? all.current ?? LOCAL
+  return name === LOCAL ? undefined : { ...demandContext(all, name), name }
+}
+
+/** The data directory of a daemon that runs as root or from the Debian package. */
+const SYSTEM_DATA_DIR = '/var/lib/fleetd'
+
+export function localAddress(env: NodeJS.ProcessEnv): string {
+  const own = join(homedir(), '.local/share/fleetd')
+  const isSystem = process.getuid?.() === 0 || (!existsSync(join(own, 'fleetd.sock')) && existsSync(SYSTEM_DATA_DIR))
+  return `unix:${env.FLEETD_DATA_DIR ?? (isSystem ? SYSTEM_DATA_DIR : own)}/fleetd.sock`
+}

@@ -1,0 +1,224 @@
+import type { Info } from '../../protocol/api/index.ts'
+import { FleetError, type KeyPair, recordSchema, toFleetError } from '../../protocol/index.ts'
+import { type Context, createContext } from '../context.ts'
+import { warnIfOverridden } from '../contexts/actions.ts'
+import { assertContextName, findContext, readContexts } from '../contexts/store.ts'
+import { readAuthority } from '../signing/authority.ts'
+import { checked } from '../signing/checked.ts'
+import { claim } from '../signing/init.ts'
+import { createKey, keyExists, loadKey } from '../signing/key-store.ts'
+import { nameOf, parseSshTarget, type SshTarget } from '../ssh/index.ts'
+import { plain, plural, short, size } from '../text.ts'
+import { type Fleet, memberAmong, saveContext, selectedFleet } from './fleet.ts'
+import { type Host, logIn } from './host.ts'
+import { assertFits, isAlive, join, type Labels } from './join.ts'
+import { type DebianPackage, findPackages, givenPackages, noPackage, packageFor } from './packages.ts'
+
+interface Options {
+  readonly group?: string
+  readonly zone?: string
+  readonly name?: string
+  readonly tag?: Readonly<Record<string, string>>
+  readonly package?: readonly string[]
+  readonly newFleet?: string
+}
+
+/** One run of the command. */
+interface Job {
+  readonly context: Context
+  readonly options: Options
+  readonly labels: Labels
+  readonly packages: readonly DebianPackage[]
+  readonly failures: { readonly host: string; readonly error: FleetError }[]
+}
+
+interface Candidate {
+  readonly host: Host
+  /** Undefined if no daemon runs there yet. */
+  readonly info: Info | undefined
+}
+
+/** Logs in everywhere and settles on the fleet before it installs anything. One host's failure stops no other. */
+export async function add(context: Context, addresses: readonly string[], options: Options): Promise<number> {
+  const targets = targetsOf(addresses, options)
+  const labels = labelsOf(options)
+  if (options.newFleet !== undefined) {
+    assertContextName(options.newFleet)
+    if (findContext(readContexts(context.terminal.env), options.newFleet) !== undefined)
+      return addAgain(context, addresses, options)
+  }
+  const packages = await (options.package === undefined ? findPackages() : givenPackages(options.package))
+  const job: Job = { context, options, labels, packages, failures: [] }
+  const hosts = await logInAll(job, targets)
+  try {
+    const candidates = await forEach(job, hosts, host => [host.name, survey(job, host)])
+    if (candidates.length === 0) throw failureOf(job)
+    return await addAll(job, candidates)
+  } finally {
+    await Promise.all(hosts.map(host => host.close()))
+  }
+}
+
+/** An earlier run has created the fleet of --new-fleet, so this one adds to it. */
+async function addAgain(first: Context, addresses: readonly string[], { newFleet, ...options }: Options) {
+  const context = createContext({ ...first.options, context: newFleet! }, first.terminal, first.signal)
+  return add(context, addresses, options).finally(context.close)
+}
+
+function targetsOf(addresses: readonly string[], { name }: Options): SshTarget[] {
+  const targets = [...new Map(addresses.map(parseSshTarget).map(target => [nameOf(target), target])).values()]
+  if (name !== undefined && targets.length > 1)
+    throw new FleetError('bad-input', `--name is for one host, and ${targets.length} are listed; add them one by one`)
+  return targets
+}
+
+function labelsOf({ group, zone, tag, name }: Options): Labels {
+  const labels = {
+    ...(group !== undefined && { group }),
+    ...(zone !== undefined && { zone }),
+    ...(tag && { tags: tag }),
+  }
+  checked(recordSchema.pick({ name: true, group: true, zone: true, tags: true }).partial(), { ...labels, name })
+  return labels
+}
+
+/** Works on all items at once. Returns the results of those that succeeded, and records the others' errors. */
+async function forEach<T, R>(
+  job: Job,
+  items: readonly T[],
+  work: (item: T) => [host: string, Promise<R>],
+): Promise<R[]> {
+  const results = await Promise.all(
+    items.map(work).map(([host, result]) =>
+      result.then(
+        value => [value],
+        (error: unknown) => {
+          job.failures.push({ host, error: toFleetError(error) })
+          return []
+        },
+      ),
+    ),
+  )
+  return results.flat(1) as R[]
+}
+
+/** At a terminal, logs in to one host at a time, because ssh may ask about a host key or for a password. */
+async function logInAll(job: Job, targets: readonly SshTarget[]): Promise<Host[]> {
+  const hosts: Host[] = []
+  for (const batch of job.context.terminal.stderr.isTTY ? targets.map(target => [target]) : [targets])
+    hosts.push(...(await forEach(job, batch, target => [nameOf(target), logIn(target, job.context)])))
+  return hosts
+}
+
+async function survey({ packages, options }: Job, host: Host): Promise<Candidate> {
+  // Only a running daemon can say which fleet it belongs to.
+  if (host.installed !== undefined) return { host, info: await host.start() }
+  if (packageFor(packages, host.architecture) === undefined) throw noPackage(host.architecture, options.package)
+  return { host, info: undefined }
+}
+
+async function addAll(job: Job, candidates: readonly Candidate[]): Promise<number> {
+  const { context, options } = job
+  const selected = options.newFleet === undefined ? await selectedFleet(context, candidates) : undefined
+  const known = selected ?? (options.newFleet === undefined ? memberAmong(candidates) : undefined)
+  if (known === undefined) assertMayCreate(job, candidates)
+  const operator = await (known === undefined ? founderKey(context) : operatorKey(context, known))
+  const prepared = candidates.map(each => ({ host: each.host, ready: prepare(job, each, known?.id) }))
+  // Handled below, after the first host has made the fleet.
+  const settled = Promise.allSettled(prepared.map(({ ready }) => ready))
+  const fleet = known ?? (await create(job, prepared[0]!, operator).finally(() => settled))
+  const saved = selected === undefined ? saveContext(context, fleet, options.newFleet) : undefined
+  if (saved !== undefined) tell(job, `saved fleet ${short(fleet.id)} as the current context, ${saved}`)
+  const members = await forEach(job, prepared, ({ host, ready }) => [
+    host.name,
+    ready.then(info => admit(job, { host, info }, fleet, operator)),
+  ])
+  context.signal.throwIfAborted()
+  if (context.json) context.emit({ fleet: fleet.id, context: saved ?? null, hosts: members })
+  if (saved !== undefined) warnIfOverridden(context)
+  if (job.failures.length > 0) throw failureOf(job)
+  tell(job, `${plural(members.length, 'host')} ready in fleet ${short(fleet.id)}`)
+  context.hint('Next: fleetctl deploy DIRECTORY')
+  return 0
+}
+
+/** A host that could not be asked may be a member of the fleet that the user means. */
+function assertMayCreate(job: Job, candidates: readonly Candidate[]): void {
+  for (const { host, info } of candidates)
+    if (info?.fleet != null) {
+      const error = new FleetError('refused', `it belongs to fleet ${short(info.fleet)}, so it cannot join a new one`)
+      job.failures.push({ host: host.name, error })
+    }
+  if (job.failures.length > 0) throw failureOf(job, 'no fleet was created; fix or omit that host, and run this again')
+}
+
+async function founderKey(context: Context): Promise<KeyPair> {
+  if (await keyExists(context.keyFile)) return loadKey(context)
+  const { key } = await createKey(context)
+  tell({ context }, `operator key written to ${context.keyFile}; keep a copy, it cannot be recovered`)
+  return key
+}
+
+async function operatorKey(context: Context, { id, client }: Fleet): Promise<KeyPair> {
+  const { policy } = await readAuthority({ ...context, client })
+  const key = (await keyExists(context.keyFile)) ? await loadKey(context) : undefined
+  if (key !== undefined && policy.operators.includes(key.publicKey)) return key
+  throw new FleetError(
+    'refused',
+    `the daemon at ${client.address} belongs to fleet ${short(id)}, and ${context.keyFile} ${key === undefined ? 'does not exist' : 'is no operator key of it'}; name that fleet's key with --key`,
+  )
+}
+
+/** Installs and starts the daemon. A member keeps its version: replacing that is a rollout. */
+async function prepare(job: Job, { host, info: before }: Candidate, fleet: string | undefined): Promise<Info> {
+  const { name } = job.options
+  let info = before
+  const deb = packageFor(job.packages, host.architecture)
+  const differs = deb !== undefined && (host.installed === undefined || deb.version !== host.installed)
+  if (differs && info?.fleet == null) {
+    tell(job, `${host.name}: installing ${deb.path} (${size(deb.bytes)})`)
+    await host.install(deb)
+    info = undefined
+  } else if (differs && deb.version !== undefined && info?.fleet === fleet)
+    tell(job, `${host.name}: keeps fleetd ${host.installed}; "fleetctl upgrade" upgrades members`)
+  info ??= await host.start()
+  // A package that was removed but not purged leaves its membership behind.
+  if (info.fleet !== null && fleet === undefined)
+    throw new FleetError(
+      'refused',
+      `its data directory belongs to fleet ${short(info.fleet)}; run this again to use that`,
+    )
+  if (fleet !== undefined) assertFits(info, fleet, job.labels, name)
+  return name === undefined || info.name === name ? info : host.rename(name)
+}
+
+async function create(job: Job, first: { host: Host; ready: Promise<Info> }, operator: KeyPair): Promise<Fleet> {
+  const { name, client } = first.host
+  const claimed = first.ready.then(info => claim(client, info.id, operator, { ...job.labels, once: true }))
+  const [made] = await forEach(job, [claimed], result => [name, result])
+  if (made === undefined) throw failureOf(job, 'no fleet was created; fix or omit that host, and run this again')
+  tell(job, `${name}: created fleet ${short(made.fleet)}`)
+  return { id: made.fleet, client }
+}
+
+async function admit(job: Job, { host, info: before }: { host: Host; info: Info }, fleet: Fleet, operator: KeyPair) {
+  if (!(await isAlive(fleet, before.id)))
+    await join(job.context, { host, node: before.id }, { fleet, operator, labels: job.labels })
+  const { id, name, group, zone, version } = await host.client.call('GET /v1/info')
+  const added = before.fleet === null
+  tell(job, `${host.name}: ${added ? 'joined' : 'is a member already,'} as ${name} in group ${group}`)
+  return { host: host.name, id, name, group, zone, version, added }
+}
+
+function tell({ context }: Pick<Job, 'context'>, text: string): void {
+  if (!context.json) context.say(plain(text))
+}
+
+/** One line for each host that failed. The first decides the exit code. */
+function failureOf({ failures }: Job, ...advice: readonly string[]): FleetError {
+  const [first, ...more] = failures.map(({ host, error: { message } }) =>
+    message.includes(host) ? message : `${host}: ${message}`,
+  )
+  const detail = { failed: failures.map(({ host }) => host), more: [...more, ...advice] }
+  return new FleetError(failures[0]!.error.code, first!, { detail })
+}

@@ -1,0 +1,82 @@
+import { createReadStream } from 'node:fs'
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Readable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Info } from '../../protocol/api/index.ts'
+import { toFleetError } from '../../protocol/errors.ts'
+import { type ApiClient, createClient } from '../client.ts'
+import type { Context } from '../context.ts'
+import { addressOf, nameOf, type SshTarget, startScript } from '../ssh/index.ts'
+import type { DebianPackage } from './packages.ts'
+import { INSTALL, RENAME, RUN_AS_ROOT, START, SURVEY } from './scripts.ts'
+
+/** A host that fleetctl is logged in to. Everything shares one SSH connection. */
+export interface Host {
+  readonly name: string
+  readonly architecture: string
+  /** The version of the package that was installed at login. */
+  readonly installed: string | undefined
+  readonly client: ApiClient
+  install(deb: DebianPackage): Promise<void>
+  /** Starts the daemon unless it runs, and waits until it answers. */
+  start(): Promise<Info>
+  /** Restarts the daemon with another node name. */
+  rename(name: string): Promise<Info>
+  close(): Promise<void>
+}
+
+/** Long, because a host is busy just after an installation, and a join waits for every bootstrap address. */
+const REQUEST_TIMEOUT_MS = 60_000
+const START_TIMEOUT_MS = 30_000
+const POLL_MS = 200
+
+export async function logIn(target: SshTarget, { terminal: { env }, signal }: Context): Promise<Host> {
+  // A socket's path must be short, and ssh expands some characters in it.
+  const dir = await mkdtemp(join(/^[\w/.-]{1,60}$/.test(tmpdir()) ? tmpdir() : '/tmp', 'fleetctl-'))
+  const shared = (master: 'yes' | 'no'): string[] =>
+    [`ControlMaster=${master}`, `ControlPath=${dir}/ssh`, 'ControlPersist=no'].flatMap(setting => ['-o', setting])
+  const removeDir = (): Promise<void> => rm(dir, { recursive: true, force: true })
+  try {
+    const master = startScript(target, SURVEY, [], { env, signal, flags: shared('yes') })
+    const [architecture = '', installed] = await master.ready()
+    const ssh = { env, flags: shared('no') }
+    const client = createClient({ endpoint: { address: addressOf(target) }, timeout: REQUEST_TIMEOUT_MS, signal, ssh })
+    const run = async (script: string, args: readonly string[], input = Readable.from([])): Promise<void> => {
+      const remote = startScript(target, RUN_AS_ROOT, [script, ...args], { ...ssh, signal })
+      remote.stdout.resume()
+      // The script notices input that is cut short, and its own error says more.
+      const [error] = await Promise.all([remote.ended, pipeline(input, remote.stdin).catch(() => undefined)])
+      if (error !== undefined) throw error
+    }
+    return {
+      name: nameOf(target),
+      architecture,
+      installed,
+      client,
+      install: deb => run(INSTALL, [String(deb.bytes), installed ?? ''], createReadStream(deb.path)),
+      start: () => run(START, []).then(() => untilAnswers(client, signal)),
+      rename: name => run(RENAME, [name]).then(() => untilAnswers(client, signal)),
+      async close() {
+        await client.close()
+        await master.stop()
+        await removeDir()
+      },
+    }
+  } catch (error) {
+    await removeDir()
+    throw error
+  }
+}
+
+async function untilAnswers(client: ApiClient, signal: AbortSignal): Promise<Info> {
+  for (const until = Date.now() + START_TIMEOUT_MS; ; await sleep(POLL_MS, undefined, { signal })) {
+    try {
+      return await client.call('GET /v1/info')
+    } catch (error) {
+      if (toFleetError(error).detail.stopped !== true || Date.now() > until) throw error
+    }
+  }
+}

@@ -1,0 +1,64 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Info } from '../../protocol/api/index.ts'
+import { FleetError, type KeyPair } from '../../protocol/index.ts'
+import type { Context } from '../context.ts'
+import { createInvite } from '../signing/invite.ts'
+import { short } from '../text.ts'
+import type { Fleet } from './fleet.ts'
+import type { Host } from './host.ts'
+
+/** What an invite binds. The daemon takes these labels from it, so they need no configuration. */
+export interface Labels {
+  readonly group?: string
+  readonly zone?: string
+  readonly tags?: Readonly<Record<string, string>>
+}
+
+/** The invite is used at once. This allows for a host whose clock is ahead. */
+const INVITE_TTL_MS = 60 * 60_000
+const JOIN_TIMEOUT_MS = 60_000
+const POLL_MS = 200
+
+/** Throws `refused` if the daemon belongs to another fleet, and `conflict` if it is a member with other labels. */
+export function assertFits(info: Info, fleet: string, { group, zone, tags = {} }: Labels, name?: string): void {
+  if (info.fleet === null) return
+  if (info.fleet !== fleet)
+    throw new FleetError(
+      'refused',
+      `it belongs to fleet ${short(info.fleet)}, not to ${short(fleet)}; to move it, run "fleetctl leave" and "dpkg --purge fleetd" there, which deletes its data`,
+    )
+  const differences = [
+    ['group', info.group, group],
+    ['zone', info.zone, zone],
+    ['name', info.name, name],
+    ...Object.entries(tags).map(([key, value]) => [`tag ${key}`, info.tags[key] ?? 'unset', value]),
+  ].filter(([, has, wanted]) => wanted !== undefined && has !== wanted)
+  if (differences.length === 0) return
+  const listed = differences.map(([label, has, wanted]) => `${label} ${has}, not ${wanted}`).join('; ')
+  throw new FleetError('conflict', `it is a member already, with ${listed}; "host add" does not change a member`)
+}
+
+export async function isAlive({ client }: Fleet, node: string): Promise<boolean> {
+  const { members } = await client.call('GET /v1/members')
+  return members.some(({ id, status }) => id === node && status === 'alive')
+}
+
+/** Hands the daemon a one-time invite through its API, so that it is in no file and on no command line. */
+export async function join(
+  context: Context,
+  { host, node }: { host: Host; node: string },
+  { fleet, operator, labels }: { fleet: Fleet; operator: KeyPair; labels: Labels },
+): Promise<void> {
+  const { tags, ...place } = labels
+  const options = { ...place, ...(tags && { tag: tags }), once: true, ttl: INVITE_TTL_MS } as const
+  const { token } = await createInvite({ ...context, client: fleet.client }, options, operator)
+  await host.client.call('POST /v1/join', { body: { token } })
+  for (const until = Date.now() + JOIN_TIMEOUT_MS; !(await isAlive(fleet, node)); ) {
+    if (Date.now() > until)
+      throw new FleetError(
+        'timeout',
+        `it took the invite, but is no live member after ${JOIN_TIMEOUT_MS / 1000} s; see: fleetctl --api ${host.client.address} doctor`,
+      )
+    await sleep(POLL_MS, undefined, { signal: context.signal })
+  }
+}

@@ -1,0 +1,63 @@
+import { open, readdir } from 'node:fs/promises'
+import { basename, join, resolve } from 'node:path'
+import { FleetError } from '../../protocol/errors.ts'
+
+export interface DebianPackage {
+  readonly path: string
+  readonly bytes: number
+  /** These two come from the file's name. If it was renamed they are unknown, and the host checks the package. */
+  readonly version: string | undefined
+  readonly architecture: string | undefined
+  readonly modifiedAt: number
+}
+
+const FILE_NAME = /^fleetd_([^_]+)_([a-z\d]+)\.deb$/
+const MAGIC = '!<arch>\ndebian-binary'
+
+/** The files of --package. Throws `bad-input` for one that is no Debian package. */
+export const givenPackages = (files: readonly string[]): Promise<DebianPackage[]> => Promise.all(files.map(describe))
+
+/** The packages in the usual places: the nearest place first, and the newest file first within each. */
+export async function findPackages(): Promise<DebianPackage[]> {
+  // fleetctl's bundle is in the checkout's dist/.
+  const checkout = resolve(import.meta.dirname, '..')
+  const places = ['.', 'packages', join(checkout, 'packages'), checkout]
+  return (await Promise.all(places.map(packagesIn))).flat()
+}
+
+async function packagesIn(dir: string): Promise<DebianPackage[]> {
+  const names = (await readdir(dir).catch(() => [])).filter(name => FILE_NAME.test(name))
+  const found = await Promise.all(names.map(name => describe(join(dir, name)).catch(() => [])))
+  return found.flat().sort((a, b) => b.modifiedAt - a.modifiedAt)
+}
+
+async function describe(path: string): Promise<DebianPackage> {
+  try {
+    const file = await open(path)
+    try {
+      const { buffer } = await file.read(Buffer.alloc(MAGIC.length), 0, MAGIC.length, 0)
+      if (buffer.toString('latin1') !== MAGIC) throw new Error('it is not a Debian package')
+      const { size, mtimeMs } = await file.stat()
+      const [, version, architecture] = FILE_NAME.exec(basename(path)) ?? []
+      return { path, bytes: size, version, architecture, modifiedAt: mtimeMs }
+    } finally {
+      await file.close()
+    }
+  } catch (cause) {
+    throw new FleetError('bad-input', `cannot use --package ${path}: ${(cause as Error).message}`, { cause })
+  }
+}
+
+export const packageFor = (all: readonly DebianPackage[], architecture: string): DebianPackage | undefined =>
+  all.find(each => each.architecture === architecture) ?? all.find(each => each.architecture === undefined)
+
+export function noPackage(architecture: string, given: readonly string[] | undefined): FleetError {
+  const cause =
+    given === undefined
+      ? `found no fleetd_*_${architecture}.deb in the current directory, ./packages or the checkout`
+      : `the host is ${architecture}, and ${given.join(', ')} is not`
+  return new FleetError(
+    'not-found',
+    `${cause}; build one in a checkout with "npm run package:deb -- --architecture ${architecture}", and name it with --package`,
+  )
+}

@@ -1,0 +1,45 @@
+// The shell scripts that `host add` runs on a host. They need only systemd, dpkg and coreutils.
+import { AS_ROOT, READY } from '../ssh/index.ts'
+
+/** Prints the architecture and the installed version, then keeps the SSH connection open for the other scripts. */
+export const SURVEY = `${AS_ROOT}
+command -v dpkg >/dev/null && command -v systemctl >/dev/null || {
+  echo 'the host needs dpkg and systemd; on other systems, install the tarball and use "fleetctl invite"' >&2
+  exit 1
+}
+as_root true
+state=$(dpkg-query --show --showformat='\${db:Status-Status} \${Version}' fleetd 2>/dev/null)
+case $state in "installed "*) version=\${state#* } ;; *) version= ;; esac
+echo ${READY} "$(dpkg --print-architecture)" "$version"
+exec cat >/dev/null`
+
+/** Runs $1 as root, with the remaining arguments. Its output goes to standard error, which is shown if it fails. */
+export const RUN_AS_ROOT = `${AS_ROOT}
+script=$1
+shift
+as_root sh -ec "PATH=\\$PATH:/usr/sbin:/sbin; $script" fleetctl "$@" >&2`
+
+/** Installs the package on standard input, which has $1 bytes, unless it has the installed version $2. */
+export const INSTALL = `
+file=$(mktemp "\${TMPDIR:-/var/tmp}/fleetd-XXXXXX")
+trap 'rm -f "$file"' EXIT
+trap 'exit 1' HUP INT PIPE TERM
+cat >"$file"
+[ "$(wc -c <"$file")" -eq "$1" ] || { echo "the upload of the package was cut short"; exit 1; }
+name=$(dpkg-deb --field "$file" Package)
+[ "$name" = fleetd ] || { echo "the package is $name, not fleetd"; exit 1; }
+[ "$(dpkg-deb --field "$file" Version)" != "$2" ] || exit 0
+DEBIAN_FRONTEND=noninteractive dpkg --force-confdef --force-confold --install "$file" </dev/null >/dev/null`
+
+const startOrExplain = (verb: string): string =>
+  `systemctl ${verb} fleetd.service || { journalctl --unit fleetd --lines 8 --output cat --no-pager; exit 1; }`
+
+export const START = startOrExplain('start')
+
+/** Sets the node name to $1. A drop-in leaves /etc/fleetd/fleetd.yaml unchanged, so dpkg can still upgrade that. */
+export const RENAME = `
+dir=/etc/systemd/system/fleetd.service.d
+mkdir -p "$dir"
+{ echo '[Service]'; echo "Environment=FLEETD_NAME=$1"; } >"$dir/name.conf"
+systemctl daemon-reload
+${startOrExplain('restart')}`
