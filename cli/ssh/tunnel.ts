@@ -72,9 +72,31 @@ function openStream(session: ClientHttp2Session, signal: AbortSignal): Promise<D
     })
     stream.once('response', ({ ':status': status, code }) => {
       signal.removeEventListener('abort', abort)
-      if (status === 200) return done(stream)
+      if (status === 200) return done(socketOver(stream))
       fail(Object.assign(new Error(`connecting to its socket failed with ${code}`), { code }))
       stream.destroy()
     })
   })
+}
+
+/**
+ * Passes on one non-empty buffer at a time. Node's HTTP client ends a request with an empty write, and an HTTP/2 stream
+ * that gets it in a batch sends corrupt bytes (seen with Node 20.20).
+ */
+function socketOver(stream: Duplex): Duplex {
+  const socket = new Duplex({
+    read: () => void stream.resume(),
+    write: (chunk: Buffer, _, done) => (chunk.length === 0 ? done() : void stream.write(chunk, () => done())),
+    final: done => void stream.end(() => done()),
+    destroy(error, done) {
+      stream.destroy()
+      done(error)
+    },
+    allowHalfOpen: false,
+  })
+  stream.on('data', chunk => socket.push(chunk) || stream.pause())
+  stream.once('end', () => socket.push(null))
+  stream.once('error', error => socket.destroy(error))
+  stream.once('close', () => stream.readableEnded || socket.destroy(new Error('the SSH connection was lost')))
+  return socket
 }
