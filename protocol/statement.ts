@@ -14,6 +14,10 @@ export interface StatementKind<T> {
   readonly schema: z.ZodType<T>
   /** The largest envelope accepted, in bytes. */
   readonly maxBytes: number
+  /** The form in which a body is signed, if older releases need another. `schema` converts it back. */
+  toWire?(body: T): unknown
+  /** Words for the error, if users' input can exceed `maxBytes`. */
+  readonly tooLarge?: { readonly subject: string; readonly remedy: string }
 }
 
 /**
@@ -62,7 +66,7 @@ export function sign<T>(
   body: T,
   keys: readonly KeyPair[],
 ): Statement<T> {
-  const signed = encode([kind.domain, fleet, clock, body])
+  const signed = encode([kind.domain, fleet, clock, kind.toWire?.(body) ?? body])
   return seal(
     kind,
     signed,
@@ -99,8 +103,7 @@ function seal<T>(
     signed,
     signatures.map(([signer, signature]) => [Uint8Array.from(Buffer.from(signer, 'hex')), signature]),
   ])
-  if (bytes.byteLength > kind.maxBytes)
-    throw new FleetError('too-large', `${kind.domain}: ${bytes.byteLength} bytes is over the limit of ${kind.maxBytes}`)
+  if (bytes.byteLength > kind.maxBytes) throw tooLarge(kind, bytes.byteLength)
   return {
     bytes,
     id: sha256(signed),
@@ -110,6 +113,15 @@ function seal<T>(
     signers: signatures.map(([signer]) => signer),
     body: head.body,
   }
+}
+
+function tooLarge<T>({ domain, maxBytes, tooLarge: words }: StatementKind<T>, bytes: number): FleetError {
+  return new FleetError(
+    'too-large',
+    words === undefined
+      ? `${domain}: ${bytes} bytes is over the limit of ${maxBytes}`
+      : `${words.subject} take ${bytes} bytes together, over the limit of ${maxBytes}; ${words.remedy}`,
+  )
 }
 
 /**

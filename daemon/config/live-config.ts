@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import * as z from 'zod'
-import { decode, encode, FleetError, recordSchema } from '../../protocol/index.ts'
+import { assertHostTags, basicTagsOf, decode, encode, extendedTagsOf, FleetError, fields } from '../../protocol/index.ts'
 import { createListeners } from '../base/listeners.ts'
 import type { DataDir } from '../base/state/index.ts'
 import type { LabelBinder } from '../cluster/join.ts'
@@ -14,8 +14,10 @@ type Tags = Readonly<Record<string, string>>
 type TagStore = Pick<DataDir, 'readFile' | 'writeDurably'>
 
 const TAGS_FILE = 'tags'
+/** Keys such as `aws:zone` are stored apart, so that fleetd 0.1 can still read its file after a downgrade. */
+const EXTENDED_TAGS_FILE = 'tags-extended'
 /** The configured tags at the time of the last change, and the tags that resulted. */
-const tagsFileSchema = z.tuple([recordSchema.shape.tags, recordSchema.shape.tags])
+const tagsFileSchema = z.tuple([fields.tags, fields.tags])
 
 /** What can change while the daemon runs: the reloadable settings and this node's labels. */
 export interface LiveConfig extends LabelBinder {
@@ -48,8 +50,11 @@ export function createLiveConfig(
       if (directory.members() !== undefined || trust.authority() === undefined) return labels
       return boundWith(await loadTags(store, labels.tags))
     },
-    assertAllowedBy: token =>
-      assertNoConflict(labels.tags, applyInviteLabels(token.invite.body, labels, DEFAULT_LABELS).tags),
+    assertAllowedBy(token) {
+      const { tags } = applyInviteLabels(token.invite.body, labels, DEFAULT_LABELS)
+      assertNoConflict(labels.tags, tags)
+      assertHostTags(tags)
+    },
     async bind(check) {
       const tags = await loadTags(store, labels.tags)
       const bound = boundWith(tags)
@@ -86,17 +91,30 @@ export function createLiveConfig(
 
 /** This node's tags. One that was set at run time stays until the configuration changes it. Throws `corrupt`. */
 async function loadTags(store: TagStore, configured: Tags): Promise<Tags> {
-  const bytes = await store.readFile(TAGS_FILE)
-  if (bytes === undefined) return configured
-  const [configuredBefore, stored] = tagsFileSchema.parse(decode(bytes, Number.MAX_SAFE_INTEGER))
-  const tags = changedTags(configuredBefore, configured, stored)
+  const basic = await readTags(store, TAGS_FILE)
+  if (basic === undefined) return configured
+  const extended = await readTags(store, EXTENDED_TAGS_FILE)
+  const configuredBefore = { ...basic[0], ...extended?.[0] }
+  const tags = changedTags(configuredBefore, configured, { ...basic[1], ...extended?.[1] })
+  if (isDeepStrictEqual(configuredBefore, configured)) return tags
+  assertHostTags(tags)
   // Save the result, or an overridden tag would come back when the configuration is reverted.
-  if (!isDeepStrictEqual(configuredBefore, configured)) await saveTags(store, configured, tags)
+  await saveTags(store, configured, tags)
   return tags
 }
 
-const saveTags = (store: TagStore, configured: Tags, tags: Tags): Promise<void> =>
-  store.writeDurably(TAGS_FILE, encode([configured, tags]))
+async function readTags(store: TagStore, file: string): Promise<[Tags, Tags] | undefined> {
+  const bytes = await store.readFile(file)
+  return bytes && tagsFileSchema.parse(decode(bytes, Number.MAX_SAFE_INTEGER))
+}
+
+/** Both writes are queued at once, so that concurrent changes reach each file in the same order. */
+async function saveTags(store: TagStore, configured: Tags, tags: Tags): Promise<void> {
+  await Promise.all([
+    store.writeDurably(TAGS_FILE, encode([basicTagsOf(configured), basicTagsOf(tags)])),
+    store.writeDurably(EXTENDED_TAGS_FILE, encode([extendedTagsOf(configured), extendedTagsOf(tags)])),
+  ])
+}
 
 /** Describes the first configured tag for which the invite has another value. */
 function tagConflict(configured: Tags, bound: Tags): string | undefined {

@@ -2,6 +2,7 @@ import { AUDIT_HEAD, type AuditHead } from '../audit/head.ts'
 import { FleetError } from '../errors.ts'
 import type { Millis, NodeId } from '../ids.ts'
 import { nodeSigner, open, type Statement, type StatementKind } from '../statement.ts'
+import type { Invite } from '../statements/admission.ts'
 import { EVENT, type FleetEvent } from '../statements/event.ts'
 import { LAUNCH, LAUNCH_CLAIM } from '../statements/launch.ts'
 import {
@@ -16,6 +17,7 @@ import {
 } from '../statements/member.ts'
 import { PUSH, type Push } from '../statements/push.ts'
 import { ANSWER, type Answer, QUERY, type Query } from '../statements/query.ts'
+import { extendedTagsOf } from '../statements/tags.ts'
 import { assertMayPush, assertWithinInvite, checkCertificate } from './authority.ts'
 import { assertNotFromTheFuture, assertNotRevoked, assertSelfSigned } from './checks.ts'
 import type { Authority } from './types.ts'
@@ -27,9 +29,17 @@ export function openRecord(authority: Authority, bytes: Uint8Array, now: Millis)
   const { node, invite } = checkCertificate(authority, record.body.certificate, now)
   if (node !== record.body.node)
     throw new FleetError('unauthorized', 'the record carries the certificate of another node')
-  assertWithinInvite(record.body, invite.body)
-  if (record.body.replaces !== undefined) assertLaunched(authority, node, record.body.replaces)
-  return record
+  const body = withUnreadTags(record.body, invite.body)
+  assertWithinInvite(body, invite.body)
+  if (body.replaces !== undefined) assertLaunched(authority, node, body.replaces)
+  return body === record.body ? record : { ...record, body }
+}
+
+/** fleetd 0.1, which announces no features, cannot read a tag such as `aws:zone` in its invite. It has it all the same. */
+function withUnreadTags(record: NodeRecord, invite: Invite): NodeRecord {
+  if (record.features !== undefined) return record
+  const unread = extendedTagsOf(invite.tags)
+  return Object.keys(unread).length === 0 ? record : { ...record, tags: { ...unread, ...record.tags } }
 }
 
 /** Throws `unauthorized` unless the replaced node signed a request to launch this one. */

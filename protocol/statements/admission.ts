@@ -2,6 +2,7 @@ import * as z from 'zod'
 import { LIMITS } from '../limits.ts'
 import type { StatementKind } from '../statement.ts'
 import { bytes, label, nodeClass, nodeId, publicKey, reason, tags, time } from './fields.ts'
+import { joinTags, splitTags } from './tags.ts'
 
 /** An operator's permission for the holder of the invite's key to certify nodes, within these limits, until expiry. */
 export const inviteSchema = z.object({
@@ -18,8 +19,10 @@ export const inviteSchema = z.object({
 export type Invite = z.infer<typeof inviteSchema>
 export const INVITE: StatementKind<Invite> = {
   domain: 'fleetd/invite/1',
-  schema: inviteSchema,
+  schema: inviteSchema.extend({ extendedTags: tags.optional() }).transform(joinTags),
+  toWire: splitTags,
   maxBytes: LIMITS.invite,
+  tooLarge: { subject: 'the invite and its tags', remedy: 'set some of the tags on the host instead' },
 }
 
 /** A node's proof of membership, signed with the invite's key. It embeds the invite, so it can be verified offline. */

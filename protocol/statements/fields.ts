@@ -54,9 +54,9 @@ export const tags = z
   .record(
     z
       .string()
-      .regex(/^[A-Za-z0-9_.-]+$/, 'expected letters, digits, dot, dash or underscore')
-      .max(LIMITS.tagKey),
-    z.string().max(LIMITS.tagValue),
+      .regex(/^[A-Za-z0-9_.:/@+-]+$/, 'expected letters, digits or any of _ . - : / @ +')
+      .max(LIMITS.tagKey, `expected a key of at most ${LIMITS.tagKey} characters`),
+    z.string().max(LIMITS.tagValue, `expected at most ${LIMITS.tagValue} characters`),
   )
   .refine(record => Object.keys(record).length <= LIMITS.tags, `expected at most ${LIMITS.tags} tags`)
 

@@ -4,6 +4,7 @@ import { LIMITS } from '../limits.ts'
 import { enumOr, openEnum } from '../newer.ts'
 import type { StatementKind } from '../statement.ts'
 import { address, bytes, counter, digest, label, nodeClass, nodeId, reason, tags, time } from './fields.ts'
+import { hostTags, joinTags, splitTags } from './tags.ts'
 
 /** A service's name: one label of DNS (RFC 1035, 2.3.1), in lower case. */
 export const serviceName = z
@@ -49,7 +50,7 @@ export const recordSchema = z.object({
   class: nodeClass,
   zone: label,
   group: label,
-  tags,
+  tags: hostTags,
   /** fleetd's version. */
   version: z.string().max(64),
   /** What this fleetd can do (`FEATURES`). Names that the reader does not know are kept. */
@@ -68,8 +69,10 @@ export const recordSchema = z.object({
 export type NodeRecord = z.infer<typeof recordSchema>
 export const RECORD: StatementKind<NodeRecord> = {
   domain: 'fleetd/record/1',
-  schema: recordSchema,
+  schema: recordSchema.extend({ tags, extendedTags: tags.optional() }).transform(joinTags),
+  toWire: splitTags,
   maxBytes: LIMITS.record,
+  tooLarge: { subject: "this host's tags, services, addresses and invite", remedy: 'remove or shorten some tags' },
 }
 
 /** A layer's progress from one image to the next. */

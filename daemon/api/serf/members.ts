@@ -77,7 +77,7 @@ export async function filterOf({ tags, status, name }: MemberFilter): Promise<(m
   const matches = await matcherOf([...Object.values(tags), status, name], SERF_LIMITS.pattern)
   const tagged = Object.entries(tags)
   return member =>
-    tagged.every(([tag, pattern]) => matches(pattern, member.tags[tag] ?? '')) &&
+    tagged.every(([tag, pattern]) => matches(pattern, Object.hasOwn(member.tags, tag) ? member.tags[tag]! : '')) &&
     (status === '' || matches(status, SERF_STATUS[member.status])) &&
     (name === '' || matches(name, member.name))
 }

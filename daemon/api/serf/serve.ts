@@ -1,7 +1,7 @@
 import { isIPv6 } from 'node:net'
 import { arch, availableParallelism, platform } from 'node:os'
 import type { Logger } from 'pino'
-import { FleetError, isToken, ROUTES, tokenIn } from '../../../protocol/index.ts'
+import { isToken, tokenIn } from '../../../protocol/index.ts'
 import { readTokenFile } from '../../base/token-file.ts'
 import type { Events } from '../../cluster/events/index.ts'
 import type { Members } from '../../cluster/members/index.ts'
@@ -67,16 +67,7 @@ function createSerfBackend(init: SerfBackendInit): SerfBackend {
     stop: () => self.requestStop({ leave: true }),
     forceLeave: async (node, prune) => forceLeave(init, node, prune),
     async changeTags(set, remove) {
-      const change = ROUTES['POST /v1/tags'].body.safeParse({
-        set,
-        delete: remove.filter(key => !Object.hasOwn(set, key)),
-      })
-      if (!change.success) {
-        const issue = change.error.issues[0]!
-        const why = issue.code === 'invalid_key' ? issue.issues[0]!.message : issue.message
-        throw new FleetError('bad-input', `tag ${JSON.stringify(issue.path.at(-1))}: ${why}`)
-      }
-      await changeTags(init, change.data)
+      await changeTags(init, { set, delete: remove.filter(key => !Object.hasOwn(set, key)) })
     },
     async fire(event) {
       await events().fire(event)

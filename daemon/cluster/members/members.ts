@@ -21,6 +21,7 @@ import {
 } from '../../../membership/index.ts'
 import {
   type Address,
+  assertHostTags,
   documentId,
   FleetError,
   type Millis,
@@ -204,6 +205,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
 
   const changeRecord = (change: Partial<SelfRecord>): void => {
     const next = { ...own, ...change }
+    if (change.tags !== undefined) assertHostTags(change.tags)
     // Validate first: peers reject an oversized record or tags that the invite forbids, and this node could then no
     // longer refute.
     if (change.tags !== undefined || change.needsUpgrade !== undefined) {

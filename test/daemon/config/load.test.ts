@@ -320,7 +320,7 @@ describe('what is refused', () => {
       'f.yaml:1: interface.0: expected the name of a network interface, such as eth0, found "10.0.0.1"',
     ],
     ['tag: ["a=b"]', 'f.yaml:1: tag: expected settings as "key: value", found a list of 1'],
-    ['tag:\n  a: b\n  "x y": c', 'f.yaml:3: tag.x y: expected letters, digits, dot, dash or underscore, found "x y"'],
+    ['tag:\n  a: b\n  "x y": c', 'f.yaml:3: tag.x y: expected letters, digits or any of _ . - : / @ +, found "x y"'],
     ['- name', 'f.yaml:1: expected settings as "key: value"'],
     [
       'layers:\n  app:\n    driver: docker',
