@@ -1,7 +1,15 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import * as z from 'zod'
-import { assertHostTags, basicTagsOf, decode, encode, extendedTagsOf, FleetError, fields } from '../../protocol/index.ts'
+import {
+  assertHostTags,
+  basicTagsOf,
+  decode,
+  encode,
+  extendedTagsOf,
+  FleetError,
+  fields,
+} from '../../protocol/index.ts'
 import { createListeners } from '../base/listeners.ts'
 import type { DataDir } from '../base/state/index.ts'
 import type { LabelBinder } from '../cluster/join.ts'

@@ -46,6 +46,8 @@ export interface SerfBackend {
   members(): readonly MemberSnapshot[]
   /** Takes members' addresses or invite tokens. Returns how many members were reached, and throws if none was. */
   join(addresses: readonly string[], signal: AbortSignal): Promise<number>
+  /** Passes the user events from before this node joined to handlers and listeners, in the background. */
+  replay(): void
   /** Leaves the fleet gracefully. */
   leave(): Promise<void>
   /** Stops the daemon. Responses that were already sent still reach their clients. */

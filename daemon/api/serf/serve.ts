@@ -1,16 +1,19 @@
 import { isIPv6 } from 'node:net'
-import { arch, availableParallelism, platform } from 'node:os'
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { Logger } from 'pino'
-import { isToken, tokenIn } from '../../../protocol/index.ts'
+import { defaultTimeout } from '../../../membership/index.ts'
+import { isToken, LIMITS, tokenIn, withoutSuperseded } from '../../../protocol/index.ts'
 import { readTokenFile } from '../../base/token-file.ts'
+import { createEventBus } from '../../cluster/event-bus.ts'
 import type { Events } from '../../cluster/events/index.ts'
-import type { Members } from '../../cluster/members/index.ts'
+import type { EventHandlers } from '../../host/handlers/index.ts'
 import { endpointOf, parseAddress } from '../../network/index.ts'
 import type { ClusterDeps, NodeDeps } from '../deps.ts'
 import { changeTags, forceLeave, joinFleet, type MemberActionDeps } from '../routes/member-actions.ts'
 import { memberFinder } from '../routes/member-finder.ts'
 import type { SerfBackend } from './backend.ts'
 import type { SerfRpc } from './server.ts'
+import { statsOf } from './stats.ts'
 
 const SERF = 'Serf clients'
 
@@ -20,6 +23,7 @@ const DEFAULT_PORT = 7946
 export interface SerfBackendInit {
   readonly node: Pick<NodeDeps, 'config' | 'dataDir' | 'logTap' | 'labels' | 'now' | 'requestStop' | 'prepareToLeave'>
   readonly cluster: MemberActionDeps['cluster'] & Pick<ClusterDeps, 'events' | 'queries' | 'happenings'>
+  readonly handlers: Pick<EventHandlers, 'replay'>
   /** The current event handlers, each as `[type[,type][:name]=]script`. */
   eventHandlers(): readonly string[]
 }
@@ -33,7 +37,7 @@ export async function serveSerf(init: SerfBackendInit, log: Logger): Promise<Ser
   const rpc = await createSerfRpc({
     ...endpointOf(parseAddress(serfRpc)),
     token,
-    backend: createSerfBackend(init),
+    backend: createSerfBackend(init, log),
     log,
   })
   log.info({ address: rpc.address, token: token !== undefined }, `Serf clients are served at ${rpc.address}`)
@@ -41,13 +45,19 @@ export async function serveSerf(init: SerfBackendInit, log: Logger): Promise<Ser
 }
 
 /** Implements Serf's commands on the daemon. Those that need a fleet throw `unclaimed` until it has joined one. */
-function createSerfBackend(init: SerfBackendInit): SerfBackend {
-  const { node: self, cluster, eventHandlers } = init
+function createSerfBackend(init: SerfBackendInit, log: Logger): SerfBackend {
+  const { node: self, cluster } = init
   const { queries, happenings } = cluster
   const { members } = memberFinder(cluster)
   const events = (): Events => {
     cluster.trust.demand()
     return cluster.events()!
+  }
+  const onReplayError = (error: unknown): void => log.error({ err: error }, 'failed to replay events to Serf clients')
+  const replayed = createEventBus(onReplayError)
+  let hasReplayed = false
+  const streamHistory = async (): Promise<void> => {
+    for await (const event of events().history(new AbortController().signal)) replayed.publish({ type: 'event', event })
   }
   return {
     now: self.now,
@@ -58,6 +68,11 @@ function createSerfBackend(init: SerfBackendInit): SerfBackend {
       const addresses = targets.filter(target => !isToken(target)).map(withPort)
       if (addresses.length > 0) reached += (await joinFleet(init, { addresses }, signal)).reached.length
       return reached
+    },
+    replay() {
+      init.handlers.replay()
+      if (!hasReplayed) streamHistory().catch(onReplayError)
+      hasReplayed = true
     },
     async leave() {
       const joined = members()
@@ -73,8 +88,15 @@ function createSerfBackend(init: SerfBackendInit): SerfBackend {
       await events().fire(event)
     },
     async query(query, on, signal) {
-      members()
-      await queries.ask({ ...query, groups: [], zones: [] }, on, signal)
+      const all = withoutSuperseded(members().members())
+      const named = new Set(query.nodes)
+      const nodes = all.filter(({ id, name }) => named.has(name) || named.has(id)).map(({ id }) => id)
+      // As in Serf, an unknown name matches nobody. An empty filter would match everybody.
+      if (named.size > 0 && nodes.length === 0)
+        return sleep(Math.min(query.timeoutMs || defaultTimeout(all.length), LIMITS.queryTimeout), undefined, {
+          signal,
+        })
+      await queries.ask({ ...query, nodes, groups: [], zones: [] }, on, signal)
     },
     coordinate(node) {
       const all = members().members()
@@ -82,48 +104,15 @@ function createSerfBackend(init: SerfBackendInit): SerfBackend {
       const found = named.find(({ status }) => status === 'alive') ?? named[0] ?? all.find(({ id }) => id === node)
       return found?.coordinate ?? undefined
     },
-    listen: listener => happenings.subscribe(listener),
+    listen(listener) {
+      const ends = [happenings.subscribe(listener), replayed.subscribe(listener)]
+      return () => {
+        for (const end of ends) end()
+      }
+    },
     logs: (level, listener) => self.logTap.listen(level, listener),
-    stats: () => ({
-      agent: { name: self.config.name },
-      runtime: {
-        os: platform(),
-        arch: arch(),
-        version: `node ${process.version}`,
-        cpu_count: String(availableParallelism()),
-      },
-      serf: {
-        ...counts(cluster.members()),
-        member_time: String(self.dataDir.epoch),
-        event_time: String(cluster.events()?.ltime() ?? 0),
-        query_time: String(queries.ltime()),
-        // fleetd has no broadcast queues: messages go straight to the connections.
-        ...{ intent_queue: '0', event_queue: '0', query_queue: '0' },
-        encrypted: 'true',
-      },
-      tags: { ...(cluster.members()?.record().tags ?? self.labels().tags) },
-      event_handlers: Object.fromEntries(eventHandlers().flatMap(handlerEntries)),
-    }),
+    stats: () => statsOf(init),
   }
-}
-
-function counts(members: Members | undefined): Record<string, string> {
-  const { failed, left, healthScore, coordinateResets } = members?.stats() ?? EMPTY_STATS
-  return {
-    members: String(members?.members().length ?? 0),
-    failed: String(failed),
-    left: String(left),
-    health_score: String(healthScore),
-    coordinate_resets: String(coordinateResets),
-  }
-}
-const EMPTY_STATS = { failed: 0, left: 0, healthScore: 0, coordinateResets: 0 }
-
-/** Splits a handler into one entry per filter, as Serf's agent lists them: `user:deploy = ./deploy.sh`. */
-function handlerEntries(spec: string): [filter: string, script: string][] {
-  const equals = spec.indexOf('=')
-  const filters = equals < 0 ? ['*'] : spec.slice(0, equals).split(',')
-  return filters.map(filter => [filter.includes(':') ? filter : `${filter}:`, spec.slice(equals + 1)])
 }
 
 /** Adds the default port to a bare host. */

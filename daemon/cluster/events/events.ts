@@ -33,7 +33,7 @@ import type { GossipVerdict, Network, NetworkEvents } from '../../network/index.
 import type { EventBus, UserEvent } from '../event-bus.ts'
 import type { Trust } from '../trust/index.ts'
 import { openJournal } from './journal.ts'
-import { type ReplayOptions, replay } from './replay.ts'
+import { history, type ReplayOptions, type ReplaySource, replay } from './replay.ts'
 
 /** The fraction of the per-author rate limit that this node uses, to stay below what its peers accept. */
 const OWN_SHARE = 0.9
@@ -66,6 +66,8 @@ export interface Events {
    * skips: throws `not-found` if the next event has been evicted. Nothing is queued for a slow reader.
    */
   since(cursor: number | undefined, options: ReplayOptions, signal: AbortSignal): AsyncIterable<UserEvent>
+  /** Yields the buffered events from before this node joined, once it has learned them. */
+  history(signal: AbortSignal): AsyncIterable<UserEvent>
   /** The Lamport time of the newest known event. */
   ltime(): number
   stats(): ReturnType<EventsMachine['stats']>
@@ -133,6 +135,8 @@ export async function createEvents(init: EventsInit): Promise<Events> {
     open: verify,
     knows: init.knows,
   })
+
+  let hasHistory = !machine.state().fresh
 
   const input = (next: EventsInput): void => {
     if (!stopping.signal.aborted) for (const effect of machine.step(now(), next)) perform(effect)
@@ -202,6 +206,7 @@ export async function createEvents(init: EventsInit): Promise<Events> {
       for (const item of batch) {
         backlog -= sizeOf(item)
         if (item.type === 'deliver') announce(item.event)
+        if (item.type === 'settled') hasHistory = true
       }
       for (const listener of [...listeners]) listener()
       if (state !== undefined)
@@ -251,6 +256,14 @@ export async function createEvents(init: EventsInit): Promise<Events> {
   }
 
   const view = ({ cursor, bytes }: BufferedEvent): UserEvent => viewOf(cursor, open(EVENT, trust.demand().fleet, bytes))
+
+  const source: ReplaySource = {
+    buffer: machine.buffer,
+    durable: () => durable,
+    hasHistory: () => hasHistory,
+    listeners,
+    view,
+  }
 
   // ---- firing events ----
 
@@ -309,8 +322,8 @@ export async function createEvents(init: EventsInit): Promise<Events> {
         queued -= 1
       }
     },
-    since: (cursor, options, signal) =>
-      replay({ buffer: machine.buffer, durable: () => durable, listeners, view }, cursor, options, signal),
+    since: (cursor, options, signal) => replay(source, cursor, options, signal),
+    history: signal => history(source, signal),
     ltime: () => machine.ltime(),
     stats: () => machine.stats(),
     revoked: node => input({ type: 'revoked', node }),

@@ -8,6 +8,8 @@ export interface ReplaySource {
   readonly buffer: EventsMachine['buffer']
   /** The newest cursor on disk. Later events may get different cursors after a crash. */
   durable(): number
+  /** The events from before this node joined are on disk. */
+  hasHistory(): boolean
   /** Called when there may be new events. */
   readonly listeners: Set<() => void>
   view(kept: BufferedEvent): UserEvent
@@ -50,6 +52,16 @@ export async function* replay(
     if (!follow) return
     await more(source, at, signal)
   }
+}
+
+/**
+ * Yields the buffered events from before this node joined, which were never announced. A new node first waits until it
+ * has learned them.
+ */
+export async function* history(source: ReplaySource, signal: AbortSignal): AsyncGenerator<UserEvent> {
+  while (!source.hasHistory() && !signal.aborted) await more(source, source.durable(), signal)
+  const past = source.buffer.after(source.buffer.oldest() - 1, Number.MAX_SAFE_INTEGER).filter(kept => !kept.told)
+  for (const kept of past) if (!signal.aborted) yield source.view(kept)
 }
 
 function more({ listeners, durable }: ReplaySource, at: number, signal: AbortSignal): Promise<void> {

@@ -2,14 +2,17 @@ import * as z from 'zod'
 import { decode, encode, FleetError, sha256 } from '../../../protocol/index.ts'
 import type { HandlerSpec } from './spec.ts'
 
+/** `history` is the position in the events from before this node joined, which run only on request. */
+type Track = 'news' | 'history'
+
 /**
  * Each handler's position in the user event log. Stored on disk, so that a restart neither repeats nor skips events.
  */
 export interface Cursors {
   /** Undefined for a handler that has had no event yet. */
-  get(spec: HandlerSpec): number | undefined
+  get(spec: HandlerSpec, track?: Track): number | undefined
   /** Resolves once it is on disk. Throws `no-space` or `unavailable`. */
-  set(spec: HandlerSpec, cursor: number): Promise<void>
+  set(spec: HandlerSpec, cursor: number, track?: Track): Promise<void>
   /**
    * Durably drops the cursors of all other handlers. One that is added again starts with new events. Throws like `set`.
    */
@@ -31,9 +34,9 @@ export async function openCursors(store: CursorStore): Promise<Cursors> {
   const bytes = await store.readFile(FILE)
   const cursors = new Map<string, number>(bytes === undefined ? [] : parse(bytes))
   return {
-    get: spec => cursors.get(keyOf(spec)),
-    async set(spec, cursor) {
-      const key = keyOf(spec)
+    get: (spec, track) => cursors.get(keyOf(spec, track)),
+    async set(spec, cursor, track) {
+      const key = keyOf(spec, track)
       const before = cursors.get(key)
       cursors.set(key, cursor)
       try {
@@ -46,7 +49,7 @@ export async function openCursors(store: CursorStore): Promise<Cursors> {
       }
     },
     async keep(specs) {
-      const kept = new Set(specs.map(keyOf))
+      const kept = new Set(specs.flatMap(spec => [keyOf(spec), keyOf(spec, 'history')]))
       const before = cursors.size
       for (const key of cursors.keys()) if (!kept.has(key)) cursors.delete(key)
       if (cursors.size < before) await store.writeDurably(FILE, encode([...cursors]))
@@ -55,7 +58,8 @@ export async function openCursors(store: CursorStore): Promise<Cursors> {
 }
 
 /** A handler is identified by its text. An edited handler is a new one, and starts with new events. */
-const keyOf = (spec: HandlerSpec): string => sha256(Buffer.from(spec.text))
+const keyOf = (spec: HandlerSpec, track: Track = 'news'): string =>
+  sha256(Buffer.from(spec.text)) + (track === 'news' ? '' : `:${track}`)
 
 function parse(bytes: Uint8Array): [string, number][] {
   try {

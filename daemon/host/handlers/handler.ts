@@ -26,6 +26,8 @@ export interface EventLog {
     options: { follow: boolean; news: boolean },
     signal: AbortSignal,
   ): AsyncIterable<UserEvent>
+  /** Yields the events from before this node joined. */
+  history(signal: AbortSignal): AsyncIterable<UserEvent>
 }
 
 /** What handlers have done since the daemon started. */
@@ -61,6 +63,8 @@ export interface EventHandler {
   notify(event: UserEvent): void
   /** Sets the source of user events. */
   follow(events: EventLog): void
+  /** Runs the script for the events from before this node joined, unless it has already. Returns at once. */
+  replay(): void
   queued(): number
   /**
    * Starts no more scripts, and waits for the running one. `removed`: the handler was deleted from the configuration.
@@ -78,6 +82,7 @@ export function createHandler(init: HandlerInit): EventHandler {
   let events: EventLog | undefined
   let reading: Promise<void> | undefined
   let initialSave: Promise<void> | undefined
+  let replaying = Promise.resolve()
   let full = false
   /** The cursors of the last event that was read, and of the last one that matched this handler. */
   let lastRead = 0
@@ -175,6 +180,16 @@ export function createHandler(init: HandlerInit): EventHandler {
     }
   }
 
+  const readHistory = async (from: EventLog): Promise<void> => {
+    for await (const event of coalesced(notReplayed(from.history(stopping.signal)), init.now))
+      await inTurn({ type: 'event', event }, () => cursors.set(spec, event.cursor, 'history'))
+  }
+  async function* notReplayed(all: AsyncIterable<UserEvent>): AsyncGenerator<UserEvent> {
+    const last = cursors.get(spec, 'history') ?? 0
+    for await (const event of all)
+      if (event.cursor > last && matches(spec, { type: 'user', name: event.name })) yield event
+  }
+
   const keepReading = async (): Promise<void> => {
     const { signal } = stopping
     while (!signal.aborted) {
@@ -226,10 +241,19 @@ export function createHandler(init: HandlerInit): EventHandler {
       events = from
       readOnceKnown()
     },
+    replay() {
+      const from = events
+      if (from === undefined) return
+      replaying = replaying
+        .then(() => readHistory(from))
+        .catch(error =>
+          log.error({ err: error, handler: spec.text }, 'failed to replay user events; join again to retry'),
+        )
+    },
     queued: () => waiting.length,
     async stop({ removed }) {
       stopping.abort()
-      await Promise.all([initialSave, reading, draining, scripts(async () => undefined)])
+      await Promise.all([initialSave, reading, replaying, draining, scripts(async () => undefined)])
       // Every event read so far was handled or did not match. Save the cursor, so that pruning them leaves no gap.
       if (!removed && cursor !== undefined && lastMatched <= cursor && lastRead > cursor) await saveCursor(lastRead)
     },

@@ -35,6 +35,8 @@ export interface HandlersInit {
 export interface EventHandlers {
   /** Sets the source of user events. None is handled before this is called. */
   follow(events: EventLog): void
+  /** Runs each handler, at most once, for the user events from before this node joined. Call it after `follow`. */
+  replay(): void
   /** Applies a new configuration. Unchanged handlers keep running; the queues of removed ones are dropped. */
   configure(config: HandlersConfig): void
   stats(): HandlerCounts & { readonly handlers: number; readonly running: number; readonly queued: number }
@@ -127,6 +129,9 @@ export async function createHandlers(init: HandlersInit): Promise<EventHandlers>
     follow(from) {
       events = from
       for (const handler of handlers.values()) if (readsEvents(handler.spec)) handler.follow(from)
+    },
+    replay() {
+      for (const handler of handlers.values()) handler.replay()
     },
     configure,
     stats: () => ({

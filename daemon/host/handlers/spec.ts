@@ -42,7 +42,7 @@ export function parseHandlerSpec(text: string): HandlerSpec {
   const equals = text.indexOf('=')
   const script = (equals < 0 ? text : text.slice(equals + 1)).trim()
   if (script === '') throw refusal(text, 'there is no script; expected [TYPE[,TYPE][:NAME]=]SCRIPT')
-  if (equals < 0) return { text, filters: [{ type: '*' }], script }
+  if (equals <= 0) return { text, filters: [{ type: '*' }], script }
   return {
     text,
     filters: text
@@ -66,8 +66,7 @@ function parseFilter(spec: string, part: string): HandlerFilter {
   const name = part.slice(colon + 1)
   if (type !== 'user' && type !== 'query')
     throw refusal(spec, `${JSON.stringify(part)}: only user and query can have a :NAME`)
-  if (name === '')
-    throw refusal(spec, `${JSON.stringify(part)}: the name after the colon is empty; omit the colon to match all names`)
+  if (name === '') return { type }
   if (Buffer.byteLength(name) > MAX_NAME_BYTES)
     throw refusal(spec, `the name after ${type}: is longer than ${MAX_NAME_BYTES} bytes`)
   if (name.startsWith('_'))

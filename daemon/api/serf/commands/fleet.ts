@@ -17,10 +17,13 @@ export const membersFiltered: Command = command(
   { Members: [] },
 )
 
-/** `Replay` is ignored: a joining node always receives all retained events, and handlers see each event once. */
 export const join: Command = command(
-  z.object({ Existing: texts }),
-  async ({ Existing }, { backend, signal }) => ({ body: { Num: await backend.join(Existing, signal) } }),
+  z.object({ Existing: texts, Replay: flag }),
+  async ({ Existing, Replay }, { backend, signal }) => {
+    const reached = await backend.join(Existing, signal)
+    if (Replay) backend.replay()
+    return { body: { Num: reached } }
+  },
   { Num: 0 },
 )
 

@@ -47,6 +47,7 @@ export function fakeBackend(members: MemberSnapshot[] = [memberView('alpha')]): 
     backend: {
       now: () => millis(Date.now()),
       members: () => members,
+      replay: () => void calls.push(['replay']),
       async join(addresses) {
         calls.push(['join', addresses])
         if (addresses.includes('192.0.2.1:1')) throw new FleetError('unavailable', 'no member answered')

@@ -113,6 +113,7 @@ describe.skipIf(!serfInstalled)('the serf program', () => {
     expect(fake.calls).toEqual([
       ['changeTags', { a: '1' }, ['b']],
       ['join', ['192.0.2.9', 'seed.example:99']],
+      ['replay'],
       ['join', ['192.0.2.1:1']],
       ['forceLeave', 'beta', false],
       ['forceLeave', 'beta', true],

@@ -106,6 +106,28 @@ describe('queries', () => {
   })
 })
 
+describe('a replay', () => {
+  it('runs a handler for the matching events from before the join, once, even across a restart', async () => {
+    const specs = [`user:deploy=cat >> ${dir}/ran`]
+    const events = eventLog(() => happenings)
+    events.recall(userEvent(1, 'deploy', 'v1'))
+    events.recall(userEvent(2, 'other', 'x'))
+    const first = await start(specs)
+    first.follow(events)
+    events.fire(userEvent(3, 'deploy', 'v2'))
+    await until('ran', ['v2'])
+    first.replay()
+    first.replay()
+    await until('ran', ['v2', 'v1'])
+    await first.stop()
+    events.recall(userEvent(4, 'deploy', 'v0'))
+    const second = await start(specs)
+    second.follow(events)
+    second.replay()
+    await until('ran', ['v2', 'v1', 'v0'])
+  })
+})
+
 describe('a slow script', () => {
   it('delays no other handler, and its own runs keep their order', async () => {
     await start([`query:slow=${held()}; cat >> ${dir}/slow`, `query=cat >> ${dir}/all`])

@@ -24,11 +24,10 @@ describe('the text of an event handler', () => {
     ['user=', /there is no script; expected \[TYPE\[,TYPE\]\[:NAME\]=\]SCRIPT/],
     ['member-joined=./x', /"member-joined" is not an event type; expected member-join, .*query, \*/],
     ['FOO=1 ./x', /"FOO" is not an event type.*contains = as \*=SCRIPT/],
-    ['=./x', /"" is not an event type/],
+    ['user,=./x', /"" is not an event type/],
     ['user,,query=./x', /"" is not an event type/],
     ['member-join:web=./x', /"member-join:web": only user and query can have a :NAME/],
     ['*:a=./x', /"\*:a": only user and query/],
-    ['query:=./x', /the name after the colon is empty/],
     ['query:_serf_ping=./x', /begin with _ are reserved for fleetd/],
     [`user:${'n'.repeat(129)}=./x`, /longer than 128 bytes/],
     ['user=./x\0', /NUL/],
@@ -86,4 +85,9 @@ describe('what a handler is for', () => {
     expect(is('./x', { type: 'query', name: '_serf_ping' })).toBe(false)
     expect(is('user=./x', { type: 'user', name: '_x' })).toBe(false)
   })
+})
+
+it('an empty filter or name matches everything, as in Serf', () => {
+  expect(parseHandlerSpec('=A=1 ./x')).toMatchObject({ filters: [{ type: '*' }], script: 'A=1 ./x' })
+  expect(parseHandlerSpec('user:,query:=./x').filters).toEqual([{ type: 'user' }, { type: 'query' }])
 })

@@ -60,6 +60,9 @@ export function eventLog(
     forget() {
       all = all.slice(-1)
     },
+    async *history() {
+      yield* recalled
+    },
     async *since(cursor, { follow, news }, signal) {
       const [oldest] = all
       if (oldest !== undefined && (cursor ?? 0) + 1 < oldest.cursor)
