@@ -100,6 +100,15 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
     if (serfEvent !== undefined) eventBus.publish({ type: 'members', event: serfEvent, members: [member] })
   }
 
+  /** Membership reports only other members. As in Serf, handlers also learn when this node's own tags change. */
+  const withOwnUpdates = (members: Members): Members => ({
+    ...members,
+    changeRecord(change) {
+      members.changeRecord(change)
+      if (change.tags !== undefined) publishMemberEvent('update', { ...members.find(network.self)!, tags: change.tags })
+    },
+  })
+
   function recordOf(labels: NodeLabels): SelfRecord {
     const services = hooks.services()
     return {
@@ -132,7 +141,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
     })
     hooks.followEvents(events)
     for (const peer of network.links()) events.network.linkUp(peer)
-    publishMemberEvent('join', members.find(network.self)!)
+    publishMemberEvent('join', withRealAddressFirst(members.find(network.self)!))
     for (const revoked of trust.demand().revoked.keys()) {
       members.revoked(revoked)
       events.revoked(revoked)
@@ -164,7 +173,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
       onDocument: documents.apply,
       onRefused: auditRefusals(node.audit.note, init.plans.auditForged),
     })
-    directory.entered(withAddressHandling(members, names))
+    directory.entered(withOwnUpdates(withAddressHandling(members, names)))
     try {
       await startServices(members, labels.group)
     } catch (error) {

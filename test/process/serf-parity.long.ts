@@ -64,7 +64,7 @@ function runsOf({ kind }: Side, node: string, handler: string): Run[] {
 }
 const ran = (side: Side, node: string, handler: string, wanted: (run: Run) => boolean): Promise<Run> =>
   eventually(`${side.kind} to run ${handler} on ${node}`, () => runsOf(side, node, handler).find(wanted), {
-    seconds: 60,
+    seconds: 30,
     seen: () => runsOf(side, node, handler),
   })
 const userEvent = (name: string) => (run: Run) => run.env.SERF_USER_EVENT === name
@@ -72,7 +72,7 @@ const about = (name: string, event: string) => (run: Run) =>
   run.env.SERF_EVENT === event && run.stdin.startsWith(`${name}\t`)
 
 async function ask(side: Side, ...args: string[]) {
-  const { code, stdout } = await side.on('a', 'query', '-format=json', '-timeout=3s', ...args)
+  const { code, stdout } = await side.on('a', 'query', '-format=json', '-timeout=2s', ...args)
   if (code !== 0) return { code }
   const { Acks, Responses } = JSON.parse(stdout)
   return { code, acks: (Acks ?? []).sort(), responses: Responses }
@@ -165,19 +165,6 @@ describe.skipIf(!serfInstalled)('fleetd beside a Serf agent', { timeout: 90_000 
     await same(side => ran(side, 'b', 'named', run => run.env.SERF_EVENT === 'query'))
   })
 
-  test.for([
-    [['echo', 'hello'], ['a', 'b'], { a: 'hello', b: 'hello' }],
-    [['-no-ack', 'bare'], [], { a: 'no newline', b: 'no newline' }],
-    [['mute'], ['a', 'b'], {}],
-    [['fail'], ['a', 'b'], {}],
-    [['-tag', 'aws:zone=1b', 'echo', 'x'], ['b'], { b: 'x' }],
-    [['-tag', 'k8s.io/role=^$', 'mute'], ['b'], {}],
-    [['-node', 'b', '-node', 'unknown', 'mute'], ['b'], {}],
-    [['-node', 'unknown', 'mute'], [], {}],
-  ] as const)('query %j gets the same acknowledgements and responses', async ([args, acks, responses]) => {
-    expect(await same(side => ask(side, ...args))).toEqual({ code: 0, acks, responses })
-  })
-
   test('info has the same keys, and the same values but for those listed', async () => {
     const OWN = ['version', 'goroutines', 'max_procs', 'member_time', 'encrypted', 'health_score']
     await same(async side =>
@@ -185,6 +172,19 @@ describe.skipIf(!serfInstalled)('fleetd beside a Serf agent', { timeout: 90_000 
         OWN.includes(key) || key.endsWith('_queue') ? typeof value : value,
       ),
     )
+  })
+
+  test.for([
+    [['echo', 'hello'], ['a', 'b'], { a: 'hello\n', b: 'hello\n' }],
+    [['-no-ack', 'bare'], [], { a: 'no newline', b: 'no newline' }],
+    [['mute'], ['a', 'b'], {}],
+    [['fail'], ['a', 'b'], {}],
+    [['-tag', 'aws:zone=1b', 'echo', 'x'], ['b'], { b: 'x\n' }],
+    [['-tag', 'k8s.io/role=^$', 'mute'], ['b'], {}],
+    [['-node', 'b', '-node', 'unknown', 'mute'], ['b'], {}],
+    [['-node', 'unknown', 'mute'], [], {}],
+  ] as const)('query %j gets the same acknowledgements and responses', async ([args, acks, responses]) => {
+    expect(await same(side => ask(side, ...args))).toEqual({ code: 0, acks, responses })
   })
 
   test.for([
@@ -196,7 +196,7 @@ describe.skipIf(!serfInstalled)('fleetd beside a Serf agent', { timeout: 90_000 
     ['query', '_serf_conflict'],
     ['rtt', 'unknown'],
     ['join', '127.0.0.1:1'],
-  ])('%s %s %s has the same exit code and lists the same members', async command => {
+  ])('%s %s has the same exit code and lists the same members', async command => {
     await same(async side => {
       const { code, stdout } = await side.on('a', ...command)
       return { code, listed: stdout.match(/^[ab](?= )/gm)?.sort() }
@@ -206,7 +206,7 @@ describe.skipIf(!serfInstalled)('fleetd beside a Serf agent', { timeout: 90_000 
   test('the differences that stay on purpose', async () => {
     const codes = (...command: string[]) => both(async side => (await side.on('a', ...command)).code)
     const answers = (name: string) => both(async side => (await ask(side, '-node=a', name)).responses.a)
-    expect(await answers('noisy')).toEqual(['out\nerr', 'out'])
+    expect(await answers('noisy')).toEqual(['out\nerr\n', 'out\n'])
     expect(await answers('big')).toEqual([undefined, 'x'.repeat(2000)])
     expect(await codes('event', 'large', 'x'.repeat(2000))).toEqual([1, 0])
     expect(await codes('force-leave', 'unknown')).toEqual([0, 1])
