@@ -1,7 +1,7 @@
 import type { NodeId } from '../../protocol/index.ts'
 import { plural } from '../text.ts'
 import { type Check, type Finding, isAre, names } from './types.ts'
-import { upgradesNeeded } from './upgrades.ts'
+import { fleetctlMismatch, upgradesNeeded } from './upgrades.ts'
 import { QUORUM } from './voters.ts'
 
 const ROLLOUTS: Check = {
@@ -57,16 +57,8 @@ const ROLLOUTS: Check = {
 const VERSIONS: Check = {
   name: 'versions',
   inspect(facts) {
-    const { fleetctl, info, members } = facts
-    const found = upgradesNeeded(facts)
-    if (fleetctl !== info.version)
-      found.push({
-        severity: 'warning',
-        what: `this fleetctl is ${fleetctl}, but the daemon is ${info.version}`,
-        mend: 'Install both from the same package, and restart the daemon.',
-        on: info.name,
-        run: 'systemctl restart fleetd',
-      })
+    const { members } = facts
+    const found = [...upgradesNeeded(facts), ...fleetctlMismatch(facts)]
     const counts = new Map<string, string[]>()
     for (const { version, name, status } of members)
       if (status === 'alive' || status === 'suspect') counts.set(version, [...(counts.get(version) ?? []), name])

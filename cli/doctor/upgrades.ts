@@ -1,3 +1,5 @@
+import { AGENT_LAYER } from '../../protocol/agent.ts'
+import { isOlder } from '../version-order.ts'
 import { type Facts, type Finding, isReachable, names } from './types.ts'
 
 /** Members that have refused a plan, a policy or another document of a newer release. */
@@ -13,4 +15,31 @@ export function upgradesNeeded({ members }: Facts): Finding[] {
     on: hosts[0]!,
     run: 'fleetctl version',
   }))
+}
+
+/** A fleetctl of another version than its daemon. After `fleetctl upgrade`, a package no longer replaces the daemon. */
+export function fleetctlMismatch({ fleetctl, info, members }: Facts): Finding[] {
+  if (fleetctl === info.version) return []
+  const what = `this fleetctl is ${fleetctl}, but the daemon is ${info.version}`
+  const warning = (finding: Pick<Finding, 'what' | 'mend' | 'run'>): Finding[] => [
+    { severity: 'warning', on: info.name, ...finding },
+  ]
+  const layers = members.find(({ id }) => id === info.id)?.layers ?? []
+  if (!layers.some(({ layer, version }) => layer === AGENT_LAYER && version?.startsWith('fleetd:')))
+    return warning({
+      what,
+      mend: 'Install both from the same package, and restart the daemon.',
+      run: 'systemctl restart fleetd',
+    })
+  if (isOlder(fleetctl, info.version))
+    return warning({
+      what,
+      mend: `"fleetctl upgrade" replaces only daemons. Install the package of ${info.version} where you run fleetctl.`,
+      run: 'fleetctl version',
+    })
+  return warning({
+    what: `${what}, and runs from its agent layer, which installing a package does not change`,
+    mend: 'Roll the newer package out.',
+    run: 'fleetctl upgrade',
+  })
 }

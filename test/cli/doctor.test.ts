@@ -37,6 +37,11 @@ const ledger = (change: Partial<LedgerView> = {}): LedgerFact => ({
 })
 
 /** A fleet with which all is well, but for what is changed. */
+const UPGRADED: MemberView = {
+  ...ALPHA,
+  layers: [{ layer: 'agent', digest: 'a'.repeat(64) as never, version: 'fleetd:0.1.0', state: 'running', progress: 1 }],
+}
+
 function facts(change: Partial<Omit<Facts, 'checkup'>> & { checkup?: Partial<CheckupResult> } = {}): Facts {
   const { checkup, ...rest } = change
   return {
@@ -395,6 +400,16 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
     'a fleetctl of another version',
     facts({ fleetctl: '0.2.0' }),
     [/^versions warning: this fleetctl is 0.2.0, but the daemon is 0.1.0/],
+  ],
+  [
+    'a newer package on a host that runs fleetd from its agent layer',
+    facts({ fleetctl: '0.2.0', members: [UPGRADED, BETA, GAMMA, DELTA] }),
+    [/^versions warning: .*installing a package does not change \|.*\| on alpha: fleetctl upgrade$/],
+  ],
+  [
+    'a fleetctl that an upgrade left behind',
+    facts({ fleetctl: '0.0.9', members: [UPGRADED, BETA, GAMMA, DELTA] }),
+    [/^versions warning: .*Install the package of 0.1.0 where you run fleetctl/],
   ],
   [
     'a promise that is broken, and none that is being repaired',

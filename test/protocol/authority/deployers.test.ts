@@ -60,6 +60,12 @@ describe("a deployer's plan", () => {
     )
   })
 
+  test('is refused for the agent layer, even if a grant names it', () => {
+    const granted = withDeployers([{ ...grant, apps: ['shop', 'fleetd', 'agent'] }])
+    expect(openPlan(granted, planBy(ci).bytes).body.layer).toBe('shop')
+    expect(thrown(() => openPlan(granted, planBy(ci, { layer: 'agent' }).bytes))).toEqual(refusal('unauthorized'))
+  })
+
   test('cannot start once the key is removed, and still opens if it had started', () => {
     const { bytes, id } = planBy(ci)
     expect(openPlan(authority, bytes).id).toBe(id)
