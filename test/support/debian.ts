@@ -68,7 +68,7 @@ export async function bootDebian(): Promise<Debian> {
   const first = (): string =>
     readFileSync(`/proc/${machine.pid}/task/${machine.pid}/children`, 'utf8').trim().split(' ')[0]!
   const enter = (): string[] => {
-    const inside = ['--target', first(), '--mount', '--uts', '--ipc', '--net', '--pid', '--cgroup', '--root', '--wd=/']
+    const inside = ['--target', first(), '--mount', '--uts', '--ipc', '--net', '--pid', '--cgroup', '--root', '--wd']
     const env = [
       'env',
       '-i',
