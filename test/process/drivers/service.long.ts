@@ -60,6 +60,7 @@ describe.skipIf(cannot !== undefined)('a unit of systemd', () => {
     cpSync(deb, inside(`root/${basename(deb)}`))
     debian.run('dpkg', '-i', `/root/${basename(deb)}`)
     debian.run('systemctl', 'disable', '--now', 'fleetd')
+    debian.run('ln', '-s', '/usr/lib/fleetd/node', '/usr/bin/node')
     mkdirSync(inside('srv/shop'))
     writeFileSync(inside('etc/systemd/system/shop.service'), UNIT)
     writeFileSync(inside('etc/systemd/system/agent.service'), AGENT)
