@@ -1,3 +1,4 @@
+import { storedAppName } from '../protocol/input/names.ts'
 import type { Context } from './context.ts'
 
 /** Runs a command. Resolves to its exit code, or to undefined for 0. */
@@ -5,6 +6,12 @@ export type CommandAction<A extends readonly never[] = readonly never[]> = (
   context: Context,
   ...args: A
 ) => Promise<number | undefined>
+
+/** For a command whose first argument is an app, which may be typed as in deploy.yaml: `acme/shop`. */
+export const forApp =
+  (action: CommandAction): CommandAction =>
+  (context, app, ...rest) =>
+    action(context, (app && storedAppName(app)) as never, ...rest)
 
 export interface Flag {
   readonly flags: string

@@ -1,5 +1,6 @@
 import { open } from 'node:fs/promises'
 import { FleetError } from '../protocol/errors.ts'
+import { decodeText } from '../protocol/input/text.ts'
 import { mayBeToken, notAFile } from '../protocol/key-material.ts'
 import { bearerIn, MAX_TOKEN_FILE_BYTES } from '../protocol/token-file.ts'
 
@@ -16,7 +17,7 @@ export async function readToken(path: string): Promise<string> {
   try {
     const { mode, size } = await handle.stat()
     return bearerIn(
-      { path, mode, text: size > MAX_TOKEN_FILE_BYTES ? '' : await handle.readFile('utf8').catch(failed) },
+      { path, mode, text: size > MAX_TOKEN_FILE_BYTES ? '' : await handle.readFile().then(decodeText, failed) },
       API,
     )
   } finally {

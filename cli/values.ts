@@ -1,12 +1,18 @@
 import { InvalidArgumentError } from 'commander'
+import { durationAmbiguity, parseDuration } from '../protocol/input/duration.ts'
+import { storedVersion } from '../protocol/input/names.ts'
 
-const UNITS: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 }
-
-/** Parses `30s`, `5m` or `1.5h` into milliseconds. */
+/** Parses `30s`, `1.5h` or `1h30m` into milliseconds. */
 export function duration(text: string): number {
-  const match = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)$/.exec(text)
-  if (match === null) throw new InvalidArgumentError('expected a length of time such as 500ms, 30s, 5m, 24h or 7d')
-  return Math.round(Number(match[1]) * UNITS[match[2]!]!)
+  const value = parseDuration(text)
+  if (value !== undefined) return value
+  throw new InvalidArgumentError(durationAmbiguity(text) ?? 'expected a length of time such as 500ms, 30s, 1h30m or 7d')
+}
+
+/** Parses the version of an image or a release. */
+export function version(text: string): string {
+  if (/^\w[\w.+-]{0,127}$/.test(text)) return storedVersion(text)
+  throw new InvalidArgumentError('expected ASCII letters, digits and . - _ +, such as v1.2.3')
 }
 
 export function positive(text: string): number {
@@ -72,8 +78,9 @@ export interface ChoiceParser<A extends readonly unknown[], T> {
 
 export function oneOf(...choices: readonly string[]): ChoiceParser<[], string> {
   const parse = (text: string): string => {
-    if (!choices.includes(text)) throw new InvalidArgumentError(`expected ${choices.join(', ')}`)
-    return text
+    const choice = choices.find(each => each.toLowerCase() === text.toLowerCase())
+    if (choice === undefined) throw new InvalidArgumentError(`expected ${choices.join(', ')}`)
+    return choice
   }
   return Object.assign(parse, { choices })
 }

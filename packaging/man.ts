@@ -23,7 +23,7 @@ export function fleetd(): string {
           flags: '--config <file>',
           help: 'Read settings and layers from this YAML file; later files win (repeatable)',
         },
-        { flags: '--check-config', help: 'Validate the configuration and exit' },
+        { flags: '--check-config', help: 'Validate the configuration and the files that it names, and exit' },
         { flags: '--version', help: 'Print the version and exit' },
         { flags: '--help', help: 'Print help and exit' },
       ]),

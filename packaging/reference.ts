@@ -36,7 +36,7 @@ export function reference(): string {
     '',
     '## Settings that only the file has',
     '',
-    'Durations are written like `500ms`, `10s`, `5m`, `4h`, `30d`.',
+    'See [values](values.md) for durations, sizes and addresses.',
     '',
     ...layers(),
     '',

@@ -36,7 +36,8 @@ const tokenSchema = z.tuple([
   z.array(address).max(LIMITS.addresses),
 ])
 
-export const isToken = (text: string): boolean => text.startsWith(PREFIX)
+/** White space and a byte order mark around a token are ignored. */
+export const isToken = (text: string): boolean => text.trimStart().startsWith(PREFIX)
 
 /** Throws `too-large` where the policy has been changed so often that no token can hold it. */
 export function formatToken({
@@ -119,7 +120,7 @@ function openParts(
 
 function decodeToken(text: string): unknown {
   try {
-    return decode(Uint8Array.from(Buffer.from(text.slice(PREFIX.length), 'base64url')), MAX_TOKEN_BYTES)
+    return decode(Uint8Array.from(Buffer.from(text.trim().slice(PREFIX.length), 'base64url')), MAX_TOKEN_BYTES)
   } catch {
     return undefined
   }

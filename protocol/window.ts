@@ -1,9 +1,8 @@
 import { Cron } from 'croner'
 import { FleetError } from './errors.ts'
 import { type Millis, millis } from './ids.ts'
+import { parseDuration } from './input/duration.ts'
 import type { MaintenanceWindow } from './statements/rollout.ts'
-
-const UNITS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 }
 
 /**
  * Parses `CRON/DURATION/ZONE`, such as `0 2 * * MON-FRI/3h/Europe/Berlin`. The zone defaults to UTC. Cron and zone may
@@ -11,13 +10,12 @@ const UNITS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, h: 3_600_
  */
 export function parseWindow(text: string): MaintenanceWindow {
   const parts = text.split('/')
-  const at = parts.findLastIndex(part => /^\d+(\.\d+)?[smhd]$/.test(part))
+  const at = parts.findLastIndex(part => (parseDuration(part) ?? 0) > 0)
   if (at < 1)
     throw new FleetError('bad-input', `window ${text}: expected CRON/DURATION/ZONE, such as 0 2 * * */3h/Europe/Berlin`)
-  const duration = Math.round(Number.parseFloat(parts[at]!) * UNITS[parts[at]!.at(-1)!]!)
   const window = {
     cron: parts.slice(0, at).join('/').trim(),
-    duration,
+    duration: parseDuration(parts[at]!)!,
     zone: parts.length > at + 1 ? parts.slice(at + 1).join('/') : 'UTC',
   }
   assertWindow(window)

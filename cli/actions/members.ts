@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs'
 import { setTimeout as wait } from 'node:timers/promises'
 import type { MembersResult, MemberView } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
+import { completeAddress, PEER_PORT } from '../../protocol/input/address.ts'
 import type { Context } from '../context.ts'
 import type { Tint } from '../paint.ts'
 import { voteWarnings } from '../quorum.ts'
@@ -190,11 +191,12 @@ export async function tags(context: Context, options: TagsOptions): Promise<unde
 }
 
 export async function join(context: Context, targets: readonly string[]): Promise<number> {
-  const tokens = targets.filter(target => target.startsWith('fleet1.'))
+  const tokens = targets.map(target => target.trim()).filter(target => target.startsWith('fleet1.'))
   if (tokens.length > 0 && targets.length > 1)
     throw new FleetError('bad-input', 'give one token, or addresses, not both')
   const [token] = tokens
-  const body = token === undefined ? { addresses: [...targets] } : { token }
+  const body =
+    token === undefined ? { addresses: targets.map(text => completeAddress(text, { port: PEER_PORT })) } : { token }
   const joined = await context.client.call('POST /v1/join', { body })
   context.show(joined, () =>
     [

@@ -1,14 +1,9 @@
-import { InvalidArgumentError } from 'commander'
+import { storedVersion } from '../../protocol/input/names.ts'
 import { status } from '../deploy/status.ts'
-import type { Flag, Spec } from '../spec.ts'
-import { countOrShare, duration } from '../values.ts'
+import { type Flag, forApp, type Spec } from '../spec.ts'
+import { countOrShare, duration, version } from '../values.ts'
 
 const load = () => import('../deploy/index.ts')
-
-function version(text: string): string {
-  if (/^\w[\w.-]{0,127}$/.test(text)) return text
-  throw new InvalidArgumentError('expected letters, digits, dots, dashes or underscores, such as v1.2.3')
-}
 
 const GROUP: Flag = {
   flags: '--group <group>',
@@ -68,7 +63,7 @@ export const APPS: readonly Spec[] = [
     flags: [{ flags: '--group <group>', help: 'only this group' }],
     example: `fleetctl status shop
     how many hosts run the target and are healthy, and why the others are not`,
-    load: async () => status,
+    load: async () => forApp(status),
   },
   {
     usage: 'restart <app>',
@@ -76,15 +71,21 @@ export const APPS: readonly Spec[] = [
     flags: [GROUP, { flags: '--node <node>', help: 'only on this host' }, ...PACE, FORCE, ...ROLLOUT],
     example: `fleetctl restart shop
     also applies run settings that changed in a host's own configuration`,
-    load: async () => (await load()).restart,
+    load: async () => forApp((await load()).restart),
   },
   {
     usage: 'rollback <app>',
     summary: 'Go back to the previous release, with its settings and secrets',
-    flags: [GROUP, { flags: '--to <version>', help: 'go back to this release instead' }, ...PACE, FORCE, ...ROLLOUT],
+    flags: [
+      GROUP,
+      { flags: '--to <version>', help: 'go back to this release instead', parse: storedVersion },
+      ...PACE,
+      FORCE,
+      ...ROLLOUT,
+    ],
     example: `fleetctl rollback shop --to v1
     without --to, a rollout that is in progress is undone`,
-    load: async () => (await load()).rollback,
+    load: async () => forApp((await load()).rollback),
   },
   {
     usage: 'undeploy <app>',
@@ -92,6 +93,6 @@ export const APPS: readonly Spec[] = [
     flags: [GROUP, { flags: '--purge', help: 'delete its data (FLEET_DATA) too' }, FORCE, ...ROLLOUT],
     example: `fleetctl undeploy shop
     its data stays, and is there again for the next deploy`,
-    load: async () => (await load()).undeploy,
+    load: async () => forApp((await load()).undeploy),
   },
 ]

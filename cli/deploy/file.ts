@@ -1,19 +1,30 @@
 import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { type Document, isCollection, isPair, isScalar, visit } from 'yaml'
 import * as z from 'zod'
-import { FleetError, fields, LIMITS, nearest, type RunSettings, secretName, settings } from '../../protocol/index.ts'
+import {
+  FleetError,
+  fields,
+  LIMITS,
+  nearest,
+  type RunSettings,
+  secretName,
+  settings,
+  storedAppName,
+} from '../../protocol/index.ts'
 import { planFileSchema } from '../signing/plan-file.ts'
-import { openYaml, plainValue } from '../signing/yaml-file.ts'
+import { openYaml } from '../signing/yaml-file.ts'
 
 export const DEPLOY_FILE = 'deploy.yaml'
 
+const { isRecord } = settings
+
+const appName = z.string().overwrite(storedAppName).pipe(fields.label)
 const patterns = z.array(z.string().min(1)).max(1024).default([])
 
 const deployFileSchema = z
   .strictObject({
-    name: fields.label,
-    layer: fields.label.optional(),
+    name: appName,
+    layer: appName.optional(),
     group: fields.label.optional(),
     source: z.string().min(1),
     exclude: patterns,
@@ -23,16 +34,22 @@ const deployFileSchema = z
       .prefault({}),
     rollout: planFileSchema.omit({ layer: true, image: true, group: true }).prefault({}),
   })
-  .superRefine(({ run }, context) => {
-    const report = (path: PropertyKey[], message: string): void => context.addIssue({ code: 'custom', path, message })
-    for (const [at, name] of run.secrets.entries())
-      if (Object.hasOwn(run.env, name)) report(['run', 'secrets', at], `${name} is in run.env too; remove one of them`)
-    for (const { path, name } of unknownVariables(run, ['run'])) {
-      const meant = nearest(name, settings.HOST_VARIABLES)
-      const known = `the variables are ${settings.HOST_VARIABLES.join(', ')} and FLEET_TAG_<TAG>`
-      report(path, `there is no variable \${${name}}; ${meant === undefined ? known : `did you mean \${${meant}}?`}`)
-    }
-  })
+  // Also when other settings are invalid, so that all errors are reported at once.
+  .superRefine(checkVariables, { when: () => true })
+
+function checkVariables(file: unknown, context: z.RefinementCtx): void {
+  if (!isRecord(file) || !isRecord(file.run)) return
+  const { secrets, env } = file.run
+  const report = (path: PropertyKey[], message: string): void => context.addIssue({ code: 'custom', path, message })
+  if (Array.isArray(secrets) && isRecord(env))
+    for (const [at, name] of secrets.entries())
+      if (Object.hasOwn(env, name)) report(['run', 'secrets', at], `${name} is in run.env too; remove one of them`)
+  for (const { path, name } of unknownVariables(file.run, ['run'])) {
+    const meant = nearest(name, settings.HOST_VARIABLES)
+    const known = `the variables are ${settings.HOST_VARIABLES.join(', ')} and FLEET_TAG_<TAG>`
+    report(path, `there is no variable \${${name}}; ${meant === undefined ? known : `did you mean \${${meant}}?`}`)
+  }
+}
 
 export interface DeployFile extends Omit<z.output<typeof deployFileSchema>, 'layer'> {
   readonly path: string
@@ -62,8 +79,7 @@ export async function readDeployFile(place: string): Promise<DeployFile> {
       `there is no ${join(place, DEPLOY_FILE)}; write one with "fleetctl deploy --init"`,
     )
   const yaml = await openYaml(path)
-  keepAsWritten(yaml.document)
-  const given = withShorthands(plainValue(yaml.document, path))
+  const given = withoutEmptyKeys(yaml.valueFor(deployFileSchema))
   const file = yaml.check(deployFileSchema, given)
   const { secrets: _, ...written } = (given as { run?: Record<string, unknown> }).run ?? {}
   return {
@@ -107,51 +123,10 @@ function unknownVariables(value: unknown, path: PropertyKey[]): { path: Property
     .map(name => ({ path, name }))
 }
 
-const TEXT_SETTINGS = [
-  'name',
-  'layer',
-  'group',
-  'source',
-  'exclude',
-  'include',
-  'run.env',
-  'run.command',
-  'run.user',
-  'run.writable',
-  'rollout.select',
-]
-
-/** In a text field, `8080`, `1.10`, `007` and `true` keep the exact text that was typed. */
-function keepAsWritten(document: Document): void {
-  for (const setting of TEXT_SETTINGS) {
-    const node = document.getIn(setting.split('.'), true)
-    if (isScalar(node) && node.value !== null) node.value = typeof node.value === 'string' ? node.value : node.source
-    if (!isCollection(node)) continue
-    visit(node, {
-      Scalar(key, scalar, above) {
-        const isKey = key === 'key' && isPair(above.at(-1))
-        if (!isKey && typeof scalar.value !== 'string') scalar.value = scalar.source ?? ''
-      },
-    })
-  }
-}
-
-const isRecord = (value: unknown): value is Record<string, unknown> =>
-  typeof value === 'object' && value !== null && !Array.isArray(value)
-
-/** Accepts a key with nothing after it, one item where a list is expected, and `env` as a list of NAME=VALUE. */
-function withShorthands(file: unknown): unknown {
-  const tidy = (section: unknown, lists: readonly string[]): unknown => {
-    if (!isRecord(section)) return section
-    const present = Object.entries(section).filter(([, value]) => value !== null)
-    return Object.fromEntries(present.map(([key, value]) => [key, lists.includes(key) ? [value].flat() : value]))
-  }
-  const top = tidy(file, ['exclude', 'include'])
-  if (!isRecord(top)) return top
-  const run = tidy(top.run, ['secrets', 'writable', 'checks', 'ports', 'volumes'])
-  if (isRecord(run) && Array.isArray(run.env) && run.env.every(item => typeof item === 'string' && item.includes('=')))
-    run.env = Object.fromEntries(
-      run.env.map((item: string) => [item.slice(0, item.indexOf('=')), item.slice(item.indexOf('=') + 1)]),
-    )
-  return { ...top, run, rollout: tidy(top.rollout, ['window']) }
+/** A key with nothing after it counts as absent. */
+function withoutEmptyKeys(file: unknown): unknown {
+  const tidy = (section: unknown): unknown =>
+    isRecord(section) ? Object.fromEntries(Object.entries(section).filter(([, value]) => value !== null)) : section
+  const top = tidy(file)
+  return isRecord(top) ? { ...top, run: tidy(top.run), rollout: tidy(top.rollout) } : top
 }

@@ -1,17 +1,13 @@
 import { InvalidArgumentError } from 'commander'
-import { duration } from '../values.ts'
+import { parseDuration } from '../../protocol/input/duration.ts'
 
-const DURATION_PART = /\d+(?:\.\d+)?(?:ms|s|m|h|d)/g
 const TIMESTAMP = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?) ?(Z|UTC|[+-]\d\d:?\d\d)?)?$/i
 
 /** A duration before now, a timestamp (local time unless it has a zone) or Unix seconds, as milliseconds since 1970. */
 export function sinceTime(given: string): number {
   const text = given.trim()
-  const parts = text.match(DURATION_PART) ?? []
-  const at =
-    parts.length > 0 && parts.join('') === text.replaceAll(/^-| ago$| /g, '')
-      ? parts.reduce((time, part) => time - duration(part), Date.now())
-      : timestamp(text)
+  const agoMs = parseDuration(text.replaceAll(/^-| ago$/g, ''))
+  const at = agoMs === undefined ? timestamp(text) : Date.now() - agoMs
   if (Number.isNaN(at))
     throw new InvalidArgumentError('expected a duration such as 10m or 1h30m, or a time such as 2025-01-31T09:00:00Z')
   return Math.max(0, at)

@@ -1,14 +1,18 @@
 import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
+import * as z from 'zod'
 import {
   type Built,
   type Digest,
+  decodeText,
   FleetError,
   fields,
+  imageName,
   type Manifest,
   manifestSchema,
   type Provenance,
   provenanceSchema,
+  storedVersion,
 } from '../../protocol/index.ts'
 import type { ContentFields } from '../build/content.ts'
 import { printWarnings } from '../build/warnings.ts'
@@ -31,6 +35,7 @@ interface Options {
 /** The fields of a manifest that the caller chooses. */
 type Description = Omit<Manifest, keyof ContentFields | 'format' | 'release'>
 
+const NAME_SYNTAX = 'expected letters, digits, dot, dash or underscore, or a lower-case path such as acme/shop'
 const MAX_NAMED_DIGESTS = 5
 
 export async function run(context: Context, path: string, options: Options): Promise<undefined> {
@@ -53,10 +58,13 @@ export async function run(context: Context, path: string, options: Options): Pro
 async function descriptionOf(context: Context, options: Options): Promise<Description> {
   const schema = manifestSchema
     .pick({ labels: true, provenance: true, requires: true, barrier: true, reversible: true })
-    .extend({ name: fields.label, version: fields.label })
+    .extend({
+      name: z.string().refine(name => imageName.safeParse(name).success, NAME_SYNTAX),
+      version: fields.label,
+    })
   return checked(schema, {
     name: options.name,
-    version: options.version,
+    version: storedVersion(options.version),
     labels: { ...options.label },
     provenance: options.provenance === undefined ? {} : await readProvenance(options.provenance),
     requires: await digestsOf(context, options.requires ?? {}),
@@ -109,7 +117,7 @@ async function digestsOf(
 }
 
 async function readProvenance(file: string): Promise<Provenance> {
-  const text = await readFile(file, 'utf8').catch((error: Error) => {
+  const text = await readFile(file).then(decodeText, (error: Error) => {
     throw new FleetError('bad-input', `--provenance ${file}: ${error.message}`)
   })
   let value: unknown

@@ -1,6 +1,7 @@
 import { mkdir, open, readFile, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import {
+  decodeText,
   describeKeyFile,
   FleetError,
   formatKeyFile,
@@ -102,7 +103,7 @@ async function readKeyFile(path: string): Promise<string> {
     const mode = (info.mode & 0o777).toString(8).padStart(4, '0')
     throw new FleetError('refused', `others can read the key ${path} (mode ${mode}); run: chmod 600 ${path}`)
   }
-  return readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) => {
+  return readFile(path).then(decodeText, (error: NodeJS.ErrnoException) => {
     throw new FleetError('refused', `cannot read the key ${path}: ${error.message}`, { cause: error })
   })
 }

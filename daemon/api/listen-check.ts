@@ -13,7 +13,7 @@ type Deps = Pick<NodeDeps, 'config' | 'dataDir'>
  * token or certificate file. Neither is `bad-input`, which would stop systemd from retrying.
  */
 export async function assertCanListen(node: Deps): Promise<void> {
-  await assertCredentialFiles(node)
+  await assertCredentialFiles({ ...node.config, api: apiAddresses(node) })
   const { web, serfRpc, oci, fleetlock, dns } = node.config
   const optional = { web, 'serf-rpc': serfRpc, oci, fleetlock, dns }
   const wanted = [
@@ -29,12 +29,12 @@ export async function assertCanListen(node: Deps): Promise<void> {
   }
 }
 
-async function assertCredentialFiles(node: Deps): Promise<void> {
-  const { apiTokenFile, apiCertFile, apiKeyFile, serfRpc, serfRpcAuthFile, init, operatorKey } = node.config
+export async function assertCredentialFiles(config: Deps['config']): Promise<void> {
+  const { apiTokenFile, apiCertFile, apiKeyFile, serfRpc, serfRpcAuthFile, init, operatorKey } = config
   // --init creates a missing key file, so a key passed in place of a path would end up as the file's name.
   if (init && mayBeKey(operatorKey) && !existsSync(operatorKey))
     throw new FleetError('bad-input', notAFile('--operator-key', 'key'))
-  const guarded = tcpAddresses(apiAddresses(node)).length > 0 && apiTokenFile !== undefined
+  const guarded = tcpAddresses(config.api ?? []).length > 0 && apiTokenFile !== undefined
   if (guarded) {
     await assertReadable(apiTokenFile, '--api-token-file', 'token')
     await assertReadable(apiCertFile, '--api-cert-file', 'key')

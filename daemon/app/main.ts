@@ -30,6 +30,7 @@ async function main(): Promise<void> {
   const loaded = await loadConfig(process.argv.slice(2), process.env, VERSION)
   if (loaded === undefined) return
   if (loaded.checkOnly) {
+    await (await import('./check-config.ts')).assertStartable(loaded.config)
     process.stdout.write('the configuration is good\n')
     return
   }

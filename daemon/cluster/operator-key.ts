@@ -1,6 +1,7 @@
 import { mkdir, readFile, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import {
+  decodeText,
   FleetError,
   formatKeyFile,
   generateKeyPair,
@@ -12,20 +13,30 @@ import { writeDurably } from '../base/state/index.ts'
 
 /** Reads the operator key for `--init`, or creates its file. The daemon uses the key once and does not keep it. */
 export async function loadOrCreateOperatorKey(file: string): Promise<KeyPair> {
+  const existing = await readOperatorKey(file)
+  if (existing !== undefined) return existing
+  const key = generateKeyPair()
+  await mkdir(dirname(file), { recursive: true, mode: 0o700 })
+  await writeDurably(file, formatKeyFile(key))
+  return key
+}
+
+/** Undefined if the file does not exist. */
+export async function readOperatorKey(file: string): Promise<KeyPair | undefined> {
   const info = await stat(file).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return undefined
     throw toFleetError(error)
   })
-  if (info === undefined) {
-    const key = generateKeyPair()
-    await mkdir(dirname(file), { recursive: true, mode: 0o700 })
-    await writeDurably(file, formatKeyFile(key))
-    return key
-  }
+  if (info === undefined) return undefined
   if ((info.mode & 0o077) !== 0)
     throw new FleetError(
       'refused',
       `the operator key ${file} can be read by others (mode ${(info.mode & 0o777).toString(8)}); run: chmod 600 ${file}`,
     )
-  return parseKeyFile(await readFile(file, 'utf8'), process.env.FLEETCTL_PASSPHRASE)
+  try {
+    return parseKeyFile(decodeText(await readFile(file)), process.env.FLEETCTL_PASSPHRASE)
+  } catch (cause) {
+    const { code, message } = toFleetError(cause)
+    throw new FleetError(code, `operator key ${file}: ${message}`, { cause })
+  }
 }

@@ -1,4 +1,4 @@
-import { FleetError } from '../../protocol/index.ts'
+import { FleetError, parseBoolean } from '../../protocol/index.ts'
 import { ALL_OPTIONS, type Option, variableOf } from './options.ts'
 import type { ConfigSource } from './source.ts'
 
@@ -38,14 +38,14 @@ function parse(kind: Option['kind'], text: string, from: string): unknown {
 }
 
 function parseSwitch(text: string, from: string): boolean {
-  if (text === 'true' || text === '1') return true
-  if (text === 'false' || text === '0') return false
+  const value = parseBoolean(text)
+  if (value !== undefined) return value
   throw new FleetError('bad-input', `${from}: expected true or false, found ${JSON.stringify(text.slice(0, 80))}`)
 }
 
 /** Throws `bad-input` unless the text is a whole number. */
 export function parseNumber(text: string, from: string): number {
-  if (/^\d{1,15}$/.test(text)) return Number(text)
+  if (/^\d{1,15}$/.test(text.trim())) return Number(text)
   throw new FleetError('bad-input', `${from}: expected a whole number, found ${JSON.stringify(text.slice(0, 80))}`)
 }
 

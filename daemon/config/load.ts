@@ -1,9 +1,9 @@
-import { FleetError } from '../../protocol/index.ts'
+import { FleetError, toFleetError } from '../../protocol/index.ts'
 import { fromCommandLine } from './command-line.ts'
 import { checkOnlyOf, filesOf, fromEnvironment } from './environment.ts'
 import { fromFile } from './file.ts'
 import { type Config, complete } from './schema.ts'
-import { type ConfigSource, check } from './source.ts'
+import { type ConfigSource, checked } from './source.ts'
 
 export interface LoadedConfig {
   readonly config: Config
@@ -25,15 +25,27 @@ export async function loadConfig(
 ): Promise<LoadedConfig | undefined> {
   const commandLine = fromCommandLine(argv, version)
   if (commandLine === undefined) return undefined
-  const sources: ConfigSource[] = [...base]
-  for (const file of commandLine.files.length > 0 ? commandLine.files : filesOf(env)) sources.push(await fromFile(file))
-  sources.push(fromEnvironment(env), commandLine.source)
-  for (const source of sources) check(source)
+  const files = await fromFiles(commandLine.files.length > 0 ? commandLine.files : filesOf(env))
+  const sources = checked([...base, ...files, fromEnvironment(env), commandLine.source])
   assertOneDataDir(sources)
   return {
     config: complete(Object.assign({}, ...sources.map(source => source.values))),
     checkOnly: commandLine.checkOnly || checkOnlyOf(env),
   }
+}
+
+/** Throws `bad-input` with one line for each problem of every file that cannot be parsed. */
+async function fromFiles(paths: readonly string[]): Promise<ConfigSource[]> {
+  const problems: unknown[] = []
+  const failed = (error: unknown): ConfigSource[] => {
+    const { message, detail } = toFleetError(error)
+    problems.push(message, detail.more ?? [])
+    return []
+  }
+  const sources: ConfigSource[] = []
+  for (const path of paths) sources.push(...(await fromFile(path).then(source => [source], failed)))
+  if (problems.length > 0) throw new FleetError('bad-input', problems.flat().join('\n'))
+  return sources
 }
 
 /**

@@ -1,6 +1,8 @@
 import * as z from 'zod'
-import { FleetError, nearest } from '../../protocol/index.ts'
+import { characterHint, FleetError, nearest, settings } from '../../protocol/index.ts'
 import { configSchema } from './schema.ts'
+
+const { coerce, variantOf } = settings
 
 type Path = readonly PropertyKey[]
 
@@ -16,21 +18,33 @@ export interface ConfigSource {
   readonly named: boolean
 }
 
-/** Throws `bad-input` for the first invalid setting, with its location and the expected and actual values. */
-export function check(source: ConfigSource): void {
-  const result = configSchema.safeParse(source.values)
-  if (!result.success) throw new FleetError('bad-input', explain(source, result.error.issues[0]!))
+/**
+ * Converts each source's values to the types of the settings. Throws `bad-input` with one line for each invalid
+ * setting, giving its location and the expected and actual values.
+ */
+export function checked(given: readonly ConfigSource[]): ConfigSource[] {
+  const sources = given.map(each => ({ ...each, values: coerce(configSchema, each.values) as ConfigSource['values'] }))
+  const problems = sources.flatMap(source =>
+    (configSchema.safeParse(source.values).error?.issues ?? [])
+      .flatMap(issue => explain(source, issue))
+      .sort((a, b) => lineIn(a) - lineIn(b)),
+  )
+  if (problems.length > 0) throw new FleetError('bad-input', problems.join('\n'))
+  return sources
 }
 
-function explain(source: ConfigSource, issue: z.core.$ZodIssue): string {
-  if (issue.code === 'unrecognized_keys') {
-    const key = issue.keys[0]!
-    const known = keysAt(configSchema, issue.path, source.values)
-    const near = nearest(key, known)
-    const inside = issue.path.length === 0 ? '' : ` in ${dotted(issue.path)}`
-    const hint = near !== undefined ? `did you mean ${near}?` : `expected one of ${known.join(', ')}`
-    return `${source.where(issue.path, key)}: unknown setting ${JSON.stringify(key)}${inside}; ${hint}`
-  }
+const lineIn = (problem: string): number => Number(/:(\d+): /.exec(problem)?.[1] ?? 0)
+
+function unknownSetting(source: ConfigSource, path: Path, key: string): string {
+  const known = keysAt(configSchema, path, source.values)
+  const near = nearest(key, known)
+  const inside = path.length === 0 ? '' : ` in ${dotted(path)}`
+  const hint = near !== undefined ? `did you mean ${near}?` : `expected one of ${known.join(', ')}`
+  return `${source.where(path, key)}: unknown setting ${JSON.stringify(key)}${inside}${characterHint(key) || `; ${hint}`}`
+}
+
+function explain(source: ConfigSource, issue: z.core.$ZodIssue): string | string[] {
+  if (issue.code === 'unrecognized_keys') return issue.keys.map(key => unknownSetting(source, issue.path, key))
   const name = source.named && issue.path.length <= 2 ? '' : `${dotted(issue.path)}: `
   return `${source.where(issue.path)}: ${name}${expectation(issue)}${found(source.values, issue)}`
 }
@@ -70,7 +84,7 @@ const UNITS: Readonly<Record<string, string>> = {
 
 /** Describes the value at `path`. Invite tokens and environment values are secrets, and are not quoted. */
 function found(values: unknown, { code, path }: z.core.$ZodIssue): string {
-  if (code === 'invalid_key') return `, found ${JSON.stringify(path.at(-1))}`
+  if (code === 'invalid_key') return `, found ${JSON.stringify(path.at(-1))}${characterHint(path.at(-1))}`
   let value = values
   for (const step of path) {
     if (typeof value !== 'object' || value === null) break
@@ -80,10 +94,9 @@ function found(values: unknown, { code, path }: z.core.$ZodIssue): string {
   if (value === null) return ', found an empty value'
   if (Array.isArray(value)) return `, found a list of ${value.length}`
   if (typeof value === 'object') return ''
-  const quotes = typeof value !== 'string' && path.includes('env') ? '; put it in quotes' : ''
   if (path[0] === 'join' || path.includes('env'))
-    return `, found ${typeof value === 'string' ? 'other text' : `a ${typeof value}`}${quotes}`
-  return `, found ${JSON.stringify(value).slice(0, 80)}`
+    return `, found ${typeof value === 'string' ? 'other text' : `a ${typeof value}`}`
+  return `, found ${JSON.stringify(value).slice(0, 80)}${characterHint(value)}`
 }
 
 const dotted = (path: Path): string => path.map(String).join('.')
@@ -99,22 +112,4 @@ function keysAt(schema: z.core.$ZodType, path: Path, values: unknown): string[] 
     else if (at instanceof z.ZodArray) at = variantOf(at.element, value)
   }
   return at instanceof z.ZodObject ? Object.keys(at.shape) : []
-}
-
-/** Unwraps a schema and, for a discriminated union, picks the variant that `value` selects. */
-function variantOf(schema: unknown, value: unknown): unknown {
-  const at = unwrapped(schema)
-  if (!(at instanceof z.ZodDiscriminatedUnion)) return at
-  const { discriminator } = at.def
-  const named = (value as Record<string, unknown> | undefined)?.[discriminator]
-  return at.options.find(
-    option => option instanceof z.ZodObject && option.shape[discriminator].safeParse(named).success,
-  )
-}
-
-function unwrapped(schema: unknown): unknown {
-  if (schema instanceof z.ZodPipe) return unwrapped(schema.in)
-  return schema instanceof z.ZodDefault || schema instanceof z.ZodPrefault || schema instanceof z.ZodOptional
-    ? unwrapped(schema.unwrap())
-    : schema
 }

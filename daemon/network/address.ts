@@ -1,23 +1,14 @@
 import { BlockList, isIP, isIPv4, isIPv6 } from 'node:net'
-import { type Address, FleetError } from '../../protocol/index.ts'
+import { type Address, type Endpoint, FleetError, parseEndpoint, parseMultiaddr } from '../../protocol/index.ts'
 
-/** A host and TCP port; the host is an IP address or a DNS name. */
-export interface Endpoint {
-  readonly host: string
-  readonly port: number
-}
-
-const MULTIADDR = /^\/(ip4|ip6|dns|dns4|dns6)\/([^/]+)\/tcp\/(\d{1,5})(?:\/p2p\/[^/]+)?$/
-const HOST_PORT = /^(?:\[([^\]]+)\]|([^:[\]]+)):(\d{1,5})$/
-// RFC 1123 host names: letters, digits and hyphens in labels of at most 63.
-const HOST_NAME = /^(?=.{1,253}$)[a-z0-9_]([a-z0-9_-]{0,62})(\.[a-z0-9_]([a-z0-9_-]{0,62}))*\.?$/i
+export type { Endpoint }
 
 /**
  * Parses `192.0.2.1:7946`, `[::1]:7946`, `seed.example:7946` or a multiaddr such as `/ip4/192.0.2.1/tcp/7946` (a
  * trailing `/p2p/ID` is dropped). Throws `bad-input`.
  */
 export function parseAddress(text: string): Address {
-  const endpoint = text.startsWith('/') ? fromMultiaddr(text) : fromHostPort(text)
+  const endpoint = parseEndpoint(text)
   if (endpoint === undefined) {
     throw new FleetError(
       'bad-input',
@@ -29,7 +20,7 @@ export function parseAddress(text: string): Address {
 
 /** The host and port of an address that `parseAddress` made. Throws `bad-input` on anything else. */
 export function endpointOf(address: Address): Endpoint {
-  const endpoint = fromMultiaddr(address)
+  const endpoint = parseMultiaddr(address)
   if (endpoint === undefined)
     throw new FleetError('bad-input', `not an address: ${JSON.stringify(String(address).slice(0, 120))}`)
   return endpoint
@@ -40,32 +31,13 @@ export function endpointOf(address: Address): Endpoint {
  * and unknown address kinds are skipped.
  */
 export function primaryEndpoint(addresses: readonly Address[]): Endpoint | undefined {
-  const own = addresses.flatMap(address => fromMultiaddr(address) ?? [])
+  const own = addresses.flatMap(address => parseMultiaddr(address) ?? [])
   return own.find(({ host }) => isIPv4(host) || isIPv6(host)) ?? own[0]
 }
 
 export function addressOf({ host, port }: Endpoint): Address {
   const family = isIPv4(host) ? 'ip4' : isIPv6(host) ? 'ip6' : 'dns'
   return `/${family}/${host}/tcp/${port}` as Address
-}
-
-function fromMultiaddr(text: string): Endpoint | undefined {
-  const [, family, host, port] = MULTIADDR.exec(text) ?? []
-  if (host === undefined) return undefined
-  const valid = family === 'ip4' ? isIPv4(host) : family === 'ip6' ? isIPv6(host) : HOST_NAME.test(host)
-  return valid ? withPort(host, Number(port)) : undefined
-}
-
-function fromHostPort(text: string): Endpoint | undefined {
-  const [, bracketed, plain, port] = HOST_PORT.exec(text) ?? []
-  if (bracketed !== undefined) return isIPv6(bracketed) ? withPort(bracketed, Number(port)) : undefined
-  if (plain === undefined) return undefined
-  return isIPv4(plain) || (HOST_NAME.test(plain) && !/^[\d.]+$/.test(plain)) ? withPort(plain, Number(port)) : undefined
-}
-
-function withPort(host: string, port: number): Endpoint | undefined {
-  // A zone id (fe80::1%eth0) is only meaningful on the host that has that interface.
-  return port > 65_535 || host.includes('%') ? undefined : { host: host.toLowerCase(), port }
 }
 
 const LOCAL = new BlockList()

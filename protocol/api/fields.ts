@@ -1,5 +1,6 @@
 import * as z from 'zod'
 import type { FleetId } from '../ids.ts'
+import { storedVersion } from '../input/names.ts'
 
 /** A signed document in JSON: unpadded base64url of at most `max` bytes. Parses to bytes. */
 export const document = (max: number) =>
@@ -15,7 +16,10 @@ export const toDocument = (bytes: Uint8Array): string => Buffer.from(bytes).toSt
 export const statementOf = (max: number) => z.strictObject({ statement: document(max) })
 
 /** An image reference: `name:version`, a digest, or a digest prefix. */
-export const imageRef = z.string().regex(/^[A-Za-z0-9._:/-]{1,257}$/, 'expected name:version or a digest')
+export const imageRef = z
+  .string()
+  .overwrite(storedVersion)
+  .regex(/^[A-Za-z0-9._:/-]{1,257}$/, 'expected name:version or a digest')
 
 /** A node reference: a name, an id, or a prefix of either. */
 export const nodeRef = z.string().regex(/^[A-Za-z0-9._-]{1,128}$/, 'expected the name or the id of a node')

@@ -101,7 +101,7 @@ function derive(passphrase: string, { N, r, p, salt }: z.infer<typeof sealedSche
 function parse(content: string): KeyFile {
   let value: unknown
   try {
-    value = JSON.parse(content)
+    value = JSON.parse(content.trim())
   } catch {
     value = undefined
   }
@@ -114,7 +114,7 @@ const isPem = (content: string): boolean => content.includes('-----BEGIN ')
 
 function fromPem(content: string): KeyPair {
   try {
-    const key = createPrivateKey(content)
+    const key = createPrivateKey(content.replaceAll(/^\s+|[^\S\n]+$/gm, ''))
     if (key.asymmetricKeyType !== 'ed25519') throw new Error(`an ${key.asymmetricKeyType} key`)
     return keyPairFromSeed(key.export({ type: 'pkcs8', format: 'der' }).subarray(-32))
   } catch (cause) {

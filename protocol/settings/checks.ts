@@ -1,4 +1,5 @@
 import * as z from 'zod'
+import { splitHostPort } from '../input/address.ts'
 import { duration } from './durations.ts'
 import { commandLine, text } from './text.ts'
 import { expand } from './variables.ts'
@@ -8,10 +9,7 @@ const threshold = z.number().int().min(1).max(100)
 /** Variables get their values on each host. Until then `1` stands in for them: it is valid as a host and as a port. */
 const withSamples = (template: string): string => expand(template, () => '1')
 
-function isHostAndPort(template: string): boolean {
-  const port = /^(?:\[[^\]]+\]|[^:]+):(\d{1,5})$/.exec(withSamples(template))?.[1]
-  return port !== undefined && Number(port) >= 1 && Number(port) <= 65_535
-}
+const isHostAndPort = (template: string): boolean => (splitHostPort(withSamples(template))?.port ?? 0) > 0
 
 const httpUrl = z.url({ protocol: /^https?$/ })
 
@@ -35,8 +33,12 @@ export const checkFields = {
       skipVerify: z.boolean().optional(),
     })
     .optional(),
-  /** HOST:PORT, with an IPv6 host in brackets. Passes when a connection is accepted. */
-  tcp: z.string().refine(isHostAndPort, 'expected HOST:PORT').optional(),
+  /** HOST:PORT, with an IPv6 host in brackets, or a port on loopback. Passes when a connection is accepted. */
+  tcp: z
+    .string()
+    .overwrite(text => text.replace(/^:?(?=\d+$)/, '127.0.0.1:'))
+    .refine(isHostAndPort, 'expected HOST:PORT')
+    .optional(),
   /** A shell command, run in the slot. Passes on exit 0. */
   exec: commandLine.optional(),
   /** From the end of one check to the start of the next. */

@@ -1,38 +1,24 @@
-import ms from 'ms'
 import * as z from 'zod'
+import { durationAmbiguity, parseDuration } from '../input/duration.ts'
 
-const MIN_MS = 10
-const MAX_MS = ms('24h')
+const DAY_MS = 86_400_000
 
 /** A bare number could mean seconds or milliseconds. */
 export const timeText = z.string({
-  error: ({ input }) =>
-    typeof input === 'number' ? `expected a length of time with its unit, such as ${input}s` : undefined,
+  error: ({ input }) => (typeof input === 'number' ? durationAmbiguity(String(input)) : undefined),
 })
 
-/** A length of time in text, `500ms` or `2m`, as milliseconds: 10 ms to 24 h. */
-export const duration = timeText.transform((text, context) => {
-  const value = /^\d+(\.\d+)?(ms|s|m|h|d)$/.test(text) ? ms(text as ms.StringValue) : undefined
-  if (value === undefined || value < MIN_MS || value > MAX_MS) {
-    context.addIssue({
-      code: 'custom',
-      message: `expected a length of time from 10ms to 24h, such as 500ms, 10s or 2m`,
-    })
+const between = (leastMs: number, mostMs: number, range: string) =>
+  timeText.transform((text, context) => {
+    const value = parseDuration(text)
+    if (value !== undefined && value >= leastMs && value <= mostMs) return value
+    context.addIssue({ code: 'custom', message: durationAmbiguity(text) ?? `expected a length of time from ${range}` })
     return z.NEVER
-  }
-  return value
-})
+  })
+
+/** A length of time in text, `500ms` or `1h30m`, as milliseconds: 10 ms to 24 h. */
+export const duration = between(10, DAY_MS, '10ms to 24h, such as 500ms, 10s or 2m')
 
 /** Like `duration`, up to two years. */
-export const longDuration = (least: number) =>
-  timeText.transform((text, context) => {
-    const value = /^\d+(\.\d+)?(ms|s|m|h|d|w)$/.test(text) ? ms(text as ms.StringValue) : undefined
-    if (value === undefined || value < least || value > ms('730d')) {
-      context.addIssue({
-        code: 'custom',
-        message: `expected a length of time from ${ms(least)} to 730d, such as 30m, 12h or 30d`,
-      })
-      return z.NEVER
-    }
-    return value
-  })
+export const longDuration = (leastMs: number) =>
+  between(leastMs, 730 * DAY_MS, `${leastMs / 1_000}s to 730d, such as 30m, 12h or 30d`)

@@ -47,6 +47,14 @@ test('numbers and booleans stay as they were typed where text is meant', async (
   })
 })
 
+test('a name with a slash becomes one that a path can hold', async () => {
+  expect(await read(CLEAN.replace('shop', 'acme/shop'))).toMatchObject({ name: 'acme_shop', layer: 'acme_shop' })
+})
+
+test('an unknown variable is reported along with other mistakes', async () => {
+  expect(await problemsIn(`${CLEAN.replace('8080', '"${FLEET_ADRESS}"')}  stopTimeout: 30\n`)).toHaveLength(2)
+})
+
 test('one item may stand for a list, and checks are named after their kind', async () => {
   const file = await read(`${CLEAN}  secrets: TOKEN\n  checks: [{ tcp: "a:1" }, { tcp: "a:2" }]\nexclude: "*.map"\n`)
   expect(file).toMatchObject({
@@ -86,6 +94,7 @@ test.each([
   ['name: shop\nrun:\n\tcommand: x\n', 'deploy.yaml:3: not valid YAML: indent with spaces, not tabs'],
   [`\`\`\`yaml\n${CLEAN}\`\`\`\n`, 'deploy.yaml:1: not valid YAML: remove the Markdown code fence'],
   ['name:\u00a0shop\nsource: .\n', 'deploy.yaml:1: not valid YAML: replace the no-break space'],
+  [CLEAN.replace('shop', 'café'), 'é (U+00E9) is not an ASCII character'],
   [Buffer.from(CLEAN, 'latin1'), 'it is not UTF-8'],
 ])('%j is refused with its cause', async (content, message) => {
   expect((await problemsIn(content))[0]).toContain(message)

@@ -1,7 +1,15 @@
 import fastify, { type FastifyInstance, type FastifyReply } from 'fastify'
 import type { Logger } from 'pino'
 import * as z from 'zod'
-import { check, FleetError, HTTP_STATUS, LIMITS, toFleetError } from '../../../protocol/index.ts'
+import {
+  check,
+  FleetError,
+  formatEndpoint,
+  HTTP_STATUS,
+  LIMITS,
+  splitHostPort,
+  toFleetError,
+} from '../../../protocol/index.ts'
 import { connectionLimit } from '../../base/descriptors.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Reboots } from '../../rollout/index.ts'
@@ -81,15 +89,14 @@ export async function createFleetLock({ reboots, group, log }: FleetLockInit): P
   return {
     app,
     async listen(address) {
-      const at = address.lastIndexOf(':')
-      const host = address.slice(0, at).replace(/^\[|\]$/g, '')
+      const endpoint = splitHostPort(address)!
       try {
-        await app.listen({ host, port: Number(address.slice(at + 1)) })
+        await app.listen({ ...endpoint })
       } catch (error) {
         throw new FleetError('unavailable', `--fleetlock ${address}: ${(error as Error).message}`, { cause: error })
       }
       const { port } = app.server.address() as { port: number }
-      return `${address.slice(0, at)}:${port}`
+      return formatEndpoint({ ...endpoint, port })
     },
     close: () => app.close(),
   }

@@ -1,7 +1,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { FleetError } from '../../../protocol/index.ts'
+import { decodeText, FleetError } from '../../../protocol/index.ts'
 import { isOutOfDescriptors } from '../../base/descriptors.ts'
 import { type DamageLog, writeDurably } from '../../base/state/index.ts'
 
@@ -69,7 +69,7 @@ async function load(
     new FleetError(code, `${what}; ${remedy}`, { cause, detail: { certFile, keyFile } })
   const part = async <T>(file: string, what: string, parse: (text: string) => T): Promise<[string, T]> => {
     try {
-      const text = await readFile(file, 'utf8')
+      const text = decodeText(await readFile(file)).trimStart()
       return [text, parse(text)]
     } catch (cause) {
       throw refuse(`cannot read the API's ${what} from ${file}: ${(cause as Error).message}`, cause)

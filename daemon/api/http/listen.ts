@@ -1,6 +1,6 @@
 import { chmod, lstat, unlink } from 'node:fs/promises'
 import { type AddressInfo, connect, type Server } from 'node:net'
-import { FleetError } from '../../../protocol/index.ts'
+import { FleetError, formatEndpoint, splitHostPort } from '../../../protocol/index.ts'
 import { isLoopback } from './guard.ts'
 
 /** sockaddr_un holds 108 bytes on Linux and 104 on macOS and the BSDs, including the terminating zero. */
@@ -26,26 +26,31 @@ export function listen(
 }
 
 async function listenTcp(server: Server, address: string, flag: string, guarded: boolean): Promise<string> {
-  const at = address.lastIndexOf(':')
-  const host = address.slice(0, at)
-  const port = Number(address.slice(at + 1))
-  if ((guarded ? host === '' : !isLoopback(host)) || !Number.isInteger(port) || port > 65_535) {
+  const endpoint = splitHostPort(address)
+  if (endpoint === undefined || !(guarded || isLoopback(formatEndpoint(endpoint)))) {
     throw new FleetError(
       'bad-input',
       `${address} is not an address for ${flag}; use ${flag === '--api' ? 'unix:PATH, or ' : ''}HOST:PORT${guarded ? '' : ' on loopback'}`,
     )
   }
-  await started(server, address, flag, () => server.listen({ host: host.replace(/^\[|\]$/g, ''), port }))
-  return `${host}:${(server.address() as AddressInfo).port}`
+  await started(server, address, flag, () => server.listen(endpoint))
+  return formatEndpoint({ ...endpoint, port: (server.address() as AddressInfo).port })
 }
 
-async function listenUnix(server: Server, path: string): Promise<string> {
+/** Throws `bad-input` if the path is too long, and `conflict` if something other than a socket is there. */
+export async function assertSocketPath(path: string): Promise<void> {
   if (Buffer.byteLength(path) > MAX_SOCKET_PATH_BYTES) {
     throw new FleetError(
       'bad-input',
       `the socket path ${path} is ${Buffer.byteLength(path)} bytes long and the system allows ${MAX_SOCKET_PATH_BYTES}; set a shorter one with --api unix:PATH`,
     )
   }
+  if ((await lstat(path).catch(() => undefined))?.isSocket() === false)
+    throw new FleetError('conflict', `cannot listen on ${path}: it exists and is not a socket`)
+}
+
+async function listenUnix(server: Server, path: string): Promise<string> {
+  await assertSocketPath(path)
   await removeStale(path)
   // listen() binds synchronously, so with this umask the socket is never open to other users.
   await started(server, `unix:${path}`, '--api', () => {
@@ -61,11 +66,10 @@ async function listenUnix(server: Server, path: string): Promise<string> {
   return `unix:${path}`
 }
 
-/** Removes a socket left by a killed daemon. Throws `conflict` if the path is in use or is not a socket. */
+/** Removes a socket left by a killed daemon. Throws `conflict` if the path is in use. */
 async function removeStale(path: string): Promise<void> {
   const found = await lstat(path).catch(() => undefined)
   if (found === undefined) return
-  if (!found.isSocket()) throw new FleetError('conflict', `cannot listen on ${path}: it exists and is not a socket`)
   if (await answers(path)) {
     throw new FleetError('conflict', `another daemon listens on ${path}; stop it, or give this one another --api`)
   }

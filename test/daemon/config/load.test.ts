@@ -44,7 +44,9 @@ describe("Serf's clients", () => {
       serfRpcAuthFile: 'token',
     })
     expect(await refusal(['--serf-rpc', '0.0.0.0:7373'])).toContain('set a token with --serf-rpc-auth-file')
-    expect(await refusal(['--serf-rpc', '7373'])).toBe('--serf-rpc: expected HOST:PORT or [IPV6]:PORT, found "7373"')
+    expect(await refusal(['--serf-rpc', '7373'])).toBe(
+      '--serf-rpc: expected a host before the port, such as 127.0.0.1:7373, found "7373"',
+    )
   })
 })
 
@@ -301,11 +303,11 @@ describe('what is refused', () => {
       'services: { web: { port: 80, drain: 0s } }',
       'f.yaml:1: services.web.drain: expected a length of time from 10ms to 24h, such as 500ms, 10s or 2m, found "0s"',
     ],
-    ['mdns: off', 'f.yaml:1: mdns: expected true or false, found "off"'],
-    ['name: 5', 'f.yaml:1: name: expected text, found 5'],
+    ['mdns: maybe', 'f.yaml:1: mdns: expected true or false, found "maybe"'],
+    ['name: [5]', 'f.yaml:1: name: expected text, found a list of 1'],
     ['name:', 'f.yaml:1: name: expected text, found an empty value'],
     ['name: -a-', 'f.yaml:1: name: expected letters, digits, dot, dash or underscore, found "-a-"'],
-    ['zone: a\nlisten: 0.0.0.0:1', 'f.yaml:2: listen: expected a list, found "0.0.0.0:1"'],
+    ['zone: a\nlisten: { a: b }', 'f.yaml:2: listen.0: expected text'],
     ['listen: []', 'f.yaml:1: listen: expected at least 1 entries, found a list of 0'],
     [
       'listen:\n  - 0.0.0.0:1\n  - 0.0.0.0:70000',
@@ -319,7 +321,7 @@ describe('what is refused', () => {
       'interface: 10.0.0.1',
       'f.yaml:1: interface.0: expected the name of a network interface, such as eth0, found "10.0.0.1"',
     ],
-    ['tag: ["a=b"]', 'f.yaml:1: tag: expected settings as "key: value", found a list of 1'],
+    ['tag: ["a"]', 'f.yaml:1: tag: expected settings as "key: value", found a list of 1'],
     ['tag:\n  a: b\n  "x y": c', 'f.yaml:3: tag.x y: expected letters, digits or any of _ . - : / @ +, found "x y"'],
     ['- name', 'f.yaml:1: expected settings as "key: value"'],
     [
@@ -401,9 +403,11 @@ describe('what is refused', () => {
 
   it('repeats no invite and no secret of a program', async () => {
     expect(await refusal(['--join', 'Fleet1.verysecret'])).not.toContain('verysecret')
-    const yaml = 'layers:\n  app: { driver: process, command: ["x"], env: { PIN: 4711 } }'
+    const yaml = 'layers:\n  app: { driver: process, command: ["x"], env: { PIN: "4711\\0" } }'
     const message = await refusalOf(yaml)
-    expect(message).toMatch(/^f\.yaml:2: layers\.app\.env\.PIN: expected text, found a number; put it in quotes$/)
+    expect(message).toMatch(
+      /^f\.yaml:2: layers\.app\.env\.PIN: expected text without NUL characters, found other text$/,
+    )
   })
 
   it('takes no limit that is too low to hold, no budget without a time, and no rate that is none', async () => {

@@ -1,7 +1,7 @@
 import http from 'node:http'
 import https from 'node:https'
 import { connect } from 'node:net'
-import type { CheckConfig } from '../../../../protocol/index.ts'
+import { type CheckConfig, splitHostPort } from '../../../../protocol/index.ts'
 import type { Shell } from '../../../base/command.ts'
 import { withDeadline } from '../../../base/time-limit.ts'
 import { runHook } from '../hooks.ts'
@@ -63,10 +63,10 @@ function probeHttp(
 
 /** Passes when a connection is accepted. */
 function probeTcp(target: string, timeout: number, signal: AbortSignal): Promise<string | undefined> {
+  const endpoint = splitHostPort(target)
+  if (endpoint === undefined) return Promise.resolve(`${target}: expected HOST:PORT`)
   return new Promise(resolve => {
-    const colon = target.lastIndexOf(':')
-    const host = target.slice(0, colon).replace(/^\[|\]$/g, '')
-    const socket = connect({ host, port: Number(target.slice(colon + 1)), signal })
+    const socket = connect({ ...endpoint, signal })
     socket.once('connect', () => {
       resolve(undefined)
       socket.destroy()

@@ -1,0 +1,44 @@
+import { parseEndpoint } from '../../protocol/index.ts'
+import { isLoopback, isUnix, isWildcard } from './addresses.ts'
+import type { Config } from './schema.ts'
+
+/** One message for each combination of valid settings that cannot work. */
+export const conflictsIn = (config: Config): string[] => [
+  ...accessConflicts(config),
+  ...networkConflicts(config),
+  ...layerConflicts(config),
+]
+
+const EXPOSED = 'can be reached from other hosts, which would give them full control of this daemon'
+
+function* accessConflicts(config: Config): Generator<string> {
+  const open = config.apiTokenFile === undefined && config.api.find(text => !isUnix(text) && !isLoopback(text))
+  if (open)
+    yield `api: ${open} ${EXPOSED}; use loopback or unix:PATH, or enable token authentication and TLS with --api-token-file FILE (create it with: (umask 077; openssl rand -hex 32 > FILE))`
+  if ((config.apiCertFile === undefined) !== (config.apiKeyFile === undefined))
+    yield 'apiCertFile and apiKeyFile must be set together; set neither to have them generated'
+  if (config.apiCertFile !== undefined && config.apiTokenFile === undefined)
+    yield 'apiCertFile requires a token; set one with --api-token-file'
+  if (config.serfRpc !== undefined && !(config.serfRpcAuthFile ?? config.serfRpcAuth) && !isLoopback(config.serfRpc))
+    yield `serfRpc: ${config.serfRpc} ${EXPOSED}; set a token with --serf-rpc-auth-file, or use loopback`
+}
+
+function* networkConflicts(config: Config): Generator<string> {
+  if (config.advertise.some(text => parseEndpoint(text)?.port === 0))
+    yield 'advertise needs HOST:PORT when listen picks a free port'
+  if (config.interface.length > 0 && config.advertise.length > 0)
+    yield 'interface and advertise both choose the addresses to advertise; set only one'
+  if (config.interface.length > 0 && !config.listen.every(isWildcard))
+    yield 'interface has no effect on a listen address that names a host; remove one of them, or listen on 0.0.0.0:PORT'
+}
+
+function* layerConflicts({ layers, stateful, services, promises }: Config): Generator<string> {
+  for (const [name, { driver }] of Object.entries(layers))
+    if (stateful && driver === 'instance')
+      yield `layers.${name}: this host is stateful, and the instance driver destroys a host along with its disks; use the exec, service or process driver`
+  const known = Object.keys(layers).join(', ') || 'none'
+  for (const [section, entries] of Object.entries({ services, promises }))
+    for (const [name, { layer }] of Object.entries<{ layer?: string | undefined }>(entries))
+      if (layer !== undefined && layers[layer] === undefined)
+        yield `${section}.${name}.layer: this host has no layer ${JSON.stringify(layer)}; its layers are ${known}`
+}

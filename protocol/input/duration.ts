@@ -1,0 +1,36 @@
+const UNITS: readonly (readonly [name: RegExp, ms: number])[] = [
+  [/^(ms|msecs?|milliseconds?)$/i, 1],
+  [/^(s|secs?|seconds?)$/i, 1_000],
+  // A capital M could be months.
+  [/^m$/, 60_000],
+  [/^(mins?|minutes?)$/i, 60_000],
+  [/^(h|hrs?|hours?)$/i, 3_600_000],
+  [/^(d|days?)$/i, 86_400_000],
+  [/^(w|weeks?)$/i, 604_800_000],
+]
+const PART = /(\d+(?:\.\d+)?|\.\d+)\s*([a-z]+)\s*/giy
+
+/** Parses `500ms`, `1.5h`, `1h30m` or `2 days` into milliseconds. Undefined if it is invalid. Only 0 needs no unit. */
+export function parseDuration(given: string): number | undefined {
+  const text = given.trim()
+  if (text === '0') return 0
+  const parts = [...text.matchAll(PART)]
+  if (parts.length === 0 || parts.map(([part]) => part).join('') !== text) return undefined
+  const unitMs = (unit: string): number => UNITS.find(([name]) => name.test(unit))?.[1] ?? Number.NaN
+  const total = Math.round(parts.reduce((sum, [, count, unit]) => sum + Number(count) * unitMs(unit!), 0))
+  return Number.isSafeInteger(total) ? total : undefined
+}
+
+/** What to write instead of an ambiguous duration. Undefined for any other text. */
+export function durationAmbiguity(given: string): string | undefined {
+  const text = given.trim()
+  if (parseDuration(text) !== undefined) return undefined
+  if (/^\d{1,15}(\.\d{1,9})?$/.test(text)) return `expected a length of time with its unit, such as ${text}s`
+  if (/\d$/.test(text) && parseDuration(`${text}s`) !== undefined)
+    return 'expected a length of time with a unit after every number, such as 1h30m'
+  if (parseDuration(text.replaceAll('M', 'm')) !== undefined)
+    return 'expected a length of time with m for minutes or d for days, as M could mean months'
+  if (parseDuration(text.replace(',', '.')) !== undefined)
+    return 'expected a length of time without a comma, such as 1.5h or 1500ms'
+  return undefined
+}

@@ -1,0 +1,18 @@
+const SIZE = /^(\d{1,16}(?:\.\d{1,6})?)\s*(?:([kmgt])(i?))?(b?)$/i
+
+/**
+ * Parses a size into bytes. `4M`, `4Mi` and `4MiB` are powers of 1024, as for Docker and systemd; `4MB` is a power of
+ * 1000. Undefined if it is invalid.
+ */
+export function parseSize(text: string): number | undefined {
+  const [, count, prefix, binary, bytes] = SIZE.exec(text.trim()) ?? []
+  const power = prefix === undefined ? 0 : 'kmgt'.indexOf(prefix.toLowerCase()) + 1
+  const size = Math.round(Number(count) * (bytes && !binary ? 1000 : 1024) ** power)
+  return Number.isSafeInteger(size) ? size : undefined
+}
+
+/** What to write instead of an ambiguous size. Undefined for any other text. */
+export function sizeAmbiguity(text: string): string | undefined {
+  if (/\d,\d/.test(text)) return 'expected a size without a comma, such as 1.5G or 1500M'
+  return /(bits?|bps)(\/s)?$/i.test(text) ? 'expected bytes, not bits: 8 Mbit/s is 1MB' : undefined
+}
