@@ -114,7 +114,7 @@ const isPem = (content: string): boolean => content.includes('-----BEGIN ')
 
 function fromPem(content: string): KeyPair {
   try {
-    const key = createPrivateKey(content.replaceAll(/^\s+|[^\S\n]+$/gm, ''))
+    const key = createPrivateKey(content.trim().replaceAll(/\s*\n\s*/g, '\n'))
     if (key.asymmetricKeyType !== 'ed25519') throw new Error(`an ${key.asymmetricKeyType} key`)
     return keyPairFromSeed(key.export({ type: 'pkcs8', format: 'der' }).subarray(-32))
   } catch (cause) {

@@ -94,7 +94,7 @@ describe('an invite token', () => {
   })
 
   it('is not one when it begins with something else', () => {
-    for (const text of ['', 'fleet1', 'fleet2.AAAA', '192.0.2.1:7946', ` ${invite(fleet())}`]) {
+    for (const text of ['', 'fleet1', 'fleet2.AAAA', '192.0.2.1:7946', `x${invite(fleet())}`]) {
       expect(isToken(text)).toBe(false)
       expect(thrown(() => parseToken(text, NOW))).toEqual(refusal('bad-input', /must start with "fleet1\."/))
     }
