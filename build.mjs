@@ -2,7 +2,7 @@
 // `--install` first installs the dependencies unless the checkout has those of its lock file.
 // `--self-contained DIR [--version V]` builds into DIR, for a package that has a `node` beside the programs.
 import { spawnSync } from 'node:child_process'
-import { chmodSync, copyFileSync, cpSync, existsSync, readFileSync, rmSync } from 'node:fs'
+import { chmodSync, copyFileSync, cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join, relative, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 
@@ -29,6 +29,12 @@ const APART = {
 /** Large libraries that load on first use. Inside the bundle, their source would stay in every daemon's memory. */
 const LAZY_LIBRARIES = ['fastify', 'prom-client', 'pino-pretty']
 
+/** In classic-level. The last exists where npm had to compile it. */
+const NATIVE_MODULES = [
+  ...['linux-x64', 'linux-arm64', 'linux-arm', 'darwin-x64+arm64'].map(platform => `prebuilds/${platform}`),
+  'build/Release/classic_level.node',
+]
+
 if (import.meta.filename === process.argv[1]) {
   const { values } = parseArgs({
     options: { install: { type: 'boolean' }, 'self-contained': { type: 'string' }, version: { type: 'string' } },
@@ -38,6 +44,7 @@ if (import.meta.filename === process.argv[1]) {
   if (selfContained === undefined) rmSync('dist', { recursive: true, force: true })
   const outdir = selfContained ?? 'dist'
   await bundleDaemon(join(outdir, 'fleetd.js'), {}, values.version)
+  if (selfContained === undefined) await bundleNative(outdir)
   copyLauncher(outdir)
   // fleetctl runs in loops, so it starts through a shell only where it has to find its own Node.
   await bundleControl(outdir, selfContained === undefined ? '#!/usr/bin/env node' : shellHeader(), values.version)
@@ -46,7 +53,10 @@ if (import.meta.filename === process.argv[1]) {
 
 function installDependencies() {
   // The build tools are dev dependencies, which npm omits when NODE_ENV is production.
-  const { status } = spawnSync('npm', ['ci', '--include=dev', '--no-audit', '--no-fund'], { stdio: 'inherit' })
+  const { status } = spawnSync('npm', ['ci', '--include=dev', '--no-audit', '--no-fund'], {
+    // `npm pack` prints its result on stdout.
+    stdio: ['inherit', 2, 2],
+  })
   if (status !== 0) process.exit(status ?? 1)
 }
 
@@ -218,26 +228,24 @@ export async function bundleJob(source, outfile, version = undefined) {
 export async function bundleAgent(directory, { version, instead } = {}) {
   await bundleDaemon(join(directory, 'fleetd.js'), instead, version)
   await bundlePage(join(directory, 'page'))
-  for (const name of closureOf('classic-level')) {
-    const from = join('node_modules', name)
-    cpSync(from, join(directory, from), {
-      recursive: true,
-      filter: path => !/\/(deps|test|node_modules\/.bin)$/.test(path),
-    })
-  }
+  await bundleNative(directory)
 }
 
 /**
- * The names of a package and of all its runtime dependencies.
- * @param {string} name
- * @param {Set<string>} [found]
+ * Writes classic-level into `directory`/node_modules: its JavaScript as one bundle, and its native modules.
+ * @param {string} directory
+ * @param {readonly string[]} [modules] paths in that package; by default all NATIVE_MODULES that it has
  */
-function closureOf(name, found = new Set()) {
-  if (found.has(name)) return found
-  found.add(name)
-  const { dependencies = {} } = JSON.parse(readFileSync(join('node_modules', name, 'package.json'), 'utf8'))
-  for (const other of Object.keys(dependencies)) closureOf(other, found)
-  return found
+export async function bundleNative(directory, modules = undefined) {
+  const { build } = await import('esbuild')
+  const name = 'classic-level'
+  const from = join(import.meta.dirname, 'node_modules', name)
+  const into = join(directory, 'node_modules', name)
+  const { version } = JSON.parse(readFileSync(join(from, 'package.json'), 'utf8'))
+  await build({ ...common(version), entryPoints: [join(from, 'index.js')], outdir: into, format: 'cjs' })
+  writeFileSync(join(into, 'package.json'), `${JSON.stringify({ name, version, main: 'index.js' })}\n`)
+  const present = NATIVE_MODULES.filter(path => existsSync(join(from, path)))
+  for (const path of modules ?? present) cpSync(join(from, path), join(into, path), { recursive: true })
 }
 
 /** @param {string} outdir */

@@ -1,7 +1,7 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
-import { resolve } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import satisfies from 'spdx-satisfies'
-import { ROOT } from './project.ts'
+import { MANIFEST, ROOT } from './project.ts'
 
 // Part of the lint: fails if a dependency has a licence that is not listed here. With --texts it prints the licence
 // texts that the packages must include.
@@ -31,14 +31,63 @@ export interface Part {
   readonly dev: boolean
 }
 
+/**
+ * The dependencies that only build or test. All others are bundled into the programs. package.json cannot tell them
+ * apart: it lists both as dev dependencies, so that installing fleetd installs nothing else.
+ */
+const TOOLS = [
+  '@biomejs/biome',
+  '@seriousme/openapi-schema-validator',
+  'axe-core',
+  'bencode',
+  'dependency-cruiser',
+  'esbuild',
+  'express',
+  'fast-check',
+  'playwright-core',
+  'spdx-satisfies',
+  'tsx',
+  'typescript',
+  'vitest',
+]
+
+interface Locked {
+  readonly version: string
+  readonly license?: string
+  readonly dependencies?: Readonly<Record<string, string>>
+  readonly optionalDependencies?: Readonly<Record<string, string>>
+  readonly peerDependencies?: Readonly<Record<string, string>>
+}
+
 /** Every package of package-lock.json. */
 export function parts(): Part[] {
   const { packages } = JSON.parse(readFileSync(resolve(ROOT, 'package-lock.json'), 'utf8')) as {
-    packages: Record<string, { version: string; license?: string; dev?: boolean }>
+    packages: Record<string, Locked>
   }
+  const bundled = Object.keys(MANIFEST.devDependencies).filter(
+    name => !TOOLS.includes(name) && !name.startsWith('@types/'),
+  )
+  const shipped = closureOf(bundled, packages)
   return Object.entries(packages)
     .filter(([path]) => path !== '')
-    .map(([path, { version, license, dev }]) => ({ path, version, licence: license, dev: dev === true }))
+    .map(([path, { version, license }]) => ({ path, version, licence: license, dev: !shipped.has(path) }))
+}
+
+/** The paths of the named packages and of all that they depend on. */
+function closureOf(names: readonly string[], packages: Readonly<Record<string, Locked>>): Set<string> {
+  /** As Node resolves a name: in the nearest node_modules that has it. */
+  const find = (name: string, from: string): string[] => {
+    const path = join(from, 'node_modules', name)
+    if (path in packages) return [path]
+    return from === '.' ? [] : find(name, dirname(from))
+  }
+  const found = new Set(names.flatMap(name => find(name, '.')))
+  for (const path of found) {
+    const { dependencies, optionalDependencies, peerDependencies } = packages[path]!
+    for (const name of Object.keys({ ...dependencies, ...optionalDependencies, ...peerDependencies }))
+      for (const other of find(name, path)) found.add(other)
+  }
+  return found
 }
 
 /** One message for each dependency whose licence is not allowed. */

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process'
-import { existsSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 
 /** The root of the checkout. */
@@ -15,7 +15,7 @@ interface Manifest {
   readonly license: string
   readonly engines: { readonly node: string }
   readonly bin: Readonly<Record<string, string>>
-  readonly dependencies: Readonly<Record<string, string>>
+  readonly devDependencies: Readonly<Record<string, string>>
 }
 
 export const MANIFEST = JSON.parse(readFileSync(resolve(ROOT, 'package.json'), 'utf8')) as Manifest
@@ -28,11 +28,6 @@ export function run(program: string, args: readonly string[], env: NodeJS.Proces
     stdio: ['ignore', 'pipe', 'inherit'],
     maxBuffer: 64 * 1024 * 1024,
   }).toString()
-}
-
-/** Throws when the programs were not built. */
-export function assertBuilt(): void {
-  if (!existsSync(resolve(ROOT, 'dist/fleetd.js'))) throw new Error('dist/ is missing; run: node build.mjs')
 }
 
 /**

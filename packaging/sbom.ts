@@ -1,13 +1,20 @@
+import { parts } from './licences.ts'
 import { MANIFEST, run, sourceDate } from './project.ts'
+
+interface Document {
+  serialNumber?: string
+  metadata: { timestamp: string; component: { 'bom-ref': string; name: string } }
+  components: { 'bom-ref': string; [field: string]: unknown }[]
+  dependencies: { ref: string; dependsOn: string[] }[]
+}
 
 /**
  * A CycloneDX bill of materials, written by npm. Its serial number, time and name are replaced, so that the same commit
  * gives the same bytes. `nodeVersion` is that of the Node in the package, if it has one.
  */
 export function sbom(nodeVersion?: string): string {
-  const document = JSON.parse(
-    run('npm', ['sbom', '--sbom-format', 'cyclonedx', '--sbom-type', 'application', '--omit', 'dev']),
-  ) as { serialNumber?: string; components: object[]; metadata: { timestamp: string; component: { name: string } } }
+  const flags = ['--sbom-format', 'cyclonedx', '--sbom-type', 'application', '--package-lock-only', '--include', 'dev']
+  const document = onlyShipped(JSON.parse(run('npm', ['sbom', ...flags])) as Document)
   delete document.serialNumber
   document.metadata.timestamp = new Date(Number(sourceDate()) * 1000).toISOString()
   document.metadata.component.name = MANIFEST.name
@@ -21,4 +28,21 @@ export function sbom(nodeVersion?: string): string {
       licenses: [{ license: { id: 'MIT' } }],
     })
   return `${JSON.stringify(document, null, 2)}\n`
+}
+
+/** Leaves out the tools, and npm's marks that call the bundled libraries optional development dependencies. */
+function onlyShipped(document: Document): Document {
+  const shipped = parts()
+    .filter(({ dev }) => !dev)
+    .map(({ path, version }) => `${path.replace(/^.*node_modules\//, '')}@${version}`)
+  const kept = new Set([document.metadata.component['bom-ref'], ...shipped])
+  return {
+    ...document,
+    components: document.components
+      .filter(component => kept.has(component['bom-ref']))
+      .map(component => ({ ...component, scope: 'required', properties: undefined })),
+    dependencies: document.dependencies
+      .filter(({ ref }) => kept.has(ref))
+      .map(({ ref, dependsOn }) => ({ ref, dependsOn: dependsOn.filter(other => kept.has(other)) })),
+  }
 }

@@ -2,8 +2,9 @@ import { chmodSync, copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, 
 import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
+import { bundleNative } from '../build.mjs'
 import { texts } from './licences.ts'
-import { ARCHITECTURES, type Architecture, writeNative } from './native.ts'
+import { ARCHITECTURES, type Architecture } from './native.ts'
 import { MANIFEST, OUT, ROOT, run } from './project.ts'
 import type { Runtime } from './runtime.ts'
 
@@ -25,7 +26,7 @@ export async function writePrograms(directory: string, version: string, runtime:
   run(process.execPath, ['build.mjs', '--self-contained', directory, '--version', version])
   // Node learns from the package.json beside the bundles that they are ES modules.
   put(directory, 'package.json', `${JSON.stringify({ name: MANIFEST.name, version, type: 'module' })}\n`)
-  await writeNative(directory, runtime.architecture)
+  await bundleNative(directory, ARCHITECTURES[runtime.architecture])
   copyFileSync(runtime.path, join(directory, 'node'))
   chmodSync(join(directory, 'node'), 0o755)
 }

@@ -1,5 +1,5 @@
 // Variables meant for fleetd alone. A child that inherited them could report fleetd ready, feed its watchdog or read
-// its secrets. MALLOC_* is set by the first line of dist/fleetd.js to tune the daemon's own memory.
+// its secrets. MALLOC_* is set by the header of dist/fleetd.js to tune the daemon's own memory.
 const DAEMON_ONLY =
   /^(FLEETD_.*|FLEETCTL_.*|NOTIFY_SOCKET|WATCHDOG_(PID|USEC)|LISTEN_(FDS|PID|FDNAMES)|JOURNAL_STREAM|FLEET_LAUNCHE[RD]|NODE_OPTIONS|NODE_CHANNEL_.*|MALLOC_.*)$/
 

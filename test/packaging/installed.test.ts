@@ -3,6 +3,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { isInstalled } from '../../build.mjs'
+import { parts } from '../../packaging/licences.ts'
+import { MANIFEST } from '../../packaging/project.ts'
 
 const LOCKED = { '': { version: '0' }, a: { version: '2' }, b: { version: '1' }, c: { version: '1', optional: true } }
 
@@ -23,4 +25,14 @@ test.each([
 
 test('this checkout is not installed again for every start', () => {
   expect(isInstalled(join(import.meta.dirname, '../..'))).toBe(true)
+})
+
+test('the package has no runtime dependencies, which would break a global install from git', () => {
+  expect(MANIFEST).not.toHaveProperty('dependencies')
+})
+
+test('bundled libraries and their dependencies count as shipped, and tools do not', () => {
+  const shipped = parts().flatMap(({ path, dev }) => (dev ? [] : [path.replace('node_modules/', '')]))
+  expect(shipped).toEqual(expect.arrayContaining(['libp2p', 'classic-level', 'node-gyp-build']))
+  for (const tool of ['vitest', 'vite', 'esbuild', 'typescript']) expect(shipped).not.toContain(tool)
 })

@@ -1,91 +1,108 @@
-import { execFileSync, spawn } from 'node:child_process'
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { execFile } from 'node:child_process'
+import { cpSync, existsSync, lstatSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, expect, test } from 'vitest'
-import { makeDeb } from '../../packaging/deb.ts'
-import { makeNpm } from '../../packaging/npm.ts'
-import { freePort } from '../support/daemons.ts'
-import { eventually } from '../support/wait.ts'
+import { promisify } from 'node:util'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { ROOT } from '../../packaging/project.ts'
+import { deployHello } from './support.ts'
 
-// The packages as files, and the npm package installed where there is nothing else: `npm run test:package`. It asks the npm registry.
+// Installs fleetd outside the checkout with npm and pnpm: `npm run test:package`. It uses the npm registry.
 
-const dir = mkdtempSync(join(tmpdir(), 'fleetd-packages-'))
+/** The last major release that runs on Node 20. */
+const PNPM = 'pnpm@10.34.9'
+const TIMEOUT_MS = 400_000
+
+const dir = mkdtempSync(join(tmpdir(), 'fleetd-npm-'))
+const repository = join(dir, 'repository')
 afterAll(() => rmSync(dir, { recursive: true, force: true }))
 
-test('the npm package holds what runs, what to read and what it is made of, and nothing else', async () => {
-  const tarball = makeNpm(dir)
-  const files = execFileSync('tar', ['-tzf', tarball]).toString().trim().split('\n')
-  const kinds = [
-    /^dist\/fleetd(-[a-z-]+)?\.c?js$/,
-    /^dist\/zstd\.wasm$/,
-    /^dist\/fleetd-launcher$/,
-    /^dist\/fleetctl(-\w+)?\.js$/,
-    /^dist\/page\/[\w.]+$/,
-    /^man\/fleet\w+\.\d$/,
-  ]
-  const texts = ['LICENSE', 'README.md', 'THIRD-PARTY.txt', 'package.json', 'sbom.cdx.json']
-  const others = files
-    .map(file => file.replace(/^package\//, ''))
-    .filter(file => !texts.includes(file) && !kinds.some(kind => kind.test(file)))
-  expect(others).toEqual([])
+/** As from a user's shell: without the variables of the npm that runs the tests. */
+async function run(cwd: string, [program, ...args]: string[], more: NodeJS.ProcessEnv = {}): Promise<string> {
+  const own = Object.entries(process.env).filter(([name]) => !/^npm_(?!config_(registry|cache))/.test(name))
+  const env = { ...Object.fromEntries(own), npm_config_prefer_offline: 'true', ...more }
+  return (await promisify(execFile)(program!, args, { cwd, env })).stdout.trim()
+}
 
-  const empty = join(dir, 'empty')
-  execFileSync('mkdir', [empty])
-  writeFileSync(join(empty, 'package.json'), '{}')
-  execFileSync('npm', ['install', '--no-audit', '--no-fund', '--ignore-scripts', '--prefer-offline', tarball], {
-    cwd: empty,
-  })
-  const bin = join(empty, 'node_modules/.bin')
-  const data = join(empty, 'data')
-  const daemon = spawn(
-    join(bin, 'fleetd'),
-    [
-      ...[
-        '--init',
-        '--operator-key',
-        join(empty, 'operator.key'),
-        '--data-dir',
-        data,
-        '--name',
-        'alone',
-        '--web',
-        'off',
-      ],
-      ...['--no-mdns', '--listen', `127.0.0.1:${await freePort()}`],
-    ],
-    { cwd: empty, stdio: ['ignore', 'ignore', 'pipe'] },
-  )
-  let said = ''
-  daemon.stderr.on('data', chunk => {
-    said += String(chunk)
-  })
-  const ended = new Promise(done => daemon.once('exit', done))
-  try {
-    await eventually('the installed daemon to be ready', () => said.includes('fleetd ready'), { seen: () => said })
-    const members = execFileSync(join(bin, 'fleetctl'), ['--api', `unix:${data}/fleetd.sock`, 'members'])
-    expect(members.toString()).toMatch(/^alone +alive/m)
-  } finally {
-    daemon.kill('SIGTERM')
-    expect(await ended).toBe(0)
-  }
-}, 300_000)
+// A repository with the working tree's files, committed or not, and with nothing installed or built.
+beforeAll(async () => {
+  const files = await run(ROOT, ['git', 'ls-files', '-z', '--cached', '--others', '--exclude-standard', ':!test'])
+  for (const file of files.split('\0').filter(file => file !== '' && existsSync(join(ROOT, file))))
+    cpSync(join(ROOT, file), join(repository, file))
+  await run(repository, ['git', 'init', '--quiet'])
+  await run(repository, ['git', 'add', '.'])
+  await run(repository, ['git', '-c', 'user.name=test', '-c', 'user.email=test@example.com', 'commit', '-qm', 'test'])
+}, TIMEOUT_MS)
 
-test('the same commit gives the same Debian package, and one for another architecture differs in its native part', async () => {
-  const version = '1.2.3-rc.1'
-  const [one, two, other] = [
-    await makeDeb({ version, architecture: 'amd64', out: join(dir, 'one') }),
-    await makeDeb({ version, architecture: 'amd64', out: join(dir, 'two') }),
-    await makeDeb({ version, architecture: 'arm64', out: join(dir, 'other') }),
-  ]
-  expect(one).toMatch(/fleetd_1\.2\.3~rc\.1_amd64\.deb$/)
-  expect(readFileSync(one).equals(readFileSync(two))).toBe(true)
-  const native = (deb: string): string[] =>
-    execFileSync('dpkg-deb', ['--contents', deb])
-      .toString()
+let packing: Promise<string> | undefined
+const packed = (): Promise<string> =>
+  (packing ??= run(repository, ['npm', 'pack', '--pack-destination', dir]).then(name => join(dir, name)))
+
+test(
+  'installed with npm from a git URL, the programs deploy the example',
+  async () => {
+    const prefix = join(dir, 'from git')
+    await run(dir, ['npm', 'install', '--global', '--prefix', prefix, `git+file://${repository}`])
+    expect(lstatSync(join(prefix, 'lib/node_modules/@fleetd/fleetd')).isDirectory()).toBe(true)
+    expect(await deployHello(join(prefix, 'bin'))).toMatchObject({ answer: 'Hello from alone\n' })
+  },
+  TIMEOUT_MS,
+)
+
+test(
+  'npm pack in a fresh clone gives the programs, their man pages and licences, and nothing else',
+  async () => {
+    const files = (await run(dir, ['tar', '-tzf', await packed()]))
       .split('\n')
-      .filter(line => line.endsWith('.node'))
-      .map(line => line.slice(line.indexOf('prebuilds/')))
-  expect(native(one)).toEqual(['prebuilds/linux-x64/classic-level.node'])
-  expect(native(other)).toEqual(['prebuilds/linux-arm64/classic-level.armv8.node'])
-}, 300_000)
+      .map(file => file.replace('package/', ''))
+    const named = ['LICENSE', 'README.md', 'package.json', 'dist/THIRD-PARTY.txt', 'dist/sbom.cdx.json']
+    named.push('dist/man/fleetctl.1', 'dist/man/fleetd.8', 'dist/zstd.wasm', 'dist/fleetd-launcher')
+    const kinds = /^dist\/(fleetd(-[a-z-]+)?\.c?js|fleetctl(-\w+)?\.js|page\/[\w.]+|node_modules\/classic-level\/.+)$/
+    expect(files.filter(file => !kinds.test(file)).toSorted()).toEqual(named.toSorted())
+
+    const { components } = JSON.parse(readFileSync(join(repository, 'dist/sbom.cdx.json'), 'utf8'))
+    const names = (components as { name: string }[]).map(({ name }) => name)
+    expect(names).toContain('libp2p')
+    expect(names).not.toContain('vitest')
+  },
+  TIMEOUT_MS,
+)
+
+test(
+  'installed with npm from that tarball, the programs deploy the example',
+  async () => {
+    const prefix = join(dir, 'from-pack')
+    await run(dir, ['npm', 'install', '--global', '--offline', '--prefix', prefix, await packed()])
+    expect(await deployHello(join(prefix, 'bin'))).toMatchObject({ answer: 'Hello from alone\n' })
+    expect(readFileSync(join(prefix, 'bin/fleetctl'), 'utf8')).toMatch(/^#!\/usr\/bin\/env node\n/)
+  },
+  TIMEOUT_MS,
+)
+
+test(
+  'installed with pnpm, the programs deploy the example',
+  async () => {
+    const home = join(dir, 'pnpm-home')
+    await run(dir, ['npm', 'install', '--prefix', join(dir, 'pnpm'), PNPM])
+    const pnpm = [join(dir, 'pnpm/node_modules/.bin/pnpm'), '--store-dir', join(dir, 'pnpm-store')]
+    await run(dir, [...pnpm, 'add', '--global', await packed()], {
+      PNPM_HOME: home,
+      PATH: `${home}:${process.env.PATH}`,
+    })
+    expect(await deployHello(home)).toMatchObject({ answer: 'Hello from alone\n' })
+  },
+  TIMEOUT_MS,
+)
+
+test(
+  'npx in a checkout runs fleetctl without building it again',
+  async () => {
+    await packed()
+    const mark = join(repository, 'dist/mark')
+    writeFileSync(mark, '')
+    const cache = { npm_config_cache: join(dir, 'npx-cache') }
+    expect(await run(repository, ['npx', 'fleetctl', '--version'], cache)).toMatch(/^\d+\.\d+\.\d+/)
+    expect(existsSync(mark)).toBe(true)
+  },
+  TIMEOUT_MS,
+)

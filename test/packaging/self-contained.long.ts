@@ -1,0 +1,41 @@
+import { execFileSync } from 'node:child_process'
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, expect, test } from 'vitest'
+import { makeDeb } from '../../packaging/deb.ts'
+import { makeTar } from '../../packaging/tar.ts'
+import { deployHello, fakeArmNode } from './support.ts'
+
+// The packages that bring their own Node, as files: `npm run test:package`.
+
+const dir = mkdtempSync(join(tmpdir(), 'fleetd-packages-'))
+afterAll(() => rmSync(dir, { recursive: true, force: true }))
+
+const version = '1.2.3-rc.1'
+const run = (program: string, ...args: string[]): string => execFileSync(program, args, { encoding: 'utf8' })
+
+test('the programs of the tarball report its version, run on its Node and deploy the example', async () => {
+  run('tar', '-xf', await makeTar({ version, out: dir }), '-C', dir)
+  const bin = join(dir, 'fleetd/bin')
+  for (const program of ['fleetd', 'fleetctl']) expect(run(join(bin, program), '--version')).toBe(`${version}\n`)
+  expect(await deployHello(bin)).toEqual({ answer: 'Hello from alone\n', executable: join(dir, 'fleetd/node') })
+}, 300_000)
+
+test('the same commit and Node give the same Debian package, whose contents follow from that Node', async () => {
+  const node = fakeArmNode(dir, '22.12.0')
+  const one = await makeDeb({ version, node, out: join(dir, 'one') })
+  const two = await makeDeb({ version, node, out: join(dir, 'two') })
+  expect(one).toMatch(/fleetd_1\.2\.3~rc\.1_armhf\.deb$/)
+  expect(readFileSync(one).equals(readFileSync(two))).toBe(true)
+
+  expect(run('dpkg-deb', '--contents', one).match(/prebuilds\/.*\.node$/gm)).toEqual([
+    'prebuilds/linux-arm/classic-level.armv6.node',
+    'prebuilds/linux-arm/classic-level.armv7.node',
+  ])
+  const depends = run('dpkg-deb', '--field', one, 'Depends')
+  expect(depends).toContain('libc6 (>= 2.34), libstdc++6 (>= 11)')
+  expect(depends).not.toContain('nodejs')
+  run('dpkg-deb', '--extract', one, join(dir, 'root'))
+  expect(readFileSync(join(dir, 'root/usr/share/doc/fleetd/copyright'), 'utf8')).toContain('the licence of this test')
+}, 300_000)
