@@ -36,7 +36,7 @@ beforeAll(async () => {
 
 let packing: Promise<string> | undefined
 const packed = (): Promise<string> =>
-  (packing ??= run(repository, ['npm', 'pack', '--pack-destination', dir]).then(name => join(dir, name)))
+  (packing ??= run(repository, ['npm', 'pack', '--silent', '--pack-destination', dir]).then(name => join(dir, name)))
 
 test(
   'installed with npm from a git URL, the programs deploy the example',
