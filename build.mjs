@@ -283,7 +283,7 @@ async function bundleControl(outdir, header, version) {
  * commander imports node:child_process for external subcommands. fleetctl has none, and loading it costs 5 ms.
  * @returns {import('esbuild').Plugin}
  */
-export function commanderWithoutProcesses() {
+function commanderWithoutProcesses() {
   const path = join(import.meta.dirname, 'cli/no-child-process.ts')
   return {
     name: 'commander-without-processes',

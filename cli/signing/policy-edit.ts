@@ -43,7 +43,7 @@ async function edit(file: string, { terminal: { env, stdin, stdout } }: Context)
       'bad-input',
       'cannot open an editor without a terminal; save "fleetctl policy show --yaml" to a file, edit it and run "fleetctl policy apply"',
     )
-  // The build leaves node:child_process out of fleetctl, which starts nothing else.
+  // Loaded here, so that other commands start without it.
   const { spawn } = process.getBuiltinModule('node:child_process')
   // Run through a shell, since $EDITOR may include flags.
   const child = spawn('sh', ['-c', `${editor} "$1"`, 'sh', file], { stdio: 'inherit' })
