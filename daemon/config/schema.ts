@@ -202,7 +202,7 @@ export const configSchema = z.strictObject({
   zoneUploadLimit: zoneRates,
   zoneDownloadLimit: zoneRates,
   zoneBudget: budget.optional(),
-  logLevel: logLevel.default('info'),
+  logLevel: logLevel.prefault('info'),
   logFormat: z.enum(['json', 'pretty']).default(() => (process.stderr.isTTY ? 'pretty' : 'json')),
   layers: z
     .record(name, layerSchema)
