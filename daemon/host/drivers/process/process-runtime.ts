@@ -5,7 +5,7 @@ import { handOverPrivateFiles } from '../../../../rollout/index.ts'
 import type { Shell } from '../../../base/command.ts'
 import { diskError, isUnwritable } from '../../../base/state/index.ts'
 import type { ProgramInstance, Runtime, RuntimeInit } from '../runtime.ts'
-import { assertReachable, openPaths, prepareData } from '../slots/permissions.ts'
+import { assertReachable, belongsToAnother, openPaths, prepareData } from '../slots/permissions.ts'
 import type { Workload } from '../workload.ts'
 import { type Account, DEFAULT_USER, findAccount, isRoot, releaseAccount } from './accounts.ts'
 import { canGrantLowPorts, SETPRIV } from './low-ports.ts'
@@ -69,10 +69,13 @@ export function createProcessRuntime({ layer, host }: RuntimeInit): Runtime {
     async invocation(instance) {
       const { command = [], writable, drift } = instance.run
       const { cwd: _cwd, interpreter: _interpreter, ...context } = await shell(instance)
-      await openPaths(instance.slot, { writable, ignored: drift.ignore }, context.account).catch(unlessUnwritable)
-      await prepareData(data, context.account).catch(unlessUnwritable)
-      const argv = typeof command === 'string' ? ['/bin/sh', '-c', command] : command
       const { account } = context
+      // The user can change without a rollout, as when an unprivileged daemon becomes root.
+      if (account !== undefined && (await belongsToAnother(data, account)))
+        await handOverPrivateFiles(instance.slot, account).catch(unlessUnwritable)
+      await openPaths(instance.slot, { writable, ignored: drift.ignore }, account).catch(unlessUnwritable)
+      await prepareData(data, account).catch(unlessUnwritable)
+      const argv = typeof command === 'string' ? ['/bin/sh', '-c', command] : command
       const lowPorts = instance.fromRelease && account !== undefined && (await canGrantLowPorts(account))
       return { ...context, command: [...confinement(instance, account), ...argv], lowPorts }
     },

@@ -75,6 +75,13 @@ async function openDirectory(path: string, owner: Owner): Promise<void> {
   await chmod(path, (info.mode & 0o777) | 0o1230)
 }
 
+/** False if `path` is missing. */
+export const belongsToAnother = (path: string, { uid }: Pick<Account, 'uid'>): Promise<boolean> =>
+  stat(path).then(
+    info => info.uid !== uid,
+    () => false,
+  )
+
 /** Creates FLEET_DATA, and hands its content over when the program's user has changed. */
 export async function prepareData(path: string, owner: Owner): Promise<void> {
   await mkdir(path, { recursive: true, mode: 0o700 })
