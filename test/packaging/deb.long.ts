@@ -1,68 +1,88 @@
-import {
-  copyFileSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs'
+import { existsSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { basename, join } from 'node:path'
+import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { stringify } from 'yaml'
 import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
+import { busyboxImage, canRun, tarOf } from '../support/containers.ts'
 import { bootDebian, cannot, type Debian } from '../support/debian.ts'
 import { eventually } from '../support/wait.ts'
+import {
+  daemonPid,
+  fleetctlJson,
+  installDeb,
+  installFromMirror,
+  pidsOf,
+  put,
+  SET_MODE,
+  served,
+  unitProperty,
+  userOf,
+} from './debian-host.ts'
 
-// What the Debian package does to a machine, on a Debian that was installed and booted for it: `npm run test:package`.
+// A new installation of the Debian package, on a Debian that was booted for it: `npm run test:package`.
 
 if (cannot !== undefined) console.log(`skipped: test/packaging/deb.long.ts boots a Debian: ${cannot}`)
 
-interface Info {
-  readonly id: string
-  readonly fleet: string
-}
+const ROLLOUT = { minHealthy: '1s', deadline: '30s' }
 
-describe.skipIf(cannot !== undefined)('the Debian package', () => {
+const NGINX_CONF = `daemon off;
+pid tmp/nginx.pid;
+events {}
+http {
+  access_log off;
+  ${['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(kind => `${kind}_temp_path tmp;`).join(' ')}
+  server { listen 80; root html; }
+}
+`
+
+/** The booted Debian has a read-only /proc/sys, no cgroup controllers and no network but loopback. */
+const CONTAINERS_CONF = `[containers]
+default_ulimits = ["nofile=1024:1024", "nproc=1024:1024"]
+default_sysctls = []
+pids_limit = 0
+netns = "host"
+[engine]
+runtime = "runc"
+cgroup_manager = "cgroupfs"
+`
+const STORAGE_CONF =
+  '[storage]\ndriver = "vfs"\ngraphroot = "/var/lib/containers/vfs"\nrunroot = "/run/containers/vfs"\n'
+
+describe.skipIf(cannot !== undefined)('a new installation of the Debian package', { timeout: 120_000 }, () => {
   const out = mkdtempSync(join(tmpdir(), 'fleetd-packages-'))
   let debian: Debian
-  let before: Info
+  let deb: string
+  let id: string
   let program: string
 
-  const install = async (version: string): Promise<void> => {
-    const deb = await makeDeb({ version, architecture: ownArchitecture(), out })
-    copyFileSync(deb, join(debian.root, 'root', basename(deb)))
-    debian.run('dpkg', '-i', `/root/${basename(deb)}`)
-  }
-  const json = <T>(...args: string[]): T => JSON.parse(debian.run('fleetctl', '--format', 'json', ...args)) as T
-  const active = (): string => debian.attempt('systemctl', 'is-active', 'fleetd').output.trim()
   const inside = (path: string): string => join(debian.root, path)
-  /** The pids of what runs in the unit's control group, by their command lines. */
-  const processes = (pattern: string): string[] => {
-    const { output } = debian.attempt('pgrep', '-f', pattern)
-    return output.trim().split('\n').filter(Boolean)
-  }
+  const nodeId = (): string => fleetctlJson<{ id: string }>(debian, 'info').id
+  const nginx = (): string[] => pidsOf(debian, '^nginx: master')
+  const journal = (): string => debian.run('journalctl', '-u', 'fleetd', '-o', 'cat')
+  const untilServed = () =>
+    eventually('nginx to answer', () => served(debian, 80) === 'served', { seconds: 30, seen: journal })
 
   beforeAll(async () => {
     debian = await bootDebian()
+    installFromMirror(debian, 'nginx-light')
+    debian.run('systemctl', 'disable', '--now', 'nginx')
+    deb = await makeDeb({ version: '1.0.0', architecture: ownArchitecture(), out })
   }, 600_000)
   afterAll(async () => {
     await debian?.close()
     rmSync(out, { recursive: true, force: true })
   })
 
-  test('installs, and the daemon runs as a user of its own, enabled, ready, and logs to the journal', async () => {
-    await install('0.9.0')
-    expect(active()).toBe('active')
-    expect(debian.run('systemctl', 'is-enabled', 'fleetd').trim()).toBe('enabled')
-    const [pid = ''] = processes('/usr/bin/fleetd --config')
-    expect(debian.run('ps', '-o', 'user=', '-p', pid).trim()).toBe('fleetd')
-    const { mode } = statSync(inside('var/lib/fleetd'))
-    expect(mode & 0o777).toBe(0o700)
-    expect(debian.run('journalctl', '-u', 'fleetd', '-o', 'cat')).toMatch(/fleetd ready/)
-    expect(debian.run('dpkg', '-s', 'fleetd')).toMatch(/^Status: install ok installed\n(.+\n)*Version: 0\.9\.0$/m)
-    // Whoever has the package has its manual, and what it is made of.
+  test('starts the daemon as root through its launcher, enabled, and logs to the journal', () => {
+    installDeb(debian, deb)
+    expect(unitProperty(debian, 'ActiveState')).toBe('active')
+    expect(unitProperty(debian, 'UnitFileState')).toBe('enabled')
+    expect(unitProperty(debian, 'ExecStart')).toContain('fleetd-launcher /var/lib/fleetd/layers/agent /usr/bin/fleetd')
+    expect(userOf(debian, daemonPid(debian))).toBe('root')
+    expect(debian.run(SET_MODE)).toBe('root\n')
+    expect(statSync(inside('var/lib/fleetd')).mode & 0o777).toBe(0o711)
+    expect(journal()).toMatch(/fleetd ready/)
     for (const file of [
       'man/man1/fleetctl.1.gz',
       'man/man8/fleetd.8.gz',
@@ -70,108 +90,166 @@ describe.skipIf(cannot !== undefined)('the Debian package', () => {
       'doc/fleetd/sbom.cdx.json.gz',
     ])
       expect(existsSync(inside(`usr/share/${file}`)), file).toBe(true)
-  }, 120_000)
-
-  test('systemd finds nothing wrong with the unit, and little that is exposed', () => {
-    expect(debian.run('systemd-analyze', 'verify', '--man=no', '/usr/lib/systemd/system/fleetd.service')).toBe('')
-    const { output } = debian.attempt('systemd-analyze', 'security', '--no-pager', 'fleetd.service')
-    const [, score = ''] = /Overall exposure level for fleetd\.service: ([\d.]+)/.exec(output) ?? []
-    expect(Number(score), output).toBeLessThan(3)
-    expect(Number(score)).toBeGreaterThan(0)
   })
 
-  test('within its bounds it makes a fleet, builds an image and runs it', async () => {
+  test('has a valid unit with little exposure', () => {
+    expect(debian.run('systemd-analyze', 'verify', '--man=no', 'fleetd.service')).toBe('')
+    const { output } = debian.attempt('systemd-analyze', 'security', '--no-pager', 'fleetd.service')
+    expect(Number(/Overall exposure level for fleetd\.service: ([\d.]+)/.exec(output)?.[1]), output).toBeLessThan(3.5)
+  })
+
+  test('changes its mode before it belongs to a fleet, and refuses an unknown mode', () => {
+    expect(debian.attempt(SET_MODE, 'rooot')).toMatchObject({ code: 2, output: expect.stringMatching(/^usage/) })
+    for (const [mode, user] of Object.entries({ unprivileged: 'fleetd', root: 'root' })) {
+      debian.run(SET_MODE, mode)
+      expect(userOf(debian, daemonPid(debian))).toBe(user)
+    }
+  })
+
+  test('runs nginx as www-data on port 80, out of reach of the key and the socket', () => {
     debian.run('fleetctl', 'init')
-    const file = inside('etc/fleetd/fleetd.yaml')
-    writeFileSync(file, `${readFileSync(file, 'utf8')}\nlayers:\n  app: { driver: process, command: [./serve] }\n`)
-    debian.run('systemctl', 'restart', 'fleetd')
-    // The daemon reads the directory itself, as its own user, and homes are hidden from it.
-    mkdirSync(inside('srv/app'))
-    // A program of Node's: what the unit forbids, such as memory that is written and run, would stop it.
-    const serve =
-      "#!/usr/bin/env node\nrequire('node:http').createServer((_, answer) => answer.end('served')).listen(8080)\n"
-    writeFileSync(inside('srv/app/serve'), serve, { mode: 0o755 })
-    debian.run('fleetctl', 'image', 'build', '/srv/app', '--name', 'app', '--version', 'v1')
-    debian.run(
-      'fleetctl',
-      'rollout',
-      'start',
-      '--layer',
-      'app',
-      '--image',
-      'app:v1',
-      '--min-healthy',
-      '1s',
-      '--timeout',
-      '60s',
-    )
-    before = json<Info>('info')
-    ;[program = ''] = processes('node ./serve')
-    expect(program).toMatch(/^\d+$/)
-    expect(served()).toBe('served')
-  }, 120_000)
+    put(debian, 'root/web/nginx.conf', NGINX_CONF)
+    // A private file, which has to follow the program's user.
+    put(debian, 'root/web/html/index.html', 'served', 0o600)
+    const run = {
+      command: 'exec /usr/sbin/nginx -p . -c nginx.conf -e stderr',
+      user: 'www-data',
+      writable: ['tmp'],
+      checks: [{ http: 'http://127.0.0.1/' }],
+    }
+    put(debian, 'root/web/deploy.yaml', stringify({ name: 'web', source: '.', run, rollout: ROLLOUT }))
+    debian.run('fleetctl', 'deploy', '/root/web')
+    id = nodeId()
+    program = nginx()[0]!
+    expect(served(debian, 80)).toBe('served')
+    expect(userOf(debian, program)).toBe('www-data')
+    expect(debian.run('cat', `/proc/${program}/status`)).toContain('CapEff:\t0000000000000400\n')
+    for (const file of ['node.key', 'fleetd.sock'])
+      expect(debian.attempt('runuser', '-u', 'www-data', '--', 'test', '-r', `/var/lib/fleetd/${file}`).code).toBe(1)
+  })
 
-  test('an upgrade keeps the identity, the images, the configuration and even the running program', async () => {
-    await install('1.0.0')
-    expect(active()).toBe('active')
-    expect(debian.run('dpkg', '-s', 'fleetd')).toMatch(/^Version: 1\.0\.0$/m)
-    expect(json<Info>('info')).toMatchObject({ id: before.id, fleet: before.fleet })
-    expect(debian.run('fleetctl', 'image', 'list')).toMatch(/^app:v1 .* running /m)
-    expect(readFileSync(inside('etc/fleetd/fleetd.yaml'), 'utf8')).toMatch(/command: \[.\/serve\]/)
-    expect(processes('node ./serve')).toEqual([program])
-    expect(served()).toBe('served')
-    debian.run('systemctl', 'reload', 'fleetd')
-    await eventually('the reload to be over', () => active() === 'active', { seen: active })
-    expect(debian.run('journalctl', '-u', 'fleetd', '-o', 'cat')).toMatch(/reload/)
-  }, 120_000)
+  test('reloads through the launcher without procps', async () => {
+    const daemon = daemonPid(debian)
+    put(debian, 'etc/fleetd/fleetd.yaml', 'logFormat: pretty\ntag: { reloaded: again }\n')
+    debian.run('mv', '/bin/kill', '/root/kill')
+    const { code, output } = debian.attempt('systemctl', 'reload', 'fleetd')
+    debian.run('mv', '/root/kill', '/bin/kill')
+    expect(code, output).toBe(0)
+    await eventually('the new tag', () => debian.run('fleetctl', '--format', 'json', 'info').includes('reloaded'), {
+      seen: journal,
+    })
+    expect(daemonPid(debian)).toBe(daemon)
+    expect(served(debian, 80)).toBe('served')
+  })
 
-  test('a daemon that is killed is started again, and takes its program back', async () => {
-    const [pid = ''] = processes('/usr/bin/fleetd --config')
+  test('keeps its mode, identity, configuration and running program through an upgrade', async () => {
+    debian.run('systemctl', 'revert', 'fleetd')
+    deb = await makeDeb({ version: '1.1.0', architecture: ownArchitecture(), out })
+    installDeb(debian, deb)
+    expect(userOf(debian, daemonPid(debian))).toBe('root')
+    expect(nodeId()).toBe(id)
+    expect(readFileSync(inside('etc/fleetd/fleetd.yaml'), 'utf8')).toContain('reloaded')
+    expect(nginx()).toEqual([program])
+    expect(served(debian, 80)).toBe('served')
+  })
+
+  test('restarts a daemon that was killed, which adopts its program', async () => {
+    const pid = daemonPid(debian)
     debian.run('kill', '-9', pid)
     await eventually(
       'another daemon',
-      () => processes('/usr/bin/fleetd --config').some(other => other !== pid) && active() === 'active',
+      () => daemonPid(debian) !== pid && unitProperty(debian, 'ActiveState') === 'active',
     )
-    expect(json<Info>('info').id).toBe(before.id)
-    expect(processes('node ./serve')).toEqual([program])
-  }, 60_000)
+    expect(nodeId()).toBe(id)
+    expect(nginx()).toEqual([program])
+  })
 
-  test('remove stops the daemon and its programs and keeps what is theirs; installed again, it is the same node', async () => {
+  test.skipIf(!canRun('a container under the unit', ['busybox']))(
+    'runs a container once podman is installed',
+    async () => {
+      put(debian, 'etc/containers/containers.conf', CONTAINERS_CONF)
+      put(debian, 'etc/containers/storage.conf', STORAGE_CONF)
+      installFromMirror(debian, 'podman', 'runc')
+      const Cmd = ['sh', '-c', 'trap exit TERM; httpd -f -p 8081 -h /www & wait']
+      put(debian, 'root/box/image.tar', await tarOf(await busyboxImage({ 'www/index.html': 'boxed' }, { Cmd })))
+      const run = { user: 'app', checks: [{ http: 'http://127.0.0.1:8081/' }] }
+      put(
+        debian,
+        'root/box/deploy.yaml',
+        stringify({ name: 'box', source: 'oci-archive:image.tar', run, rollout: ROLLOUT }),
+      )
+      debian.run('fleetctl', 'deploy', '/root/box')
+      expect(served(debian, 8081)).toBe('boxed')
+      const container = debian.run('podman', 'ps', '--quiet')
+      debian.run('systemctl', 'restart', 'fleetd')
+      expect(debian.run('podman', 'ps', '--quiet')).toBe(container)
+      debian.run('fleetctl', 'undeploy', 'box')
+      expect(debian.run('podman', 'ps', '--all', '--quiet')).toBe('')
+    },
+  )
+
+  test('lets service and exec layers change the host only in the unconfined mode', () => {
+    const layers = {
+      shop: { driver: 'service', unit: 'shop.service', link: '/srv/shop' },
+      base: { driver: 'exec', switch: 'unshare --mount cp version /etc/base-version' },
+    }
+    put(debian, 'etc/fleetd/fleetd.yaml', stringify({ logFormat: 'pretty', layers }))
+    put(debian, 'etc/systemd/system/shop.service', '[Service]\nExecStart=/usr/bin/tail -f /srv/shop/version\n')
+    put(debian, 'root/base/version', 'v1')
+    debian.run('fleetctl', 'image', 'build', '/root/base', '--name', 'base', '--version', 'v1')
+    const canWrite = (): boolean => debian.attempt('test', '-w', `/proc/${daemonPid(debian)}/root/etc`).code === 0
+    expect(canWrite()).toBe(false)
+    debian.run(SET_MODE, 'unconfined')
+    expect(canWrite()).toBe(true)
+    for (const layer of Object.keys(layers))
+      debian.run(
+        'fleetctl',
+        'rollout',
+        'start',
+        '--layer',
+        layer,
+        '--image',
+        'base:v1',
+        '--min-healthy',
+        '1s',
+        '--timeout',
+        '30s',
+      )
+    expect(readFileSync(inside('etc/base-version'), 'utf8')).toBe('v1')
+    expect(debian.run('systemctl', 'is-active', 'shop')).toBe('active\n')
+    expect(nginx()).toEqual([program])
+    put(debian, 'etc/fleetd/fleetd.yaml', 'logFormat: pretty\n')
+    debian.run(SET_MODE, 'root')
+    expect(canWrite()).toBe(false)
+  })
+
+  test("gives a release its files back after they were the daemon's in the unprivileged mode", async () => {
+    debian.run(SET_MODE, 'unprivileged')
+    expect(pidsOf(debian, '^nginx: master')).not.toContain(program)
+    debian.run(SET_MODE, 'root')
+    await untilServed()
+    expect(userOf(debian, nginx()[0]!)).toBe('www-data')
+  })
+
+  test('stops the programs when it is removed, and is the same node when it is installed again', async () => {
     debian.run('dpkg', '-r', 'fleetd')
-    expect(active()).toBe('inactive')
-    await eventually('the program to end', () => processes('node ./serve').length === 0)
+    expect(unitProperty(debian, 'ActiveState')).toBe('inactive')
+    await eventually('the program to end', () => nginx().length === 0)
     expect(existsSync(inside('var/lib/fleetd/node.key'))).toBe(true)
     expect(existsSync(inside('etc/fleetd/fleetd.yaml'))).toBe(true)
     expect(existsSync(inside('usr/lib/fleetd'))).toBe(false)
-    await install('1.0.0')
-    expect(json<Info>('info').id).toBe(before.id)
-    await eventually('the program to run again', () => processes('node ./serve').length === 1)
-  }, 120_000)
+    installDeb(debian, deb)
+    expect(nodeId()).toBe(id)
+    await untilServed()
+  })
 
-  test('purge leaves nothing behind but the user', async () => {
+  test('leaves nothing but the user when it is purged', async () => {
     debian.run('dpkg', '-P', 'fleetd')
-    await eventually('the program to end', () => processes('node ./serve').length === 0)
-    const left = debian.run(
-      'find',
-      '/etc',
-      '/usr',
-      '/var',
-      '/run',
-      '-xdev',
-      '-name',
-      '*fleetd*',
-      '-not',
-      '-path',
-      '/var/log/journal/*',
-    )
-    expect(left).toBe('')
+    await eventually('the program to end', () => nginx().length === 0)
+    const others = ['-not', '-path', '/var/log/journal/*']
+    expect(debian.run('find', '/etc', '/usr', '/var', '/run', '-xdev', '-name', '*fleetd*', ...others)).toBe('')
     expect(debian.attempt('dpkg', '-s', 'fleetd').code).toBe(1)
     expect(debian.attempt('systemctl', 'status', 'fleetd').output).toMatch(/could not be found/)
     expect(debian.run('getent', 'passwd', 'fleetd')).toMatch(/nologin/)
-  }, 60_000)
-
-  function served(): string {
-    const ask = "fetch('http://127.0.0.1:8080').then(answer => answer.text()).then(text => process.stdout.write(text))"
-    return debian.run('node', '-e', ask)
-  }
+  })
 })

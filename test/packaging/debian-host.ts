@@ -1,0 +1,60 @@
+// What the tests of the Debian package do on a booted Debian.
+import { execFileSync } from 'node:child_process'
+import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs'
+import { basename, dirname, join } from 'node:path'
+import type { Debian } from '../support/debian.ts'
+
+export const SET_MODE = '/usr/share/fleetd/set-mode'
+
+export function put(debian: Debian, path: string, content: string | Buffer, mode = 0o644): void {
+  mkdirSync(dirname(join(debian.root, path)), { recursive: true })
+  writeFileSync(join(debian.root, path), content, { mode })
+}
+
+/** Keeps a configuration file that was changed, as an administrator would. */
+export function installDeb(debian: Debian, file: string, ...flags: string[]): void {
+  copyFileSync(file, join(debian.root, 'root', basename(file)))
+  debian.run('dpkg', '--force-confold', ...flags, '-i', `/root/${basename(file)}`)
+}
+
+/** The Debian has no network, so this machine's apt downloads the packages into it. */
+export function installFromMirror(debian: Debian, ...packages: string[]): void {
+  const settings = [
+    `Dir::State "${debian.root}/var/lib/apt";`,
+    `Dir::State::status "${debian.root}/var/lib/dpkg/status";`,
+    `Dir::Cache "${debian.root}/var/cache/apt";`,
+    `Dir::Etc::SourceList "${debian.root}/etc/apt/sources.list";`,
+    `Dir::Etc::SourceParts "${debian.root}/etc/apt/sources.list.d";`,
+    `Dir::Etc::TrustedParts "${debian.root}/etc/apt/trusted.gpg.d";`,
+    // This machine's hooks would act on this machine.
+    '#clear APT::Update;',
+  ]
+  put(debian, 'root/apt.conf', `${settings.join('\n')}\n`)
+  const apt = (...args: string[]) =>
+    execFileSync('apt-get', ['-c', join(debian.root, 'root/apt.conf'), '-qq', ...args], { stdio: 'pipe' })
+  apt('update')
+  apt('install', '--download-only', '--no-install-recommends', ...packages)
+  debian.run('apt-get', '-qq', 'install', '--no-download', '--no-install-recommends', ...packages)
+}
+
+export const fleetctlJson = <T>(debian: Debian, ...args: string[]): T =>
+  JSON.parse(debian.run('fleetctl', '--format', 'json', ...args)) as T
+
+export const unitProperty = (debian: Debian, name: string): string =>
+  debian.run('systemctl', 'show', '--value', '--property', name, 'fleetd').trim()
+
+/** The processes whose command lines match. */
+export const pidsOf = (debian: Debian, pattern: string): string[] =>
+  debian.attempt('pgrep', '-f', pattern).output.split('\n').filter(Boolean)
+
+/** The daemon itself, and not its launcher. */
+export const daemonPid = (debian: Debian): string =>
+  debian.run('cat', '/var/lib/fleetd/fleetd.pid').trim().split(' ')[0]!
+
+export const userOf = (debian: Debian, pid: string): string => debian.run('ps', '-o', 'user=', '-p', pid).trim()
+
+/** The body of the answer to `GET /` on a port of the Debian's loopback. */
+export function served(debian: Debian, port: number): string {
+  const get = `exec 3<>/dev/tcp/127.0.0.1/${port} && printf 'GET / HTTP/1.0\\r\\n\\r\\n' >&3 && cat <&3`
+  return debian.run('bash', '-c', get).split('\r\n\r\n')[1] ?? ''
+}
