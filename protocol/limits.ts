@@ -87,8 +87,8 @@ export const LIMITS = {
   tags: 64,
   tagKey: 64,
   tagValue: 512,
-  /** All keys and values of one host. They must fit in its record, whose limit fleetd 0.1 enforces too. */
-  tagBytes: 6 * 1024,
+  /** All keys and values of one host. More never fit in its record; a lower limit would refuse what 0.1 ran with. */
+  tagBytes: 7.5 * 1024,
   addresses: 16,
   layers: 16,
   /** Slots of one layer, named a to i. */

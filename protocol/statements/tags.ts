@@ -8,7 +8,7 @@ type TagMap = Readonly<Record<string, string>>
 
 const bytesOf = (all: TagMap): number => Buffer.byteLength(Object.entries(all).flat().join(''))
 
-/** Tags that a host may be given. The total is not checked in what peers send or disks hold: 0.1 allowed a little more. */
+/** Tags that a host may be given. What peers send is limited by the size of a record instead. */
 export const hostTags = tags.refine(all => bytesOf(all) <= LIMITS.tagBytes, {
   error: ({ input }) =>
     `keys and values take ${bytesOf(input as TagMap)} bytes together, over the limit of ${LIMITS.tagBytes}; ` +

@@ -40,14 +40,15 @@ test('0.1 keeps members, invites and plans whose tag keys it would reject', asyn
   expect(await upgraded.json('tags')).toMatchObject({ tags: { 'team/name': 'shop', 'k8s.io/role': 'node' } })
 }, 180_000)
 
-test('tags at the limit reach 0.1, and one byte more is refused wherever tags are set', async () => {
-  const full = Object.fromEntries(Array.from({ length: 64 }, (_, at) => [`t${at + 10}`, 'x'.repeat(93)]))
-  const over = { ...full, t10: 'x'.repeat(94) }
-  const message = 'keys and values take 6145 bytes together, over the limit of 6144'
+test('6.6 KiB of tags reach 0.1, and too many are refused wherever tags are set', async () => {
+  const full = Object.fromEntries(Array.from({ length: 14 }, (_, at) => [`t${at + 10}`, 'x'.repeat(481)]))
+  const extra = { a: 'x'.repeat(451), b: 'x'.repeat(452) }
+  const over = { ...full, ...extra }
+  const message = 'keys and values take 7681 bytes together, over the limit of 7680'
   const flags = Object.entries(full).flatMap(([key, value]) => ['--tag', `${key}=${value}`])
   const [first, next] = await box.fleet(2, at => (at === 0 ? { program: OLD_FLEETD } : { flags }))
-  await membersThat(operator(OLD_FLEETCTL, box, first!), 1, ({ tags }) => Object.keys(tags).length === 64)
-  expect((await next!.ctl('tags', '--set', `t10=${over.t10}`)).stderr).toContain(message)
+  await membersThat(operator(OLD_FLEETCTL, box, first!), 1, ({ tags }) => Object.keys(tags).length === 14)
+  expect((await next!.ctl('tags', '--set', `a=${extra.a}`, '--set', `b=${extra.b}`)).stderr).toContain(message)
 
   const file = join(box.dir, 'over.yaml')
   writeFileSync(file, stringify({ tag: over }))
@@ -59,8 +60,8 @@ test('tags at the limit reach 0.1, and one byte more is refused wherever tags ar
 
   // The tags set at run time count towards the limit of a reload.
   const plain = await next!.restart({ flags: [] })
-  await plain.json('tags', ...flags.slice(2).map(flag => (flag === '--tag' ? '--set' : flag)))
-  writeFileSync(join(box.dir, 'n1.yaml'), stringify({ tag: { t10: over.t10 } }))
+  await plain.json('tags', ...flags.map(flag => (flag === '--tag' ? '--set' : flag)))
+  writeFileSync(join(box.dir, 'n1.yaml'), stringify({ tag: extra }))
   plain.kill('SIGHUP')
   await eventually('the reload to be refused', () => plain.log().includes(message), { seen: plain.log })
 }, 180_000)

@@ -38,10 +38,10 @@ test('the two fields together hold no more than 64 tags', () => {
 })
 
 test('the limit on all tags counts the bytes of keys and values', () => {
-  const full = tagsOf(12, 'x'.repeat(509))
+  const full = tagsOf(15, 'x'.repeat(509))
   expect(() => assertHostTags(full)).not.toThrow()
   expect(() => assertHostTags({ ...full, t00: `é${'x'.repeat(508)}` })).toThrow(
-    "this host's tags: keys and values take 6145 bytes together, over the limit of 6144; remove or shorten some tags",
+    "this host's tags: keys and values take 7681 bytes together, over the limit of 7680; remove or shorten some tags",
   )
   expect(recordSchema.shape.tags.safeParse({ ...full, a: '' }).success).toBe(false)
 })
