@@ -9,6 +9,9 @@ const TTL = 0
 /** Keeps responses to a reasonable packet size. */
 const MAX_ANSWERS = 64
 
+/** Names with children and no records. NXDOMAIN would tell a resolver that nothing exists below them (RFC 8020). */
+const BRANCHES = new Set(['node', 'service', '_tcp.service', '_udp.service'])
+
 /** Response codes of RFC 1035, 4.1.1. */
 export const RCODE = { ok: 0, malformed: 1, failed: 2, unknown: 3, notImplemented: 4, refused: 5 } as const
 
@@ -45,7 +48,7 @@ export function answer({ name: asked, type }: Question, members: readonly Member
   if (name === ZONE)
     return type === 'SOA' ? { rcode: RCODE.ok, answers: [SOA], additionals: [], authorities: [] } : none(RCODE.ok)
   const labels = name.slice(0, -ZONE.length - 1)
-  if (labels === 'node' || labels === 'service') return none(RCODE.ok)
+  if (BRANCHES.has(labels)) return none(RCODE.ok)
   const node = /^(.+)\.node$/.exec(labels)?.[1]
   if (node !== undefined) return ofNode(node, asked, type, members)
   const [, strict, protocol, plain] = /^(?:_([a-z0-9-]+)\._(tcp|udp)|([a-z0-9-]+))\.service$/.exec(labels) ?? []
@@ -54,11 +57,11 @@ export function answer({ name: asked, type }: Question, members: readonly Member
 }
 
 function ofNode(node: string, asked: string, type: Question['type'], members: readonly MemberSnapshot[]): DnsResult {
-  const found = members.filter(
-    ({ name, id, status }) =>
-      (status === 'alive' || status === 'suspect') && (name.toLowerCase() === node || id.toLowerCase() === node),
-  )
-  if (found.length === 0) return none(RCODE.unknown)
+  const present = members.filter(({ status }) => status === 'alive' || status === 'suspect')
+  const found = present.filter(({ name, id }) => name.toLowerCase() === node || id.toLowerCase() === node)
+  // A member named `web.eu` makes `eu.node.fleet` a name with children.
+  if (found.length === 0)
+    return none(present.some(({ name }) => name.toLowerCase().endsWith(`.${node}`)) ? RCODE.ok : RCODE.unknown)
   const answers = found.flatMap((member): Answer[] =>
     type === 'TXT'
       ? [{ type, name: asked, ttl: TTL, data: textOf(member) }]

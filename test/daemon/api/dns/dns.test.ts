@@ -65,6 +65,19 @@ test('what is not there is NXDOMAIN, what has no such record NODATA, and what is
   for (const name of ['example.org', 'notfleet', '']) expect(kinds(name, 'A')).toEqual([5, 0, 0])
 })
 
+test('a name that has children is NODATA, so that a resolver goes on to ask for them', () => {
+  const fleet = [host(1, { name: 'Web.Rack1.EU' }), host(2, { name: 'db.us', status: 'left' })]
+  for (const name of ['_tcp.service', '_UDP.service', 'service', 'node', 'eu.node', 'rack1.eu.node'])
+    for (const type of ['A', 'NS', 'SRV'])
+      expect(ask(`${name}.fleet`, type, fleet), name).toMatchObject({
+        rcode: 0,
+        answers: [],
+        authorities: [{ type: 'SOA' }],
+      })
+  for (const name of ['_sctp.service', 'u.node', 'rack1.node', 'us.node', 'x.web.rack1.eu.node'])
+    expect(ask(`${name}.fleet`, 'A', fleet).rcode, name).toBe(3)
+})
+
 test('over UDP an answer is no longer than the asker takes, and says so when it was cut', () => {
   const fleet = Array.from({ length: 60 }, (_, n) => host(n + 1))
   const query = (more: Partial<Packet> = {}): Uint8Array =>
@@ -139,6 +152,7 @@ test.skipIf(noDig !== undefined)(
     expect(retried).toContain('retrying in TCP mode')
     expect(retried).toContain('ANSWER: 60')
     expect(await dig('gone.node.fleet')).toMatch(/status: NXDOMAIN[\s\S]*SOA/)
+    expect(await dig('_tcp.service.fleet')).toMatch(/status: NOERROR[\s\S]*ANSWER: 0[\s\S]*SOA/)
     expect(await dig('example.org')).toContain('status: REFUSED')
   },
 )
