@@ -24,7 +24,7 @@ const KINDS = {
   replaceable:
     /^(format|accepts-releases|api-(key|cert)\.pem|state\/(time|roll|handlers|promises|(documents|ledger)\/.+)|(db|packs|events|audit|secrets|evidence)\/[^/]+)$/,
   /** Nothing depends on them. */
-  disposable: /^(inventory|fleetd\.pid|damaged\/.+|layers\/\w+\/(app\.log.*|restarted-for))$/,
+  disposable: /^(inventory|fleetd\.(pid|start)|damaged\/.+|layers\/\w+\/(app\.log.*|restarted-for))$/,
   slot: /^layers\/\w+\/slots\//,
 }
 type Kind = keyof typeof KINDS

@@ -27,7 +27,8 @@ import { createStores, FOLDERS, type Stores } from './stores.ts'
  *   spare/        a second copy of the small files that no peer can restore (Spares)
  *   damaged/      files that were found damaged (DamageLog)
  *   inventory     the sizes of files at the last clean stop
- *   fleetd.pid    the process that holds the lock, for error messages
+ *   fleetd.pid    the pid of the process that holds the lock
+ *   fleetd.start  that pid and its start time, which tell a reused pid from the daemon
  *
  * format, node.key and state/ together are the node's identity, so they must never be copied to another host. Only a
  * bad node.key or state/fleet is an error. Anything else is restored, or set aside and reported.

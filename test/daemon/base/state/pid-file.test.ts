@@ -1,0 +1,44 @@
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { openDataDir } from '../../../../daemon/base/state/index.ts'
+import { readLivePid, writePidFile } from '../../../../daemon/base/state/pid-file.ts'
+import { identify } from '../../../../daemon/base/state/process-identity.ts'
+
+let dir: string
+beforeEach(() => {
+  dir = mkdtempSync(join(tmpdir(), 'fleetd-pid-'))
+})
+afterEach(() => rmSync(dir, { recursive: true }))
+const write = (name: string, text: string): void => writeFileSync(join(dir, name), text)
+
+test('fleetd.pid holds one number while the data directory is open, and is removed afterwards', async () => {
+  const open = await openDataDir(dir)
+  expect(readFileSync(join(dir, 'fleetd.pid'), 'utf8')).toBe(`${process.pid}\n`)
+  expect(await readLivePid(dir)).toBe(process.pid)
+  await open.close()
+  expect(readdirSync(dir).filter(name => name.startsWith('fleetd.'))).toEqual([])
+})
+
+test('a pid that another process has taken over is not reported', async () => {
+  await writePidFile(dir)
+  write('fleetd.start', `${process.pid} 1\n`)
+  expect(await readLivePid(dir)).toBeUndefined()
+})
+
+test('a pid without a start time of its own is not reported', async () => {
+  await writePidFile(dir)
+  write('fleetd.pid', `${process.ppid}\n`)
+  expect(await readLivePid(dir)).toBeUndefined()
+  rmSync(join(dir, 'fleetd.start'))
+  expect(await readLivePid(dir)).toBeUndefined()
+})
+
+test('the two numbers of fleetd 0.1 are understood, whatever a newer daemon left before the downgrade', async () => {
+  await writePidFile(dir)
+  write('fleetd.pid', `${process.ppid} ${(await identify(process.ppid))!.startTime}\n`)
+  expect(await readLivePid(dir)).toBe(process.ppid)
+  write('fleetd.pid', `${process.pid} 1\n`)
+  expect(await readLivePid(dir)).toBeUndefined()
+})
