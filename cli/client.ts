@@ -4,6 +4,7 @@ import type { Duplex } from 'node:stream'
 import type { TLSSocket } from 'node:tls'
 import type { Call, DownloadName, PlainName, Problem, Result, StreamName, Update } from '../protocol/api/index.ts'
 import { type ErrorCode, FleetError } from '../protocol/errors.ts'
+import { splitHostPort } from '../protocol/input/address.ts'
 import { eventsOf } from './events.ts'
 import { plainFingerprint } from './fingerprint.ts'
 import type { SshOptions, Tunnel } from './ssh/index.ts'
@@ -229,13 +230,12 @@ function target({ address, fingerprint }: ApiEndpoint): Target {
   if (address.startsWith('unix:')) return { path: address.slice('unix:'.length) }
   if (address.startsWith(SSH)) return SSH
   const secure = address.startsWith(HTTPS)
-  const match = /^(\[[^\]/]+\]|[^:/]+):(\d{1,5})$/.exec(secure ? address.slice(HTTPS.length) : address)
-  if (match === null)
+  const where = splitHostPort(secure ? address.slice(HTTPS.length) : address)
+  if (where === undefined || where.host.includes('/'))
     throw new FleetError(
       'bad-input',
-      `--api ${JSON.stringify(address)} is not an address; use unix:PATH, HOST:PORT or https://HOST:PORT, or ssh://USER@HOST`,
+      `--api ${JSON.stringify(address)} is not an address; use unix:PATH, HOST:PORT, https://HOST:PORT or ssh://USER@HOST`,
     )
-  const where = { host: match[1]!.replace(/^\[|\]$/g, ''), port: Number(match[2]) }
   if (!secure) return where
   const pinned = fingerprint === undefined ? undefined : plainFingerprint(fingerprint)
   if (fingerprint !== undefined && pinned === undefined)

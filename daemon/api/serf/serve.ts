@@ -1,8 +1,7 @@
-import { isIPv6 } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { defaultTimeout } from '../../../membership/index.ts'
-import { isToken, LIMITS, tokenIn, withoutSuperseded } from '../../../protocol/index.ts'
+import { completeAddress, isToken, LIMITS, PEER_PORT, tokenIn, withoutSuperseded } from '../../../protocol/index.ts'
 import { readTokenFile } from '../../base/token-file.ts'
 import { createEventBus } from '../../cluster/event-bus.ts'
 import type { Events } from '../../cluster/events/index.ts'
@@ -16,9 +15,6 @@ import type { SerfRpc } from './server.ts'
 import { statsOf } from './stats.ts'
 
 const SERF = 'Serf clients'
-
-/** Serf's default port, used when a join address has none. */
-const DEFAULT_PORT = 7946
 
 export interface SerfBackendInit {
   readonly node: Pick<NodeDeps, 'config' | 'dataDir' | 'logTap' | 'labels' | 'now' | 'requestStop' | 'prepareToLeave'>
@@ -116,9 +112,4 @@ function createSerfBackend(init: SerfBackendInit, log: Logger): SerfBackend {
 }
 
 /** Adds the default port to a bare host. */
-const withPort = (address: string): string =>
-  isIPv6(address)
-    ? `[${address}]:${DEFAULT_PORT}`
-    : address.startsWith('/') || /(^[^:]*|\]):\d+$/.test(address)
-      ? address
-      : `${address}:${DEFAULT_PORT}`
+const withPort = (address: string): string => completeAddress(address, { port: PEER_PORT })
