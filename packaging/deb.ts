@@ -61,6 +61,8 @@ function writeControl(tree: string, version: string, { architecture, elf }: Runt
     'Section: admin',
     'Priority: optional',
     `Depends: ${['adduser', 'init-system-helpers (>= 1.54)', ...libraryDepends(binaries)].join(', ')}`,
+    // Earlier packages depended on it, and apps may use it. This keeps `apt autoremove` from taking it away.
+    'Suggests: nodejs',
     'Description: peer-to-peer daemon for deploying software to a fleet',
     ' fleetd runs on every host. The daemons track members and their health, pass',
     ' images to each other in verified chunks, and roll them out a few hosts at a',

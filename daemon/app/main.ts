@@ -27,6 +27,10 @@ const RESPONSE_GRACE_MS = 100
 const DUPLICATE_SIGNAL_MS = 1_000
 
 async function main(): Promise<void> {
+  // A closed pipe (`fleetd --help | head`) is not an error.
+  process.stdout.on('error', (error: NodeJS.ErrnoException) => {
+    if (error.code !== 'EPIPE') throw error
+  })
   const loaded = await loadConfig(process.argv.slice(2), process.env, VERSION)
   if (loaded === undefined) return
   if (loaded.checkOnly) {
