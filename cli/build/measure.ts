@@ -25,7 +25,7 @@ export type MeasuredPart = { readonly refs: readonly ChunkRef[] } & (
 )
 
 /** Content whose chunks are known: either read on this machine, or that of an image in the fleet. */
-export type Measured = { readonly fields: ContentFields } & (
+export type Measured = { readonly fields: ContentFields & Partial<Pick<Manifest, 'labels'>> } & (
   | { readonly parts: readonly MeasuredPart[] }
   | { readonly stored: Digest }
 )
@@ -97,8 +97,11 @@ function fieldsOf(content: Content, parts: readonly MeasuredPart[]): ContentFiel
 /** The content of an image that the fleet has already, such as one that was pushed to any member's registry. */
 export async function measureStored(context: Context, reference: string): Promise<Measured> {
   const found = await findImage(context, reference)
-  const { kind, size, chunks, index, blobs } = found.manifest
-  return { fields: { kind, size, chunks, index, ...(blobs === undefined ? {} : { blobs }) }, stored: found.digest }
+  const { kind, size, chunks, index, blobs, labels } = found.manifest
+  // A label that is named after a blob holds its sha512 digest, which is part of the content's layout.
+  const aliases = Object.entries(labels).filter(([key]) => blobs?.some(([digest]) => digest === key))
+  const oci = blobs === undefined ? {} : { blobs, labels: Object.fromEntries(aliases) }
+  return { fields: { kind, size, chunks, index, ...oci }, stored: found.digest }
 }
 
 /** An image that is on the daemon, or was pushed to any member. A daemon without uploads finds only its own. */

@@ -22,12 +22,12 @@ export const labelOf = ({ name, version }: Manifest): string => `${name}:${versi
 export function releaseManifest(
   name: string,
   version: string | undefined,
-  content: ContentFields,
+  content: ContentFields & Partial<Pick<Manifest, 'labels'>>,
   release: Release,
 ): Manifest {
   const manifest: Manifest = {
-    ...{ format: 2, name, version: version ?? '', ...content, release },
     ...{ labels: {}, provenance: {}, requires: {}, barrier: false, reversible: true },
+    ...{ format: 2, name, version: version ?? '', ...content, release },
   }
   return version === undefined ? { ...manifest, version: short(digestOf(manifest)) } : manifest
 }

@@ -277,6 +277,12 @@ export const OPTIONS = {
       help: 'Serve an OCI registry on loopback, for podman, containerd or skopeo (default: off; typically 127.0.0.1:5000)',
     },
     {
+      key: 'ociKeep',
+      flags: '--oci-keep <n>',
+      kind: 'number',
+      help: 'Keep this many untagged images in each repository of the registry, and those in use (default: all)',
+    },
+    {
       key: 'fleetlock',
       flags: '--fleetlock <host:port>',
       kind: 'text',

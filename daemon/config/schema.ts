@@ -194,6 +194,7 @@ export const configSchema = z.strictObject({
   serfRpcAuth: z.coerce.string().optional(),
   dns: dnsAddress.optional(),
   oci: ociAddress.optional(),
+  ociKeep: z.number().int().min(0).optional(),
   fleetlock: fleetlockAddress.optional(),
   quota: amount('20%'),
   minFree: amount('3%'),

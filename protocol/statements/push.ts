@@ -9,8 +9,13 @@ const pushedSchema = z.object({
   manifest: digest,
   /** The image of kind `oci` that holds it and all that it refers to. */
   image: digest,
-  /** The manifest that this one is about (its `subject`), or null. */
+  /** The manifest that this one is about (its `subject`), or null. For a sha512 subject, the SHA-256 of that name. */
   subject: digest.nullable(),
+  /** The manifest's SHA-512, if it was pushed under that digest. fleetd 0.1 ignores it. */
+  sha512: z
+    .string()
+    .regex(/^[0-9a-f]{128}$/)
+    .optional(),
 })
 export type Pushed = z.infer<typeof pushedSchema>
 

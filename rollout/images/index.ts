@@ -17,7 +17,7 @@ export {
 export { openBundleFile } from './bundle-file.ts'
 export { checksumBefore, HEADROOM } from './chunk-store.ts'
 export { type Collection, type CollectOptions, decideCollection, RECENT_USE_MS, type StoreState } from './collect.ts'
-export { addOciImage, type OciBlob, type Span, spansOf } from './oci.ts'
+export { addOciImage, aliasOf, MAX_ALIASES, type OciBlob, type Span, spansOf } from './oci.ts'
 export { MAX_DOCUMENT_BYTES, MEDIA_TYPE, type OciDescriptor, type OciDocument, parseDocument } from './oci-document.ts'
 export { MAX_WINDOW_CHUNKS } from './patches/layout.ts'
 export { applyImagePatch, makePatch, positionsNotIn } from './patches/patch.ts'

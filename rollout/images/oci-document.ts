@@ -14,7 +14,7 @@ const annotations = fields.recordOf(z.string(), z.string(), 1024).optional()
 /** A reference to a blob or manifest (image-spec, descriptor.md). */
 const descriptorSchema = z.object({
   mediaType: z.string().max(255),
-  /** `ALGORITHM:ENCODED`. Only sha256 content is stored. */
+  /** `ALGORITHM:ENCODED`. Only sha256 and sha512 content is stored. */
   digest: z.string().regex(/^[a-z0-9]+(?:[+._-][a-z0-9]+)*:[a-zA-Z0-9=_-]{1,256}$/, 'expected a digest'),
   size: z.number().int().nonnegative().max(Number.MAX_SAFE_INTEGER),
   urls: z.array(z.string()).max(64).optional(),

@@ -14,6 +14,8 @@ import type { ChunkReader, ImageCatalog, StoredImage } from './store.ts'
 export interface OciBlob {
   readonly digest: Digest
   readonly refs: readonly ChunkRef[]
+  /** `sha512:HEX`, if a manifest refers to the blob by that digest. */
+  readonly alias?: string | undefined
 }
 
 /** A blob's range in its image's index, from `from` (inclusive) to `to` (exclusive). */
@@ -22,6 +24,18 @@ export interface Span {
   readonly size: number
   readonly from: number
   readonly to: number
+}
+
+/** How many blobs of an image may have an alias. With these, the largest number of blobs still fits in its manifest. */
+export const MAX_ALIASES = 128
+
+/**
+ * The `sha512:HEX` name of a blob. Blobs are stored by SHA-256, and a label of the image maps that to the alias, so a
+ * daemon that knows only SHA-256 stores and replicates the image like any other.
+ */
+export function aliasOf({ labels }: Pick<Manifest, 'labels'>, blob: Digest): string | undefined {
+  const alias = labels[blob]
+  return alias !== undefined && /^sha512:[0-9a-f]{128}$/.test(alias) ? alias : undefined
 }
 
 /** Adds an image of kind `oci` from blobs that are already stored. The first blob is its OCI manifest or index. */
@@ -43,7 +57,7 @@ export async function addOciImage(
     size: sizeOf(refs),
     chunks: refs.length,
     index: sha256(index),
-    labels: {},
+    labels: Object.fromEntries(blobs.flatMap(({ digest, alias }) => (alias === undefined ? [] : [[digest, alias]]))),
     provenance: {},
     requires: {},
     barrier: false,

@@ -23,7 +23,8 @@ export async function importStagedFiles(
         const hash = createHash('sha256')
         await writer.append(blob, hashed(createReadStream(path, { signal }), hash))
         await writer.finish(blob)
-        if (hash.digest('hex') === name) await staging.add(name as Digest, blob.refs)
+        if (hash.digest('hex') === name)
+          await staging.add(`sha256:${name}`, { digest: name as Digest, refs: blob.refs })
       } finally {
         blob.hold.release()
       }

@@ -1,7 +1,8 @@
 import { createHash } from 'node:crypto'
 import type { Logger } from 'pino'
-import { type Digest, FleetError, sha256, toFleetError } from '../../../protocol/index.ts'
+import { type Digest, FleetError, toFleetError } from '../../../protocol/index.ts'
 import {
+  aliasOf,
   type ImageStore,
   MAX_DOCUMENT_BYTES,
   type OciDocument,
@@ -13,6 +14,7 @@ import {
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Images } from '../../images/index.ts'
 import type { LivePush, Pushes } from '../../images/tags/index.ts'
+import { algorithmOf, digestOf, hexOf, isOciDigest, type OciDigest, pushedAs } from './digests.ts'
 import { segmentOf } from './segments.ts'
 
 /** The timeout for fetching an image's manifest from peers. */
@@ -27,11 +29,14 @@ const READ_AHEAD_CHUNKS = 4
 export interface BlobLocation {
   readonly image: StoredImage
   readonly span: Span
+  /** The digest that it was looked up by, which a full read verifies. */
+  readonly name: OciDigest
 }
 
 /** An OCI manifest or index, with its exact bytes. */
 export interface StoredManifest {
-  readonly digest: Digest
+  /** The digest that was asked for, or the one that the tag was pushed with. */
+  readonly digest: OciDigest
   readonly bytes: Uint8Array
   readonly document: OciDocument
 }
@@ -41,9 +46,11 @@ export interface Library {
   /** The manifest for a tag or digest, if the repository has it. Throws `unavailable` if no holder is reachable. */
   manifest(repository: string, reference: string): Promise<StoredManifest | undefined>
   /** Finds a blob. If no image known here contains it, searches the newest pushes to `repository`. */
-  find(repository: string, blob: Digest): Promise<BlobLocation | undefined>
+  find(repository: string, blob: OciDigest): Promise<BlobLocation | undefined>
   /** Finds a blob in the images that are known here. */
-  findHere(blob: Digest): BlobLocation | undefined
+  findHere(blob: OciDigest): BlobLocation | undefined
+  /** The push of a tag or digest. */
+  resolve(repository: string, reference: string): LivePush | undefined
   /** True if the blob is complete on this disk, or a reachable member has its image. */
   isAvailable(blobAt: BlobLocation): boolean
   /** Streams the bytes from `start` up to, excluding, `end`. A full read verifies the digest before the last chunk. */
@@ -62,12 +69,12 @@ export interface LibraryInit {
 }
 
 export function createLibrary({ store, images, pushes, log }: LibraryInit): Library {
-  const spans = new Map<Digest, ReadonlyMap<Digest, Span>>()
-  const spansIn = (image: StoredImage): ReadonlyMap<Digest, Span> => {
+  const spans = new Map<Digest, ReadonlyMap<string, Span>>()
+  const spansIn = (image: StoredImage): ReadonlyMap<string, Span> => {
     let known = spans.get(image.digest)
     if (known === undefined) {
       try {
-        known = new Map(spansOf(image).map(span => [span.digest, span]))
+        known = spansByName(image)
       } catch (error) {
         log.warn({ image: image.digest, reason: toFleetError(error).message }, 'an image of kind oci is malformed')
         known = new Map()
@@ -76,26 +83,26 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
     }
     return known
   }
-  const isHere = ({ image, span }: BlobLocation): boolean => {
+  const isHere = ({ image, span }: Omit<BlobLocation, 'name'>): boolean => {
     for (let at = span.from; at < span.to; at++) if (!store.has(image.index[at]!.digest)) return false
     return true
   }
 
   /** Finds the blob in the images that `among` accepts, preferring one whose chunks are all on this disk. */
-  const findHere = (blob: Digest, among: (image: Digest) => boolean = () => true): BlobLocation | undefined => {
+  const findHere = (blob: OciDigest, among: (image: Digest) => boolean = () => true): BlobLocation | undefined => {
     let fetchable: BlobLocation | undefined
     for (const image of images.list()) {
       if (image.manifest.kind !== 'oci' || !among(image.digest)) continue
       const span = spansIn(image).get(blob)
       if (span === undefined) continue
-      if (isHere({ image, span })) return { image, span }
-      if (pushes.naming(image.digest).length > 0) fetchable ??= { image, span }
+      if (isHere({ image, span })) return { image, span, name: blob }
+      if (pushes.naming(image.digest).length > 0) fetchable ??= { image, span, name: blob }
     }
     return fetchable
   }
   const find = async (
     repository: string,
-    blob: Digest,
+    blob: OciDigest,
     among?: (image: Digest) => boolean,
   ): Promise<BlobLocation | undefined> => {
     const here = findHere(blob, among)
@@ -143,8 +150,8 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
     end: number,
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
-    const { image, span } = blobAt
-    const hash = start === 0 && end === span.size ? createHash('sha256') : undefined
+    const { image, span, name } = blobAt
+    const hash = start === 0 && end === span.size ? createHash(algorithmOf(name)) : undefined
     const ahead: Promise<Uint8Array | undefined>[] = []
     let at = 0
     let next = span.from
@@ -166,8 +173,8 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
       yield bytes.subarray(from, to)
     }
   }
-  const assertDigest = ({ image, span }: BlobLocation, actual: string): void => {
-    if (actual === span.digest) return
+  const assertDigest = ({ image, span, name }: BlobLocation, actual: string): void => {
+    if (actual === hexOf(name)) return
     const by = pushes.naming(image.digest).map(push => push.body.node)
     log.error(
       { image: image.digest, blob: span.digest, nodes: by },
@@ -184,39 +191,45 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
     const pieces: Uint8Array[] = []
     for await (const piece of read(blobAt, 0, blobAt.span.size, timeLimit(MANIFEST_TIMEOUT_MS))) pieces.push(piece)
     const bytes = Buffer.concat(pieces)
-    assertDigest(blobAt, sha256(bytes))
+    assertDigest(blobAt, hexOf(digestOf(bytes, algorithmOf(blobAt.name))))
     return bytes
   }
 
   const documentOf = async (blobAt: BlobLocation): Promise<StoredManifest> => {
     const bytes = await bytesOf(blobAt)
-    return { digest: blobAt.span.digest, bytes, document: parseDocument(bytes) }
+    return { digest: blobAt.name, bytes, document: parseDocument(bytes) }
   }
-  const pushed = async ({ body }: LivePush): Promise<StoredManifest> => {
+  const locate = async ({ body }: LivePush, name: OciDigest): Promise<BlobLocation> => {
     const { image: digest, manifest } = body.pushed
     const image = images.get(digest) ?? (await images.learn(digest, timeLimit(MANIFEST_TIMEOUT_MS)).catch(unreachable))
-    const span = spansIn(image).get(manifest)
+    const span = spansIn(image).get(`sha256:${manifest}`)
     if (span === undefined)
       throw new FleetError(
         'corrupt',
         `image ${digest.slice(0, 12)} does not hold the manifest that ${body.node} pushed`,
       )
-    return documentOf({ image, span })
+    return { image, span, name }
   }
   const unreachable = (error: unknown): never => {
     throw new FleetError('unavailable', 'the image was pushed, but no member that has it is reachable', {
       cause: error,
     })
   }
+  const resolve = (repository: string, reference: string): LivePush | undefined =>
+    reference.startsWith('sha512:')
+      ? pushes.of(repository).find(({ body }) => pushedAs(body.pushed) === reference)
+      : pushes.resolve(repository, reference)
 
   return {
+    resolve,
     async manifest(repository, reference) {
-      const push = pushes.resolve(repository, reference)
-      if (push !== undefined) return pushed(push)
-      if (!reference.startsWith('sha256:')) return undefined
+      const push = resolve(repository, reference)
+      if (push !== undefined)
+        return documentOf(await locate(push, isOciDigest(reference) ? reference : pushedAs(push.body.pushed)))
+      if (!isOciDigest(reference)) return undefined
       // The digest may be a manifest listed by one of this repository's indexes.
       const own = new Set(pushes.of(repository).map(({ body }) => body.pushed.image))
-      const blobAt = await find(repository, reference.slice('sha256:'.length) as Digest, image => own.has(image))
+      const blobAt = await find(repository, reference, image => own.has(image))
       if (blobAt === undefined) return undefined
       if (blobAt.span.size > MAX_DOCUMENT_BYTES) return undefined
       return documentOf(blobAt).catch(error => {
@@ -224,7 +237,11 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
         throw error
       })
     },
-    find: (repository, blob) => find(repository, blob),
+    async find(repository, blob) {
+      // The SHA-512 of a manifest is recorded in its push, because its image may have existed before.
+      const push = algorithmOf(blob) === 'sha512' ? resolve(repository, blob) : undefined
+      return push === undefined ? find(repository, blob) : locate(push, blob)
+    },
     findHere: blob => findHere(blob),
     isAvailable: blobAt => isHere(blobAt) || images.isOffered(blobAt.image.digest),
     read,
@@ -234,6 +251,17 @@ export function createLibrary({ store, images, pushes, log }: LibraryInit): Libr
     },
     bytesOf,
   }
+}
+
+/** The blobs of an image under each of their digests. */
+function spansByName(image: StoredImage): Map<string, Span> {
+  const spans = new Map<string, Span>()
+  for (const span of spansOf(image)) {
+    spans.set(`sha256:${span.digest}`, span)
+    const alias = aliasOf(image.manifest, span.digest)
+    if (alias !== undefined) spans.set(alias, span)
+  }
+  return spans
 }
 
 const newest = (pushes: readonly LivePush[]): LivePush[] => [...pushes].sort((a, b) => b.body.at - a.body.at)

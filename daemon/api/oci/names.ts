@@ -1,9 +1,11 @@
-import { type Digest, fields } from '../../../protocol/index.ts'
+import { fields } from '../../../protocol/index.ts'
+import { isOciDigest } from './digests.ts'
 import { OciError } from './errors.ts'
 
 /** The resource that a request path names. */
 export type OciResource =
   | { readonly type: 'base' }
+  | { readonly type: 'catalog' }
   | { readonly type: 'manifest'; readonly repository: string; readonly reference: string }
   | { readonly type: 'blob'; readonly repository: string; readonly digest: string }
   | { readonly type: 'uploads'; readonly repository: string }
@@ -21,6 +23,7 @@ const MAX_PATH = 1024
  */
 export function parseResourcePath(path: string, ns?: string): OciResource {
   if (path === '/v2/' || path === '/v2') return { type: 'base' }
+  if (path === '/v2/_catalog') return { type: 'catalog' }
   if (!path.startsWith('/v2/') || path.length > MAX_PATH) throw unknownEndpoint(path)
   const parts = path.slice('/v2/'.length).split('/').map(decoded)
   const repositoryOf = (rest: number): string => repository(parts.slice(0, -rest), ns)
@@ -35,18 +38,10 @@ export function parseResourcePath(path: string, ns?: string): OciResource {
   throw unknownEndpoint(path)
 }
 
-/**
- * Parses `sha256:HEX`. Undefined for other algorithms, which are never stored. Throws `DIGEST_INVALID` if malformed.
- */
-export function sha256Of(text: string): Digest | undefined {
-  const [, algorithm, encoded] = /^([a-z0-9]+(?:[+._-][a-z0-9]+)*):([a-zA-Z0-9=_-]+)$/.exec(text) ?? []
-  if (algorithm === undefined || (algorithm === 'sha256' && !/^[0-9a-f]{64}$/.test(encoded!)))
-    throw new OciError(400, 'DIGEST_INVALID', `${quoted(text)} is not a digest; expected sha256: and 64 hex digits`)
-  return algorithm === 'sha256' ? (encoded as Digest) : undefined
-}
+export const isTag = (text: string): boolean => fields.tag.safeParse(text).success
 
-/** True for a tag or a sha256 digest. */
-export const isReference = (text: string): boolean => fields.reference.safeParse(text).success
+/** True for a tag, or a digest of a supported algorithm. */
+export const isReference = (text: string): boolean => isTag(text) || isOciDigest(text)
 
 /** Throws `NAME_INVALID`. */
 export function repository(parts: readonly string[], ns?: string): string {

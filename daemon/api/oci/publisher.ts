@@ -1,19 +1,21 @@
+import { isDeepStrictEqual } from 'node:util'
 import { type Digest, FleetError, type NodeId, type Pushed, sha256, toFleetError } from '../../../protocol/index.ts'
 import {
   addOciImage,
   type Hold,
   type ImageStore,
+  MAX_ALIASES,
   MEDIA_TYPE,
   type OciBlob,
   type OciDescriptor,
   parseDocument,
   storeContent,
 } from '../../../rollout/index.ts'
-import { createSerialQueue } from '../../base/serial-queue.ts'
+import type { SerialQueue } from '../../base/serial-queue.ts'
 import type { Pushes } from '../../images/tags/index.ts'
+import { algorithmOf, digestOf, hexOf, isOciDigest, type OciDigest, parseOciDigest, subjectKeyOf } from './digests.ts'
 import { OciError } from './errors.ts'
-import type { Library } from './library.ts'
-import { sha256Of } from './names.ts'
+import type { BlobLocation, Library } from './library.ts'
 import { type Staging, sizeOf } from './staging.ts'
 
 /** The maximum nesting depth of indexes. */
@@ -27,70 +29,78 @@ export interface PublisherInit {
   readonly staging: Staging
   readonly library: Library
   readonly pushes: Pick<Pushes, 'publish' | 'resolve' | 'of'>
+  /** Runs one change at a time, so a blob that two manifests share is always either staged or in an image. */
+  readonly inTurn: SerialQueue
   /** Aborted when the daemon stops. */
   readonly signal: AbortSignal
+}
+
+export interface ManifestPush {
+  readonly repository: string
+  readonly reference: string
+  /** More tags to set. */
+  readonly tags: readonly string[]
+  readonly contentType: string | undefined
+  readonly bytes: Uint8Array
 }
 
 /** Turns pushed manifests and their blobs into fleet images. */
 export interface Publisher {
   /** Stores a manifest or index under a tag or its digest, and announces it to the fleet. Throws OciError. */
-  put(request: { repository: string; reference: string; contentType: string | undefined; bytes: Uint8Array }): Promise<{
-    digest: Digest
-    subject: string | undefined
-  }>
+  put(request: ManifestPush): Promise<{ digest: OciDigest; subject: string | undefined }>
   /** Removes a tag, or a digest with all its tags. Returns false if there was none. */
   remove(repository: string, reference: string): Promise<boolean>
 }
 
-export function createPublisher({ node, store, staging, library, pushes, signal }: PublisherInit): Publisher {
-  // Manifests are stored one at a time, so a blob that two of them share is always either staged or in an image.
-  const inTurn = createSerialQueue()
+/** A blob whose chunks are in the store, with its place in an image unless it is only staged. */
+type Collected = OciBlob & { readonly blobAt: BlobLocation | undefined }
 
+export function createPublisher({ node, store, staging, library, pushes, inTurn, signal }: PublisherInit): Publisher {
   /** Puts a blob's chunks into the store. Returns undefined if the blob is neither staged nor in any image. */
-  const collect = async (repository: string, digest: Digest, hold: Hold): Promise<OciBlob | undefined> => {
-    const staged = staging.refsOf(digest)
+  const collect = async (repository: string, name: OciDigest, hold: Hold): Promise<Collected | undefined> => {
+    const staged = staging.get(name)
     if (staged !== undefined) {
-      for (const ref of staged) hold.keep(ref.digest)
-      return { digest, refs: staged }
+      for (const ref of staged.refs) hold.keep(ref.digest)
+      return { ...staged, blobAt: library.findHere(`sha256:${staged.digest}`) }
     }
-    const blobAt = await library.find(repository, digest)
+    const blobAt = await library.find(repository, name)
     if (blobAt === undefined) return undefined
     const refs = blobAt.image.index.slice(blobAt.span.from, blobAt.span.to)
     for (const ref of refs) hold.keep(ref.digest)
     await library.fetch(blobAt, signal)
-    return { digest, refs }
+    return { digest: blobAt.span.digest, refs, blobAt }
   }
 
   /** The manifest and every blob that it refers to, recursively. Missing manifests of an index are skipped. */
-  const closure = async (repository: string, root: Uint8Array, hold: Hold): Promise<OciBlob[]> => {
-    const blobs = new Map<Digest, OciBlob>()
+  const closure = async (repository: string, root: Uint8Array, hold: Hold): Promise<Map<OciDigest, OciBlob>> => {
+    const blobs = new Map<OciDigest, OciBlob>()
     const missing: string[] = []
     const enter = async (bytes: Uint8Array, depth: number): Promise<void> => {
       if (depth > MAX_DEPTH) throw invalid(`indexes are nested more than ${MAX_DEPTH} deep`)
       const { blobs: needed, manifests } = parseDocument(bytes)
       for (const descriptor of needed) {
-        const digest = sha256Of(descriptor.digest)
-        if (digest !== undefined && blobs.has(digest)) continue
-        const blob = digest === undefined ? undefined : await collect(repository, digest, hold)
-        if (blob !== undefined) {
+        const name = parseOciDigest(descriptor.digest)
+        if (name !== undefined && blobs.has(name)) continue
+        const blob = name && (await collect(repository, name, hold))
+        if (name !== undefined && blob !== undefined) {
           assertSize(descriptor, blob)
-          blobs.set(blob.digest, blob)
+          blobs.set(name, blob)
         } else if (!FOREIGN.test(descriptor.mediaType)) missing.push(descriptor.digest)
       }
       for (const descriptor of manifests) {
-        const digest = sha256Of(descriptor.digest)
-        if (digest === undefined || blobs.has(digest)) continue
-        const blob = await collect(repository, digest, hold)
+        const name = parseOciDigest(descriptor.digest)
+        if (name === undefined || blobs.has(name)) continue
+        const blob = await collect(repository, name, hold)
         if (blob === undefined) continue
         assertSize(descriptor, blob)
-        blobs.set(digest, blob)
-        const blobAt = library.findHere(digest)
-        if (isDocument(descriptor) && blobAt !== undefined) await enter(await library.bytesOf(blobAt), depth + 1)
+        blobs.set(name, blob)
+        if (isDocument(descriptor) && blob.blobAt !== undefined)
+          await enter(await library.bytesOf(blob.blobAt), depth + 1)
       }
     }
     const { refs } = await storeContent(store, once(root), hold, { signal })
     const digest = sha256(root)
-    blobs.set(digest, { digest, refs })
+    blobs.set(`sha256:${digest}`, { digest, refs })
     await enter(root, 1)
     if (missing.length > 0)
       throw new OciError(
@@ -101,7 +111,7 @@ export function createPublisher({ node, store, staging, library, pushes, signal 
           detail: missing.map(name => ({ digest: name })),
         },
       )
-    return [...blobs.values()]
+    return blobs
   }
 
   /**
@@ -111,10 +121,10 @@ export function createPublisher({ node, store, staging, library, pushes, signal 
     const hold = store.hold()
     try {
       const blobs = await closure(repository, bytes, hold)
-      const image = await addOciImage(store, repository, version, blobs).catch(error => {
+      const image = await addOciImage(store, repository, version, distinct(blobs)).catch(error => {
         throw toFleetError(error).code === 'corrupt' ? invalid('it refers to more blobs than an image may have') : error
       })
-      return { blobs, image }
+      return { names: [...blobs.keys()], image: image.digest }
     } finally {
       hold.release()
     }
@@ -122,50 +132,66 @@ export function createPublisher({ node, store, staging, library, pushes, signal 
 
   const isWhole = (image: Digest): boolean => store.image(image)?.index.every(ref => store.has(ref.digest)) === true
 
-  /**
-   * Publishes a tag unless this node already has. A push lasts only while its node is a member, so one that another
-   * node published is published again.
-   */
-  const publish = async (repository: string, reference: string, pushed: Pushed): Promise<void> => {
+  /** A push lasts only while its node is a member, so one that another node published is published again. */
+  const isPublished = (repository: string, reference: string, pushed: Pushed): boolean => {
     const known = pushes.resolve(repository, reference)?.body
-    const isPublished = known?.pushed.manifest === pushed.manifest && known.pushed.image === pushed.image
-    if (!isPublished || known.node !== node) await pushes.publish({ repository, reference, pushed })
+    return known?.node === node && isDeepStrictEqual(known.pushed, pushed)
+  }
+
+  const put: Publisher['put'] = async ({ repository, reference, tags, contentType, bytes }) => {
+    const name = digestOf(bytes, isOciDigest(reference) ? algorithmOf(reference) : 'sha256')
+    if (isOciDigest(reference) && reference !== name)
+      throw new OciError(400, 'DIGEST_INVALID', `the manifest has digest ${name}, not ${reference}`)
+    const subject = checked(bytes, contentType)
+    const subjectName = subject === undefined ? undefined : parseOciDigest(subject)
+    const allTags = isOciDigest(reference) ? tags : [...new Set([reference, ...tags])]
+    const manifest = sha256(bytes)
+    const own = `sha256:${manifest}`
+    const known = pushes.resolve(repository, own)?.body.pushed
+    const { image, names } =
+      known !== undefined && isWhole(known.image)
+        ? { image: known.image, names: [] }
+        : await storeImage(repository, allTags[0] ?? `sha256-${manifest}`, bytes)
+    const pushed: Pushed = {
+      manifest,
+      image,
+      subject: subjectName === undefined ? null : subjectKeyOf(subjectName),
+      ...(name === own ? {} : { sha512: hexOf(name) }),
+    }
+    // The manifest stays available by SHA-512 when it is pushed again by SHA-256.
+    const byDigest = known?.sha512 === undefined ? pushed : { ...pushed, sha512: known.sha512 }
+    const moved = allTags.filter(tag => !isPublished(repository, tag, pushed))
+    // A new tag renews the manifest's own record, whose time decides what retention keeps.
+    if (moved.length > 0 || !isPublished(repository, own, byDigest))
+      await pushes.publish({ repository, reference: own, pushed: byDigest })
+    for (const staged of names) await staging.remove(staged)
+    for (const tag of moved) await pushes.publish({ repository, reference: tag, pushed })
+    return { digest: name, subject }
   }
 
   return {
-    put: ({ repository, reference, contentType, bytes }) =>
-      inTurn(async () => {
-        const digest = sha256(bytes)
-        const own = `sha256:${digest}`
-        if (reference.includes(':') && reference !== own)
-          throw new OciError(400, 'DIGEST_INVALID', `the manifest has digest ${own}, not ${reference}`)
-        const subject = checked(bytes, contentType)
-        let pushed: Pushed | undefined = pushes.resolve(repository, own)?.body.pushed
-        let staged: readonly OciBlob[] = []
-        if (pushed === undefined || !isWhole(pushed.image)) {
-          const version = reference === own ? `sha256-${digest}` : reference
-          const { blobs, image } = await storeImage(repository, version, bytes)
-          pushed = {
-            manifest: digest,
-            image: image.digest,
-            subject: subject === undefined ? null : (sha256Of(subject) ?? null),
-          }
-          staged = blobs
-        }
-        await publish(repository, own, pushed)
-        for (const blob of staged) await staging.remove(blob.digest)
-        if (reference !== own) await publish(repository, reference, pushed)
-        return { digest, subject }
-      }),
+    put: request => inTurn(() => put(request)),
     async remove(repository, reference) {
-      const live = pushes.of(repository).filter(({ body }) => {
-        if (body.reference === reference) return true
-        return `sha256:${body.pushed.manifest}` === reference
-      })
+      const bySha512 = reference.startsWith('sha512:') ? library.resolve(repository, reference) : undefined
+      const name = bySha512 === undefined ? reference : `sha256:${bySha512.body.pushed.manifest}`
+      const live = pushes
+        .of(repository)
+        .filter(({ body }) => body.reference === name || `sha256:${body.pushed.manifest}` === name)
       for (const { body } of live) await pushes.publish({ repository, reference: body.reference, pushed: null })
       return live.length > 0
     },
   }
+}
+
+/** Lists each blob once, in order, with its sha512 digest as an alias if a manifest uses that. */
+function distinct(named: ReadonlyMap<OciDigest, OciBlob>): OciBlob[] {
+  const blobs = new Map<Digest, OciBlob>()
+  for (const [name, { digest, refs }] of named)
+    blobs.set(digest, { digest, refs, alias: algorithmOf(name) === 'sha512' ? name : blobs.get(digest)?.alias })
+  const all = [...blobs.values()]
+  if (all.filter(({ alias }) => alias !== undefined).length > MAX_ALIASES)
+    throw invalid(`it refers to more than ${MAX_ALIASES} blobs by sha512; use sha256`)
+  return all
 }
 
 /** Validates a manifest and returns its subject, if any. Throws `MANIFEST_INVALID`, also for a wrong Content-Type. */

@@ -1,11 +1,12 @@
 import { Readable } from 'node:stream'
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import { type Digest, toFleetError } from '../../../protocol/index.ts'
+import { toFleetError } from '../../../protocol/index.ts'
 import { MEDIA_TYPE } from '../../../rollout/index.ts'
 import type { Pushes } from '../../images/tags/index.ts'
+import { type OciDigest, parseOciDigest, pushedAs, subjectKeyOf } from './digests.ts'
 import { OciError } from './errors.ts'
 import type { Library } from './library.ts'
-import { isReference, sha256Of } from './names.ts'
+import { isReference } from './names.ts'
 import { page } from './pages.ts'
 import { parseRange } from './ranges.ts'
 import { type Staging, sizeOf } from './staging.ts'
@@ -18,13 +19,14 @@ const CACHE_FOREVER = 'max-age=31536000, immutable'
 export interface PullInit {
   readonly library: Library
   readonly staging: Staging
-  readonly pushes: Pick<Pushes, 'of'>
+  readonly pushes: Pick<Pushes, 'of' | 'live'>
 }
 
 /** GET and HEAD of the distribution-spec. */
 export interface Pull {
   manifest(request: FastifyRequest, reply: FastifyReply, repository: string, reference: string): Promise<FastifyReply>
   blob(request: FastifyRequest, reply: FastifyReply, repository: string, digest: string): Promise<FastifyReply>
+  catalog(request: FastifyRequest, reply: FastifyReply): FastifyReply
   tags(request: FastifyRequest, reply: FastifyReply, repository: string): FastifyReply
   referrers(request: FastifyRequest, reply: FastifyReply, repository: string, digest: string): Promise<FastifyReply>
 }
@@ -33,11 +35,11 @@ export function createPull({ library, staging, pushes }: PullInit): Pull {
   /** Finds a blob in the staging area or in an image. */
   const source = async (
     repository: string,
-    digest: Digest,
+    digest: OciDigest,
   ): Promise<
     { size: number; isAvailable: boolean; open(start: number, end: number, signal: AbortSignal): Readable } | undefined
   > => {
-    const staged = staging.refsOf(digest)
+    const staged = staging.get(digest)?.refs
     if (staged !== undefined)
       return {
         size: sizeOf(staged),
@@ -66,8 +68,8 @@ export function createPull({ library, staging, pushes }: PullInit): Pull {
       reply.headers({
         'content-type': document.mediaType,
         'content-length': bytes.byteLength,
-        'docker-content-digest': `sha256:${digest}`,
-        etag: `"sha256:${digest}"`,
+        'docker-content-digest': digest,
+        etag: `"${digest}"`,
         'cache-control': reference.includes(':') ? CACHE_FOREVER : 'no-cache',
       })
       if (isFresh(request, digest)) return reply.code(304).removeHeader('content-length').send()
@@ -75,7 +77,7 @@ export function createPull({ library, staging, pushes }: PullInit): Pull {
     },
 
     async blob(request, reply, repository, name) {
-      const digest = sha256Of(name)
+      const digest = parseOciDigest(name)
       const found = digest === undefined ? undefined : await source(repository, digest)
       // A client sends HEAD before a push and skips blobs that exist, so report an unreachable blob as missing.
       const isLost = request.method === 'HEAD' && found?.isAvailable === false
@@ -106,6 +108,13 @@ export function createPull({ library, staging, pushes }: PullInit): Pull {
       return reply.send(found.open(start, end, gone.signal))
     },
 
+    catalog(request, reply) {
+      const all = new Set(pushes.live().map(({ body }) => body.repository))
+      const { items, next } = page([...all], name => name, request.query as Query)
+      if (next !== undefined) reply.header('link', `</v2/_catalog?${next}>; rel="next"`)
+      return reply.send({ repositories: items })
+    },
+
     tags(request, reply, repository) {
       const live = pushes.of(repository)
       if (live.length === 0) throw new OciError(404, 'NAME_UNKNOWN', `nothing was pushed to ${repository}`)
@@ -116,14 +125,15 @@ export function createPull({ library, staging, pushes }: PullInit): Pull {
     },
 
     async referrers(request, reply, repository, name) {
-      const subject = sha256Of(name)
+      const subject = parseOciDigest(name)
       const { artifactType, ...paging } = request.query as Query & { artifactType?: string }
+      const key = subject && subjectKeyOf(subject)
+      const referring = pushes.of(repository).filter(({ body }) => body.pushed.subject === key)
+      // A manifest with several tags is listed once, under the digest of its own record.
       const all = new Set(
-        pushes
-          .of(repository)
-          .flatMap(({ body: { pushed } }) =>
-            pushed.subject !== null && pushed.subject === subject ? [pushed.manifest] : [],
-          ),
+        referring.map(({ body: { pushed } }) =>
+          pushedAs(library.resolve(repository, `sha256:${pushed.manifest}`)?.body.pushed ?? pushed),
+        ),
       )
       const { items, next } = page([...all], digest => digest, paging, MAX_REFERRERS)
       const manifests = (await Promise.all(items.map(digest => describe(repository, digest)))).filter(
@@ -143,14 +153,14 @@ export function createPull({ library, staging, pushes }: PullInit): Pull {
   }
 
   /** The descriptor of a manifest for a referrers list. Undefined if no member that has it is reachable. */
-  async function describe(repository: string, digest: Digest) {
-    const found = await library.manifest(repository, `sha256:${digest}`).catch(error => {
+  async function describe(repository: string, digest: OciDigest) {
+    const found = await library.manifest(repository, digest).catch(error => {
       if (toFleetError(error).code === 'internal') throw error
       return undefined
     })
     if (found === undefined) return undefined
     const { mediaType, artifactType, annotations } = found.document
-    return { mediaType, digest: `sha256:${digest}`, size: found.bytes.byteLength, artifactType, annotations }
+    return { mediaType, digest, size: found.bytes.byteLength, artifactType, annotations }
   }
 }
 
@@ -160,5 +170,5 @@ interface Query {
 }
 
 /** Whether the client has it already (RFC 9110, If-None-Match). */
-const isFresh = (request: FastifyRequest, digest: Digest): boolean =>
-  (request.headers['if-none-match'] ?? '').split(',').some(tag => tag.trim() === `"sha256:${digest}"`)
+const isFresh = (request: FastifyRequest, digest: OciDigest): boolean =>
+  (request.headers['if-none-match'] ?? '').split(',').some(tag => tag.trim() === `"${digest}"`)

@@ -1,14 +1,17 @@
 import type { Readable } from 'node:stream'
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import type { Digest } from '../../../protocol/index.ts'
 import { MAX_DOCUMENT_BYTES } from '../../../rollout/index.ts'
+import { isAlgorithm, type OciDigest, parseOciDigest } from './digests.ts'
 import { OciError } from './errors.ts'
 import type { Library } from './library.ts'
-import { isReference, sha256Of } from './names.ts'
+import { isReference, isTag } from './names.ts'
 import type { Publisher } from './publisher.ts'
 import { uploadRange } from './ranges.ts'
 import type { Staging } from './staging.ts'
 import type { BlobUpload, BlobUploads, UploadBody } from './uploads.ts'
+
+/** Each tag is a record that every member stores. */
+const MAX_TAG_PARAMETERS = 32
 
 export interface PushInit {
   readonly uploads: BlobUploads
@@ -39,14 +42,14 @@ export function createPush({ uploads, staging, library, publisher, assertMayPush
       range: uploadRange(upload.bytes),
       'docker-upload-uuid': upload.id,
     })
-  const created = (reply: FastifyReply, repository: string, digest: Digest): FastifyReply =>
+  const created = (reply: FastifyReply, repository: string, digest: OciDigest): FastifyReply =>
     reply
       .code(201)
-      .headers({ location: `/v2/${repository}/blobs/sha256:${digest}`, 'docker-content-digest': `sha256:${digest}` })
+      .headers({ location: `/v2/${repository}/blobs/${digest}`, 'docker-content-digest': digest })
       .send()
 
-  const isHere = async (repository: string, blob: Digest): Promise<boolean> => {
-    if (staging.refsOf(blob) !== undefined) return true
+  const isHere = async (repository: string, blob: OciDigest): Promise<boolean> => {
+    if (staging.get(blob) !== undefined) return true
     const blobAt = await library.find(repository, blob)
     return blobAt !== undefined && library.isAvailable(blobAt)
   }
@@ -54,10 +57,11 @@ export function createPush({ uploads, staging, library, publisher, assertMayPush
   return {
     async begin(request, reply, repository) {
       assertMayPush()
-      const { digest, mount, from } = request.query as { digest?: string; mount?: string; from?: string }
+      const { digest, mount, from, 'digest-algorithm': algorithm } = request.query as Partial<Record<string, string>>
+      if (algorithm !== undefined && !isAlgorithm(algorithm)) throw unsupported(algorithm)
       if (mount !== undefined) {
         // Blobs are shared by all repositories, so a mount only checks that the blob exists.
-        const blob = sha256Of(mount)
+        const blob = parseOciDigest(mount)
         if (blob !== undefined && (await isHere(from ?? repository, blob))) return created(reply, repository, blob)
       }
       const expected = digest === undefined ? undefined : expectedDigest(digest)
@@ -95,17 +99,19 @@ export function createPush({ uploads, staging, library, publisher, assertMayPush
           'MANIFEST_INVALID',
           `${JSON.stringify(reference.slice(0, 200))} is not a valid tag or digest`,
         )
+      const tags = tagParameters(request)
       const bytes = await readManifest(request)
       const contentType = request.headers['content-type']
       // Disable the idle timeout: blobs may first have to be fetched from peers over a slow link.
       reply.raw.setTimeout(0, () => undefined)
-      const { digest, subject } = await publisher.put({ repository, reference, contentType, bytes })
+      const { digest, subject } = await publisher.put({ repository, reference, tags, contentType, bytes })
       if (subject !== undefined) reply.header('oci-subject', subject)
+      if (tags.length > 0) reply.header('oci-tag', tags.join(', '))
       return reply
         .code(201)
         .headers({
-          location: `/v2/${repository}/manifests/sha256:${digest}`,
-          'docker-content-digest': `sha256:${digest}`,
+          location: `/v2/${repository}/manifests/${digest}`,
+          'docker-content-digest': digest,
         })
         .send()
     },
@@ -123,11 +129,24 @@ export function createPush({ uploads, staging, library, publisher, assertMayPush
 }
 
 /** Parses the digest that an upload must match. */
-function expectedDigest(text: string): Digest {
-  const digest = sha256Of(text)
-  if (digest === undefined)
-    throw new OciError(400, 'DIGEST_INVALID', `${text.slice(0, 40)}: this registry supports only sha256 digests`)
+function expectedDigest(text: string): OciDigest {
+  const digest = parseOciDigest(text)
+  if (digest === undefined) throw unsupported(text)
   return digest
+}
+
+const unsupported = (text: string): OciError =>
+  new OciError(400, 'DIGEST_INVALID', `${text.slice(0, 40)}: this registry supports only sha256 and sha512 digests`)
+
+/** The `tag` parameters of a push by digest, which are the only way to give a tag a sha512 digest. */
+function tagParameters({ url }: FastifyRequest): string[] {
+  const tags = [...new Set(new URLSearchParams(url.split('?', 2)[1]).getAll('tag'))]
+  if (tags.length > MAX_TAG_PARAMETERS)
+    throw new OciError(414, 'MANIFEST_INVALID', `a push may set at most ${MAX_TAG_PARAMETERS} tags; send several`)
+  const bad = tags.find(tag => !isTag(tag))
+  if (bad !== undefined)
+    throw new OciError(400, 'MANIFEST_INVALID', `${JSON.stringify(bad.slice(0, 200))} is not a valid tag`)
+  return tags
 }
 
 const incoming = ({ body, headers }: FastifyRequest): UploadBody => ({

@@ -5,11 +5,13 @@ import type { Logger } from 'pino'
 import type { NodeId } from '../../../protocol/index.ts'
 import type { ImageStore } from '../../../rollout/index.ts'
 import { connectionLimit } from '../../base/descriptors.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { Images } from '../../images/index.ts'
 import type { Pushes } from '../../images/tags/index.ts'
 import { assertNotFromAPage, listen } from '../http/index.ts'
 import { BlobWriter } from './blob-writer.ts'
 import { bodyOf, OciError, toOciError } from './errors.ts'
+import { Expiry, type ExpiryPolicy } from './expiry.ts'
 import { importStagedFiles } from './legacy-staging.ts'
 import { createLibrary } from './library.ts'
 import { parseResourcePath } from './names.ts'
@@ -34,6 +36,8 @@ export interface RegistryInit {
   readonly node: NodeId
   readonly assertMayPush: () => void
   readonly limits?: UploadLimits
+  /** Without it, manifests stay until a client deletes them. */
+  readonly expiry?: ExpiryPolicy | undefined
   readonly log: Logger
 }
 
@@ -47,7 +51,7 @@ export interface Registry {
 
 /** An OCI distribution-spec registry backed by the fleet's images. */
 export async function createRegistry(init: RegistryInit): Promise<Registry> {
-  const { store, images, pushes, log } = init
+  const { node, store, images, pushes, log } = init
   const stopping = new AbortController()
   const directory = join(init.directory, 'oci')
   const staging = await openStaging(directory, store)
@@ -57,14 +61,17 @@ export async function createRegistry(init: RegistryInit): Promise<Registry> {
   )
   const uploads = createUploads(staging, writer, locationOf, init.limits ?? UPLOAD_LIMITS)
   const library = createLibrary({ store, images, pushes, log })
-  const publisher = createPublisher({ node: init.node, store, staging, library, pushes, signal: stopping.signal })
+  const changes = { node, pushes, inTurn: createSerialQueue(), signal: stopping.signal }
+  const publisher = createPublisher({ ...changes, store, staging, library })
+  const expiry = init.expiry && new Expiry({ ...init.expiry, ...changes, images, log })
   const pull = createPull({ library, staging, pushes })
   const push = createPush({ uploads, staging, library, publisher, assertMayPush: init.assertMayPush })
 
   const app = fastify({
     logger: false,
     exposeHeadRoutes: false,
-    routerOptions: { maxParamLength: 2048 },
+    // Of a repeated parameter the last value counts, so that every value is a string.
+    routerOptions: { maxParamLength: 2048, querystringParser: text => Object.fromEntries(new URLSearchParams(text)) },
     // A path that cannot be decoded fails before routing.
     frameworkErrors: (error, request, reply) =>
       void refuse(reply, request, new OciError(400, 'NAME_INVALID', error.message), log),
@@ -97,9 +104,15 @@ export async function createRegistry(init: RegistryInit): Promise<Registry> {
       case 'base':
         if (reads) return reply.send({})
         break
+      case 'catalog':
+        if (method === 'GET') return pull.catalog(request, reply)
+        break
       case 'manifest':
         if (reads) return pull.manifest(request, reply, resource.repository, resource.reference)
-        if (method === 'PUT') return push.manifest(request, reply, resource.repository, resource.reference)
+        if (method === 'PUT')
+          return push
+            .manifest(request, reply, resource.repository, resource.reference)
+            .finally(() => expiry?.consider(resource.repository))
         if (method === 'DELETE') return push.remove(reply, resource.repository, resource.reference)
         break
       case 'blob':
@@ -129,6 +142,7 @@ export async function createRegistry(init: RegistryInit): Promise<Registry> {
   await app.ready()
   const sweeping = setInterval(() => {
     uploads.sweep(Date.now())
+    expiry?.consider()
     staging.sweep(Date.now()).catch(error => log.error({ err: error }, 'failed to clean up expired registry uploads'))
   }, SWEEP_INTERVAL_MS)
   let server: Server | undefined
@@ -152,6 +166,7 @@ export async function createRegistry(init: RegistryInit): Promise<Registry> {
       await closed
       await app.close()
       await uploads.close()
+      await expiry?.settled()
       await imported
       await writer.close()
     },

@@ -3,9 +3,10 @@ import { assertMayPush } from '../../../protocol/index.ts'
 import type { Audit } from '../../cluster/audit/index.ts'
 import type { Pushes } from '../../images/tags/index.ts'
 import type { ClusterDeps, ImageDeps, NodeDeps } from '../deps.ts'
+import { type InUseDeps, imagesInUse } from './in-use.ts'
 import type { Registry } from './registry.ts'
 
-interface Deps {
+type Deps = InUseDeps & {
   readonly node: Pick<NodeDeps, 'config' | 'dataDir'>
   readonly cluster: Pick<ClusterDeps, 'trust' | 'audit'>
   readonly images: Pick<ImageDeps, 'store' | 'images' | 'pushes'>
@@ -21,7 +22,15 @@ export async function serveRegistry(deps: Deps, log: Logger): Promise<Registry |
   const registry = await createRegistry({
     store,
     images,
-    pushes: auditedPushes(pushes, audit),
+    pushes: auditedPushes(pushes, audit, 'a client of the registry'),
+    expiry:
+      config.ociKeep === undefined
+        ? undefined
+        : {
+            keep: config.ociKeep,
+            inUse: () => imagesInUse(deps),
+            publish: auditedPushes(pushes, audit, '--oci-keep').publish,
+          },
     directory: dataDir.path,
     log,
     node: trust.self,
@@ -33,7 +42,7 @@ export async function serveRegistry(deps: Deps, log: Logger): Promise<Registry |
 }
 
 /** Records pushes to, and deletes from, this registry in the audit log. */
-const auditedPushes = (pushes: Pushes, audit: Audit): Pushes => ({
+const auditedPushes = (pushes: Pushes, audit: Audit, by: string): Pushes => ({
   ...pushes,
   async publish(push) {
     await pushes.publish(push)
@@ -41,7 +50,7 @@ const auditedPushes = (pushes: Pushes, audit: Audit): Pushes => ({
     audit.note({
       kind: pushed === null ? 'image-removed' : 'image-added',
       subject: `${repository}:${reference}`,
-      by: 'a client of the registry',
+      by,
       text: `${repository}:${reference} was ${pushed === null ? 'deleted from' : 'pushed to'} the fleet's registries here`,
       detail: pushed === null ? {} : { image: pushed.image },
     })

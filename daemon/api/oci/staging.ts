@@ -1,27 +1,32 @@
 import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type ChunkRef, type Digest, decodeEntries, encodeIndex, FleetError, sha256 } from '../../../protocol/index.ts'
-import type { ChunkReader, ChunkWriter, Hold } from '../../../rollout/index.ts'
+import type { ChunkReader, ChunkWriter, Hold, OciBlob } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import { syncDirectory, writeDurably } from '../../base/state/index.ts'
+import { algorithmOf, hexOf, type OciDigest } from './digests.ts'
 
 /** How long a blob is kept if no manifest refers to it. */
 export const RETENTION_MS = 24 * 3_600_000
 /** A record is the SHA-256 of the blob's chunk index, in hex, and then that index. */
 const CHECKSUM_BYTES = 64
+/** A record is named by the blob's SHA-256, followed by its SHA-512 if it was uploaded under that digest. */
+const RECORD_NAME = /^([0-9a-f]{64})(?:-([0-9a-f]{128}))?$/
+const recordNameOf = (name: OciDigest, { digest }: OciBlob): string =>
+  algorithmOf(name) === 'sha256' ? digest : `${digest}-${hexOf(name)}`
 
 /**
  * Uploaded blobs that are waiting for their manifest. Their chunks are in the store, and a file for each blob lists
  * them. They survive a restart and expire after a day.
  */
 export interface Staging {
-  /** The chunks of a blob. Undefined if it is not here, or one of them was lost. */
-  refsOf(blob: Digest): readonly ChunkRef[] | undefined
+  /** Undefined if the blob is not here, or one of its chunks was lost. */
+  get(name: OciDigest): OciBlob | undefined
   /** Durably records a blob whose chunks are stored, and protects them from garbage collection. */
-  add(blob: Digest, refs: readonly ChunkRef[]): Promise<void>
+  add(name: OciDigest, blob: OciBlob): Promise<void>
   /** Streams the bytes from `start` up to, excluding, `end`. */
   read(refs: readonly ChunkRef[], start: number, end: number): AsyncGenerator<Uint8Array>
-  remove(blob: Digest): Promise<void>
+  remove(name: OciDigest): Promise<void>
   /** The total size of all staged blobs. */
   bytes(): number
   count(): number
@@ -30,7 +35,7 @@ export interface Staging {
 }
 
 interface Staged {
-  readonly refs: readonly ChunkRef[]
+  readonly blob: OciBlob
   readonly size: number
   readonly since: number
   readonly hold: Hold
@@ -43,44 +48,49 @@ export async function openStaging(directory: string, store: ChunkReader & ChunkW
   const folder = join(directory, 'staged')
   if ((await mkdir(folder, { recursive: true, mode: 0o700 })) !== undefined)
     for (const parent of [directory, join(directory, '..')]) await syncDirectory(parent)
-  const known = new Map<Digest, Staged>()
+  const known = new Map<OciDigest, Staged>()
   const inTurn = createSerialQueue()
-  const remember = (blob: Digest, refs: readonly ChunkRef[], since: number): void => {
+  const remember = (name: OciDigest, blob: OciBlob, since: number): void => {
     const hold = store.hold()
-    for (const { digest } of refs) hold.keep(digest)
-    known.get(blob)?.hold.release()
-    known.set(blob, { refs, size: sizeOf(refs), since, hold })
+    for (const { digest } of blob.refs) hold.keep(digest)
+    known.get(name)?.hold.release()
+    known.set(name, { blob, size: sizeOf(blob.refs), since, hold })
   }
-  const remove = (blob: Digest): Promise<void> =>
+  const remove = (name: OciDigest): Promise<void> =>
     inTurn(async () => {
-      known.get(blob)?.hold.release()
-      if (known.delete(blob)) await rm(join(folder, blob), { force: true })
+      const staged = known.get(name)
+      if (staged === undefined) return
+      staged.hold.release()
+      known.delete(name)
+      await rm(join(folder, recordNameOf(name, staged.blob)), { force: true })
     })
 
-  for (const name of await readdir(folder)) {
-    const path = join(folder, name)
-    const refs = /^[0-9a-f]{64}$/.test(name) ? await readRecord(path) : undefined
+  for (const file of await readdir(folder)) {
+    const path = join(folder, file)
+    const [, digest, sha512] = RECORD_NAME.exec(file) ?? []
+    const name: OciDigest = sha512 === undefined ? `sha256:${digest}` : `sha512:${sha512}`
+    const refs = digest === undefined ? undefined : await readRecord(path)
     if (refs === undefined) await rm(path, { force: true, recursive: true })
-    else remember(name as Digest, refs, (await stat(path)).mtimeMs)
+    else remember(name, { digest: digest as Digest, refs }, (await stat(path)).mtimeMs)
   }
 
   return {
-    refsOf(blob) {
-      const refs = known.get(blob)?.refs
-      return refs?.every(({ digest }) => store.has(digest)) ? refs : undefined
+    get(name) {
+      const blob = known.get(name)?.blob
+      return blob?.refs.every(({ digest }) => store.has(digest)) ? blob : undefined
     },
-    add: (blob, refs) =>
+    add: (name, blob) =>
       inTurn(async () => {
-        const index = encodeIndex(refs)
-        await writeDurably(join(folder, blob), Buffer.concat([Buffer.from(sha256(index)), index]))
-        remember(blob, refs, Date.now())
+        const index = encodeIndex(blob.refs)
+        await writeDurably(join(folder, recordNameOf(name, blob)), Buffer.concat([Buffer.from(sha256(index)), index]))
+        remember(name, blob, Date.now())
       }),
     read: (refs, start, end) => readRange(store, refs, start, end),
     remove,
     bytes: () => [...known.values()].reduce((sum, { size }) => sum + size, 0),
     count: () => known.size,
     async sweep(now) {
-      for (const [blob, { since }] of known) if (now - since > RETENTION_MS) await remove(blob)
+      for (const [name, { since }] of known) if (now - since > RETENTION_MS) await remove(name)
     },
   }
 }

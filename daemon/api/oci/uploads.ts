@@ -2,6 +2,7 @@ import { createHash, type Hash, randomUUID } from 'node:crypto'
 import type { Readable } from 'node:stream'
 import { type Digest, FleetError } from '../../../protocol/index.ts'
 import type { BlobWriter, GrowingBlob } from './blob-writer.ts'
+import { algorithmOf, type OciDigest } from './digests.ts'
 import { OciError } from './errors.ts'
 import { parseContentRange, uploadRange } from './ranges.ts'
 import type { Staging } from './staging.ts'
@@ -54,7 +55,7 @@ export interface BlobUploads {
   /**
    * Appends the final body and durably stages the blob. On a mismatch, drops the upload and throws `DIGEST_INVALID`.
    */
-  finish(upload: BlobUpload, digest: Digest, incoming: UploadBody): Promise<void>
+  finish(upload: BlobUpload, name: OciDigest, incoming: UploadBody): Promise<void>
   cancel(upload: BlobUpload): Promise<void>
   /** Cancels uploads that have been idle for too long. */
   sweep(now: number): void
@@ -105,7 +106,7 @@ export function createUploads(
     await done
   }
   /** A failed write leaves a gap in the blob, so the upload cannot go on. */
-  const orEnd = (session: Session, writing: Promise<void>): Promise<void> =>
+  const orEnd = <T>(session: Session, writing: Promise<T>): Promise<T> =>
     writing.catch(error => {
       end(session)
       throw error instanceof FleetError && error.code === 'no-space' ? full(error) : error
@@ -173,6 +174,12 @@ export function createUploads(
         cause: interruption,
       })
   }
+  /** A client need not name the algorithm until the end. SHA-512 is rare, so it is computed from the stored chunks. */
+  const sha512Of = async ({ blob, bytes }: Session): Promise<OciDigest> => {
+    const hash = createHash('sha512')
+    for await (const piece of staging.read(blob.refs, 0, bytes - blob.tail.byteLength)) hash.update(piece)
+    return `sha512:${hash.update(blob.tail).digest('hex')}`
+  }
   const assertRoom = (session: Session, more: number): void => {
     const headers = { connection: 'close' }
     if (session.bytes + more > limits.blob)
@@ -222,16 +229,17 @@ export function createUploads(
       return session
     },
     append: (upload, incoming) => exclusively(upload, session => write(session, incoming)),
-    finish: (upload, digest, incoming) =>
+    finish: (upload, name, incoming) =>
       exclusively(upload, async session => {
         await write(session, incoming)
-        const actual = session.hash.copy().digest('hex')
-        if (actual !== digest) {
+        const digest = session.hash.copy().digest('hex') as Digest
+        const actual = algorithmOf(name) === 'sha256' ? `sha256:${digest}` : await orEnd(session, sha512Of(session))
+        if (actual !== name) {
           end(session)
-          throw new OciError(400, 'DIGEST_INVALID', `the content has digest sha256:${actual}, not sha256:${digest}`)
+          throw new OciError(400, 'DIGEST_INVALID', `the content has digest ${actual}, not ${name}`)
         }
         await orEnd(session, writer.finish(session.blob))
-        await orEnd(session, staging.add(digest, session.blob.refs))
+        await orEnd(session, staging.add(name, { digest, refs: session.blob.refs }))
         end(session)
       }),
     cancel: upload => exclusively(upload, async session => end(session)),

@@ -1,6 +1,6 @@
 import { CHUNK, type ChunkRef, type Digest, FleetError, sha256 } from '../../../protocol/index.ts'
 import { HEADROOM } from '../chunk-store.ts'
-import { layoutFiles, spansOf } from '../oci.ts'
+import { aliasOf, layoutFiles, spansOf } from '../oci.ts'
 import { type ChunkReader, type ImageCatalog, imageNotFound, type StoredImage } from '../store.ts'
 import type { Entry, ImageLayout } from './entries.ts'
 import type { ChunkCalls, LoadedChunk } from './reader.ts'
@@ -43,9 +43,20 @@ async function ociEntries(store: ChunkReader, image: StoredImage): Promise<Entry
     entries.push({ ...fileAt(`blobs/sha256/${digest}`, offset, size), sha256: digest })
     offset += size
   }
+  entries.push(...aliasEntries(image))
   for (const [path, inline] of await layoutFiles(store, image))
     entries.push({ ...fileAt(path, 0, inline.byteLength), inline })
   return entries
+}
+
+/** Links for the blobs that manifests refer to by SHA-512. */
+function aliasEntries({ manifest }: StoredImage): Entry[] {
+  const links = new Map<string, Entry>()
+  for (const [digest] of manifest.blobs ?? []) {
+    const path = aliasOf(manifest, digest)?.replace('sha512:', 'blobs/sha512/')
+    if (path !== undefined) links.set(path, { type: 'symlink', path, target: `../sha256/${digest}` })
+  }
+  return links.size === 0 ? [] : [{ type: 'directory', path: 'blobs/sha512', mode: 0o755 }, ...links.values()]
 }
 
 /** `pace` is awaited with the size of each read. */

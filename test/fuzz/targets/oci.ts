@@ -1,5 +1,6 @@
+import { parseOciDigest } from '../../../daemon/api/oci/digests.ts'
 import { OciError } from '../../../daemon/api/oci/errors.ts'
-import { isReference, type OciResource, parseResourcePath, sha256Of } from '../../../daemon/api/oci/names.ts'
+import { isReference, type OciResource, parseResourcePath } from '../../../daemon/api/oci/names.ts'
 import { parseContentRange, parseRange } from '../../../daemon/api/oci/ranges.ts'
 import {
   decodeIds,
@@ -47,7 +48,7 @@ export const ociRequest: Target = {
         throw new Broken(`the range ${range} leads out of the content`)
       parseContentRange(contentRange ?? '')
       const place = parseResourcePath(path, ns)
-      if ('digest' in place) sha256Of(place.digest)
+      if ('digest' in place) parseOciDigest(place.digest)
       if ('reference' in place) isReference(place.reference)
       return place
     } catch (error) {
@@ -56,7 +57,7 @@ export const ociRequest: Target = {
     }
   },
   verify(place: OciResource) {
-    if (place.type === 'base') return
+    if (!('repository' in place)) return
     if (place.repository.split('/').some(part => part === '' || part === '.' || part === '..'))
       throw new Broken(`${place.repository} is not a name`)
   },

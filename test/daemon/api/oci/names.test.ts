@@ -1,6 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { isReference, type OciResource, parseResourcePath, sha256Of } from '../../../../daemon/api/oci/names.ts'
+import { parseOciDigest } from '../../../../daemon/api/oci/digests.ts'
+import { isReference, type OciResource, parseResourcePath } from '../../../../daemon/api/oci/names.ts'
 
 // Names of repositories may be made of the words of the API itself.
 const part = fc.oneof(
@@ -23,6 +24,8 @@ function pathOf(to: OciResource): string {
   switch (to.type) {
     case 'base':
       return '/v2/'
+    case 'catalog':
+      return '/v2/_catalog'
     case 'manifest':
       return `/v2/${to.repository}/manifests/${to.reference}`
     case 'blob':
@@ -73,7 +76,7 @@ test('no path is read as a name that is none', () => {
     fc.property(fc.oneof(fc.string(), fc.webPath()), text => {
       try {
         const found = parseResourcePath(`/v2/${text}`)
-        if (found.type !== 'base') expect(found.repository).toMatch(/^[a-z0-9][a-z0-9._/-]*$/)
+        if ('repository' in found) expect(found.repository).toMatch(/^[a-z0-9][a-z0-9._/-]*$/)
       } catch (error) {
         expect(error).toMatchObject({ name: 'OciError' })
       }
@@ -82,17 +85,19 @@ test('no path is read as a name that is none', () => {
 })
 
 test('digests and references', () => {
-  expect(sha256Of(`sha256:${'0'.repeat(64)}`)).toBe('0'.repeat(64))
-  expect(sha256Of(`sha512:${'0'.repeat(128)}`)).toBeUndefined()
+  expect(parseOciDigest(`sha256:${'0'.repeat(64)}`)).toBe(`sha256:${'0'.repeat(64)}`)
+  expect(parseOciDigest(`sha512:${'0'.repeat(128)}`)).toBe(`sha512:${'0'.repeat(128)}`)
+  expect(parseOciDigest(`blake3:${'0'.repeat(64)}`)).toBeUndefined()
   for (const bad of [
     '',
     'sha256',
     'sha256:',
     `sha256:${'A'.repeat(64)}`,
     `sha256:${'0'.repeat(63)}`,
+    `sha512:${'0'.repeat(64)}`,
     `:${'0'.repeat(64)}`,
   ])
-    expect(() => sha256Of(bad)).toThrow(expect.objectContaining({ code: 'DIGEST_INVALID' }))
+    expect(() => parseOciDigest(bad)).toThrow(expect.objectContaining({ code: 'DIGEST_INVALID' }))
   for (const good of ['v1', '_', 'A.b-c', 'x'.repeat(128), `sha256:${'0'.repeat(64)}`])
     expect(isReference(good)).toBe(true)
   for (const bad of ['', '.v1', '-v1', 'x'.repeat(129), 'a/b', 'sha256:0', 'a b']) expect(isReference(bad)).toBe(false)

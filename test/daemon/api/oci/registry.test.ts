@@ -132,7 +132,7 @@ describe('pull', () => {
     ['a manifest of an unknown repository', '/v2/nobody/manifests/v1', 404, 'MANIFEST_UNKNOWN'],
     ['what is no reference', '/v2/team/shop/manifests/.INVALID', 404, 'MANIFEST_UNKNOWN'],
     ['an unknown blob', `/v2/team/shop/blobs/${none}`, 404, 'BLOB_UNKNOWN'],
-    ['a blob by another algorithm', `/v2/team/shop/blobs/sha512:${'0'.repeat(128)}`, 404, 'BLOB_UNKNOWN'],
+    ['a blob by another algorithm', `/v2/team/shop/blobs/blake2b:${'0'.repeat(128)}`, 404, 'BLOB_UNKNOWN'],
     ['a blob by what is no digest', '/v2/team/shop/blobs/sha256:abc', 400, 'DIGEST_INVALID'],
     ['a name with capitals', '/v2/Team/shop/manifests/v1', 400, 'NAME_INVALID'],
     ['a path out of the registry', '/v2/../../etc/manifests/passwd', 404, 'UNSUPPORTED'],
@@ -243,7 +243,7 @@ describe('push', () => {
   test.each([
     ['no digest', ''],
     ['what is no digest', '?digest=sha256:12'],
-    ['a digest of another algorithm', `?digest=sha512:${'0'.repeat(128)}`],
+    ['a digest of another algorithm', `?digest=blake2b:${'0'.repeat(128)}`],
   ])('an upload that ends with %s is refused, and can be ended better', async (_what, query) => {
     const location = await start()
     const refused = await ask(node, 'PUT', location + query, { body: 'x' })

@@ -2,6 +2,7 @@ import { createHash, randomBytes } from 'node:crypto'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import type { ExpiryPolicy } from '../../../../daemon/api/oci/expiry.ts'
 import { createRegistry, type Registry } from '../../../../daemon/api/oci/index.ts'
 import { UPLOAD_LIMITS, type UploadLimits } from '../../../../daemon/api/oci/uploads.ts'
 import { createImages, type Images } from '../../../../daemon/images/index.ts'
@@ -56,7 +57,12 @@ export interface RegistryNode {
 
 export async function registryWorld(
   count: number,
-  options: { policy?: Partial<Policy>; limits?: Partial<UploadLimits>; copies?: boolean } = {},
+  options: {
+    policy?: Partial<Policy>
+    limits?: Partial<UploadLimits>
+    copies?: boolean
+    expiry?: Omit<ExpiryPolicy, 'publish'>
+  } = {},
 ): Promise<RegistryWorld> {
   const dir = await mkdtemp(join(tmpdir(), 'fleetd-oci-'))
   const hub = createMemoryHub()
@@ -74,6 +80,7 @@ export async function registryWorld(
       store: { ...node.store, hold: () => own[own.push(node.store.hold()) - 1]! },
       node: node.id,
       assertMayPush: () => assertMayPush(authority, node.id),
+      expiry: options.expiry && { ...options.expiry, publish: node.pushes.publish },
       limits: { ...UPLOAD_LIMITS, ...options.limits },
       log: quiet,
     })

@@ -1,0 +1,43 @@
+import { createHash } from 'node:crypto'
+import { type Digest, type Pushed, sha256 } from '../../../protocol/index.ts'
+import { OciError } from './errors.ts'
+
+/** The supported algorithms, and the hex digits of each. */
+const HEX_DIGITS = { sha256: 64, sha512: 128 } as const
+export type Algorithm = keyof typeof HEX_DIGITS
+
+/** A digest as clients write it. Content is stored by its SHA-256, so a sha512 digest is a second name for it. */
+export type OciDigest = `${Algorithm}:${string}`
+
+export const isAlgorithm = (text: string): text is Algorithm => Object.hasOwn(HEX_DIGITS, text)
+export const algorithmOf = (digest: OciDigest): Algorithm => digest.slice(0, digest.indexOf(':')) as Algorithm
+export const hexOf = (digest: OciDigest): string => digest.slice(digest.indexOf(':') + 1)
+
+export const digestOf = (bytes: Uint8Array, algorithm: Algorithm): OciDigest =>
+  `${algorithm}:${createHash(algorithm).update(bytes).digest('hex')}`
+
+/** True for a well-formed digest of a supported algorithm. */
+export function isOciDigest(text: string): text is OciDigest {
+  const [, algorithm = '', hex = ''] = /^([a-z0-9]+):([0-9a-f]+)$/.exec(text) ?? []
+  return isAlgorithm(algorithm) && hex.length === HEX_DIGITS[algorithm]
+}
+
+/** Undefined for other algorithms, which are never stored. Throws `DIGEST_INVALID` if malformed. */
+export function parseOciDigest(text: string): OciDigest | undefined {
+  if (isOciDigest(text)) return text
+  const [, algorithm] = /^([a-z0-9]+(?:[+._-][a-z0-9]+)*):[a-zA-Z0-9=_-]+$/.exec(text) ?? []
+  if (algorithm !== undefined && !isAlgorithm(algorithm)) return undefined
+  throw new OciError(
+    400,
+    'DIGEST_INVALID',
+    `${JSON.stringify(text.slice(0, 200))} is not a digest; expected sha256: and 64 hex digits, or sha512: and 128`,
+  )
+}
+
+/** The digest under which a manifest was pushed. */
+export const pushedAs = ({ manifest, sha512 }: Pushed): OciDigest =>
+  sha512 === undefined ? `sha256:${manifest}` : `sha512:${sha512}`
+
+/** How a push records its subject. A subject need not exist, so its SHA-256 may be unknown. */
+export const subjectKeyOf = (subject: OciDigest): Digest =>
+  algorithmOf(subject) === 'sha256' ? (hexOf(subject) as Digest) : sha256(Buffer.from(subject))
