@@ -7,6 +7,7 @@ import { isOutOfDescriptors } from '../base/descriptors.ts'
 import { createLog } from '../base/log.ts'
 import { type DataDir, isUnwritable, openDataDir } from '../base/state/index.ts'
 import { type Config, defaultDataDir, loadConfig } from '../config/index.ts'
+import type { AgentConfig } from '../config/serf/index.ts'
 import { type RunningDaemon, startFleetd } from './fleetd.ts'
 import { askLauncherForTime, stopLauncher } from './launcher.ts'
 import { createReload } from './reload.ts'
@@ -26,20 +27,35 @@ const RESPONSE_GRACE_MS = 100
 /** A signal this soon after the first is the same one, forwarded by the launcher or by npm. */
 const DUPLICATE_SIGNAL_MS = 1_000
 
+/** Reads the configuration: fleetd's own, or with `fleetd agent` also Serf's. Undefined after printing help. */
+async function load(): Promise<AgentConfig | undefined> {
+  const argv = process.argv.slice(2)
+  if (argv[0] === 'agent') {
+    const { loadAgentConfig } = await import('../config/serf/index.ts')
+    return loadAgentConfig(argv.slice(1), process.env, VERSION)
+  }
+  const loaded = await loadConfig(argv, process.env, VERSION)
+  return loaded && { ...loaded, notices: [], leavesOn: { SIGINT: true, SIGTERM: false } }
+}
+
 async function main(): Promise<void> {
   // A closed pipe (`fleetd --help | head`) is not an error.
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     if (error.code !== 'EPIPE') throw error
   })
-  const loaded = await loadConfig(process.argv.slice(2), process.env, VERSION)
+  const loaded = await load()
   if (loaded === undefined) return
   if (loaded.checkOnly) {
+    for (const notice of loaded.notices) process.stdout.write(`${notice}\n`)
     await (await import('./check-config.ts')).assertStartable(loaded.config)
     process.stdout.write('the configuration is good\n')
     return
   }
   const { config } = loaded
   const { log, tap, setLevel } = await createLog(config.logLevel, config.logFormat)
+  for (const notice of loaded.notices) log.warn(notice)
+  /** The configuration as last applied. */
+  let latest = loaded
   let fleetd: RunningDaemon | undefined
   let stopping: 'stop' | 'leave' | undefined
   let shutdown: Promise<readonly string[]> | undefined
@@ -86,22 +102,28 @@ async function main(): Promise<void> {
   }
   // A terminal, or a unit with KillMode=control-group, signals both fleetd and its parent, which forwards the signal.
   let signalledAt: number | undefined
-  const onSignal = (leave: boolean) => () => {
+  const onSignal = (signal: 'SIGINT' | 'SIGTERM'): void => {
     if (signalledAt !== undefined && performance.now() - signalledAt <= DUPLICATE_SIGNAL_MS) return
     // A second signal exits at once. A signal during a leave that was requested through the API counts as the first.
     if (signalledAt !== undefined) process.exit(1)
     signalledAt = performance.now()
     if (stopping === 'leave') notify(`EXTEND_TIMEOUT_USEC=${LEAVE_TIMEOUT_MS * 1_000}`, log)
-    stop({ leave })
+    stop({ leave: latest.leavesOn[signal] })
   }
-  process.on('SIGINT', onSignal(true))
-  process.on('SIGTERM', onSignal(false))
+  process.on('SIGINT', onSignal)
+  process.on('SIGTERM', onSignal)
+  let read = loaded
   const reload = createReload({
     running: config,
-    load: async () => (await loadConfig(process.argv.slice(2), process.env, VERSION))!.config,
+    async load() {
+      read = (await load())!
+      return read.config
+    },
     apply(next) {
       fleetd?.reload(next)
       setLevel(next.logLevel)
+      for (const notice of read.notices) if (!latest.notices.includes(notice)) log.warn(notice)
+      latest = read
     },
     notify: { began: () => notify('RELOADING=1', log), ended: async () => void notifyReady(log) },
     log,

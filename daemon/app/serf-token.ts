@@ -1,6 +1,5 @@
 import { join } from 'node:path'
-import { writeDurably } from '../base/state/durable.ts'
-import type { DataDir } from '../base/state/index.ts'
+import { type DataDir, writeDurably } from '../base/state/index.ts'
 import type { Config } from '../config/index.ts'
 
 /**

@@ -1,0 +1,124 @@
+import { readFileSync, statSync } from 'node:fs'
+
+/** A JSON object from a file. */
+export interface JsonFile {
+  readonly values: Readonly<Record<string, unknown>>
+  /** `serf.json:3` for a top-level key. */
+  where(key: string): string
+}
+
+interface Token {
+  readonly text: string
+  readonly line: number
+}
+
+const MAX_FILE_BYTES = 1024 * 1024
+/** A string (closed or not), a comment, a text in the wrong quotes, punctuation, or any other run of characters. */
+const TOKEN = /"(?:[^"\\\n]|\\.)*"?|\/\*.*?\*\/|(?:\/\/|#)[^\n]*|['‘“][^'’”\n]*['’”]|[{}[\],:]|[^ \t\n{}[\],:"]+/gs
+
+/** Reads a JSON object. Returns undefined after adding to `problems`, which never quote the file's text. */
+export function readJson(path: string, problems: string[]): JsonFile | undefined {
+  const text = readText(path, problems)
+  if (text === undefined) return undefined
+  const tokens = tokenize(text)
+  let values: unknown
+  try {
+    values = JSON.parse(text)
+  } catch (error) {
+    problems.push(...new Set(syntaxErrors(text, tokens, error as Error).map(problem => `${path}:${problem}`)))
+    return undefined
+  }
+  if (!isObject(values)) {
+    problems.push(`${path}:1: expected a JSON object, {"key": value}`)
+    return undefined
+  }
+  const lines = keyLines(tokens)
+  return { values, where: key => `${path}:${lines.get(key)}` }
+}
+
+export const isObject = (value: unknown): value is Record<string, unknown> =>
+  typeof value === 'object' && value !== null && !Array.isArray(value)
+
+/** Decodes UTF-8 or UTF-16, with or without a BOM, and normalizes line ends. */
+function readText(path: string, problems: string[]): string | undefined {
+  let bytes: Buffer
+  try {
+    const stats = statSync(path)
+    if (stats.isCharacterDevice() || stats.size > MAX_FILE_BYTES) throw new Error('expected a file of at most 1 MiB')
+    bytes = readFileSync(path)
+  } catch (error) {
+    problems.push(`cannot read ${path}: ${(error as Error).message}`)
+    return undefined
+  }
+  // JSON starts with an ASCII character, so a zero byte there gives the byte order.
+  const isBigEndian = bytes[0] === 0xfe || bytes[0] === 0
+  const encoding = isBigEndian ? 'utf-16be' : bytes[0] === 0xff || bytes[1] === 0 ? 'utf-16le' : 'utf-8'
+  try {
+    const text = new TextDecoder(encoding, { fatal: true }).decode(bytes)
+    if (!text.includes('\0')) return text.replace(/\r\n?/g, '\n')
+  } catch {
+    // Reported below.
+  }
+  const lossy = new TextDecoder(encoding).decode(bytes)
+  const line = lineAt(lossy, Math.max(0, lossy.indexOf('\ufffd')))
+  problems.push(`${path}:${line}: the file is not UTF-8 or UTF-16 text; save it as UTF-8`)
+  return undefined
+}
+
+const lineAt = (text: string, offset: number): number => text.slice(0, offset).split('\n').length
+
+function tokenize(text: string): Token[] {
+  let [line, offset] = [1, 0]
+  return [...text.matchAll(TOKEN)].map(match => {
+    line += text.slice(offset, match.index).split('\n').length - 1
+    offset = match.index
+    return { text: match[0], line }
+  })
+}
+
+function keyLines(tokens: readonly Token[]): Map<string, number> {
+  const lines = new Map<string, number>()
+  let depth = 0
+  for (const [at, { text, line }] of tokens.entries()) {
+    if (text === '{') depth++
+    else if (text === '}') depth--
+    else if (depth === 1 && tokens[at + 1]?.text === ':') lines.set(JSON.parse(text) as string, line)
+  }
+  return lines
+}
+
+/** Each as `LINE: cause`. JSON.parse's own message names only the first mistake, and quotes the text around it. */
+function syntaxErrors(text: string, tokens: readonly Token[], error: Error): string[] {
+  if (tokens.length === 0) return ['1: the file is empty; expected a JSON object, such as {}']
+  const found = tokens.flatMap(({ text, line }, at) => {
+    const mistake = mistakeIn(text, tokens[at + 1]?.text ?? '')
+    return mistake === undefined ? [] : [`${line}: ${mistake}`]
+  })
+  if (found.length > 0) return found
+  const offset = Number(/ at position (\d+)/.exec(error.message)?.[1] ?? text.length)
+  return [
+    `${lineAt(text, Math.min(offset, text.trimEnd().length))}: invalid JSON; check the brackets, commas and colons`,
+  ]
+}
+
+function mistakeIn(token: string, next: string): string | undefined {
+  if (token === ',' && /^[}\]]/.test(next)) return 'JSON allows no comma before a closing bracket'
+  if (/^[,:]/.test(token) && /^[,:}\]]/.test(next)) return 'a value is missing'
+  if (/^[{[,:]/.test(token)) return undefined
+  if (/^(\/[/*]|#)/.test(token)) return 'JSON has no comments'
+  if (/^['‘“]/.test(token)) return 'JSON needs straight double quotes (")'
+  if (/^[}\]]/.test(token) || isJson(token)) return next.startsWith('"') ? 'a comma or a colon is missing' : undefined
+  if (/^"(?:[^"\\]|\\.)*"$/s.test(token)) return 'in a string, write a tab as \\t and a backslash as \\\\'
+  if (token.startsWith('"')) return 'a string has no closing quote'
+  if (/[\s\u200b]/.test(token)) return 'found an invisible character, such as a no-break space; use a plain space'
+  return 'expected a string in double quotes, a number, true, false or null'
+}
+
+function isJson(text: string): boolean {
+  try {
+    JSON.parse(text)
+    return true
+  } catch {
+    return false
+  }
+}

@@ -1,0 +1,145 @@
+import { lookup } from 'node:dns/promises'
+import { isIP, isIPv6 } from 'node:net'
+import { isToken } from '../../../protocol/index.ts'
+import { configSchema } from '../schema.ts'
+import { readTagsFile } from './files.ts'
+import { ALL_KEYS, type KeyName, quoted, type Report, type Setting } from './keys.ts'
+
+type Values = Record<string, unknown>
+type Name = keyof typeof configSchema.shape
+
+const GOSSIP_PORT = '7946'
+const RPC_PORT = '7373'
+const MAX_TOKEN_BYTES = 512
+
+/** Serf's merge rule for a single value: the last one wins, but an empty string, zero or false overrides nothing. */
+export const lastOf = (settings: readonly Setting[], key: KeyName): Setting | undefined =>
+  settings.findLast(setting => setting.key === key && Boolean(setting.value))
+
+/** Turns Serf's settings, in the order given, into fleetd's. Lists are concatenated and tags merged, as in Serf. */
+export async function translate(settings: readonly Setting[], report: Report): Promise<Values> {
+  for (const [key, { ignored }] of ALL_KEYS) {
+    const given = settings.findLast(setting => setting.key === key)
+    if (given !== undefined && ignored !== undefined) report.notices.push(`${given.where} is ignored: ${ignored}`)
+  }
+  const one = (key: KeyName, name: Name, convert = (text: string): unknown => text): Values => {
+    const setting = lastOf(settings, key)
+    const value = setting && convert(String(setting.value))
+    return setting !== undefined && isValid(name, value, setting, report) ? { [name]: value } : {}
+  }
+  return {
+    serfRpc: `127.0.0.1:${RPC_PORT}`,
+    mdns: lastOf(settings, 'discover') !== undefined,
+    ...one('node_name', 'name'),
+    ...one('profile', 'profile'),
+    ...one('log_level', 'logLevel', text => text.toLowerCase().replace(/^err$/, 'error')),
+    ...one('reconnect_timeout', 'reapAfter', text => (/^0[a-z]*$/.test(text) ? undefined : text)),
+    ...one('rpc_addr', 'serfRpc', text => withPort(text, RPC_PORT)),
+    ...one('advertise', 'advertise', text => [withPort(text, GOSSIP_PORT)]),
+    ...(await listenOf(settings, report)),
+    ...(usesInterface(settings, report) ? one('interface', 'interface', text => [text]) : {}),
+    ...rpcAuthOf(settings, report),
+    tag: tagsOf(settings, report),
+    join: joinOf(settings, report),
+    eventHandler: handlersOf(settings, report),
+  }
+}
+
+/** Checks a value against fleetd's setting, and reports a problem under Serf's name for it. */
+function isValid(name: Name, value: unknown, setting: Setting, { problems }: Report): boolean {
+  const [issue] = configSchema.shape[name].safeParse(value).error?.issues ?? []
+  if (issue === undefined) return true
+  const cause = issue.code === 'invalid_key' ? issue.issues[0]!.message : issue.message
+  // A join target may be an invite token, and a handler's error names the handler.
+  const found = name === 'join' || name === 'eventHandler' ? '' : `, found ${quoted(setting.tag ?? `${setting.value}`)}`
+  problems.push(`${setting.where}: ${cause.replace(/^[A-Z][a-z ]+: (?=expected)/, '')}${found}`)
+  return false
+}
+
+/** Completes an address as Go does: no host means every interface. */
+function withPort(text: string, port: string): string {
+  if (isIPv6(text)) return `[${text}]:${port}`
+  return /(^[^:]*|\]):/.test(text.replace(/^\[[^\]]*/, '[')) ? text.replace(/^:/, '0.0.0.0:') : `${text}:${port}`
+}
+
+function bindOf(settings: readonly Setting[]): { readonly host: string; readonly port: string } {
+  const address = withPort(String(lastOf(settings, 'bind')?.value ?? '0.0.0.0'), GOSSIP_PORT)
+  const colon = address.lastIndexOf(':')
+  return { host: address.slice(0, colon), port: address.slice(colon + 1) }
+}
+
+/** Serf resolves a host name to bind to, and prefers IPv4. */
+async function listenOf(settings: readonly Setting[], report: Report): Promise<Values> {
+  const bind = lastOf(settings, 'bind')
+  if (bind === undefined) return {}
+  const { host, port } = bindOf(settings)
+  const isName = /^[a-z][\w.-]*$/i.test(host)
+  const found = isName ? await lookup(host, { all: true }).catch(() => []) : [{ address: host }]
+  const address = (found.find(({ address }) => isIP(address) === 4) ?? found[0])?.address
+  if (address === undefined) {
+    report.problems.push(`${bind.where}: cannot resolve ${quoted(host)}; give an IP address of this host`)
+    return {}
+  }
+  const listen = [`${isIPv6(address) ? `[${address}]` : address}:${port}`]
+  return isValid('listen', listen, bind, report) ? { listen } : {}
+}
+
+/** Serf takes an interface together with an address, where fleetd takes only one of them. */
+function usesInterface(settings: readonly Setting[], { notices }: Report): boolean {
+  const given = lastOf(settings, 'interface')
+  if (given === undefined) return false
+  if (lastOf(settings, 'advertise') !== undefined || !['0.0.0.0', '[::]'].includes(bindOf(settings).host)) {
+    notices.push(`${given.where} is ignored: bind or advertise already names the address`)
+    return false
+  }
+  notices.push(`${given.where} chooses the addresses to advertise; to listen only there, set bind`)
+  return true
+}
+
+function rpcAuthOf(settings: readonly Setting[], { problems }: Report): Values {
+  const given = lastOf(settings, 'rpc_auth')
+  if (given === undefined) return {}
+  const token = String(given.value)
+  if (token !== token.trim() || Buffer.byteLength(token) > MAX_TOKEN_BYTES)
+    problems.push(`${given.where}: expected at most ${MAX_TOKEN_BYTES} bytes, with no white space at either end`)
+  return { serfRpcAuth: token }
+}
+
+function tagsOf(settings: readonly Setting[], report: Report): Record<string, unknown> {
+  const given = settings.filter(({ key }) => key === 'tags')
+  const [file, role] = [lastOf(settings, 'tags_file'), lastOf(settings, 'role')]
+  if (file !== undefined) {
+    if (given.length > 0) report.problems.push(`${file.where}: cannot be combined with ${given[0]!.where}; remove one`)
+    report.notices.push(`${file.where} is only read: tags that change at run time are kept in --data-dir`)
+    given.push(...readTagsFile(String(file.value), report))
+  }
+  if (role !== undefined) given.push({ ...role, tag: 'role' })
+  const merged = [...new Map(given.map(setting => [setting.tag!, setting]))]
+  const valid = merged.filter(([tag, setting]) => isValid('tag', { [tag]: setting.value }, setting, report))
+  return Object.fromEntries(valid.map(([tag, { value }]) => [tag, value]))
+}
+
+/** As in Serf, an address without a port has this node's port, and may be written NAME/ADDRESS. */
+function joinOf(settings: readonly Setting[], report: Report): string[] {
+  const { port } = bindOf(settings)
+  const defaultPort = /^[1-9]\d*$/.test(port) ? port : GOSSIP_PORT
+  const targets = settings
+    .filter(({ key, value }) => (key === 'start_join' || key === 'retry_join') && value !== '')
+    .flatMap(setting => {
+      const text = String(setting.value).trim()
+      const isComplete = isToken(text) || text.startsWith('/')
+      const target = isComplete ? text : withPort(text.replace(/^[\w.-]+\/(?!\/)/, ''), defaultPort)
+      return isValid('join', [target], setting, report) ? [target] : []
+    })
+  return [...new Set(targets)]
+}
+
+function handlersOf(settings: readonly Setting[], report: Report): string[] {
+  const specs = new Set<string>()
+  for (const setting of settings.filter(({ key }) => key === 'event_handlers')) {
+    const spec = String(setting.value)
+    if (specs.has(spec)) report.notices.push(`${setting.where} repeats ${quoted(spec)}, which runs only once per event`)
+    else if (isValid('eventHandler', [spec], setting, report)) specs.add(spec)
+  }
+  return [...specs]
+}
