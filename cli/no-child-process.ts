@@ -1,2 +1,2 @@
-// Stands in for node:child_process in the build of fleetctl, which starts no processes; see build.mjs.
+// Stands in for node:child_process where commander imports it, which would slow every command's start; see build.mjs.
 export {}

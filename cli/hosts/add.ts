@@ -144,6 +144,12 @@ async function addAll(job: Job, candidates: readonly Candidate[]): Promise<numbe
 
 /** A host that could not be asked may be a member of the fleet that the user means. */
 function assertMayCreate(job: Job, candidates: readonly Candidate[]): void {
+  const saved = Object.keys(readContexts(job.context.terminal.env).contexts)
+  if (saved.length > 0 && job.options.newFleet === undefined)
+    throw new FleetError(
+      'refused',
+      `no fleet is selected; choose one with --context (${saved.join(', ')}), or create another with --new-fleet NAME`,
+    )
   for (const { host, info } of candidates)
     if (info?.fleet != null) {
       const error = new FleetError('refused', `it belongs to fleet ${short(info.fleet)}, so it cannot join a new one`)

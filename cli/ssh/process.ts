@@ -1,3 +1,4 @@
+import { spawn } from 'node:child_process'
 import type { Readable, Writable } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { FleetError } from '../../protocol/errors.ts'
@@ -55,8 +56,6 @@ export function startScript(
   signal.throwIfAborted()
   const command = `exec sh -c ${[script, 'fleetctl', ...args].map(quote).join(' ')}`
   const login = [...(target.user ? ['-l', target.user] : []), ...(target.port ? ['-p', String(target.port)] : [])]
-  // The bundle replaces imports of this module, which commander would otherwise load for every command.
-  const { spawn } = process.getBuiltinModule('node:child_process')
   const child = spawn('ssh', ['-T', ...flags, ...SETTINGS, ...login, '--', target.host, command], { env })
   const kill = (): void => {
     child.kill()

@@ -1,5 +1,5 @@
 import { type ClientHttp2Session, connect } from 'node:http2'
-import { Duplex } from 'node:stream'
+import { Duplex, PassThrough } from 'node:stream'
 import { FleetError } from '../../protocol/errors.ts'
 import { nameOf, type SshTarget } from './address.ts'
 import { type RemoteScript, type SshOptions, startScript } from './process.ts'
@@ -45,7 +45,9 @@ export function createTunnel(target: SshTarget, options: SshOptions): Tunnel {
 }
 
 function sessionOver(script: RemoteScript): ClientHttp2Session {
-  const pipe = Duplex.from({ readable: script.stdout, writable: script.stdin })
+  // The session ends when ssh has exited, not with its output, so that requests fail with ssh's own error.
+  const readable = script.stdout.pipe(new PassThrough(), { end: false })
+  const pipe = Duplex.from({ readable, writable: script.stdin })
   const session = connect('http://fleetd', {
     createConnection: () => pipe,
     maxSessionMemory: 256,

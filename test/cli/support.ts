@@ -46,7 +46,6 @@ export async function bundle(dir: string): Promise<{ file: string; inputs: reado
     metafile: true,
     absWorkingDir: ROOT,
     define: { __VERSION__: '"1.2.3"' },
-    alias: { 'node:child_process': join(ROOT, 'cli/no-child-process.ts') },
     banner: {
       js: "import{createRequire as __createRequire}from'node:module';const require=__createRequire(import.meta.url);",
     },

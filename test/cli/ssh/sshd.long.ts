@@ -1,4 +1,4 @@
-import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process'
+import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { userInfo } from 'node:os'
@@ -11,6 +11,14 @@ const SSHD = '/usr/sbin/sshd'
 const SSH = '/usr/bin/ssh'
 const isPossible = existsSync(SSHD) && existsSync(SSH)
 if (!isPossible) console.log('skipped: --api ssh:// with a real sshd needs the OpenSSH client and server')
+
+function commandLineOf(pid: string): string {
+  try {
+    return readFileSync(`/proc/${pid}/cmdline`, 'utf8')
+  } catch {
+    return ''
+  }
+}
 
 describe.skipIf(!isPossible)('--api ssh:// through a real sshd', () => {
   let box: Sandbox
@@ -25,7 +33,7 @@ describe.skipIf(!isPossible)('--api ssh:// through a real sshd', () => {
   const running = (): string[] =>
     readdirSync('/proc')
       .filter(pid => /^\d+$/.test(pid))
-      .map(pid => spawnSync('cat', [`/proc/${pid}/cmdline`], { encoding: 'utf8' }).stdout)
+      .map(commandLineOf)
       .filter(line => line.includes(box.dir) && line.includes('http2'))
 
   beforeAll(async () => {

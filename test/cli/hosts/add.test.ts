@@ -1,0 +1,167 @@
+import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
+import { readContexts } from '../../../cli/contexts/store.ts'
+import { findPackages, packageFor } from '../../../cli/hosts/packages.ts'
+import { isRunning, type StandInHost, standInWorld, type World } from '../ssh/stand-in.ts'
+
+let world: World
+let alpha: StandInHost
+let beta: StandInHost
+let key: string
+let deb: string
+beforeEach(async () => {
+  world = standInWorld()
+  alpha = await world.host('alpha')
+  beta = await world.host('beta')
+  key = join(world.dir, 'operator.key')
+  deb = world.deb('1.0.0')
+})
+afterEach(() => world.close())
+
+const contexts = () => readContexts({ HOME: world.dir })
+const socketOf = ({ root }: StandInHost): string => `unix:${root}/var/lib/fleetd/fleetd.sock`
+const installs = (host: StandInHost): number => host.log().filter(line => line === 'dpkg install').length
+
+const add = (args: readonly string[], env: NodeJS.ProcessEnv = {}) =>
+  world.ctl(['host', 'add', '--key', key, '--package', deb, ...args], env)
+
+/** Makes the host an installed member of a new fleet, without SSH. */
+async function found(host: StandInHost, keyFile = key): Promise<void> {
+  writeFileSync(join(host.root, 'version'), '1.0.0')
+  await world.ctl(['init', '--api', socketOf(host), '--key', keyFile])
+}
+
+async function useContext(api: string): Promise<void> {
+  await world.ctl(['context', 'add', 'prod', '--api', api, '--key', key])
+  await world.ctl(['context', 'use', 'prod'])
+}
+
+test('the first host creates the fleet, each gets a bound one-time invite, and the context is saved', async () => {
+  writeFileSync(join(beta.root, 'uid'), '1000')
+  const result = await add(['root@alpha', 'admin@beta', '--group', 'web', '--zone', 'z1', '--tag', 'role=web'])
+  expect(result, result.stderr).toMatchObject({ code: 0, stdout: expect.stringContaining('2 hosts ready') })
+  const { fleet } = alpha.fake.authority!
+  expect(beta.fake.authority?.fleet).toBe(fleet)
+  for (const host of [alpha, beta]) {
+    expect(host.tokens).toMatchObject([
+      { invite: { body: { once: true, group: 'web', zone: 'z1', tags: { role: 'web' } } } },
+    ])
+    expect(installs(host)).toBe(1)
+    expect(readdirSync(host.root).filter(name => name.startsWith('fleetd-'))).toEqual([])
+  }
+  expect([alpha, beta].map(host => host.log().includes('sudo -n'))).toEqual([false, true])
+  expect(contexts()).toEqual({ current: 'default', contexts: { default: { api: 'ssh://root@alpha', key, fleet } } })
+  expect(world.logins().join()).not.toContain('fleet1.')
+  expect(world.logins().filter(line => !line.includes('ControlMaster=no'))).toHaveLength(2)
+  expect(world.pids().filter(isRunning)).toEqual([])
+})
+
+test('a member is left as it is, even by a newer package, and a lost context is saved again', async () => {
+  await found(alpha)
+  deb = world.deb('2.0.0')
+  const { code, stdout } = await add(['alpha', '--group', 'web'])
+  expect(stdout).toMatch(/keeps fleetd 1\.0\.0.*is a member already/s)
+  expect([code, installs(alpha), alpha.tokens.length]).toEqual([0, 0, 1])
+  expect(contexts().contexts.default?.fleet).toBe(alpha.fake.authority!.fleet)
+})
+
+test('a member of another group is reported', async () => {
+  await found(alpha)
+  expect(await add(['alpha', '--group', 'db'])).toMatchObject({
+    code: 6,
+    stderr: expect.stringContaining('alpha: it is a member already, with group web, not db'),
+  })
+})
+
+test.each(['fleetd_1.0.0_amd64.deb', 'renamed.deb'])('the installed version is not installed from %s', async name => {
+  writeFileSync(join(alpha.root, 'version'), '1.0.0')
+  deb = world.deb('1.0.0', name)
+  expect([(await add(['alpha'])).code, installs(alpha)]).toEqual([0, 0])
+})
+
+test('a host of another fleet is refused untouched, and the others are added', async () => {
+  await found(alpha)
+  await useContext(socketOf(alpha))
+  const gamma = await world.host('gamma')
+  await found(gamma, join(world.dir, 'other.key'))
+  deb = world.deb('2.0.0')
+  const { code, stderr } = await add(['gamma', 'beta', 'down'])
+  expect(stderr).toMatch(/ssh to down failed.*\n.*gamma: it belongs to fleet \w+, not to/)
+  expect([code, installs(gamma), gamma.tokens.length]).toEqual([8, 0, 1])
+  expect(beta.fake.authority?.fleet).toBe(alpha.fake.authority!.fleet)
+})
+
+test("a stranger's fleet is not adopted", async () => {
+  await found(alpha, join(world.dir, 'other.key'))
+  expect((await add(['alpha', 'beta'])).code).toBe(5)
+  expect([installs(beta), contexts().current, existsSync(key)]).toEqual([0, undefined, false])
+})
+
+test('an unreachable context makes no second fleet', async () => {
+  await useContext('ssh://down')
+  const { code, stderr } = await add(['alpha'])
+  expect(stderr).toMatch(/cannot reach the fleet of context prod.*Connection refused.*--new-fleet/)
+  expect([code, installs(alpha), alpha.fake.authority]).toEqual([8, 0, undefined])
+})
+
+test('a saved context that is not selected makes no second fleet', async () => {
+  await world.ctl(['context', 'add', 'prod', '--api', 'ssh://down'])
+  expect((await add(['alpha'])).stderr).toContain('choose one with --context (prod)')
+  expect(alpha.fake.authority).toBeUndefined()
+})
+
+test('--new-fleet makes a second fleet once', async () => {
+  await useContext('ssh://down')
+  for (const _ of [1, 2]) expect((await add(['alpha', '--new-fleet', 'lab'])).code).toBe(0)
+  expect(contexts()).toMatchObject({ current: 'lab', contexts: { prod: {}, lab: { api: 'ssh://alpha' } } })
+  expect(alpha.tokens).toHaveLength(1)
+})
+
+test('no fleet is created while a listed host cannot be asked', async () => {
+  expect((await add(['alpha', 'down'])).stderr).toContain('no fleet was created')
+  expect([installs(alpha), existsSync(key)]).toEqual([0, false])
+})
+
+test('a local daemon without a fleet stays without one', async () => {
+  expect((await add(['alpha'], { FLEETD_DATA_DIR: join(beta.root, 'var/lib/fleetd') })).code).toBe(0)
+  expect([alpha.fake.authority === undefined, beta.fake.authority]).toEqual([false, undefined])
+})
+
+test("a failed installation shows dpkg's error, and the next run completes it", async () => {
+  writeFileSync(join(alpha.root, 'full'), '')
+  expect((await add(['alpha'])).stderr).toContain('on alpha: dpkg: error: No space left on device')
+  rmSync(join(alpha.root, 'full'))
+  expect((await add(['alpha'])).code).toBe(0)
+})
+
+test('--name goes into a drop-in, and the daemon restarts', async () => {
+  await add(['alpha', '--name', 'web-1'])
+  const dropIn = join(alpha.root, 'etc/systemd/system/fleetd.service.d/name.conf')
+  expect(readFileSync(dropIn, 'utf8')).toBe('[Service]\nEnvironment=FLEETD_NAME=web-1\n')
+  expect(alpha.log()).toContain('systemctl restart')
+})
+
+test('a package for another architecture is answered with the command that builds the right one', async () => {
+  deb = world.deb('1.0.0', 'fleetd_1.0.0_arm64.deb')
+  expect((await add(['alpha'])).stderr).toContain('npm run package:deb -- --architecture amd64')
+})
+
+test('a package in the current directory is found', async () => {
+  const before = process.cwd()
+  onTestFinished(() => process.chdir(before))
+  process.chdir(world.dir)
+  expect(packageFor(await findPackages(), 'amd64')).toMatchObject({ path: 'fleetd_1.0.0_amd64.deb', version: '1.0.0' })
+})
+
+test.each([
+  [['alpha', 'beta', '--name', 'one'], '--name is for one host'],
+  [['alpha', '--group', 'a b'], 'group: expected letters'],
+  [['alpha', '--name', 'a\nb'], 'name: expected letters'],
+  [['alpha', '--package', import.meta.filename], 'it is not a Debian package'],
+  [['alpha', '--new-fleet', 'local'], 'choose another name'],
+  [['root@-v'], 'cannot begin with "-"'],
+])('bad input %# is refused before any login', async (args, message) => {
+  expect(await add(args)).toMatchObject({ code: 2, stderr: expect.stringContaining(message) })
+  expect(world.logins()).toEqual([])
+})
