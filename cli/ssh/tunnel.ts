@@ -45,9 +45,11 @@ export function createTunnel(target: SshTarget, options: SshOptions): Tunnel {
 }
 
 function sessionOver(script: RemoteScript): ClientHttp2Session {
-  // The session ends when ssh has exited, not with its output, so that requests fail with ssh's own error.
+  // The session ends when ssh has exited, not with its pipes, so that requests fail with ssh's own error.
   const readable = script.stdout.pipe(new PassThrough(), { end: false })
-  const pipe = Duplex.from({ readable, writable: script.stdin })
+  const writable = new PassThrough()
+  writable.pipe(script.stdin)
+  const pipe = Duplex.from({ readable, writable })
   const session = connect('http://fleetd', {
     createConnection: () => pipe,
     maxSessionMemory: 256,

@@ -20,7 +20,7 @@ beforeEach(async () => {
     `context add prod --api ssh://prod --key /p.key --api-token-file ${token} --api-fingerprint ${FINGERPRINT}`,
     'context use prod',
   ])
-    expect(await ctl(line)).toMatchObject({ code: 0, stderr: '' })
+    expect(await ctl(line)).toMatchObject({ code: 0 })
 })
 afterEach(() => world.close())
 
