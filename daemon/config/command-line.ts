@@ -75,6 +75,7 @@ Examples:
   fleetd --config site.yaml --check-config    Validate a configuration
   fleetd --event-handler user:deploy=/usr/local/bin/deploy --event-handler 'query:uptime=uptime'
                                               Run a script for an event, and answer a query
+  fleetd agent -config-dir /etc/serf          Take the flags and files of "serf agent"; see fleetd agent -help
 
 Every flag is also a file key (--data-dir is dataDir) and an environment variable (FLEETD_DATA_DIR).
 In a variable, separate list items with commas and event handlers with newlines.
