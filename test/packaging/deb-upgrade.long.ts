@@ -1,0 +1,122 @@
+import { execFileSync } from 'node:child_process'
+import { appendFileSync, copyFileSync, mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
+import { buildOldRelease, OLD_ROOT } from '../compat/old-build.ts'
+import { bootDebian, cannot, type Debian } from '../support/debian.ts'
+import { eventually } from '../support/wait.ts'
+import {
+  daemonPid,
+  fleetctlJson,
+  installDeb,
+  pidsOf,
+  put,
+  SET_MODE,
+  served,
+  unitProperty,
+  userOf,
+} from './debian-host.ts'
+
+// The real package of version 0.1 is upgraded to this one, on a Debian that was booted for it.
+
+if (cannot !== undefined) console.log(`skipped: test/packaging/deb-upgrade.long.ts boots a Debian: ${cannot}`)
+
+const SERVE = "#!/usr/bin/env node\nrequire('node:http').createServer((_, reply) => reply.end('served')).listen(8080)\n"
+const DROP_IN = '[Service]\nReadWritePaths=/srv\nCapabilityBoundingSet=CAP_NET_RAW\nAmbientCapabilities=CAP_NET_RAW\n'
+const SANDBOX =
+  /^(User|Group|UMask|NoNewPrivileges|\w*Capabilit\w+|Protect\w+|Private\w+|Restrict\w+|SystemCall\w+|Read\w+Paths|LockPersonality|StateDirectory\w*|Environment)=/
+
+describe.skipIf(cannot !== undefined)('an installation of version 0.1', { timeout: 120_000 }, () => {
+  const out = mkdtempSync(join(tmpdir(), 'fleetd-packages-'))
+  let debian: Debian
+  let oldDeb: string
+  let newDeb: string
+  let before: { identity: object; powers: string[] }
+
+  const program = (): string[] => pidsOf(debian, '^node ./serve')
+  const identity = (): object => {
+    const { id, fleet } = fleetctlJson<{ id: string; fleet: string }>(debian, 'info')
+    return { id, fleet }
+  }
+  /** What systemd allows the daemon, and what the kernel says that it has. */
+  const powers = (): string[] => [
+    ...debian
+      .run('systemctl', 'show', 'fleetd')
+      .split('\n')
+      .filter(line => SANDBOX.test(line))
+      .sort(),
+    /argv\[\]=[^;]+/.exec(unitProperty(debian, 'ExecStart'))![0],
+    debian.run('grep', '-E', '^(Uid|Gid|Cap|NoNewPrivs)', `/proc/${daemonPid(debian)}/status`),
+  ]
+  /** Debian 12 has no package of a Node that is new enough. */
+  const installOld = (): void => installDeb(debian, oldDeb, '--force-depends')
+  const untilServed = () => eventually('the program to answer', () => served(debian, 8080) === 'served')
+
+  beforeAll(async () => {
+    await buildOldRelease()
+    const script = ['--import', import.meta.resolve('tsx'), 'packaging/deb.ts', '--out', out]
+    // `npm sbom` cannot read the node_modules of that build, which is a link.
+    const env = { ...process.env, npm_config_package_lock_only: 'true' }
+    oldDeb = execFileSync(process.execPath, script, { cwd: OLD_ROOT, env, encoding: 'utf8' }).trim()
+    newDeb = await makeDeb({ version: '0.2.0', architecture: ownArchitecture(), out })
+    debian = await bootDebian()
+    copyFileSync(process.execPath, join(debian.root, 'usr/bin/node'))
+    put(debian, 'etc/systemd/system/fleetd.service.d/override.conf', DROP_IN)
+    installOld()
+    debian.run('fleetctl', 'init')
+    appendFileSync(
+      join(debian.root, 'etc/fleetd/fleetd.yaml'),
+      'layers:\n  app: { driver: process, command: [./serve] }\n',
+    )
+    debian.run('systemctl', 'restart', 'fleetd')
+    put(debian, 'srv/app/serve', SERVE, 0o755)
+    debian.run('fleetctl', 'image', 'build', '/srv/app', '--name', 'app', '--version', 'v1')
+    debian.run('fleetctl', 'rollout', 'start', '--layer', 'app', '--image', 'app:v1', '--min-healthy', '1s')
+    before = { identity: identity(), powers: powers() }
+  }, 600_000)
+  afterAll(async () => {
+    await debian?.close()
+    rmSync(out, { recursive: true, force: true })
+  })
+
+  test("keeps its state, its running program, its sandbox and the administrator's drop-in through two upgrades", async () => {
+    expect(before.powers).toEqual(expect.arrayContaining(['User=fleetd', 'AmbientCapabilities=cap_net_raw']))
+    const running = program()
+    expect(running).toHaveLength(1)
+    for (const deb of [newDeb, await makeDeb({ version: '0.3.0', architecture: ownArchitecture(), out })]) {
+      const daemon = daemonPid(debian)
+      installDeb(debian, deb)
+      expect(daemonPid(debian)).not.toBe(daemon)
+      expect(debian.run('readlink', `/proc/${daemonPid(debian)}/exe`)).toBe('/usr/lib/fleetd/node\n')
+      expect({ identity: identity(), powers: powers() }).toEqual(before)
+      expect(debian.run('fleetctl', 'image', 'list')).toMatch(/^app:v1 .* running /m)
+      const log = () => debian.run('journalctl', `_SYSTEMD_INVOCATION_ID=${unitProperty(debian, 'InvocationID')}`)
+      await eventually('the program to be adopted', () => log().includes('adopted the program'), { seen: log })
+      expect(program()).toEqual(running)
+      expect(served(debian, 8080)).toBe('served')
+    }
+    expect(debian.run(SET_MODE)).toBe('unprivileged\n')
+  })
+
+  test('runs as root after set-mode, as the same node with the same program and drop-in', async () => {
+    debian.run(SET_MODE, 'root')
+    expect(userOf(debian, daemonPid(debian))).toBe('root')
+    expect(unitProperty(debian, 'ExecStart')).toContain('fleetd-launcher')
+    expect(unitProperty(debian, 'ReadWritePaths')).toContain('/srv')
+    expect(identity()).toEqual(before.identity)
+    await untilServed()
+    expect(program()).toHaveLength(1)
+    expect(debian.run('find', '/var/lib/fleetd', '-user', 'fleetd')).toBe('')
+  })
+
+  test('stays unprivileged if it was removed but not purged, even without its data directory', () => {
+    debian.run('dpkg', '-P', 'fleetd')
+    installOld()
+    debian.run('dpkg', '-r', 'fleetd')
+    debian.run('rm', '-r', '/var/lib/fleetd')
+    installDeb(debian, newDeb)
+    expect(powers()).toEqual(before.powers)
+  })
+})
