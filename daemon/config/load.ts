@@ -1,5 +1,6 @@
 import { FleetError, toFleetError } from '../../protocol/index.ts'
 import { fromCommandLine } from './command-line.ts'
+import { conflictsIn } from './conflicts.ts'
 import { checkOnlyOf, filesOf, fromEnvironment } from './environment.ts'
 import { fromFile } from './file.ts'
 import { type Config, complete } from './schema.ts'
@@ -28,10 +29,10 @@ export async function loadConfig(
   const files = await fromFiles(commandLine.files.length > 0 ? commandLine.files : filesOf(env))
   const sources = checked([...base, ...files, fromEnvironment(env), commandLine.source])
   assertOneDataDir(sources)
-  return {
-    config: complete(Object.assign({}, ...sources.map(source => source.values))),
-    checkOnly: commandLine.checkOnly || checkOnlyOf(env),
-  }
+  const config = complete(Object.assign({}, ...sources.map(source => source.values)))
+  const conflicts = conflictsIn(config)
+  if (conflicts.length > 0) throw new FleetError('bad-input', conflicts.join('\n'))
+  return { config, checkOnly: commandLine.checkOnly || checkOnlyOf(env) }
 }
 
 /** Throws `bad-input` with one line for each problem of every file that cannot be parsed. */

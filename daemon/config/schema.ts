@@ -4,7 +4,6 @@ import { join, resolve } from 'node:path'
 import * as z from 'zod'
 import {
   completeAddress,
-  FleetError,
   fields,
   LIMITS,
   parseEndpoint,
@@ -31,7 +30,6 @@ import {
   serfAddress,
   webAddress,
 } from './addresses.ts'
-import { conflictsIn } from './conflicts.ts'
 
 const { duration } = settings
 
@@ -222,18 +220,13 @@ export type Config = Omit<z.infer<typeof configSchema>, 'api'> & {
   readonly api: readonly string[]
 }
 
-/**
- * Applies defaults to merged settings. Throws ZodError for an invalid setting, and `bad-input` for conflicting ones.
- */
+/** Applies defaults to merged settings. Throws ZodError for an invalid setting. */
 export function complete(given: Readonly<Record<string, unknown>>): Config {
   const { api, ...parsed } = configSchema.parse(given)
   const port = parseEndpoint(parsed.listen[0]!)!.port
-  const config = {
+  return {
     ...parsed,
     advertise: parsed.advertise.map(text => completeAddress(text, { port })),
     api: api ?? [`unix:${join(parsed.dataDir, 'fleetd.sock')}`],
   }
-  const conflicts = conflictsIn(config)
-  if (conflicts.length > 0) throw new FleetError('bad-input', conflicts.join('\n'))
-  return config
 }

@@ -1,5 +1,3 @@
-import { isIPv4, isIPv6 } from 'node:net'
-
 /** A host and TCP port; the host is an IP address or a DNS name. */
 export interface Endpoint {
   readonly host: string
@@ -13,6 +11,11 @@ const MULTIADDR = /^\/(ip4|ip6|dns|dns4|dns6)\/([^/]+)\/tcp\/(\d{1,5})(?:\/p2p\/
 const HOST_PORT = /^(?:\[([^\]]+)\]|([^:]*))(?::(\d{1,5}))?$/
 // RFC 1123 host names: letters, digits and hyphens in labels of at most 63.
 const HOST_NAME = /^(?=.{1,253}$)[a-z0-9_]([a-z0-9_-]{0,62})(\.[a-z0-9_]([a-z0-9_-]{0,62}))*\.?$/i
+
+// As in node:net, which this folder may not import.
+const isIPv4 = (text: string): boolean => /^((25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)\.){4}$/.test(`${text}.`)
+const isIPv6 = (text: string): boolean =>
+  /^[\da-f:.]+(%[\da-z.:-]+)?$/i.test(text) && URL.canParse(`http://[${text.replace(/%.*/, '')}]`)
 
 /**
  * Splits `HOST:PORT` or `[IPV6]:PORT` without validating the host. `defaults` supplies a part that is left out, as in
