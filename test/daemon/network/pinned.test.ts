@@ -19,14 +19,14 @@ const PINNED: Record<string, readonly [version: string, users: string]> = {
 }
 
 const read = (file: string) => JSON.parse(readFileSync(new URL(`../../../${file}`, import.meta.url), 'utf8'))
-const { dependencies } = read('package.json')
+const { devDependencies } = read('package.json')
 const locked = Object.keys(read('package-lock.json').packages)
 
 test.each(Object.entries(PINNED))(
   '%s is pinned to the checked version, and installed once',
   (name, [version, users]) => {
     const advice = `check ${users} in daemon/network against the new version, then update this test`
-    expect(dependencies[name], advice).toBe(version)
+    expect(devDependencies[name], advice).toBe(version)
     expect(read(`node_modules/${name}/package.json`).version, advice).toBe(version)
     // A second copy would escape our patches.
     expect(locked.filter(path => path.endsWith(`node_modules/${name}`))).toEqual([`node_modules/${name}`])
