@@ -50,7 +50,7 @@ test.skipIf(why !== undefined)(
       [
         'FROM localhost/fleetd',
         `RUN ${(image!.Config.Entrypoint as string[]).join(' ')} ${flags} & \\`,
-        '  until fleetctl members; do sleep 0.2; done; id -un; kill $!; wait $!',
+        '  timeout 60 sh -c "until fleetctl members; do sleep 0.2; done"; id -un; kill $!; wait $!',
       ].join('\n'),
     )
     const said = podman('build', '--isolation', 'chroot', '--network', 'host', '-f', file, dir)
