@@ -9,11 +9,11 @@ import { localAddress } from './select.ts'
 import {
   assertContextName,
   changeContexts,
-  demandContext,
   findContext,
   LOCAL,
   type NamedContext,
   readContexts,
+  requireContext,
 } from './store.ts'
 
 type Row = NamedContext & { readonly name: string; readonly current: boolean }
@@ -38,7 +38,7 @@ export async function list(context: Context): Promise<undefined> {
 
 export async function use(context: Context, name: string): Promise<undefined> {
   changeContexts(context.terminal.env, all => {
-    if (name !== LOCAL) demandContext(all, name)
+    if (name !== LOCAL) requireContext(all, name)
     return { current: name === LOCAL ? undefined : name }
   })
   context.show({ current: name }, () => `the current context is ${name}`)
@@ -84,7 +84,7 @@ export async function rm(context: Context, name: string): Promise<undefined> {
   if (name === LOCAL) throw new FleetError('bad-input', `the context ${LOCAL} is built in and cannot be removed`)
   let wasCurrent = false
   changeContexts(context.terminal.env, all => {
-    demandContext(all, name)
+    requireContext(all, name)
     wasCurrent = all.current === name
     const { [name]: _, ...contexts } = all.contexts
     return { contexts, current: wasCurrent ? undefined : all.current }

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 import type { ApiEndpoint } from '../client.ts'
-import { demandContext, LOCAL, type NamedContext, readContexts } from './store.ts'
+import { LOCAL, type NamedContext, readContexts, requireContext } from './store.ts'
 
 export interface SelectOptions {
   readonly api?: string
@@ -43,7 +43,7 @@ function contextOf(named: string | undefined, usesCurrent: boolean, env: NodeJS.
   if (named === LOCAL || (named === undefined && !usesCurrent)) return undefined
   const all = readContexts(env)
   const name = named ?? all.current ?? LOCAL
-  return name === LOCAL ? undefined : { ...demandContext(all, name), name }
+  return name === LOCAL ? undefined : { ...requireContext(all, name), name }
 }
 
 /** The data directory of a daemon that runs as root or from the Debian package. */

@@ -79,8 +79,8 @@ export function changeContexts(env: NodeJS.ProcessEnv, change: (before: Contexts
 export const findContext = ({ contexts }: Contexts, name: string): NamedContext | undefined =>
   Object.hasOwn(contexts, name) ? contexts[name] : undefined
 
-/** Throws `not-found` with the names that there are. */
-export function demandContext(all: Contexts, name: string): NamedContext {
+/** Throws `not-found`, listing the saved contexts. */
+export function requireContext(all: Contexts, name: string): NamedContext {
   const found = findContext(all, name)
   if (found !== undefined) return found
   const names = [LOCAL, ...Object.keys(all.contexts)].join(', ')

@@ -1,4 +1,4 @@
-import { ARCHITECTURE_LABEL, FleetError, type Manifest } from '../../protocol/index.ts'
+import { ARCHITECTURE_LABEL, FleetError, type Manifest, storedVersion } from '../../protocol/index.ts'
 import type { ContentFields } from '../build/content.ts'
 import { measure } from '../build/index.ts'
 import type { Context } from '../context.ts'
@@ -67,7 +67,7 @@ async function hostsOf({ client }: Context, group: string | undefined): Promise<
 const groupsOf = (hosts: readonly Host[]): string[] => [...new Set(hosts.map(({ group }) => group))].sort()
 
 const manifestOf = ({ version, architecture }: Package, content: ContentFields): Manifest => ({
-  ...{ format: 1, name: 'fleetd', version: version.replaceAll('+', '_'), ...content },
+  ...{ format: 1, name: 'fleetd', version: storedVersion(version), ...content },
   labels: architecture === undefined ? {} : { [ARCHITECTURE_LABEL]: architecture },
   ...{ provenance: {}, requires: {}, barrier: false, reversible: true },
 })

@@ -18,7 +18,7 @@ export interface Use {
 export const grantsOf = ({ deployers = [] }: Policy, keys: readonly PublicKey[]): Deployer[] =>
   deployers.filter(({ key }) => keys.includes(key))
 
-/** No grant covers the agent layer: whoever replaces fleetd controls the host. */
+/** Deployer grants never cover the agent layer, because replacing fleetd gives full control of the host. */
 export const covers = (grant: Deployer, { app, layer, group, secrets = [] }: Use): boolean =>
   layer !== AGENT_LAYER &&
   (app === undefined || grant.apps.includes(app)) &&
