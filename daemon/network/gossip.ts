@@ -6,7 +6,7 @@ import { type StreamHandler, StrictNoSign, TopicValidatorResult, type Topology }
 import type { Logger } from 'pino'
 import { FleetError, LIMITS, type NodeId } from '../../protocol/index.ts'
 import { DECODE_LIMITS } from './gossip-limits.ts'
-import { announceToNewSubscribers } from './latecomers.ts'
+import { announceToNewMeshPeers, announceToNewSubscribers } from './latecomers.ts'
 import type { GossipVerdict, Topic } from './network.ts'
 import type { Libp2pNode, NodeComponents } from './node.ts'
 import type { Session, SessionHandler, Sessions } from './sessions.ts'
@@ -113,6 +113,7 @@ export async function createGossip(
     logger: silentLogger,
   }) as GossipSub
 
+  announceToNewMeshPeers(pubsub)
   announceToNewSubscribers(pubsub, topicName(fleet, 'events'))
   await pubsub.start()
   for (const [name, topic] of names) {

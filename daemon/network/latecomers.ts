@@ -1,8 +1,8 @@
 import type { GossipSub } from '@chainsafe/libp2p-gossipsub'
 
 /**
- * Private members of gossipsub. The test "a message that was published before the neighbour listened" in the network
- * conformance suite fails if they change.
+ * Private members of gossipsub. The tests of a message "published before the neighbour listened" in the network
+ * conformance suite fail if they change.
  */
 interface GossipSubInternals {
   /** Valid messages from the last three one-second heartbeats, newest first. */
@@ -12,43 +12,52 @@ interface GossipSubInternals {
   sendRpc(peer: string, rpc: object): boolean
 }
 
-/** The most message ids announced to one new subscriber. */
+/** The most message ids in one announcement. */
 const MAX_ANNOUNCED = 512
-/** Heartbeats that repeat the announcement. A new subscriber misses messages until a heartbeat adds it to the mesh. */
+/** Heartbeats that repeat the announcement to a new subscriber, which may stay outside the mesh. */
 const REPEATS = 2
 
 /**
- * Announces the last three seconds of `topic` to each new subscriber. gossipsub sends IHAVE only to peers outside the
- * mesh, and a new neighbour joins the mesh at once. It would miss recent messages that have no anti-entropy, such as
- * queries.
+ * Announces a topic's recent messages to each peer that joins its mesh. gossipsub forwards only to the mesh, adds a new
+ * neighbour at the next heartbeat, and sends no IHAVE to the mesh. So what arrives in between would never reach it.
  */
+export function announceToNewMeshPeers(pubsub: GossipSub): void {
+  pubsub.addEventListener('gossipsub:graft', ({ detail: { peerId, topic } }) => {
+    // The event is also dispatched for a GRAFT that was refused.
+    if (pubsub.getMeshPeers(topic).includes(peerId)) announce(pubsub, peerId, topic)
+  })
+}
+
+/** Announces a topic's recent messages to each new subscriber. This is for queries, which have no anti-entropy. */
 export function announceToNewSubscribers(pubsub: GossipSub, topic: string): void {
   const internals = pubsub as unknown as GossipSubInternals
   /** The remaining announcements for each new subscriber. */
   const late = new Map<string, number>()
 
-  const tell = (peer: string): void => {
-    if (!internals.streamsOutbound.has(peer)) return
-    const messageIDs = (internals.mcache.getGossipIDs(new Set([topic])).get(topic) ?? []).slice(0, MAX_ANNOUNCED)
-    if (messageIDs.length === 0) return
-    const control = { ihave: [{ topicID: topic, messageIDs }], iwant: [], graft: [], prune: [], idontwant: [] }
-    internals.sendRpc(peer, { subscriptions: [], messages: [], control })
-  }
-
   pubsub.addEventListener('subscription-change', ({ detail: { peerId, subscriptions } }) => {
     if (!subscriptions.some(each => each.subscribe && each.topic === topic)) return
     const peer = peerId.toString()
     late.set(peer, REPEATS)
-    tell(peer)
+    announce(pubsub, peer, topic)
   })
   pubsub.addEventListener('gossipsub:heartbeat', () => {
     if (late.size === 0) return
     const listening = new Set(pubsub.getSubscribers(topic).map(String))
     for (const [peer, repeats] of late) {
       const left = listening.has(peer) ? repeats - Number(internals.streamsOutbound.has(peer)) : 0
-      if (listening.has(peer)) tell(peer)
+      if (listening.has(peer)) announce(pubsub, peer, topic)
       if (left > 0) late.set(peer, left)
       else late.delete(peer)
     }
   })
+}
+
+/** Sends `peer` an IHAVE for the last three seconds of `topic`. */
+function announce(pubsub: GossipSub, peer: string, topic: string): void {
+  const internals = pubsub as unknown as GossipSubInternals
+  if (!internals.streamsOutbound.has(peer)) return
+  const messageIDs = (internals.mcache.getGossipIDs(new Set([topic])).get(topic) ?? []).slice(0, MAX_ANNOUNCED)
+  if (messageIDs.length === 0) return
+  const control = { ihave: [{ topicID: topic, messageIDs }], iwant: [], graft: [], prune: [], idontwant: [] }
+  internals.sendRpc(peer, { subscriptions: [], messages: [], control })
 }

@@ -13,6 +13,7 @@ interface Reader {
 const made = vi.hoisted(() => ({ reader: undefined as unknown }))
 // The daemon does not expose its gossipsub instance, so take it from a function that receives it.
 vi.mock('../../../daemon/network/latecomers.ts', () => ({
+  announceToNewMeshPeers() {},
   announceToNewSubscribers(pubsub: unknown) {
     made.reader = pubsub
   },
