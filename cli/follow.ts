@@ -63,9 +63,9 @@ export async function follow(context: Context, followed: Followed): Promise<numb
         // If the group had no rollout yet, follow the first one that starts.
         if (status.phase !== 'idle') generation ??= status.generation
         if (status.generation < (generation ?? 0)) continue // the daemon has not seen the submitted plan yet
-        await stages.poll(status.generation)
-        view.show(status)
         const outcome = outcomeOf(status, generation ?? status.generation, followed.untilPaused)
+        await (outcome === undefined ? stages.pollUnlessPaused : stages.poll)(status.generation)
+        view.show(status)
         if (outcome !== undefined) return outcome
       }
       return undefined

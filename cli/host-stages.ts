@@ -3,6 +3,13 @@ import type { Context } from './context.ts'
 import { plain } from './text.ts'
 
 const POLL_MS = 500
+/**
+ * Each poll makes the daemon ask dozens of hosts. One that takes longer than this has met busy or silent hosts, and is
+ * followed by a pause of `PAUSE_FACTOR` times the excess, so that watching does not slow the rollout down.
+ */
+const SLOW_POLL_MS = 250
+const PAUSE_FACTOR = 8
+const MAX_PAUSE_MS = 15_000
 /** A host that stays in one stage has its reason printed after this long, and no more often. */
 const EXPLAIN_AFTER_MS = 10_000
 
@@ -27,6 +34,8 @@ export interface Failure {
 export interface HostStages {
   /** Catches up now, and keeps polling for this generation. Never rejects. */
   poll(generation: number): Promise<void>
+  /** Like `poll`, but does nothing during the pause after a slow poll. */
+  pollUnlessPaused(generation: number): Promise<void>
   failures(): Failure[]
   stop(): void
 }
@@ -43,6 +52,7 @@ export function watchHostStages({ client }: Context, group: string, print: (line
   const failures = new Map<string, Failure>()
   let latest = Promise.resolve()
   let timer: NodeJS.Timeout | undefined
+  let pausedUntil = 0
   let isStopped = false
 
   function report(host: RolloutHost): void {
@@ -72,10 +82,13 @@ export function watchHostStages({ client }: Context, group: string, print: (line
   async function once(generation: number): Promise<void> {
     clearTimeout(timer)
     if (isStopped) return
+    const began = performance.now()
     const answer = await client.call('GET /v1/rollouts/:group/hosts', { params: { group } }).catch(() => undefined)
     if (isStopped) return
     if (answer?.generation === generation) answer.hosts.forEach(report)
-    timer = setTimeout(poll, POLL_MS, generation)
+    const pauseMs = Math.min(MAX_PAUSE_MS, PAUSE_FACTOR * (performance.now() - began - SLOW_POLL_MS))
+    pausedUntil = performance.now() + pauseMs
+    timer = setTimeout(poll, Math.max(POLL_MS, pauseMs), generation)
   }
 
   function poll(generation: number): Promise<void> {
@@ -85,6 +98,10 @@ export function watchHostStages({ client }: Context, group: string, print: (line
 
   return {
     poll,
+    async pollUnlessPaused(generation) {
+      await latest
+      if (performance.now() >= pausedUntil) await poll(generation)
+    },
     failures: () => [...failures.values()],
     stop() {
       isStopped = true

@@ -18,7 +18,7 @@ function contextOf(connections: readonly (() => AsyncGenerator<unknown>)[]): Con
     signal: AbortSignal.timeout(20_000),
   } as unknown as Context
 }
-const status = (phase: string) => ({ group: 'web', generation: 1, phase })
+const status = (phase: string) => ({ group: 'web', generation: 1, phase, image: null, permits: [], reason: '' })
 async function* refused(): AsyncGenerator<unknown> {
   yield* []
   throw new FleetError('unavailable', 'no daemon answers')
@@ -42,6 +42,31 @@ test('a daemon that restarts in a long soak is waited for: only how long it is a
     yield* refused()
   }
   await expect(follow(contextOf([soaking, refused, late]), followed)).rejects.toThrow('no daemon answers')
+})
+
+test.for([
+  { hosts: 'quick', pollMs: 20, polls: 101 },
+  { hosts: 'slow', pollMs: 2_000, polls: 2 },
+])('100 updates with $hosts hosts take $polls polls, and the last shows how they ended', async ({ pollMs, polls }) => {
+  let clock = 0
+  vi.spyOn(performance, 'now').mockImplementation(() => clock)
+  let outcome = 'pending'
+  const context = contextOf([
+    async function* () {
+      for (let update = 0; update < 100; update++) yield status('rolling')
+      outcome = 'ok'
+      yield status('done')
+    },
+  ])
+  const call = vi.fn(async () => {
+    clock += pollMs
+    return { generation: 1, hosts: [{ node: 'a', name: 'web-1', outcome, steps: [], problem: null, failure: null }] }
+  })
+  const print = vi.fn()
+  const watching = { ...context, client: { ...context.client, call }, json: false, print } as unknown as Context
+  expect(await follow(watching, { group: 'web', generation: 1, untilPaused: false })).toBe(0)
+  expect(call).toHaveBeenCalledTimes(polls)
+  expect(print).toHaveBeenCalledWith('web-1: done')
 })
 
 test('the terminal view counts passed-over hosts, and names the blocking ones once', () => {
