@@ -50,9 +50,6 @@ export async function openOver(session: Session, service: string, signal: AbortS
   }
 }
 
-export const carriesChannel = ({ connection }: Session): boolean =>
-  connection.streams.some(({ protocol }) => protocol === CHANNEL_PROTOCOL)
-
 /** Starts a channel from the opening side by sending the service name. */
 export async function beginChannel(peer: NodeId, over: Frames, service: string): Promise<Channel> {
   await over.send(Buffer.from(service))

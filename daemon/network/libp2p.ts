@@ -5,7 +5,7 @@ import { type Address, FleetError, type KeyPair, LIMITS, type NodeId, nodeIdOf }
 import { addressOf, type Endpoint, endpointOf } from './address.ts'
 import { type AdvertiseSettings, advertisedAddresses, assertInterfacesExist } from './advertised.ts'
 import { type Bulk, createBulk } from './bulk/index.ts'
-import { acceptFrom, carriesChannel, openOver } from './channels.ts'
+import { acceptFrom, CHANNEL_PROTOCOL, openOver } from './channels.ts'
 import { canDialBack, dial, untilAborted } from './dial.ts'
 import { guardEvents, throttled } from './events.ts'
 import { createGossip, type Gossip } from './gossip.ts'
@@ -19,7 +19,7 @@ import { createNode, type Libp2pNode, listen } from './node.ts'
 import { type FindEndpoints, findEndpoints, inDialOrder } from './peer-endpoints.ts'
 import { isRelayed, type RelayedAddress, type Relaying, startRelaying } from './relay/index.ts'
 import { defaultRoutes } from './routes.ts'
-import { ask, type SessionRequestHandler, serveRequests } from './rpc.ts'
+import { ask, RPC_PROTOCOL, type SessionRequestHandler, serveRequests } from './rpc.ts'
 import { createSessions, type Session, type Sessions } from './sessions.ts'
 import { followSockets } from './sockets.ts'
 import { tcpProbe } from './tcp-probe.ts'
@@ -386,7 +386,7 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
     release(node) {
       if (running === undefined) return
       const { sessions, bulk } = running
-      if (!sessions.of(node).some(session => bulk.uses(session) || carriesChannel(session))) void disconnect(node)
+      if (!sessions.of(node).some(session => bulk.uses(session) || carriesCall(session))) void disconnect(node)
     },
     links: () => running?.links.peers() ?? [],
     send: (node, frame) => running?.links.send(node, frame) ?? false,
@@ -423,6 +423,11 @@ export function createLibp2pNetwork(options: Libp2pNetworkOptions): Network {
 function remoteIpOf(session: Session | undefined): string | undefined {
   if (session === undefined || isRelayed(session.connection)) return undefined
   return session.connection.remoteAddr.nodeAddress().address
+}
+
+/** Whether a request or a channel is open on a connection, in either direction. */
+function carriesCall({ connection }: Session): boolean {
+  return connection.streams.some(({ protocol }) => protocol === RPC_PROTOCOL || protocol === CHANNEL_PROTOCOL)
 }
 
 const idle = new WeakSet<Session>()

@@ -91,7 +91,7 @@ export interface LinkTransport {
   tcpProbe(addresses: readonly Address[], timeout: number): Promise<'open' | 'refused' | 'none'>
   /** Closes all connections to a peer, with their streams. */
   disconnect(node: NodeId): void
-  /** Like `disconnect`, but does nothing while a channel to that peer is open. */
+  /** Like `disconnect`, but does nothing while a request or a channel to or from that peer is open. */
   release(node: NodeId): void
   /** Peers with an open link. */
   links(): readonly NodeId[]

@@ -194,7 +194,7 @@ export function createRedial(init: RedialInit, start: Millis): Redial {
         continue
       }
       link.unwantedSince = now
-      soon(now + profile.unwantedGrace) // the link may stay up for an open channel
+      soon(now + profile.unwantedGrace) // the link may stay up for an open request or channel
       init.release(peer)
     }
     for (const [peer, at] of brokeAt) if (now - at > RECENT_BREAK_MS) brokeAt.delete(peer)

@@ -19,6 +19,7 @@ import {
   type Preflight,
   preflightSchema,
   type Random,
+  toFleetError,
 } from '../../../protocol/index.ts'
 import type { ImageStore } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
@@ -73,7 +74,7 @@ export interface AppPeersInit {
 }
 
 export function createAppPeers({ network, members, store, layers, preflight, random }: AppPeersInit): AppPeers {
-  /** Registers an RPC service, and returns its client function. */
+  /** Registers an RPC service that changes nothing, and returns its client function. */
   function rpc<Q, A>(
     service: string,
     schemas: { readonly question: z.ZodType<Q>; readonly answer: z.ZodType<A>; readonly timeoutMs: number },
@@ -83,7 +84,13 @@ export function createAppPeers({ network, members, store, layers, preflight, ran
     return async (node, question, signal) => {
       const limit = timeLimit(schemas.timeoutMs, signal)
       if (node === network.self) return answer(question, limit)
-      return parse(schemas.answer, await network.request(node, service, encode(question), { signal: limit }))
+      const ask = (): Promise<Uint8Array> => network.request(node, service, encode(question), { signal: limit })
+      // The peer may close a connection that it no longer needs while the request is on its way.
+      const reply = await ask().catch(error => {
+        if (toFleetError(error).code !== 'unavailable') throw error
+        return ask()
+      })
+      return parse(schemas.answer, reply)
     }
   }
 

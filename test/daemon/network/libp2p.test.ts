@@ -113,6 +113,29 @@ describe('a connection that ends while a link is opened over it', () => {
   })
 })
 
+describe('a link that is no longer wanted', () => {
+  test('stays until a running request is answered, whichever end releases it', async () => {
+    const [a, b] = [await member(), await member()]
+    const [asked, answer] = [Promise.withResolvers<void>(), Promise.withResolvers<Uint8Array>()]
+    b.network.serve('slow', () => {
+      asked.resolve()
+      return answer.promise
+    })
+    await a.network.connect(b.id, b.addresses, soon())
+    const response = a.network.request(b.id, 'slow', bytes(''), { signal: soon() })
+    await asked.promise
+    a.network.release(b.id)
+    b.network.release(a.id)
+    expect([a.network.links(), b.network.links()]).toEqual([[b.id], [a.id]])
+    answer.resolve(bytes('done'))
+    expect(Buffer.from(await response).toString()).toBe('done')
+    await eventually('the link to be closed', () => {
+      b.network.release(a.id)
+      return a.network.links().length === 0
+    })
+  })
+})
+
 describe('two that dial each other at the same moment', () => {
   test('have one link that carries frames both ways, every time', async () => {
     const [a, b] = [await member(), await member()]
