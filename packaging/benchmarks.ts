@@ -48,12 +48,10 @@ const SECTIONS: readonly Section[] = [
   },
   {
     title: 'One fleet, one deploy',
-    command: 'fleet --count 50',
+    command: 'fleet',
     method:
-      'Real daemons deploy 1 MiB, a quarter of them at a time. The two shared cores limit every phase, so relays ' +
-      'are off, and the probe timeout and the health report interval are 20 s. With 100, joining took 429 s, and ' +
-      '91 hosts had finished the deploy when the run was stopped 22 minutes later. About half of that went to the ' +
-      'first fetches, and the rest to permits and their gossip.',
+      '100 real daemons deploy 1 MiB, a quarter of them at a time. The two shared cores limit both joining and the ' +
+      'deploy, so relays are off, and the probe timeout and the health report interval are 20 s.',
     files: { fleet: '' },
     split: /^(?<column>.*): (?<row>.*)$/,
   },
