@@ -1,18 +1,23 @@
+import { setMaxListeners } from 'node:events'
+import pLimit from 'p-limit'
 import type { Info } from '../../protocol/api/index.ts'
 import { FleetError, type KeyPair, recordSchema, toFleetError } from '../../protocol/index.ts'
-import { type Context, createContext } from '../context.ts'
+import type { Context } from '../context.ts'
 import { warnIfOverridden } from '../contexts/actions.ts'
-import { assertContextName, findContext, readContexts } from '../contexts/store.ts'
+import { assertContextName, readContexts } from '../contexts/store.ts'
 import { readAuthority } from '../signing/authority.ts'
 import { checked } from '../signing/checked.ts'
 import { claim } from '../signing/init.ts'
 import { createKey, keyExists, loadKey } from '../signing/key-store.ts'
 import { nameOf, parseSshTarget, type SshTarget } from '../ssh/index.ts'
 import { plain, plural, short, size } from '../text.ts'
-import { type Fleet, memberAmong, saveContext, selectedFleet } from './fleet.ts'
+import { type Fleet, memberAmong, resumedFleet, saveContext, selectedFleet } from './fleet.ts'
 import { type Host, logIn } from './host.ts'
-import { assertFits, isAlive, join, type Labels } from './join.ts'
+import { assertFits, assertTakesOneTimeInvites, isAlive, join, type Labels } from './join.ts'
 import { type DebianPackage, findPackages, givenPackages, noPackage, packageFor } from './packages.ts'
+
+/** Logins or uploads at a time. By default sshd, on a bastion too, drops connections while ten are logging in. */
+const CONCURRENCY = 8
 
 interface Options {
   readonly group?: string
@@ -42,11 +47,8 @@ interface Candidate {
 export async function add(context: Context, addresses: readonly string[], options: Options): Promise<number> {
   const targets = targetsOf(addresses, options)
   const labels = labelsOf(options)
-  if (options.newFleet !== undefined) {
-    assertContextName(options.newFleet)
-    if (findContext(readContexts(context.terminal.env), options.newFleet) !== undefined)
-      return addAgain(context, addresses, options)
-  }
+  if (options.newFleet !== undefined) assertContextName(options.newFleet)
+  setMaxListeners(0, context.signal) // every ssh listens
   const packages = await (options.package === undefined ? findPackages() : givenPackages(options.package))
   const job: Job = { context, options, labels, packages, failures: [] }
   const hosts = await logInAll(job, targets)
@@ -57,12 +59,6 @@ export async function add(context: Context, addresses: readonly string[], option
   } finally {
     await Promise.all(hosts.map(host => host.close()))
   }
-}
-
-/** An earlier run has created the fleet of --new-fleet, so this one adds to it. */
-async function addAgain(first: Context, addresses: readonly string[], { newFleet, ...options }: Options) {
-  const context = createContext({ ...first.options, context: newFleet! }, first.terminal, first.signal)
-  return add(context, addresses, options).finally(context.close)
 }
 
 function targetsOf(addresses: readonly string[], { name }: Options): SshTarget[] {
@@ -104,26 +100,37 @@ async function forEach<T, R>(
 
 /** At a terminal, logs in to one host at a time, because ssh may ask about a host key or for a password. */
 async function logInAll(job: Job, targets: readonly SshTarget[]): Promise<Host[]> {
-  const hosts: Host[] = []
-  for (const batch of job.context.terminal.stderr.isTTY ? targets.map(target => [target]) : [targets])
-    hosts.push(...(await forEach(job, batch, target => [nameOf(target), logIn(target, job.context)])))
-  return hosts
+  const limit = pLimit(job.context.terminal.stderr.isTTY ? 1 : CONCURRENCY)
+  return forEach(job, targets, target => [nameOf(target), limit(logIn, target, job.context)])
 }
 
 async function survey({ packages, options }: Job, host: Host): Promise<Candidate> {
-  // Only a running daemon can say which fleet it belongs to.
-  if (host.installed !== undefined) return { host, info: await host.start() }
-  if (packageFor(packages, host.architecture) === undefined) throw noPackage(host.architecture, options.package)
-  return { host, info: undefined }
+  const deb = packageFor(packages, host.architecture)
+  if (host.installed === undefined) {
+    if (deb === undefined) throw noPackage(host.architecture, options.package)
+    return { host, info: undefined }
+  }
+  // Only a running daemon can say which fleet it belongs to. Another package may repair one that has never joined.
+  const info = await host.start().catch((error: unknown) => {
+    if (host.hasJoined || deb === undefined || deb.version === host.installed) throw error
+    return undefined
+  })
+  return { host, info }
 }
 
 async function addAll(job: Job, candidates: readonly Candidate[]): Promise<number> {
   const { context, options } = job
   const selected = options.newFleet === undefined ? await selectedFleet(context, candidates) : undefined
-  const known = selected ?? (options.newFleet === undefined ? memberAmong(candidates) : undefined)
+  const known =
+    selected ??
+    (await (options.newFleet === undefined
+      ? memberAmong(candidates)
+      : resumedFleet(context, candidates, options.newFleet)))
   if (known === undefined) assertMayCreate(job, candidates)
+  else if (candidates.some(({ info }) => info?.fleet == null)) await assertTakesOneTimeInvites(known)
   const operator = await (known === undefined ? founderKey(context) : operatorKey(context, known))
-  const prepared = candidates.map(each => ({ host: each.host, ready: prepare(job, each, known?.id) }))
+  const limit = pLimit(CONCURRENCY)
+  const prepared = candidates.map(each => ({ host: each.host, ready: limit(prepare, job, each, known?.id) }))
   // Handled below, after the first host has made the fleet.
   const settled = Promise.allSettled(prepared.map(({ ready }) => ready))
   const fleet = known ?? (await create(job, prepared[0]!, operator).finally(() => settled))

@@ -21,29 +21,67 @@ interface Surveyed {
 
 const NEW_FLEET = 'to create another fleet, pass --new-fleet NAME'
 
-export function memberAmong(hosts: readonly Surveyed[], fleet?: string): Fleet | undefined {
-  const found = hosts.find(({ info }) => info?.fleet != null && (fleet === undefined || info.fleet === fleet))
-  return found && { id: found.info!.fleet!, client: found.host.client }
+/**
+ * The listed member that sees the most live members, if that is at least `minAlive`. A host that took an invite and
+ * never reached its fleet sees only itself, and must not speak for the fleet.
+ */
+export async function memberAmong(
+  hosts: readonly Surveyed[],
+  fleet?: string,
+  minAlive = 1,
+): Promise<Fleet | undefined> {
+  const id = fleet ?? hosts.find(({ info }) => info?.fleet != null)?.info?.fleet
+  if (id == null) return undefined
+  const members = await Promise.all(
+    hosts
+      .filter(({ info }) => info?.fleet === id)
+      .map(async ({ host: { client } }) => {
+        const { members } = await client.call('GET /v1/members')
+        return { client, alive: members.filter(({ status }) => status === 'alive').length }
+      }),
+  )
+  const [best] = members.sort((a, b) => b.alive - a.alive)
+  return best !== undefined && best.alive >= minAlive ? { id, client: best.client } : undefined
+}
+
+/** The fleet that an earlier run with the same --new-fleet created. Throws `conflict` if another fleet has the name. */
+export async function resumedFleet(
+  { terminal }: Context,
+  hosts: readonly Surveyed[],
+  name: string,
+): Promise<Fleet | undefined> {
+  const saved = findContext(readContexts(terminal.env), name)
+  if (saved === undefined) return undefined
+  const fleet = saved.fleet === undefined ? undefined : await memberAmong(hosts, saved.fleet)
+  if (fleet !== undefined) return fleet
+  throw new FleetError(
+    'conflict',
+    `context ${name} exists already, so no fleet was created; add to its fleet with --context ${name}, choose another name, or run "fleetctl context rm ${name}"`,
+  )
 }
 
 /** The fleet that the command line selects. Undefined only if it selects none, never because one is unreachable. */
 export async function selectedFleet(context: Context, hosts: readonly Surveyed[]): Promise<Fleet | undefined> {
-  const { client, selection } = context
+  const { selection } = context
+  // This saves a second login to a host that is listed.
+  const { client } = hosts.find(({ host }) => host.client.address === context.client.address)?.host ?? context
   const expected = selection.source === 'address' ? undefined : selection.context?.fleet
   const what =
     selection.source === 'named' || selection.source === 'current' ? `context ${selection.context!.name}` : ''
-  // A listed member saves a login, and works when the context's own host is down.
-  const listed = expected === undefined ? undefined : memberAmong(hosts, expected)
-  if (listed !== undefined) return listed
-  const { fleet } = await client.call('GET /v1/info').catch((thrown: unknown) => {
+  let fleet: string | null
+  try {
+    fleet = (await client.call('GET /v1/info')).fleet
+  } catch (thrown) {
     const { code, message, detail } = toFleetError(thrown)
     // A user who may not use the local socket does not operate a fleet through it.
-    if (selection.source === 'local' && (detail.stopped === true || detail.forbidden === true)) return { fleet: null }
+    if (selection.source === 'local' && (detail.stopped === true || detail.forbidden === true)) return undefined
+    const listed = expected === undefined ? undefined : await memberAmong(hosts, expected, 2)
+    if (listed !== undefined) return listed
     throw new FleetError(
       code,
       `cannot reach the fleet${what && ` of ${what}`}, so no host was added: ${message}; name another member with --api, or, ${NEW_FLEET}`,
     )
-  })
+  }
   if (fleet === null && selection.source === 'local') return undefined
   if (fleet !== null && (expected === undefined || fleet === expected)) return { id: fleet, client }
   const found = fleet === null ? 'no fleet' : `fleet ${short(fleet)}`

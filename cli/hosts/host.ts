@@ -19,6 +19,8 @@ export interface Host {
   readonly architecture: string
   /** The version of the package that was installed at login. */
   readonly installed: string | undefined
+  /** Whether its data directory holds a membership. */
+  readonly hasJoined: boolean
   readonly client: ApiClient
   install(deb: DebianPackage): Promise<void>
   /** Starts the daemon unless it runs, and waits until it answers. */
@@ -41,7 +43,7 @@ export async function logIn(target: SshTarget, { terminal: { env }, signal }: Co
   const removeDir = (): Promise<void> => rm(dir, { recursive: true, force: true })
   try {
     const master = startScript(target, SURVEY, [], { env, signal, flags: shared('yes') })
-    const [architecture = '', installed] = await master.ready()
+    const [architecture = '', membership, installed] = await master.ready()
     const ssh = { env, flags: shared('no') }
     const client = createClient({ endpoint: { address: addressOf(target) }, timeout: REQUEST_TIMEOUT_MS, signal, ssh })
     const run = async (script: string, args: readonly string[], input = Readable.from([])): Promise<void> => {
@@ -55,6 +57,7 @@ export async function logIn(target: SshTarget, { terminal: { env }, signal }: Co
       name: nameOf(target),
       architecture,
       installed,
+      hasJoined: membership === 'joined',
       client,
       install: deb => run(INSTALL, [String(deb.bytes), installed ?? ''], createReadStream(deb.path)),
       start: () => run(START, []).then(() => untilAnswers(client, signal)),

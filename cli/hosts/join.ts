@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Info } from '../../protocol/api/index.ts'
 import { FleetError, type KeyPair } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
+import { ignoringInviteLimits } from '../invites.ts'
 import { createInvite } from '../signing/invite.ts'
 import { short } from '../text.ts'
 import type { Fleet } from './fleet.ts'
@@ -36,6 +37,15 @@ export function assertFits(info: Info, fleet: string, { group, zone, tags = {} }
   if (differences.length === 0) return
   const listed = differences.map(([label, has, wanted]) => `${label} ${has}, not ${wanted}`).join('; ')
   throw new FleetError('conflict', `it is a member already, with ${listed}; "host add" does not change a member`)
+}
+
+export async function assertTakesOneTimeInvites({ client }: Fleet): Promise<void> {
+  const old = ignoringInviteLimits((await client.call('GET /v1/members')).members)
+  if (old !== undefined)
+    throw new FleetError(
+      'refused',
+      `no host was added: fleetd 0.1 does not enforce one-time invites, and runs on ${old}; upgrade there, run "fleetctl force-leave" for a host that is gone, or add hosts with "fleetctl invite"`,
+    )
 }
 
 export async function isAlive({ client }: Fleet, node: string): Promise<boolean> {

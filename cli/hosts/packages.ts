@@ -58,6 +58,6 @@ export function noPackage(architecture: string, given: readonly string[] | undef
       : `the host is ${architecture}, and ${given.join(', ')} is not`
   return new FleetError(
     'not-found',
-    `${cause}; build one in a checkout with "npm run package:deb -- --architecture ${architecture}", and name it with --package`,
+    `${cause}; build one in a checkout with "npm run package:deb -- --node FILE", where FILE is bin/node of a Node release for ${architecture}, and name it with --package`,
   )
 }

@@ -1,7 +1,10 @@
 // The shell scripts that `host add` runs on a host. They need only systemd, dpkg and coreutils.
 import { AS_ROOT, READY } from '../ssh/index.ts'
 
-/** Prints the architecture and the installed version, then keeps the SSH connection open for the other scripts. */
+/**
+ * Prints the architecture, whether the host has joined a fleet, and the installed version. Then keeps the SSH
+ * connection open for the other scripts.
+ */
 export const SURVEY = `${AS_ROOT}
 command -v dpkg >/dev/null && command -v systemctl >/dev/null || {
   echo 'the host needs dpkg and systemd; on other systems, install the tarball and use "fleetctl invite"' >&2
@@ -10,7 +13,12 @@ command -v dpkg >/dev/null && command -v systemctl >/dev/null || {
 as_root true
 state=$(dpkg-query --show --showformat='\${db:Status-Status} \${Version}' fleetd 2>/dev/null)
 case $state in "installed "*) version=\${state#* } ;; *) version= ;; esac
-echo ${READY} "$(dpkg --print-architecture)" "$version"
+[ -n "$version" ] || [ ! -f /etc/systemd/system/fleetd.service ] || {
+  echo '/etc/systemd/system/fleetd.service runs a fleetd that is not from the package; remove it, or use "fleetctl invite"' >&2
+  exit 1
+}
+if as_root test -e /var/lib/fleetd/state/fleet; then membership=joined; else membership=new; fi
+echo ${READY} "$(dpkg --print-architecture)" "$membership" "$version"
 exec cat >/dev/null`
 
 /** Runs $1 as root, with the remaining arguments. Its output goes to standard error, which is shown if it fails. */

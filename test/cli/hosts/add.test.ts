@@ -1,8 +1,9 @@
-import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
 import { readContexts } from '../../../cli/contexts/store.ts'
 import { findPackages, packageFor } from '../../../cli/hosts/packages.ts'
+import { member } from '../../daemon/api/http/fake/index.ts'
 import { isRunning, type StandInHost, standInWorld, type World } from '../ssh/stand-in.ts'
 
 let world: World
@@ -30,6 +31,11 @@ const add = (args: readonly string[], env: NodeJS.ProcessEnv = {}) =>
 async function found(host: StandInHost, keyFile = key): Promise<void> {
   writeFileSync(join(host.root, 'version'), '1.0.0')
   await world.ctl(['init', '--api', socketOf(host), '--key', keyFile])
+}
+
+function touch({ root }: StandInHost, path: string): void {
+  mkdirSync(dirname(join(root, path)), { recursive: true })
+  writeFileSync(join(root, path), '')
 }
 
 async function useContext(api: string): Promise<void> {
@@ -118,6 +124,68 @@ test('--new-fleet makes a second fleet once', async () => {
   expect(alpha.tokens).toHaveLength(1)
 })
 
+test('--new-fleet does not add hosts to an earlier fleet of that name', async () => {
+  await add(['alpha', '--new-fleet', 'lab'])
+  const { code, stderr } = await add(['beta', '--new-fleet', 'lab'])
+  expect(stderr).toContain('context lab exists already')
+  expect([code, installs(beta)]).toEqual([6, 0])
+})
+
+test.each([[['beta']], [['beta', 'alpha']]])(
+  'a host that cannot reach the fleet fails every run of %j',
+  async hosts => {
+    await add(['alpha'])
+    world.cutOff.add(beta.fake)
+    for (const _ of [1, 2])
+      expect(await add(hosts)).toMatchObject({ code: 8, stderr: expect.stringContaining('beta: ') })
+    world.cutOff.clear()
+    expect((await add(hosts)).code).toBe(0)
+  },
+)
+
+test("a listed member stands in for the context's host that is down, unless it sees no other member", async () => {
+  const [gamma, delta] = [await world.host('gamma'), await world.host('delta')]
+  await add(['alpha', 'beta', 'gamma'])
+  rmSync(alpha.root, { recursive: true })
+  world.cutOff.add(beta.fake)
+  expect((await add(['beta', 'delta'])).stderr).toContain('cannot reach the fleet of context default')
+  expect((await add(['gamma', 'delta'])).code).toBe(0)
+  expect(delta.fake.authority?.fleet).toBe(gamma.fake.authority!.fleet)
+})
+
+test('nothing is installed while a member runs 0.1', async () => {
+  const old = await world.host('old', { 'GET /v1/members': () => ({ members: [member('legacy', { features: [] })] }) })
+  await found(old)
+  const { code, stderr } = await add(['old', 'beta'])
+  expect(stderr).toContain('fleetd 0.1 does not enforce one-time invites, and runs on legacy')
+  expect([code, installs(beta)]).toEqual([5, 0])
+})
+
+test('a daemon that does not start is replaced by another version, unless it has joined a fleet', async () => {
+  for (const host of [alpha, beta]) writeFileSync(join(host.root, 'version'), '0.0.1')
+  touch(beta, 'var/lib/fleetd/state/fleet')
+  expect((await add(['alpha'])).code).toBe(0)
+  expect((await add(['beta'])).stderr).toContain('on beta: Job for fleetd.service failed')
+  expect([alpha, beta].map(installs)).toEqual([1, 0])
+})
+
+test("a host that runs fleetd under the operator's own unit is refused untouched", async () => {
+  touch(alpha, 'etc/systemd/system/fleetd.service')
+  expect((await add(['alpha'])).stderr).toContain('runs a fleetd that is not from the package')
+  expect(installs(alpha)).toBe(0)
+})
+
+test('more hosts than log in at once are all added, without a warning from Node', async () => {
+  const warnings: Error[] = []
+  const onWarning = (warning: Error) => warnings.push(warning)
+  process.on('warning', onWarning)
+  onTestFinished(() => void process.off('warning', onWarning))
+  const names = Array.from({ length: 9 }, (_, at) => `web${at}`)
+  for (const name of names) await world.host(name)
+  expect((await add(names)).stdout).toContain('9 hosts ready')
+  expect(warnings).toEqual([])
+})
+
 test('no fleet is created while a listed host cannot be asked', async () => {
   expect((await add(['alpha', 'down'])).stderr).toContain('no fleet was created')
   expect([installs(alpha), existsSync(key)]).toEqual([0, false])
@@ -144,7 +212,7 @@ test('--name goes into a drop-in, and the daemon restarts', async () => {
 
 test('a package for another architecture is answered with the command that builds the right one', async () => {
   deb = world.deb('1.0.0', 'fleetd_1.0.0_arm64.deb')
-  expect((await add(['alpha'])).stderr).toContain('npm run package:deb -- --architecture amd64')
+  expect((await add(['alpha'])).stderr).toMatch(/npm run package:deb -- --node FILE.*for amd64/)
 })
 
 test('a package in the current directory is found', async () => {

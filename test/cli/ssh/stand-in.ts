@@ -5,7 +5,7 @@ import pino from 'pino'
 import type { Terminal } from '../../../cli/context.ts'
 import { run } from '../../../cli/run.ts'
 import { type ApiHandlers, createApi } from '../../../daemon/api/http/index.ts'
-import { type InviteToken, type Millis, parseToken } from '../../../protocol/index.ts'
+import { FleetError, type InviteToken, type Millis, parseToken } from '../../../protocol/index.ts'
 import { type Fake, fakeService, member } from '../../daemon/api/http/fake/index.ts'
 
 /** Runs the remote command here, with the host's system paths moved into its directory and only its programs at hand. */
@@ -19,12 +19,15 @@ echo "a greeting from the login shell"
 export HOME="$ROOT" TMPDIR="$ROOT"
 exec sh -c "$(printf %s "$3" | sed -E "s#/(var/lib|usr/lib|etc)/(fleetd|systemd)#$ROOT&#g")"`
 
+/** The daemon of version 0.0.1 does not start. */
 const PROGRAMS = {
   ssh: SSH,
   id: 'if [ "$1" = -un ]; then echo admin; else cat "$ROOT/uid"; fi',
   sudo: `echo "sudo $1" >>"$ROOT/log"
     [ ! -e "$ROOT/needs-password" ] || { echo "sudo: a password is required" >&2; exit 1; }; shift; exec "$@"`,
-  systemctl: 'echo "systemctl $1" >>"$ROOT/log"',
+  systemctl: `echo "systemctl $1" >>"$ROOT/log"
+    [ "$(cat "$ROOT/version")" != 0.0.1 ] || { echo "Job for fleetd.service failed" >&2; exit 1; }`,
+  journalctl: 'true',
   'dpkg-query': '[ -e "$ROOT/version" ] && echo "installed $(cat "$ROOT/version")"',
   'dpkg-deb': 'sed -n "s/^$3: //p" "$2"',
   dpkg: `[ "$1" != --print-architecture ] || exec echo amd64
@@ -58,13 +61,17 @@ export function standInWorld() {
     linesOf(join(dir, '.config/fleetctl/contexts.json')).some(line => line.includes('"current"'))
       ? {}
       : { FLEETD_DATA_DIR: dir }
-  const membersWith = ({ authority }: Fake) =>
+  const cutOff = new Set<Fake>()
+  const reaches = (a: Fake, b: Fake): boolean => a === b || !(cutOff.has(a) || cutOff.has(b))
+  const membersWith = (own: Fake) =>
     fakes
-      .filter(each => each.authority?.fleet === authority?.fleet)
+      .filter(each => each.authority?.fleet === own.authority?.fleet && reaches(own, each))
       .map(({ id }) => member('node', { id, features: ['invites'] }))
 
   return {
     dir,
+    /** Daemons that SSH reaches and their peers do not. */
+    cutOff,
     /** The command lines of ssh so far. */
     logins: (): string[] => linesOf(join(dir, 'ssh.log')),
     pids: (): number[] => linesOf(join(dir, 'pids')).map(Number),
@@ -83,9 +90,11 @@ export function standInWorld() {
           keep(request.body)
           return fake.handlers['POST /v1/claim'](request, signal)
         },
-        'POST /v1/join': (request, signal) => {
+        'POST /v1/join': async (request, signal) => {
           keep(request.body)
-          return fake.handlers['POST /v1/join'](request, signal)
+          const joined = await fake.handlers['POST /v1/join'](request, signal)
+          if (cutOff.has(fake)) throw new FleetError('unavailable', 'no member answered')
+          return joined
         },
         ...overrides,
       }
