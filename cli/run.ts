@@ -28,7 +28,7 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
     const context = createContext(chosen, terminal, interrupted, async own =>
       (await import('./signing/index.ts')).proverOf(own),
     )
-    checkSelection(name, context)
+    checkSelection(name, args.at(-1) as object, context)
     const action = await load()
     try {
       code = (await action(context, ...(args as never[]))) ?? 0
@@ -63,9 +63,12 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
 /** Commands that stop or speak for one host. Typed on a host, they would reach another through the current context. */
 const FOR_ONE_HOST = ['shutdown', 'leave', 'join', 'report']
 
-function checkSelection(command: string, { selection, options, terminal, json }: Context): void {
+const changesOneHost = (command: string, flags: object): boolean =>
+  FOR_ONE_HOST.includes(command) || (command === 'tags' && ('set' in flags || 'delete' in flags))
+
+function checkSelection(command: string, flags: object, { selection, options, terminal, json }: Context): void {
   const { source, context, endpoint } = selection
-  if (source === 'current' && FOR_ONE_HOST.includes(command) && !endpoint.address.startsWith('unix:'))
+  if (source === 'current' && changesOneHost(command, flags) && !endpoint.address.startsWith('unix:'))
     throw new FleetError(
       'bad-input',
       `this acts on one host, and the current context leads to ${endpoint.address}; pass --context ${context!.name} for that host, or --context ${LOCAL} for this one`,

@@ -20,11 +20,12 @@ export interface Selection {
   readonly context: (NamedContext & { readonly name: string }) | undefined
 }
 
-/** Chooses by --api, FLEETCTL_API, --context, FLEETCTL_CONTEXT, FLEETD_DATA_DIR and the current context, in that order. */
-export function select(options: SelectOptions, env: NodeJS.ProcessEnv): Selection {
+/** Chooses by --api, --context, FLEETCTL_API, FLEETCTL_CONTEXT, FLEETD_DATA_DIR and the current context, in that order. */
+export function select(options: SelectOptions, variables: NodeJS.ProcessEnv): Selection {
+  const env = options.context === undefined || options.api !== undefined ? variables : withoutApi(variables)
   const address = options.api ?? env.FLEETCTL_API
   const named = options.context ?? (env.FLEETCTL_CONTEXT || undefined)
-  // The package's unit and scripts set FLEETD_DATA_DIR, and must reach their own daemon whatever root's context is.
+  // The package's unit sets FLEETD_DATA_DIR, and must reach its own daemon whatever root's context is.
   const usesCurrent = address === undefined && env.FLEETD_DATA_DIR === undefined
   const context = contextOf(named, usesCurrent, env)
   // A context's token must not go to another address.
@@ -37,6 +38,12 @@ export function select(options: SelectOptions, env: NodeJS.ProcessEnv): Selectio
   if (address !== undefined) return { endpoint, context, source: 'address' }
   if (context === undefined) return { endpoint, context, source: 'local' }
   return { endpoint, context, source: named === undefined ? 'current' : 'named' }
+}
+
+/** The token and fingerprint beside FLEETCTL_API belong to that address, and must not go to another. */
+function withoutApi(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+  const { FLEETCTL_API, FLEETCTL_API_TOKEN_FILE: _token, FLEETCTL_API_FINGERPRINT: _fingerprint, ...rest } = env
+  return FLEETCTL_API === undefined ? env : rest
 }
 
 function contextOf(named: string | undefined, usesCurrent: boolean, env: NodeJS.ProcessEnv): Selection['context'] {

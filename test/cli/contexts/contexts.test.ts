@@ -45,6 +45,17 @@ test.each([
   [{}, { FLEETD_DATA_DIR: '/d' }, { address: 'unix:/d/fleetd.sock', keyFile: DEFAULT_KEY }],
   [{}, { FLEETCTL_API: 'unix:/a' }, { address: 'unix:/a', keyFile: DEFAULT_KEY, tokenFile: undefined }],
   [{ api: 'unix:/a', context: 'prod' }, {}, { address: 'unix:/a', keyFile: '/p.key', tokenFile: undefined }],
+  [
+    { context: 'lab' },
+    { FLEETCTL_API: 'https://a:1', FLEETCTL_API_TOKEN_FILE: '/a.token' },
+    { address: 'ssh://down', tokenFile: undefined },
+  ],
+  [{ context: 'lab' }, { FLEETCTL_API_TOKEN_FILE: '/a.token' }, { tokenFile: '/a.token' }],
+  [
+    { context: 'local' },
+    { FLEETCTL_API: 'unix:/a', FLEETCTL_CONTEXT: 'prod', FLEETD_DATA_DIR: '/d' },
+    { address: 'unix:/d/fleetd.sock' },
+  ],
   [{}, { FLEETCTL_KEY: '/e.key' }, { keyFile: '/e.key' }],
   [{ key: '/f.key' }, {}, { keyFile: '/f.key' }],
 ])('the flags %j and variables %j choose the daemon and the key', (options, env, expected) => {
@@ -71,6 +82,9 @@ test.each([
   ['context add new --api ssh://other --api-token-file /missing', '--api-token-file'],
   ['context rm local', 'built in'],
   ['shutdown', 'pass --context prod for that host, or --context local'],
+  ['tags --set role=db', 'pass --context prod for that host'],
+  ['tags --delete role', 'pass --context prod for that host'],
+  ['tags', 'ssh to prod failed'],
   ['leave', 'pass --context prod for that host, or --context local'],
 ])('%s is refused and changes nothing', async (line, message) => {
   const before = readFileSync(file, 'utf8')
