@@ -119,4 +119,11 @@ describe.skipIf(cannot !== undefined)('an installation of version 0.1', { timeou
     installDeb(debian, newDeb)
     expect(powers()).toEqual(before.powers)
   })
+
+  test("adds no drop-in to a unit of the administrator's", () => {
+    debian.run('dpkg', '-P', 'fleetd')
+    put(debian, 'etc/systemd/system/fleetd.service', '[Service]\nExecStart=/bin/sleep infinity\n')
+    installDeb(debian, newDeb)
+    expect(unitProperty(debian, 'ExecStart')).toContain('/bin/sleep infinity')
+  })
 })

@@ -106,6 +106,15 @@ describe.skipIf(cannot !== undefined)('a new installation of the Debian package'
     }
   })
 
+  test('refuses the unprivileged mode while that would drop an upgraded daemon', () => {
+    const current = '/var/lib/fleetd/layers/agent/launch/current'
+    debian.run('ln', '-s', '/usr/bin/fleetd', current)
+    const attempt = debian.attempt(SET_MODE, 'unprivileged')
+    debian.run('rm', current)
+    expect(attempt).toMatchObject({ code: 1, output: expect.stringContaining('needs the launcher') })
+    expect(debian.run(SET_MODE)).toBe('root\n')
+  })
+
   test('runs nginx as www-data on port 80, out of reach of the key and the socket', () => {
     debian.run('fleetctl', 'init')
     put(debian, 'root/web/nginx.conf', NGINX_CONF)
