@@ -13,22 +13,19 @@ import { copyright, type PackageOptions, packageCommand, put, withTree, writePro
 
 // Builds the Debian package. It needs dpkg-deb and no root, and the same commit and Node give the same bytes.
 
-/** Writes the package and returns its path. */
-export async function makeDeb({
-  version,
-  architecture,
-  out,
-  node = process.execPath,
-}: PackageOptions): Promise<string> {
-  const runtime = readRuntime(node, architecture)
+/** Writes the package and returns its path. For another architecture and no Node of it, it depends on the host's. */
+export async function makeDeb({ version, architecture: wanted, out, node }: PackageOptions): Promise<string> {
+  const hasNode = node !== undefined || wanted === undefined || wanted === ownArchitecture()
+  const runtime = hasNode ? readRuntime(node ?? process.execPath, wanted) : undefined
+  const architecture = runtime?.architecture ?? wanted!
   return withTree(async tree => {
-    await writePrograms(join(tree, 'usr/lib/fleetd'), version, runtime)
+    await writePrograms(join(tree, 'usr/lib/fleetd'), version, architecture, runtime)
     writeSystemFiles(tree, runtime)
-    writeControl(tree, version, runtime)
+    writeControl(tree, version, architecture, runtime)
     // Files that were copied have the modes of the checkout.
     run('chmod', ['-R', 'u+w,go=u-w', tree])
     mkdirSync(out, { recursive: true })
-    const file = resolve(out, `fleetd_${debianVersion(version)}_${runtime.architecture}.deb`)
+    const file = resolve(out, `fleetd_${debianVersion(version)}_${architecture}.deb`)
     // xz would take a minute over Node. dpkg reads zstd from Debian 12 on.
     run('dpkg-deb', ['--build', '--root-owner-group', '-Zzstd', '-z3', tree, file], { SOURCE_DATE_EPOCH: sourceDate() })
     return file
@@ -38,7 +35,7 @@ export async function makeDeb({
 /** 1.0.0-rc.1 comes before 1.0.0, and a tilde says so to dpkg: deb-version(7). */
 export const debianVersion = (version: string): string => version.replace('-', '~')
 
-function writeSystemFiles(tree: string, runtime: Runtime): void {
+function writeSystemFiles(tree: string, runtime: Runtime | undefined): void {
   mkdirSync(join(tree, 'usr/bin'), { recursive: true })
   for (const [program, path] of Object.entries(MANIFEST.bin))
     symlinkSync(`../lib/fleetd/${basename(path)}`, join(tree, 'usr/bin', program))
@@ -47,12 +44,16 @@ function writeSystemFiles(tree: string, runtime: Runtime): void {
   if (existsSync(source('share'))) cpSync(source('share'), join(tree, 'usr/share/fleetd'), { recursive: true })
   put(tree, 'usr/share/man/man1/fleetctl.1.gz', gzipSync(fleetctl(), { level: 9 }))
   put(tree, 'usr/share/man/man8/fleetd.8.gz', gzipSync(fleetd(), { level: 9 }))
-  put(tree, 'usr/share/doc/fleetd/sbom.cdx.json.gz', gzipSync(sbom(runtime.version), { level: 9 }))
+  put(tree, 'usr/share/doc/fleetd/sbom.cdx.json.gz', gzipSync(sbom(runtime?.version), { level: 9 }))
   put(tree, 'usr/share/doc/fleetd/copyright', copyright(runtime))
 }
 
-function writeControl(tree: string, version: string, { architecture, elf }: Runtime): void {
-  const binaries = [elf, ...prebuilds(architecture).map(file => parseElf(readFileSync(file))!)]
+function writeControl(tree: string, version: string, architecture: Architecture, runtime: Runtime | undefined): void {
+  const binaries = prebuilds(architecture).map(file => parseElf(readFileSync(file))!)
+  const depends =
+    runtime === undefined
+      ? [`nodejs (>= ${/[\d.]+/.exec(MANIFEST.engines.node)![0]})`, ...libraryDepends(binaries)]
+      : libraryDepends([runtime.elf, ...binaries])
   const control = [
     'Package: fleetd',
     `Version: ${debianVersion(version)}`,
@@ -60,9 +61,9 @@ function writeControl(tree: string, version: string, { architecture, elf }: Runt
     'Maintainer: The fleetd project <packages@fleetd.invalid>',
     'Section: admin',
     'Priority: optional',
-    `Depends: ${['adduser', 'init-system-helpers (>= 1.54)', ...libraryDepends(binaries)].join(', ')}`,
+    `Depends: ${['adduser', 'init-system-helpers (>= 1.54)', ...depends].join(', ')}`,
     // Earlier packages depended on it, and apps may use it. This keeps `apt autoremove` from taking it away.
-    'Suggests: nodejs',
+    ...(runtime === undefined ? [] : ['Suggests: nodejs']),
     'Description: peer-to-peer daemon for deploying software to a fleet',
     ' fleetd runs on every host. The daemons track members and their health, pass',
     ' images to each other in verified chunks, and roll them out a few hosts at a',

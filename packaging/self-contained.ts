@@ -21,20 +21,27 @@ export interface PackageOptions {
   readonly node?: string | undefined
 }
 
-/** Builds the programs into `directory`, with their Node and the native module. */
-export async function writePrograms(directory: string, version: string, runtime: Runtime): Promise<void> {
+/** Builds the programs into `directory`, with the native module and, if given, their Node. */
+export async function writePrograms(
+  directory: string,
+  version: string,
+  architecture: Architecture,
+  runtime: Runtime | undefined,
+): Promise<void> {
   run(process.execPath, ['build.mjs', '--self-contained', directory, '--version', version])
   // Node learns from the package.json beside the bundles that they are ES modules.
   put(directory, 'package.json', `${JSON.stringify({ name: MANIFEST.name, version, type: 'module' })}\n`)
-  await bundleNative(directory, ARCHITECTURES[runtime.architecture])
+  await bundleNative(directory, ARCHITECTURES[architecture])
+  if (runtime === undefined) return
   copyFileSync(runtime.path, join(directory, 'node'))
   chmodSync(join(directory, 'node'), 0o755)
 }
 
 /** The licences of fleetd, of Node and of the bundled libraries. */
-export function copyright({ version, licence }: Runtime): string {
+export function copyright(runtime: Runtime | undefined): string {
   const own = readFileSync(resolve(ROOT, 'LICENSE'), 'utf8')
-  const parts = [`fleetd (${MANIFEST.license})\n\n${own}`, `Node.js ${version}\n\n${licence}`, texts()]
+  const node = runtime === undefined ? [] : [`Node.js ${runtime.version}\n\n${runtime.licence}`]
+  const parts = [`fleetd (${MANIFEST.license})\n\n${own}`, ...node, texts()]
   return parts.join(`\n${'-'.repeat(78)}\n\n`)
 }
 

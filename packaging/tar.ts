@@ -18,7 +18,7 @@ export async function makeTar({
   const runtime = readRuntime(node, architecture)
   return withTree(async tree => {
     const directory = join(tree, 'fleetd')
-    await writePrograms(directory, version, runtime)
+    await writePrograms(directory, version, runtime.architecture, runtime)
     // Only bin/ goes on the PATH, so that the package's Node does not hide the host's.
     mkdirSync(join(directory, 'bin'))
     for (const [program, path] of Object.entries(MANIFEST.bin))

@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
-import { makeDeb } from '../../packaging/deb.ts'
+import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
 import { makeTar } from '../../packaging/tar.ts'
 import { deployHello, fakeArmNode } from './support.ts'
 
@@ -38,4 +38,12 @@ test('the same commit and Node give the same Debian package, whose contents foll
   expect(depends).not.toContain('nodejs')
   run('dpkg-deb', '--extract', one, join(dir, 'root'))
   expect(readFileSync(join(dir, 'root/usr/share/doc/fleetd/copyright'), 'utf8')).toContain('the licence of this test')
+}, 300_000)
+
+test("without a Node of another architecture, its Debian package depends on the host's, as in 0.1", async () => {
+  const architecture = ownArchitecture() === 'arm64' ? 'armhf' : 'arm64'
+  const deb = await makeDeb({ version, architecture, out: join(dir, 'cross') })
+  expect(run('dpkg-deb', '--field', deb, 'Architecture')).toBe(`${architecture}\n`)
+  expect(run('dpkg-deb', '--field', deb, 'Depends')).toContain('nodejs (>= 20.19), libc6 (>= ')
+  expect(run('dpkg-deb', '--contents', deb)).not.toMatch(/fleetd\/node$/m)
 }, 300_000)
