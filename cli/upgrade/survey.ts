@@ -54,7 +54,7 @@ function obstacleOf(host: Host, verdict: Verdict, { version, architecture }: Tar
     case 'newer':
       return `fleetd ${host.version} is newer than ${version}; give a newer package, or --force to downgrade`
     default:
-      return `the host is ${host.status}; it is upgraded when it returns, if it has the agent layer`
+      return `the host is ${host.status}, and is not upgraded now; run this again when it returns`
   }
 }
 

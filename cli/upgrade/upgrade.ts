@@ -120,7 +120,7 @@ function announce({ show }: Context, work: readonly Work[], { version, digest }:
       : `upgrading ${plural(names.length, 'host')} of group ${group} to fleetd ${version}`
   show({ version, image: digest, changed: work.length > 0, groups }, () =>
     work.length === 0
-      ? `no host needs an upgrade to fleetd ${version}; nothing to do`
+      ? `no reachable host needs an upgrade to fleetd ${version}; nothing to do`
       : work.map(line).map(plain).join('\n'),
   )
 }
