@@ -15,7 +15,7 @@ export interface ExpiryPolicy {
   /** Untagged manifests to keep in each repository. */
   readonly keep: number
   /** Tells whether hosts run an image, or a rollout or rollback may install it. Undefined while that is not known. */
-  readonly inUse: () => ((image: Digest) => boolean) | undefined
+  readonly inUse: (signal: AbortSignal) => Promise<((image: Digest) => boolean) | undefined>
   /** Publishes a deletion. */
   readonly publish: Pushes['publish']
 }
@@ -67,9 +67,9 @@ export class Expiry {
     if (signal.aborted || !this.manifestsOf(repository, () => false).some(each => each.node === node && !each.isNeeded))
       return
     await this.learnImages(repository)
+    const isUsed = await inUse(signal)
+    if (isUsed === undefined) return
     await inTurn(async () => {
-      const isUsed = inUse()
-      if (isUsed === undefined) return
       for (const each of expiredOf(this.manifestsOf(repository, isUsed), keep, Date.now()))
         if (each.node === node && !signal.aborted)
           await publish({ repository, reference: `sha256:${each.pushed.manifest}`, pushed: null })

@@ -3,16 +3,19 @@ import type { ClusterDeps, ImageDeps, RolloutDeps } from '../deps.ts'
 
 export interface InUseDeps {
   readonly cluster: Pick<ClusterDeps, 'members'>
-  readonly images: Pick<ImageDeps, 'retention' | 'copyOrders'>
-  readonly rollouts: Pick<RolloutDeps, 'groups' | 'plans'>
+  readonly images: Pick<ImageDeps, 'images' | 'retention' | 'copyOrders'>
+  readonly rollouts: Pick<RolloutDeps, 'groups' | 'plans' | 'appPeers'>
 }
 
 /**
  * Tells whether a member runs an image, a ledger has it as a target, a plan may install it or roll back to it, an
  * operator has ordered copies of it, or this host keeps it for a reason of its own.
- * Undefined until this node is a member.
+ * A release that was made from the image counts as the image. Undefined until this node is a member.
  */
-export function imagesInUse({ cluster, images, rollouts }: InUseDeps): ((image: Digest) => boolean) | undefined {
+export async function imagesInUse(
+  { cluster, images, rollouts }: InUseDeps,
+  signal: AbortSignal,
+): Promise<((image: Digest) => boolean) | undefined> {
   const members = cluster.members()?.members()
   if (members === undefined) return undefined
   const plans = rollouts.plans.newest().map(({ body }) => body)
@@ -24,5 +27,13 @@ export function imagesInUse({ cluster, images, rollouts }: InUseDeps): ((image: 
     ...plans.flatMap(({ image, previous, lineage }) => [image, previous, ...lineage.map(past => past.image)]),
     ...images.copyOrders.all().flatMap(({ body }) => (body.copies === 0 ? [] : [body.image])),
   ])
-  return image => all.has(image) || isKeptHere(image)
+  const manifests = await Promise.all(
+    [...all].map(image => (image == null ? undefined : rollouts.appPeers.manifest(image, signal))),
+  )
+  const released = new Set(manifests.flatMap(manifest => (manifest?.release === undefined ? [] : [manifest.index])))
+  const isReleased = (image: Digest): boolean => {
+    const manifest = images.images.get(image)?.manifest
+    return manifest !== undefined && released.has(manifest.index)
+  }
+  return image => all.has(image) || isKeptHere(image) || isReleased(image)
 }

@@ -28,7 +28,7 @@ export async function serveRegistry(deps: Deps, log: Logger): Promise<Registry |
         ? undefined
         : {
             keep: config.ociKeep,
-            inUse: () => imagesInUse(deps),
+            inUse: signal => imagesInUse(deps, signal),
             publish: auditedPushes(pushes, audit, '--oci-keep').publish,
           },
     directory: dataDir.path,

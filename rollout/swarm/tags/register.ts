@@ -30,7 +30,12 @@ export interface TagRegister {
 const isOlder = (a: PushStatement, b: PushStatement): boolean =>
   a.body.at < b.body.at || (a.body.at === b.body.at && a.id < b.id)
 
-/** Beyond the total or per-node limit the oldest push is evicted, so one node cannot fill disks or displace others. */
+const isDeletedDigest = ({ body }: PushStatement): boolean => body.pushed === null && body.reference.includes(':')
+
+/**
+ * Beyond the total or per-node limit the oldest push is evicted, so one node cannot fill disks or displace others.
+ * Deletions of digests go first: retention leaves one for every image, and they must not push out a tag.
+ */
 export function createTagRegister(limits: { readonly pushes: number; readonly ofNode: number }): TagRegister {
   const repositories = new Map<string, Map<string, PushStatement>>()
   const byId = new Map<Digest, PushStatement>()
@@ -79,8 +84,10 @@ export function createTagRegister(limits: { readonly pushes: number; readonly of
       }
       add(push)
       const ofNode = byNode.get(node)!
-      const surplus =
-        ofNode.size > limits.ofNode ? oldest(ofNode) : byId.size > limits.pushes ? oldest(byId.values()) : undefined
+      const crowded = ofNode.size > limits.ofNode ? [...ofNode] : byId.size > limits.pushes ? [...byId.values()] : []
+      // A deletion that has just taken effect stays, so that it is stored and spread.
+      const spent = crowded.filter(each => isDeletedDigest(each) && (each !== push || before === undefined))
+      const surplus = oldest(spent) ?? oldest(crowded)
       if (surplus !== undefined) {
         remove(surplus)
         if (surplus === push) return { news: false, dropped }

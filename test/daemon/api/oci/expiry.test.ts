@@ -47,25 +47,30 @@ describe('the manifests that expire', () => {
   })
 })
 
-test('an image is in use if a member, a ledger, a plan, an order or this host needs it', () => {
+test('an image is in use if a member, a ledger, a plan, an order or this host needs it or its release', async () => {
   const plan = { group: 'away', image: 'planned', previous: 'previous', lineage: [{ image: 'earlier' }] }
   const reasons: Record<string, string[]> = { pinned: ['copy', 'pinned'], replica: ['copy'] }
+  const release = { release: {}, index: 'index of source' }
   const deps = {
     cluster: { members: () => ({ members: () => [{ group: 'web', layers: [{ digest: 'running' }] }] }) },
     images: {
+      images: { get: (image: string) => ({ manifest: { index: `index of ${image}` } }) },
       retention: { why: (image: string) => reasons[image] ?? [] },
       copyOrders: {
         all: () => [{ body: { image: 'ordered', copies: 2 } }, { body: { image: 'withdrawn', copies: 0 } }],
       },
     },
     rollouts: {
+      appPeers: { manifest: async (image: string) => (image === 'running' ? release : undefined) },
       plans: { newest: () => [{ body: plan }] },
       groups: { known: (group: string) => ({ targets: { app: `${group} target` } }) },
     },
   } as unknown as InUseDeps
   const used = ['running', 'web target', 'away target', 'planned', 'previous', 'earlier', 'ordered', 'pinned']
-  expect(([...used, 'replica', 'withdrawn', 'other'] as Digest[]).filter(imagesInUse(deps)!)).toEqual(used)
-  expect(imagesInUse({ ...deps, cluster: { members: () => undefined } })).toBeUndefined()
+  const { signal } = new AbortController()
+  const all = [...used, 'source', 'replica', 'withdrawn', 'other'] as Digest[]
+  expect(all.filter((await imagesInUse(deps, signal))!)).toEqual([...used, 'source'])
+  expect(await imagesInUse({ ...deps, cluster: { members: () => undefined } }, signal)).toBeUndefined()
 })
 
 describe('a registry that keeps one untagged image', () => {
@@ -73,7 +78,7 @@ describe('a registry that keeps one untagged image', () => {
   afterEach(() => world.close())
 
   test('counts the age of an image from its last tag', async () => {
-    world = await registryWorld(1, { expiry: { keep: 1, inUse: () => () => false } })
+    world = await registryWorld(1, { expiry: { keep: 1, inUse: async () => () => false } })
     const [node, image] = [world.nodes[0]!, testImage([10])]
     await pushImage(node, 'shop', 'v1', image)
     const { at } = node.pushes.resolve('shop', image.digest)!.body
@@ -83,7 +88,7 @@ describe('a registry that keeps one untagged image', () => {
 
   test('keeps what was latest last, what is tagged or in use, and what another node received', async () => {
     const used = new Set<Digest>()
-    world = await registryWorld(2, { copies: false, expiry: { keep: 1, inUse: () => image => used.has(image) } })
+    world = await registryWorld(2, { copies: false, expiry: { keep: 1, inUse: async () => image => used.has(image) } })
     const [here, there] = world.nodes
     const [foreign, release, running, again, dropped, newest] = Array.from({ length: 6 }, () => testImage([10]))
     await pushImage(there!, 'shop', 'latest', foreign!)

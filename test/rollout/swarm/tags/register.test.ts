@@ -106,3 +106,13 @@ test('one node can have no more than its share, and all together no more than al
     }),
   )
 })
+
+test('deleted digests are evicted before an older tag', () => {
+  const record = (serial: number, reference: string, deleted = false) =>
+    push(serial, { repository: 'shop', reference, node: 'a' as NodeId, at: millis(serial) }, deleted)
+  const base = record(1, 'v1')
+  const deletions = [2, 3, 4, 5].map(serial => record(serial, `sha256:${serial}`, true))
+  const register = filled([base, ...deletions, record(6, 'latest')], { pushes: 9, ofNode: 3 })
+  expect(register.all().map(({ body }) => body.reference)).toEqual(['v1', 'sha256:5', 'latest'])
+  expect(register.take(deletions[0]!).news).toBe(false)
+})
