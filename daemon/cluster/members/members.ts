@@ -44,6 +44,7 @@ import { pause } from '../../base/time-limit.ts'
 import { DialError, type GossipVerdict, type Network, type NetworkEvents } from '../../network/index.ts'
 import type { Trust } from '../trust/index.ts'
 import { checkDocument } from './documents.ts'
+import { fittingSigner } from './fitting-signer.ts'
 import { watchLoopDelay } from './loop-delay.ts'
 import { createUpgradeReporter, upgradeNeededFor } from './needs-upgrade.ts'
 
@@ -225,7 +226,9 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     record: own,
     now: exactNow(),
     leadMs: () => leadMs(now),
-    sign: trust.sign,
+    sign: fittingSigner(trust.sign, addresses =>
+      log.warn({ addresses }, "this host's tags leave no room to advertise all its addresses; remove or shorten some"),
+    ),
     open,
     peers: await store.peers.load(),
   })

@@ -1,0 +1,23 @@
+import { type NodeRecord, RECORD, type Statement, type StatementKind, toFleetError } from '../../../protocol/index.ts'
+
+type Signer = <T>(kind: StatementKind<T>, body: T) => Statement<T>
+
+/**
+ * Leaves the last addresses out of a record that would be too large. Tags that just fit must not stop the daemon when
+ * the host gains an address, or when an upgrade adds a field.
+ */
+export function fittingSigner(sign: Signer, onTrimmed: (kept: readonly string[]) => void): Signer {
+  const signRecord = (record: NodeRecord): Statement<NodeRecord> => {
+    for (let count = record.addresses.length; ; count--) {
+      try {
+        const signed = sign(RECORD, { ...record, addresses: record.addresses.slice(0, count) })
+        if (count < record.addresses.length) onTrimmed(signed.body.addresses)
+        return signed
+      } catch (error) {
+        if (count === 0 || toFleetError(error).code !== 'too-large') throw error
+      }
+    }
+  }
+  return <T>(kind: StatementKind<T>, body: T) =>
+    kind.domain === RECORD.domain ? (signRecord(body as NodeRecord) as Statement<T>) : sign(kind, body)
+}

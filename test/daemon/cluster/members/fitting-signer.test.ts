@@ -1,0 +1,30 @@
+import { expect, test } from 'vitest'
+import { fittingSigner } from '../../../../daemon/cluster/members/fitting-signer.ts'
+import { generateKeyPair, LIMITS, millis, type NodeRecord, RECORD, sign } from '../../../../protocol/index.ts'
+
+const key = generateKeyPair()
+const addresses = Array.from({ length: 10 }, (_, at) => `/ip4/192.0.2.${at}/tcp/7946`)
+
+/** Signs a record that has `room` bytes for its addresses. */
+function signWith(room: number) {
+  const trimmed: (readonly string[])[] = []
+  const signer = fittingSigner(
+    (kind, body) => sign(kind, '', millis(1), body, [key]),
+    kept => trimmed.push(kept),
+  )
+  const recordOf = (padding: number) => ({ addresses, tags: { padding: 'x'.repeat(padding) } }) as unknown as NodeRecord
+  const bare = sign(RECORD, '', millis(1), { ...recordOf(1_000), addresses: [] }, [key]).bytes.length
+  return { signed: signer(RECORD, recordOf(1_000 + LIMITS.record - bare - room)).body.addresses, trimmed }
+}
+
+test('a record that fits keeps all its addresses', () => {
+  expect(signWith(1_000)).toEqual({ signed: addresses, trimmed: [] })
+})
+
+test('a record that is too large keeps the first addresses, and says so', () => {
+  expect(signWith(60)).toEqual({ signed: addresses.slice(0, 2), trimmed: [addresses.slice(0, 2)] })
+})
+
+test('a record that is too large without addresses is refused', () => {
+  expect(() => signWith(-1)).toThrow('remove or shorten some tags')
+})
