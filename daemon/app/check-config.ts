@@ -1,25 +1,33 @@
-import { statSync } from 'node:fs'
-import { type AddressInfo, createServer } from 'node:net'
-import { join } from 'node:path'
+import { accessSync, constants, statSync } from 'node:fs'
+import { dirname, join, resolve } from 'node:path'
 import {
   bearerIn,
-  type Endpoint,
+  certify,
+  createFleetGenesis,
+  FEATURES,
   FleetError,
+  generateKeyPair,
+  type InviteToken,
   isToken,
   millis,
-  parseEndpoint,
+  type NodeRecord,
+  nodeIdOf,
   parseToken,
+  RECORD,
+  sign,
   toFleetError,
   tokenIn,
 } from '../../protocol/index.ts'
 import { givenIdentity } from '../api/http/identity.ts'
-import { assertSocketPath, isUnix } from '../api/http/listen.ts'
+import { isUnix } from '../api/http/listen.ts'
 import { assertCredentialFiles } from '../api/listen-check.ts'
 import { wallClock } from '../base/clock.ts'
 import { readTokenFile } from '../base/token-file.ts'
 import { readOperatorKey } from '../cluster/operator-key.ts'
 import type { Config } from '../config/index.ts'
+import { configuredLabels, labelsUnder } from '../config/live-config.ts'
 import { assertInterfacesExist } from '../network/advertised.ts'
+import { addressChecks } from './check-addresses.ts'
 
 type Check = () => unknown
 
@@ -58,6 +66,18 @@ function kindOf(path: string): string | undefined {
 function assertDirectory(path: string): void {
   if (kindOf(path) === 'file' || kindOf(path) === 'ENOTDIR')
     throw new FleetError('bad-input', `dataDir: ${path} is not a directory; choose another with --data-dir`)
+  let existing = resolve(path)
+  while (kindOf(existing) === 'ENOENT') existing = dirname(existing)
+  try {
+    accessSync(existing, constants.W_OK | constants.X_OK)
+  } catch (error) {
+    // On a read-only or full disk the daemon starts, and waits for the disk.
+    if ((error as NodeJS.ErrnoException).code === 'EACCES')
+      throw new FleetError(
+        'bad-input',
+        `dataDir: this user may not write to ${existing}; run this as the daemon's user, or choose another --data-dir`,
+      )
+  }
 }
 
 function credentialChecks(config: Config): Check[] {
@@ -80,61 +100,30 @@ function credentialChecks(config: Config): Check[] {
 }
 
 /** A member no longer needs the operator key, and its invite may have expired. */
-function membershipChecks({ dataDir, init, operatorKey, join: targets }: Config): Check[] {
-  const isNew = kindOf(join(dataDir, 'state/fleet')) === 'ENOENT'
-  const invites = targets.filter(isToken)
-  if (isNew && init && invites.length === 0) return [() => readOperatorKey(operatorKey)]
-  return invites.map((invite, at) => () => parseToken(invite, isNew && at === 0 ? wallClock() : millis(0)))
-}
-
-interface Listener extends Endpoint {
-  readonly setting: string
-}
-
-function addressChecks({ listen, api, web, serfRpc, dns, oci, fleetlock }: Config): Check[] {
-  const listeners = Object.entries({ listen, api, web, serfRpc, dns, oci, fleetlock }).flatMap(([setting, given]) =>
-    [given ?? []].flat().flatMap(text => {
-      const endpoint = isUnix(text) ? undefined : parseEndpoint(text)
-      return endpoint === undefined ? [] : [{ setting, ...endpoint }]
-    }),
-  )
-  // The daemon goes without an IPv6 peer address that the host lacks, if it has another.
-  const isOptional = ({ setting, host }: Listener): boolean =>
-    setting === 'listen' && host.includes(':') && listen.length > 1
-  const bound: Listener[] = []
+function membershipChecks(config: Config): Check[] {
+  const isNew = kindOf(join(config.dataDir, 'state/fleet')) === 'ENOENT'
+  const invites = config.join.filter(isToken)
+  const redeemed = isNew ? invites.shift() : undefined
   return [
-    ...api.filter(isUnix).map(address => () => assertSocketPath(address.slice('unix:'.length))),
-    ...listeners
-      .filter(listener => !isOptional(listener))
-      .map(listener => async () => {
-        const resolved = { ...listener, host: await ownAddress(listener) }
-        const other = bound.find(each => overlap(each, resolved))
-        bound.push(resolved)
-        if (other === undefined) return
-        const both = `${other.setting} and ${listener.setting} both use port ${listener.port}`
-        throw new FleetError('bad-input', `${both}; give one of them another port`)
-      }),
+    () => assertRecordFits(config, redeemed === undefined ? undefined : parseToken(redeemed, wallClock())),
+    ...(isNew && config.init && redeemed === undefined ? [() => readOperatorKey(config.operatorKey)] : []),
+    ...invites.map(invite => () => parseToken(invite, millis(0))),
   ]
 }
 
-const overlap = (a: Listener, b: Listener): boolean =>
-  a.port !== 0 &&
-  a.port === b.port &&
-  (a.host === b.host || [a, b].some(({ host }) => host === (a.host.includes(':') ? '::' : '0.0.0.0'))) &&
-  a.host.includes(':') === b.host.includes(':')
-
-/** Binds a free port, because a running daemon holds the configured one. Returns the IP address. */
-function ownAddress({ setting, host }: Listener): Promise<string> {
-  return new Promise((resolve, reject) => {
-    const server = createServer(socket => socket.destroy())
-    server.once('error', ({ code }: NodeJS.ErrnoException) =>
-      reject(
-        new FleetError('bad-input', `${setting}: cannot listen on ${host} (${code}); give an address of this host`),
-      ),
-    )
-    server.listen({ host, port: 0 }, () => {
-      const { address } = server.address() as AddressInfo
-      server.close(() => resolve(address))
-    })
-  })
+/** Signs the host's record with a throwaway key. Without an invite, the smallest one stands in. */
+function assertRecordFits(config: Config, invite: InviteToken | undefined): void {
+  const [key, now] = [generateKeyPair(), wallClock()]
+  const node = nodeIdOf(key.publicKey)
+  const token = invite ?? createFleetGenesis(key, node, now)
+  const services = Object.entries(config.services).map(([name, { port, protocol }]) => ({ name, port, protocol }))
+  const record: NodeRecord = {
+    ...labelsUnder(token, configuredLabels(config)),
+    ...{ node, name: config.name, epoch: now, seq: 1, presence: 'here', version: '0.0.0', features: [...FEATURES] },
+    // The daemon leaves out those that do not fit.
+    addresses: [],
+    certificate: certify(token, node, now).bytes,
+    ...(services.length > 0 && { services }),
+  }
+  sign(RECORD, token.fleet, now, record, [key])
 }

@@ -32,6 +32,8 @@ export interface RunningDaemon {
   readonly servers: Pick<Servers, 'api' | 'apiFingerprint' | 'web'>
   /** Applies the RELOADABLE settings. Throws `unauthorized` if the invite forbids a tag. */
   reload(next: Config): void
+  /** Runs each handler once for the user events from before this node joined. */
+  replayEvents(): void
   /** Drains the host and stops its programs. Only `stop` may follow. */
   readonly shutDown: NodeDeps['shutDown']
   /** With `leave`, it leaves the fleet first and stops the programs. */
@@ -94,6 +96,7 @@ export async function startFleetd(
     config,
     node,
     servers,
+    replayEvents: handlers.replay,
     shutDown: host.shutDown,
     reload(next) {
       live.reload(next)

@@ -35,7 +35,7 @@ async function load(): Promise<AgentConfig | undefined> {
     return loadAgentConfig(argv.slice(1), process.env, VERSION)
   }
   const loaded = await loadConfig(argv, process.env, VERSION)
-  return loaded && { ...loaded, notices: [], leavesOn: { SIGINT: true, SIGTERM: false } }
+  return loaded && { ...loaded, notices: [], leavesOn: { SIGINT: true, SIGTERM: false }, replays: false }
 }
 
 async function main(): Promise<void> {
@@ -146,6 +146,7 @@ async function main(): Promise<void> {
     requestStop: stop,
     shutDown,
   })
+  if (loaded.replays) fleetd.replayEvents()
   const { network } = fleetd.node
   log.info({ id: network.self, addresses: network.addresses(), api: fleetd.servers.api() }, 'fleetd ready')
   void notifyReady(log)

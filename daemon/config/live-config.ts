@@ -9,6 +9,7 @@ import {
   extendedTagsOf,
   FleetError,
   fields,
+  type InviteToken,
 } from '../../protocol/index.ts'
 import { createListeners } from '../base/listeners.ts'
 import type { DataDir } from '../base/state/index.ts'
@@ -48,7 +49,7 @@ export function createLiveConfig(
   const { store, trust, directory, log } = init
   const reloads = createListeners<[Config]>()
   let settings = config
-  let labels: NodeLabels = { class: config.class, group: config.group, zone: config.zone, tags: config.tag }
+  let labels = configuredLabels(config)
   const boundWith = (tags: Tags): NodeLabels => trust.bound({ ...labels, tags }, DEFAULT_LABELS)
 
   return {
@@ -58,11 +59,7 @@ export function createLiveConfig(
       if (directory.members() !== undefined || trust.authority() === undefined) return labels
       return boundWith(await loadTags(store, labels.tags))
     },
-    assertAllowedBy(token) {
-      const { tags } = applyInviteLabels(token.invite.body, labels, DEFAULT_LABELS)
-      assertNoConflict(labels.tags, tags)
-      assertHostTags(tags)
-    },
+    assertAllowedBy: token => void labelsUnder(token, labels),
     async bind(check) {
       const tags = await loadTags(store, labels.tags)
       const bound = boundWith(tags)
@@ -95,6 +92,21 @@ export function createLiveConfig(
       await saveTags(store, settings.tag, tags)
     },
   }
+}
+
+export const configuredLabels = (config: Config): NodeLabels => ({
+  class: config.class,
+  group: config.group,
+  zone: config.zone,
+  tags: config.tag,
+})
+
+/** The labels of a new host that joins with `token`. Throws `unauthorized` if the invite forbids one. */
+export function labelsUnder(token: InviteToken, configured: NodeLabels): NodeLabels {
+  const bound = applyInviteLabels(token.invite.body, configured, DEFAULT_LABELS)
+  assertNoConflict(configured.tags, bound.tags)
+  assertHostTags(bound.tags)
+  return bound
 }
 
 /** This node's tags. One that was set at run time stays until the configuration changes it. Throws `corrupt`. */

@@ -21,15 +21,23 @@ export async function loadConfig(
   argv: readonly string[],
   env: NodeJS.ProcessEnv,
   version: string,
-  /** Settings that every other source overrides: those of a Serf agent. */
-  base: readonly ConfigSource[] = [],
+  /** The settings of a Serf agent, which every other source overrides. */
+  serf?: { readonly source: ConfigSource; readonly rpcAuth: string | undefined },
 ): Promise<LoadedConfig | undefined> {
   const commandLine = fromCommandLine(argv, version)
   if (commandLine === undefined) return undefined
   const files = await fromFiles(commandLine.files.length > 0 ? commandLine.files : filesOf(env))
-  const sources = checked([...base, ...files, fromEnvironment(env), commandLine.source])
+  const sources = checked([
+    ...(serf === undefined ? [] : [serf.source]),
+    ...files,
+    fromEnvironment(env),
+    commandLine.source,
+  ])
   assertOneDataDir(sources)
-  const config = complete(Object.assign({}, ...sources.map(source => source.values)))
+  const config: Config = {
+    ...complete(Object.assign({}, ...sources.map(source => source.values))),
+    ...(serf?.rpcAuth !== undefined && { serfRpcAuth: serf.rpcAuth }),
+  }
   const conflicts = conflictsIn(config)
   if (conflicts.length > 0) throw new FleetError('bad-input', conflicts.join('\n'))
   return { config, checkOnly: commandLine.checkOnly || checkOnlyOf(env) }

@@ -188,8 +188,6 @@ export const configSchema = z.strictObject({
   web: webAddress.optional(),
   serfRpc: serfAddress.optional(),
   serfRpcAuthFile: z.string().min(1).optional(),
-  /** Serf's `rpc_auth`, which `fleetd agent` has validated. Coerced, so that no error ever quotes it. */
-  serfRpcAuth: z.coerce.string().optional(),
   dns: dnsAddress.optional(),
   oci: ociAddress.optional(),
   ociKeep: z.number().int().min(0).optional(),
@@ -218,6 +216,8 @@ export type Config = Omit<z.infer<typeof configSchema>, 'api'> & {
    * otherwise.
    */
   readonly api: readonly string[]
+  /** Serf's `rpc_auth`. Only `fleetd agent` sets it. */
+  readonly serfRpcAuth?: string
 }
 
 /** Applies defaults to merged settings. Throws ZodError for an invalid setting. */

@@ -46,9 +46,11 @@ function coerceObject(shape: Readonly<Record<string, unknown>>, given: Record<st
   const entries = Object.entries(given).flatMap(([key, value]) => {
     const schema = Object.hasOwn(shape, key) ? shape[key] : undefined
     if (!isEmpty(value)) return [[key, coerce(schema, value)]]
-    // A section whose entries are all commented out counts as absent. An empty scalar is more likely a mistake.
+    // A section whose entries are all commented out gets its default. One without a default, such as a selector, may
+    // be a restriction that must not vanish. An empty scalar is more likely a mistake.
     const isSection = [z.ZodObject, z.ZodRecord, z.ZodArray].some(kind => unwrapped(schema) instanceof kind)
-    return isSection ? [] : [[key, null]]
+    const hasDefault = schema instanceof z.ZodDefault || schema instanceof z.ZodPrefault
+    return isSection && hasDefault ? [] : [[key, null]]
   })
   return Object.fromEntries(entries)
 }

@@ -50,3 +50,12 @@ test('what a handler of a query prints is the response of its host', async () =>
   expect(code).toBe(0)
   expect(stdout).toContain('0.5 on n1')
 }, 60_000)
+
+test('fleetd agent -replay runs a handler for an event from before the host joined', async () => {
+  expect((await asker.ctl('event', 'early', 'v0')).code).toBe(0)
+  const { token } = await asker.json<{ token: string }>('invite')
+  const replayed = join(box.dir, 'replayed')
+  const serfFlags = ['-replay', '-rpc-addr=127.0.0.1:0', `-event-handler=user:early=cat >> ${replayed}`]
+  await box.start({ name: 'late', join: [token], serfFlags })
+  await eventually('the handler to run', () => existsSync(replayed) && readFileSync(replayed, 'utf8') === 'v0\n')
+}, 60_000)

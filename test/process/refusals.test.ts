@@ -1,4 +1,4 @@
-import { execFile, execFileSync } from 'node:child_process'
+import { execFile, execFileSync, spawnSync } from 'node:child_process'
 import { appendFileSync, mkdirSync, readdirSync, readFileSync, statfsSync, writeFileSync } from 'node:fs'
 import { request } from 'node:http'
 import { connect } from 'node:net'
@@ -89,6 +89,18 @@ test('YAML that is none is named with its file and line', async () => {
   const refused = await run(FLEETD, '--config', file, '--check-config')
   expect(refused.code).toBe(2)
   expect(sentence(refused)).toMatch(/broken\.yaml:[23]/)
+})
+
+test.skipIf(process.getuid?.() !== 0)('--check-config names what root could do and this user cannot', async () => {
+  // Root without its capabilities, since another user may be unable to read the checkout.
+  const restricted = ['--bounding-set=-net_bind_service,-dac_override', process.execPath, FLEETD]
+  const locked = join(box.dir, 'locked')
+  mkdirSync(locked, { mode: 0o500 })
+  const flags = ['--check-config', '--data-dir', join(locked, 'data'), '--listen', '127.0.0.1:946']
+  const { status, stderr } = spawnSync('setpriv', [...restricted, ...flags], { encoding: 'utf8' })
+  expect([status, stderr]).toEqual([2, expect.stringContaining(`may not write to ${locked}`)])
+  const firstOpenPort = Number(readFileSync('/proc/sys/net/ipv4/ip_unprivileged_port_start', 'utf8'))
+  expect(stderr.includes('may not listen on port 946')).toBe(firstOpenPort > 946)
 })
 
 test('a key that is no operator of the fleet signs nothing', async () => {

@@ -30,6 +30,8 @@ export interface DaemonOptions {
   readonly layers?: Record<string, unknown>
   readonly services?: Record<string, unknown>
   readonly flags?: readonly string[]
+  /** Starts `fleetd agent` with these flags of Serf's. */
+  readonly serfFlags?: readonly string[]
   readonly port?: number
   /** Instead of 127.0.0.1 and a free port. */
   readonly listen?: readonly string[]
@@ -86,6 +88,7 @@ export async function sandbox(): Promise<Sandbox> {
     writeFileSync(configFile, stringify({ layers: options.layers ?? {}, services: options.services }))
     const listen = options.listen ?? [`127.0.0.1:${port}`]
     const args = [
+      ...(options.serfFlags === undefined ? [] : ['agent', ...options.serfFlags]),
       ...['--data-dir', dataDir, '--name', options.name, '--api', `unix:${socket}`],
       ...listen.flatMap(address => ['--listen', address]),
       ...['--config', configFile, '--profile', 'local', '--log-format', 'json', '--log-level', 'debug'],

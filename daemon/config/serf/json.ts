@@ -1,4 +1,5 @@
 import { readFileSync, statSync } from 'node:fs'
+import { decodeText } from '../../../protocol/index.ts'
 
 /** A JSON object from a file. */
 export interface JsonFile {
@@ -50,18 +51,10 @@ function readText(path: string, problems: string[]): string | undefined {
     problems.push(`cannot read ${path}: ${(error as Error).message}`)
     return undefined
   }
-  // JSON starts with an ASCII character, so a zero byte there gives the byte order.
-  const isBigEndian = bytes[0] === 0xfe || bytes[0] === 0
-  const encoding = isBigEndian ? 'utf-16be' : bytes[0] === 0xff || bytes[1] === 0 ? 'utf-16le' : 'utf-8'
-  try {
-    const text = new TextDecoder(encoding, { fatal: true }).decode(bytes)
-    if (!text.includes('\0')) return text.replace(/\r\n?/g, '\n')
-  } catch {
-    // Reported below.
-  }
-  const lossy = new TextDecoder(encoding).decode(bytes)
-  const line = lineAt(lossy, Math.max(0, lossy.indexOf('\ufffd')))
-  problems.push(`${path}:${line}: the file is not UTF-8 or UTF-16 text; save it as UTF-8`)
+  const text = decodeText(bytes)
+  const invalid = text.search(/[\0\ufffd]/)
+  if (invalid < 0) return text
+  problems.push(`${path}:${lineAt(text, invalid)}: the file is not UTF-8 or UTF-16 text; save it as UTF-8`)
   return undefined
 }
 

@@ -4,13 +4,15 @@ import { readPath } from './files.ts'
 import { parseFlags } from './flags.ts'
 import { agentHelp } from './help.ts'
 import type { Report } from './keys.ts'
-import { lastOf, translate } from './translate.ts'
+import { lastOf, rpcAuthOf, translate } from './translate.ts'
 
 export interface AgentConfig extends LoadedConfig {
   /** One line for each setting that is ignored, or that works differently than in Serf. */
   readonly notices: readonly string[]
   /** Whether each signal leaves the fleet before it stops the daemon. */
   readonly leavesOn: { readonly SIGINT: boolean; readonly SIGTERM: boolean }
+  /** Whether handlers also run for the user events from before the first join. */
+  readonly replays: boolean
 }
 
 const MAX_PROBLEMS_SHOWN = 50
@@ -32,15 +34,16 @@ export async function loadAgentConfig(
   }
   const settings = [...flags.paths.flatMap(path => readPath(path, report)), ...flags.settings]
   const values = await translate(settings, report)
+  const rpcAuth = rpcAuthOf(settings, report)
   if (report.problems.length > 0) throw new FleetError('bad-input', summary(report.problems))
-  const loaded = await loadConfig(flags.rest, env, version, [
-    { values, named: false, where: () => "Serf's configuration" },
-  ])
+  const source = { values, named: false, where: () => "Serf's configuration" }
+  const loaded = await loadConfig(flags.rest, env, version, { source, rpcAuth })
   const leavesOn = {
     SIGINT: lastOf(settings, 'skip_leave_on_interrupt') === undefined,
     SIGTERM: lastOf(settings, 'leave_on_terminate') !== undefined,
   }
-  return loaded && { ...loaded, notices: report.notices, leavesOn }
+  const replays = lastOf(settings, 'replay_on_join') !== undefined
+  return loaded && { ...loaded, notices: report.notices, leavesOn, replays }
 }
 
 function summary(problems: readonly string[]): string {

@@ -1,6 +1,13 @@
 import { lookup } from 'node:dns/promises'
-import { isIP, isIPv6 } from 'node:net'
-import { isToken } from '../../../protocol/index.ts'
+import { isIP } from 'node:net'
+import {
+  completeAddress,
+  type Endpoint,
+  formatEndpoint,
+  isToken,
+  PEER_PORT,
+  splitHostPort,
+} from '../../../protocol/index.ts'
 import { configSchema } from '../schema.ts'
 import { readTagsFile } from './files.ts'
 import { ALL_KEYS, type KeyName, quoted, type Report, type Setting } from './keys.ts'
@@ -8,8 +15,8 @@ import { ALL_KEYS, type KeyName, quoted, type Report, type Setting } from './key
 type Values = Record<string, unknown>
 type Name = keyof typeof configSchema.shape
 
-const GOSSIP_PORT = '7946'
-const RPC_PORT = '7373'
+const RPC_PORT = 7373
+const EVERY_INTERFACE = '0.0.0.0'
 const MAX_TOKEN_BYTES = 512
 
 /** Serf's merge rule for a single value: the last one wins, but an empty string, zero or false overrides nothing. */
@@ -35,10 +42,9 @@ export async function translate(settings: readonly Setting[], report: Report): P
     ...one('log_level', 'logLevel', text => text.toLowerCase().replace(/^err$/, 'error')),
     ...one('reconnect_timeout', 'reapAfter', text => (/^0[a-z]*$/.test(text) ? undefined : text)),
     ...one('rpc_addr', 'serfRpc', text => withPort(text, RPC_PORT)),
-    ...one('advertise', 'advertise', text => [withPort(text, GOSSIP_PORT)]),
+    ...one('advertise', 'advertise', text => [withPort(text, PEER_PORT)]),
     ...(await listenOf(settings, report)),
     ...(usesInterface(settings, report) ? one('interface', 'interface', text => [text]) : {}),
-    ...rpcAuthOf(settings, report),
     tag: tagsOf(settings, report),
     join: joinOf(settings, report),
     eventHandler: handlersOf(settings, report),
@@ -57,22 +63,21 @@ function isValid(name: Name, value: unknown, setting: Setting, { problems }: Rep
 }
 
 /** Completes an address as Go does: no host means every interface. */
-function withPort(text: string, port: string): string {
-  if (isIPv6(text)) return `[${text}]:${port}`
-  return /(^[^:]*|\]):/.test(text.replace(/^\[[^\]]*/, '[')) ? text.replace(/^:/, '0.0.0.0:') : `${text}:${port}`
-}
+const withPort = (text: string, port: number): string => completeAddress(text, { host: EVERY_INTERFACE, port })
 
-function bindOf(settings: readonly Setting[]): { readonly host: string; readonly port: string } {
-  const address = withPort(String(lastOf(settings, 'bind')?.value ?? '0.0.0.0'), GOSSIP_PORT)
-  const colon = address.lastIndexOf(':')
-  return { host: address.slice(0, colon), port: address.slice(colon + 1) }
+/** Undefined if `bind` is no address. */
+function bindOf(settings: readonly Setting[]): Endpoint | undefined {
+  const text = String(lastOf(settings, 'bind')?.value ?? EVERY_INTERFACE)
+  return splitHostPort(text, { host: EVERY_INTERFACE, port: PEER_PORT })
 }
 
 /** Serf resolves a host name to bind to, and prefers IPv4. */
 async function listenOf(settings: readonly Setting[], report: Report): Promise<Values> {
   const bind = lastOf(settings, 'bind')
   if (bind === undefined) return {}
-  const { host, port } = bindOf(settings)
+  const endpoint = bindOf(settings)
+  if (endpoint === undefined) return isValid('listen', [bind.value], bind, report) ? { listen: [bind.value] } : {}
+  const { host, port } = endpoint
   const isName = /^[a-z][\w.-]*$/i.test(host)
   const found = isName ? await lookup(host, { all: true }).catch(() => []) : [{ address: host }]
   const address = (found.find(({ address }) => isIP(address) === 4) ?? found[0])?.address
@@ -80,7 +85,7 @@ async function listenOf(settings: readonly Setting[], report: Report): Promise<V
     report.problems.push(`${bind.where}: cannot resolve ${quoted(host)}; give an IP address of this host`)
     return {}
   }
-  const listen = [`${isIPv6(address) ? `[${address}]` : address}:${port}`]
+  const listen = [formatEndpoint({ host: address, port })]
   return isValid('listen', listen, bind, report) ? { listen } : {}
 }
 
@@ -88,7 +93,7 @@ async function listenOf(settings: readonly Setting[], report: Report): Promise<V
 function usesInterface(settings: readonly Setting[], { notices }: Report): boolean {
   const given = lastOf(settings, 'interface')
   if (given === undefined) return false
-  if (lastOf(settings, 'advertise') !== undefined || !['0.0.0.0', '[::]'].includes(bindOf(settings).host)) {
+  if (lastOf(settings, 'advertise') !== undefined || ![EVERY_INTERFACE, '::'].includes(bindOf(settings)?.host ?? '')) {
     notices.push(`${given.where} is ignored: bind or advertise already names the address`)
     return false
   }
@@ -96,13 +101,13 @@ function usesInterface(settings: readonly Setting[], { notices }: Report): boole
   return true
 }
 
-function rpcAuthOf(settings: readonly Setting[], { problems }: Report): Values {
+export function rpcAuthOf(settings: readonly Setting[], { problems }: Report): string | undefined {
   const given = lastOf(settings, 'rpc_auth')
-  if (given === undefined) return {}
+  if (given === undefined) return undefined
   const token = String(given.value)
   if (token !== token.trim() || Buffer.byteLength(token) > MAX_TOKEN_BYTES)
     problems.push(`${given.where}: expected at most ${MAX_TOKEN_BYTES} bytes, with no white space at either end`)
-  return { serfRpcAuth: token }
+  return token
 }
 
 function tagsOf(settings: readonly Setting[], report: Report): Record<string, unknown> {
@@ -121,8 +126,7 @@ function tagsOf(settings: readonly Setting[], report: Report): Record<string, un
 
 /** As in Serf, an address without a port has this node's port, and may be written NAME/ADDRESS. */
 function joinOf(settings: readonly Setting[], report: Report): string[] {
-  const { port } = bindOf(settings)
-  const defaultPort = /^[1-9]\d*$/.test(port) ? port : GOSSIP_PORT
+  const defaultPort = bindOf(settings)?.port || PEER_PORT
   const targets = settings
     .filter(({ key, value }) => (key === 'start_join' || key === 'retry_join') && value !== '')
     .flatMap(setting => {

@@ -4,7 +4,16 @@ import { join } from 'node:path'
 import { afterAll, describe, expect, test } from 'vitest'
 import { assertStartable } from '../../../daemon/app/check-config.ts'
 import { type Config, loadConfig } from '../../../daemon/config/index.ts'
-import { createFleetGenesis, formatToken, generateKeyPair, millis, type NodeId } from '../../../protocol/index.ts'
+import {
+  createFleetGenesis,
+  formatToken,
+  generateKeyPair,
+  INVITE,
+  millis,
+  type NodeId,
+  nodeIdOf,
+  sign,
+} from '../../../protocol/index.ts'
 
 const dir = mkdtempSync(join(tmpdir(), 'fleetd-input-'))
 afterAll(() => rmSync(dir, { recursive: true }))
@@ -124,9 +133,17 @@ test('all conflicts are reported at once', async () => {
   expect(await problemsOf(read('api: 0.0.0.0:1\nservices: { web: { port: 80, layer: gone } }'))).toHaveLength(2)
 })
 
+test.each([
+  ['serfRpc: 0.0.0.0:7373\nserfRpcAuth: secret', 'unknown setting "serfRpcAuth"'],
+  ['releaseUsers:\n#  - shop', 'releaseUsers: expected a list, found an empty value'],
+])('%j is refused, since it would open the host', async (yaml, cause) => {
+  expect(await problemsOf(read(yaml))).toEqual([expect.stringContaining(cause)])
+})
+
 describe('--check-config', () => {
+  const listenUnless = (flags: string[]) => (flags.includes('--listen') ? [] : ['--listen', '127.0.0.1:7946'])
   const check = (...flags: string[]): Promise<string[]> =>
-    problemsOf(load(['--data-dir', join(dir, 'data'), '--listen', '127.0.0.1:7946', ...flags]).then(assertStartable))
+    problemsOf(load(['--data-dir', join(dir, 'data'), ...listenUnless(flags), ...flags]).then(assertStartable))
   const api = ['--api', '127.0.0.1:7981', '--api-token-file']
   const token = file('good.token', Buffer.from(`\ufeff${'a'.repeat(32)}\r\n`, 'utf16le'))
   const junk = file('junk.pem', 'junk')
@@ -145,6 +162,8 @@ describe('--check-config', () => {
     ['the invite token is damaged', ['--join', 'fleet1.abc']],
     ['listen and web both use port 7946', ['--web', '7946']],
     ['is not a socket', ['--api', `unix:${junk}`]],
+    ['cannot listen on', ['--listen', '[2001:db8::1]:7946', '--listen', '[2001:db8::2]:7946']],
+    ['remove or shorten some tags', Array.from({ length: 15 }, (_, at) => `--tag=t${at}=${'x'.repeat(509)}`)],
     ['bytes long', ['--api', `unix:/${'a'.repeat(200)}`]],
   ])('says "%s"', async (cause, flags) => {
     expect(await check(...flags)).toEqual([expect.stringContaining(cause)])
@@ -153,6 +172,15 @@ describe('--check-config', () => {
   test('names a network interface that does not exist', async () => {
     const config = await load(['--data-dir', dir, '--interface', 'missing0'])
     await expect(assertStartable({ ...config, listen: ['127.0.0.1:0'] })).rejects.toThrow('missing0')
+  })
+
+  test('refuses labels that the invite forbids', async () => {
+    const [operator, now] = [generateKeyPair(), millis(Date.now())]
+    const genesis = createFleetGenesis(operator, nodeIdOf(operator.publicKey), now)
+    const invite = sign(INVITE, genesis.fleet, now, { ...genesis.invite.body, group: 'web' }, [operator])
+    const join = ['--join', formatToken({ ...genesis, invite })]
+    expect(await check(...join, '--group', 'web')).toEqual([])
+    expect(await check(...join, '--group', 'db')).toEqual([expect.stringContaining('web')])
   })
 
   test('refuses an expired invite only until the host has joined', async () => {

@@ -55,7 +55,7 @@ const TABLE: readonly (readonly [string, unknown, string | undefined, object | s
   ['protocol', 4, '-protocol=4', 'gossip protocol'],
   ['snapshot_path', 'snap', '-snapshot=snap', '--data-dir'],
   ['rejoin_after_leave', true, '-rejoin', 'rejoins'],
-  ['replay_on_join', true, '-replay', 'serf join -replay'],
+  ['replay_on_join', true, '-replay', { replays: true }],
   ['retry_interval', '5s', '-retry-interval=5s', 'retries'],
   ['retry_max_attempts', 3, '-retry-max=3', 'retries'],
   ['reconnect_interval', '5s', undefined, 'redials'],
