@@ -28,8 +28,8 @@ export interface PickMode {
   readonly patient: boolean
   /** If false, also request cross-zone chunks that another gateway should fetch. */
   readonly trusting: boolean
-  /** If false, the link may be slow, so whole segments are not requested at once. */
-  readonly fast: boolean
+  /** Whether the link is fast enough to request whole segments. */
+  readonly inBulk: boolean
 }
 
 /** Consecutive chunks of the image. */
@@ -51,7 +51,7 @@ export interface ChunkPicker {
   /** Recomputes the active downloaders, among which owners and gateways are elected. */
   regroup(now: Millis): void
   /**
-   * Picks the best chunk and extends it with equally good neighbours, up to `most` bytes. On a fast link it takes whole
+   * Picks the best chunk and extends it with equally good neighbours, up to `most` bytes. In bulk it takes whole
    * segments, at least one. Undefined if there is nothing to request from this peer.
    */
   next(peer: SwarmPeer, mode: PickMode, most: number): ChunkRun | undefined
@@ -171,7 +171,7 @@ export function createChunkPicker(init: {
       let last = best.index
       let bytes = chunks[best.index]!.length
       // Near the end there are fewer segments than peers, so request single chunks.
-      const inSegments = mode.fast && !isEnding
+      const inSegments = mode.inBulk && !isEnding
       const fits = (index: number, beside: number): boolean => {
         if (chunks[index] === undefined || !missing.has(index)) return false
         if (rankOf(peer, index, mode) > Math.max(best.rank, RANK.firstCopy)) return false

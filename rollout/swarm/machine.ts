@@ -1,6 +1,6 @@
 import { type ChunkRef, LIMITS, type Millis, millis, type NodeId, type Random } from '../../protocol/index.ts'
 import { createAvailability } from './availability.ts'
-import { type ChunkRun, createChunkPicker, type PickMode } from './chunk-picker.ts'
+import { type ChunkRun, createChunkPicker } from './chunk-picker.ts'
 import { createMissing } from './missing.ts'
 import type { SwarmPeer } from './peer.ts'
 
@@ -28,6 +28,13 @@ const FAST_ALLOWANCE_BYTES = 1024 * 1024
 const MIN_SOURCES = 3
 /** The half-life of the count of recently received bytes. */
 const HALF_LIFE_MS = 1_000
+/**
+ * Once this many bytes are recent, at about 12 Mbit/s, requests are made in bulk. That saves CPU, but on a slower
+ * link a segment takes seconds for each hop, and a downloader never makes up for the time that it waited.
+ */
+const BULK_BYTES = 2 * 1024 * 1024
+/** A download has this long to reach that rate before it turns to smaller requests. */
+const BULK_TRIAL_MS = 3_000
 /** Requests to a peer that has been silent this long no longer count against the total limit. */
 const SILENT_MS = 2_000
 /**
@@ -121,6 +128,7 @@ export function createSwarm(init: {
   const picker = createChunkPicker({ self, chunks, peers, asked, isTaken, missing, availability, random })
   let beganAt: Millis | undefined
   let finished = false
+  let hasBulkRate = false
   let idleSince: Millis | null = null
   let eagerUntil: Millis = millis(0)
   let checkedAt: Millis | null = null
@@ -156,9 +164,12 @@ export function createSwarm(init: {
     lastChunkAt ??= now
     const trusting = now - lastChunkAt < GATEWAY_TIMEOUT_MS
     if (idleSince !== null && now - idleSince >= DEFER_MS) eagerUntil = millis(now + EAGER_MS)
-    const mode = { patient: now >= eagerUntil, trusting, fast: isFast() }
+    const fast = isFast()
+    hasBulkRate = fast && (hasBulkRate || recentBytesAt(now) >= BULK_BYTES)
+    const inBulk = hasBulkRate || (fast && now - beganAt < BULK_TRIAL_MS)
+    const mode = { patient: now >= eagerUntil, trusting, inBulk }
     let busy = false
-    let reach = 2 * recentBytesAt(now) + (mode.fast ? FAST_ALLOWANCE_BYTES : ALLOWANCE_BYTES) - bytesInFlight(now)
+    let reach = 2 * recentBytesAt(now) + (fast ? FAST_ALLOWANCE_BYTES : ALLOWANCE_BYTES) - bytesInFlight(now)
     let sources = 0
     for (const peer of peers.values()) if (peer.asked.size > 0) sources += 1
     for (const [id, peer] of random.shuffle([...peers])) {
@@ -182,7 +193,8 @@ export function createSwarm(init: {
     }
     if (!busy && asked.size === 0) idleSince ??= now
     else idleSince = null
-    if (asked.size > 0 && missing.indexes.every(index => asked.has(index) || isTaken(index))) endgame(now, mode)
+    if (asked.size > 0 && missing.indexes.every(index => asked.has(index) || isTaken(index)))
+      endgame(now, trusting, fast)
   }
 
   const recentBytesAt = (now: Millis): number => recent.bytes * 2 ** ((recent.at - now) / HALF_LIFE_MS)
@@ -222,7 +234,7 @@ export function createSwarm(init: {
   }
 
   /** Endgame: once every missing chunk is requested, duplicates the requests of slow peers to idle ones. */
-  const endgame = (now: Millis, { trusting, fast }: PickMode): void => {
+  const endgame = (now: Millis, trusting: boolean, fast: boolean): void => {
     // On a slow link, wait longer: the link itself may be the bottleneck, and a duplicate would compete for it.
     const [silence, longest] = fast ? [DEFER_MS, OVERDUE_MS] : [SILENT_MS, MIN_SOURCES * OVERDUE_MS]
     for (const [id, peer] of peers) {
