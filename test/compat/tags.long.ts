@@ -31,7 +31,9 @@ test('0.1 keeps members, invites and plans whose tag keys it would reject', asyn
 
   await buildApp(own, writeApp(box, 'v1'), 'v1')
   await own.json(...rolloutOf('v1', '--strategy', 'at-once', '--analysis', '200ms', '--select', 'aws:zone=a'))
-  expect((await membersThat(old, 2, serves('v1'))).map(({ name }) => name).sort()).toEqual(['late', 'next'])
+  // The voter's layer is empty, so it installs the image too once the rollout is done.
+  await membersThat(old, 2, member => member.name !== 'voter' && serves('v1')(member))
+  expect(await old.json('rollout', 'status', '--group', 'web')).toMatchObject({ total: 2, failed: 0 })
   expect(voter.log()).not.toContain('document-refused')
 
   const downgraded = await next.restart({ program: OLD_FLEETD, flags: [] })
