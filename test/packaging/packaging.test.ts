@@ -6,6 +6,7 @@ import { expect, test } from 'vitest'
 import { createProgram, TREE } from '../../cli/program.ts'
 import { objections } from '../../packaging/licences.ts'
 import { fleetctl, fleetd } from '../../packaging/man.ts'
+import { FLEETD } from '../support/daemons.ts'
 
 const DEBIAN = resolve(import.meta.dirname, '../../packaging/debian')
 /** For `test.skipIf`: whether a program is missing, which is said in one line. */
@@ -73,3 +74,7 @@ test.skipIf(lacks('systemd-analyze'))(
     }
   },
 )
+
+test("the daemon's bundle is ASCII, since one other character doubles the memory that V8 keeps its source in", () => {
+  expect(readFileSync(FLEETD, 'utf8').match(/.{0,40}\P{ASCII}/u)?.[0]).toBeUndefined()
+})

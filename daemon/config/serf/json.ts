@@ -15,7 +15,8 @@ interface Token {
 
 const MAX_FILE_BYTES = 1024 * 1024
 /** A string (closed or not), a comment, a text in the wrong quotes, punctuation, or any other run of characters. */
-const TOKEN = /"(?:[^"\\\n]|\\.)*"?|\/\*.*?\*\/|(?:\/\/|#)[^\n]*|['‘“][^'’”\n]*['’”]|[{}[\],:]|[^ \t\n{}[\],:"]+/gs
+const TOKEN =
+  /"(?:[^"\\\n]|\\.)*"?|\/\*.*?\*\/|(?:\/\/|#)[^\n]*|['\u2018\u201c][^'\u2019\u201d\n]*['\u2019\u201d]|[{}[\],:]|[^ \t\n{}[\],:"]+/gs
 
 /** Reads a JSON object. Returns undefined after adding to `problems`, which never quote the file's text. */
 export function readJson(path: string, problems: string[]): JsonFile | undefined {
@@ -99,7 +100,7 @@ function mistakeIn(token: string, next: string): string | undefined {
   if (/^[,:]/.test(token) && /^[,:}\]]/.test(next)) return 'a value is missing'
   if (/^[{[,:]/.test(token)) return undefined
   if (/^(\/[/*]|#)/.test(token)) return 'JSON has no comments'
-  if (/^['‘“]/.test(token)) return 'JSON needs straight double quotes (")'
+  if (/^['\u2018\u201c]/.test(token)) return 'JSON needs straight double quotes (")'
   if (/^[}\]]/.test(token) || isJson(token)) return next.startsWith('"') ? 'a comma or a colon is missing' : undefined
   if (/^"(?:[^"\\]|\\.)*"$/s.test(token)) return 'in a string, write a tab as \\t and a backslash as \\\\'
   if (token.startsWith('"')) return 'a string has no closing quote'
