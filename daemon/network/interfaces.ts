@@ -5,6 +5,8 @@ import { isLoopback, isWildcard } from './address.ts'
 
 /** Interfaces are polled because Node.js has no change notification. */
 const POLL_MS = 3_000
+/** Reading the routes at every poll would be a tenth of an idle daemon's work. */
+const POLLS_PER_SLOW_CHECK = 3
 const DISCARD_PORT = 9
 
 /** One address of an interface that is up. */
@@ -39,20 +41,27 @@ export function interfaceAddresses(
 }
 
 /**
- * Calls `changed` within about three seconds of a change to an address, or to the result of `also`. Returns a function
- * that stops watching.
+ * Calls `changed` within about three seconds of a change to an address, and within nine of a change to the result of
+ * `slowCheck`. Returns a function that stops watching.
  */
 export function watchInterfaces(
   changed: (now: readonly InterfaceAddress[]) => void,
-  also: () => string = () => '',
+  slowCheck: () => string = () => '',
 ): () => void {
-  const text = (list: readonly InterfaceAddress[]) => [...list.map(({ key }) => key).sort(), also()].join('\n')
-  let known = text(interfaceAddresses())
+  const text = (list: readonly InterfaceAddress[]) =>
+    list
+      .map(({ key }) => key)
+      .sort()
+      .join('\n')
+  let known = { addresses: text(interfaceAddresses()), slow: slowCheck() }
+  let polls = 0
   const timer = setInterval(() => {
     const now = interfaceAddresses()
-    const state = text(now)
-    if (state === known) return
-    known = state
+    const addresses = text(now)
+    if (addresses === known.addresses && ++polls % POLLS_PER_SLOW_CHECK !== 0) return
+    const slow = slowCheck()
+    if (addresses === known.addresses && slow === known.slow) return
+    known = { addresses, slow }
     changed(now)
   }, POLL_MS)
   timer.unref()
