@@ -20,7 +20,7 @@ export interface Selection {
   readonly context: (NamedContext & { readonly name: string }) | undefined
 }
 
-/** Chooses by --api, --context, FLEETCTL_API, FLEETCTL_CONTEXT, FLEETD_DATA_DIR and the current context, in that order. */
+/** In order of precedence: --api, --context, FLEETCTL_API, FLEETCTL_CONTEXT, FLEETD_DATA_DIR, the current context. */
 export function select(options: SelectOptions, variables: NodeJS.ProcessEnv): Selection {
   const env = options.context === undefined || options.api !== undefined ? variables : withoutApi(variables)
   const address = options.api ?? env.FLEETCTL_API

@@ -68,6 +68,9 @@ export async function selectedFleet(context: Context, hosts: readonly Surveyed[]
   const expected = selection.source === 'address' ? undefined : selection.context?.fleet
   const what =
     selection.source === 'named' || selection.source === 'current' ? `context ${selection.context!.name}` : ''
+  /** For a context whose own host is down, or was rebuilt. */
+  const standIn = async (): Promise<Fleet | undefined> =>
+    expected === undefined ? undefined : memberAmong(hosts, expected, 2)
   let fleet: string | null
   try {
     fleet = (await client.call('GET /v1/info')).fleet
@@ -75,7 +78,7 @@ export async function selectedFleet(context: Context, hosts: readonly Surveyed[]
     const { code, message, detail } = toFleetError(thrown)
     // A user who may not use the local socket does not operate a fleet through it.
     if (selection.source === 'local' && (detail.stopped === true || detail.forbidden === true)) return undefined
-    const listed = expected === undefined ? undefined : await memberAmong(hosts, expected, 2)
+    const listed = await standIn()
     if (listed !== undefined) return listed
     throw new FleetError(
       code,
@@ -84,6 +87,8 @@ export async function selectedFleet(context: Context, hosts: readonly Surveyed[]
   }
   if (fleet === null && selection.source === 'local') return undefined
   if (fleet !== null && (expected === undefined || fleet === expected)) return { id: fleet, client }
+  const listed = await standIn()
+  if (listed !== undefined) return listed
   const found = fleet === null ? 'no fleet' : `fleet ${short(fleet)}`
   throw new FleetError(
     'refused',

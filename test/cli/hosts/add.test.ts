@@ -153,6 +153,14 @@ test("a listed member stands in for the context's host that is down, unless it s
   expect(delta.fake.authority?.fleet).toBe(gamma.fake.authority!.fleet)
 })
 
+test("the context's own host is added again after a rebuild, through a listed member", async () => {
+  await world.host('gamma')
+  await add(['alpha', 'beta', 'gamma'])
+  alpha.fake.authority = undefined
+  expect((await add(['alpha', 'beta'])).code).toBe(0)
+  expect(alpha.fake.authority).toMatchObject({ fleet: beta.fake.authority!.fleet })
+})
+
 test('nothing is installed while a member runs 0.1', async () => {
   const old = await world.host('old', { 'GET /v1/members': () => ({ members: [member('legacy', { features: [] })] }) })
   await found(old)
