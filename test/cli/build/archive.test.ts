@@ -19,7 +19,8 @@ describe.skipIf(lacks('zip', 'xz', 'zstd', 'python3'))('archives (needs zip, xz,
     'tar -c app | zstd -q --long > ../release',
     'tar -c app | split -b 500000 --filter="zstd -q" > ../release',
     'zip -qry ../release.zip app; mv ../release.zip ../release',
-    'zip -qry - app | cat > ../release',
+    // Some builds of zip cannot write a symbolic link to a pipe.
+    'rm app/bin/link; zip -qr - app | cat > ../release',
     'zip -qry0 -fz ../release.zip app; mv ../release.zip ../release',
   ])('"%s" gives the same tree as the directory', async command => {
     const dir = workspace(`${APP}; ${command}`)

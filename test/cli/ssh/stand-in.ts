@@ -1,4 +1,13 @@
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import pino from 'pino'
@@ -10,8 +19,7 @@ import { type Fake, fakeService, member } from '../../daemon/api/http/fake/index
 
 /** Runs the remote command here, with the host's system paths moved into its directory and only its programs at hand. */
 const SSH = `
-printf '%s\\n' "$*" | tr '\\n' ' ' >>"$WORLD/ssh.log"; echo >>"$WORLD/ssh.log"
-echo $$ >>"$WORLD/pids"
+printf %s "$*" >"$WORLD/logins/$$"
 while [ "$1" != -- ]; do shift; done
 export ROOT="$WORLD/hosts/$2"
 [ -d "$ROOT" ] || { echo "ssh: connect to host $2 port 22: Connection refused" >&2; exit 255; }
@@ -51,7 +59,12 @@ export function standInWorld() {
   const dir = mkdtempSync(join(tmpdir(), 'fleetctl-ssh-'))
   const apis: ReturnType<typeof createApi>[] = []
   const fakes: Fake[] = []
-  mkdirSync(join(dir, 'bin'))
+  for (const name of ['bin', 'logins']) mkdirSync(join(dir, name))
+  /** Each ssh writes a file of its own, since concurrent appends to one would interleave. */
+  const pids = (): number[] =>
+    readdirSync(join(dir, 'logins'))
+      .map(Number)
+      .sort((a, b) => a - b)
   symlinkSync(process.execPath, join(dir, 'bin/node'))
   for (const [name, script] of Object.entries(PROGRAMS))
     writeFileSync(join(dir, 'bin', name), `#!/bin/sh\n${script}\n`, { mode: 0o755 })
@@ -73,8 +86,8 @@ export function standInWorld() {
     /** Daemons that SSH reaches and their peers do not. */
     cutOff,
     /** The command lines of ssh so far. */
-    logins: (): string[] => linesOf(join(dir, 'ssh.log')),
-    pids: (): number[] => linesOf(join(dir, 'pids')).map(Number),
+    logins: (): string[] => pids().map(pid => readFileSync(join(dir, 'logins', String(pid)), 'utf8')),
+    pids,
     async host(name: string, overrides: Partial<ApiHandlers> = {}): Promise<StandInHost> {
       const root = join(dir, 'hosts', name)
       const socket = join(root, 'var/lib/fleetd/fleetd.sock')
