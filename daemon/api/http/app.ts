@@ -92,7 +92,10 @@ export async function createApp({ handlers: all, log, metrics, deployers }: AppI
   }
 
   app.get('/healthz', () => ({ ok: true }))
-  app.get('/readyz', () => all['GET /readyz']())
+  app.get('/readyz', async (_request, reply) => {
+    const readiness = all['GET /readyz']()
+    return reply.code(readiness.ready ? 200 : 503).send(readiness)
+  })
   app.get('/v1/openapi.json', async (_request, reply) =>
     openapi((await all['GET /v1/version']({}, goneSignal(reply))).version),
   )

@@ -8,6 +8,7 @@ const OTHERS: Readonly<Record<string, Json>> = {
   '/healthz': plain('Check that the daemon is running', { 200: json('Running', z.object({ ok: z.literal(true) })) }),
   '/readyz': plain('Check that the daemon is in a fleet or ready to join one', {
     200: json('Ready', readinessSchema),
+    503: json('Not ready, with the reason', readinessSchema),
   }),
   '/metrics': plain('Get metrics in the Prometheus text format', {
     200: { description: 'Metrics', content: { 'text/plain': { schema: { type: 'string' } } } },

@@ -306,7 +306,7 @@ test('closing ends open streams and frees the socket', async () => {
 test('health, readiness and metrics are where everybody looks for them', async () => {
   const address = await api.listen(socket())
   expect((await ask(address, '/healthz')).status).toBe(200)
-  expect((await ask(address, '/readyz')).status).toBe(200)
+  expect((await ask(address, '/readyz')).status).toBe(503)
   expect((await ask(address, '/metrics')).type).toContain('text/plain')
 })
 

@@ -30,7 +30,7 @@ export const nodeCalls = ({ fake, trip, demand, info, tags }: Ground) =>
       return fake.checkup
     },
     'GET /readyz': () => ({
-      ready: true,
+      ready: fake.authority !== undefined,
       reason: fake.authority === undefined ? 'unclaimed' : '',
     }),
     async 'POST /v1/claim'({ body: { chain, token } }) {
