@@ -88,7 +88,7 @@ export async function sandbox(): Promise<Sandbox> {
     writeFileSync(configFile, stringify({ layers: options.layers ?? {}, services: options.services }))
     const listen = options.listen ?? [`127.0.0.1:${port}`]
     const args = [
-      ...(options.serfFlags === undefined ? [] : ['agent', ...options.serfFlags]),
+      ...(options.serfFlags === undefined ? [] : ['agent', ...options.serfFlags, '--']),
       ...['--data-dir', dataDir, '--name', options.name, '--api', `unix:${socket}`],
       ...listen.flatMap(address => ['--listen', address]),
       ...['--config', configFile, '--profile', 'local', '--log-format', 'json', '--log-level', 'debug'],
