@@ -63,32 +63,37 @@ export async function resumedFleet(
 /** The fleet that the command line selects. Undefined only if it selects none, never because one is unreachable. */
 export async function selectedFleet(context: Context, hosts: readonly Surveyed[]): Promise<Fleet | undefined> {
   const { selection } = context
+  const expected = selection.source === 'address' ? undefined : selection.context?.fleet
   // This saves a second login to a host that is listed.
   const { client } = hosts.find(({ host }) => host.client.address === context.client.address)?.host ?? context
-  const expected = selection.source === 'address' ? undefined : selection.context?.fleet
+  try {
+    return await fleetAt(client, selection, expected)
+  } catch (error) {
+    // The context's own host is down, or was rebuilt.
+    const listed = expected === undefined ? undefined : await memberAmong(hosts, expected, 2)
+    if (listed === undefined) throw error
+    return listed
+  }
+}
+
+async function fleetAt(
+  client: ApiClient,
+  selection: Context['selection'],
+  expected: string | undefined,
+): Promise<Fleet | undefined> {
   const what =
     selection.source === 'named' || selection.source === 'current' ? `context ${selection.context!.name}` : ''
-  /** For a context whose own host is down, or was rebuilt. */
-  const standIn = async (): Promise<Fleet | undefined> =>
-    expected === undefined ? undefined : memberAmong(hosts, expected, 2)
-  let fleet: string | null
-  try {
-    fleet = (await client.call('GET /v1/info')).fleet
-  } catch (thrown) {
+  const { fleet } = await client.call('GET /v1/info').catch((thrown: unknown) => {
     const { code, message, detail } = toFleetError(thrown)
     // A user who may not use the local socket does not operate a fleet through it.
-    if (selection.source === 'local' && (detail.stopped === true || detail.forbidden === true)) return undefined
-    const listed = await standIn()
-    if (listed !== undefined) return listed
+    if (selection.source === 'local' && (detail.stopped === true || detail.forbidden === true)) return { fleet: null }
     throw new FleetError(
       code,
       `cannot reach the fleet${what && ` of ${what}`}, so no host was added: ${message}; name another member with --api, or, ${NEW_FLEET}`,
     )
-  }
+  })
   if (fleet === null && selection.source === 'local') return undefined
   if (fleet !== null && (expected === undefined || fleet === expected)) return { id: fleet, client }
-  const listed = await standIn()
-  if (listed !== undefined) return listed
   const found = fleet === null ? 'no fleet' : `fleet ${short(fleet)}`
   throw new FleetError(
     'refused',

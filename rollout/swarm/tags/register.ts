@@ -84,10 +84,10 @@ export function createTagRegister(limits: { readonly pushes: number; readonly of
       }
       add(push)
       const ofNode = byNode.get(node)!
-      const crowded = ofNode.size > limits.ofNode ? [...ofNode] : byId.size > limits.pushes ? [...byId.values()] : []
+      const overLimit = ofNode.size > limits.ofNode ? [...ofNode] : byId.size > limits.pushes ? [...byId.values()] : []
       // A deletion that has just taken effect stays, so that it is stored and spread.
-      const spent = crowded.filter(each => isDeletedDigest(each) && (each !== push || before === undefined))
-      const surplus = oldest(spent) ?? oldest(crowded)
+      const deletions = overLimit.filter(each => isDeletedDigest(each) && (each !== push || before === undefined))
+      const surplus = oldest(deletions) ?? oldest(overLimit)
       if (surplus !== undefined) {
         remove(surplus)
         if (surplus === push) return { news: false, dropped }
