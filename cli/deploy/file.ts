@@ -123,10 +123,10 @@ function unknownVariables(value: unknown, path: PropertyKey[]): { path: Property
     .map(name => ({ path, name }))
 }
 
-/** A key with nothing after it counts as absent. */
+/** A key with nothing after it counts as absent, except within `rollout`, where that could lift a restriction. */
 function withoutEmptyKeys(file: unknown): unknown {
   const tidy = (section: unknown): unknown =>
     isRecord(section) ? Object.fromEntries(Object.entries(section).filter(([, value]) => value !== null)) : section
   const top = tidy(file)
-  return isRecord(top) ? { ...top, run: tidy(top.run), rollout: tidy(top.rollout) } : top
+  return isRecord(top) ? { ...top, run: tidy(top.run) } : top
 }

@@ -54,7 +54,9 @@ export const readYaml = async <S extends z.ZodType>(file: string, schema: S, nam
 /** For an unknown key, the message is the list of known ones, which only the error map can see. */
 const describe: z.core.$ZodErrorMap = issue => {
   if (issue.code === 'unrecognized_keys') return Object.keys((issue.inst as z.ZodObject).shape).join(', ')
-  return issue.code === 'invalid_type' && issue.input === undefined ? 'it is required' : undefined
+  if (issue.code !== 'invalid_type') return undefined
+  if (issue.input === null) return 'it is empty; give it a value, or remove the key'
+  return issue.input === undefined ? 'it is required' : undefined
 }
 
 function problemsOf(issue: z.core.$ZodIssue): { path: PropertyKey[]; text: string }[] {

@@ -112,3 +112,7 @@ test('deploy --init writes a file that deploy accepts, and never overwrites one'
   expect((await fleetctl(['deploy', '--init', directory])).code).toBe(6)
   expect(readFileSync(join(directory, 'deploy.yaml'), 'utf8')).toBe('mine')
 })
+
+test.each(['select', 'window'])('an empty rollout.%s is refused, since it would lift a restriction', async key => {
+  expect(await problemsIn(`${CLEAN}rollout:\n  ${key}:\n`)).toEqual([expect.stringContaining(`${key}: it is empty`)])
+})
