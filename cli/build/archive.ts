@@ -1,5 +1,14 @@
 import { FleetError } from '../../protocol/index.ts'
-import { type FileEntry, headOf, openTree, type PathSelection, quote, Warnings } from '../../protocol/tree/index.ts'
+import {
+  type CredentialRules,
+  type FileEntry,
+  headOf,
+  openTree,
+  type PathSelection,
+  quote,
+  Warnings,
+  withoutKeys,
+} from '../../protocol/tree/index.ts'
 import { Listing, MemberError } from './archive-listing.ts'
 import { isTar, readTar, type Unpacking } from './archive-tar.ts'
 import { isZip, readZip } from './archive-zip.ts'
@@ -15,7 +24,7 @@ const UNSUPPORTED: Readonly<Record<string, RegExp>> = { bzip2: /^BZh[1-9]/, '7z'
 export async function openArchive(
   location: string,
   file: FileEntry,
-  select: PathSelection,
+  { select, ...rules }: { readonly select: PathSelection } & CredentialRules,
   signal: AbortSignal,
 ): Promise<Content | undefined> {
   const read = readerOf(location, headOf(file, HEAD_BYTES))
@@ -25,7 +34,8 @@ export async function openArchive(
   try {
     // Reading from `file` throws if the archive has changed, which is then the cause of any other error too.
     await read(unpacking).finally(() => headOf(file, 0))
-    return { kind: 'tree', close, ...openTree(unpacking.listing.entries(), unpacking.warnings) }
+    const entries = await withoutKeys(unpacking.listing.entries(), rules, unpacking.warnings, signal)
+    return { kind: 'tree', close, ...openTree(entries, unpacking.warnings) }
   } catch (error) {
     await close()
     signal.throwIfAborted()

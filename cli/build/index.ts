@@ -1,6 +1,7 @@
 // Builds images from the caller's own files: reads a source, cuts it into chunks, and uploads those that the daemon
 // lacks. Nothing here signs an image.
 export type { Content, ContentBlob, ContentFields } from './content.ts'
+export { fleetKeys } from './fleet-keys.ts'
 export { findImage, type Measured, measure, measureStored } from './measure.ts'
 export { buildOnOldDaemon } from './old-daemon.ts'
 export { openSource, type SourceOptions } from './source.ts'

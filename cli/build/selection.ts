@@ -1,3 +1,4 @@
+import { posix } from 'node:path'
 import ignore from 'ignore'
 import type { PathSelection } from '../../protocol/tree/index.ts'
 
@@ -12,7 +13,15 @@ export function selectionOf(exclude: readonly string[] = [], include: readonly s
   }
 }
 
-function matcherOf(patterns: readonly string[]): (path: string) => boolean {
+/** Returns a test for whether `patterns` ask for a file by its own name, not just for all that is in its directory. */
+export function namedBy(patterns: readonly string[]): (path: string) => boolean {
+  const matches = matcherOf(patterns)
+  const names = patterns.filter(pattern => !pattern.startsWith('!')).map(pattern => posix.basename(pattern))
+  const matchesName = matcherOf(names.filter(name => !/^\**$/.test(name)))
+  return path => matches(path) && matchesName(posix.basename(path))
+}
+
+export function matcherOf(patterns: readonly string[]): (path: string) => boolean {
   if (patterns.length === 0) return () => false
   // To git, "./build" matches nothing. People who write it mean "/build".
   const rules = patterns.map(pattern => pattern.replace(/^(!?)\.\//, '$1/'))

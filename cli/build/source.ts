@@ -2,8 +2,10 @@ import { realpath, stat } from 'node:fs/promises'
 import { basename, resolve } from 'node:path'
 import { FleetError } from '../../protocol/index.ts'
 import {
+  type CredentialRules,
   cannotRead,
   isExecutable,
+  type PathSelection,
   quote,
   readDirectory,
   readExecutable,
@@ -12,14 +14,12 @@ import {
 } from '../../protocol/tree/index.ts'
 import { openArchive } from './archive.ts'
 import type { Content } from './content.ts'
-import { selectionOf } from './selection.ts'
 
-export interface SourceOptions {
+export interface SourceOptions extends CredentialRules {
   /** By default a directory is a tree, and anything else a file. */
   readonly kind?: 'tree' | 'file' | undefined
-  /** gitignore-style patterns. `include` wins over `exclude`. */
-  readonly exclude?: readonly string[] | undefined
-  readonly include?: readonly string[] | undefined
+  /** What to take of a directory or an archive. By default, everything. */
+  readonly select?: PathSelection | undefined
 }
 
 /** Opens a directory, an archive or a file as the content of an image. The caller closes it. */
@@ -29,17 +29,17 @@ export async function openSource(path: string, options: SourceOptions, signal: A
     throw error.code === 'ENOENT' ? new FleetError('bad-input', `there is no ${location}`) : cannotRead(location, error)
   })
   const kind = options.kind ?? (info.isDirectory() ? 'tree' : 'file')
-  const select = selectionOf(options.exclude, options.include)
+  const rules = { ...options, select: options.select ?? keepAll }
   if (info.isDirectory()) {
     if (kind === 'file') throw new FleetError('bad-input', `${quote(location)} is a directory; use --kind tree`)
-    return { kind, location, close, ...(await readDirectory(location, signal, { select })) }
+    return { kind, location, close, ...(await readDirectory(location, signal, rules)) }
   }
   if (!info.isFile()) throw new FleetError('bad-input', `${quote(location)} is neither a regular file nor a directory`)
-  if (kind === 'file') return { kind, location, close, ...(await readPlainFile(location, info, signal)) }
+  if (kind === 'file') return { kind, location, close, ...(await readPlainFile(location, info, signal, rules)) }
   const file = readFileEntry(await realpath(location), basename(location), info)
-  const archive = await openArchive(location, file, select, signal)
+  const archive = await openArchive(location, file, rules, signal)
   if (archive !== undefined) return archive
-  if (isExecutable(file)) return { kind, location, close, ...(await readExecutable(location, info, signal)) }
+  if (isExecutable(file)) return { kind, location, close, ...(await readExecutable(location, info, signal, rules)) }
   throw new FleetError(
     'bad-input',
     `${quote(location)} is neither an archive (tar, tar.gz, tar.zst, tar.xz, zip) nor an executable; ` +
@@ -47,4 +47,5 @@ export async function openSource(path: string, options: SourceOptions, signal: A
   )
 }
 
+const keepAll: PathSelection = () => 'keep'
 const close = async (): Promise<void> => undefined

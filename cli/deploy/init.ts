@@ -46,7 +46,7 @@ ${group === undefined ? '# group: web' : `group: ${JSON.stringify(group)}`}
 # A directory, a tar or zip archive, one executable, or a container image:
 # oci-archive:FILE, docker-archive:FILE, docker://REGISTRY/NAME:TAG or fleet://NAME:TAG
 source: .
-# exclude: ["*.map", test]   # as in .gitignore; .git and top-level .env files are left out unless "include" names them
+# exclude: ["*.map", test]   # as in .gitignore; .git and .env files are left out unless "include" names them
 
 run:
   # Runs in a read-only copy of the source, and must stay in the foreground. Keep data in $FLEET_DATA.

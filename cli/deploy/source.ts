@@ -2,16 +2,14 @@ import { realpath, stat } from 'node:fs/promises'
 import { dirname, relative, resolve } from 'node:path'
 import { FleetError } from '../../protocol/index.ts'
 import { isContainerSource, openContainer } from '../build/container.ts'
-import { type Measured, measure, measureStored, openSource } from '../build/index.ts'
+import { deploySelection } from '../build/deploy-selection.ts'
+import { type Content, fleetKeys, type Measured, measure, measureStored, openSource } from '../build/index.ts'
 import type { Context } from '../context.ts'
 import type { DeployFile } from './file.ts'
 import { warn } from './preflight.ts'
 
 /** An image that the fleet has already, such as one that was pushed to its registry. */
 const IN_FLEET = 'fleet://'
-
-/** History and local credentials have no place on a host. */
-const EXCLUDED = ['.git', '/.env', '/.env.*']
 
 /** Reads and hashes the source of a deploy file, and lets `use` upload it before its temporary files are removed. */
 export async function withSource<T>(
@@ -38,10 +36,7 @@ export async function withSource<T>(
   }
 }
 
-async function openTree(
-  { signal }: Context,
-  { path, source, exclude, include }: DeployFile,
-): ReturnType<typeof openSource> {
+async function openTree(context: Context, { path, source, exclude, include }: DeployFile): Promise<Content> {
   const root = resolve(dirname(path), source)
   if ((await stat(root).catch(() => undefined)) === undefined) {
     const remedy = source.includes(':')
@@ -52,5 +47,11 @@ async function openTree(
   // The deploy file stays out too, so that a change of settings alone moves no content.
   const itself = relative(await realpath(root), await realpath(path))
   const own = itself.startsWith('../') || itself === '' ? [] : [`/${itself.replaceAll(/[\\*?[\]]/g, '\\$&')}`]
-  return openSource(root, { kind: 'tree', exclude: [...EXCLUDED, ...own, ...exclude], include }, signal)
+  const { select, isWanted, notices } = deploySelection([...own, ...exclude], include)
+  const content = await openSource(
+    root,
+    { kind: 'tree', select, isWanted, isFleetKey: fleetKeys(context) },
+    context.signal,
+  )
+  return { ...content, warnings: [...notices(), ...content.warnings] }
 }

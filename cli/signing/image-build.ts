@@ -75,8 +75,10 @@ async function descriptionOf(context: Context, options: Options): Promise<Descri
 
 async function build(context: Context, path: string, kind: Options['kind'], description: Description): Promise<Built> {
   // The other commands that sign do not need the archive libraries.
-  const { buildOnOldDaemon, isUploadUnsupported, measure, openSource, upload } = await import('../build/index.ts')
-  const content = await openSource(path, { kind }, context.signal)
+  const { buildOnOldDaemon, fleetKeys, isUploadUnsupported, measure, openSource, upload } = await import(
+    '../build/index.ts'
+  )
+  const content = await openSource(path, { kind, isFleetKey: fleetKeys(context) }, context.signal)
   try {
     const measured = await measure(context, content)
     const manifest: Manifest = { format: 1, ...description, ...measured.fields }

@@ -5,6 +5,7 @@ import { join, resolve } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { FleetError } from '../errors.ts'
 import { warnOfCapabilities } from './capabilities.ts'
+import { type CredentialRules, withoutKeys } from './credentials.ts'
 import { assertPath, MAX_ENTRIES, type SourceEntry } from './entry.ts'
 import { cannotRead, changed, lost, readFileEntry, stampOf } from './file.ts'
 import type { Tree } from './parts.ts'
@@ -19,7 +20,7 @@ const ENTRIES_PER_TURN = 2048
 /** `search` leaves a directory out, except for what is kept below it. */
 export type PathSelection = (path: string, isDirectory: boolean) => 'keep' | 'skip' | 'search'
 
-interface DirectoryOptions {
+interface DirectoryOptions extends CredentialRules {
   readonly select?: PathSelection
   /** Builds what daemons from before uploads build: nothing is private, and every time is zero. */
   readonly dropMetadata?: boolean
@@ -35,26 +36,27 @@ interface Walk {
   kept: number
 }
 
-/** Lists a directory, without reading its files yet. */
+/** Lists a directory. Of its files, it reads only the small ones, which may be keys. */
 export async function readDirectory(
   directory: string,
   signal: AbortSignal,
-  { select = () => 'keep', dropMetadata = false }: DirectoryOptions = {},
+  { select = () => 'keep', dropMetadata = false, ...rules }: DirectoryOptions = {},
 ): Promise<Tree> {
   const root = resolve(directory)
   const walk = (onEntry: Walk['onEntry']): Promise<void> =>
     visit({ prefix: join(root, '/'), select, signal, onEntry, seen: 0, kept: 0 }, '', false)
   const isSettled = settledFiles()
-  const entries: SourceEntry[] = []
+  const listed: SourceEntry[] = []
   const stamps = new Map<string, string>()
   await walk((location, path, info) => {
     assertPath(path, location)
     const file = info.isFile() ? readFileEntry(location, path, info, isSettled) : undefined
     const entry = file ?? entryOf(location, path, info)
-    entries.push(dropMetadata ? withoutMetadata(entry) : entry)
+    listed.push(dropMetadata ? withoutMetadata(entry) : entry)
     stamps.set(path, file?.stamp ?? entryStampOf(info))
   })
   const warnings = new Warnings()
+  const entries = await withoutKeys(listed, rules, warnings, signal)
   warnOfReferences(entries, [root, await realpath(root)], warnings)
   await warnOfCapabilities(root, entries, warnings, signal)
   return openTree(entries, warnings, async () => {

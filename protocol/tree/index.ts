@@ -2,6 +2,7 @@
 // builds it. It is the only part of protocol/ that does I/O, and protocol/index.ts does not export it.
 
 export { warnOfAttributes } from './capabilities.ts'
+export { type CredentialRules, withoutKeys } from './credentials.ts'
 export { cutTree } from './cut-tree.ts'
 export { type PathSelection, readDirectory } from './directory.ts'
 export {

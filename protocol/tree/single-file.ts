@@ -2,6 +2,7 @@ import type { BigIntStats } from 'node:fs'
 import { realpath } from 'node:fs/promises'
 import { basename, dirname } from 'node:path'
 import { warnOfCapabilities } from './capabilities.ts'
+import { assertNoKey, type CredentialRules } from './credentials.ts'
 import { assertPath, type FileEntry, headOf, isPrivate } from './entry.ts'
 import { readFileEntry } from './file.ts'
 import { joinParts, type Tree } from './parts.ts'
@@ -19,8 +20,13 @@ export function isExecutable(file: FileEntry): boolean {
 }
 
 /** The content of an image of kind `file`. */
-export async function readPlainFile(location: string, info: BigIntStats, signal: AbortSignal): Promise<Tree> {
-  const { file, warnings } = await inspect(location, info, signal)
+export async function readPlainFile(
+  location: string,
+  info: BigIntStats,
+  signal: AbortSignal,
+  rules: CredentialRules = {},
+): Promise<Tree> {
+  const { file, warnings } = await inspect(location, info, signal, rules)
   warnOfMode('file', file.path, file.mode, warnings)
   if (isExecutable(file)) warnings.add(NOT_EXECUTABLE, file.path)
   if (isPrivate('file', file.mode)) warnings.add(NOT_PRIVATE, file.path)
@@ -29,8 +35,13 @@ export async function readPlainFile(location: string, info: BigIntStats, signal:
 }
 
 /** A tree that holds one executable under its own name. */
-export async function readExecutable(location: string, info: BigIntStats, signal: AbortSignal): Promise<Tree> {
-  const { file, warnings } = await inspect(location, info, signal)
+export async function readExecutable(
+  location: string,
+  info: BigIntStats,
+  signal: AbortSignal,
+  rules: CredentialRules,
+): Promise<Tree> {
+  const { file, warnings } = await inspect(location, info, signal, rules)
   assertPath(file.path, location)
   return openTree([{ ...file, mode: file.mode | 0o100 }], warnings, () => void headOf(file, 0))
 }
@@ -39,10 +50,12 @@ async function inspect(
   location: string,
   info: BigIntStats,
   signal: AbortSignal,
+  rules: CredentialRules,
 ): Promise<{ file: FileEntry; warnings: Warnings }> {
   const real = await realpath(location)
   const file = readFileEntry(real, basename(location), info, settledFiles())
   const warnings = new Warnings()
+  await assertNoKey(file, rules, warnings)
   await warnOfCapabilities(dirname(real), [{ ...file, path: basename(real) }], warnings, signal)
   return { file, warnings }
 }

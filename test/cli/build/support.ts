@@ -4,7 +4,8 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
-import { openSource, type SourceOptions } from '../../../cli/build/index.ts'
+import { openSource } from '../../../cli/build/index.ts'
+import { selectionOf } from '../../../cli/build/selection.ts'
 import { unpackTree } from '../../support/unpack.ts'
 
 export const signal: AbortSignal = new AbortController().signal
@@ -29,8 +30,11 @@ export interface Opened {
   bytes(): AsyncIterable<Uint8Array>
 }
 
-export async function openAsTree(path: string, options: SourceOptions = {}): Promise<Opened> {
-  const content = await openSource(path, { kind: 'tree', ...options }, signal)
+export async function openAsTree(
+  path: string,
+  { exclude, include }: { exclude?: string[]; include?: string[] } = {},
+): Promise<Opened> {
+  const content = await openSource(path, { kind: 'tree', select: selectionOf(exclude, include) }, signal)
   onTestFinished(content.close)
   if (content.kind === 'oci') throw new Error('expected a tree')
   return content

@@ -1,0 +1,95 @@
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { FleetError } from '../errors.ts'
+import type { PublicKey } from '../ids.ts'
+import { decodeText } from '../input/text.ts'
+import { keyPairFromSeed } from '../keys.ts'
+import { type FileEntry, headOf, type SourceEntry } from './entry.ts'
+import { quote, type Warnings } from './warnings.ts'
+
+/** Keys and tokens are small. Larger files are judged by their names, so that a cached build need not read them. */
+const MAX_SEARCHED_BYTES = 8 * 1024
+const SEED_BYTES = 32
+const FILES_PER_TURN = 1024
+
+/** The two marks of a file from "fleetctl key new", also where it is quoted in another file. */
+const KEY_FILE = [/fleetKey\\?"\s*:\s*1/, /(seed|ciphertext)\\?"\s*:\s*\\?"[\w-]{43}/]
+/** The same file in base64, as CI systems hold it. */
+const ENCODED_KEY_FILE = /ewogICJmbGVldEtleSI6IDEs[\w+/\s]{150}/
+/** An Ed25519 key in PKCS #8 PEM, which ends with its seed. */
+const ED25519_PEM = /MC4CAQAwBQYDK2VwBCIEI[A-Za-z0-9+/]{43}/g
+
+const CREDENTIAL_CONTENT = anyOf(
+  /PRIVATE KEY( BLOCK)?-----(\s|\\[rn])+(Proc-Type|[A-Za-z0-9+/]{40})/,
+  /\b(fleet1|launch1)\.[\w-]{100}/,
+  /aws_secret_access_key\s*=\s*[\w+/]{40}/,
+  /(_authToken|:_password)\s*=\s*"?[\w+/-]{8}/,
+  /client-key-data:\s*\w{40}/,
+  /\b(gh[pousr]_\w{36}|github_pat_\w{40}|glpat-[\w-]{20}|AGE-SECRET-KEY-1\w{58})/,
+)
+const CREDENTIAL_NAME = anyOf(
+  /(^|\/)(\.envrc|\.netrc|\.pgpass|\.pypirc|\.git-credentials|\.docker\/config\.json)$/,
+  /(^|\/)(\.env(\.[^/]+)?|([^/]*[._-])?token|credentials(\.json)?|secrets?\.(json|ya?ml|toml))$/,
+  /\.(env|key|p12|pfx|jks|keystore|tfstate)$/,
+)
+/** Examples, and the test keys that libraries ship, would drown the warnings that matter. */
+const HARMLESS = /\.(example|sample|template|dist)$|(^|\/)(node_modules|site-packages|vendor)\//
+
+const KEY_LEFT_OUT = "left out, because an image never holds a fleet's private key; keep keys outside the source"
+const LIKELY_CREDENTIALS =
+  'may hold credentials, and every member of the fleet can read an image; leave it out and use "fleetctl secret set"'
+
+export interface CredentialRules {
+  /** Whether a key is a member's or is in the policy. Asked only about formats that other programs use too. */
+  readonly isFleetKey?: ((key: PublicKey) => Promise<boolean>) | undefined
+  /** Whether the user asked for this file by name, and needs no warning. A fleet's key is left out even so. */
+  readonly isWanted?: ((path: string) => boolean) | undefined
+}
+
+/** Leaves out the files that hold a fleet's private key, and warns of those that may hold other credentials. */
+export async function withoutKeys(
+  entries: readonly SourceEntry[],
+  rules: CredentialRules,
+  warnings: Warnings,
+  signal: AbortSignal,
+): Promise<SourceEntry[]> {
+  const kept: SourceEntry[] = []
+  for (const [index, entry] of entries.entries()) {
+    if (index % FILES_PER_TURN === 0) await nextTurn().then(() => signal.throwIfAborted())
+    if (entry.type === 'file' && (await screen(entry, rules, warnings)) === 'key')
+      warnings.add(KEY_LEFT_OUT, entry.path)
+    else kept.push(entry)
+  }
+  return kept
+}
+
+/** The same for a source that is one file. Throws `refused` if it holds a fleet's private key. */
+export async function assertNoKey(file: FileEntry, rules: CredentialRules, warnings: Warnings): Promise<void> {
+  if ((await screen(file, rules, warnings)) === 'key')
+    throw new FleetError(
+      'refused',
+      `an image cannot hold ${quote(file.path)}: it contains a fleet's private key; name another source`,
+    )
+}
+
+async function screen(file: FileEntry, rules: CredentialRules, warnings: Warnings): Promise<'key' | 'keep'> {
+  if (file.size === 0) return 'keep'
+  const bytes = file.size >= SEED_BYTES && file.size <= MAX_SEARCHED_BYTES ? headOf(file, file.size) : Buffer.alloc(0)
+  const text = bytes.subarray(0, 4).includes(0) ? decodeText(bytes) : bytes.toString('latin1')
+  if (KEY_FILE.every(mark => mark.test(text)) || ENCODED_KEY_FILE.test(text)) return 'key'
+  // A node's key is a bare seed. One of another fleet can be told only by its name.
+  if (file.size === SEED_BYTES && /(^|\/)node\.key$/.test(file.path)) return 'key'
+  const seeds =
+    file.size === SEED_BYTES
+      ? [bytes]
+      : (text.match(ED25519_PEM) ?? []).map(pem => Buffer.from(pem, 'base64').subarray(-SEED_BYTES))
+  for (const seed of seeds) if (await rules.isFleetKey?.(keyPairFromSeed(seed).publicKey)) return 'key'
+  const isProgram = (file.mode & 0o100) !== 0
+  const isLikely =
+    !HARMLESS.test(file.path) && ((!isProgram && CREDENTIAL_NAME.test(file.path)) || CREDENTIAL_CONTENT.test(text))
+  if (isLikely && rules.isWanted?.(file.path) !== true) warnings.add(LIKELY_CREDENTIALS, file.path)
+  return 'keep'
+}
+
+function anyOf(...patterns: readonly RegExp[]): RegExp {
+  return new RegExp(patterns.map(({ source }) => source).join('|'))
+}
