@@ -1,7 +1,8 @@
-import { type ChildProcess, spawn } from 'node:child_process'
+import type { ChildProcess } from 'node:child_process'
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
 import { environmentWith } from './environment.ts'
 import { SECRET_CONTEXT_BYTES } from './redaction.ts'
+import { type Launch, prepareSpawn, type Spawn } from './spawn.ts'
 
 /** How long to wait for output after the command exits. A child that left its process group may hold the pipe open. */
 const OUTPUT_WAIT_MS = 500
@@ -9,13 +10,10 @@ const OUTPUT_WAIT_MS = 500
 const TAIL_BYTES = 4 * 1024 + SECRET_CONTEXT_BYTES
 
 /** The directory, user and environment of a command. */
-export interface Shell {
-  readonly cwd: string
+export interface Shell extends Pick<Launch, 'cwd' | 'account' | 'noNewPrivileges'> {
   readonly env: Readonly<Record<string, string>>
   /** Do not inherit the daemon's environment. */
   readonly isolated?: boolean
-  /** Defaults to the daemon's user. */
-  readonly account?: { readonly uid: number; readonly gid: number } | undefined
   /** The program that receives the command line as its last argument. The default is `/bin/sh -c`. */
   readonly interpreter?: readonly string[]
   /** Removes secrets from the output before it is logged or reported. */
@@ -47,7 +45,16 @@ export type CommandEnd =
 
 /** Runs a command line with /bin/sh, and kills the rest of its process group when it exits. Never throws. */
 export function runCommand(run: CommandRun): Promise<CommandEnd> {
-  const { command, cwd, env, timeout, signal, stdin, outputFile, onOutput } = run
+  const { interpreter = ['/bin/sh', '-c'], command, cwd, env, isolated, account, noNewPrivileges } = run
+  const launch = { command: [...interpreter, command], env: environmentWith(env, isolated), cwd, account }
+  return prepareSpawn({ ...launch, noNewPrivileges }).then(
+    spawn => runToEnd(spawn, run),
+    (error: Error) => ({ end: 'not-run', error }),
+  )
+}
+
+function runToEnd(spawn: Spawn, run: CommandRun): Promise<CommandEnd> {
+  const { timeout, signal, stdin, outputFile, onOutput } = run
   return new Promise(resolve => {
     if (signal.aborted) return resolve({ end: 'cancelled' })
     let killed: 'timeout' | 'cancelled' | undefined
@@ -55,17 +62,8 @@ export function runCommand(run: CommandRun): Promise<CommandEnd> {
     let child: ChildProcess
     try {
       if (outputFile !== undefined) output = openSync(outputFile, 'w+', 0o640)
-      const [interpreter = '/bin/sh', ...flags] = run.interpreter ?? ['/bin/sh', '-c']
-      child = spawn(interpreter, [...flags, command], {
-        cwd,
-        env: environmentWith(env, run.isolated),
-        uid: run.account?.uid,
-        gid: run.account?.gid,
-        stdio: [stdin === undefined ? 'ignore' : 'pipe', output, output],
-        detached: true,
-      })
+      child = spawn([stdin === undefined ? 'ignore' : 'pipe', output, output])
     } catch (error) {
-      // spawn throws some errors, such as ENOMEM, and emits the others as events.
       if (typeof output === 'number') closeSync(output)
       return resolve({ end: 'not-run', error: error as Error })
     }

@@ -1,4 +1,4 @@
-import { closeSync, openSync, readFileSync } from 'node:fs'
+import { closeSync, openSync, readdirSync, readFileSync } from 'node:fs'
 
 /** Whether an error says that this process or the host has no file descriptor left. */
 export function isOutOfDescriptors(error: unknown): boolean {
@@ -27,6 +27,22 @@ export function hasFreeDescriptors(count: number): boolean {
   } finally {
     for (const descriptor of opened) closeSync(descriptor)
   }
+}
+
+const O_CLOEXEC = 0o2000000
+
+/** The open descriptors that a child process would inherit. */
+export function inheritableDescriptors(): number[] {
+  const isInheritable = (descriptor: number): boolean => {
+    try {
+      const flags = /^flags:\s*(\d+)/m.exec(readFileSync(`/proc/self/fdinfo/${descriptor}`, 'latin1'))?.[1] ?? '0'
+      return (Number.parseInt(flags, 8) & O_CLOEXEC) === 0
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return false
+      throw error
+    }
+  }
+  return readdirSync('/proc/self/fd').map(Number).filter(isInheritable)
 }
 
 /** One server may use this share of the process's descriptors, so that all of them together leave enough. */

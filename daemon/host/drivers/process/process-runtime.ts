@@ -1,4 +1,3 @@
-import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { FleetError } from '../../../../protocol/index.ts'
 import { handOverPrivateFiles } from '../../../../rollout/index.ts'
@@ -8,14 +7,6 @@ import type { ProgramInstance, Runtime, RuntimeInit } from '../runtime.ts'
 import { assertReachable, belongsToAnother, openPaths, prepareData } from '../slots/permissions.ts'
 import type { Workload } from '../workload.ts'
 import { type Account, DEFAULT_USER, findAccount, isRoot, releaseAccount } from './accounts.ts'
-import { canGrantLowPorts, SETPRIV } from './low-ports.ts'
-
-/**
- * What goes before a release's command so that setuid files give it nothing. A container could have left one in
- * FLEET_DATA.
- */
-const confinement = ({ fromRelease }: ProgramInstance, account: Shell['account']): string[] =>
-  fromRelease && account !== undefined && existsSync(SETPRIV) ? [SETPRIV, '--no-new-privs', '--'] : []
 
 /** A full or read-only disk must not keep down a program that may not need to write. */
 function unlessUnwritable(error: unknown): void {
@@ -46,7 +37,7 @@ export function createProcessRuntime({ layer, host }: RuntimeInit): Runtime {
       env: { ...defaults, ...instance.env },
       isolated,
       account,
-      interpreter: [...confinement(instance, account), '/bin/sh', '-c'],
+      noNewPrivileges: instance.fromRelease,
     }
   }
 
@@ -68,7 +59,7 @@ export function createProcessRuntime({ layer, host }: RuntimeInit): Runtime {
     },
     async invocation(instance) {
       const { command = [], writable, drift } = instance.run
-      const { cwd: _cwd, interpreter: _interpreter, ...context } = await shell(instance)
+      const { cwd: _cwd, ...context } = await shell(instance)
       const { account } = context
       // The user can change without a rollout, as when an unprivileged daemon becomes root.
       if (account !== undefined && (await belongsToAnother(data, account)))
@@ -76,8 +67,7 @@ export function createProcessRuntime({ layer, host }: RuntimeInit): Runtime {
       await openPaths(instance.slot, { writable, ignored: drift.ignore }, account).catch(unlessUnwritable)
       await prepareData(data, account).catch(unlessUnwritable)
       const argv = typeof command === 'string' ? ['/bin/sh', '-c', command] : command
-      const lowPorts = instance.fromRelease && account !== undefined && (await canGrantLowPorts(account))
-      return { ...context, command: [...confinement(instance, account), ...argv], lowPorts }
+      return { ...context, command: argv, lowPorts: instance.fromRelease }
     },
     shell,
     stopped: async () => undefined,

@@ -1,4 +1,4 @@
-import { type ChildProcess, type SpawnOptions, spawn } from 'node:child_process'
+import type { ChildProcess } from 'node:child_process'
 import { openSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
@@ -7,13 +7,13 @@ import type { Shell } from '../../../base/command.ts'
 import { isOutOfDescriptors } from '../../../base/descriptors.ts'
 import { environmentWith } from '../../../base/environment.ts'
 import type { Redact } from '../../../base/redaction.ts'
+import { type Launch, prepareSpawn } from '../../../base/spawn.ts'
 import { diskError, isAlive, isUnwritable, type ProcessIdentity, type SparedFiles } from '../../../base/state/index.ts'
 import { pause } from '../../../base/time-limit.ts'
 import { createWakeTimer } from '../../../base/wake-timer.ts'
 import type { ProgramState } from '../driver.ts'
 import { LOG_FILE } from '../logs/log-view.ts'
 import { createProgramLog } from '../logs/program-log.ts'
-import { type Launch, withLowPorts } from './low-ports.ts'
 import { processInfo } from './process-table.ts'
 import { createProgramRecord } from './program-record.ts'
 import { RUN_VARIABLE, withDescriptors } from './run-markers.ts'
@@ -27,12 +27,7 @@ const ADOPTED_POLL_MS = 250
 const EARLY_SCANS_MS = [500, 4_500, 25_000]
 const DEFAULT_STOP_TIMEOUT_MS = 10_000
 
-export interface Invocation extends Pick<Shell, 'env' | 'isolated' | 'account'> {
-  /** The program and its arguments. */
-  readonly command: readonly string[]
-  /** Whether `account` may listen on ports below 1024. */
-  readonly lowPorts?: boolean
-}
+export type Invocation = Pick<Shell, 'env' | 'isolated'> & Omit<Launch, 'env' | 'cwd'>
 
 export interface ProgramSpec {
   readonly cwd: string
@@ -181,12 +176,10 @@ export function createProgram(init: {
     await recorded(record.begin(name, cwd))
     let child: ChildProcess
     try {
-      const invoked = await invocation()
-      const { command, ...options } = spawnArguments(invoked, name)
-      const [file, ...args] = command
-      child = withDescriptors({ name, directory, log: await openOutput(invoked.account?.uid) }, stdio =>
-        spawn(file!, args, { ...options, cwd, stdio, detached: true }),
-      )
+      const { env, isolated, ...invoked } = await invocation()
+      const environment = environmentWith({ ...env, [RUN_VARIABLE]: name }, isolated)
+      const spawn = await prepareSpawn({ ...invoked, cwd, env: environment })
+      child = withDescriptors({ name, directory, log: await openOutput(invoked.account?.uid) }, spawn)
     } catch (error) {
       return input({ type: 'ended', run, why: (error as Error).message })
     }
@@ -337,11 +330,4 @@ export function createProgram(init: {
     },
   }
   return program
-}
-
-function spawnArguments(invocation: Invocation, runName: string): Launch & Pick<SpawnOptions, 'uid' | 'gid'> {
-  const { command, env, isolated, account, lowPorts } = invocation
-  const launch = { command, env: environmentWith({ ...env, [RUN_VARIABLE]: runName }, isolated) }
-  if (lowPorts === true && account !== undefined) return withLowPorts(launch, account)
-  return { ...launch, uid: account?.uid, gid: account?.gid }
 }

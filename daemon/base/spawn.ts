@@ -1,0 +1,124 @@
+// Starts programs, checks, hooks and handlers with only the descriptors that are meant for them.
+//
+// LevelDB opens its files without O_CLOEXEC, from threads of its own, and Node can neither set that flag nor close a
+// descriptor in a child. So the child starts as a chain of three programs, each of which replaces the one before:
+//
+//   bash     closes all other descriptors (dash cannot name one above 9)
+//   setpriv  changes the user. Node would do that before bash, and the user's other processes could take a descriptor
+//   env      restores the variables. They pass under other names, or LD_PRELOAD would take over the first two as root
+import { type ChildProcess, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { closeSync, existsSync, openSync } from 'node:fs'
+import { resolve } from 'node:path'
+import { inheritableDescriptors } from './descriptors.ts'
+
+const BASH = '/bin/bash'
+const SETPRIV = '/usr/bin/setpriv'
+const PROBE_TIMEOUT_MS = 10_000
+const DEFAULT_PATH = '/usr/bin:/bin'
+
+export interface Launch {
+  /** The program and its arguments. */
+  readonly command: readonly string[]
+  readonly env: NodeJS.ProcessEnv
+  readonly cwd: string
+  /** Defaults to the daemon's user. */
+  readonly account?: { readonly uid: number; readonly gid: number } | undefined
+  /** Whether setuid files give `account` nothing. A container could have left one in FLEET_DATA. */
+  readonly noNewPrivileges?: boolean | undefined
+  /** Whether `account` may listen on ports below 1024, where the host allows that. */
+  readonly lowPorts?: boolean | undefined
+}
+
+export type Stdio = readonly ('ignore' | 'pipe' | number)[]
+
+/** Starts the process in a session of its own. Throws some errors, such as ENOMEM, and emits the others as events. */
+export type Spawn = (stdio: Stdio) => ChildProcess
+
+/** Chooses the best way that this host has to start a program. Rejects if the program does not exist. */
+export async function prepareSpawn(launch: Launch): Promise<Spawn> {
+  assertInstalled(launch)
+  const choices = launch.lowPorts === true ? [launch, { ...launch, lowPorts: false }] : [launch]
+  for (const choice of choices) if (await chainWorks(choice)) return stdio => spawnChain(choice, stdio)
+  return stdio => spawnDirectly(launch, stdio)
+}
+
+/** The chain would report a missing program only as exit code 127. */
+function assertInstalled({ command: [program = ''], env, cwd }: Launch): void {
+  const isPath = program.includes('/')
+  const directories = isPath ? [''] : (env.PATH ?? DEFAULT_PATH).split(':')
+  if (!directories.some(directory => existsSync(resolve(cwd, directory, program))))
+    throw new Error(`cannot find ${program}${isPath ? '' : ' in PATH'} (ENOENT)`)
+}
+
+function spawnChain(launch: Launch, stdio: Stdio): ChildProcess {
+  const kept = stdio.flatMap((source, descriptor) => (descriptor < 3 || source !== 'ignore' ? [descriptor] : []))
+  const closeOthers = `for n in /proc/self/fd/*; do n=\${n##*/}; case $n in ${kept.join('|')}) ;; *) eval "exec $n>&-"; esac; done`
+  const variables = Object.entries(launch.env)
+    .filter(([, value]) => value !== undefined)
+    .map(([name, value], index) => [`FLEET_ENV_${index}`, `${name}=${value}`] as const)
+  // env expands the names itself, so no value is ever in an argument, where every user could read it.
+  const restore = ['/usr/bin/env', '-S', ['-i', '--', ...variables.map(([name]) => `\${${name}}`)].join(' ')]
+  // env would take a program with "=" in its name for a variable.
+  const command = launch.command[0]?.includes('=') ? ['/usr/bin/nice', '-n0', '--', ...launch.command] : launch.command
+  return spawn(
+    BASH,
+    ['--norc', '-c', `${closeOthers}; exec "$@"`, BASH, ...changeUser(launch), ...restore, ...command],
+    {
+      cwd: launch.cwd,
+      // Without HOME and SHELL, bash looks up its user, which can hang on a directory service.
+      env: { ...Object.fromEntries(variables), HOME: '/', SHELL: BASH },
+      stdio: [...stdio],
+      detached: true,
+    },
+  )
+}
+
+function changeUser({ account, noNewPrivileges, lowPorts }: Launch): string[] {
+  if (account === undefined) return []
+  return [
+    ...[SETPRIV, `--reuid=${account.uid}`, `--regid=${account.gid}`, '--clear-groups'],
+    ...(noNewPrivileges === true ? ['--no-new-privs'] : []),
+    ...(lowPorts === true ? ['--inh-caps=+net_bind_service', '--ambient-caps=+net_bind_service'] : []),
+    '--',
+  ]
+}
+
+/** The arguments of setpriv with which the chain has worked. A failure is not remembered, since it may pass. */
+const provenChains = new Set<string>()
+
+/** False if a program of the chain is missing, too old or BusyBox's, or if the daemon lacks a capability. */
+async function chainWorks(launch: Launch): Promise<boolean> {
+  const key = changeUser(launch).join(' ')
+  if (provenChains.has(key)) return true
+  if (!existsSync(BASH)) return false
+  try {
+    const probe = { ...launch, command: [BASH, '--norc', '-c', ':'], env: { HOME: '/', SHELL: BASH }, cwd: '/' }
+    const child = spawnChain(probe, ['ignore', 'ignore', 'ignore'])
+    const [code] = await once(child, 'exit', { signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) })
+    if (code === 0) provenChains.add(key)
+    return code === 0
+  } catch {
+    return false
+  }
+}
+
+/**
+ * For hosts without the chain: puts /dev/null in the place of each descriptor that the child would inherit. This misses
+ * a file that another thread opens between the listing and the fork.
+ */
+export function spawnDirectly({ command, env, cwd, account, noNewPrivileges }: Launch, stdio: Stdio): ChildProcess {
+  const isConfined = account !== undefined && noNewPrivileges === true && existsSync(SETPRIV)
+  const [program = '', ...args] = [...(isConfined ? [SETPRIV, '--no-new-privs', '--'] : []), ...command]
+  const nothing = openSync('/dev/null', 'r')
+  try {
+    const masked = [...stdio]
+    for (const descriptor of inheritableDescriptors()) {
+      while (masked.length <= descriptor) masked.push('ignore')
+      if (descriptor >= 3 && masked[descriptor] === 'ignore') masked[descriptor] = nothing
+    }
+    return spawn(program, args, { cwd, env, uid: account?.uid, gid: account?.gid, stdio: masked, detached: true })
+  } finally {
+    closeSync(nothing)
+  }
+}

@@ -1,0 +1,80 @@
+import { chmodSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { Level } from 'level'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { type Launch, prepareSpawn, spawnDirectly } from '../../../daemon/base/spawn.ts'
+import { canRun } from '../../support/containers.ts'
+
+const NOBODY = { uid: 65534, gid: 65534 }
+const STDIO = ['ignore', 'pipe', 'pipe'] as const
+const directory = mkdtempSync(join(tmpdir(), 'fleetd-spawn-'))
+const database = new Level(join(directory, 'db'))
+
+beforeAll(async () => {
+  chmodSync(directory, 0o755)
+  await database.open()
+})
+afterAll(async () => {
+  await database.close()
+  rmSync(directory, { recursive: true })
+})
+
+const launchOf = (command: string[], more: Partial<Launch> = {}): Launch => ({ command, env: {}, cwd: '/', ...more })
+const start = async (command: string[], more?: Partial<Launch>) => (await prepareSpawn(launchOf(command, more)))(STDIO)
+const outputOf = async (command: string[], more?: Partial<Launch>) => text((await start(command, more)).stdout!)
+
+test('a program inherits no file of an open database', async () => {
+  expect(await outputOf(['ls', '/proc/self/fd'])).toBe('0\n1\n2\n3\n')
+})
+
+test('without bash, the files of an open database are replaced with /dev/null', async () => {
+  const listing = await text(spawnDirectly(launchOf(['/bin/ls', '-l', '/proc/self/fd']), STDIO).stdout!)
+  expect(listing).toMatch(/ \d\d+ -> \/dev\/null/)
+  expect(listing).not.toContain(directory)
+})
+
+test('a program gets exactly its variables, and no value is in an argument', async () => {
+  const env = {
+    ...{ '-u': 'x', 'a.b': '', FLEET_ENV_1: 'own', IFS: ':', UID: '7', BASH_ENV: '/missing', KEY: 'hunter2' },
+    TEXT: `two  words\n"quoted" \\c # \${FLEET_ENV_0} $HOME é`,
+  }
+  const child = await start(['/usr/bin/env', '-0'], { env })
+  expect(child.spawnargs.join(' ')).not.toContain('hunter2')
+  const expected = Object.entries(env).map(([name, value]) => `${name}=${value}\0`)
+  expect(await text(child.stdout!)).toBe(expected.join(''))
+})
+
+test('the name of a program may contain "="', async () => {
+  symlinkSync('/bin/echo', join(directory, 'a=b'))
+  expect(await outputOf(['./a=b', 'hello'], { cwd: directory })).toBe('hello\n')
+})
+
+test('a missing program is named', async () => {
+  await expect(start(['no-such-program'])).rejects.toThrow('cannot find no-such-program in PATH')
+  await expect(start(['./server'])).rejects.toThrow('cannot find ./server (ENOENT)')
+})
+
+describe.skipIf(!canRun('another user', ['setpriv'], { asRoot: true }))('a program that runs as another user', () => {
+  const status = (more: Partial<Launch>) => outputOf(['/bin/cat', '/proc/self/status'], { account: NOBODY, ...more })
+
+  test('has no group and no capability of root', async () => {
+    const stdout = await status({})
+    for (const ids of ['Uid', 'Gid']) expect(stdout).toContain(`${ids}:\t65534\t65534\t65534\t65534\n`)
+    for (const set of ['Prm', 'Eff', 'Amb']) expect(stdout).toContain(`Cap${set}:\t0000000000000000\n`)
+    expect(stdout).toMatch(/^Groups:\s*$/m)
+  })
+
+  test('can be given low ports as its only capability, and kept from gaining more', async () => {
+    const stdout = await status({ lowPorts: true, noNewPrivileges: true })
+    for (const set of ['Prm', 'Eff', 'Amb']) expect(stdout).toContain(`Cap${set}:\t0000000000000400\n`)
+    expect(stdout).toContain('NoNewPrivs:\t1\n')
+  })
+
+  test('has its variables only after the change of user', async () => {
+    const child = await start(['/bin/true'], { account: NOBODY, env: { LD_PRELOAD: '/missing.so' } })
+    // The dynamic loader complains once for each program that sees the variable.
+    expect((await text(child.stderr!)).match(/missing\.so/g)).toHaveLength(1)
+  })
+})

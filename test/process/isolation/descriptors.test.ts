@@ -1,0 +1,47 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { eventually } from '../../support/wait.ts'
+import { deploy, expectExit, lacks, webFleet, writeFiles } from '../deploy/fleet.ts'
+
+/** Writes the descriptors that a child of the calling shell inherits. Number 3 is the directory that `ls` reads. */
+const list = (file: string): string => `ls /proc/self/fd >${file}.new && mv ${file}.new ${file}`
+
+describe.skipIf(lacks('descriptors'))('the descriptors that a root daemon passes on', { timeout: 90_000 }, () => {
+  let box: Sandbox
+  let host: Daemon
+
+  const descriptorsIn = async (file: string): Promise<number[]> =>
+    (await eventually(file, () => readFileSync(file, 'utf8')))
+      .trim()
+      .split('\n')
+      .map(Number)
+      .sort((a, b) => a - b)
+
+  beforeAll(async () => {
+    box = await sandbox()
+    ;[host] = await webFleet(box, 1, () => ({ flags: ['--event-handler', `user=${list(join(box.dir, 'handler'))}`] }))
+    const run = {
+      command: `${list('$FLEET_DATA/program')}; exec sleep 600`,
+      checks: [{ exec: list('$FLEET_DATA/check'), interval: '200ms', timeout: '10s' }],
+      hooks: { drain: list('$FLEET_DATA/hook') },
+    }
+    for (const version of ['1', '2'])
+      expectExit(await deploy(host, writeFiles(join(box.dir, 'app'), { version }), { name: 'app', run }), 0)
+  }, 120_000)
+  afterAll(() => box.close())
+
+  it('gives a program its standard streams and the marker of its run', async () => {
+    expect(await descriptorsIn(join(host.dir, 'data/app/program'))).toEqual([0, 1, 2, 3, 47])
+  })
+
+  it.each(['check', 'hook'])('gives a %s only its standard streams', async kind => {
+    expect(await descriptorsIn(join(host.dir, 'data/app', kind))).toEqual([0, 1, 2, 3])
+  })
+
+  it('gives an event handler only its standard streams', async () => {
+    expectExit(await host.ctl('event', 'ping'), 0)
+    expect(await descriptorsIn(join(box.dir, 'handler'))).toEqual([0, 1, 2, 3])
+  })
+})
