@@ -16,6 +16,8 @@ export interface Shell extends Pick<Launch, 'cwd' | 'account' | 'noNewPrivileges
   readonly isolated?: boolean
   /** The program that receives the command line as its last argument. The default is `/bin/sh -c`. */
   readonly interpreter?: readonly string[]
+  /** The directories that belong to an app with fewer rights than the daemon. */
+  readonly appDirectories?: readonly string[]
   /** Removes secrets from the output before it is logged or reported. */
   readonly redact?: (output: string) => string
 }

@@ -1,7 +1,7 @@
-import { lstat, readFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { createReadStream } from 'node:fs'
+import { buffer } from 'node:stream/consumers'
 import { type Evidence, LIMITS } from '../../../protocol/index.ts'
-import type { Drift } from '../../../rollout/index.ts'
+import { type Drift, openBeneath } from '../../../rollout/index.ts'
 
 /** Bytes of the program's last output. */
 export const LOG_TAIL_BYTES = 16 * 1024
@@ -14,7 +14,7 @@ export async function withContent(drift: Drift, directory: string): Promise<NonN
   const differences: NonNullable<Evidence['drift']>['differences'] = []
   for (const { path, what } of drift.differences) {
     const content =
-      what === 'content' || what === 'extra' ? await smallFile(join(directory, path)).catch(() => undefined) : undefined
+      what === 'content' || what === 'extra' ? await smallFile(directory, path).catch(() => undefined) : undefined
     if (content === undefined || content.byteLength > Math.min(MAX_CONTENT_BYTES.each, left)) {
       differences.push({ path, what })
       continue
@@ -37,7 +37,17 @@ export function shrinkToLimit(evidence: Evidence): Evidence {
 }
 
 /** Reads a small regular file. Anything else is skipped, because a drifted slot may contain anything. */
-async function smallFile(path: string): Promise<Buffer | undefined> {
-  const info = await lstat(path)
-  return info.isFile() && info.size <= MAX_CONTENT_BYTES.each ? readFile(path) : undefined
+async function smallFile(slot: string, path: string): Promise<Buffer | undefined> {
+  const file = openBeneath(slot, path)
+  if (file === undefined) return undefined
+  try {
+    const { info } = file
+    // Slots share only files that every user can read, so this one may be a hard link to a file of root's.
+    const mayBeForeign = info.nlink > 1 && (info.mode & 0o004) === 0
+    if (!info.isFile() || info.size > MAX_CONTENT_BYTES.each || mayBeForeign) return undefined
+    // It may have grown since.
+    return await buffer(createReadStream(file.path, { end: MAX_CONTENT_BYTES.each }))
+  } finally {
+    file.close()
+  }
 }

@@ -12,7 +12,7 @@ export interface Donor {
   readonly except: readonly string[]
 }
 
-export const OPEN_TO_COMPARE = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK
+const OPEN_TO_COMPARE = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK
 const STICKY = 0o1000
 
 /** Takes files from a donor. Nothing about the donor is trusted: each file is compared with the image first. */

@@ -1,7 +1,8 @@
-import { closeSync, lstatSync, openSync, readdirSync, readlinkSync, type Stats } from 'node:fs'
+import { accessSync, closeSync, constants, openSync, readlinkSync, type Stats } from 'node:fs'
+import { basename } from 'node:path'
 import { FleetError } from '../../../protocol/errors.ts'
-import { OPEN_TO_COMPARE } from './donor.ts'
-import { type Entry, entriesOf, type FileEntry, hasContent, type ImageLayout, isBelowAny } from './entries.ts'
+import { type Entry, entriesOf, type FileEntry, hasContent, type ImageLayout, isBelowAny, parentOf } from './entries.ts'
+import { openBeneath, PathHandle, type WalkEntry, walk } from './path-handle.ts'
 import { type ChunkCalls, type ContentReader, ImageReader } from './reader.ts'
 
 /** How a path in a slot differs from its image. */
@@ -32,37 +33,81 @@ export async function run(scan: Scan, store: ChunkCalls, signal: AbortSignal): P
   const { image, directory, ignore } = scan
   const reader = new ImageReader(image.digest, image.size, store, signal)
   const expected = new Set<string>()
-  const found: Difference[] = []
-  let files = 0
-  let bytes = 0
-  for await (const entry of entriesOf(reader, image.entries)) {
-    expected.add(entry.path)
-    if (isBelowAny(entry.path, ignore)) continue
-    files += 1
-    if (entry.type === 'file') bytes += entry.size
-    const what = await compare(scan, entry, reader)
-    if (what !== undefined) found.push({ path: entry.path, what })
+  const parents = new ParentCache(directory)
+  let differences: Difference[] = []
+  let [files, bytes, total] = [0, 0, 0]
+  const found = (difference: Difference): void => {
+    total += 1
+    if (differences.push(difference) > 2 * MAX_DIFFERENCES) differences = firstOf(differences)
   }
-  for (const path of pathsIn(directory, '', ignore))
-    if (!expected.has(path) && !isAboveAny(path, ignore)) found.push({ path, what: 'extra' })
-  found.sort((a, b) => (a.path < b.path ? -1 : a.path > b.path ? 1 : 0))
-  return { files, bytes, differences: found.slice(0, MAX_DIFFERENCES), total: found.length }
+  try {
+    for await (const entry of entriesOf(reader, image.entries)) {
+      expected.add(entry.path)
+      if (isBelowAny(entry.path, ignore)) continue
+      files += 1
+      if (entry.type === 'file') bytes += entry.size
+      const what = await compare(parents.of(entry.path), entry, ignore, reader)
+      if (what !== undefined) found({ path: entry.path, what })
+    }
+  } finally {
+    parents.close()
+  }
+  // A directory that cannot be listed is reported by its mode.
+  const enters = ([handle, path]: WalkEntry): boolean => !isBelowAny(path, ignore) && canList(handle)
+  for (const [, path] of walk(PathHandle.open(directory), enters))
+    if (path !== '' && !expected.has(path) && !isBelowAny(path, ignore) && !isAboveAny(path, ignore))
+      found({ path, what: 'extra' })
+  return { files, bytes, differences: firstOf(differences), total }
+}
+
+const firstOf = (differences: Difference[]): Difference[] =>
+  differences.sort((a, b) => (a.path < b.path ? -1 : a.path > b.path ? 1 : 0)).slice(0, MAX_DIFFERENCES)
+
+/** Keeps the directory of the last entry open, since an image lists the entries of a directory together. */
+class ParentCache {
+  private path: string | undefined
+  private handle: PathHandle | undefined
+
+  constructor(private readonly root: string) {}
+
+  of(entry: string): PathHandle | undefined {
+    if (parentOf(entry) === this.path) return this.handle
+    this.close()
+    this.path = parentOf(entry)
+    this.handle = unlessDenied(() => openBeneath(this.root, parentOf(entry)))
+    return this.handle
+  }
+
+  close(): void {
+    this.handle?.close()
+    this.handle = undefined
+  }
 }
 
 /** The program can create entries in the directory above an ignored path, and that directory may not be in the image. */
 const isAboveAny = (path: string, ignore: readonly string[]): boolean =>
   ignore.some(each => each.startsWith(`${path}/`))
 
-async function compare(scan: Scan, entry: Entry, reader: ContentReader): Promise<Difference['what'] | undefined> {
-  const path = `${scan.directory}/${entry.path}`
-  const info = attempt(() => lstatSync(path))
-  if (info === undefined) return 'missing'
-  if (typeOf(info) !== entry.type) return 'type'
-  if (entry.type === 'symlink') return readlinkSync(path) === entry.target ? undefined : 'link'
-  if (entry.type === 'directory')
-    return isSealed(info, true) || isAboveAny(entry.path, scan.ignore) ? undefined : 'mode'
-  const what = info.size === entry.size ? await compareContent(path, entry, reader) : 'content'
-  return what ?? (isSealed(info, (entry.mode & 0o100) !== 0) ? undefined : 'mode')
+async function compare(
+  parent: PathHandle | undefined,
+  entry: Entry,
+  ignore: readonly string[],
+  reader: ContentReader,
+): Promise<Difference['what'] | undefined> {
+  const name = basename(entry.path)
+  const handle = unlessDenied(() => parent?.child(name))
+  if (parent === undefined || handle === undefined) return 'missing'
+  try {
+    const { info, path } = handle
+    if (typeOf(info) !== entry.type) return 'type'
+    if (entry.type === 'symlink')
+      return unlessDenied(() => readlinkSync(parent.entry(name))) === entry.target ? undefined : 'link'
+    if (entry.type === 'directory') return isSealed(info, true) || isAboveAny(entry.path, ignore) ? undefined : 'mode'
+    const what = info.size === entry.size ? await compareContent(path, entry, reader) : 'content'
+    return what ?? (isSealed(info, (entry.mode & 0o100) !== 0) ? undefined : 'mode')
+  } finally {
+    handle.close()
+  }
 }
 
 async function compareContent(
@@ -70,7 +115,7 @@ async function compareContent(
   entry: FileEntry,
   reader: ContentReader,
 ): Promise<'content' | 'unreadable' | undefined> {
-  const file = attempt(() => openSync(path, OPEN_TO_COMPARE))
+  const file = unlessDenied(() => openSync(path, 'r'))
   if (file === undefined) return 'unreadable'
   try {
     return (await hasContent(file, reader, entry)) ? undefined : 'content'
@@ -83,20 +128,15 @@ async function compareContent(
   }
 }
 
-/** Walks a directory without following symbolic links. An unlistable directory is reported by its mode instead. */
-function* pathsIn(root: string, below: string, ignore: readonly string[]): Generator<string> {
-  for (const entry of attempt(() => readdirSync(`${root}/${below}`, { withFileTypes: true })) ?? []) {
-    const path = below === '' ? entry.name : `${below}/${entry.name}`
-    if (isBelowAny(path, ignore)) continue
-    yield path
-    if (entry.isDirectory()) yield* pathsIn(root, path, ignore)
-  }
-}
+const canList = ({ path }: PathHandle): boolean =>
+  unlessDenied(() => accessSync(path, constants.R_OK | constants.X_OK) ?? true) === true
 
-function attempt<T>(call: () => T): T | undefined {
+/** Undefined if the slot's state makes the call fail. A daemon that is out of descriptors has found no drift. */
+function unlessDenied<T>(call: () => T): T | undefined {
   try {
     return call()
-  } catch {
+  } catch (error) {
+    if (['EMFILE', 'ENFILE', 'ENOMEM'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error
     return undefined
   }
 }

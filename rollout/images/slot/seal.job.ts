@@ -2,7 +2,10 @@ import { spawnSync } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import * as fs from 'node:fs'
 import { release } from 'node:os'
-import { dirname } from 'node:path'
+import { basename, dirname } from 'node:path'
+import { isPrivate } from '../../../protocol/tree/index.ts'
+import { parentOf } from './entries.ts'
+import { openBeneath, PathHandle, walk, walkExclusive } from './path-handle.ts'
 import { SparseWriter } from './sparse.ts'
 
 /** seal.ts says what each action does. */
@@ -25,17 +28,9 @@ export async function run(task: Task, _daemon: object, signal: AbortSignal): Pro
   return undefined
 }
 
-/** Yields each entry, and lists a directory only after that. */
-function* walk(path: string): Generator<[string, fs.Stats]> {
-  const info = fs.lstatSync(path, { throwIfNoEntry: false })
-  if (info === undefined) return
-  yield [path, info]
-  if (info.isDirectory()) for (const name of fs.readdirSync(path)) yield* walk(`${path}/${name}`)
-}
-
 function seal(root: string): void {
   let count = 0
-  for (const [path, info] of walk(root)) {
+  for (const [{ path, info }] of walk(PathHandle.open(root))) {
     if (info.isSymbolicLink()) continue
     // The owner must be able to run, scan and sync it. An inherited set-group-id bit would count as drift.
     const mode = info.isDirectory() ? (info.mode & 0o555) | 0o500 : (info.mode & 0o7555) | 0o400
@@ -54,16 +49,18 @@ function syncFileSystem(path: string): boolean {
 
 function makeDurable(root: string, changedEntries: number): void {
   if (changedEntries > MAX_SINGLE_SYNCS && syncFileSystem(root)) return
-  for (const [path, info] of walk(root)) if (info.isFile() || info.isDirectory()) using(path, 'r', fs.fsyncSync)
+  for (const [{ path, info }] of walk(PathHandle.open(root)))
+    if (info.isFile() || info.isDirectory()) using(path, 'r', fs.fsyncSync)
 }
 
 function unseal(root: string): void {
-  for (const [path, info] of walk(root)) if (info.isDirectory()) unsealDirectory(path, info)
+  for (const [directory] of walk(PathHandle.open(root))) if (directory.info.isDirectory()) takeBack(directory)
 }
 
-function unsealDirectory(path: string, { mode }: fs.Stats): void {
+function takeBack({ path, info }: PathHandle): void {
   try {
-    fs.chmodSync(path, mode | 0o700)
+    if (!isOurs(info)) fs.chownSync(path, process.geteuid!(), -1)
+    fs.chmodSync(path, 0o700)
   } catch (error) {
     // A program that runs as another user created this directory. The rest can still be removed.
     if ((error as NodeJS.ErrnoException).code !== 'EPERM') throw error
@@ -72,30 +69,35 @@ function unsealDirectory(path: string, { mode }: fs.Stats): void {
 
 const isOurs = ({ uid }: fs.Stats): boolean => uid === process.geteuid?.()
 
+/** Private files are never shared. A link to one was planted, and its copy would be handed to the app. */
+const isShared = (info: fs.Stats): boolean =>
+  info.isFile() && info.nlink > 1 && isOurs(info) && !isPrivate('file', info.mode)
+
 /** The copies are durable before they replace anything, so a power cut leaves every file whole. */
 function unshare(root: string): void {
-  const shared = [...sharedFiles(root)]
-  if (shared.length === 0) return
   // Beside the slots, where the next start deletes what a crash has left.
   const copies = `${dirname(root)}/copies-${randomUUID()}`
-  fs.mkdirSync(copies, 0o700)
+  const shared: string[] = []
   try {
-    for (const [position, path] of shared.entries()) copy(path, `${copies}/${position}`)
-    makeDurable(copies, shared.length)
-    for (const [position, path] of shared.entries()) {
-      const { mode } = fs.lstatSync(dirname(path))
-      fs.chmodSync(dirname(path), mode | 0o200)
-      fs.renameSync(`${copies}/${position}`, path)
-      fs.chmodSync(dirname(path), mode)
+    for (const [file, path] of walk(PathHandle.open(root))) {
+      if (!isShared(file.info)) continue
+      if (shared.length === 0) fs.mkdirSync(copies, 0o700)
+      copy(file.path, `${copies}/${shared.length}`)
+      shared.push(path)
     }
+    if (shared.length === 0) return
+    makeDurable(copies, shared.length)
+    for (const [position, path] of shared.entries())
+      openBeneath(root, parentOf(path))?.use(parent => {
+        if (!parent.info.isDirectory()) return
+        fs.chmodSync(parent.path, parent.info.mode | 0o200)
+        fs.renameSync(`${copies}/${position}`, parent.entry(basename(path)))
+        fs.chmodSync(parent.path, parent.info.mode)
+      })
   } finally {
-    fs.rmSync(copies, { recursive: true })
+    fs.rmSync(copies, { recursive: true, force: true })
   }
   makeDurable(root, shared.length)
-}
-
-function* sharedFiles(root: string): Generator<string> {
-  for (const [path, info] of walk(root)) if (info.isFile() && info.nlink > 1 && isOurs(info)) yield path
 }
 
 let buffer: Buffer | undefined
@@ -103,7 +105,7 @@ let buffer: Buffer | undefined
 function copy(from: string, to: string): void {
   buffer ??= Buffer.allocUnsafeSlow(COPY_BYTES)
   const piece = buffer
-  using(from, fs.constants.O_RDONLY | fs.constants.O_NOFOLLOW, source =>
+  using(from, 'r', source =>
     using(to, 'wx', target => {
       const writer = new SparseWriter(target)
       for (let read = fs.readSync(source, piece); read > 0; read = fs.readSync(source, piece))
@@ -118,17 +120,17 @@ function copy(from: string, to: string): void {
 
 function open(root: string): void {
   unshare(root)
-  for (const [path, info] of walk(root))
+  for (const [{ path, info }] of walkExclusive(PathHandle.open(root)))
     if (info.isDirectory() || info.isFile()) fs.chmodSync(path, (info.mode & 0o7777) | (info.isFile() ? 0o200 : 0o700))
 }
 
 function handOver(root: string, uid: number, gid: number): void {
-  for (const [path, info] of walk(root))
-    if ((info.mode & 0o004) === 0 && (info.uid !== uid || info.gid !== gid)) fs.lchownSync(path, uid, gid)
+  for (const [{ path, info }] of walkExclusive(PathHandle.open(root)))
+    if ((info.mode & 0o004) === 0 && (info.uid !== uid || info.gid !== gid)) fs.chownSync(path, uid, gid)
 }
 
 function hasEdit(root: string, sinceMs: number): boolean {
-  for (const [, info] of walk(root)) {
+  for (const [{ info }] of walk(PathHandle.open(root))) {
     if (!info.isFile()) continue
     if (isOurs(info) ? Math.floor(info.mtimeMs) > sinceMs || (info.mode & 0o222) !== 0 : info.nlink > 1) return true
   }

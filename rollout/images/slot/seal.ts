@@ -18,24 +18,23 @@ async function start(task: Task, signal = new AbortController().signal): Promise
 export const seal = async (root: string, signal: AbortSignal): Promise<void> =>
   void (await start({ action: 'seal', root }, signal))
 
-/** Makes the parts of a sealed tree that this user owns removable. */
+/** Makes a sealed tree removable, and keeps other users from changing it, as far as this user may. */
 export const unseal = async (root: string): Promise<void> => void (await start({ action: 'unseal', root }))
 
 /** Deletes as much of a sealed tree as it can, and throws if anything is left. */
 export async function erase(root: string): Promise<void> {
-  if ((await isMissing(root)) || (await remove(root)) === undefined) return
+  // GNU's rm is not misled by a directory that another user replaces with a link meanwhile. BusyBox's is, and since it
+  // rejects this flag, it gets the tree only after other users have lost their access.
+  if ((await isMissing(root)) || (await remove(root, '--preserve-root')) === undefined) return
   await unseal(root).catch(() => undefined)
   const failure = await remove(root)
   if (failure !== undefined) throw new Error(`cannot delete ${root}: ${failure}`)
 }
 
-/**
- * Resolves to the first complaint, if it fails. Unlike Node's `rm`, the program is not misled by a directory that
- * another user replaces with a link meanwhile.
- */
-function remove(root: string): Promise<string | undefined> {
+/** Resolves to the first complaint, if it fails. */
+function remove(root: string, ...flags: string[]): Promise<string | undefined> {
   return new Promise(resolve => {
-    const child = spawn('/bin/rm', ['-rf', '--', root], { stdio: ['ignore', 'ignore', 'pipe'] })
+    const child = spawn('/bin/rm', ['-rf', ...flags, '--', root], { stdio: ['ignore', 'ignore', 'pipe'] })
     let said = ''
     child.stderr.on('data', text => {
       said ||= String(text).split('\n', 1)[0]!

@@ -1,23 +1,24 @@
 import { X509Certificate } from 'node:crypto'
-import { readFile, stat } from 'node:fs/promises'
 import type { RequestOptions } from 'node:https'
 import { isIP } from 'node:net'
 import { resolve } from 'node:path'
 import { checkServerIdentity, type PeerCertificate } from 'node:tls'
 import type { CheckConfig } from '../../../../protocol/index.ts'
+import type { Shell } from '../../../base/command.ts'
+import { readAppFile } from '../slots/app-file.ts'
 
 /** Several times the size of a distribution's whole bundle. */
-const MAX_CA_BYTES = 1024 * 1024
+const MAX_CA_MIB = 1
 const MAX_NAMES_LENGTH = 120
 
 /** The options of an https request for a check's `tls`. Throws if the CA file is of no use. */
-export async function tlsOptionsOf(tls: CheckConfig['tls'], cwd: string): Promise<RequestOptions> {
+export async function tlsOptionsOf(tls: CheckConfig['tls'], shell: Shell): Promise<RequestOptions> {
   if (tls === undefined) return {}
   const { ca, serverName, skipVerify = false } = tls
   return {
     rejectUnauthorized: !skipVerify,
     // The file is read for each check, so that a renewed one is picked up.
-    ...(ca === undefined || skipVerify ? {} : { ca: await readCa(resolve(cwd, ca)) }),
+    ...(ca === undefined || skipVerify ? {} : { ca: await readCa(resolve(shell.cwd, ca), shell) }),
     ...(serverName === undefined
       ? {}
       : {
@@ -28,12 +29,10 @@ export async function tlsOptionsOf(tls: CheckConfig['tls'], cwd: string): Promis
   }
 }
 
-async function readCa(path: string): Promise<string> {
+async function readCa(path: string, { appDirectories = [] }: Shell): Promise<string> {
   let content: Buffer
   try {
-    const info = await stat(path)
-    if (!info.isFile() || info.size > MAX_CA_BYTES) throw new Error('it is not a file of at most 1 MiB')
-    content = await readFile(path)
+    content = await readAppFile(path, appDirectories, MAX_CA_MIB)
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException
     throw new Error(`cannot read tls.ca ${path}: ${code === 'ENOENT' ? 'there is no such file' : (code ?? message)}`)

@@ -17,7 +17,7 @@ export async function probe(check: CheckConfig, shell: Shell, signal: AbortSigna
     const url = check.http
     return withDeadline(signal, timeout, async bounded => {
       try {
-        return await probeHttp({ ...check, http: url }, await tlsOptionsOf(check.tls, shell.cwd), bounded)
+        return await probeHttp({ ...check, http: url }, await tlsOptionsOf(check.tls, shell), bounded)
       } catch (error) {
         return `${url}: ${(error as Error).message}`
       }

@@ -100,7 +100,7 @@ class ContainerRuntime implements Runtime {
     const { name } = await this.engine()
     // The container has every other variable already. A hook also gets the image that it concerns.
     const interpreter = [name, 'exec', '--env=FLEET_IMAGE', this.name, '/bin/sh', '-c'] as const
-    return { cwd: slot, env: { FLEET_IMAGE: image }, interpreter }
+    return { cwd: slot, env: { FLEET_IMAGE: image }, interpreter, appDirectories: [slot, this.data] }
   }
 
   async stopped(): Promise<void> {

@@ -1,9 +1,9 @@
-import { chmod, lchown, lstat, mkdir, realpath } from 'node:fs/promises'
+import { chmod, lstat, mkdir, realpath } from 'node:fs/promises'
 import { join, posix } from 'node:path'
 import { FleetError, settings } from '../../../../protocol/index.ts'
-import { erase } from '../../../../rollout/index.ts'
+import { erase, openBeneath } from '../../../../rollout/index.ts'
 import { isRoot } from '../process/accounts.ts'
-import { prepareData } from '../slots/permissions.ts'
+import { makeDirectory, prepareData } from '../slots/permissions.ts'
 import type { Workload } from '../workload.ts'
 import type { Engine } from './engine.ts'
 import type { ContainerUser } from './user.ts'
@@ -107,8 +107,11 @@ export async function prepareMounts(
   for (const [position, { kind, source, target, options }] of mounts.entries()) {
     const path =
       kind === 'data' ? join(data, source) : kind === 'scratch' ? join(places.scratch, `${position}`) : source
-    if (kind === 'data') for (const step of stepsTo(data, source)) await createDirectory(step, access)
-    if (kind === 'scratch') await createDirectory(path, { mode: 0o1777 })
+    if (kind === 'data') createDirectories(data, source, access)
+    if (kind === 'scratch') {
+      await mkdir(places.scratch, { recursive: true })
+      createDirectories(places.scratch, `${position}`, { mode: 0o1777 })
+    }
     // `z` lets the container use our directories under SELinux, and does nothing elsewhere.
     const all = kind === 'host' ? options : [...options.filter(option => option === 'ro'), 'z']
     flags.push(`--volume=${kind === 'anonymous' ? target : [path, target, all.join(',')].filter(Boolean).join(':')}`)
@@ -135,9 +138,6 @@ function accessFor(engine: Engine, user: ContainerUser): Access & { readonly fla
   return { mode: 0o2770, flags: [`--group-add=${engine.isRootless ? 0 : process.getegid?.()}`] }
 }
 
-async function createDirectory(path: string, { owner, mode = 0o755 }: Access): Promise<void> {
-  if ((await lstat(path).catch(() => undefined)) !== undefined) return
-  await mkdir(path, { recursive: true })
-  await chmod(path, mode)
-  if (owner !== undefined) await lchown(path, owner.uid, owner.gid)
+function createDirectories(root: string, path: string, { owner, mode = 0o755 }: Access): void {
+  openBeneath(root, path, (parent, name) => makeDirectory(parent, name, mode, owner))?.close()
 }

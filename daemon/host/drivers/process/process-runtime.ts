@@ -38,6 +38,7 @@ export function createProcessRuntime({ layer, host }: RuntimeInit): Runtime {
       isolated,
       account,
       noNewPrivileges: instance.fromRelease,
+      appDirectories: account === undefined ? [] : [instance.slot, data],
     }
   }
 

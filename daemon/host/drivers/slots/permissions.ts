@@ -1,21 +1,25 @@
-import type { Stats } from 'node:fs'
-import { chmod, lchown, lstat, mkdir, readdir, realpath, stat } from 'node:fs/promises'
-import { basename, dirname, join } from 'node:path'
+import { chmodSync, chownSync, mkdirSync } from 'node:fs'
+import { chown, mkdir, realpath, stat } from 'node:fs/promises'
+import { basename, dirname } from 'node:path'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { FleetError } from '../../../../protocol/index.ts'
+import { openBeneath, PathHandle, walkExclusive } from '../../../../rollout/index.ts'
 import type { Account } from '../process/accounts.ts'
 
 // What a program may read and write in its sealed slot and its data directory. `owner` is undefined for a program that
-// runs as the daemon's user. Symbolic links are never followed: the program may have planted them.
+// runs as the daemon's user. Links are never followed: the program may have planted them.
 
 type Owner = Pick<Account, 'uid' | 'gid'> | undefined
 
-const find = (path: string): Promise<Stats | undefined> => lstat(path).catch(() => undefined)
+/** A walk lets the event loop turn after this many entries. */
+const WALK_BATCH = 128
 
-async function walk(path: string, visit: (path: string, info: Stats) => Promise<void>): Promise<void> {
-  const info = await find(path)
-  if (info === undefined) return
-  await visit(path, info)
-  if (info.isDirectory()) for (const name of await readdir(path)) await walk(join(path, name), visit)
+async function changeTree(start: PathHandle | undefined, change: (entry: PathHandle) => void): Promise<void> {
+  let count = 0
+  for (const [entry] of walkExclusive(start)) {
+    change(entry)
+    if (++count % WALK_BATCH === 0) await nextTurn()
+  }
 }
 
 /** `nginx.pid` is taken for a file; `tmp`, `.cache` and `conf.d/` for directories. */
@@ -35,44 +39,47 @@ export async function openPaths(
 }
 
 async function openPath(slot: string, path: string, create: boolean, owner: Owner): Promise<void> {
-  const parts = path.split('/').filter(part => part !== '')
-  let parent = slot
-  for (const part of parts.slice(0, -1)) {
-    parent = join(parent, part)
-    const info = await find(parent)
-    if (info === undefined) await makeDirectoryIn(parent)
+  const name = basename(path)
+  const target = openBeneath(slot, dirname(path), makeSealedDirectory)?.use(parent => {
     // The path leads out of the slot, or through a file. Neither is ours to open.
-    else if (!info.isDirectory()) return
-  }
-  const target = join(slot, ...parts)
-  const info = await find(target)
-  if (info === undefined && create) await makeDirectoryIn(target)
-  // Programs delete and rename their files, which takes the directory.
-  else if (info?.isDirectory() !== true) await openDirectory(parent, owner)
-  await walk(target, async (each, found) => {
-    if (owner !== undefined && found.uid !== owner.uid) await lchown(each, owner.uid, owner.gid)
-    if ((found.mode & 0o200) === 0 && !found.isSymbolicLink()) await chmod(each, (found.mode & 0o777) | 0o200)
+    if (!parent.info.isDirectory()) return undefined
+    const found = parent.child(name)?.use(({ info }) => info)
+    if (found === undefined && create) makeSealedDirectory(parent, name)
+    // Programs delete and rename their files, which takes the directory.
+    else if (found?.isDirectory() !== true) openDirectory(parent, owner)
+    return parent.child(name)
+  })
+  await changeTree(target, ({ path, info }) => {
+    if (owner !== undefined && info.uid !== owner.uid) chownSync(path, owner.uid, owner.gid)
+    if ((info.mode & 0o200) === 0 && !info.isSymbolicLink()) chmodSync(path, (info.mode & 0o777) | 0o200)
   })
 }
 
 /** Makes a read-only directory, also where the one above it is sealed. */
-async function makeDirectoryIn(path: string): Promise<void> {
-  const mode = (await lstat(dirname(path))).mode & 0o7777
-  await chmod(dirname(path), mode | 0o200)
+function makeSealedDirectory(parent: PathHandle, name: string): void {
+  const mode = parent.info.mode & 0o7777
+  chmodSync(parent.path, mode | 0o200)
   try {
-    await mkdir(path)
-    await chmod(path, 0o555)
+    makeDirectory(parent, name, 0o555, undefined)
   } finally {
-    await chmod(dirname(path), mode)
+    chmodSync(parent.path, mode)
   }
 }
 
+export function makeDirectory(parent: PathHandle, name: string, mode: number, owner: Owner): void {
+  mkdirSync(parent.entry(name))
+  parent.child(name)?.use(({ path, info }) => {
+    if (!info.isDirectory()) return
+    chmodSync(path, mode)
+    if (owner !== undefined) chownSync(path, owner.uid, owner.gid)
+  })
+}
+
 /** With the sticky bit, another user can add entries to the directory and cannot replace those of the image. */
-async function openDirectory(path: string, owner: Owner): Promise<void> {
-  const info = await lstat(path)
-  if (owner === undefined || info.uid === owner.uid) return chmod(path, (info.mode & 0o777) | 0o200)
-  await lchown(path, info.uid, owner.gid)
-  await chmod(path, (info.mode & 0o777) | 0o1230)
+function openDirectory({ path, info }: PathHandle, owner: Owner): void {
+  if (owner === undefined || info.uid === owner.uid) return chmodSync(path, (info.mode & 0o777) | 0o200)
+  chownSync(path, info.uid, owner.gid)
+  chmodSync(path, (info.mode & 0o777) | 0o1230)
 }
 
 /** False if `path` is missing. */
@@ -89,9 +96,12 @@ export async function prepareData(path: string, owner: Owner): Promise<void> {
   // The operator may have moved it to another disk and left a link.
   const real = await realpath(path)
   if ((await stat(real)).uid === owner.uid) return
-  for (const name of await readdir(real)) await walk(join(real, name), each => lchown(each, owner.uid, owner.gid))
+  const root = PathHandle.open(real)
+  await changeTree(root, entry => {
+    if (entry !== root) chownSync(entry.path, owner.uid, owner.gid)
+  })
   // Last, so that a hand-over that was interrupted is done again.
-  await lchown(real, owner.uid, owner.gid)
+  await chown(real, owner.uid, owner.gid)
 }
 
 /** Throws `refused` if a directory above `path` keeps the user out. */

@@ -1,0 +1,34 @@
+import { createReadStream } from 'node:fs'
+import { open, readlink, realpath, stat } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { buffer } from 'node:stream/consumers'
+import { O_PATH } from '../../../../rollout/index.ts'
+
+/**
+ * Reads a file that an app's settings name. A link in one of the app's `directories` may lead to another of them, or to
+ * a file that every user can read, such as the system's CA bundle.
+ */
+export async function readAppFile(path: string, directories: readonly string[], maxMiB: number): Promise<Buffer> {
+  const maxBytes = maxMiB * 1024 * 1024
+  const file = await open(path, O_PATH)
+  try {
+    const opened = `/proc/self/fd/${file.fd}`
+    if (isInAny(path, directories) && !(await mayLeadTo(await readlink(opened), directories)))
+      throw new Error("it is a link out of the app's directories; name the file itself")
+    const info = await file.stat()
+    if (!info.isFile() || info.size > maxBytes) throw new Error(`it is not a file of at most ${maxMiB} MiB`)
+    return await buffer(createReadStream(opened, { end: maxBytes }))
+  } finally {
+    await file.close()
+  }
+}
+
+const isInAny = (path: string, directories: readonly string[]): boolean =>
+  directories.some(directory => path.startsWith(`${directory}/`))
+
+async function mayLeadTo(target: string, directories: readonly string[]): Promise<boolean> {
+  if (isInAny(target, await Promise.all(directories.map(each => realpath(each).catch(() => each))))) return true
+  for (let path = target, needed = 0o004; path !== dirname(path); path = dirname(path), needed = 0o001)
+    if (((await stat(path)).mode & needed) === 0) return false
+  return true
+}

@@ -1,0 +1,118 @@
+// Access to directories in which an app can replace any entry with a link at any moment.
+//
+// A check by path followed by a use of that path can be raced, and Node has no openat(2). So each step of a path is
+// opened without following links, and is then reached as /proc/self/fd/N, which names that inode whatever happens.
+import { closeSync, constants, fstatSync, openSync, readdirSync, type Stats } from 'node:fs'
+import { MAX_PATH_BYTES } from '../../../protocol/tree/index.ts'
+
+/** Opens a file of any type without reading it, so a FIFO does not block. Node does not export the constant. */
+export const O_PATH = 0o10000000
+
+/** An open file, directory or symbolic link. */
+export class PathHandle {
+  /** As it was when it was opened. */
+  readonly info: Stats
+  /** For chmod, chown, open and readdir. For a symbolic link, it names the link itself. */
+  readonly path: string
+
+  private constructor(private readonly descriptor: number) {
+    this.info = fstatSync(descriptor)
+    this.path = `/proc/self/fd/${descriptor}`
+  }
+
+  /** Undefined if it is missing. The directories above it must be ones that no app can change. */
+  static open(path: string | Buffer): PathHandle | undefined {
+    try {
+      return new PathHandle(openSync(path, O_PATH | constants.O_NOFOLLOW))
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+      throw error
+    }
+  }
+
+  /** The path of an entry of this directory, for calls that do not follow a link: mkdir, readlink, rename. */
+  entry(name: string | Buffer): Buffer {
+    if (name.includes('/') || name.toString() === '..') throw new Error(`${name} is not the name of a directory entry`)
+    return Buffer.concat([Buffer.from(`${this.path}/`), Buffer.from(name)])
+  }
+
+  /** Undefined if it is missing, or if this is not a directory. */
+  child(name: string | Buffer): PathHandle | undefined {
+    return this.info.isDirectory() ? PathHandle.open(this.entry(name)) : undefined
+  }
+
+  close(): void {
+    closeSync(this.descriptor)
+  }
+
+  /** Calls `work`, which must not be asynchronous, and closes the handle. */
+  use<T>(work: (handle: PathHandle) => T): T {
+    try {
+      return work(this)
+    } finally {
+      this.close()
+    }
+  }
+}
+
+/**
+ * Opens `path` below `root`. Undefined if it is missing or leads through a link or a file. `create` is called for each
+ * missing step.
+ */
+export function openBeneath(
+  root: string,
+  path: string,
+  create?: (parent: PathHandle, name: string) => void,
+): PathHandle | undefined {
+  let handle = PathHandle.open(root)
+  for (const name of path.split('/').filter(part => part !== ''))
+    handle = handle?.use(parent => {
+      const found = parent.child(name)
+      if (found !== undefined || create === undefined || !parent.info.isDirectory()) return found
+      create(parent, name)
+      return parent.child(name)
+    })
+  return handle
+}
+
+/** The handle is open until the walk has left the entry. `path` is relative to the start, and empty for that. */
+export type WalkEntry = readonly [handle: PathHandle, path: string]
+
+/**
+ * Yields a tree, and closes `start`. A directory is listed after it was yielded, and only if `enters` accepts it. What
+ * lies deeper than any path of an image is left out, which bounds the number of open descriptors.
+ */
+export function* walk(
+  start: PathHandle | undefined,
+  enters: (entry: WalkEntry) => boolean = () => true,
+  path = '',
+): Generator<WalkEntry> {
+  if (start === undefined) return
+  try {
+    yield [start, path]
+    if (!start.info.isDirectory() || !enters([start, path])) return
+    for (const name of readdirSync(start.path, 'buffer')) {
+      const below = path === '' ? name.toString() : `${path}/${name}`
+      if (below.length <= MAX_PATH_BYTES) yield* walk(start.child(name), enters, below)
+    }
+  } finally {
+    start.close()
+  }
+}
+
+/**
+ * Like `walk`, without the files that also have a hard link outside the tree. Those are shared with another slot, or
+ * were planted by the app on a host without fs.protected_hardlinks.
+ */
+export function* walkExclusive(start: PathHandle | undefined): Generator<WalkEntry> {
+  const linksSeen = new Map<string, number>()
+  for (const entry of walk(start)) {
+    const { info } = entry[0]
+    if (!info.isDirectory() && info.nlink > 1) {
+      const inode = `${info.dev}/${info.ino}`
+      linksSeen.set(inode, (linksSeen.get(inode) ?? 0) + 1)
+      if (linksSeen.get(inode) !== info.nlink) continue
+    }
+    yield entry
+  }
+}
