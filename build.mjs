@@ -2,9 +2,10 @@
 // `--install` first installs the dependencies unless the checkout has those of its lock file.
 // `--self-contained DIR [--version V]` builds into DIR, for a package that has a `node` beside the programs.
 import { spawnSync } from 'node:child_process'
-import { chmodSync, copyFileSync, cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { chmodSync, copyFileSync, cpSync, existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join, relative, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
+import { replaceDist } from './packaging/dist.mjs'
 
 const FROM_COMMONJS =
   "import{createRequire as __createRequire}from'node:module';const require=__createRequire(import.meta.url);"
@@ -41,13 +42,24 @@ if (import.meta.filename === process.argv[1]) {
   })
   if (values.install && !isInstalled('.')) installDependencies()
   const selfContained = values['self-contained']
-  if (selfContained === undefined) rmSync('dist', { recursive: true, force: true })
-  const outdir = selfContained ?? 'dist'
-  await bundleDaemon(join(outdir, 'fleetd.js'), {}, values.version)
-  if (selfContained === undefined) await bundleNative(outdir)
+  if (selfContained !== undefined) await bundlePrograms(selfContained, shellHeader(), values.version)
+  else
+    await replaceDist(async outdir => {
+      // fleetctl runs in loops, so it starts through a shell only where it has to find its own Node.
+      await bundlePrograms(outdir, '#!/usr/bin/env node', values.version)
+      await bundleNative(outdir)
+    })
+}
+
+/**
+ * @param {string} outdir
+ * @param {string} controlHeader the lines that make fleetctl executable
+ * @param {string} [version] instead of package.json's
+ */
+async function bundlePrograms(outdir, controlHeader, version) {
+  await bundleDaemon(join(outdir, 'fleetd.js'), {}, version)
   copyLauncher(outdir)
-  // fleetctl runs in loops, so it starts through a shell only where it has to find its own Node.
-  await bundleControl(outdir, selfContained === undefined ? '#!/usr/bin/env node' : shellHeader(), values.version)
+  await bundleControl(outdir, controlHeader, version)
   await bundlePage(join(outdir, 'page'))
 }
 

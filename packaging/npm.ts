@@ -1,4 +1,6 @@
+import { cpSync, realpathSync } from 'node:fs'
 import { resolve } from 'node:path'
+import { replaceDist } from './dist.mjs'
 import { texts } from './licences.ts'
 import { fleetctl, fleetd } from './man.ts'
 import { ROOT } from './project.ts'
@@ -7,8 +9,13 @@ import { put } from './self-contained.ts'
 
 // Adds to dist/ what the npm package holds besides the programs. prepare.mjs runs it after the build.
 
-const dist = resolve(ROOT, 'dist')
-put(dist, 'man/fleetctl.1', fleetctl())
-put(dist, 'man/fleetd.8', fleetd())
-put(dist, 'THIRD-PARTY.txt', texts())
-put(dist, 'sbom.cdx.json', sbom())
+await replaceDist(
+  dist => {
+    cpSync(realpathSync(resolve(ROOT, 'dist')), dist, { recursive: true })
+    put(dist, 'man/fleetctl.1', fleetctl())
+    put(dist, 'man/fleetd.8', fleetd())
+    put(dist, 'THIRD-PARTY.txt', texts())
+    put(dist, 'sbom.cdx.json', sbom())
+  },
+  { asDirectory: true },
+)

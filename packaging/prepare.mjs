@@ -7,7 +7,7 @@ import { join } from 'node:path'
 const { npm_command: command, npm_config_global_prefix: prefix, _PACOTE_NO_PREPARE_: gitClones } = process.env
 
 // `npm ci` only installs: build.mjs runs it, and the other scripts build for themselves. `npx fleetctl` in a checkout
-// must not rebuild the files of a running daemon.
+// would otherwise build before every command.
 const isNeeded = command !== 'ci' && !(command === 'exec' && existsSync('dist/fleetctl.js'))
 
 // For a git URL, npm first runs `npm install` in a temporary clone, and then this script again to pack the clone.

@@ -1,10 +1,10 @@
 import { execFile } from 'node:child_process'
-import { cpSync, existsSync, lstatSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, lstatSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { ROOT } from '../../packaging/project.ts'
+import { copyCheckout } from '../support/checkout.ts'
 import { deployHello } from './support.ts'
 
 // Installs fleetd outside the checkout with npm and pnpm: `npm run test:package`. It uses the npm registry.
@@ -24,11 +24,8 @@ async function run(cwd: string, [program, ...args]: string[], more: NodeJS.Proce
   return (await promisify(execFile)(program!, args, { cwd, env })).stdout.trim()
 }
 
-// A repository with the working tree's files, committed or not, and with nothing installed or built.
 beforeAll(async () => {
-  const files = await run(ROOT, ['git', 'ls-files', '-z', '--cached', '--others', '--exclude-standard', ':!test'])
-  for (const file of files.split('\0').filter(file => file !== '' && existsSync(join(ROOT, file))))
-    cpSync(join(ROOT, file), join(repository, file))
+  copyCheckout(repository)
   await run(repository, ['git', 'init', '--quiet'])
   await run(repository, ['git', 'add', '.'])
   await run(repository, ['git', '-c', 'user.name=test', '-c', 'user.email=test@example.com', 'commit', '-qm', 'test'])
