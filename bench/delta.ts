@@ -3,15 +3,17 @@
 import { mkdtempSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { cannot } from '../test/support/netns.ts'
+import { unmet } from '../test/support/needs.ts'
+import { NAMESPACES } from '../test/support/netns.ts'
 import { type Contender, casync, fleetd, rsync, zstdBytes, zsync } from './delta/contenders.ts'
 import { type Pair, pairs } from './delta/pairs.ts'
 import { realPairs } from './delta/real-pairs.ts'
 import { type Figure, report } from './report.ts'
 import { createHosts, passedBytes } from './swarm/hosts.ts'
 
-if (cannot !== undefined) {
-  process.stdout.write(`bench:delta needs network namespaces: ${cannot}\n`)
+const missing = unmet(...NAMESPACES)
+if (missing !== undefined) {
+  process.stdout.write(`bench:delta needs ${missing}\n`)
   process.exit(1)
 }
 /** An image that has nothing in common with any that is there costs at most so many times its size. */

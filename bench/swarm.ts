@@ -5,7 +5,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { cpus, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { cannot } from '../test/support/netns.ts'
+import { unmet } from '../test/support/needs.ts'
+import { NAMESPACES } from '../test/support/netns.ts'
 import { CURRENT, RELEASED } from './builds.ts'
 import { type Figure, median, report } from './report.ts'
 import { aria2, type Contender, daemonsOf, http, links } from './swarm/contenders.ts'
@@ -35,8 +36,9 @@ const { values } = parseArgs({
     offload: { type: 'boolean', default: false },
   },
 })
-if (cannot !== undefined) {
-  process.stdout.write(`bench:swarm needs network namespaces: ${cannot}\n`)
+const missing = unmet(...NAMESPACES)
+if (missing !== undefined) {
+  process.stdout.write(`bench:swarm needs ${missing}\n`)
   process.exit(1)
 }
 const size = Number(values.mib) * 2 ** 20

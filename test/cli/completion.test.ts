@@ -1,10 +1,10 @@
-import { spawnSync } from 'node:child_process'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { delimiter, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { wantedBy } from '../../cli/completion/wanted.ts'
 import { createProgram } from '../../cli/program.ts'
 import { member } from '../daemon/api/http/fake/index.ts'
+import { lacks } from '../support/needs.ts'
 import { openPty } from '../support/pty.ts'
 import { type Bench, bench } from './support.ts'
 
@@ -54,7 +54,6 @@ describe('what belongs at the end of a line', () => {
 })
 
 const SHELLS = ['bash', 'zsh', 'fish'] as const
-const installed = (shell: string): boolean => spawnSync(shell, ['-c', ':']).status === 0
 
 describe('real shells', () => {
   let ctl: Bench
@@ -81,22 +80,23 @@ describe('real shells', () => {
     zsh: { shell: 'zsh -f -i', load: 'source <(fleetctl completion zsh)' },
     fish: { shell: 'fish --no-config --private -i', load: 'fleetctl completion fish | source' },
   }
-  for (const shell of SHELLS)
-    if (!installed(shell)) console.log(`completion is not tested in ${shell}: it is not installed`)
 
-  test.each(SHELLS.filter(installed))('%s completes commands, flags and names that the daemon knows', async shell => {
-    const pty = openPty(START[shell].shell, { env, columns: 120 })
-    try {
-      await pty.until(/[$%#>]\s*$/)
-      pty.type(`${START[shell].load}; echo load'ed'\n`)
-      await pty.until(/loaded\s/)
-      pty.type('fleetctl image insp\tsho\t--form\tjson\n')
-      expect(await pty.until(/"endorsers"[^\n]*\n/)).toContain('"version":"v1"')
-      // What another node calls itself is put on nobody's command line.
-      pty.type('fleetctl why \t\t\t')
-      expect(await pty.until(/gamma-2/)).not.toMatch(/reboot/)
-    } finally {
-      pty.close()
-    }
-  })
+  test.each(SHELLS.filter(shell => !lacks(shell)))(
+    '%s completes commands, flags and names that the daemon knows',
+    async shell => {
+      const pty = openPty(START[shell].shell, { env, columns: 120 })
+      try {
+        await pty.until(/[$%#>]\s*$/)
+        pty.type(`${START[shell].load}; echo load'ed'\n`)
+        await pty.until(/loaded\s/)
+        pty.type('fleetctl image insp\tsho\t--form\tjson\n')
+        expect(await pty.until(/"endorsers"[^\n]*\n/)).toContain('"version":"v1"')
+        // What another node calls itself is put on nobody's command line.
+        pty.type('fleetctl why \t\t\t')
+        expect(await pty.until(/gamma-2/)).not.toMatch(/reboot/)
+      } finally {
+        pty.close()
+      }
+    },
+  )
 })

@@ -6,6 +6,7 @@ import { parse, stringify } from 'yaml'
 import type { EvidenceList, ImageList, Info, LedgerView, MemberView } from '../../protocol/index.ts'
 import { type Daemon, FLEETCTL, FLEETD, type Sandbox, sandbox } from '../support/daemons.ts'
 import { fetchFrom } from '../support/http.ts'
+import { lacks } from '../support/needs.ts'
 import { eventually } from '../support/wait.ts'
 import { BUILD_TIMEOUT_MS, buildOldRelease, OLD_FLEETCTL, OLD_FLEETD } from './old-build.ts'
 import {
@@ -167,7 +168,7 @@ test('it exports every metric of the old daemon', async () => {
 
 test('the upgrade opens no slot to other users', () => {
   expect(statSync(host.dir).mode & 0o077).toBe(0)
-  if (process.getuid!() !== 0) return console.warn('reading a slot as another user is skipped: it needs root')
+  if (lacks('root')) return
   const readAsNobody = (path: string) => spawnSync('cat', [path], { uid: NOBODY, gid: NOBODY, encoding: 'utf8' })
   const inSlot = join(readlinkSync(`/proc/${startsOn(box, 'n0').at(-1)!.pid}/cwd`), 'version')
   expect(readFileSync(inSlot, 'utf8')).toBe('v2')

@@ -2,8 +2,8 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { type Computer, office } from '../support/hosts.ts'
-import { skipped } from '../support/netns.ts'
-import { SKIPPED, serfInstalled } from '../support/serf.ts'
+import { lacks } from '../support/needs.ts'
+import { NAMESPACES } from '../support/netns.ts'
 import { eventually } from '../support/wait.ts'
 import { follow } from './follow.ts'
 
@@ -62,11 +62,11 @@ function withTraffic(host: Computer, fired: string[], printed: string[]): Comput
   }
 }
 
-test.skipIf(skipped('test/docs'))(
+test.skipIf(lacks(...NAMESPACES))(
   'a live Serf cluster moves to fleetd, and its handlers see every event once and no false leave or failure',
   { timeout: 230_000 },
   async ({ skip }) => {
-    if (!serfInstalled) skip(SKIPPED)
+    skip(lacks('serf'))
     const { computers, close } = await office(NAMES)
     onTestFinished(close)
     const hosts = [...computers.values()]

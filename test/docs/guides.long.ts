@@ -1,9 +1,9 @@
-import { spawnSync } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { office } from '../support/hosts.ts'
-import { skipped } from '../support/netns.ts'
+import { lacks } from '../support/needs.ts'
+import { NAMESPACES } from '../support/netns.ts'
 import { follow } from './follow.ts'
 
 // Runs each guide whose first line has the mark below, on hosts made for it.
@@ -18,10 +18,9 @@ const documents = readdirSync(DOCS)
     return names === undefined ? [] : [{ file, text, names: names.split(', '), network, program }]
   })
 
-describe.skipIf(skipped('test/docs'))('the guides work as written', () => {
+describe.skipIf(lacks(...NAMESPACES))('the guides work as written', () => {
   test.for(documents)('$file', { timeout: 600_000 }, async ({ file, text, names, network, program }, { skip }) => {
-    if (program !== undefined && spawnSync('sh', ['-c', `command -v ${program}`]).status !== 0)
-      skip(`${program} not installed`)
+    skip(program !== undefined && lacks(program))
     const { computers, close } = await office(names, network)
     try {
       const began = performance.now()

@@ -2,7 +2,8 @@ import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { expect, test } from 'vitest'
 import { office } from '../support/hosts.ts'
-import { skipped } from '../support/netns.ts'
+import { lacks } from '../support/needs.ts'
+import { NAMESPACES } from '../support/netns.ts'
 import { follow } from './follow.ts'
 
 // README's own commands, on two hosts with nothing but fleetd on them: `npm run test:docs`.
@@ -14,7 +15,7 @@ const first = /^## A first fleet[\s\S]*?(?=^## The page)/m.exec(README)![0]
 /** Who follows it has to read, too. */
 const LIMIT = 5 * 60_000
 
-test.skipIf(skipped('README'))(
+test.skipIf(lacks(...NAMESPACES))(
   'from nothing to two hosts in one fleet and a rollout in under five minutes',
   async () => {
     const { computers, close } = await office(['alpha', 'beta'])

@@ -1,11 +1,12 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { FULL } from '../support/full.ts'
-import { createWorld, type Host, skipped, type World } from '../support/netns.ts'
+import { lacks } from '../support/needs.ts'
+import { createWorld, type Host, NAMESPACES, type World } from '../support/netns.ts'
 import { eventually } from '../support/wait.ts'
 import { allSee, allSeeAlive, fleetOn, hostsOn, statuses } from './support.ts'
 
-describe.skipIf(skipped('address.test.ts'))('a host whose address changes', () => {
+describe.skipIf(lacks(...NAMESPACES))('a host whose address changes', () => {
   let world: World
   let box: Sandbox
   let hosts: Host[]

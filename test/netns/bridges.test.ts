@@ -4,13 +4,13 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { millis, parseToken } from '../../protocol/index.ts'
 import { type Daemon, FLEETD, type Sandbox, sandbox } from '../support/daemons.ts'
-import { createWorld, type Host, type Lan, skipped, type World } from '../support/netns.ts'
-import { SKIPPED, serfInstalled } from '../support/serf.ts'
+import { lacks } from '../support/needs.ts'
+import { createWorld, type Host, type Lan, NAMESPACES, type World } from '../support/netns.ts'
 import { eventually } from '../support/wait.ts'
 import { addressesAt, DOCKER, docker, hostAt, multiaddr } from './bridge-hosts.ts'
 import { addressOf, allSeeAlive, on, PORT } from './support.ts'
 
-describe.skipIf(skipped('bridges.test.ts'))('on hosts with container bridges', () => {
+describe.skipIf(lacks(...NAMESPACES))('on hosts with container bridges', () => {
   let world: World
   let box: Sandbox
   let lan: Lan
@@ -63,8 +63,7 @@ describe.skipIf(skipped('bridges.test.ts'))('on hosts with container bridges', (
     expect(addresses[0]).toBe(multiaddr(addressOf(1)))
     expect(addresses).not.toContain(multiaddr(DOCKER))
     expect(lookUp(observer, 'n1.node.fleet')).toBe(addressOf(1))
-    if (serfInstalled) expect(observer.run('serf', 'members', '-name=n1')).toContain(`${addressOf(1)}:${PORT}`)
-    else console.log(SKIPPED)
+    if (!lacks('serf')) expect(observer.run('serf', 'members', '-name=n1')).toContain(`${addressOf(1)}:${PORT}`)
     await eventually('the handler to run', () => existsSync(joins) && readFileSync(joins, 'utf8').includes('n1\t'))
     expect(readFileSync(joins, 'utf8')).toContain(`n1\t${addressOf(1)}\t`)
     const { token } = await second.json<{ token: string }>('invite')

@@ -6,7 +6,8 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { bundleAgent } from '../../build.mjs'
 import type { LedgerView } from '../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
-import { createWorld, type Host, skipped, type World } from '../support/netns.ts'
+import { lacks } from '../support/needs.ts'
+import { createWorld, type Host, NAMESPACES, type World } from '../support/netns.ts'
 import { eventually } from '../support/wait.ts'
 import { allSee, allSeeAlive, hostsOn, on, PORT } from './support.ts'
 
@@ -33,7 +34,7 @@ globalThis.Date = class extends real {
 /** Of n2's disk, in bytes. */
 const DISK = 64 * 1024 * 1024
 
-describe.skipIf(skipped('doctor.long.ts'))('the doctor of three hosts', () => {
+describe.skipIf(lacks(...NAMESPACES))('the doctor of three hosts', () => {
   let world: World
   let box: Sandbox
   let hosts: Host[]

@@ -1,10 +1,11 @@
 import { afterEach, describe, expect, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { FULL } from '../support/full.ts'
-import { createWorld, type Host, skipped, type World } from '../support/netns.ts'
+import { lacks } from '../support/needs.ts'
+import { createWorld, type Host, NAMESPACES, type World } from '../support/netns.ts'
 import { allSeeAlive, everFailed, fleetOn, passed } from './support.ts'
 
-describe.skipIf(skipped('families.test.ts'))('a network', () => {
+describe.skipIf(lacks(...NAMESPACES))('a network', () => {
   let world: World | undefined
   let box: Sandbox | undefined
   afterEach(async () => {

@@ -1,7 +1,8 @@
 import { spawn } from 'node:child_process'
 import { afterAll, describe, expect, test } from 'vitest'
 import { type Sandbox, sandbox } from '../support/daemons.ts'
-import { createWorld, type Host, skipped, type World } from '../support/netns.ts'
+import { lacks } from '../support/needs.ts'
+import { createWorld, type Host, NAMESPACES, type World } from '../support/netns.ts'
 import { eventually } from '../support/wait.ts'
 import { allSee, allSeeAlive, hostsOn, lasting, on, passed } from './support.ts'
 
@@ -23,7 +24,7 @@ async function capture(host: Host, iface: string): Promise<{ packets(): string[]
   return { packets: () => out.split('\n').filter(Boolean), stop: () => void child.kill('SIGTERM') }
 }
 
-describe.skipIf(skipped('lan-only.test.ts'))('with --lan-only', () => {
+describe.skipIf(lacks(...NAMESPACES))('with --lan-only', () => {
   let world: World
   let box: Sandbox
   afterAll(async () => {

@@ -2,13 +2,14 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { formatToken, millis, parseToken } from '../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { FULL } from '../support/full.ts'
-import { createWorld, type Host, type Lan, skipped, type World } from '../support/netns.ts'
+import { lacks } from '../support/needs.ts'
+import { createWorld, type Host, type Lan, NAMESPACES, type World } from '../support/netns.ts'
 import { eventually } from '../support/wait.ts'
 import { allSee, allSeeAlive, hostsOn, on, statuses } from './support.ts'
 
 // None of these hosts has a default route: the LAN has no way out.
 
-describe.skipIf(skipped('lan.test.ts'))('a LAN of five hosts, with no address given', () => {
+describe.skipIf(lacks(...NAMESPACES))('a LAN of five hosts, with no address given', () => {
   let world: World
   let lan: Lan
   let box: Sandbox

@@ -1,9 +1,10 @@
 import { afterAll, describe, expect, test } from 'vitest'
 import { type Sandbox, sandbox } from '../support/daemons.ts'
-import { createWorld, skipped, type World } from '../support/netns.ts'
+import { lacks } from '../support/needs.ts'
+import { createWorld, NAMESPACES, type World } from '../support/netns.ts'
 import { allSeeAlive, everFailed, fleetOn, hostsOn, lasting, passed } from './support.ts'
 
-describe.skipIf(skipped('loss.test.ts'))('a network that loses 30 of 100 packets', () => {
+describe.skipIf(lacks(...NAMESPACES))('a network that loses 30 of 100 packets', () => {
   let world: World
   let box: Sandbox
   afterAll(async () => {

@@ -3,14 +3,15 @@ import { renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Sandbox, sandbox } from '../support/daemons.ts'
-import { createWorld, type Host, type Lan, skipped, type World } from '../support/netns.ts'
+import { lacks } from '../support/needs.ts'
+import { createWorld, type Host, type Lan, NAMESPACES, type World } from '../support/netns.ts'
 import { eventually } from '../support/wait.ts'
 import { addressOf, allSee, allSeeAlive, hostsOn, on, PORT } from './support.ts'
 
 const NAME = 'seeds.fleet.test'
 const NAME_SERVER = '10.77.0.253'
 
-describe.skipIf(skipped('names.test.ts'))('a name in --join', () => {
+describe.skipIf(lacks(...NAMESPACES))('a name in --join', () => {
   let world: World
   let box: Sandbox
   let lan: Lan

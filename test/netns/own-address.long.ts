@@ -1,11 +1,12 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { BUILD_TIMEOUT_MS, buildOldRelease, OLD_FLEETD } from '../compat/old-build.ts'
 import { type Sandbox, sandbox } from '../support/daemons.ts'
-import { createWorld, type Host, type Lan, skipped, type World } from '../support/netns.ts'
+import { lacks } from '../support/needs.ts'
+import { createWorld, type Host, type Lan, NAMESPACES, type World } from '../support/netns.ts'
 import { addressesAt, DOCKER, docker, hostAt, multiaddr } from './bridge-hosts.ts'
 import { addressOf, allSee, allSeeAlive, on } from './support.ts'
 
-describe.skipIf(skipped('own-address.test.ts'))('with 172.17.0.1 on several hosts', () => {
+describe.skipIf(lacks(...NAMESPACES))('with 172.17.0.1 on several hosts', () => {
   let world: World
   let box: Sandbox
   let lan: Lan

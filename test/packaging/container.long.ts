@@ -1,15 +1,15 @@
-import { execFileSync, spawnSync } from 'node:child_process'
+import { execFileSync } from 'node:child_process'
 import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
-import { cannot, installed } from '../support/debian.ts'
+import { DEBIAN_NEEDS, installed } from '../support/debian.ts'
+import { lacks } from '../support/needs.ts'
 
 // The container file, built on the Debian that the package's test boots: `npm run test:package`.
 
-const why = cannot ?? (spawnSync('podman', ['--version']).status === 0 ? undefined : 'podman not installed')
-if (why !== undefined) console.log(`skipped: test/packaging/container.long.ts builds a container: ${why}`)
+const isSkipped = lacks(...DEBIAN_NEEDS, 'podman')
 
 const dir = mkdtempSync(join(tmpdir(), 'fleetd-container-'))
 const podman = (...args: string[]): string =>
@@ -23,11 +23,11 @@ const podman = (...args: string[]): string =>
   )
 afterAll(() => {
   // Its layers are mounts of podman's until it is told to let them go.
-  if (why === undefined) podman('rmi', '--all', '--force')
+  if (!isSkipped) podman('rmi', '--all', '--force')
   rmSync(dir, { recursive: true, force: true })
 })
 
-test.skipIf(why !== undefined)(
+test.skipIf(isSkipped)(
   'the container file builds, and what it builds runs as user fleetd',
   async () => {
     const context = join(dir, 'context')

@@ -5,7 +5,8 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
 import { buildOldRelease, OLD_ROOT } from '../compat/old-build.ts'
-import { bootDebian, cannot, type Debian } from '../support/debian.ts'
+import { bootDebian, DEBIAN_NEEDS, type Debian } from '../support/debian.ts'
+import { lacks } from '../support/needs.ts'
 import { eventually } from '../support/wait.ts'
 import {
   daemonPid,
@@ -21,14 +22,12 @@ import {
 
 // The real package of version 0.1 is upgraded to this one, on a Debian that was booted for it.
 
-if (cannot !== undefined) console.log(`skipped: test/packaging/deb-upgrade.long.ts boots a Debian: ${cannot}`)
-
 const SERVE = "#!/usr/bin/env node\nrequire('node:http').createServer((_, reply) => reply.end('served')).listen(8080)\n"
 const DROP_IN = '[Service]\nReadWritePaths=/srv\nCapabilityBoundingSet=CAP_NET_RAW\nAmbientCapabilities=CAP_NET_RAW\n'
 const SANDBOX =
   /^(User|Group|UMask|NoNewPrivileges|\w*Capabilit\w+|Protect\w+|Private\w+|Restrict\w+|SystemCall\w+|Read\w+Paths|LockPersonality|StateDirectory\w*|Environment)=/
 
-describe.skipIf(cannot !== undefined)('an installation of version 0.1', { timeout: 120_000 }, () => {
+describe.skipIf(lacks(...DEBIAN_NEEDS))('an installation of version 0.1', { timeout: 120_000 }, () => {
   const out = mkdtempSync(join(tmpdir(), 'fleetd-packages-'))
   let debian: Debian
   let oldDeb: string

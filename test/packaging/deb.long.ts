@@ -4,8 +4,9 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
-import { busyboxImage, canRun, tarOf } from '../support/containers.ts'
-import { bootDebian, cannot, type Debian } from '../support/debian.ts'
+import { busyboxImage, tarOf } from '../support/containers.ts'
+import { bootDebian, DEBIAN_NEEDS, type Debian } from '../support/debian.ts'
+import { lacks } from '../support/needs.ts'
 import { eventually } from '../support/wait.ts'
 import {
   daemonPid,
@@ -21,8 +22,6 @@ import {
 } from './debian-host.ts'
 
 // A new installation of the Debian package, on a Debian that was booted for it: `npm run test:package`.
-
-if (cannot !== undefined) console.log(`skipped: test/packaging/deb.long.ts boots a Debian: ${cannot}`)
 
 const ROLLOUT = { minHealthy: '1s', deadline: '30s' }
 
@@ -49,7 +48,7 @@ cgroup_manager = "cgroupfs"
 const STORAGE_CONF =
   '[storage]\ndriver = "vfs"\ngraphroot = "/var/lib/containers/vfs"\nrunroot = "/run/containers/vfs"\n'
 
-describe.skipIf(cannot !== undefined)('a new installation of the Debian package', { timeout: 120_000 }, () => {
+describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian package', { timeout: 120_000 }, () => {
   const out = mkdtempSync(join(tmpdir(), 'fleetd-packages-'))
   let debian: Debian
   let deb: string
@@ -173,29 +172,26 @@ describe.skipIf(cannot !== undefined)('a new installation of the Debian package'
     expect(nginx()).toEqual([program])
   })
 
-  test.skipIf(!canRun('a container under the unit', ['busybox']))(
-    'runs a container once podman is installed',
-    async () => {
-      put(debian, 'etc/containers/containers.conf', CONTAINERS_CONF)
-      put(debian, 'etc/containers/storage.conf', STORAGE_CONF)
-      installFromMirror(debian, 'podman', 'runc')
-      const Cmd = ['sh', '-c', 'trap exit TERM; httpd -f -p 8081 -h /www & wait']
-      put(debian, 'root/box/image.tar', await tarOf(await busyboxImage({ 'www/index.html': 'boxed' }, { Cmd })))
-      const run = { user: 'app', checks: [{ http: 'http://127.0.0.1:8081/' }] }
-      put(
-        debian,
-        'root/box/deploy.yaml',
-        stringify({ name: 'box', source: 'oci-archive:image.tar', run, rollout: ROLLOUT }),
-      )
-      debian.run('fleetctl', 'deploy', '/root/box')
-      expect(served(debian, 8081)).toBe('boxed')
-      const container = debian.run('podman', 'ps', '--quiet')
-      debian.run('systemctl', 'restart', 'fleetd')
-      expect(debian.run('podman', 'ps', '--quiet')).toBe(container)
-      debian.run('fleetctl', 'undeploy', 'box')
-      expect(debian.run('podman', 'ps', '--all', '--quiet')).toBe('')
-    },
-  )
+  test.skipIf(lacks('busybox'))('runs a container once podman is installed', async () => {
+    put(debian, 'etc/containers/containers.conf', CONTAINERS_CONF)
+    put(debian, 'etc/containers/storage.conf', STORAGE_CONF)
+    installFromMirror(debian, 'podman', 'runc')
+    const Cmd = ['sh', '-c', 'trap exit TERM; httpd -f -p 8081 -h /www & wait']
+    put(debian, 'root/box/image.tar', await tarOf(await busyboxImage({ 'www/index.html': 'boxed' }, { Cmd })))
+    const run = { user: 'app', checks: [{ http: 'http://127.0.0.1:8081/' }] }
+    put(
+      debian,
+      'root/box/deploy.yaml',
+      stringify({ name: 'box', source: 'oci-archive:image.tar', run, rollout: ROLLOUT }),
+    )
+    debian.run('fleetctl', 'deploy', '/root/box')
+    expect(served(debian, 8081)).toBe('boxed')
+    const container = debian.run('podman', 'ps', '--quiet')
+    debian.run('systemctl', 'restart', 'fleetd')
+    expect(debian.run('podman', 'ps', '--quiet')).toBe(container)
+    debian.run('fleetctl', 'undeploy', 'box')
+    expect(debian.run('podman', 'ps', '--all', '--quiet')).toBe('')
+  })
 
   test('lets service and exec layers change the host only in the unconfined mode', () => {
     const layers = {

@@ -5,11 +5,10 @@ import { basename, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
 import { MANIFEST, ROOT } from '../../packaging/project.ts'
-import { bootDebian, cannot, type Debian } from '../support/debian.ts'
+import { bootDebian, DEBIAN_NEEDS, type Debian } from '../support/debian.ts'
+import { lacks } from '../support/needs.ts'
 
 // The README's way from nothing to nginx: three Debian 12 hosts that have only systemd and sshd, set up from a fourth.
-
-if (cannot !== undefined) console.log(`skipped: test/packaging/first-fleet.long.ts boots Debian: ${cannot}`)
 
 const README = readFileSync(join(ROOT, 'README.md'), 'utf8')
 const COMMANDS = /^## From nothing to a fleet[\s\S]*?```sh\n([\s\S]*?)\n```/m
@@ -33,7 +32,7 @@ const CLIENT = `
     }
   console.log(JSON.stringify(totals))`
 
-describe.skipIf(cannot !== undefined)('a fleet from nothing', () => {
+describe.skipIf(lacks(...DEBIAN_NEEDS))('a fleet from nothing', () => {
   const machines: Debian[] = []
   let laptop: Debian
   let hosts: Debian[]

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import { DAEMON_HEADER } from '../../build.mjs'
+import { lacks } from '../support/needs.ts'
 
 const dir = realpathSync(mkdtempSync(join(tmpdir(), 'fleetd header ')))
 afterAll(() => rmSync(dir, { recursive: true }))
@@ -17,8 +18,7 @@ for (const name of ['plain', 'bundled']) {
 writeFileSync(join(dir, 'bundled/node'), '#!/bin/sh\necho own node', { mode: 0o755 })
 symlinkSync('bundled/fleetd.js', join(dir, 'link'))
 
-const hasBusyBox = spawnSync('busybox', ['true']).status === 0
-if (!hasBusyBox) console.log('skipped: the part of header.test.ts that uses busybox: it is not installed')
+const hasBusyBox = !lacks('busybox')
 
 const env = { PATH: `${dirname(process.execPath)}:/usr/bin:/bin` }
 const run = ([program, ...args]: string[], cwd = dir) => spawnSync(program!, args, { cwd, env, encoding: 'utf8' })

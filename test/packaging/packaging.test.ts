@@ -7,14 +7,9 @@ import { createProgram, TREE } from '../../cli/program.ts'
 import { objections } from '../../packaging/licences.ts'
 import { fleetctl, fleetd } from '../../packaging/man.ts'
 import { FLEETD } from '../support/daemons.ts'
+import { lacks } from '../support/needs.ts'
 
 const DEBIAN = resolve(import.meta.dirname, '../../packaging/debian')
-/** For `test.skipIf`: whether a program is missing, which is said in one line. */
-function lacks(program: string): boolean {
-  const missing = spawnSync('sh', ['-c', `command -v ${program}`]).status !== 0
-  if (missing) console.log(`skipped: the part of packaging.test.ts that uses ${program}: it is not installed`)
-  return missing
-}
 
 test('a licence that was not agreed to is named; one of several that may be chosen is enough', () => {
   const part = (licence: string | undefined, dev = false) => ({

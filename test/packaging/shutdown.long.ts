@@ -4,12 +4,11 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
-import { bootDebian, cannot, type Debian } from '../support/debian.ts'
+import { bootDebian, DEBIAN_NEEDS, type Debian } from '../support/debian.ts'
+import { lacks } from '../support/needs.ts'
 import { eventually } from '../support/wait.ts'
 
 // The Debian package under a real systemd, which runs in namespaces of its own and is the only thing that reboots.
-
-if (cannot !== undefined) console.log(`skipped: test/packaging/shutdown.long.ts boots a Debian: ${cannot}`)
 
 const JOURNAL = '/var/lib/fleetd/order'
 const note = (what: string): string => `echo ${what} >> ${JOURNAL}`
@@ -35,7 +34,7 @@ ExecStop=/bin/sh -c '${note('network-down')}'
 WantedBy=multi-user.target
 `
 
-describe.skipIf(cannot !== undefined)('a Debian host', () => {
+describe.skipIf(lacks(...DEBIAN_NEEDS))('a Debian host', () => {
   const out = mkdtempSync(join(tmpdir(), 'fleetd-packages-'))
   let debian: Debian
   const inside = (path: string): string => join(debian.root, path)

@@ -5,8 +5,9 @@ import { join, relative } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type Daemon, freePort, type Sandbox, sandbox } from '../support/daemons.ts'
 import { DAMAGES, type Damage } from '../support/damage.ts'
+import { lacks } from '../support/needs.ts'
 import { eventually } from '../support/wait.ts'
-import { bodyAt, deploy, expectExit, httpCheck, lacks, untilAlive, webFleet, writeFiles } from './deploy/fleet.ts'
+import { bodyAt, deploy, expectExit, httpCheck, untilAlive, webFleet, writeFiles } from './deploy/fleet.ts'
 
 const SLOW = { timeout: 180_000 }
 const WAYS = Object.entries(DAMAGES)
@@ -248,7 +249,7 @@ describe('a voter with a well-used data directory', () => {
   )
 })
 
-describe.skipIf(lacks('disks and descriptors', 'mount', 'prlimit'))('a host that is short of a resource', () => {
+describe.skipIf(lacks('root', 'mount', 'prlimit'))('a host that is short of a resource', () => {
   let disk: string
 
   beforeAll(async () => {

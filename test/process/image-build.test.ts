@@ -4,10 +4,11 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Content, measure, measureStored, missingBytes, openSource, upload } from '../../cli/build/index.ts'
 import { type Context, createContext } from '../../cli/context.ts'
 import { type Built, type Manifest, sha256 } from '../../protocol/index.ts'
-import { lacks, sh, signal, workspace } from '../cli/build/support.ts'
+import { sh, signal, workspace } from '../cli/build/support.ts'
 import { noise } from '../rollout/images/support.ts'
 import { type Daemon, freePort, type Sandbox, sandbox } from '../support/daemons.ts'
 import { manifestOf } from '../support/manifest.ts'
+import { lacks } from '../support/needs.ts'
 import { eventually } from '../support/wait.ts'
 
 let box: Sandbox

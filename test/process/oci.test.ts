@@ -1,23 +1,16 @@
-import { execFile, spawnSync } from 'node:child_process'
+import { execFile } from 'node:child_process'
 import { createHash, randomBytes } from 'node:crypto'
-import { chmod, mkdir, readFile, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { pack } from 'tar-stream'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { PODMAN_NEEDS, privatePodman } from '../support/containers.ts'
 import { type Daemon, freePort, type Sandbox, sandbox } from '../support/daemons.ts'
+import { lacks } from '../support/needs.ts'
 import { eventually } from '../support/wait.ts'
 
 // The registry as container tools see it: what is pushed to one node is pulled from others, after the first was killed.
-
-const isInstalled = (program: string): boolean => spawnSync(program, ['--version']).status === 0
-const noSkopeo = !isInstalled('skopeo')
-const noPodman = !isInstalled('podman')
-for (const [missing, program] of [
-  [noSkopeo, 'skopeo'],
-  [noPodman, 'podman'],
-] as const)
-  if (missing) console.log(`skipped: the parts of oci.test.ts that use ${program}: it is not installed`)
 
 let box: Sandbox
 let daemons: Daemon[]
@@ -35,12 +28,7 @@ async function succeeds(program: string, ...args: string[]): Promise<string> {
   if (code !== 0) throw new Error(`${program} ${args.join(' ')} ended with ${code}: ${stderr}`)
   return stdout
 }
-const podman = (...args: string[]) =>
-  run(
-    'podman',
-    ...['--root', join(box.dir, 'podman'), '--runroot', join(box.dir, 'podman-run')],
-    ...['--storage-driver', 'vfs', '--cgroup-manager', 'cgroupfs', ...args],
-  )
+const podman = (...args: string[]) => run('podman', ...args)
 /** Where the image `team/shop:v1` is, at the registry of a node. */
 const at = (index: number, repository = 'team/shop'): string => `docker://${registries[index]}/${repository}`
 
@@ -52,7 +40,7 @@ beforeAll(async () => {
 }, 120_000)
 afterAll(() => box?.close())
 
-describe.skipIf(noSkopeo)('skopeo', () => {
+describe.skipIf(lacks('skopeo'))('skopeo', () => {
   test('what it copies in at one node comes out at another with the same digests, all platforms of it', async () => {
     await succeeds(
       'skopeo',
@@ -143,8 +131,10 @@ describe.skipIf(noSkopeo)('skopeo', () => {
   })
 })
 
-describe.skipIf(noSkopeo || noPodman)('podman', () => {
+describe.skipIf(lacks('root', 'skopeo', ...PODMAN_NEEDS))('podman', () => {
   const image = (): string => `${registries[2]}/team/shop:v1`
+
+  beforeAll(privatePodman)
 
   test('pulls an image with the digest that it was pushed with', async () => {
     expect(await podman('pull', '--quiet', '--tls-verify=false', image())).toMatchObject({ code: 0 })
@@ -152,16 +142,7 @@ describe.skipIf(noSkopeo || noPodman)('podman', () => {
     expect(stdout).toContain(indexDigest)
   })
 
-  test('runs what it has pulled, where it can run anything', async context => {
-    const rootfs = join(box.dir, 'rootfs')
-    await mkdir(rootfs)
-    await writeFile(join(rootfs, 'hello'), HELLO)
-    await chmod(join(rootfs, 'hello'), 0o755)
-    const able = await podman('run', '--rm', '--network', 'none', '--rootfs', rootfs, '/hello')
-    if (able.code !== 0) {
-      console.log(`skipped: the part of oci.test.ts that runs a container: ${able.stderr.trim().split('\n').at(-1)}`)
-      return context.skip()
-    }
+  test('runs what it has pulled', async () => {
     const ran = await podman('run', '--rm', '--network', 'none', image())
     expect(ran).toMatchObject({ code: 0, stdout: 'hello from the fleet\n' })
   })

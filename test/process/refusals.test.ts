@@ -21,6 +21,7 @@ import {
   sign,
 } from '../../protocol/index.ts'
 import { type Daemon, FLEETCTL, FLEETD, type Sandbox, sandbox } from '../support/daemons.ts'
+import { lacks, MOUNTS } from '../support/needs.ts'
 import { rotChunk } from '../support/store.ts'
 import { eventually } from '../support/wait.ts'
 
@@ -91,7 +92,7 @@ test('YAML that is none is named with its file and line', async () => {
   expect(sentence(refused)).toMatch(/broken\.yaml:[23]/)
 })
 
-test.skipIf(process.getuid?.() !== 0)('--check-config names what root could do and this user cannot', async () => {
+test.skipIf(lacks('root'))('--check-config names what root could do and this user cannot', async () => {
   // Root without its capabilities, since another user may be unable to read the checkout.
   const restricted = ['--bounding-set=-net_bind_service,-dac_override', process.execPath, FLEETD]
   const locked = join(box.dir, 'locked')
@@ -281,14 +282,11 @@ test('a directory that a newer fleetd has written is not touched', async () => {
   expect(readdirSync(dir)).toEqual(before)
 }, 30_000)
 
-test('a full disk refuses an image in one sentence, and takes it once there is space', async context => {
+test('a full disk refuses an image in one sentence, and takes it once there is space', async ({ skip }) => {
+  skip(lacks(...MOUNTS))
   const dir = join(box.dir, 'small')
   mkdirSync(dir)
-  try {
-    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=24m', 'tmpfs', dir], { stdio: 'ignore' })
-  } catch {
-    return context.skip('this user cannot mount a small file system')
-  }
+  execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=24m', 'tmpfs', dir])
   try {
     const small = await box.start({ name: 'small', init: true, flags: ['--quota', '90%', '--min-free', '0'] })
     const { bavail, bsize } = statfsSync(dir)

@@ -3,11 +3,11 @@ import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { freePort, type Sandbox, sandbox } from '../support/daemons.ts'
-import { type SerfResult, SKIPPED, serf, serfInstalled } from '../support/serf.ts'
+import { lacks } from '../support/needs.ts'
+import { type SerfResult, serf } from '../support/serf.ts'
 import { eventually } from '../support/wait.ts'
 
 // Two Serf agents and two daemons get the same handlers and commands. What differs here is listed in docs/serf.md.
-if (!serfInstalled) console.log(SKIPPED)
 
 interface Run {
   readonly env: Record<string, string>
@@ -114,7 +114,7 @@ async function startSide(kind: Side['kind']): Promise<Side> {
   return { kind, on, target, killB }
 }
 
-describe.skipIf(!serfInstalled)('fleetd beside a Serf agent', { timeout: 90_000 }, () => {
+describe.skipIf(lacks('serf'))('fleetd beside a Serf agent', { timeout: 90_000 }, () => {
   beforeAll(async () => {
     box = await sandbox()
     writeFileSync(join(box.dir, 'record.sh'), RECORDER)

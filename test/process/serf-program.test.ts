@@ -4,11 +4,11 @@ import { isDeepStrictEqual } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { greeted } from '../daemon/api/serf/client.ts'
 import { type Daemon, freePort, type Sandbox, sandbox } from '../support/daemons.ts'
-import { type SerfResult, SKIPPED, serf, serfInstalled, serfMonitor } from '../support/serf.ts'
+import { lacks } from '../support/needs.ts'
+import { type SerfResult, serf, serfMonitor } from '../support/serf.ts'
 import { eventually } from '../support/wait.ts'
 
 // The serf program, as Debian ships it, against three real daemons.
-if (!serfInstalled) console.log(SKIPPED)
 
 let box: Sandbox
 let daemons: Daemon[]
@@ -22,7 +22,7 @@ const prints = async (command: string, ...args: string[]): Promise<string> => {
   return stdout
 }
 
-describe.skipIf(!serfInstalled)('the serf program and real daemons', () => {
+describe.skipIf(lacks('serf'))('the serf program and real daemons', () => {
   beforeAll(async () => {
     box = await sandbox()
     const port = await freePort()

@@ -5,7 +5,8 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { seededRandom } from '../../protocol/index.ts'
-import { cannot } from '../support/netns.ts'
+import { unmet } from '../support/needs.ts'
+import { NAMESPACES } from '../support/netns.ts'
 import { ACTIONS, choose } from './actions.ts'
 import { type Fleet, startFleet, untilAllEvents, untilOneView, untilTrimmed } from './fleet.ts'
 import { gaugesOf } from './gauges.ts'
@@ -37,7 +38,8 @@ const [count, minutes, every, seed] = [values.daemons, values.minutes, values.ev
 if (!(count >= 3 && every > 0 && minutes >= 2 * every && Number.isSafeInteger(seed)))
   throw new Error('three daemons or more, and two pauses or more')
 
-if (cannot !== undefined) throw new Error(`the soak needs network namespaces: ${cannot}`)
+const missing = unmet(...NAMESPACES)
+if (missing !== undefined) throw new Error(`the soak needs ${missing}`)
 
 const done = new Map(ACTIONS.map(({ name }) => [name, { done: 0, failed: 0 }]))
 let serial = 0

@@ -20,14 +20,6 @@ export const HOST_ARCHITECTURE = process.arch === 'x64' ? 'amd64' : process.arch
 export const run = async (program: string, ...args: string[]): Promise<string> =>
   (await promisify(execFile)(program, args)).stdout.trim()
 
-/** Whether the programs are installed. Says in one line what is skipped if not. */
-export function canRun(what: string, programs: readonly string[], { asRoot = false } = {}): boolean {
-  const missing = programs.filter(program => spawnSync('sh', ['-c', `command -v ${program}`]).status !== 0)
-  if (asRoot && process.getuid?.() !== 0) missing.push('root')
-  if (missing.length > 0) console.warn(`${what}: skipped, needs ${missing.join(', ')}`)
-  return missing.length === 0
-}
-
 export type Files = Record<string, string | Buffer | { readonly link: string }>
 
 export function tarOf(files: Files): Promise<Buffer> {

@@ -13,6 +13,7 @@ import {
 } from 'node:fs'
 import { homedir, tmpdir } from 'node:os'
 import { basename, join, resolve } from 'node:path'
+import type { Need } from './needs.ts'
 import { eventually } from './wait.ts'
 
 // A minimal Debian 12, booted with its own systemd in namespaces of its own, so that packages can be tested without
@@ -20,15 +21,11 @@ import { eventually } from './wait.ts'
 
 const SUITE = 'bookworm'
 const PACKAGES = 'systemd,openssh-server,dbus,procps'
-const TOOLS = ['debootstrap', 'dpkg-deb', 'unshare', 'nsenter', 'ip']
 
-/** Why this machine cannot boot one; undefined where it can. */
-export const cannot: string | undefined = (() => {
-  if (process.getuid?.() !== 0) return 'that needs root'
-  const missing = TOOLS.filter(tool => spawnSync('sh', ['-c', `command -v ${tool}`]).status !== 0)
-  if (missing.length > 0) return `${missing.join(', ')} not installed`
-  return controlGroups() === undefined ? 'there is no cgroup2 file system' : undefined
-})()
+export const DEBIAN_NEEDS: readonly Need[] = [
+  ...['root', 'debootstrap', 'dpkg-deb', 'unshare', 'nsenter', 'ip'],
+  { name: 'a cgroup2 file system', isMet: () => controlGroups() !== undefined },
+]
 
 export interface Debian {
   /** Its files, seen from outside. */

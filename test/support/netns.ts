@@ -1,5 +1,6 @@
 import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
+import { ability, type Need } from './needs.ts'
 
 /*
  * Hosts as network namespaces, joined by bridges that stand in namespaces of their own: no packet of a test leaves them, and the
@@ -7,24 +8,12 @@ import { existsSync } from 'node:fs'
  */
 
 const PREFIX = 'ftest'
-const TOOLS = ['ip', 'nft', 'tcpdump']
+const PROBE = `${PREFIX}${process.pid}-probe`
 
-/** Why this machine cannot make network namespaces; undefined where it can. */
-export const cannot: string | undefined = (() => {
-  if (process.getuid?.() !== 0) return 'they need root'
-  const missing = TOOLS.filter(tool => spawnSync('sh', ['-c', `command -v ${tool}`]).status !== 0)
-  if (missing.length > 0) return `${missing.join(', ')} not installed`
-  const probe = `${PREFIX}${process.pid}-probe`
-  const { status, stderr } = spawnSync('ip', ['netns', 'add', probe])
-  spawnSync('ip', ['netns', 'del', probe])
-  return status === 0 ? undefined : `ip netns add: ${String(stderr).trim()}`
-})()
-
-/** For `test.skipIf`: says once, in one line, why the tests of a file are not run. */
-export function skipped(file: string): boolean {
-  if (cannot !== undefined) console.log(`skipped: ${file} needs network namespaces: ${cannot}`)
-  return cannot !== undefined
-}
+export const NAMESPACES: readonly Need[] = [
+  ...['root', 'ip', 'nft', 'tcpdump'],
+  ability('network namespaces', `ip netns add ${PROBE} && ip netns del ${PROBE}`),
+]
 
 export interface Lan {
   /** The namespace that its bridge stands in. */

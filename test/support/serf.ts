@@ -1,9 +1,6 @@
-import { execFile, spawn, spawnSync } from 'node:child_process'
+import { execFile, spawn } from 'node:child_process'
 
 /** The `serf` program (Debian package `serf`), as it is, against something that speaks its agent's protocol. */
-
-export const serfInstalled = spawnSync('serf', ['version']).status === 0
-export const SKIPPED = 'skipped: the serf program is not installed (apt-get install serf)'
 
 export interface SerfResult {
   readonly code: number

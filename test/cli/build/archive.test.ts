@@ -1,7 +1,8 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { hashOf, lacks, listingOf, openAsTree, slotOf, workspace } from './support.ts'
+import { lacks } from '../../support/needs.ts'
+import { hashOf, listingOf, openAsTree, slotOf, workspace } from './support.ts'
 
 const LONG = 'n'.repeat(200)
 const APP = `mkdir -p src/app/bin src/app/empty src/app/keys src/app/${LONG}; cd src/app

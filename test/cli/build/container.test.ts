@@ -14,7 +14,8 @@ import { PlainLayers } from '../../../cli/build/container-layers.ts'
 import { parseReference } from '../../../cli/build/container-reference.ts'
 import type { Context } from '../../../cli/context.ts'
 import { sha256 } from '../../../protocol/index.ts'
-import { canRun, type Descriptor, type Files, Layout, run, tarOf, writeFiles } from '../../support/containers.ts'
+import { type Descriptor, type Files, Layout, run, tarOf, writeFiles } from '../../support/containers.ts'
+import { lacks } from '../../support/needs.ts'
 
 let dir: string
 let layout: Layout
@@ -87,7 +88,7 @@ describe('an archive', () => {
     expect((await open('docker-archive:a:b.tgz')).digests).toEqual(digests)
   })
 
-  it.skipIf(!canRun('docker-archive', ['skopeo']))('may be a docker-archive that skopeo wrote', async () => {
+  it.skipIf(lacks('skopeo'))('may be a docker-archive that skopeo wrote', async () => {
     await writeFiles(join(dir, 'layout'), layout.files(image))
     await run('skopeo', 'copy', `oci:${dir}/layout`, `docker-archive:${dir}/saved.tar:shop:1`)
     const { root, digests } = await open('docker-archive:saved.tar')
@@ -154,7 +155,7 @@ describe('the layers of an image', () => {
     expect(await digestsOf(recoded(image, '', gzipSync))).toEqual(expected)
   })
 
-  it.skipIf(!canRun('zstd layers', ['zstd']))('give the same image with zstd, as does the archive', async () => {
+  it.skipIf(lacks('zstd'))('give the same image with zstd, as does the archive', async () => {
     const expected = await digestsOf(image)
     expect(await digestsOf(recoded(image, '+zstd', halves(zstd)))).toEqual(expected)
     await writeFile(join(dir, 'image.zst'), zstd(await tarOf(layout.files(image))))

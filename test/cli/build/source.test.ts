@@ -2,7 +2,8 @@ import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { openSource } from '../../../cli/build/index.ts'
-import { hashOf, lacks, listingOf, openAsTree, sh, signal, slotOf, workspace } from './support.ts'
+import { lacks } from '../../support/needs.ts'
+import { hashOf, listingOf, openAsTree, sh, signal, slotOf, workspace } from './support.ts'
 
 const ORDINARY = `mkdir -p a/b a.b empty ${'long/'.repeat(60)}; echo 1 > a/b/c; echo 2 > a-b; echo 3 > é; : > zero
 seq 100000 > a.b/big; echo 'exit 0' > run; chmod 775 run; chmod 444 a-b; ln a-b hard; ln -s ../run a/link`
@@ -98,7 +99,7 @@ test('what an image loses is named, in a bounded number of lines', async () => {
   ])
 })
 
-test.skipIf(process.getuid!() !== 0 || lacks('setcap'))(
+test.skipIf(lacks('root', 'setcap'))(
   'a file capability is named, wherever the file is (needs root and setcap)',
   async () => {
     const dir = workspace(`mkdir app; cp /bin/true app/ping; cp /bin/true app/plain; setcap cap_net_raw+ep app/ping

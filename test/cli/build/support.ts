@@ -1,4 +1,4 @@
-import { execFileSync, spawnSync } from 'node:child_process'
+import { execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -9,9 +9,6 @@ import { selectionOf } from '../../../cli/build/selection.ts'
 import { unpackTree } from '../../support/unpack.ts'
 
 export const signal: AbortSignal = new AbortController().signal
-
-export const lacks = (...programs: string[]): boolean =>
-  programs.some(program => spawnSync('sh', ['-c', `command -v ${program}`]).status !== 0)
 
 /** Runs a shell script in a directory, with the usual umask. */
 export const sh = (cwd: string, script: string): string =>

@@ -1,16 +1,15 @@
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { userInfo } from 'node:os'
 import { dirname, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type Daemon, FLEETCTL, fleetctl, freePort, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
 
 const SSHD = '/usr/sbin/sshd'
 const SSH = '/usr/bin/ssh'
-const isPossible = existsSync(SSHD) && existsSync(SSH)
-if (!isPossible) console.log('skipped: --api ssh:// with a real sshd needs the OpenSSH client and server')
 
 function commandLineOf(pid: string): string {
   try {
@@ -20,7 +19,7 @@ function commandLineOf(pid: string): string {
   }
 }
 
-describe.skipIf(!isPossible)('--api ssh:// through a real sshd', () => {
+describe.skipIf(lacks(SSHD, SSH))('--api ssh:// through a real sshd', () => {
   let box: Sandbox
   let daemon: Daemon
   let sshd: ChildProcess

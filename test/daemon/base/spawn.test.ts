@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers'
 import { Level } from 'level'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type Launch, prepareSpawn, spawnDirectly } from '../../../daemon/base/spawn.ts'
-import { canRun } from '../../support/containers.ts'
+import { lacks } from '../../support/needs.ts'
 
 const NOBODY = { uid: 65534, gid: 65534 }
 const STDIO = ['ignore', 'pipe', 'pipe'] as const
@@ -56,7 +56,7 @@ test('a missing program is named', async () => {
   await expect(start(['./server'])).rejects.toThrow('cannot find ./server (ENOENT)')
 })
 
-describe.skipIf(!canRun('another user', ['setpriv'], { asRoot: true }))('a program that runs as another user', () => {
+describe.skipIf(lacks('root', 'setpriv'))('a program that runs as another user', () => {
   const status = (more: Partial<Launch>) => outputOf(['/bin/cat', '/proc/self/status'], { account: NOBODY, ...more })
 
   test('has no group and no capability of root', async () => {

@@ -1,15 +1,15 @@
-import { execFile, spawnSync } from 'node:child_process'
+import { execFile } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { createMdnsLimiter } from '../../../daemon/network/mdns.ts'
 import { type NodeId, seededRandom } from '../../../protocol/index.ts'
+import { ability, lacks } from '../../support/needs.ts'
 
 // A namespace with a loopback interface alone, so that no packet of the test reaches the LAN.
 const ON_LOOPBACK = 'ip link set lo up && ip link set lo multicast on && ip route add 224.0.0.0/4 dev lo'
-const possible = spawnSync('unshare', ['-rn', 'sh', '-c', ON_LOOPBACK]).status === 0
-if (!possible) console.log('skipped: mDNS needs network namespaces (unshare -rn), which this host does not allow')
+const UNSHARE = ability('user and network namespaces', `unshare -rn sh -c '${ON_LOOPBACK}'`)
 
-test.skipIf(!possible)(
+test.skipIf(lacks(UNSHARE))(
   'nodes of a fleet find each other by mDNS, and those of another or of none find nobody',
   async () => {
     const script = fileURLToPath(new URL('./mdns-child.ts', import.meta.url))

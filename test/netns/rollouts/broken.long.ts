@@ -1,11 +1,12 @@
 import { resolve } from 'node:path'
 import { expect, test } from 'vitest'
 import { bundleDaemon } from '../../../build.mjs'
-import { skipped } from '../../support/netns.ts'
+import { lacks } from '../../support/needs.ts'
+import { NAMESPACES } from '../../support/netns.ts'
 import { examine } from './checker.ts'
 import { K, rolloutFleet } from './fleet.ts'
 
-test.skipIf(skipped('rollouts/broken.long.ts'))(
+test.skipIf(lacks(...NAMESPACES))(
   'daemons that were built without a budget are found out',
   async () => {
     const program = resolve(import.meta.dirname, '../../../dist/test/without-budget/fleetd.js')

@@ -1,13 +1,14 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { NodeId } from '../../../protocol/index.ts'
-import { skipped } from '../../support/netns.ts'
+import { lacks } from '../../support/needs.ts'
+import { NAMESPACES } from '../../support/netns.ts'
 import { eventually } from '../../support/wait.ts'
 import { on, passed } from '../support.ts'
 import { type RolloutFleet, rolloutFleet, wipe } from './fleet.ts'
 
 // Rollouts while hosts fail: `npm run test:ledger-netns`. After each, what every process did is judged. Two hosts and a disk are lost on the way.
 
-describe.skipIf(skipped('rollouts/hosts.long.ts'))('nine hosts, two of which may be down at once', () => {
+describe.skipIf(lacks(...NAMESPACES))('nine hosts, two of which may be down at once', () => {
   let here = [0, 1, 2, 3, 4, 5, 6, 7, 8]
   let fleet: RolloutFleet
   let replaced = 0

@@ -2,13 +2,14 @@ import { readFileSync } from 'node:fs'
 import { request } from 'node:http'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { skipped } from '../../support/netns.ts'
+import { lacks } from '../../support/needs.ts'
+import { NAMESPACES } from '../../support/netns.ts'
 import { addressOf, allSeeAlive, passed } from '../support.ts'
 import { K, type RolloutFleet, rolloutFleet } from './fleet.ts'
 
 // Rollouts while the network fails: `npm run test:ledger-netns`. After each, what every process did is judged, both sides summed.
 
-describe.skipIf(skipped('rollouts/network.long.ts'))('seven hosts, two of which may be down at once', () => {
+describe.skipIf(lacks(...NAMESPACES))('seven hosts, two of which may be down at once', () => {
   const ALL = [0, 1, 2, 3, 4, 5, 6]
   let fleet: RolloutFleet
   let replaced = 0

@@ -1,14 +1,15 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { MembersResult, RolloutStatusView } from '../../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
-import { createWorld, skipped, type World } from '../../support/netns.ts'
+import { lacks } from '../../support/needs.ts'
+import { createWorld, NAMESPACES, type World } from '../../support/netns.ts'
 import { eventually } from '../../support/wait.ts'
 import { on } from '../support.ts'
 import { type Cloud, cloudOn, content, GROUP } from './cloud.ts'
 
 // Hosts that replace themselves by new ones, with real daemons on hosts that are made and ended as they ask for it: `npm run test:ledger-netns`.
 
-const skip = skipped('surge.long.ts')
+const skip = lacks(...NAMESPACES)
 const HOSTS = ['web-1', 'web-2', 'web-3']
 let world: World
 let box: Sandbox

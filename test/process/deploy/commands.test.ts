@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { AppView } from '../../../protocol/index.ts'
 import { type Daemon, freePort, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
 import {
   addressOf,
@@ -11,7 +12,6 @@ import {
   expectExit,
   httpCheck,
   IMPATIENT,
-  lacks,
   PATIENT,
   untilAlive,
   webFleet,
@@ -147,7 +147,7 @@ test('a release whose drain hook is broken can be replaced with --force', LONG, 
   expect(await app.answers()).toEqual(['two', 'two'])
 })
 
-test.skipIf(lacks('a program of another user'))('a program is not the daemon', LONG, async () => {
+test.skipIf(lacks('root'))('a program is not the daemon', LONG, async () => {
   const app = await appNamed('confined')
   writeFiles(app.directory, { 'tls.key': 'private' })
   chmodSync(join(app.directory, 'tls.key'), 0o600)
@@ -171,7 +171,7 @@ test.skipIf(lacks('a program of another user'))('a program is not the daemon', L
     )
 })
 
-test.skipIf(lacks('refusals of users')).each([
+test.skipIf(lacks('root')).each([
   [{ run: { user: 'nosuchuser' } }, 'n0, n1: there is no user nosuchuser on this host'],
   [{ run: { user: 'root' } }, 'does not let releases run as root'],
   [{ run: { user: 'nobody:0' } }, 'does not let releases run as nobody:0'],

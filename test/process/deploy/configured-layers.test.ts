@@ -3,8 +3,9 @@ import { chownSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { type Daemon, freePort, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
-import { bodyAt, deploy, expectExit, httpCheck, lacks, writeFiles } from './fleet.ts'
+import { bodyAt, deploy, expectExit, httpCheck, writeFiles } from './fleet.ts'
 
 // Layers in a host's own configuration.
 
@@ -118,18 +119,14 @@ const nginx = () => ({
   }),
 })
 
-test.skipIf(lacks('nginx under root', 'nginx'))(
-  "under a root daemon, nginx's workers can read the slot",
-  LONG,
-  async () => {
-    const host = await box.start({ name: 'a', init: true, layers: nginx().layers })
-    expectExit(await rollOut(host, 'v1', nginx().files), 0)
-    expect(await bodyAt(0, port)).toBe('from the slot')
-    expectExit(await host.ctl('drift', '--scan'), 0)
-  },
-)
+test.skipIf(lacks('root', 'nginx'))("under a root daemon, nginx's workers can read the slot", LONG, async () => {
+  const host = await box.start({ name: 'a', init: true, layers: nginx().layers })
+  expectExit(await rollOut(host, 'v1', nginx().files), 0)
+  expect(await bodyAt(0, port)).toBe('from the slot')
+  expectExit(await host.ctl('drift', '--scan'), 0)
+})
 
-test.skipIf(lacks('an unprivileged daemon', 'nginx', 'setpriv'))(
+test.skipIf(lacks('root', 'nginx', 'setpriv'))(
   'under an unprivileged daemon, nginx can write what drift.ignore names',
   LONG,
   async () => {

@@ -3,10 +3,11 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import * as containers from '../../support/containers.ts'
 import { type Daemon, freePort, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
 import { bodyAt, deploy, expectExit, httpCheck, PATIENT, untilAlive, webFleet } from './fleet.ts'
 
-const { busyboxImage, canRun, PODMAN_NEEDS, privatePodman, run, startRegistry, tarOf, writeFiles } = containers
+const { busyboxImage, PODMAN_NEEDS, privatePodman, run, startRegistry, tarOf, writeFiles } = containers
 const TIMEOUT_MS = 180_000
 const DOOMED = { minHealthy: '300ms', deadline: '8s' }
 
@@ -26,9 +27,9 @@ const runOn = (port: number) => ({
   checks: [httpCheck(port)],
 })
 
-const isPossible = canRun('deploying containers', [...PODMAN_NEEDS, 'skopeo', 'docker-registry'], { asRoot: true })
+const isSkipped = lacks('root', ...PODMAN_NEEDS, 'skopeo', 'docker-registry')
 
-describe.skipIf(!isPossible)('a container', { timeout: TIMEOUT_MS }, () => {
+describe.skipIf(isSkipped)('a container', { timeout: TIMEOUT_MS }, () => {
   let box: Sandbox
   let hosts: [Daemon, ...Daemon[]]
   let closePodman: () => Promise<void>

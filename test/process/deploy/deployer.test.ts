@@ -1,17 +1,17 @@
-import { execFile, spawnSync } from 'node:child_process'
+import { execFile } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type AppView, formatKeyFile } from '../../../protocol/index.ts'
 import { type CtlResult, FLEETCTL, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { ability, lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
 import { type DeployerFleet, deployerFleet, writeApp } from './deployer-fleet.ts'
 
-const canUnshare = spawnSync('unshare', ['-rm', 'true']).status === 0
-if (!canUnshare) console.warn('skipped: the CI runner test needs mount namespaces (unshare -rm)')
+const UNSHARE = ability('user and mount namespaces', 'unshare -rm true')
 
-describe.skipIf(!canUnshare)('a CI runner with its own file system and only a deployer key', () => {
+describe.skipIf(lacks(UNSHARE))('a CI runner with its own file system and only a deployer key', () => {
   let box: Sandbox
   let fleet: DeployerFleet
   let checkout: string

@@ -1,4 +1,3 @@
-import { execFileSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { expect } from 'vitest'
@@ -59,18 +58,3 @@ export const httpCheck = (port: number) => ({
   timeout: '5s',
   failures: 10,
 })
-
-/** The first of these programs that is not installed, said in one line. Only a root daemon changes users. */
-export function lacks(test: string, ...programs: string[]): boolean {
-  const isThere = (program: string): boolean => {
-    try {
-      execFileSync('/bin/sh', ['-c', 'command -v "$0"', program])
-      return true
-    } catch {
-      return false
-    }
-  }
-  const missing = process.getuid?.() === 0 ? programs.find(program => !isThere(program)) : 'root'
-  if (missing !== undefined) console.log(`skipped, for want of ${missing}: ${test}`)
-  return missing !== undefined
-}

@@ -5,8 +5,9 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { fencesOf } from '../../docs/read.ts'
 import { freePort, sandbox } from '../../support/daemons.ts'
+import { lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
-import { deploy, expectExit, httpCheck, IMPATIENT, lacks, webFleet, writeFiles } from './fleet.ts'
+import { deploy, expectExit, httpCheck, IMPATIENT, webFleet, writeFiles } from './fleet.ts'
 
 const PER_SECOND = 200
 const MAX_REQUESTS = 300 * PER_SECOND
@@ -46,7 +47,7 @@ function startLoad(port: number) {
   }
 }
 
-test.skipIf(lacks('HAProxy', 'haproxy'))(
+test.skipIf(lacks('root', 'haproxy'))(
   'behind HAProxy, three hosts are upgraded and rolled back without a failed request',
   { timeout: 300_000 },
   async () => {

@@ -3,8 +3,9 @@ import { chmodSync, cpSync, existsSync, readdirSync, readFileSync, rmSync } from
 import { join, resolve } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Daemon, freePort, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
-import { addressOf, bodyAt, deploy, expectExit, httpCheck, IMPATIENT, lacks, webFleet, writeFiles } from './fleet.ts'
+import { addressOf, bodyAt, deploy, expectExit, httpCheck, IMPATIENT, webFleet, writeFiles } from './fleet.ts'
 
 // Software that this project did not write, on hosts with no layers in their configuration.
 
@@ -62,7 +63,7 @@ function usersOf(app: string): string[] {
   return [...new Set(execFileSync('/bin/sh', ['-c', script, slots], { encoding: 'utf8' }).trim().split('\n'))]
 }
 
-test.skipIf(lacks('nginx', 'nginx'))("Debian's nginx runs as www-data", { timeout: 120_000 }, async () => {
+test.skipIf(lacks('root', 'nginx'))("Debian's nginx runs as www-data", { timeout: 120_000 }, async () => {
   const port = await goesThroughItsLife('nginx', {
     complaint: 'unknown directive "no_such_thing"',
     build(directory, version, port) {
@@ -83,7 +84,7 @@ test.skipIf(lacks('nginx', 'nginx'))("Debian's nginx runs as www-data", { timeou
   expect(readFileSync(join(hosts[0].dir, 'layers/nginx/app.log'), 'utf8')).toContain('GET /asked-for')
 })
 
-test.skipIf(lacks('Redis', 'redis-server', 'redis-cli'))("Redis's keys survive", { timeout: 120_000 }, async () => {
+test.skipIf(lacks('root', 'redis-server', 'redis-cli'))("Redis's keys survive", { timeout: 120_000 }, async () => {
   const redis = (host: number, port: number, ...command: string[]) =>
     execFileSync('redis-cli', ['-h', addressOf(host), '-p', String(port), ...command], { encoding: 'utf8' }).trim()
   const port = await goesThroughItsLife('redis', {
@@ -102,7 +103,7 @@ test.skipIf(lacks('Redis', 'redis-server', 'redis-cli'))("Redis's keys survive",
   expect(readdirSync(join(hosts[0].dir, 'data/redis'))).toEqual(['dump.rdb'])
 })
 
-test.skipIf(lacks('Python', '/usr/bin/python3'))(
+test.skipIf(lacks('root', '/usr/bin/python3'))(
   'a Python app in a venv uses its compiled bytecode',
   { timeout: 120_000 },
   async () => {
@@ -161,7 +162,7 @@ test('an Express app runs with its node_modules', { timeout: 180_000 }, async ()
   })
 })
 
-test.skipIf(lacks('busybox', '/usr/bin/busybox'))('busybox runs as one binary', { timeout: 120_000 }, async () => {
+test.skipIf(lacks('root', '/usr/bin/busybox'))('busybox runs as one binary', { timeout: 120_000 }, async () => {
   await goesThroughItsLife('busybox', {
     complaint: 'applet not found',
     build(_directory, version, port) {
@@ -173,7 +174,7 @@ test.skipIf(lacks('busybox', '/usr/bin/busybox'))('busybox runs as one binary', 
   expect(usersOf('busybox')).toEqual(['nobody'])
 })
 
-test.skipIf(lacks('archives', '/usr/bin/busybox', 'zip')).each([
+test.skipIf(lacks('root', '/usr/bin/busybox', 'zip')).each([
   ['site.tar.gz', 'tar -czf ../site.tar.gz .'],
   ['site.zip', 'zip -qr ../site.zip .'],
 ])('a release in %s is unpacked', { timeout: 120_000 }, async (source, pack) => {

@@ -4,12 +4,11 @@ import { basename, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { makeDeb, ownArchitecture } from '../../../packaging/deb.ts'
 import type { RolloutStatusView } from '../../../protocol/index.ts'
-import { bootDebian, cannot, type Debian } from '../../support/debian.ts'
+import { bootDebian, DEBIAN_NEEDS, type Debian } from '../../support/debian.ts'
+import { lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
 
 // The `service` driver with the systemd of a Debian that was installed and booted for it: `npm run test:drivers`.
-
-if (cannot !== undefined) console.log(`skipped: test/process/drivers/service.long.ts boots a Debian: ${cannot}`)
 
 const UNIT = `[Service]
 ExecStart=/srv/shop/current/serve
@@ -30,7 +29,7 @@ const LAYERS = `layers:
     checks: [{ name: http, http: "http://127.0.0.1:8080/", interval: 100ms, failures: 2 }]
 `
 
-describe.skipIf(cannot !== undefined)('a unit of systemd', () => {
+describe.skipIf(lacks(...DEBIAN_NEEDS))('a unit of systemd', () => {
   const out = mkdtempSync(join(tmpdir(), 'fleetd-service-'))
   let debian: Debian
 

@@ -3,7 +3,8 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { on } from '../../netns/support.ts'
-import { skipped } from '../../support/netns.ts'
+import { lacks } from '../../support/needs.ts'
+import { NAMESPACES } from '../../support/netns.ts'
 import { rotChunk, storedChunks } from '../../support/store.ts'
 import { eventually } from '../../support/wait.ts'
 import { createSite, fetchImage, heldOf, noise, receivedOf, type Site, toHold, verify } from './support.ts'
@@ -13,7 +14,7 @@ import { createSite, fetchImage, heldOf, noise, receivedOf, type Site, toHold, v
 const MIB = 24
 const SIZE = MIB * 2 ** 20
 
-describe.skipIf(skipped('disks.long.ts'))('an image on its way between three hosts', () => {
+describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts', () => {
   let site: Site
   let small: string
   beforeAll(async () => {

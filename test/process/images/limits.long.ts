@@ -2,7 +2,8 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
-import { skipped } from '../../support/netns.ts'
+import { lacks } from '../../support/needs.ts'
+import { NAMESPACES } from '../../support/netns.ts'
 import { eventually } from '../../support/wait.ts'
 import { createSite, fetchImage, heldOf, noise, type Site, toHold, verify } from './support.ts'
 
@@ -12,7 +13,7 @@ const KIB = 1024
 /** How long it is looked at what passes when nothing is fetched: probes, gossip. Milliseconds. */
 const IDLE = 5_000
 
-describe.skipIf(skipped('limits.long.ts'))('an image on its way between three hosts of two zones', () => {
+describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts of two zones', () => {
   let site: Site
   beforeAll(async () => {
     site = await createSite(3, index => ({ zone: index === 2 ? 'ship' : 'shore' }))

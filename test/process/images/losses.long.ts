@@ -1,7 +1,8 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { CHUNK, cut } from '../../../protocol/index.ts'
 import type { Daemon } from '../../support/daemons.ts'
-import { skipped } from '../../support/netns.ts'
+import { lacks } from '../../support/needs.ts'
+import { NAMESPACES } from '../../support/netns.ts'
 import { storedChunks } from '../../support/store.ts'
 import { eventually } from '../../support/wait.ts'
 import { createSite, fetchImage, heldOf, noise, receivedOf, type Site, toHold, verify } from './support.ts'
@@ -11,7 +12,7 @@ import { createSite, fetchImage, heldOf, noise, receivedOf, type Site, toHold, v
 const MIB = 8
 const SIZE = MIB * 2 ** 20
 
-describe.skipIf(skipped('losses.long.ts'))('an image on its way from a seed to four receivers', () => {
+describe.skipIf(lacks(...NAMESPACES))('an image on its way from a seed to four receivers', () => {
   let site: Site
   beforeAll(async () => {
     site = await createSite(5)

@@ -3,7 +3,8 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { bundleDaemon } from '../../../build.mjs'
 import { allSeeAlive } from '../../netns/support.ts'
 import type { Daemon } from '../../support/daemons.ts'
-import { skipped } from '../../support/netns.ts'
+import { lacks } from '../../support/needs.ts'
+import { NAMESPACES } from '../../support/netns.ts'
 import { eventually } from '../../support/wait.ts'
 import { createSite, fetchImage, heldOf, noise, receivedOf, type Site, toHold, verify } from './support.ts'
 
@@ -14,7 +15,7 @@ const MIB = 12
 const RATE = 10_000
 const SMALL = 600_000
 
-describe.skipIf(skipped('slow-peers.long.ts'))('an image on its way to four receivers', () => {
+describe.skipIf(lacks(...NAMESPACES))('an image on its way to four receivers', () => {
   let site: Site
   let mute: Daemon
   let slow: Daemon

@@ -4,11 +4,12 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { describeKeyFile, formatKeyFile, generateKeyPair } from '../../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
-import { deploy, expectExit, lacks, webFleet, writeFiles } from '../deploy/fleet.ts'
+import { lacks } from '../../support/needs.ts'
+import { deploy, expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
 
 const pem = (): string => generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' }).toString()
 
-describe.skipIf(lacks('credentials in a source'))('credentials in a source', () => {
+describe.skipIf(lacks('root'))('credentials in a source', () => {
   let box: Sandbox
   let host: Daemon
   beforeAll(async () => {

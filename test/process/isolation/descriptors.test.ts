@@ -2,13 +2,14 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
-import { deploy, expectExit, lacks, webFleet, writeFiles } from '../deploy/fleet.ts'
+import { deploy, expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
 
 /** Writes the descriptors that a child of the calling shell inherits. Number 3 is the directory that `ls` reads. */
 const list = (file: string): string => `ls /proc/self/fd >${file}.new && mv ${file}.new ${file}`
 
-describe.skipIf(lacks('descriptors'))('the descriptors that a root daemon passes on', { timeout: 90_000 }, () => {
+describe.skipIf(lacks('root'))('the descriptors that a root daemon passes on', { timeout: 90_000 }, () => {
   let box: Sandbox
   let host: Daemon
 

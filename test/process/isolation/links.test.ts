@@ -4,13 +4,14 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { EvidenceList, EvidenceView } from '../../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
-import { deploy, expectExit, IMPATIENT, lacks, webFleet, writeFiles } from '../deploy/fleet.ts'
+import { deploy, expectExit, IMPATIENT, webFleet, writeFiles } from '../deploy/fleet.ts'
 
 const NOBODY = { uid: 65534, gid: 65534 }
 const SECRET = 'only root may read this'
 
-describe.skipIf(lacks('links'))("a root daemon and links in an app's directories", { timeout: 90_000 }, () => {
+describe.skipIf(lacks('root'))("a root daemon and links in an app's directories", { timeout: 90_000 }, () => {
   let box: Sandbox
   let host: Daemon
   /** A directory that only root can enter. */

@@ -1,4 +1,3 @@
-import { spawnSync } from 'node:child_process'
 import { connect } from 'node:net'
 import type { Packet } from 'dns-packet'
 import { decode, encode } from 'dns-packet'
@@ -11,6 +10,7 @@ import { respond } from '../../../../daemon/api/dns/packets.ts'
 import { runCommand } from '../../../../daemon/base/command.ts'
 import type { MemberSnapshot } from '../../../../membership/index.ts'
 import { type Address, type Millis, seededRandom } from '../../../../protocol/index.ts'
+import { lacks } from '../../../support/needs.ts'
 import { member } from '../../host/handlers/support.ts'
 
 const WEB = { name: 'web', port: 8080, protocol: 'tcp', health: 'passing', weight: 10 } as const
@@ -123,39 +123,35 @@ beforeAll(async () => {
 })
 afterAll(() => dns.close())
 
-const noDig = spawnSync('dig', ['-v']).error === undefined ? undefined : 'there is no dig; install bind9-dnsutils'
-test.skipIf(noDig !== undefined)(
-  `dig is answered over UDP, and over TCP when UDP is too short${noDig === undefined ? '' : ` (skipped: ${noDig})`}`,
-  async () => {
-    const dig = async (...args: string[]): Promise<string> => {
-      let output = ''
-      const port = dns.address.split(':')[1]!
-      const command = `dig @127.0.0.1 -p ${port} +tries=1 +time=5 ${args.join(' ')}`
-      await runCommand({
-        command,
-        cwd: '/',
-        env: {},
-        timeout: 20_000,
-        signal: AbortSignal.timeout(20_000),
-        onOutput: (_stream, chunk) => {
-          output += chunk
-        },
-      })
-      return output
-    }
-    expect((await dig('+short', 'n7.node.fleet')).trim()).toBe('192.0.2.7')
-    expect((await dig('+short', 'n7.node.fleet', 'AAAA')).trim()).toBe('2001:db8::7')
-    expect(await dig('n7.node.fleet', 'TXT')).toContain('"zone=z1"')
-    expect(await dig('+short', 'web.service.fleet', 'SRV')).toMatch(/^0 10 8080 id-of-n\d+\.node\.fleet\.$/m)
-    expect(await dig('+noedns', '+ignore', 'web.service.fleet')).toMatch(/flags: qr aa tc rd/)
-    const retried = await dig('+noedns', 'web.service.fleet')
-    expect(retried).toContain('retrying in TCP mode')
-    expect(retried).toContain('ANSWER: 60')
-    expect(await dig('gone.node.fleet')).toMatch(/status: NXDOMAIN[\s\S]*SOA/)
-    expect(await dig('_tcp.service.fleet')).toMatch(/status: NOERROR[\s\S]*ANSWER: 0[\s\S]*SOA/)
-    expect(await dig('example.org')).toContain('status: REFUSED')
-  },
-)
+test.skipIf(lacks('dig'))('dig is answered over UDP, and over TCP when UDP is too short', async () => {
+  const dig = async (...args: string[]): Promise<string> => {
+    let output = ''
+    const port = dns.address.split(':')[1]!
+    const command = `dig @127.0.0.1 -p ${port} +tries=1 +time=5 ${args.join(' ')}`
+    await runCommand({
+      command,
+      cwd: '/',
+      env: {},
+      timeout: 20_000,
+      signal: AbortSignal.timeout(20_000),
+      onOutput: (_stream, chunk) => {
+        output += chunk
+      },
+    })
+    return output
+  }
+  expect((await dig('+short', 'n7.node.fleet')).trim()).toBe('192.0.2.7')
+  expect((await dig('+short', 'n7.node.fleet', 'AAAA')).trim()).toBe('2001:db8::7')
+  expect(await dig('n7.node.fleet', 'TXT')).toContain('"zone=z1"')
+  expect(await dig('+short', 'web.service.fleet', 'SRV')).toMatch(/^0 10 8080 id-of-n\d+\.node\.fleet\.$/m)
+  expect(await dig('+noedns', '+ignore', 'web.service.fleet')).toMatch(/flags: qr aa tc rd/)
+  const retried = await dig('+noedns', 'web.service.fleet')
+  expect(retried).toContain('retrying in TCP mode')
+  expect(retried).toContain('ANSWER: 60')
+  expect(await dig('gone.node.fleet')).toMatch(/status: NXDOMAIN[\s\S]*SOA/)
+  expect(await dig('_tcp.service.fleet')).toMatch(/status: NOERROR[\s\S]*ANSWER: 0[\s\S]*SOA/)
+  expect(await dig('example.org')).toContain('status: REFUSED')
+})
 
 test('who claims a longer question than there can be is cut off', async () => {
   const [address, port] = dns.address.split(':')

@@ -3,12 +3,12 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { createSerfRpc, type SerfRpc } from '../../../../daemon/api/serf/index.ts'
 import type { Address } from '../../../../protocol/index.ts'
 import { memberView } from '../../../support/members.ts'
-import { type SerfResult, SKIPPED, serf, serfInstalled, serfMonitor } from '../../../support/serf.ts'
+import { lacks } from '../../../support/needs.ts'
+import { type SerfResult, serf, serfMonitor } from '../../../support/serf.ts'
 import { eventually } from '../../../support/wait.ts'
 import { type Fake, fakeBackend, incoming } from './fake-backend.ts'
 
 // The serf program itself, against a fleet in memory: whatever it can ask is asked here, with what it prints as a person sees it.
-if (!serfInstalled) console.log(SKIPPED)
 
 let fake: Fake
 let rpc: SerfRpc
@@ -40,7 +40,7 @@ beforeEach(async () => {
 })
 afterEach(() => rpc.close())
 
-describe.skipIf(!serfInstalled)('the serf program', () => {
+describe.skipIf(lacks('serf'))('the serf program', () => {
   const names = (text: string): string[] => text.split('\n').flatMap(line => /^\w+/.exec(line) ?? [])
 
   test('members: names, addresses, states and tags', async () => {

@@ -1,9 +1,8 @@
 import { describe } from 'vitest'
-import { noBrowser } from './support.ts'
+import { lacks } from '../../../support/needs.ts'
+import { CHROMIUM } from './support.ts'
 
-/** `describe`, skipped with a line where no browser can be started. */
+/** `describe`, for tests that need a browser. */
 export function describeInBrowser(what: string, tests: () => void): void {
-  const missing = noBrowser()
-  if (missing !== undefined) console.log(`${what} is not tested: ${missing}`)
-  describe.skipIf(missing !== undefined)(what, tests)
+  describe.skipIf(lacks(CHROMIUM))(what, tests)
 }

@@ -1,4 +1,5 @@
-import { noBrowser, servePage, simulatedFleet, startBrowser, watchFor } from './support.ts'
+import { unmet } from '../../../support/needs.ts'
+import { CHROMIUM, servePage, simulatedFleet, startBrowser, watchFor } from './support.ts'
 
 /**
  * Scrolls through a list of 5 000 members in a headless browser for five seconds, while the fleet changes, and counts the frames.
@@ -8,7 +9,7 @@ const MEMBERS = 5_000
 const SECONDS = 5
 const WANTED = 50
 
-const missing = noBrowser()
+const missing = unmet(CHROMIUM)
 if (missing !== undefined) {
   console.log(`the page is not scrolled: ${missing}`)
   process.exit(0)

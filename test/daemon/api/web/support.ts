@@ -1,4 +1,3 @@
-import { existsSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -25,11 +24,7 @@ import { type Fake, fakeService, member } from '../http/fake/index.ts'
 import { simulatedAppHandlers } from './simulated-apps.ts'
 
 /** Debian's place for it. */
-const CHROMIUM = '/usr/bin/chromium'
-
-/** Undefined where a browser can be started, otherwise why none can. */
-export const noBrowser = (): string | undefined =>
-  existsSync(CHROMIUM) ? undefined : `there is no ${CHROMIUM}; install Debian's package chromium`
+export const CHROMIUM = '/usr/bin/chromium'
 
 export const startBrowser = (): Promise<Browser> =>
   chromium.launch({

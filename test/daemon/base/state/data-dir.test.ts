@@ -22,6 +22,7 @@ import { createInterface } from 'node:readline'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { type DataDir, openDataDir } from '../../../../daemon/base/state/index.ts'
 import { type Address, type Digest, generateKeyPair, nodeIdOf, sha256 } from '../../../../protocol/index.ts'
+import { lacks, MOUNTS } from '../../../support/needs.ts'
 import { contentOf } from './content.ts'
 
 let base: string
@@ -389,22 +390,11 @@ describe('what is damaged or missing', () => {
   })
 })
 
-/** A small file system of its own at `at`. False where this user may not make one. */
-function mountTmpfs(at: string): boolean {
-  if (process.getuid?.() !== 0) return false
-  try {
-    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=512k', 'tmpfs', at], { stdio: 'ignore' })
-    return true
-  } catch {
-    return false
-  }
-}
-
-describe('a full disk', () => {
-  it('is said so, keeps the old content, and is over once there is space', async context => {
+describe.skipIf(lacks(...MOUNTS))('a full disk', () => {
+  it('is said so, keeps the old content, and is over once there is space', async () => {
     const small = join(base, 'small')
     mkdirSync(small)
-    if (!mountTmpfs(small)) return context.skip('this user cannot mount a small file system')
+    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=512k', 'tmpfs', small])
     try {
       const dir = await openDataDir(join(small, 'data'))
       await dir.ledger.save('web', bytes('old'))

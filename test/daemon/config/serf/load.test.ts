@@ -6,7 +6,7 @@ import { afterAll, describe, expect, test } from 'vitest'
 import { withSerfTokenFile } from '../../../../daemon/app/serf-token.ts'
 import { agentHelp } from '../../../../daemon/config/serf/help.ts'
 import { type AgentConfig, loadAgentConfig } from '../../../../daemon/config/serf/index.ts'
-import { SKIPPED, serfInstalled } from '../../../support/serf.ts'
+import { lacks } from '../../../support/needs.ts'
 
 const dir = mkdtempSync(join(tmpdir(), 'fleetd-serf-config-'))
 afterAll(() => rmSync(dir, { recursive: true }))
@@ -93,7 +93,7 @@ describe("Serf's keys and flags", () => {
   })
 
   test('the table has every flag and key of the installed serf', ({ skip }) => {
-    if (!serfInstalled) skip(SKIPPED)
+    skip(lacks('serf'))
     const { stdout, stderr } = spawnSync('serf', ['agent', '-h'], { encoding: 'utf8' })
     const flags = (stdout + stderr).match(/(?<=^ {2})-[a-z-]+/gm)!
     expect(flags.length).toBeGreaterThan(20)

@@ -1,5 +1,5 @@
 import { type ChildProcess, spawn } from 'node:child_process'
-import { chmodSync, copyFileSync, existsSync, openSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import { chmodSync, copyFileSync, openSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { findAccount } from '../../../../daemon/host/drivers/process/accounts.ts'
@@ -12,6 +12,7 @@ import {
 } from '../../../../daemon/host/drivers/process/program.ts'
 import { seededRandom } from '../../../../protocol/index.ts'
 import { freePort } from '../../../support/daemons.ts'
+import { lacks } from '../../../support/needs.ts'
 import { eventually } from '../../../support/wait.ts'
 import { ask, type Lab, lab, quiet, runningIn, textOf } from './support.ts'
 
@@ -143,8 +144,7 @@ describe('the end of a run', () => {
   })
 })
 
-describe('real servers (skipped where nginx, Redis or root is missing)', () => {
-  const hasNginx = existsSync('/usr/sbin/nginx')
+describe('real servers', () => {
   const nginx = (port: number, daemon: 'on' | 'off'): string => {
     const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(name => `${name}_temp_path tmp;`)
     writeFileSync(
@@ -161,16 +161,19 @@ describe('real servers (skipped where nginx, Redis or root is missing)', () => {
     expect(runningIn(place.directory)).toEqual([])
   }
 
-  it.skipIf(!hasNginx)('end nginx in daemon mode, and say that it must stay in the foreground', async () => {
-    await expectForeground(await start(nginx(await freePort(), 'on')))
-  })
+  it.skipIf(lacks('/usr/sbin/nginx'))(
+    'end nginx in daemon mode, and say that it must stay in the foreground',
+    async () => {
+      await expectForeground(await start(nginx(await freePort(), 'on')))
+    },
+  )
 
-  it.skipIf(!existsSync('/usr/bin/redis-server'))('end Redis in daemon mode, and say the same', async () => {
+  it.skipIf(lacks('/usr/bin/redis-server'))('end Redis in daemon mode, and say the same', async () => {
     const options = `--port 0 --unixsocket redis.sock --daemonize yes --pidfile redis.pid --save ''`
     await expectForeground(await start(`redis-server ${options}; until test -s redis.pid; do sleep 0.02; done`))
   })
 
-  it.skipIf(!hasNginx || process.getuid?.() !== 0)('let nginx as another user log to /dev/stdout', async () => {
+  it.skipIf(lacks('root', '/usr/sbin/nginx'))('let nginx as another user log to /dev/stdout', async () => {
     const port = await freePort()
     chmodSync(place.directory, 0o777)
     await start(nginx(port, 'off'), { account: await findAccount('nobody') })

@@ -1,15 +1,13 @@
-import { spawn, spawnSync } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { freePort, sandbox } from '../../../support/daemons.ts'
+import { lacks } from '../../../support/needs.ts'
 import { eventually } from '../../../support/wait.ts'
 
 // Debian's prometheus as a client: it finds its targets by GET /v1/sd/prometheus, and scrapes what it found. `npm run test:clients`.
-
-const none = spawnSync('prometheus', ['--version']).status !== 0
-if (none) console.log('skipped: test/daemon/host/services/prometheus.long.ts: prometheus not installed')
 
 interface Target {
   readonly labels: Readonly<Record<string, string>>
@@ -19,7 +17,7 @@ interface Target {
   readonly lastError: string
 }
 
-test.skipIf(none)(
+test.skipIf(lacks('prometheus'))(
   'prometheus finds members by HTTP discovery, with their labels, and scrapes their metrics',
   async () => {
     const box = await sandbox()

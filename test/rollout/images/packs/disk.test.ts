@@ -5,6 +5,7 @@ import fc from 'fast-check'
 import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
 import { BLOCK, directEndOf } from '../../../../rollout/images/packs/direct-io.ts'
 import { type Disk, folder } from '../../../../rollout/images/packs/disk.ts'
+import { lacks } from '../../../support/needs.ts'
 import { noise, type Scratch, scratch } from '../support.ts'
 
 // Files of the real file system, written past its cache and through it by turns.
@@ -83,7 +84,7 @@ test('two files that are written at once, each with more than goes out at a time
 test('memory and positions are such that a file system which has direct writes takes them', async ({ skip }) => {
   const path = join(place.dir, 'direct')
   const probe = await open(path, constants.O_CREAT | constants.O_WRONLY | constants.O_DIRECT).catch(() => undefined)
-  skip(probe === undefined || constants.O_DIRECT === undefined, `${place.dir} has no direct writes`)
+  skip(lacks({ name: `direct writes in ${place.dir}`, isMet: () => probe !== undefined && 'O_DIRECT' in constants }))
   await probe?.close()
   const end = directEndOf(path)
   expect(await end.write([NOISE.subarray(0, 5_000)], 0)).toBe(true)

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process'
-import { existsSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { createServer as createPlainServer, type Server } from 'node:http'
 import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
@@ -8,9 +8,10 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { probe } from '../../../../../daemon/host/drivers/checks/probes.ts'
 import { promisesSchema } from '../../../../../daemon/host/promises/config.ts'
 import { settings } from '../../../../../protocol/index.ts'
+import { lacks } from '../../../../support/needs.ts'
 import { type Lab, lab, never } from '../support.ts'
 
-describe.skipIf(!existsSync('/usr/bin/openssl'))('an https check (skipped without openssl)', () => {
+describe.skipIf(lacks('/usr/bin/openssl'))('an https check', () => {
   let place: Lab
   let url: string
   const servers: Server[] = []

@@ -12,15 +12,8 @@ import { createContainerRuntime } from '../../../../../daemon/host/drivers/conta
 import { runHook } from '../../../../../daemon/host/drivers/hooks.ts'
 import type { ProgramInstance, Runtime } from '../../../../../daemon/host/drivers/runtime.ts'
 import { type NodeId, settings, sha256 } from '../../../../../protocol/index.ts'
-import {
-  busyboxImage,
-  canRun,
-  Layout,
-  PODMAN_NEEDS,
-  privatePodman,
-  run,
-  writeFiles,
-} from '../../../../support/containers.ts'
+import { busyboxImage, Layout, PODMAN_NEEDS, privatePodman, run, writeFiles } from '../../../../support/containers.ts'
+import { lacks } from '../../../../support/needs.ts'
 
 const signal = new AbortController().signal
 const image = sha256(Buffer.from('v1'))
@@ -57,7 +50,7 @@ function instanceOf(written: object, secrets: Record<string, string> = {}): Prog
   return { image, slot, run, fromRelease: true, env: { FLEET_DATA: data, ...run.env, ...secrets } }
 }
 
-describe.skipIf(!canRun('containers under podman', PODMAN_NEEDS, { asRoot: true }))('under podman', () => {
+describe.skipIf(lacks('root', ...PODMAN_NEEDS))('under podman', () => {
   let close: () => Promise<void>
   beforeAll(async () => {
     close = await privatePodman()

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { openPaths, prepareData } from '../../../../../daemon/host/drivers/slots/permissions.ts'
 import { handOverPrivateFiles, makeWritable } from '../../../../../rollout/index.ts'
-import { canRun } from '../../../../support/containers.ts'
+import { lacks } from '../../../../support/needs.ts'
 import { type Lab, lab } from '../support.ts'
 
 const FILES = Array.from({ length: 300 }, (_, index) => `file-${index}`)
@@ -21,7 +21,7 @@ const SWAPPER = `
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1)
     }`
 
-describe.skipIf(!canRun('changes of owner', [], { asRoot: true }))("changes to an app's directories", () => {
+describe.skipIf(lacks('root'))("changes to an app's directories", () => {
   let place: Lab
   let slot: string
   let outside: string
@@ -48,8 +48,7 @@ describe.skipIf(!canRun('changes of owner', [], { asRoot: true }))("changes to a
   })
 
   const changes = {
-    'opening writable paths': (round: number) =>
-      openPaths(slot, { writable: ['own'], ignored: [] }, owner(round)),
+    'opening writable paths': (round: number) => openPaths(slot, { writable: ['own'], ignored: [] }, owner(round)),
     'handing over FLEET_DATA': (round: number) => prepareData(slot, owner(round)),
     'handing over private files': (round: number) => handOverPrivateFiles(slot, owner(round)),
     'opening a slot for a hotfix': () => makeWritable(slot),

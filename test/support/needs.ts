@@ -1,0 +1,37 @@
+import { spawnSync } from 'node:child_process'
+
+/** A program by name or path, `root`, or something that the machine has to allow. */
+export type Need = string | { readonly name: string; isMet(): boolean }
+
+/** A need that is met if the shell script succeeds. */
+export const ability = (name: string, script: string): Need => ({
+  name,
+  isMet: () => spawnSync('sh', ['-c', script]).status === 0,
+})
+
+export const MOUNTS: readonly Need[] = [
+  'root',
+  ability('the right to mount', 'unshare --mount mount -t tmpfs tmpfs /tmp'),
+]
+
+function isMet(need: Need): boolean {
+  if (typeof need !== 'string') return need.isMet()
+  if (need === 'root') return process.getuid?.() === 0
+  return spawnSync('sh', ['-c', 'command -v "$0"', need]).status === 0
+}
+
+/** The needs that this machine does not meet, as text, or undefined if it meets all. */
+export function unmet(...needs: readonly Need[]): string | undefined {
+  const names = needs.filter(need => !isMet(need)).map(need => (typeof need === 'string' ? need : need.name))
+  return names.length === 0 ? undefined : names.join(', ')
+}
+
+/** For `skipIf`: whether a need is not met, which it prints. In CI it throws instead, so that no test is left out. */
+export function lacks(...needs: readonly Need[]): boolean {
+  const missing = unmet(...needs)
+  if (missing === undefined) return false
+  if (!['', '0', 'false'].includes(process.env.CI ?? ''))
+    throw new Error(`cannot run this test without ${missing}, and CI skips none; .ci/run lists the packages to install`)
+  console.warn(`skipping a test that needs ${missing}`)
+  return true
+}
