@@ -11,7 +11,7 @@ import { createWorld, type Host, NAMESPACES, type World } from '../support/netns
 import { eventually } from '../support/wait.ts'
 import { allSee, allSeeAlive, hostsOn, on, PORT } from './support.ts'
 
-// What goes wrong with hosts, really made wrong, and what `fleetctl doctor` makes of it. `npm run test:doctor`.
+// What goes wrong with hosts, really made wrong, and what `fleetctl doctor` makes of it.
 
 interface Finding {
   readonly check: string
@@ -107,7 +107,7 @@ describe.skipIf(lacks(...NAMESPACES))('the doctor of three hosts', () => {
     })
     expect(await one(n1, 'clock')).toMatchObject({
       ...mend,
-      what: expect.stringMatching(/^the clock of this host is (2m|1m 5\ds) ahead, by what 2 of 2 members say$/),
+      what: expect.stringMatching(/^the clock of this host is (2m|1m 5\ds) ahead, according to 2 of 2 members$/),
     })
   }, 120_000)
 
