@@ -1,29 +1,36 @@
+import { relative } from 'node:path'
 import { defineConfig } from 'vitest/config'
-import type { ProjectConfig } from 'vitest/node'
-
-const testsIn = (...folders: string[]): string[] => folders.map(folder => `test/${folder}/**/*.test.ts`)
+import { BaseSequencer, type ProjectConfig, type TestSpecification } from 'vitest/node'
+import { CI_FILES, filesOf, PART_NAMES, SLOW_FILES } from './test/parts.ts'
 
 /** State machines, codecs and simulations, which can share a module cache. The image store uses the disk. */
-const PURE = testsIn('protocol', 'membership', 'rollout/!(images)', 'sim')
-/** Fleets of real daemons. */
-const PROCESS = testsIn('process', 'netns', 'compat')
+const PURE = ['protocol', 'membership', 'rollout/!(images)', 'sim'].map(folder => `test/${folder}/**/*.test.ts`)
 
 const setupFiles = ['test/support/seed-properties.ts']
 
-/** Projects run one after the other, so that a busy simulation never starves a test that has timeouts. */
+/** Groups run one after the other, so that a busy simulation never starves a test that has timeouts. */
 const project = (name: string, groupOrder: number, options: ProjectConfig): { test: ProjectConfig } => ({
   test: { name, maxWorkers: 2, sequence: { groupOrder }, testTimeout: 30_000, hookTimeout: 60_000, ...options },
 })
 
-export default defineConfig({
-  test: {
-    projects:
-      process.env.LONG_TESTS === undefined
-        ? [
+/** Starts the long files in the order of CI_FILES, and then the others by size, as vitest does. */
+class LongFirst extends BaseSequencer {
+  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    const rank = ({ moduleId }: TestSpecification): number =>
+      moduleId.endsWith('.long.ts') ? CI_FILES.indexOf(relative(this.ctx.config.root, moduleId)) : CI_FILES.length
+    return (await super.sort(files)).sort((a, b) => rank(a) - rank(b))
+  }
+}
+
+export default defineConfig(({ mode }) => ({
+  test:
+    mode === 'ci'
+      ? { sequence: { sequencer: LongFirst }, projects: [project('ci', 0, { include: [...CI_FILES] })] }
+      : {
+          projects: [
             project('pure', 0, { include: PURE, isolate: false, setupFiles }),
-            project('unit', 1, { include: ['test/**/*.test.ts'], exclude: [...PURE, ...PROCESS], setupFiles }),
-            project('process', 2, { include: PROCESS }),
-          ]
-        : [project('long', 0, { include: ['test/**/*.long.ts'], maxWorkers: 1 })],
-  },
-})
+            project('unit', 1, { include: ['test/**/*.test.ts'], exclude: [...PURE, ...SLOW_FILES], setupFiles }),
+            ...PART_NAMES.map(part => project(part, 2, { include: filesOf(part) })),
+          ],
+        },
+}))

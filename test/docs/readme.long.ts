@@ -6,7 +6,7 @@ import { lacks } from '../support/needs.ts'
 import { NAMESPACES } from '../support/netns.ts'
 import { follow } from './follow.ts'
 
-// README's own commands, on two hosts with nothing but fleetd on them: `npm run test:docs`.
+// README's own commands, on two hosts with nothing but fleetd on them.
 
 const README = readFileSync(resolve(import.meta.dirname, '../../README.md'), 'utf8')
 /** From the heading of the first fleet to the end of the first rollout. */

@@ -1,6 +1,5 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
-import { FULL } from '../support/full.ts'
 import { lacks } from '../support/needs.ts'
 import { createWorld, type Host, NAMESPACES, type World } from '../support/netns.ts'
 import { eventually } from '../support/wait.ts'
@@ -42,39 +41,31 @@ describe.skipIf(lacks(...NAMESPACES))('a host whose address changes', () => {
     await allSeeAlive(daemons)
   }, 120_000)
 
-  test.runIf(FULL)(
-    'while its daemon is stopped is known at the new one when it comes back',
-    async () => {
-      const stopped = daemons[2]!
-      stopped.kill('SIGTERM')
-      await stopped.exited()
-      await allSee(
-        daemons.filter(daemon => daemon !== stopped),
-        { n0: 'alive', n1: 'alive', n2: 'failed', n3: 'alive' },
-      )
-      readdress(hosts[2]!, '10.77.0.3/24', '10.77.0.103/24')
-      daemons[2] = await stopped.restart()
-      await allSeeAlive(daemons)
-      await allKnow('n2', '10.77.0.103')
-    },
-    120_000,
-  )
+  test('while its daemon is stopped is known at the new one when it comes back', async () => {
+    const stopped = daemons[2]!
+    stopped.kill('SIGTERM')
+    await stopped.exited()
+    await allSee(
+      daemons.filter(daemon => daemon !== stopped),
+      { n0: 'alive', n1: 'alive', n2: 'failed', n3: 'alive' },
+    )
+    readdress(hosts[2]!, '10.77.0.3/24', '10.77.0.103/24')
+    daemons[2] = await stopped.restart()
+    await allSeeAlive(daemons)
+    await allKnow('n2', '10.77.0.103')
+  }, 120_000)
 
-  test.runIf(FULL)(
-    'is called at the new one by a daemon that was restarted and that nobody else can call or tell',
-    async () => {
-      const [caller, ...others] = daemons as [Daemon, ...Daemon[]]
-      hosts[0]!.drop('tcp dport 7946')
-      for (const daemon of [caller, others[0]!, others[1]!]) {
-        daemon.kill('SIGTERM')
-        await daemon.exited()
-      }
-      const restarted = await caller.restart()
-      await eventually('n0 to see n3 alive', async () => (await statuses(restarted)).get('n3') === 'alive', {
-        seconds: 60,
-      })
-      expect((await statuses(others[2]!)).get('n0')).toBe('alive')
-    },
-    120_000,
-  )
+  test('is called at the new one by a daemon that was restarted and that nobody else can call or tell', async () => {
+    const [caller, ...others] = daemons as [Daemon, ...Daemon[]]
+    hosts[0]!.drop('tcp dport 7946')
+    for (const daemon of [caller, others[0]!, others[1]!]) {
+      daemon.kill('SIGTERM')
+      await daemon.exited()
+    }
+    const restarted = await caller.restart()
+    await eventually('n0 to see n3 alive', async () => (await statuses(restarted)).get('n3') === 'alive', {
+      seconds: 60,
+    })
+    expect((await statuses(others[2]!)).get('n0')).toBe('alive')
+  }, 120_000)
 })

@@ -1,6 +1,5 @@
 import { afterEach, describe, expect, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
-import { FULL } from '../support/full.ts'
 import { lacks } from '../support/needs.ts'
 import { createWorld, type Host, NAMESPACES, type World } from '../support/netns.ts'
 import { allSeeAlive, everFailed, fleetOn, passed } from './support.ts'
@@ -34,38 +33,30 @@ describe.skipIf(lacks(...NAMESPACES))('a network', () => {
     )
   }, 120_000)
 
-  test.runIf(FULL)(
-    'of both families goes on when either is cut',
-    async () => {
-      const { hosts, daemons } = await fleet(
-        ['10.77.0.1/24', 'fd77::1/64'],
-        ['10.77.0.2/24', 'fd77::2/64'],
-        ['10.77.0.3/24', 'fd77::3/64'],
-      )
-      for (const cut of ['10.77.0.0/24', 'fd77::/64']) {
-        for (const host of hosts) host.deafTo(cut)
-        // Long enough for what relied on the family to have been noticed as dead.
-        await passed(10)
-        await allSeeAlive(daemons)
-        for (const host of hosts) host.hearAll()
-      }
-    },
-    180_000,
-  )
-
-  test.runIf(FULL)(
-    'where one host has IPv4 alone, one IPv6 alone and two have both loses neither',
-    async () => {
-      const { daemons } = await fleet(
-        ['10.77.0.1/24', 'fd77::1/64'],
-        ['10.77.0.2/24', 'fd77::2/64'],
-        ['10.77.0.3/24'],
-        ['fd77::4/64'],
-      )
-      await passed(20)
+  test('of both families goes on when either is cut', async () => {
+    const { hosts, daemons } = await fleet(
+      ['10.77.0.1/24', 'fd77::1/64'],
+      ['10.77.0.2/24', 'fd77::2/64'],
+      ['10.77.0.3/24', 'fd77::3/64'],
+    )
+    for (const cut of ['10.77.0.0/24', 'fd77::/64']) {
+      for (const host of hosts) host.deafTo(cut)
+      // Long enough for what relied on the family to have been noticed as dead.
+      await passed(10)
       await allSeeAlive(daemons)
-      for (const daemon of daemons) expect(everFailed(daemon)).toEqual([])
-    },
-    180_000,
-  )
+      for (const host of hosts) host.hearAll()
+    }
+  }, 180_000)
+
+  test('where one host has IPv4 alone, one IPv6 alone and two have both loses neither', async () => {
+    const { daemons } = await fleet(
+      ['10.77.0.1/24', 'fd77::1/64'],
+      ['10.77.0.2/24', 'fd77::2/64'],
+      ['10.77.0.3/24'],
+      ['fd77::4/64'],
+    )
+    await passed(20)
+    await allSeeAlive(daemons)
+    for (const daemon of daemons) expect(everFailed(daemon)).toEqual([])
+  }, 180_000)
 })

@@ -1,7 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { formatToken, millis, parseToken } from '../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
-import { FULL } from '../support/full.ts'
 import { lacks } from '../support/needs.ts'
 import { createWorld, type Host, type Lan, NAMESPACES, type World } from '../support/netns.ts'
 import { eventually } from '../support/wait.ts'
@@ -43,18 +42,14 @@ describe.skipIf(lacks(...NAMESPACES))('a LAN of five hosts, with no address give
     await allSeeAlive(daemons)
   }, 120_000)
 
-  test.runIf(FULL)(
-    'is found by a daemon that was started before its host had an interface',
-    async () => {
-      const late = world.host('late')
-      const daemon = await box.start({ ...on(late), flags, mdns: true, join: [token] })
-      expect(await statuses(daemon)).toEqual(new Map([['late', 'alive']]))
-      late.plug(lan, 'eth0', ['10.77.0.6/24'])
-      await allSeeAlive([...daemons, daemon])
-      daemons.push(daemon)
-    },
-    120_000,
-  )
+  test('is found by a daemon that was started before its host had an interface', async () => {
+    const late = world.host('late')
+    const daemon = await box.start({ ...on(late), flags, mdns: true, join: [token] })
+    expect(await statuses(daemon)).toEqual(new Map([['late', 'alive']]))
+    late.plug(lan, 'eth0', ['10.77.0.6/24'])
+    await allSeeAlive([...daemons, daemon])
+    daemons.push(daemon)
+  }, 120_000)
 
   test('never admits a daemon of another fleet, which never learns of it', async () => {
     const theirs = await sandbox()
@@ -71,19 +66,15 @@ describe.skipIf(lacks(...NAMESPACES))('a LAN of five hosts, with no address give
     }
   }, 90_000)
 
-  test.runIf(FULL)(
-    'is found on each of two LANs by a host that is on both',
-    async () => {
-      const other = world.lan()
-      hosts[0]!.plug(other, 'eth1', ['10.88.0.1/24'])
-      const beyond = world.host('beyond')
-      beyond.plug(other, 'eth0', ['10.88.0.2/24'])
-      const daemon = await box.start({ ...on(beyond), flags, mdns: true, join: [token] })
-      await eventually('both to see each other', async () => {
-        const [near, far] = [await statuses(daemons[0]!), await statuses(daemon)]
-        return near.get('beyond') === 'alive' && far.get('n0') === 'alive'
-      })
-    },
-    90_000,
-  )
+  test('is found on each of two LANs by a host that is on both', async () => {
+    const other = world.lan()
+    hosts[0]!.plug(other, 'eth1', ['10.88.0.1/24'])
+    const beyond = world.host('beyond')
+    beyond.plug(other, 'eth0', ['10.88.0.2/24'])
+    const daemon = await box.start({ ...on(beyond), flags, mdns: true, join: [token] })
+    await eventually('both to see each other', async () => {
+      const [near, far] = [await statuses(daemons[0]!), await statuses(daemon)]
+      return near.get('beyond') === 'alive' && far.get('n0') === 'alive'
+    })
+  }, 90_000)
 })

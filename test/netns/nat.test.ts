@@ -3,7 +3,6 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
-import { FULL } from '../support/full.ts'
 import { lacks } from '../support/needs.ts'
 import { createWorld, type Host, type Lan, NAMESPACES, type World } from '../support/netns.ts'
 import { eventually } from '../support/wait.ts'
@@ -108,20 +107,16 @@ describe.skipIf(lacks(...NAMESPACES))('two hosts behind routers of their own, an
     for (const daemon of daemons) expect({ [daemon.name]: everFailed(daemon) }).toEqual({ [daemon.name]: [] })
   }, 120_000)
 
-  test.runIf(FULL)(
-    'are still connected when one of those is gone for good',
-    async () => {
-      daemons[0].kill('SIGKILL')
-      await allSee(daemons.slice(1), { n0: 'failed', n1: 'alive', n2: 'alive', n3: 'alive' })
-      writeFileSync(join(box.dir, 'disk.img'), randomBytes(IMAGE))
-      const image = [join(box.dir, 'disk.img'), '--name', 'disk', '--version', '2', '--kind', 'file']
-      const { digest } = await daemons[3].json<{ digest: string }>('image', 'build', ...image)
-      const fetched = await daemons[2].ctl('--timeout', '60s', 'image', 'fetch', digest)
-      expect(fetched.code, fetched.stderr).toBe(0)
-      expect((await statuses(daemons[2])).get('n3')).toBe('alive')
-    },
-    180_000,
-  )
+  test('are still connected when one of those is gone for good', async () => {
+    daemons[0].kill('SIGKILL')
+    await allSee(daemons.slice(1), { n0: 'failed', n1: 'alive', n2: 'alive', n3: 'alive' })
+    writeFileSync(join(box.dir, 'disk.img'), randomBytes(IMAGE))
+    const image = [join(box.dir, 'disk.img'), '--name', 'disk', '--version', '2', '--kind', 'file']
+    const { digest } = await daemons[3].json<{ digest: string }>('image', 'build', ...image)
+    const fetched = await daemons[2].ctl('--timeout', '60s', 'image', 'fetch', digest)
+    expect(fetched.code, fetched.stderr).toBe(0)
+    expect((await statuses(daemons[2])).get('n3')).toBe('alive')
+  }, 180_000)
 })
 
 const idOf = (daemon: Daemon): string => /"id":"(12D3Koo[^"]+)"/.exec(daemon.log())![1]!

@@ -7,7 +7,7 @@ import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
 import { DEBIAN_NEEDS, installed } from '../support/debian.ts'
 import { lacks } from '../support/needs.ts'
 
-// The container file, built on the Debian that the package's test boots: `npm run test:package`.
+// The container file, built on the Debian that the package's test boots.
 
 const isSkipped = lacks(...DEBIAN_NEEDS, 'podman')
 

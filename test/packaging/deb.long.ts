@@ -21,7 +21,7 @@ import {
   userOf,
 } from './debian-host.ts'
 
-// A new installation of the Debian package, on a Debian that was booted for it: `npm run test:package`.
+// A new installation of the Debian package, on a Debian that was booted for it.
 
 const ROLLOUT = { minHealthy: '1s', deadline: '30s' }
 

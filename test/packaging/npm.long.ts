@@ -7,7 +7,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { copyCheckout } from '../support/checkout.ts'
 import { deployHello } from './support.ts'
 
-// Installs fleetd outside the checkout with npm and pnpm: `npm run test:package`. It uses the npm registry.
+// Installs fleetd outside the checkout with npm and pnpm. It uses the npm registry.
 
 /** The last major release that runs on Node 20. */
 const PNPM = 'pnpm@10.34.9'

@@ -7,7 +7,7 @@ import { makeDeb, ownArchitecture } from '../../packaging/deb.ts'
 import { makeTar } from '../../packaging/tar.ts'
 import { deployHello, fakeArmNode } from './support.ts'
 
-// The packages that bring their own Node, as files: `npm run test:package`.
+// The packages that bring their own Node, as files.
 
 const dir = mkdtempSync(join(tmpdir(), 'fleetd-packages-'))
 afterAll(() => rmSync(dir, { recursive: true, force: true }))

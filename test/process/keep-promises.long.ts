@@ -6,7 +6,7 @@ import type { AuditList, HostPromiseView, PromisesView, Why } from '../../protoc
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
-// Promises end to end, with real daemons: `npm run test:keep`.
+// Promises end to end, with real daemons.
 
 // What gossip loses comes with the next comparison, within half a minute.
 const PATIENCE = { seconds: 60 }

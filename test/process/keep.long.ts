@@ -28,7 +28,7 @@ import type { Daemon } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 import { NAMES, type Shops, shops } from './shops.ts'
 
-// What keeps immutable honest, end to end with real daemons in one fleet: `npm run test:keep`.
+// What keeps immutable honest, end to end with real daemons in one fleet.
 
 let shop: Shops
 let daemons: Daemon[]

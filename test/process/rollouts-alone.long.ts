@@ -15,7 +15,7 @@ import {
 } from '../../protocol/index.ts'
 import { type Voyage, voyage } from './voyage.ts'
 
-// Plans that a ship carries out by itself, and those that it does not: `npm run test:rollout`.
+// Plans that a ship carries out by itself, and those that it does not.
 
 let at: Voyage
 beforeAll(async () => {

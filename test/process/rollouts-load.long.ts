@@ -7,7 +7,7 @@ import { disruptions, mostAtOnce } from '../support/disruptions.ts'
 import { eventually } from '../support/wait.ts'
 import { steadyClient } from './steady-client.ts'
 
-// What clients notice of an undo, whoever asked for it: `npm run test:rollout`. v1 and v2 serve, v3 answers 500.
+// What clients notice of an undo, whoever asked for it. v1 and v2 serve, v3 answers 500.
 
 const NODES = 4
 const DEADLINE = 5_000

@@ -23,7 +23,7 @@ import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { disruptions } from '../support/disruptions.ts'
 import { eventually } from '../support/wait.ts'
 
-// Plans that must not be obeyed, given to every node, and sent to all of them by a member that has turned bad: `npm run test:rollout`.
+// Plans that must not be obeyed, given to every node, and sent to all of them by a member that has turned bad.
 
 let box: Sandbox
 /** Three of group web, and one of group db. */

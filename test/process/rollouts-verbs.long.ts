@@ -6,7 +6,7 @@ import type { Daemon } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 import { GROUP, NAMES, type Shops, shops } from './shops.ts'
 
-// Flags, gates and verbs that the other files of rollouts have not, with real daemons: `npm run test:rollout`.
+// Flags, gates and verbs that the other files of rollouts have not, with real daemons.
 
 let shop: Shops
 let daemons: Daemon[]

@@ -5,7 +5,7 @@ import type { AuditList, LedgerView, MemberView } from '../../protocol/index.ts'
 import { type CtlResult, type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
-// Voters that are gone for good, with real daemons: `npm run test:rollout`.
+// Voters that are gone for good, with real daemons.
 
 const GROUP = ['--group', 'web']
 const LAYERS = { app: { driver: 'process', command: ['sleep', '3600'], stopTimeout: '1s' } }

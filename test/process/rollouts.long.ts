@@ -4,7 +4,7 @@ import { mostAtOnce } from '../support/disruptions.ts'
 import { eventually } from '../support/wait.ts'
 import { NAMES, type Shops, shops } from './shops.ts'
 
-// Gates that take their time, with real daemons: `npm run test:rollout`.
+// Gates that take their time, with real daemons.
 
 let shop: Shops
 beforeAll(async () => {

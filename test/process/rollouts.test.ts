@@ -4,7 +4,7 @@ import { mostAtOnce } from '../support/disruptions.ts'
 import { eventually } from '../support/wait.ts'
 import { GROUP, type Shops, shops, ZONES } from './shops.ts'
 
-// Strategies and verbs with real daemons; `npm run test:rollout` has the rest of the gates (rollouts.long.ts).
+// Strategies and verbs with real daemons. The slower gates are in rollouts.long.ts.
 
 let shop: Shops
 beforeAll(async () => {

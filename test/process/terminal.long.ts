@@ -7,7 +7,7 @@ import { eventually } from '../support/wait.ts'
 import { type BusyFleet, busyFleet, GROUP, NEWER } from './busy-fleet.ts'
 
 // What an operator reads at night: every command that shows something, beside real daemons, in terminals of 80 and 200 columns, with
-// NO_COLOR, in a pipe and as JSON. `npm run test:terminal`.
+// NO_COLOR, in a pipe and as JSON.
 
 let fleet: BusyFleet
 beforeAll(async () => {

@@ -136,8 +136,8 @@ export function installed(): string {
   mkdirSync(cache, { recursive: true })
   const tree = mkdtempSync(join(cache, 'making-'))
   try {
-    execFileSync('debootstrap', ['--variant=minbase', `--include=${PACKAGES}`, SUITE, tree, mirror()], {
-      stdio: 'ignore',
+    execFileSync('debootstrap', ['--variant=minbase', `--include=${PACKAGES}`, SUITE, tree, ...mirror()], {
+      maxBuffer: 2 ** 24,
     })
     chmodSync(tree, 0o755)
     execFileSync('tar', ['-cf', `${tree}.tar`, '-C', tree, '.'])
@@ -148,13 +148,13 @@ export function installed(): string {
   }
 }
 
-/** Where this machine gets Debian's packages from. */
-function mirror(): string {
+/** The mirror that this machine's apt uses. Without one, debootstrap takes its default. */
+function mirror(): string[] {
   const said = spawnSync('apt-get', ['indextargets', '--format', '$(REPO_URI)', 'Created-By: Packages'], {
     encoding: 'utf8',
   })
   const found = said.stdout?.split('\n').find(uri => /\/debian\/?$/.test(uri))
-  return found ?? 'http://deb.debian.org/debian'
+  return found === undefined ? [] : [found]
 }
 
 /** Where control groups of version 2 are, alone or beside version 1. */

@@ -1,2 +1,2 @@
-/** True in the scripts that have the time for all of it (`npm run test:netns`, `npm run test:swarm`); `npm test` has time for a slice alone. */
+/** True in `npm run test:slow`, where some tests last longer or move more data than in CI. */
 export const FULL = process.env.FLEETD_TEST_FULL === '1'

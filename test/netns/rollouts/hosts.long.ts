@@ -6,7 +6,7 @@ import { eventually } from '../../support/wait.ts'
 import { on, passed } from '../support.ts'
 import { type RolloutFleet, rolloutFleet, wipe } from './fleet.ts'
 
-// Rollouts while hosts fail: `npm run test:ledger-netns`. After each, what every process did is judged. Two hosts and a disk are lost on the way.
+// Rollouts while hosts fail. After each, what every process did is judged. Two hosts and a disk are lost on the way.
 
 describe.skipIf(lacks(...NAMESPACES))('nine hosts, two of which may be down at once', () => {
   let here = [0, 1, 2, 3, 4, 5, 6, 7, 8]

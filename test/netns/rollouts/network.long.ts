@@ -7,7 +7,7 @@ import { NAMESPACES } from '../../support/netns.ts'
 import { addressOf, allSeeAlive, passed } from '../support.ts'
 import { K, type RolloutFleet, rolloutFleet } from './fleet.ts'
 
-// Rollouts while the network fails: `npm run test:ledger-netns`. After each, what every process did is judged, both sides summed.
+// Rollouts while the network fails. After each, what every process did is judged, both sides summed.
 
 describe.skipIf(lacks(...NAMESPACES))('seven hosts, two of which may be down at once', () => {
   const ALL = [0, 1, 2, 3, 4, 5, 6]

@@ -7,7 +7,7 @@ import { eventually } from '../../support/wait.ts'
 import { on } from '../support.ts'
 import { type Cloud, cloudOn, content, GROUP } from './cloud.ts'
 
-// Hosts that replace themselves by new ones, with real daemons on hosts that are made and ended as they ask for it: `npm run test:ledger-netns`.
+// Hosts that replace themselves by new ones, with real daemons on hosts that are made and ended as they ask for it.
 
 const skip = lacks(...NAMESPACES)
 const HOSTS = ['web-1', 'web-2', 'web-3']

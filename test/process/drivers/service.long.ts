@@ -8,7 +8,7 @@ import { bootDebian, DEBIAN_NEEDS, type Debian } from '../../support/debian.ts'
 import { lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
 
-// The `service` driver with the systemd of a Debian that was installed and booted for it: `npm run test:drivers`.
+// The `service` driver with the systemd of a Debian that was installed and booted for it.
 
 const UNIT = `[Service]
 ExecStart=/srv/shop/current/serve

@@ -7,7 +7,7 @@ import { type CtlResult, type Daemon, freePort, type Sandbox, sandbox } from '..
 import { describeInBrowser } from './in-browser.ts'
 import { PHONE, seriousIn, startBrowser, watchFor } from './support.ts'
 
-// The page of a real daemon, on a phone, while an app is deployed, fails to upgrade and crashes: `npm run test:page`.
+// The page of a real daemon, on a phone, while an app is deployed, fails to upgrade and crashes.
 
 describeInBrowser('the page of a daemon whose group runs a release', () => {
   let box: Sandbox

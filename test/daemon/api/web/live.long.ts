@@ -6,7 +6,7 @@ import { freePort } from '../../../support/daemons.ts'
 import { describeInBrowser } from './in-browser.ts'
 import { DESK, seriousIn, startBrowser, watchFor } from './support.ts'
 
-// The page of a real daemon while four real daemons replace themselves, and go back: `npm run test:page`.
+// The page of a real daemon while four real daemons replace themselves, and go back.
 
 describeInBrowser('the page of a daemon whose group rolls', () => {
   let shop: Shops

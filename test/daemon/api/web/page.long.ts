@@ -4,7 +4,7 @@ import { eventually } from '../../../support/wait.ts'
 import { describeInBrowser } from './in-browser.ts'
 import { DESK, PHONE, type Served, seriousIn, servePage, showFleet, startBrowser, watchFor } from './support.ts'
 
-// What takes too long for `npm test`: every part of the page, in both schemes and both sizes. `npm run test:page`.
+// What takes too long for `npm test`: every part of the page, in both schemes and both sizes.
 
 const PARTS = [
   '',

@@ -3,7 +3,7 @@ import { CHROMIUM, servePage, simulatedFleet, startBrowser, watchFor } from './s
 
 /**
  * Scrolls through a list of 5 000 members in a headless browser for five seconds, while the fleet changes, and counts the frames.
- * Exits with 1 below 50 a second: `npm run test:page`.
+ * Exits with 1 below 50 a second: `npm run bench:page`.
  */
 const MEMBERS = 5_000
 const SECONDS = 5

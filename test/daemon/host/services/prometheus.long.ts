@@ -7,7 +7,7 @@ import { freePort, sandbox } from '../../../support/daemons.ts'
 import { lacks } from '../../../support/needs.ts'
 import { eventually } from '../../../support/wait.ts'
 
-// Debian's prometheus as a client: it finds its targets by GET /v1/sd/prometheus, and scrapes what it found. `npm run test:clients`.
+// Debian's prometheus as a client: it finds its targets by GET /v1/sd/prometheus, and scrapes what it found.
 
 interface Target {
   readonly labels: Readonly<Record<string, string>>

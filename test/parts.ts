@@ -1,0 +1,50 @@
+// Which test files are slow, the parts that they are run in, and which of them CI runs. Paths start at the checkout.
+import { readdirSync } from 'node:fs'
+
+/** A slow file belongs to the first part that matches it. CONTRIBUTING.md says which code each part covers. */
+const PARTS: Readonly<Record<string, RegExp>> = {
+  docs: /^test\/docs\//,
+  compat: /^test\/compat\//,
+  packages: /^test\/(packaging\/|cli\/ssh\/|process\/(drivers\/agent|rebuild|upgrade))/,
+  deploy: /^test\/process\/(deploy|isolation)\//,
+  images: /^test\/process\/(image|bundles|corrupting-peer|oci|swarm)/,
+  ledger: /^test\/(netns\/rollouts\/|process\/(no-quorum|recovery|rollouts-voters|voters-|write-off))/,
+  rollouts: /^test\/process\/(convergence\/|fleetlock|local-plans|rollouts)/,
+  host: /^test\/process\/(damage|discovery|drivers\/|handlers|keep|reload|shutdown)/,
+  network: /^test\/netns\//,
+  membership: /^test\/process\/(clocks|events|first-meeting|leave|members\/|power-cut|queries|rtt|stranger|twenty)/,
+  interfaces: /^test\//,
+}
+
+/**
+ * The long files that CI runs, in the order in which they start. The first builds the Debian image and the old release
+ * that later ones reuse, so the next two need neither. `.ci/run` starts the autoscaling test beside these.
+ */
+const LONG_IN_CI = [
+  'packaging/deb-upgrade',
+  'docs/guides',
+  'netns/doctor',
+  'packaging/first-fleet',
+  'packaging/deb',
+  'process/rollouts-voters',
+  'process/convergence/targets',
+  'process/convergence/undo',
+  'docs/from-serf',
+  'packaging/self-contained',
+  'docs/readme',
+  'process/recovery',
+].map(name => `test/${name}.long.ts`)
+
+const isSlow = (file: string): boolean => /\.long\.ts$|^test\/(process|netns|compat)\/.*\.test\.ts$/.test(file)
+
+export const SLOW_FILES: readonly string[] = readdirSync(import.meta.dirname, { recursive: true, encoding: 'utf8' })
+  .map(file => `test/${file}`)
+  .filter(isSlow)
+
+export const PART_NAMES: readonly string[] = Object.keys(PARTS)
+
+export const filesOf = (part: string): string[] =>
+  SLOW_FILES.filter(file => PART_NAMES.find(name => PARTS[name]!.test(file)) === part)
+
+/** The long files come first, so that no worker is left alone with one at the end. */
+export const CI_FILES: readonly string[] = [...LONG_IN_CI, ...SLOW_FILES.filter(file => file.endsWith('.test.ts'))]
