@@ -3,7 +3,14 @@ import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { stringify } from 'yaml'
-import type { AuditList, HostPromiseView, MemberView, PromisesView, ServiceInstance } from '../../protocol/index.ts'
+import type {
+  AuditList,
+  HostPromiseView,
+  MemberView,
+  PromisesView,
+  ServiceInstance,
+  Why,
+} from '../../protocol/index.ts'
 import { documentedMetrics } from '../docs/metrics.ts'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { fetchFrom } from '../support/http.ts'
@@ -127,4 +134,7 @@ test('a promise is seen on another daemon, and repaired by its command when ther
     return found?.state === 'kept' && found
   })
   expect(kept.repairedAt).toBeGreaterThanOrEqual(kept.brokenAt!)
+  const { causes } = await first.json<Why>('why', first.name)
+  const cause = causes.find(({ steps }) => steps.some(({ subject }) => subject === 'mount'))
+  expect(cause?.steps.map(({ kind }) => kind)).toEqual(['repair', 'repair', 'promise'])
 }, 120_000)

@@ -2,7 +2,7 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { stringify } from 'yaml'
-import type { AuditList, HostPromiseView, PromisesView, Why } from '../../protocol/index.ts'
+import type { AuditList, HostPromiseView, PromisesView } from '../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
@@ -91,19 +91,6 @@ test('a host that is drained is not held to what it promises, and repairs nothin
   await reaches(host, 'mount', 'kept')
   const repairs = (await entries('repair')).slice(before)
   expect(repairs.map(({ detail }) => detail.state)).toEqual(['begun', 'ok'])
-}, 60_000)
-
-test('a promise is repaired by its command with no other daemon to be reached, and the audit log says so', async () => {
-  other.kill('SIGKILL')
-  await other.exited()
-  const before = (await entries('repair')).length
-  rmSync(join(box.dir, 'mounted'))
-  await eventually('the repair to have ended', async () => (await entries('repair')).length === before + 2)
-  const kept = await reaches(host, 'mount', 'kept')
-  expect(kept.repairedAt).toBeGreaterThanOrEqual(kept.brokenAt!)
-  const { causes } = await host.json<Why>('why', host.name)
-  const told = causes.find(({ steps }) => steps.some(({ subject }) => subject === 'mount'))
-  expect(told?.steps.map(({ kind }) => kind)).toEqual(['repair', 'repair', 'repair', 'repair', 'promise'])
 }, 60_000)
 
 test('somebody reports in for a promise, and what was counted survives a kill', async () => {

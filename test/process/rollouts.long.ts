@@ -9,13 +9,10 @@ import { NAMES, type Shops, shops } from './shops.ts'
 let shop: Shops
 beforeAll(async () => {
   shop = await shops()
-}, 60_000)
+  expect((await shop.start('v1', '--strategy', 'at-once')).code).toBe(0)
+}, 120_000)
 afterAll(() => shop?.box.close())
 beforeEach(() => shop.forget())
-
-test('v1 runs everywhere', async () => {
-  expect((await shop.start('v1', '--strategy', 'at-once')).code).toBe(0)
-}, 60_000)
 
 test('a soak ends by itself', async () => {
   await shop.started('v2', '--strategy', 'canary', '--soak', '500ms', '--max-unavailable', '3')
