@@ -27,6 +27,9 @@ const APART = {
   'daemon/api/http/certificate.ts': 'fleetd-certificate.js',
 }
 
+/** Programs that the daemon starts. Maps each source to its file beside the daemon. */
+const HELPERS = { 'daemon/host/drivers/logs/log-writer-main.ts': 'fleetd-log-writer.js' }
+
 /** Large libraries that load on first use. Inside the bundle, their source would stay in every daemon's memory. */
 const LAZY_LIBRARIES = ['fastify', 'prom-client', 'pino-pretty']
 
@@ -140,7 +143,7 @@ export async function bundleDaemon(outfile, instead = {}, version = undefined) {
     ],
   })
   chmodSync(outfile, 0o755)
-  for (const [source, name] of Object.entries(APART))
+  for (const [source, name] of Object.entries({ ...APART, ...HELPERS }))
     await build({
       ...common(version),
       entryPoints: [source],

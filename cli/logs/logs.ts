@@ -28,8 +28,10 @@ export async function run(context: Context, app: string, options: Options): Prom
   const updates = client.updates('GET /v1/logs/:group/:app', { params: { group, app }, query })
   for await (const update of updates) {
     if (update.type === 'notice') {
-      const { node, message } = update
-      const text = json ? printableJson({ warning: { node, message } }) : `fleetctl: logs: ${printable(message)}`
+      const { node, message, lostLines } = update
+      const text = json
+        ? printableJson({ warning: { node, message, lostLines } })
+        : `fleetctl: logs: ${printable(message)}`
       terminal.stderr.write(`${text}\n`)
     }
     // While a pager does not read, the daemon does not fetch.

@@ -25,7 +25,7 @@ export type LogLine = z.infer<typeof logLineSchema>
 const logUpdateSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('lines'), lines: list(logLineSchema) }),
   /** Output is missing, or a host is back. `message` is a sentence that names the host. */
-  z.object({ type: z.literal('notice'), node: nodeId.nullable(), message: z.string() }),
+  z.object({ type: z.literal('notice'), node: nodeId.nullable(), message: z.string(), lostLines: counter.optional() }),
 ])
 export type LogUpdate = z.infer<typeof logUpdateSchema>
 

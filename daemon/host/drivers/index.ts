@@ -28,7 +28,7 @@ export {
   type SlotInfo,
 } from './driver.ts'
 export { describeCommandEnd } from './hooks.ts'
-export { LOG_FILE, type LogView, withLog } from './logs/log-view.ts'
+export { countLines, LOG_FILE, type LogView, withLog } from './logs/log-view.ts'
 export { isRoot } from './process/accounts.ts'
 export { stopOrphanedPrograms } from './process/orphans.ts'
 export type { ProgramHost } from './runtime.ts'

@@ -9,7 +9,7 @@ export type LogSelection = Pick<PageRequest, 'layer' | 'since' | 'tail' | 'follo
 
 export interface ReaderInit {
   fetch(node: NodeId, request: PageRequest): Promise<LogPage>
-  notice(node: NodeId, message: string): void
+  notice(node: NodeId, message: string, lostLines?: number): void
 }
 
 /** Reads one host's output for a merged log. It buffers at most one page. */
@@ -20,6 +20,8 @@ export class HostReader {
   hasMore = false
   hasAnswered = false
   private cursor: number | null = null
+  private line: number | null = null
+  private hasReportedUnwritten = false
   private until: number | null = null
   private problem: string | undefined
   private retryAt = 0
@@ -46,11 +48,12 @@ export class HostReader {
     const { id: node, name } = this.host
     try {
       const page = await this.fetch(maxBytes)
-      if (page.skipped) this.init.notice(node, `${name}: some output was rotated away before it could be read`)
+      this.reportLosses(page)
       this.lines = page.lines.map(({ at, text }) => ({ node, name, at, text }))
       this.until ??= page.end
       this.hasMore = page.next < Math.min(page.end, this.until) && page.next !== this.cursor
       this.cursor = page.next
+      this.line = page.line ?? null
       this.hasAnswered = true
     } catch (error) {
       this.hasMore = false
@@ -58,8 +61,28 @@ export class HostReader {
     }
   }
 
+  private reportLosses({ skipped, rotated = 0, unwritten = 0 }: LogPage): void {
+    const { id, name } = this.host
+    const lines = (count: number): string => (count === 1 ? '1 line' : `${count} lines`)
+    if (rotated > 0)
+      this.init.notice(
+        id,
+        `${name}: ${lines(rotated)} ${rotated === 1 ? 'was' : 'were'} dropped by log rotation`,
+        rotated,
+      )
+    else if (skipped) this.init.notice(id, `${name}: some output was rotated away before it could be read`)
+    if (unwritten > 0 && !this.hasReportedUnwritten)
+      this.init.notice(
+        id,
+        `${name}: ${lines(unwritten)} could not be written; the disk is full or read-only`,
+        unwritten,
+      )
+    this.hasReportedUnwritten = unwritten > 0
+  }
+
   private fetch(maxBytes: number): Promise<LogPage> {
-    return this.init.fetch(this.host.id, { ...this.selection, cursor: this.cursor, until: this.until, maxBytes })
+    const { selection, cursor, line, until } = this
+    return this.init.fetch(this.host.id, { ...selection, cursor, line, until, maxBytes })
   }
 
   /** Retries a failed host in the background, so that it does not hold up the others again. */

@@ -30,7 +30,8 @@ export async function mergeLogs(init: MergeInit): Promise<LogTotals> {
   const { selection, signal, send } = init
   const readers = new Map<NodeId, HostReader>()
   const notices: LogUpdate[] = []
-  const notice = (node: NodeId | null, message: string): void => void notices.push({ type: 'notice', node, message })
+  const notice = (node: NodeId | null, message: string, lostLines?: number): void =>
+    void notices.push({ type: 'notice', node, message, ...(lostLines === undefined ? {} : { lostLines }) })
   const sendNotices = async (): Promise<void> => {
     for (const update of notices.splice(0)) if (!signal.aborted) await send(update)
   }

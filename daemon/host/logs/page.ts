@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { fields, MAX_LOG_LINE, millis } from '../../../protocol/index.ts'
 import { type Redact, redactExcerpt, SECRET_CONTEXT_BYTES } from '../../base/redaction.ts'
-import type { LogView } from '../drivers/index.ts'
+import { countLines, type LogView } from '../drivers/index.ts'
 
 export const MIN_PAGE_BYTES = 4 * 1024
 export const MAX_PAGE_BYTES = 128 * 1024
@@ -15,6 +15,8 @@ export const pageRequestSchema = z.object({
   layer: fields.label,
   /** The previous page's `next`. Null for the first page, whose start is set by `since` and `tail`. */
   cursor: fields.counter.nullable(),
+  /** The previous page's `line`. Absent from version 0.2, which gets no counts. */
+  line: fields.counter.nullable().optional(),
   since: fields.counter.nullable(),
   tail: fields.counter.nullable(),
   /** The `end` of an earlier page, so that reading ends even if the program writes faster. */
@@ -31,6 +33,12 @@ export const pageSchema = z.object({
   end: fields.counter,
   /** Output between the cursor and this page was rotated away or truncated before it was read. */
   skipped: z.boolean(),
+  /** How many lines have ended before `next`, since the log began. */
+  line: fields.counter.optional(),
+  /** How many lines were asked for, and rotated away before this page. */
+  rotated: fields.counter.optional(),
+  /** How many lines at the end of the log could not be written. */
+  unwritten: fields.counter.optional(),
 })
 export type LogPage = z.infer<typeof pageSchema>
 
@@ -40,13 +48,28 @@ export interface PageContext {
 }
 
 /** Reads the next lines of a log, with their times and without secrets. */
-export async function readPage(view: LogView, request: PageRequest, { redact, now }: PageContext): Promise<LogPage> {
+export async function readPage(view: LogView, request: PageRequest, context: PageContext): Promise<LogPage> {
   // A cursor beyond the end belongs to a log that was deleted.
   const cursor = request.cursor !== null && request.cursor > view.end ? 0 : request.cursor
   const from = await view.seek(cursor ?? (await firstPosition(view, request)))
   const skipped = cursor !== null && cursor > 0 && from > cursor + 1
+  const page = { ...(await readLines(view, from, request, context)), skipped }
+  if (request.line === undefined) return page
+
+  const line = request.line !== null && from === request.cursor ? request.line : await view.linesBefore(from)
+  const firstWanted = request.line ?? (from === (await view.seek(0)) ? 0 : line)
+  const counts = { rotated: Math.max(0, line - firstWanted), unwritten: view.losses.unwritten }
+  return { ...page, ...counts, line: line + countLines(await view.read(from, page.next)) }
+}
+
+async function readLines(
+  view: LogView,
+  from: number,
+  request: PageRequest,
+  { redact, now }: PageContext,
+): Promise<Pick<LogPage, 'lines' | 'next' | 'end'>> {
   const end = Math.min(view.end, request.until ?? view.end)
-  if (from >= end) return { lines: [], next: from, end: from, skipped }
+  if (from >= end) return { lines: [], next: from, end: from }
 
   const stretch = view.stretchAt(from)
   const limit = Math.min(end, stretch.to)
@@ -54,7 +77,7 @@ export async function readPage(view: LogView, request: PageRequest, { redact, no
   const isLast = from + bytes.length === limit
   const mayGrow = request.follow && limit === end && (end < view.end || Math.abs(now - view.at) < UNFINISHED_LINE_MS)
   const { starts, length } = splitLines(bytes, isLast ? (mayGrow ? 'hold' : 'take') : 'cut')
-  if (length === 0) return { lines: [], next: from, end: from, skipped }
+  if (length === 0) return { lines: [], next: from, end: from }
 
   const next = from + length
   const before = await view.read(Math.max(stretch.from, from - SECRET_CONTEXT_BYTES), from)
@@ -69,7 +92,7 @@ export async function readPage(view: LogView, request: PageRequest, { redact, no
     const at = millis(timeAt(from + (starts[index] ?? starts.at(-1)!)))
     return index === 0 && endsShownLine ? [] : piecesOf(text.replace(/\r$/, '')).map(piece => ({ at, text: piece }))
   })
-  return { lines, next, end, skipped }
+  return { lines, next, end }
 }
 
 async function firstPosition(view: LogView, { since, tail }: PageRequest): Promise<number> {

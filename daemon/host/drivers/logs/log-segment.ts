@@ -4,7 +4,7 @@
 // modification time. The header places the file in the log as a whole, so that a position stays valid across rotation.
 import { createHash } from 'node:crypto'
 import { constants } from 'node:fs'
-import { type FileHandle, open, readFile, rename } from 'node:fs/promises'
+import { type FileHandle, open, rename, rm } from 'node:fs/promises'
 
 const HEADER_BYTES = 32
 const ENTRY_BYTES = 12
@@ -32,16 +32,26 @@ export interface Stamp {
   readonly at: number
 }
 
-export interface LogSegment extends Header {
+/** Open files, so that a rotation does not change what is read. */
+export interface SegmentFiles {
   readonly path: string
+  readonly file: FileHandle
+  readonly index: FileHandle | undefined
+}
+
+export interface LogSegment extends Header, SegmentFiles {
   /** The position after its last byte. */
   readonly end: number
   /** When it was last written to. */
   readonly at: number
+  /** The entries of the index that describe it. The bytes after `stampedEnd` have none yet. */
   readonly stampCount: number
+  readonly stampedEnd: number
+  /** Whether the index is up to date. */
+  readonly isSaved: boolean
 }
 
-const indexOf = (path: string): string => `${path}.index`
+export const indexOf = (path: string): string => `${path}.index`
 const hashOf = (bytes: Buffer): Buffer => createHash('sha256').update(bytes).digest().subarray(0, 16)
 
 async function readAt(file: FileHandle, offset: number, length: number): Promise<Buffer> {
@@ -49,53 +59,39 @@ async function readAt(file: FileHandle, offset: number, length: number): Promise
   return buffer.subarray(0, bytesRead)
 }
 
-async function withFile<T>(path: string, flags: number, use: (file: FileHandle) => Promise<T>): Promise<T> {
-  const file = await open(path, flags, 0o600)
-  try {
-    return await use(file)
-  } finally {
-    await file.close()
-  }
-}
+/** Undefined if the file does not exist. */
+export const openIfThere = (path: string): Promise<FileHandle | undefined> =>
+  open(path, 'r').catch((error: NodeJS.ErrnoException) => {
+    if (error.code === 'ENOENT') return undefined
+    throw error
+  })
 
 /** The bytes of a segment between two positions. Fewer if the file has just been truncated. */
-export const readSegment = ({ path, base, start }: LogSegment, from: number, to: number): Promise<Buffer> =>
-  withFile(path, constants.O_RDONLY, file => readAt(file, start + from - base, to - from))
+export const readSegment = ({ file, base, start }: LogSegment, from: number, to: number): Promise<Buffer> =>
+  readAt(file, start + from - base, to - from)
 
-/** Updates a log file's index. Undefined if the file does not exist. */
-export async function scanSegment(path: string, previous?: LogSegment): Promise<LogSegment | undefined> {
-  try {
-    return await withFile(path, constants.O_RDONLY, file => scan(path, file, previous))
-  } catch (error) {
-    if (['ENOENT', 'EISDIR'].includes((error as NodeJS.ErrnoException).code ?? '')) return undefined
-    throw error
-  }
-}
-
-async function scan(path: string, file: FileHandle, previous: LogSegment | undefined): Promise<LogSegment> {
-  const stored = await readIndex(path)
+/** Compares a log file with its index. `previous` is the rotated file before it. */
+export async function scanSegment(files: SegmentFiles, previous?: LogSegment): Promise<LogSegment> {
+  const { file } = files
+  // The index first, since the file is never behind it.
+  const stored = await readIndex(files).catch(() => undefined)
   const { size, mtimeMs } = await file.stat()
-  let known = stored ?? emptySegment(path, previous?.end ?? 0, await endsMidLine(previous))
+  let known = stored ?? emptySegment(files, previous?.end ?? 0, await endsMidLine(previous))
   // The gap of one position tells readers that what follows does not continue what came before.
-  if (!(await isIntact(known, file, size))) known = emptySegment(path, known.end + 1, false)
+  if (!(await isIntact(known, file, size))) known = emptySegment(files, known.end + 1, false)
   const dataStart = await endOfHole(file, known.start + known.end - known.base, size)
-  if (dataStart !== undefined) known = { ...emptySegment(path, known.end + 1, false), start: dataStart }
+  if (dataStart !== undefined) known = { ...emptySegment(files, known.end + 1, false), start: dataStart }
 
-  let segment = known
   const end = known.base + size - known.start
-  if (end > known.end) {
-    const head = await readAt(file, known.start, Math.min(HEAD_BYTES, end - known.base))
-    const stamp = { end, at: Math.max(0, Math.floor(mtimeMs)), stampCount: known.stampCount + 1 }
-    segment = { ...known, ...stamp, headLength: head.length, headHash: hashOf(head) }
-  }
-  // On a full disk the log must still be readable. Its newest lines then share one time.
-  if (segment !== stored) await writeIndex(segment).catch(() => undefined)
-  return segment
+  if (end <= known.end) return known
+  const head = await readAt(file, known.start, Math.min(HEAD_BYTES, end - known.base))
+  const at = Math.max(0, Math.floor(mtimeMs))
+  return { ...known, end, at, headLength: head.length, headHash: hashOf(head), isSaved: false }
 }
 
-function emptySegment(path: string, base: number, midLine: boolean): LogSegment {
-  const headHash = hashOf(Buffer.alloc(0))
-  return { path, base, start: 0, midLine, headLength: 0, headHash, end: base, at: 0, stampCount: 0 }
+function emptySegment(files: SegmentFiles, base: number, midLine: boolean): LogSegment {
+  const header = { base, start: 0, midLine, headLength: 0, headHash: hashOf(Buffer.alloc(0)) }
+  return { ...files, ...header, end: base, at: 0, stampCount: 0, stampedEnd: base, isSaved: false }
 }
 
 export async function endsMidLine(segment: LogSegment | undefined): Promise<boolean> {
@@ -128,28 +124,19 @@ const stampAt = (entries: Buffer, offset: number, base: number): Stamp => ({
   at: entries.readUIntBE(offset + 6, 6),
 })
 
-function readIndex(path: string): Promise<LogSegment | undefined> {
-  return withFile(indexOf(path), constants.O_RDONLY, async index => {
-    const header = await readAt(index, 0, HEADER_BYTES)
-    if (header.length < HEADER_BYTES) return undefined
-    const base = header.readUIntBE(0, 6)
-    const stampCount = Math.floor(((await index.stat()).size - HEADER_BYTES) / ENTRY_BYTES)
-    const last =
-      stampCount === 0
-        ? { end: base, at: 0 }
-        : stampAt(await readAt(index, HEADER_BYTES + (stampCount - 1) * ENTRY_BYTES, ENTRY_BYTES), 0, base)
-    const [start, headLength] = [header.readUIntBE(6, 6), header.readUInt16BE(12)]
-    return {
-      path,
-      base,
-      start,
-      headLength,
-      midLine: header[14] === 1,
-      headHash: header.subarray(16),
-      stampCount,
-      ...last,
-    }
-  }).catch(() => undefined)
+async function readIndex(files: SegmentFiles): Promise<LogSegment | undefined> {
+  const { index } = files
+  const header = index && (await readAt(index, 0, HEADER_BYTES))
+  if (index === undefined || header?.length !== HEADER_BYTES) return undefined
+  const base = header.readUIntBE(0, 6)
+  const stampCount = Math.floor(((await index.stat()).size - HEADER_BYTES) / ENTRY_BYTES)
+  const last =
+    stampCount === 0
+      ? { end: base, at: 0 }
+      : stampAt(await readAt(index, HEADER_BYTES + (stampCount - 1) * ENTRY_BYTES, ENTRY_BYTES), 0, base)
+  const [start, headLength] = [header.readUIntBE(6, 6), header.readUInt16BE(12)]
+  const stored = { base, start, headLength, midLine: header[14] === 1, headHash: header.subarray(16) }
+  return { ...files, ...stored, ...last, stampCount, stampedEnd: last.end, isSaved: true }
 }
 
 function encodeHeader({ base, start, headLength, midLine, headHash }: Header): Buffer {
@@ -162,32 +149,39 @@ function encodeHeader({ base, start, headLength, midLine, headHash }: Header): B
   return header
 }
 
-/** Writes the index file's header and its newest entry: the segment's end position and the time. */
-function writeIndex(segment: LogSegment): Promise<void> {
-  const { path, base, end, at, stampCount } = segment
-  const flags = constants.O_WRONLY | constants.O_CREAT | (stampCount <= 1 ? constants.O_TRUNC : 0)
-  return withFile(indexOf(path), flags, async index => {
-    await index.write(encodeHeader(segment), 0, HEADER_BYTES, 0)
-    if (stampCount === 0) return
-    const entry = Buffer.alloc(ENTRY_BYTES)
+/**
+ * Writes the index's header, and an entry for the bytes that have none. Returns the number of entries. Never rejects:
+ * without its index a log is still readable, and its newest lines share one time.
+ */
+export async function saveIndex(segment: LogSegment): Promise<number> {
+  const { path, base, end, at, stampCount, stampedEnd } = segment
+  if (segment.isSaved) return stampCount
+  const entry = Buffer.alloc(end > stampedEnd ? ENTRY_BYTES : 0)
+  const flags = constants.O_WRONLY | constants.O_CREAT | (stampCount === 0 ? constants.O_TRUNC : 0)
+  const index = await open(indexOf(path), flags, 0o600).catch(() => undefined)
+  try {
+    await index?.write(encodeHeader(segment), 0, HEADER_BYTES, 0)
+    if (entry.length === 0) return stampCount
     entry.writeUIntBE(end - base, 0, 6)
     entry.writeUIntBE(at, 6, 6)
-    await index.write(entry, 0, ENTRY_BYTES, HEADER_BYTES + (stampCount - 1) * ENTRY_BYTES)
-  })
+    await index?.write(entry, 0, ENTRY_BYTES, HEADER_BYTES + stampCount * ENTRY_BYTES)
+    return stampCount + 1
+  } catch {
+    return stampCount
+  } finally {
+    await index?.close()
+  }
 }
 
-/** Hands the index over to `copy`, a file that holds the segment's bytes from its first offset on. */
-export async function moveIndex(segment: LogSegment, copy: string): Promise<void> {
-  await rename(indexOf(segment.path), indexOf(copy))
-  await withFile(indexOf(copy), constants.O_WRONLY, index =>
-    index.write(encodeHeader({ ...segment, start: 0 }), 0, HEADER_BYTES, 0),
-  )
-}
+/** Gives the index of one log file to another, or leaves that without one. */
+export const moveIndex = (from: string, to: string): Promise<void> =>
+  rename(indexOf(from), indexOf(to)).catch(() => rm(indexOf(to), { force: true }))
 
 /** Reads a segment's stamps, and returns a search for the first that passes a test which all later ones pass too. */
 export async function loadStamps(segment: LogSegment): Promise<(test: (stamp: Stamp) => boolean) => StampRange> {
-  const entries = (await readFile(indexOf(segment.path)).catch(() => Buffer.alloc(0))).subarray(HEADER_BYTES)
-  const count = Math.min(segment.stampCount, Math.floor(entries.length / ENTRY_BYTES))
+  const { index, stampCount } = segment
+  const entries = index === undefined ? Buffer.alloc(0) : await readAt(index, HEADER_BYTES, stampCount * ENTRY_BYTES)
+  const count = Math.floor(entries.length / ENTRY_BYTES)
   const get = (at: number): Stamp => (at < count ? stampAt(entries, at * ENTRY_BYTES, segment.base) : segment)
   return test => {
     let [low, high] = [0, count]

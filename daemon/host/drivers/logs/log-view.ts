@@ -1,8 +1,29 @@
+import { existsSync, statSync } from 'node:fs'
+import type { FileHandle } from 'node:fs/promises'
+import { setTimeout as delay } from 'node:timers/promises'
 import { createSerialQueue, type SerialQueue } from '../../../base/serial-queue.ts'
-import { type LogSegment, loadStamps, NEWLINE, readSegment, scanSegment } from './log-segment.ts'
+import { type Losses, readLosses } from './log-losses.ts'
+import {
+  indexOf,
+  type LogSegment,
+  loadStamps,
+  NEWLINE,
+  openIfThere,
+  readSegment,
+  type SegmentFiles,
+  scanSegment,
+} from './log-segment.ts'
 
 export const LOG_FILE = 'app.log'
 const BLOCK_BYTES = 64 * 1024
+/** How a reader waits for the end of a rotation. */
+const ROTATION = { attempts: 100, pollMs: 10 }
+
+export function countLines(bytes: Buffer): number {
+  let count = 0
+  for (let at = bytes.indexOf(NEWLINE); at >= 0; at = bytes.indexOf(NEWLINE, at + 1)) count += 1
+  return count
+}
 
 /** The rotated and the current file of a log as one run of bytes. Positions only grow, and truncation leaves a gap. */
 export class LogView {
@@ -15,6 +36,7 @@ export class LogView {
   constructor(
     rotated: LogSegment | undefined,
     readonly current: LogSegment,
+    readonly losses: Losses,
   ) {
     this.segments = rotated !== undefined && rotated.end <= current.base ? [rotated, current] : [current]
     this.end = current.end
@@ -45,6 +67,15 @@ export class LogView {
       .filter(({ base, end }) => Math.max(base, from) < Math.min(end, to))
       .map(segment => readSegment(segment, Math.max(segment.base, from), Math.min(segment.end, to)))
     return Buffer.concat(await Promise.all(parts))
+  }
+
+  /** How many lines have ended before a position, including those that rotation has deleted. */
+  async linesBefore(position: number): Promise<number> {
+    let count = this.losses.rotated
+    for (const { base, end } of this.segments)
+      for (let from = base; from < Math.min(end, position); from += 4 * BLOCK_BYTES)
+        count += countLines(await this.read(from, Math.min(end, position, from + 4 * BLOCK_BYTES)))
+    return count
   }
 
   /** Where the last `count` lines before position `to` begin. A line without a newline counts. */
@@ -81,22 +112,44 @@ export class LogView {
   }
 }
 
-/** The supervisor rotates a log while others read it, and they know each other only by its path. */
+/** One use of a log at a time, in each process. Its users know each other only by its path. */
 const queues = new Map<string, { readonly queue: SerialQueue; users: number }>()
 
-/** Updates a log's index and calls `use` with exclusive access. The view is undefined if there is no log. */
+/** Calls `use` with the log as it is now. The view is undefined if there is no log. */
 export async function withLog<T>(path: string, use: (view: LogView | undefined) => Promise<T> | T): Promise<T> {
   const shared = queues.get(path) ?? { queue: createSerialQueue(), users: 0 }
   queues.set(path, shared)
   shared.users += 1
   try {
-    return await shared.queue(async () => {
-      const rotated = await scanSegment(`${path}.1`)
-      const current = await scanSegment(path, rotated)
-      return use(current && new LogView(rotated, current))
-    })
+    return await shared.queue(() => withView(path, use))
   } finally {
     shared.users -= 1
     if (shared.users === 0) queues.delete(path)
+  }
+}
+
+/** The writer rotates the files from another process. They belong together if the current one has stayed in place. */
+async function withView<T>(path: string, use: (view: LogView | undefined) => Promise<T> | T): Promise<T> {
+  for (let attempt = 1; ; attempt++) {
+    const opened: (FileHandle | undefined)[] = []
+    const openFiles = async (path: string): Promise<SegmentFiles | undefined> => {
+      for (const each of [path, indexOf(path)]) opened.push(await openIfThere(each))
+      const [file, index] = opened.slice(-2)
+      return file !== undefined && (await file.stat()).isFile() ? { path, file, index } : undefined
+    }
+    try {
+      const isLast = attempt === ROTATION.attempts
+      const current = await openFiles(path)
+      if (current === undefined && (isLast || !existsSync(`${path}.1`))) return await use(undefined)
+      const [older, losses] = [await openFiles(`${path}.1`), await readLosses(path)]
+      const inode = statSync(path, { throwIfNoEntry: false })?.ino
+      if (current !== undefined && (isLast || inode === (await current.file.stat()).ino)) {
+        const rotated = older && (await scanSegment(older))
+        return await use(new LogView(rotated, await scanSegment(current, rotated), losses))
+      }
+    } finally {
+      await Promise.all(opened.map(handle => handle?.close()))
+    }
+    await delay(ROTATION.pollMs)
   }
 }

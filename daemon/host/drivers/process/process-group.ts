@@ -1,5 +1,5 @@
 import type { ProcessIdentity } from '../../../base/state/index.ts'
-import { hasVariable, listProcesses, processInfo, sendSignal } from './process-table.ts'
+import { hasVariable, listProcesses, processInfo, sendSignal, userOf } from './process-table.ts'
 
 /**
  * Signals the process group of `leader`, even if that has exited. POSIX does not reuse the id of a group that has
@@ -10,12 +10,17 @@ export async function signalGroup(leader: ProcessIdentity, signal: NodeJS.Signal
   if (holder === undefined || holder.startTime === leader.startTime) sendSignal(-leader.pid, signal)
 }
 
-/** Finds the oldest process group leader whose environment has `name=value`. */
-export async function findByEnvironment(name: string, value: string): Promise<ProcessIdentity | undefined> {
+/** Finds the oldest process group leader whose environment has `name=value`, among those of `uid` if given. */
+export async function findByEnvironment(
+  name: string,
+  value: string,
+  uid?: number,
+): Promise<ProcessIdentity | undefined> {
   let oldest: ProcessIdentity | undefined
   for (const pid of listProcesses()) {
     const info = processInfo(pid)
     if (info === undefined || info.hasEnded || info.group !== pid || !(await hasVariable(pid, name, value))) continue
+    if (uid !== undefined && (await userOf(pid)) !== uid) continue
     if (oldest === undefined || Number(info.startTime) < Number(oldest.startTime))
       oldest = { pid, startTime: info.startTime }
   }

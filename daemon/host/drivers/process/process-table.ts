@@ -40,6 +40,10 @@ export function processInfo(pid: number): ProcessInfo | undefined {
 export const procFile = (pid: number, name: string): Promise<string> =>
   readFile(`/proc/${pid}/${name}`, 'latin1').catch(() => '')
 
+/** The real user id, which an unprivileged process cannot disguise as it can the owner of its files in /proc. */
+export const userOf = async (pid: number): Promise<number> =>
+  Number(/^Uid:\s*(\d+)/m.exec(await procFile(pid, 'status'))?.[1])
+
 export const hasVariable = async (pid: number, name: string, value: string): Promise<boolean> =>
   `\0${await procFile(pid, 'environ')}`.includes(`\0${name}=${value}\0`)
 

@@ -1,5 +1,4 @@
 import type { ChildProcess } from 'node:child_process'
-import { openSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { millis, type Random } from '../../../../protocol/index.ts'
@@ -8,11 +7,10 @@ import { isOutOfDescriptors } from '../../../base/descriptors.ts'
 import { environmentWith } from '../../../base/environment.ts'
 import type { Redact } from '../../../base/redaction.ts'
 import { type Launch, prepareSpawn } from '../../../base/spawn.ts'
-import { diskError, isAlive, isUnwritable, type ProcessIdentity, type SparedFiles } from '../../../base/state/index.ts'
+import { isAlive, type ProcessIdentity, type SparedFiles } from '../../../base/state/index.ts'
 import { pause } from '../../../base/time-limit.ts'
 import { createWakeTimer } from '../../../base/wake-timer.ts'
 import type { ProgramState } from '../driver.ts'
-import { LOG_FILE } from '../logs/log-view.ts'
 import { createProgramLog } from '../logs/program-log.ts'
 import { processInfo } from './process-table.ts'
 import { createProgramRecord } from './program-record.ts'
@@ -64,7 +62,7 @@ interface Live {
 }
 
 /**
- * Performs the supervisor machine's effects. The program has its own process group and writes to a file, so it outlives
+ * Performs the supervisor machine's effects. The program has a session and a log writer of its own, so it outlives
  * the daemon. Its pid is recorded on disk for the next daemon.
  */
 export function createProgram(init: {
@@ -78,8 +76,7 @@ export function createProgram(init: {
   const { directory, log, now } = init
   const machine = createSupervisor(init.random)
   const record = createProgramRecord(join(directory, 'program.json'), init.files)
-  const logFile = join(directory, LOG_FILE)
-  const output = createProgramLog(logFile, log)
+  const output = createProgramLog(directory, log)
   const life = new AbortController()
   const tasks = new Set<Promise<void>>()
   const waiting = new Set<() => void>()
@@ -160,13 +157,6 @@ export function createProgram(init: {
     recordAgain = isRecorded ? undefined : () => recordRun(name, cwd, process)
   }
 
-  const openOutput = (uid: number | undefined): Promise<number> =>
-    output.open(uid).catch(error => {
-      if (!isUnwritable(diskError(error, logFile))) throw error
-      log.error({ err: error }, `cannot open ${logFile}; the program's output is discarded until it restarts`)
-      return openSync('/dev/null', 'w')
-    })
-
   const launch = async (run: number, { invocation, cwd }: ProgramSpec): Promise<void> => {
     // Keep the previous run's record until all its processes are gone.
     await sweep?.done
@@ -179,7 +169,7 @@ export function createProgram(init: {
       const { env, isolated, ...invoked } = await invocation()
       const environment = environmentWith({ ...env, [RUN_VARIABLE]: name }, isolated)
       const spawn = await prepareSpawn({ ...invoked, cwd, env: environment })
-      child = withDescriptors({ name, directory, log: await openOutput(invoked.account?.uid) }, spawn)
+      child = withDescriptors({ name, directory, log: await output.open(invoked.account?.uid) }, spawn)
     } catch (error) {
       return input({ type: 'ended', run, why: (error as Error).message })
     }
@@ -202,7 +192,7 @@ export function createProgram(init: {
   }
 
   const track = (run: number, name: string, process: ProcessIdentity): Live => {
-    const processes = new RunProcesses({ name, logFile, leader: process })
+    const processes = new RunProcesses({ name, directory, leader: process })
     const scanAfter = ([wait, ...later]: readonly number[]): void => {
       clearTimeout(scanTimer)
       if (wait === undefined) return
@@ -259,7 +249,7 @@ export function createProgram(init: {
     const found = await record.find()
     const last = found === undefined ? await record.last() : undefined
     if (last === undefined) return found
-    const orphans = new RunProcesses({ name: last.run, logFile, leader: last.process ?? undefined, isOrphaned: true })
+    const orphans = new RunProcesses({ name: last.run, directory, leader: last.process ?? undefined, isOrphaned: true })
     const pids = (await orphans.scan()).map(({ pid }) => pid)
     if (pids.length === 0) return undefined
     log.warn({ pids }, 'the program exited and left child processes running; stopping them first')
@@ -284,19 +274,19 @@ export function createProgram(init: {
         return program.start(next)
       }
       spec = next
-      output.watch()
+      await output.adopt(found.process.pid)
       log.info({ pid: found.process.pid }, 'adopted the program that was running before fleetd restarted')
       adopt(found)
     },
     async endLeftover(grace) {
       const found = await findRunning(grace)
       if (found === undefined) return
+      await output.adopt(found.process.pid)
       adopt(found)
       await program.stop(grace)
     },
     async start(next) {
       spec = next
-      output.watch()
       input({ type: 'start' })
       await settled(() => life.signal.aborted || !['starting', 'stopping'].includes(machine.view().state))
     },
@@ -310,7 +300,7 @@ export function createProgram(init: {
       for (const each of [hurry, scanTimer]) clearTimeout(each)
       live = undefined
       recordAgain = undefined
-      await Promise.all([output.unwatch(), life.signal.aborted ? undefined : record.clear()])
+      await Promise.all([output.close(), life.signal.aborted ? undefined : record.clear()])
     },
     async release() {
       // Let a pending start finish, so that the next daemon finds its pid on disk.
@@ -318,7 +308,8 @@ export function createProgram(init: {
       life.abort()
       timer.cancel()
       clearTimeout(scanTimer)
-      await Promise.all([...tasks, output.unwatch()])
+      await Promise.all(tasks)
+      await output.release()
       await recordAgain?.()
       for (const recheck of [...waiting]) recheck()
     },

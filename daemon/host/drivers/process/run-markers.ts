@@ -3,7 +3,8 @@
 import { closeSync, openSync, rmSync } from 'node:fs'
 import { readlink, realpath } from 'node:fs/promises'
 import { join } from 'node:path'
-import { INHERITED_FLAG } from '../logs/program-log.ts'
+import { LOG_FILE } from '../logs/log-view.ts'
+import { INHERITED_FLAG, PIPE_FILE } from '../logs/program-log.ts'
 import { hasVariable, procFile } from './process-table.ts'
 
 /** In the program's environment: names one start of it. */
@@ -43,14 +44,15 @@ function openMarker(path: string): number | undefined {
 /** Whether a process carries a marker of the run. */
 export async function isMarked(
   pid: number,
-  run: { readonly name: string; readonly logFile: string },
+  run: { readonly name: string; readonly directory: string },
 ): Promise<boolean> {
   const targetOf = (fd: number): Promise<string> => readlink(`/proc/${pid}/fd/${fd}`).catch(() => '')
   if ((await targetOf(MARKER_FD)).includes(markerName(run.name))) return true
   if (await hasVariable(pid, RUN_VARIABLE, run.name)) return true
-  const logFile = await realpath(run.logFile).catch(() => undefined)
+  const directory = await realpath(run.directory).catch(() => run.directory)
+  const outputs = [join(directory, PIPE_FILE), join(directory, LOG_FILE)]
   for (const fd of [1, 2]) {
-    if ((await targetOf(fd)) !== logFile) continue
+    if (!outputs.includes(await targetOf(fd))) continue
     const flags = /^flags:\s*(\d+)/m.exec(await procFile(pid, `fdinfo/${fd}`))?.[1] ?? '0'
     if ((Number.parseInt(flags, 8) & INHERITED_FLAG) !== 0) return true
   }

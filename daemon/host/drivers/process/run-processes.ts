@@ -21,7 +21,8 @@ const ENGINE_HELPER =
 export interface ProgramRun {
   /** The value of FLEET_RUN. */
   readonly name: string
-  readonly logFile: string
+  /** The directory of its layer. */
+  readonly directory: string
   /** The process that was started. Undefined if its pid never reached the disk. */
   readonly leader: ProcessIdentity | undefined
   /** The leader exited while no daemon ran, so its session id may have been reused. */

@@ -53,7 +53,7 @@ describe('the process driver', () => {
     const pid = driver.state().pid
     expect(await ask(port)).toBe(`v1 ${pid}`)
     expect(driver.current()).toMatchObject({ digest: V1, slot: 'a', previous: undefined })
-    expect(textOf(join(place.directory, 'app.log'))).toContain('version v1 listens')
+    await eventually('its output', () => textOf(join(place.directory, 'app.log')).includes('version v1 listens'))
     await driver.stop({ leaveRunning: false })
     expect(runningIn(place.directory)).toEqual([])
     await expect(driver.flip(V1, never)).rejects.toMatchObject({ code: 'unavailable' })
@@ -171,7 +171,10 @@ describe('the process driver', () => {
       'running unknown',
       'running passing',
     ])
-    expect(textOf(join(place.directory, 'app.log')).match(/version v1 listens/g)).toHaveLength(2)
+    await eventually(
+      'the output of both runs',
+      () => textOf(join(place.directory, 'app.log')).match(/version v1 listens/g)?.length === 2,
+    )
   })
 
   it('ends what a crashed program left behind before it starts it again', async () => {

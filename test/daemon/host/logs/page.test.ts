@@ -2,7 +2,8 @@ import { appendFileSync, closeSync, openSync, statSync, utimesSync, writeFileSyn
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { withLog } from '../../../../daemon/host/drivers/index.ts'
-import { createProgramLog, MAX_LOG_BYTES } from '../../../../daemon/host/drivers/logs/program-log.ts'
+import { indexAndRotate } from '../../../../daemon/host/drivers/logs/legacy/direct-log.ts'
+import { LogWriter, MAX_LOG_BYTES } from '../../../../daemon/host/drivers/logs/log-writer.ts'
 import {
   type LogPage,
   MAX_PAGE_BYTES,
@@ -26,8 +27,7 @@ describe('a page of a log', () => {
   })
   afterEach(() => place.close())
 
-  /** Each call has a new ProgramLog, as a restarted daemon has. */
-  const look = (): Promise<void> => createProgramLog(path, quiet).cut()
+  const look = (): Promise<void> => indexAndRotate(path, quiet)
   const write = async (text: string | Buffer, second: number): Promise<void> => {
     appendFileSync(path, text)
     utimesSync(path, second, second)
@@ -89,6 +89,27 @@ describe('a page of a log', () => {
     await write(`RTY\n${FILLER}`, 30)
     const { skipped, lines } = await page({ cursor })
     expect([skipped, lines[0]!.text]).toEqual([true, 'x'.repeat(1023)])
+  })
+
+  it('counts the lines that rotation took from a reader, and none that it did not ask for', async () => {
+    const writer = await LogWriter.open(path, true)
+    let written = 0
+    const writeLines = async (count: number): Promise<void> => {
+      for (const end = written + count; written < end; )
+        await writer.write(Buffer.from(`${`${++written}`.padEnd(49_999)}\n`))
+    }
+    await writeLines(3)
+    const { next: cursor, line } = await page({ tail: 1, line: null })
+    expect(line).toBe(3)
+    await writeLines(1_100)
+
+    const resumed = await page({ cursor, line })
+    const firstKept = Number(resumed.lines[0]!.text)
+    expect(firstKept).toBeGreaterThan(600)
+    expect(resumed).toMatchObject({ skipped: true, rotated: firstKept - 4 })
+    expect(await page({ cursor: resumed.next, line: resumed.line })).toMatchObject({ rotated: 0 })
+    expect(await page({ line: null })).toMatchObject({ rotated: firstKept - 1 })
+    expect(await page({ tail: 2, line: null })).toMatchObject({ rotated: 0, line: written })
   })
 
   it.each(['new\n', 'new, and longer than the old\n'])(

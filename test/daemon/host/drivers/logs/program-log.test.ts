@@ -1,85 +1,123 @@
-import { appendFileSync, closeSync, mkdirSync, statSync, writeSync } from 'node:fs'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { appendFileSync, closeSync, openSync, readFileSync, rmSync, statSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { createProgramLog, MAX_LOG_BYTES } from '../../../../../daemon/host/drivers/logs/program-log.ts'
+import { withLog } from '../../../../../daemon/host/drivers/logs/log-view.ts'
+import { MAX_LOG_BYTES } from '../../../../../daemon/host/drivers/logs/log-writer.ts'
+import { createProgramLog, type ProgramLog } from '../../../../../daemon/host/drivers/logs/program-log.ts'
+import { hasVariable, listProcesses } from '../../../../../daemon/host/drivers/process/process-table.ts'
 import { eventually } from '../../../../support/wait.ts'
 import { type Lab, lab, quiet, textOf } from '../support.ts'
 
 describe("a program's log", () => {
   let place: Lab
   let path: string
+  let log: ProgramLog
 
   beforeEach(() => {
     place = lab()
     path = join(place.directory, 'app.log')
+    log = createProgramLog(place.directory, quiet)
   })
-  afterEach(() => place.close())
-
-  it('goes on where it was while it is small', async () => {
-    const log = createProgramLog(path, quiet)
-    for (const line of ['one\n', 'two\n']) {
-      const descriptor = await log.open()
-      writeSync(descriptor, line)
-      closeSync(descriptor)
-      await log.cut()
-    }
-    expect(textOf(path)).toBe('one\ntwo\n')
+  afterEach(async () => {
+    await log.close()
+    await place.close()
   })
 
-  it('is cut too where there is no room for what it held', async () => {
-    const log = createProgramLog(path, quiet)
-    closeSync(await log.open())
-    appendFileSync(path, Buffer.alloc(MAX_LOG_BYTES + 1, 'x'))
-    mkdirSync(`${path}.1`)
-    await log.cut()
-    expect(statSync(path).size).toBe(0)
-  })
-
-  it('is cut at its limit while the program writes on to the same file', async () => {
-    const log = createProgramLog(path, quiet)
+  const untilLogged = (text: string) => eventually(text, () => textOf(path) === text, { seen: () => textOf(path) })
+  async function writers(): Promise<number[]> {
+    const found: number[] = []
+    for (const pid of listProcesses())
+      if (await hasVariable(pid, 'FLEET_LOG_PIPE', join(place.directory, 'app.pipe'))) found.push(pid)
+    return found
+  }
+  async function run(text: string): Promise<void> {
     const descriptor = await log.open()
-    appendFileSync(path, Buffer.alloc(MAX_LOG_BYTES, 'x'))
-    writeSync(descriptor, 'the last line before\n')
-    await log.cut()
-    expect(statSync(path).size).toBe(0)
-    expect(statSync(`${path}.1`).size).toBe(MAX_LOG_BYTES + 21)
-    writeSync(descriptor, 'the first line after\n')
+    writeSync(descriptor, text)
     closeSync(descriptor)
-    expect(textOf(path)).toBe('the first line after\n')
+    await log.close()
+    await eventually('the writer to end', async () => (await writers()).length === 0 && textOf(path).endsWith(text))
+  }
+
+  it('continues across runs, each of which starts on a new line', async () => {
+    for (const text of ['one\n', 'killed in the mid', 'three\n']) await run(text)
+    expect(textOf(path)).toBe('one\nkilled in the mid\nthree\n')
   })
 
-  it('moves aside at a start when it is over its limit', async () => {
-    const log = createProgramLog(path, quiet)
-    closeSync(await log.open())
-    appendFileSync(path, Buffer.alloc(MAX_LOG_BYTES + 1, 'x'))
-    closeSync(await log.open())
-    expect(textOf(path)).toBe('\n')
+  it('rotates a file that an old release left over the limit', async () => {
+    appendFileSync(path, Buffer.alloc(MAX_LOG_BYTES + 1, '\n'))
+    await run('new\n')
+    expect(textOf(path)).toBe('new\n')
     expect(statSync(`${path}.1`).size).toBe(MAX_LOG_BYTES + 1)
   })
 
-  it('starts each run on a line of its own', async () => {
-    const log = createProgramLog(path, quiet)
-    appendFileSync(path, 'killed in the mid')
-    closeSync(await log.open())
-    expect(textOf(path)).toBe('killed in the mid\n')
+  it('loses nothing while its writer is replaced', async () => {
+    const descriptor = await log.open()
+    writeSync(descriptor, 'one\n')
+    await untilLogged('one\n')
+    process.kill((await writers())[0]!, 'SIGKILL')
+    await eventually('the writer to end', async () => (await writers()).length === 0)
+    writeSync(descriptor, 'two\n')
+    await untilLogged('one\ntwo\n')
+    closeSync(descriptor)
+  })
+
+  it('keeps its one writer across a restart of the daemon', async () => {
+    const descriptor = await log.open()
+    await log.release()
+    writeSync(descriptor, 'one\n')
+    await untilLogged('one\n')
+    const before = await writers()
+    log = createProgramLog(place.directory, quiet)
+    await log.adopt(process.pid)
+    writeSync(descriptor, 'two\n')
+    await untilLogged('one\ntwo\n')
+    expect(await writers()).toEqual(before)
+    closeSync(descriptor)
+  })
+
+  it('is created again after it was deleted', async () => {
+    const descriptor = await log.open()
+    writeSync(descriptor, 'old\n')
+    await untilLogged('old\n')
+    rmSync(path)
+    await eventually('a new file', () => writeSync(descriptor, 'new\n') > 0 && textOf(path).startsWith('new\n'))
+    closeSync(descriptor)
+  })
+
+  it('is rotated for an adopted program that writes to the file itself', async () => {
+    await run('from a run with a pipe\n')
+    const file = openSync(path, 'a')
+    const program = spawn('sleep', ['600'], { cwd: place.directory, stdio: ['ignore', file, file] })
+    await log.adopt(program.pid!)
+    writeSync(file, Buffer.alloc(MAX_LOG_BYTES, 'x'))
+    closeSync(file)
+    await eventually('the rotation', () => statSync(`${path}.1`).size > MAX_LOG_BYTES && statSync(path).size === 0)
+  })
+
+  it('shows readers whole lines in order, and an exact count of the rest, while it rotates', async () => {
+    const descriptor = await log.open()
+    const script = 'BEGIN { for (i = 1; i <= 20000; i++) printf "%-4999d\\n", i }'
+    const program = spawn('awk', [script], { stdio: ['ignore', descriptor, 'ignore'] })
+    closeSync(descriptor)
+    const exited = once(program, 'exit')
+    const offsets = new Set<number>()
+    while (program.exitCode === null)
+      await withLog(path, async view => {
+        for (const position of [await view!.seek(0), await view!.seek(view!.current.base)]) {
+          const number = (await view!.read(position, position + 5000)).toString()
+          if (number.endsWith('\n')) offsets.add(Number(number) - (await view!.linesBefore(position)))
+        }
+      })
+    await exited
+    expect([...offsets]).toEqual([1])
+    expect(readFileSync(`${path}.1`).length).toBeLessThanOrEqual(MAX_LOG_BYTES)
   })
 
   it('leaves no piece of a secret in its tail, wherever that begins', async () => {
     appendFileSync(path, 'token=QWERTY\nZXCVB end\n')
-    const log = createProgramLog(path, quiet)
     for (let bytes = 5; bytes < 30; bytes++)
       expect(await log.tail(bytes, text => text.replaceAll('QWERTY\nZXCVB', '***'))).toMatch(/^[^A-Z]* end\n$/)
-  })
-
-  it('records growth by itself while it is watched', async () => {
-    const log = createProgramLog(path, quiet)
-    log.watch()
-    closeSync(await log.open())
-    for (const line of ['one\n', 'two\n', 'three\n']) {
-      const before = statSync(`${path}.index`).size
-      appendFileSync(path, line)
-      await eventually('the index to grow', () => statSync(`${path}.index`).size > before, { seconds: 10 })
-    }
-    await log.unwatch()
   })
 })

@@ -1,0 +1,15 @@
+// The process that copies a program's output from standard input to its log: `fleetd-log-writer.js PATH [--new-run]`.
+// It is apart from the daemon, so that the program can go on writing while the daemon is down or busy.
+import { readSync } from 'node:fs'
+import { LogWriter } from './log-writer.ts'
+
+/** What a pipe holds by default. */
+const READ_BYTES = 64 * 1024
+
+// It ends after the program, when the pipe has no writer left. That keeps the last lines of a host's shutdown.
+for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) process.on(signal, () => undefined)
+
+const writer = await LogWriter.open(process.argv[2]!, process.argv[3] === '--new-run')
+const buffer = Buffer.allocUnsafeSlow(READ_BYTES)
+for (let length = readSync(0, buffer); length > 0; length = readSync(0, buffer))
+  await writer.write(buffer.subarray(0, length))

@@ -1,0 +1,132 @@
+import { closeSync, fchmodSync, fchownSync, fstatSync, ftruncateSync, openSync, writeFileSync } from 'node:fs'
+import { rename } from 'node:fs/promises'
+import { type Losses, readLosses, saveLosses } from './log-losses.ts'
+import { endsMidLine, moveIndex, NEWLINE, saveIndex } from './log-segment.ts'
+import { countLines, withLog } from './log-view.ts'
+
+/** No log file grows beyond this size, in bytes. One rotated file is kept. */
+export const MAX_LOG_BYTES = 16 * 1024 * 1024
+/** A log is also rotated when its index has this many entries (3 MiB). */
+export const MAX_STAMPS = 256 * 1024
+/** Lines that are written within this time may get the same timestamp. */
+export const STAMP_INTERVAL_MS = 100
+export const LOG_MODE = 0o640
+
+/** Appends to a log, keeps its index and rotates it. What cannot be written is counted and dropped. */
+export class LogWriter {
+  private file: number | undefined
+  private size = 0
+  private stampedAt = Number.NEGATIVE_INFINITY
+  private fileEndsMidLine = false
+  /** The start of the current line was dropped. Its rest follows it, or a part of a secret would escape redaction. */
+  private isDroppingLine = false
+
+  private constructor(
+    private readonly path: string,
+    private losses: Losses,
+  ) {}
+
+  /** `isNewRun`: what follows comes from another run than the log's last line. */
+  static async open(path: string, isNewRun: boolean): Promise<LogWriter> {
+    const writer = new LogWriter(path, await readLosses(path))
+    await saveLosses(path, writer.losses)
+    await writer.reopen().catch(() => undefined)
+    if (isNewRun && writer.fileEndsMidLine) await writer.append(Buffer.of(NEWLINE))
+    return writer
+  }
+
+  /** Never rejects. `bytes` must be much smaller than a log file. */
+  async write(bytes: Buffer): Promise<void> {
+    const dropped = this.isDroppingLine ? bytes.indexOf(NEWLINE) + 1 || bytes.length : 0
+    const rest = bytes.subarray(dropped)
+    let unwritten = this.losses.unwritten + countLines(bytes.subarray(0, dropped))
+    if (rest.length > 0) {
+      const left = await this.append(unwritten === 0 ? rest : Buffer.concat([this.lossNotice(unwritten), rest]))
+      const isNoticeLeft = left.length > rest.length
+      unwritten = isNoticeLeft ? unwritten + countLines(rest) : countLines(left)
+      this.isDroppingLine = left.length > 0
+    }
+    this.isDroppingLine &&= bytes.at(-1) !== NEWLINE
+    if (unwritten !== this.losses.unwritten) await this.setLosses({ unwritten })
+  }
+
+  private lossNotice(count: number): Buffer {
+    const lines = count === 1 ? '1 line was' : `${count} lines were`
+    const start = this.fileEndsMidLine ? '\n' : ''
+    return Buffer.from(`${start}fleetd: ${lines} lost here, because the log could not be written\n`)
+  }
+
+  private setLosses(change: Partial<Losses>): Promise<void> {
+    this.losses = { ...this.losses, ...change }
+    return saveLosses(this.path, this.losses)
+  }
+
+  /** Returns the part that could not be written. */
+  private async append(bytes: Buffer): Promise<Buffer> {
+    let left = bytes
+    try {
+      if (this.file === undefined || performance.now() - this.stampedAt >= STAMP_INTERVAL_MS) await this.reopen()
+      const room = Math.max(0, MAX_LOG_BYTES - this.size)
+      if (bytes.length > room) {
+        const end = bytes.subarray(0, room).lastIndexOf(NEWLINE) + 1
+        if (end > 0) this.appendWhole(bytes.subarray(0, end))
+        left = bytes.subarray(end)
+        await this.rotate()
+      }
+      this.appendWhole(left)
+      return Buffer.alloc(0)
+    } catch {
+      return left
+    }
+  }
+
+  /** Writes all of it or nothing, so that the count of lost lines is exact. */
+  private appendWhole(bytes: Buffer): void {
+    try {
+      writeFileSync(this.file!, bytes)
+    } catch (error) {
+      ftruncateSync(this.file!, this.size)
+      throw error
+    }
+    this.size += bytes.length
+    this.fileEndsMidLine = bytes.at(-1) !== NEWLINE
+  }
+
+  /** Records the time of what was written so far. It opens the file again, which an operator may have deleted. */
+  private async reopen(): Promise<void> {
+    this.openFile()
+    const stampCount = await withLog(this.path, async view => {
+      this.fileEndsMidLine = await endsMidLine(view?.current)
+      return view === undefined ? 0 : saveIndex(view.current)
+    })
+    this.stampedAt = performance.now()
+    if (stampCount >= MAX_STAMPS) await this.rotate()
+  }
+
+  private openFile(): void {
+    if (this.file !== undefined) closeSync(this.file)
+    this.file = undefined
+    this.file = openSync(this.path, 'a', LOG_MODE)
+    const { size, uid } = fstatSync(this.file)
+    this.size = size
+    // Under version 0.2 the file belonged to the program's user.
+    if (process.geteuid?.() !== 0 || uid === 0) return
+    fchownSync(this.file, 0, -1)
+    fchmodSync(this.file, LOG_MODE)
+  }
+
+  /** The file is missing from the first step to the last, which tells readers to try again. */
+  private async rotate(): Promise<void> {
+    await withLog(this.path, async view => {
+      if (view === undefined) return
+      const rotated = await view.linesBefore(view.current.base)
+      await saveIndex(view.current)
+      await rename(this.path, `${this.path}.1`)
+      await moveIndex(this.path, `${this.path}.1`)
+      await this.setLosses({ rotated })
+    })
+    this.openFile()
+    // The next stamp writes the new index. Until then, readers derive its header from the rotated file.
+    this.stampedAt = Number.NEGATIVE_INFINITY
+  }
+}

@@ -1,0 +1,101 @@
+import { once } from 'node:events'
+import { closeSync, openSync, realpathSync } from 'node:fs'
+import { fileURLToPath } from 'node:url'
+import type { Logger } from 'pino'
+import { environmentWith } from '../../../base/environment.ts'
+import { prepareSpawn } from '../../../base/spawn.ts'
+import { identify, isAlive, type ProcessIdentity } from '../../../base/state/index.ts'
+import { pause, timeLimit } from '../../../base/time-limit.ts'
+import { findByEnvironment } from '../process/process-group.ts'
+
+/** The bundle of ./log-writer-main.ts. It lies beside the daemon's; the source uses that of the last build. */
+const PROGRAM = fileURLToPath(
+  new URL(`${import.meta.url.endsWith('.ts') ? '../../../../dist' : '.'}/fleetd-log-writer.js`, import.meta.url),
+)
+/** These keep the process small. */
+const NODE_FLAGS = ['--max-semi-space-size=1', '--single-threaded-gc', '--v8-pool-size=1']
+const NODE_VARIABLES = { UV_THREADPOOL_SIZE: '1', MALLOC_ARENA_MAX: '1' }
+/** In the writer's environment, where the next daemon finds it without a record on disk. */
+const PIPE_VARIABLE = 'FLEET_LOG_PIPE'
+
+/** How soon a writer that has ended is replaced. Meanwhile the pipe holds the program's output, and then blocks it. */
+const WATCH_POLL_MS = 1_000
+/** A process that has escaped from its run can keep the pipe open, so the wait for the writer's end is limited. */
+const DRAIN = { pollMs: 2, timeoutMs: 2_000 }
+
+/** Keeps exactly one log writer reading a pipe. The writer outlives the daemon, and ends with the pipe's last user. */
+export class WriterProcess {
+  private process: ProcessIdentity | undefined
+  private supervision: { readonly stop: AbortController; readonly done: Promise<void> } | undefined
+
+  constructor(
+    private readonly pipe: string,
+    private readonly logFile: string,
+    private readonly log: Logger,
+  ) {}
+
+  /** Adopts or starts the writer, and replaces it whenever it ends, until `release`. */
+  async supervise({ isNewRun }: { readonly isNewRun: boolean }): Promise<void> {
+    // While this is open, the writer sees no end of input, and the pipe keeps its content.
+    const held = openSync(this.pipe, 'r+')
+    const stop = new AbortController()
+    const started = this.ensureRunning(isNewRun)
+    const done = started.then(() => this.watch(stop.signal)).finally(() => closeSync(held))
+    this.supervision = { stop, done }
+    await started
+  }
+
+  async release(): Promise<void> {
+    this.supervision?.stop.abort()
+    await this.supervision?.done
+    this.supervision = undefined
+  }
+
+  /** After `release` and the end of the program, resolves when the writer has written the rest and ended. */
+  async drained(): Promise<void> {
+    const signal = timeLimit(DRAIN.timeoutMs)
+    while (!signal.aborted && (await this.isRunning())) await pause(DRAIN.pollMs, signal)
+  }
+
+  private async watch(signal: AbortSignal): Promise<void> {
+    for (await pause(WATCH_POLL_MS, signal); !signal.aborted; await pause(WATCH_POLL_MS, signal)) {
+      if (await this.isRunning()) continue
+      this.log.warn("the process that writes the program's log is not running; starting it again")
+      await this.ensureRunning(false)
+    }
+  }
+
+  private async isRunning(): Promise<boolean> {
+    return this.process !== undefined && isAlive(this.process)
+  }
+
+  /** Never rejects, since `watch` tries again. */
+  private async ensureRunning(isNewRun: boolean): Promise<void> {
+    try {
+      if (await this.isRunning()) return
+      const pipe = realpathSync(this.pipe)
+      // Any user can put the variable in a process of their own.
+      this.process = await findByEnvironment(PIPE_VARIABLE, pipe, process.getuid?.())
+      this.process ??= await this.start(pipe, isNewRun)
+    } catch (error) {
+      this.log.error({ err: error }, "cannot start the process that writes the program's log")
+    }
+  }
+
+  private async start(pipe: string, isNewRun: boolean): Promise<ProcessIdentity | undefined> {
+    const spawn = await prepareSpawn({
+      command: [process.execPath, ...NODE_FLAGS, PROGRAM, this.logFile, ...(isNewRun ? ['--new-run'] : [])],
+      env: environmentWith({ ...NODE_VARIABLES, [PIPE_VARIABLE]: pipe }),
+      cwd: '/',
+    })
+    const input = openSync(pipe, 'r')
+    try {
+      const child = spawn([input, 'ignore', 'ignore'])
+      child.unref()
+      await once(child, 'spawn')
+      return await identify(child.pid!)
+    } finally {
+      closeSync(input)
+    }
+  }
+}

@@ -1,0 +1,49 @@
+import { appendFileSync, closeSync, mkdirSync, openSync, statSync, writeSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { indexAndRotate, watchDirectLog } from '../../../../../../daemon/host/drivers/logs/legacy/direct-log.ts'
+import { MAX_LOG_BYTES } from '../../../../../../daemon/host/drivers/logs/log-writer.ts'
+import { eventually } from '../../../../../support/wait.ts'
+import { type Lab, lab, quiet, textOf } from '../../support.ts'
+
+describe('the log of a program that an old release started', () => {
+  let place: Lab
+  let path: string
+
+  beforeEach(() => {
+    place = lab()
+    path = join(place.directory, 'app.log')
+  })
+  afterEach(() => place.close())
+
+  it('is truncated even if it cannot be copied', async () => {
+    appendFileSync(path, Buffer.alloc(MAX_LOG_BYTES + 1, 'x'))
+    mkdirSync(`${path}.1`)
+    await indexAndRotate(path, quiet)
+    expect(statSync(path).size).toBe(0)
+  })
+
+  it('is rotated at its limit while the program goes on writing to the same file', async () => {
+    const descriptor = openSync(path, 'a')
+    appendFileSync(path, Buffer.alloc(MAX_LOG_BYTES, 'x'))
+    writeSync(descriptor, 'the last line before\n')
+    await indexAndRotate(path, quiet)
+    expect(statSync(path).size).toBe(0)
+    expect(statSync(`${path}.1`).size).toBe(MAX_LOG_BYTES + 21)
+    writeSync(descriptor, 'the first line after\n')
+    closeSync(descriptor)
+    expect(textOf(path)).toBe('the first line after\n')
+  })
+
+  it('is indexed as it grows', async () => {
+    appendFileSync(path, '')
+    await indexAndRotate(path, quiet)
+    const stop = watchDirectLog(path, quiet)
+    for (const line of ['one\n', 'two\n', 'three\n']) {
+      const before = statSync(`${path}.index`).size
+      appendFileSync(path, line)
+      await eventually('the index to grow', () => statSync(`${path}.index`).size > before)
+    }
+    await stop()
+  })
+})

@@ -1,0 +1,101 @@
+import { execFileSync } from 'node:child_process'
+import { existsSync, mkdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { eventually } from '../../support/wait.ts'
+import { deploy, expectExit, lacks, webFleet, writeFiles } from '../deploy/fleet.ts'
+
+const FILE_LIMIT = 16 * 1024 * 1024
+/** 200 MiB, in lines of 1 KiB that begin with their number. */
+const LINES = 200 * 1024
+const FLOOD = `awk 'BEGIN { for (i = 1; i <= ${LINES}; i++) printf "%-1023d\\n", i }'`
+/** Runs each script that appears in FLEET_DATA, and then deletes it. */
+const PROGRAM = 'cd $FLEET_DATA; while :; do if [ -e script ]; then sh script; rm script; fi; sleep 0.05; done'
+
+describe.skipIf(lacks('output'))("the output of a root daemon's program", { timeout: 120_000 }, () => {
+  let box: Sandbox
+  let host: Daemon
+
+  const start = async (name: string): Promise<void> =>
+    expectExit(await deploy(host, writeFiles(join(box.dir, name), {}), { name, run: { command: PROGRAM } }), 0)
+
+  /** Returns the greatest size that a log file was seen to have meanwhile. */
+  async function runInApp(app: string, script: string): Promise<number> {
+    const file = join(host.dir, 'data', app, 'script')
+    const sizeOf = (name: string): number =>
+      statSync(join(host.dir, 'layers', app, name), { throwIfNoEntry: false })?.size ?? 0
+    let largest = 0
+    writeFileSync(`${file}.new`, script)
+    renameSync(`${file}.new`, file)
+    const hasEnded = (): boolean => {
+      largest = Math.max(largest, sizeOf('app.log'), sizeOf('app.log.1'))
+      return !existsSync(file)
+    }
+    await eventually('the script to end', hasEnded, { seconds: 90, everyMs: 2 })
+    return largest
+  }
+
+  const untilShown = (app: string, text: string) =>
+    eventually(text, async () => (await host.ctl('logs', app, '--tail', '1')).stdout.includes(text))
+
+  beforeAll(async () => {
+    box = await sandbox()
+    ;[host] = await webFleet(box, 1)
+  }, 120_000)
+  afterAll(() => box.close())
+
+  it.each(['runs', 'is down'])(
+    'stays within its limit while the daemon %s, and lost lines are counted',
+    async state => {
+      const app = state.replace(' ', '-')
+      await start(app)
+      if (state === 'is down') host.kill('SIGKILL')
+      const largest = await runInApp(app, FLOOD)
+      if (state === 'is down') host = await host.restart()
+      expect(largest).toBeLessThanOrEqual(FILE_LIMIT)
+
+      await untilShown(app, `| ${LINES} `)
+      const { stdout, stderr } = await host.ctl('logs', app)
+      const numbers = stdout.match(/(?<=^n0 \| )\d+/gm)!.map(Number)
+      const lost = LINES - numbers.length
+      expect(stderr).toBe(`fleetctl: logs: n0: ${lost} lines were dropped by log rotation\n`)
+      expect(numbers.every((number, index) => number === lost + index + 1)).toBe(true)
+    },
+  )
+
+  it('cannot be made larger or erased through the file', async () => {
+    await start('direct')
+    const log = join(host.dir, 'layers/direct/app.log')
+    const script = `echo first; head -c 20M /dev/zero >>${log}; truncate -s 1G /dev/stdout; echo last >/dev/stderr`
+    expect(await runInApp('direct', script)).toBeLessThan(1024)
+    await untilShown('direct', 'last')
+    expect((await host.ctl('logs', 'direct')).stdout).toMatch(/^n0 \| first\n/)
+  })
+
+  it('is counted as lost while the disk is full, and the program goes on', async () => {
+    const layer = join(host.dir, 'layers/full')
+    mkdirSync(layer, { mode: 0o755 })
+    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=1m,mode=755', 'tmpfs', layer])
+    try {
+      await start('full')
+      await runInApp('full', 'echo before')
+      await untilShown('full', 'before')
+      expect(() => writeFileSync(join(layer, 'filler'), Buffer.alloc(1024 * 1024))).toThrow('ENOSPC')
+      await runInApp('full', `awk 'BEGIN { for (i = 0; i < 1000; i++) printf "%8191s\\n", "x" }'`)
+      const notice = 'n0: 1000 lines could not be written; the disk is full or read-only'
+      await eventually('the notice', async () => (await host.ctl('logs', 'full')).stderr.includes(notice))
+
+      rmSync(join(layer, 'filler'))
+      await runInApp('full', 'echo after')
+      await untilShown('full', 'after')
+      expect(await host.ctl('logs', 'full')).toMatchObject({
+        stdout:
+          'n0 | before\nn0 | fleetd: 1000 lines were lost here, because the log could not be written\nn0 | after\n',
+        stderr: '',
+      })
+    } finally {
+      execFileSync('umount', ['--lazy', layer])
+    }
+  })
+})
