@@ -64,7 +64,7 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     }
     // A program that is adopted is not started, and its checks still need their shell.
     await this.resolve().catch(error => this.init.log.error({ err: error }, "cannot resolve the program's settings"))
-    await this.program.adoptOrStart(spec, stopTimeout)
+    await this.program.adoptOrStart({ ...spec, uid: this.started?.shell.account?.uid }, stopTimeout)
   }
 
   async stop(leaveRunning: boolean): Promise<void> {

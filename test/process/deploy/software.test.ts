@@ -81,7 +81,8 @@ test.skipIf(lacks('root', 'nginx'))("Debian's nginx runs as www-data", { timeout
   })
   expect(usersOf('nginx')).toEqual(['www-data'])
   await bodyAt(0, port, '/asked-for')
-  expect(readFileSync(join(hosts[0].dir, 'layers/nginx/app.log'), 'utf8')).toContain('GET /asked-for')
+  const log = join(hosts[0].dir, 'layers/nginx/app.log')
+  await eventually('the access log', () => readFileSync(log, 'utf8').includes('GET /asked-for'))
 })
 
 test.skipIf(lacks('root', 'redis-server', 'redis-cli'))("Redis's keys survive", { timeout: 120_000 }, async () => {

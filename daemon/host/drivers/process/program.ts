@@ -31,6 +31,8 @@ export interface ProgramSpec {
   readonly cwd: string
   /** Milliseconds between SIGTERM and SIGKILL for what a crash leaves behind. The default is the last `grace`. */
   readonly stopTimeout?: number
+  /** The user that it is started as. Defaults to the daemon's. */
+  readonly uid?: number | undefined
   /** Called before each start. If it rejects, the start has failed and is retried. */
   invocation(): Promise<Invocation>
 }
@@ -257,17 +259,17 @@ export function createProgram(init: {
     return undefined
   }
 
-  const findRunning = async (grace: number): ReturnType<typeof record.find> => {
+  const findRunning = async (grace: number, uid?: number): ReturnType<typeof record.find> => {
     const known = await recover(grace)
     if (known !== undefined) return known
-    const found = await findUnrecordedRun(directory, await record.name())
+    const found = await findUnrecordedRun(directory, await record.name(), uid)
     if (found !== undefined) await recordRun(found.run, found.cwd, found.process)
     return found
   }
 
   const program: Program = {
     async adoptOrStart(next, grace) {
-      const found = await findRunning(grace)
+      const found = await findRunning(grace, next.uid ?? process.getuid?.())
       if (found === undefined) return program.start(next)
       if (found.cwd !== next.cwd) {
         await program.endLeftover(grace)

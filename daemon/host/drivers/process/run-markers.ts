@@ -3,6 +3,7 @@
 import { closeSync, openSync, rmSync } from 'node:fs'
 import { readlink, realpath } from 'node:fs/promises'
 import { join } from 'node:path'
+import { O_PATH } from '../../../../rollout/index.ts'
 import { LOG_FILE } from '../logs/log-view.ts'
 import { INHERITED_FLAG, PIPE_FILE } from '../logs/program-log.ts'
 import { hasVariable, procFile } from './process-table.ts'
@@ -41,20 +42,25 @@ function openMarker(path: string): number | undefined {
   }
 }
 
+const targetOf = (pid: number, fd: number): Promise<string> => readlink(`/proc/${pid}/fd/${fd}`).catch(() => '')
+
 /** Whether a process carries a marker of the run. */
 export async function isMarked(
   pid: number,
   run: { readonly name: string; readonly directory: string },
 ): Promise<boolean> {
-  const targetOf = (fd: number): Promise<string> => readlink(`/proc/${pid}/fd/${fd}`).catch(() => '')
-  if ((await targetOf(MARKER_FD)).includes(markerName(run.name))) return true
-  if (await hasVariable(pid, RUN_VARIABLE, run.name)) return true
-  const directory = await realpath(run.directory).catch(() => run.directory)
-  const outputs = [join(directory, PIPE_FILE), join(directory, LOG_FILE)]
+  if ((await targetOf(pid, MARKER_FD)).includes(markerName(run.name))) return true
+  return (await hasVariable(pid, RUN_VARIABLE, run.name)) || hasInheritedOutput(pid, run.directory)
+}
+
+/** Whether a process has the standard output or standard error of a program of the layer in `directory`. */
+export async function hasInheritedOutput(pid: number, directory: string): Promise<boolean> {
+  const real = await realpath(directory).catch(() => directory)
   for (const fd of [1, 2]) {
-    if (!outputs.includes(await targetOf(fd))) continue
+    if (![join(real, PIPE_FILE), join(real, LOG_FILE)].includes(await targetOf(pid, fd))) continue
+    // Opening a file with O_PATH takes no permission, so it proves nothing.
     const flags = /^flags:\s*(\d+)/m.exec(await procFile(pid, `fdinfo/${fd}`))?.[1] ?? '0'
-    if ((Number.parseInt(flags, 8) & INHERITED_FLAG) !== 0) return true
+    if ((Number.parseInt(flags, 8) & (INHERITED_FLAG | O_PATH)) === INHERITED_FLAG) return true
   }
   return false
 }

@@ -5,17 +5,21 @@ import { readlink, realpath } from 'node:fs/promises'
 import { join } from 'node:path'
 import { sha256 } from '../../../../protocol/index.ts'
 import type { ProcessIdentity } from '../../../base/state/index.ts'
-import { listProcesses, processInfo, procFile } from './process-table.ts'
-import { RUN_VARIABLE } from './run-markers.ts'
+import { listProcesses, processInfo, procFile, userOf } from './process-table.ts'
+import { hasInheritedOutput, RUN_VARIABLE } from './run-markers.ts'
 
 const prefixOf = (directory: string): string => `${sha256(Buffer.from(directory)).slice(0, 16)}-`
 
 export const newRunName = (directory: string): string => `${prefixOf(directory)}${randomUUID()}`
 
-/** The oldest session leader that works in a slot of the layer and whose environment names a run other than `recorded`. */
+/**
+ * The oldest session leader that works in a slot of the layer and whose environment names a run other than `recorded`.
+ * Any user can start such a process, so it must also run as `uid`, if that is given, or have the program's output.
+ */
 export async function findUnrecordedRun(
   directory: string,
   recorded: string | undefined,
+  uid: number | undefined,
 ): Promise<{ process: ProcessIdentity; cwd: string; run: string } | undefined> {
   const slots = `${await realpath(directory).catch(() => directory)}/slots/`
   const leaders = listProcesses()
@@ -25,6 +29,7 @@ export async function findUnrecordedRun(
   for (const { pid, startTime } of leaders) {
     const place = await readlink(`/proc/${pid}/cwd`).catch(() => '')
     if (!place.startsWith(slots)) continue
+    if (uid !== undefined && (await userOf(pid)) !== uid && !(await hasInheritedOutput(pid, directory))) continue
     const cwd = join(directory, 'slots', place.slice(slots.length).split('/')[0]!)
     const variables = (await procFile(pid, 'environ')).split('\0')
     const variable = variables.find(each => each.startsWith(`${RUN_VARIABLE}=${prefixOf(directory)}`))
