@@ -4,13 +4,14 @@ import { join, relative } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { newRunName } from '../../../daemon/host/drivers/process/unrecorded-run.ts'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { lacks } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
-import { deploy, expectExit, lacks, webFleet, writeFiles } from '../deploy/fleet.ts'
+import { deploy, expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
 
 /** The user of another app. */
 const NOBODY = { uid: 65534, gid: 65534 }
 
-describe.skipIf(lacks('data directory'))("a root daemon's data directory", { timeout: 90_000 }, () => {
+describe.skipIf(lacks('root'))("a root daemon's data directory", { timeout: 90_000 }, () => {
   let box: Sandbox
   let host: Daemon
 

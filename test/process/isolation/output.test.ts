@@ -3,8 +3,9 @@ import { existsSync, mkdirSync, renameSync, rmSync, statSync, writeFileSync } fr
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../../support/daemons.ts'
+import { lacks, MOUNTS } from '../../support/needs.ts'
 import { eventually } from '../../support/wait.ts'
-import { deploy, expectExit, lacks, webFleet, writeFiles } from '../deploy/fleet.ts'
+import { deploy, expectExit, webFleet, writeFiles } from '../deploy/fleet.ts'
 
 const FILE_LIMIT = 16 * 1024 * 1024
 /** 200 MiB, in lines of 1 KiB that begin with their number. */
@@ -13,7 +14,7 @@ const FLOOD = `awk 'BEGIN { for (i = 1; i <= ${LINES}; i++) printf "%-1023d\\n",
 /** Runs each script that appears in FLEET_DATA, and then deletes it. */
 const PROGRAM = 'cd $FLEET_DATA; while :; do if [ -e script ]; then sh script; rm script; fi; sleep 0.05; done'
 
-describe.skipIf(lacks('output'))("the output of a root daemon's program", { timeout: 120_000 }, () => {
+describe.skipIf(lacks(...MOUNTS, 'awk'))("the output of a root daemon's program", { timeout: 120_000 }, () => {
   let box: Sandbox
   let host: Daemon
 
