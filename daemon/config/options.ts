@@ -253,6 +253,12 @@ export const OPTIONS = {
       help: 'Serve the web page on this loopback address, or "off" (default: 127.0.0.1:7980 if it is free)',
     },
     {
+      key: 'webAccess',
+      flags: '--web-access <who>',
+      kind: 'text',
+      help: "Show app output, run settings, events and audit logs on the web page to root and the daemon's user (owner), or to every local user and app (all) (default: owner)",
+    },
+    {
       key: 'serfRpc',
       flags: '--serf-rpc <host:port>',
       kind: 'text',

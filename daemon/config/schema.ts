@@ -186,6 +186,7 @@ export const configSchema = z.strictObject({
   apiCertFile: z.string().min(1).optional(),
   apiKeyFile: z.string().min(1).optional(),
   web: webAddress.optional(),
+  webAccess: z.enum(['owner', 'all']).optional(),
   serfRpc: serfAddress.optional(),
   serfRpcAuthFile: z.string().min(1).optional(),
   dns: dnsAddress.optional(),

@@ -4,9 +4,10 @@ import type { Socket } from 'node:net'
 import { FleetError, PROBLEM_TYPE, type PublicKey, toFleetError, toProblem } from '../../../protocol/index.ts'
 import { connectionLimit, hasFreeDescriptors } from '../../base/descriptors.ts'
 import type { Access } from './access.ts'
-import type { App, AppInit } from './app.ts'
+import type { App, AppInit, Caller } from './app.ts'
 import { evictBeyond } from './connections.ts'
 import { deployerOf, offersKey } from './deployer.ts'
+import type { ResponseFilter } from './filter.ts'
 import { assertNotFromAPage, certified } from './guard.ts'
 import { isUnix, listen } from './listen.ts'
 import { createTokenCheck } from './token.ts'
@@ -26,8 +27,8 @@ export interface Api {
    * if it uses TLS.
    */
   listen(address: string): Promise<string>
-  /** Handles a request that another server has received and already authorized. */
-  answer(request: IncomingMessage, response: ServerResponse): void
+  /** Handles a request that another server has received and already authorized, in full or within `filter`. */
+  answer(request: IncomingMessage, response: ServerResponse, filter?: ResponseFilter): void
   /** The bound addresses. */
   addresses(): readonly string[]
   /** Reloads the TLS certificate and uses it for new connections. Never rejects. */
@@ -46,13 +47,13 @@ export function createApi(init: ApiInit): Api {
   const { log, access } = init
   let app: Promise<App> | undefined
   /** Loads the routes on the first request: most daemons get none for hours. */
-  const answer = (request: IncomingMessage, response: ServerResponse, deployer?: PublicKey): void => {
+  const answer = (request: IncomingMessage, response: ServerResponse, caller: Caller): void => {
     // Node never retries a module that failed to load.
     if (app === undefined && !hasFreeDescriptors(DESCRIPTORS_TO_LOAD))
       return refuse(response, new FleetError('unavailable', 'fleetd is out of file descriptors; try again'))
     app ??= import('./app.ts').then(({ createApp }) => createApp(init))
     app.then(
-      loaded => loaded.answer(request, response, deployer),
+      loaded => loaded.answer(request, response, caller),
       error => {
         log.error({ err: error }, 'failed to load the API routes')
         refuse(response, error)
@@ -76,7 +77,7 @@ export function createApi(init: ApiInit): Api {
       })
       server.on('request', (request: IncomingMessage, response: ServerResponse) => {
         try {
-          answer(request, response, admit(request))
+          answer(request, response, { deployer: admit(request) })
         } catch (error) {
           refuse(response, error)
         }
@@ -86,7 +87,7 @@ export function createApi(init: ApiInit): Api {
       servers.set(server, bound)
       return bound
     },
-    answer,
+    answer: (request, response, filter) => answer(request, response, { filter }),
     async renew() {
       if (access === undefined) return
       try {

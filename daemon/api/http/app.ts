@@ -24,6 +24,7 @@ import type { Deployers } from './deployer.ts'
 import { DEPLOYER_ROUTES } from './deployer-routes.ts'
 import { scopeOf } from './deployer-scope.ts'
 import { sendDownload } from './download.ts'
+import { filtered, type ResponseFilter } from './filter.ts'
 import type { ApiHandlers, Handler } from './handlers.ts'
 import { openapi } from './openapi.ts'
 import { serveStream } from './stream.ts'
@@ -39,10 +40,16 @@ export interface AppInit {
   readonly deployers?: Deployers
 }
 
+/** What limits a request. */
+export interface Caller {
+  /** The key that the caller has proved, which limits it to `DEPLOYER_ROUTES`. */
+  readonly deployer?: PublicKey | undefined
+  readonly filter?: ResponseFilter | undefined
+}
+
 /** The router, shared by all listeners. */
 export interface App {
-  /** `deployer`: the key that the caller has proved, which limits it to `DEPLOYER_ROUTES`. */
-  answer(request: IncomingMessage, response: ServerResponse, deployer?: PublicKey): void
+  answer(request: IncomingMessage, response: ServerResponse, caller: Caller): void
   /** `METHOD PATH` of every route. */
   readonly routes: readonly string[]
   close(): Promise<void>
@@ -75,14 +82,15 @@ export async function createApp({ handlers: all, log, metrics, deployers }: AppI
     readBinaryBody(payload, request.headers['content-length'], request.routeOptions.bodyLimit ?? MAX_BODY_BYTES),
   )
 
-  const callers = new WeakMap<IncomingMessage, PublicKey>()
+  const callers = new WeakMap<IncomingMessage, Caller>()
   // Runs before the body is read, and also covers routes that are not in ROUTES.
   app.addHook('onRequest', async request => {
-    if (callers.has(request.raw)) assertDeployerRoute(request)
+    if (callers.get(request.raw)!.deployer !== undefined) assertDeployerRoute(request)
   })
   for (const [name, route] of Object.entries<Route>(ROUTES)) {
     const handler = ({ raw }: FastifyRequest): unknown => {
-      const key = callers.get(raw)
+      const { deployer: key, filter } = callers.get(raw)!
+      if (filter !== undefined) return filtered(route, all[name as RouteName], filter(name as RouteName))
       if (key === undefined) return all[name as RouteName]
       return DEPLOYER_ROUTES[name as RouteName]!({ all, deployers: deployers!, scope: scopeOf(key, deployers!) })
     }
@@ -105,8 +113,8 @@ export async function createApp({ handlers: all, log, metrics, deployers }: AppI
   }
   await app.ready()
   return {
-    answer(request, response, deployer) {
-      if (deployer !== undefined) callers.set(request, deployer)
+    answer(request, response, caller) {
+      callers.set(request, caller)
       app.routing(request, response)
     },
     routes,

@@ -3,44 +3,20 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import { join } from 'node:path'
 import { FleetError, PROBLEM_TYPE, type RouteName, toFleetError, toProblem } from '../../../protocol/index.ts'
 import { type Api, assertNotFromAPage } from '../http/index.ts'
+import { restrictionOf, type WebAccess } from './access.ts'
+import { ACCESS_PATH, type AccessView } from './access-view.ts'
+import { publicView, WEB_ROUTES } from './public-view.ts'
 
 export interface Site {
   readonly api: Pick<Api, 'answer'>
+  readonly access: WebAccess
   /** The directory of the built page. */
   readonly directory: string
 }
 
-/** The read-only routes that the page may call. The daemon's log is left out, because it may be sensitive. */
-export const READABLE: readonly RouteName[] = [
-  'GET /v1/info',
-  'GET /v1/members',
-  'GET /v1/members/watch',
-  'GET /v1/rtt',
-  'GET /v1/events',
-  'GET /v1/images',
-  'GET /v1/images/:ref',
-  'GET /v1/images/:ref/peers',
-  'GET /v1/rollouts',
-  'GET /v1/rollouts/:group',
-  'GET /v1/rollouts/:group/watch',
-  'GET /v1/rollouts/:group/history',
-  'GET /v1/rollouts/:group/explain/:node',
-  'GET /v1/ledger/:group',
-  'GET /v1/divergence',
-  'GET /v1/hotfixes',
-  'GET /v1/drift',
-  'GET /v1/evidence',
-  'GET /v1/audit',
-  'GET /v1/audit/verify',
-  'GET /v1/why/:node',
-  'GET /v1/promises',
-  'GET /v1/apps',
-  'GET /v1/logs/:group/:app',
-  'GET /v1/rollouts/:group/hosts',
-]
-
-/** The routes that the page may post to. They take signed statements, so the sender needs no authority. */
-export const SUBMITTABLE: readonly RouteName[] = ['POST /v1/rollouts', 'POST /v1/orders', 'POST /v1/policy']
+const ROUTE_NAMES = Object.keys(WEB_ROUTES) as RouteName[]
+export const READABLE = ROUTE_NAMES.filter(name => name.startsWith('GET '))
+export const SUBMITTABLE = ROUTE_NAMES.filter(name => name.startsWith('POST '))
 
 const FILES: Readonly<Record<string, { file: string; type: string }>> = {
   '/': { file: 'index.html', type: 'text/html; charset=utf-8' },
@@ -73,7 +49,16 @@ export async function serve(request: IncomingMessage, response: ServerResponse, 
     const { pathname } = new URL(request.url ?? '/', 'http://localhost')
     const isRead = request.method === 'GET' && READABLE_PATH.test(pathname) && request.url!.startsWith(pathname)
     if (isRead || SUBMITTABLE.some(name => name === `${request.method} ${request.url}`)) {
-      site.api.answer(request, response)
+      const restriction = await restrictionOf(request.socket, site.access)
+      // A stream for a caller that has gone meanwhile would never be told to end.
+      if (request.socket.destroyed) return
+      site.api.answer(request, response, restriction === undefined ? undefined : publicView(restriction))
+      return
+    }
+    if (request.method === 'GET' && pathname === ACCESS_PATH) {
+      const view: AccessView = { restriction: (await restrictionOf(request.socket, site.access)) ?? null }
+      response.writeHead(200, { 'content-type': 'application/json', 'cache-control': 'no-store' })
+      response.end(JSON.stringify(view))
       return
     }
     const found = Object.hasOwn(FILES, pathname) ? FILES[pathname] : undefined

@@ -4,6 +4,7 @@ import type { Logger } from 'pino'
 import { toFleetError } from '../../../protocol/index.ts'
 import { connectionLimit } from '../../base/descriptors.ts'
 import { type Api, listen } from '../http/index.ts'
+import type { WebAccess } from './access.ts'
 
 export const DEFAULT_WEB = '127.0.0.1:7980'
 /** A browser opens six connections per server, and a daemon has few viewers at a time. */
@@ -18,6 +19,8 @@ export interface Web {
 export interface WebInit {
   /** `HOST:PORT` on loopback, `off`, or undefined for DEFAULT_WEB. */
   readonly address: string | undefined
+  /** Defaults to `owner`. */
+  readonly access?: WebAccess | undefined
   readonly api: Pick<Api, 'answer'>
   /** The directory of the built page. Defaults to `page` next to the program. */
   readonly directory?: string
@@ -28,14 +31,14 @@ export interface WebInit {
  * Serves the web page. Returns undefined if it is off, or if the default address is in use, since a host may run
  * several daemons. Throws `unavailable` if an explicitly configured address is in use.
  */
-export async function serveWeb({ address, api, directory, log }: WebInit): Promise<Web | undefined> {
+export async function serveWeb(init: WebInit): Promise<Web | undefined> {
+  const { address, access = 'owner', api, directory = join(import.meta.dirname, 'page'), log } = init
   if (address === 'off') return undefined
   const server = createServer({ requestTimeout: 30_000, headersTimeout: 10_000, keepAliveTimeout: 5_000 })
   server.maxConnections = connectionLimit(MAX_CONNECTIONS)
   server.on('request', (request, response) => {
-    const site = import('./site.ts')
-    site
-      .then(({ serve }) => serve(request, response, { api, directory: directory ?? join(import.meta.dirname, 'page') }))
+    import('./site.ts')
+      .then(({ serve }) => serve(request, response, { api, access, directory }))
       .catch(error => {
         log.error({ err: error }, 'web page request failed')
         response.destroy()

@@ -44,7 +44,7 @@ export async function startServers(deps: ServerDeps, { eventHandlers, random, lo
     deployers: createDeployers(deps),
   })
   for (const address of apiAddresses(node)) await api.listen(address)
-  const web = await serveWeb({ address: node.config.web, api, log })
+  const web = await serveWeb({ address: node.config.web, access: node.config.webAccess, api, log })
   const serf = await serveSerf({ node, cluster: deps.cluster, handlers: deps.host.handlers, eventHandlers }, log)
   const dns = await serveDns(deps, random, log)
   const registry = await serveRegistry(deps, log)

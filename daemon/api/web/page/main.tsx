@@ -1,6 +1,7 @@
 import { render } from 'preact'
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import type { Info } from '../../../../protocol/index.ts'
+import { AccessNotice, Private, Restriction, useRestriction } from './access.tsx'
 import type { Fleet } from './fleet.ts'
 import { short } from './format.ts'
 import { type Connection, useAnswer, useFleet } from './live.ts'
@@ -39,6 +40,7 @@ function Page() {
   const info = answer.state === 'answered' ? answer.value : undefined
   // Poll as well, because a silently dead stream looks the same as an idle one.
   const now = answer.state === 'refused' ? 'lost' : connection
+  const restriction = useRestriction()
   const main = useRef<HTMLElement>(null)
   const nav = useRef<HTMLElement>(null)
   const place = 'name' in route ? `${route.view} ${route.name}` : route.view
@@ -91,8 +93,11 @@ function Page() {
               joins one.
             </p>
           </>
-        ) : fleet.whole ? (
-          <View route={route} fleet={fleet} info={info} />
+        ) : fleet.whole && restriction !== undefined ? (
+          <Restriction.Provider value={restriction}>
+            <AccessNotice />
+            <View route={route} fleet={fleet} info={info} />
+          </Restriction.Provider>
         ) : (
           <p class="quiet">{answer.state === 'refused' ? answer.reason : 'Loading members …'}</p>
         )}
@@ -124,10 +129,19 @@ function View({ route, fleet, info }: { route: PageRoute; fleet: Fleet; info: In
     case 'divergence':
       return <DivergenceView fleet={fleet} />
     case 'events':
-      return <Events />
+      return (
+        <Private title="Events" command="fleetctl events">
+          <Events />
+        </Private>
+      )
     case 'audit': {
       const node = route.node || info?.id
-      return node === undefined ? null : <Audit key={node} fleet={fleet} node={node} self={node === info?.id} />
+      if (node === undefined) return null
+      return (
+        <Private title="Audit log" command={`fleetctl audit list ${fleet.members.get(node)?.name ?? ''}`}>
+          <Audit key={node} fleet={fleet} node={node} self={node === info?.id} />
+        </Private>
+      )
     }
     default:
       return route satisfies never

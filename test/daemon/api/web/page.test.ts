@@ -1,5 +1,5 @@
 import type { Browser, Page } from 'playwright-core'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import {
   authorityFrom,
   createFleetGenesis,
@@ -54,6 +54,20 @@ describeInBrowser('the page in a browser', () => {
       expect(await page.locator('.attention').textContent()).toContain('connection refused')
       expect(await page.locator('.layer').textContent()).toContain('shop:v2')
     }))
+
+  test('says why something is withheld, and names the command that shows it', async () => {
+    await page.route('**/access.json', route => route.fulfill({ json: { restriction: 'only root may' } }))
+    onTestFinished(() => page.unrouteAll())
+    for (const [hash, command] of [
+      ['#/apps/web/app', 'sudo fleetctl logs app --group web'],
+      ['#/events', 'sudo fleetctl events'],
+    ] as const)
+      await visit(hash, async page => {
+        await page.getByText(command).waitFor()
+        await page.getByText('Why, and how to see them').click()
+        await page.getByText('only root may').waitFor()
+      })
+  })
 
   test('the list is found in with the keyboard alone, and only the rows in sight exist', () =>
     visit('#/members', async page => {

@@ -1,4 +1,5 @@
 import type { AppHost, AppView } from '../../../../../protocol/index.ts'
+import { Private } from '../access.tsx'
 import type { Fleet } from '../fleet.ts'
 import { numberOf, plural, short } from '../format.ts'
 import { appHealthOf, healthParts, LOOKS } from '../health.ts'
@@ -81,7 +82,11 @@ export function App({ fleet, group, name }: { fleet: Fleet; group: string; name:
                   <Hosts fleet={fleet} app={app} hosts={worstFirst(fleet, app)} most={SHOWN.app} />
                 </Section>
               )}
-              <Logs group={group} app={name} hosts={app?.hosts ?? []} />
+              <Section title="Logs">
+                <Private command={`fleetctl logs ${name} --group ${group}`}>
+                  <Logs group={group} app={name} hosts={app?.hosts ?? []} />
+                </Private>
+              </Section>
             </>
           )
         }}

@@ -1,4 +1,5 @@
 import type { DriftReportView, EvidenceList, LayerDrift, Why } from '../../../../../protocol/index.ts'
+import { Private } from '../access.tsx'
 import { ageOf, bytesOf, keysOf, plural, stampOf } from '../format.ts'
 import { useAnswer, useNow } from '../live.ts'
 import { Answered, Section } from '../parts.tsx'
@@ -8,10 +9,9 @@ import { auditLink } from '../route.ts'
  * A member's image age, drift, taints and their causes. Remount it when the member's image changes: the causes need the
  * whole audit log, so they are fetched once.
  */
-export function Kept({ node }: { node: string }) {
+export function Kept({ node, name }: { node: string; name: string }) {
   const of = encodeURIComponent(node)
   const kept = useAnswer<DriftReportView>(`v1/drift?node=${of}`, 10_000)
-  const why = useAnswer<Why>(`v1/why/${of}`)
   const evidence = useAnswer<EvidenceList>(`v1/evidence?node=${of}`, 30_000)
   return (
     <>
@@ -27,10 +27,9 @@ export function Kept({ node }: { node: string }) {
         </Answered>
       </Section>
       <Section title="Causes">
-        <Answered answer={why}>{({ causes }) => <Causes causes={causes} />}</Answered>
-        <p>
-          <a href={auditLink(node)}>Its audit log</a>
-        </p>
+        <Private command={`fleetctl why ${name}`}>
+          <CausesOf node={node} />
+        </Private>
       </Section>
       {evidence.state === 'answered' && evidence.value.evidence.length > 0 && <Evidence {...evidence.value} />}
     </>
@@ -56,8 +55,8 @@ function Layer({ layer, image, since, until, marks, compared }: LayerDrift) {
       </p>
       {compared !== null && compared.differences.length > 0 && (
         <ul>
-          {compared.differences.map(({ path, what }) => (
-            <li key={path}>
+          {compared.differences.map(({ path, what }, at) => (
+            <li key={at}>
               <code>{path}</code> <span class="quiet">{what}</span>
             </li>
           ))}
@@ -79,6 +78,18 @@ function comparison(compared: LayerDrift['compared'], now: number): string {
   if (error !== null) return `it could not be compared: ${error}`
   const found = total === 0 ? 'it matches its image' : `it differs from its image in ${plural(total, 'place')}`
   return `${found} (${plural(files, 'file')}, ${bytesOf(bytes)}, looked at ${at > now - 1_000 ? 'now' : `${ageOf(now - at)} ago`})`
+}
+
+function CausesOf({ node }: { node: string }) {
+  const why = useAnswer<Why>(`v1/why/${encodeURIComponent(node)}`)
+  return (
+    <>
+      <Answered answer={why}>{({ causes }) => <Causes causes={causes} />}</Answered>
+      <p>
+        <a href={auditLink(node)}>Its audit log</a>
+      </p>
+    </>
+  )
 }
 
 function Causes({ causes }: { causes: Why['causes'] }) {

@@ -2,7 +2,6 @@ import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import type { AppHost, LogUpdate } from '../../../../../protocol/index.ts'
 import { printable, stampOf } from '../format.ts'
 import { follow } from '../live.ts'
-import { Section } from '../parts.tsx'
 
 const KEPT_LINES = 1_000
 const TAIL_LINES = { most: 100, least: 5 }
@@ -28,7 +27,7 @@ export function Logs({ group, app, hosts }: { group: string; app: string; hosts:
     `v1/logs/${encodeURIComponent(group)}/${encodeURIComponent(app)}?follow=true&${query}`,
   )
   return (
-    <Section title="Logs">
+    <>
       <div class="filter">
         <label>
           Host
@@ -44,7 +43,7 @@ export function Logs({ group, app, hosts }: { group: string; app: string; hosts:
       </div>
       {problem !== '' && <p class="problem">{problem}</p>}
       <Output rows={rows} label={`Output of ${app}`} />
-    </Section>
+    </>
   )
 }
 

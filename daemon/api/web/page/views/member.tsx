@@ -1,4 +1,5 @@
 import type { Explanation, Info, MemberView, Rtt } from '../../../../../protocol/index.ts'
+import { Private } from '../access.tsx'
 import { CONDITION_WORDS, conditionOf, type Fleet } from '../fleet.ts'
 import { addressOf, ageOf, short } from '../format.ts'
 import { layerHealthOf } from '../health.ts'
@@ -72,10 +73,12 @@ function Known({ member, self }: { member: MemberView; self: boolean }) {
             </tbody>
           </table>
         )}
-        <Why group={member.group} node={member.id} />
+        <Why group={member.group} node={member.id} name={member.name} />
       </Section>
       <Promises node={member.id} />
-      {member.layers.length > 0 && <Kept key={member.layers.map(({ digest }) => digest).join()} node={member.id} />}
+      {member.layers.length > 0 && (
+        <Kept key={member.layers.map(({ digest }) => digest).join()} node={member.id} name={member.name} />
+      )}
       <Section title="Details">
         <dl>
           <dt>Id</dt>
@@ -128,7 +131,15 @@ function Known({ member, self }: { member: MemberView; self: boolean }) {
 }
 
 /** The member's own explanation of what it is waiting for in its group's rollout. */
-export function Why({ group, node }: { group: string; node: string }) {
+export function Why({ group, node, name }: { group: string; node: string; name: string }) {
+  return (
+    <Private what="Its explanation" command={`fleetctl rollout explain ${name}`}>
+      <Explained group={group} node={node} />
+    </Private>
+  )
+}
+
+function Explained({ group, node }: { group: string; node: string }) {
   const answer = useAnswer<Explanation>(
     `v1/rollouts/${encodeURIComponent(group)}/explain/${encodeURIComponent(node)}`,
     3_000,

@@ -240,7 +240,7 @@ function Waiting({ fleet, status }: { fleet: Fleet; status: RolloutStatusView })
             <a href={memberLink(id)}>{fleet.members.get(id)?.name ?? shortId(id)}</a>
           </dt>,
           <dd key={`${id} why`}>
-            <Why group={status.group} node={id} />
+            <Why group={status.group} node={id} name={fleet.members.get(id)?.name ?? id} />
           </dd>,
         ])}
       </dl>

@@ -1,0 +1,51 @@
+import { type ComponentChildren, createContext } from 'preact'
+import { useContext, useRef } from 'preact/hooks'
+import { ACCESS_PATH, type AccessView } from '../access-view.ts'
+import { useAnswer } from './live.ts'
+
+/** The page waits for the first answer. Later, the daemon may restart with another setting. */
+const POLL_MS = { first: 500, later: 10_000 }
+
+/** Why the daemon withholds something from this reader. Null if it shows everything. */
+export const Restriction = createContext<string | null>(null)
+
+/** The daemon's last answer. Undefined before the first. */
+export function useRestriction(): string | null | undefined {
+  const known = useRef<string | null | undefined>(undefined)
+  const answer = useAnswer<AccessView>(`.${ACCESS_PATH}`, known.current === undefined ? POLL_MS.first : POLL_MS.later)
+  if (answer.state === 'answered') known.current = answer.value.restriction
+  return known.current
+}
+
+export function AccessNotice() {
+  const restriction = useContext(Restriction)
+  if (restriction === null) return null
+  return (
+    <details class="why restricted">
+      <summary>App output and some details are withheld from your user. Why, and how to see them</summary>
+      <p>{restriction}.</p>
+    </details>
+  )
+}
+
+interface PrivateProps {
+  /** The heading, if the children are a whole view. */
+  readonly title?: string
+  readonly what?: string
+  /** Prints the same on the host. */
+  readonly command: string
+  readonly children: ComponentChildren
+}
+
+/** Renders its children only if the daemon would answer them. */
+export function Private({ title, what = 'This', command, children }: PrivateProps) {
+  if (useContext(Restriction) === null) return <>{children}</>
+  return (
+    <>
+      {title !== undefined && <h1>{title}</h1>}
+      <p class="quiet">
+        {what} is withheld from your user. To see it, run <code>sudo {command}</code> on the host.
+      </p>
+    </>
+  )
+}

@@ -1,0 +1,99 @@
+import { createReadStream } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { isIPv4, type Socket } from 'node:net'
+import { endianness } from 'node:os'
+import { join } from 'node:path'
+import { createInterface } from 'node:readline'
+
+export type Connection = Pick<Socket, 'localAddress' | 'localPort' | 'remoteAddress' | 'remotePort'>
+
+/** The uid at the other end of a local TCP connection, or undefined if that is not certain. Never rejects. */
+export type PeerUsers = (connection: Connection) => Promise<number | undefined>
+
+const ESTABLISHED = '01'
+/** The tables are no snapshot: a row can be skipped while other sockets close. */
+const ATTEMPTS = 2
+
+/**
+ * Finds peers in Linux's socket tables (proc_net(5)). Reading them walks every socket of the host, so only one read runs
+ * at a time, and all connections that arrive meanwhile share the next.
+ */
+export function createPeerUsers(proc = '/proc'): PeerUsers {
+  let running: Promise<unknown> = Promise.resolve()
+  let next: { readonly wanted: Set<string>; readonly owners: Promise<Owners> } | undefined
+
+  function ownersOf(rows: readonly string[]): Promise<Owners> {
+    if (next === undefined) {
+      const wanted = new Set<string>()
+      const owners = running.then(() => {
+        next = undefined
+        return readOwners(proc, wanted).catch((): Owners => new Map())
+      })
+      next = { wanted, owners }
+      running = owners
+    }
+    for (const row of rows) next.wanted.add(row)
+    return next.owners
+  }
+
+  return async connection => {
+    const rows = rowsOf(connection)
+    for (let attempt = 0; attempt < ATTEMPTS && rows.length > 0; attempt++) {
+      const owners = await ownersOf(rows)
+      const [uid, ...others] = new Set(rows.flatMap(row => owners.get(row) ?? []))
+      if (uid !== undefined) return others.length > 0 || (await mayBeUnmapped(proc, uid)) ? undefined : uid
+    }
+    return undefined
+  }
+}
+
+/** The uids of open sockets, by `LOCAL REMOTE` as the tables write them. */
+type Owners = ReadonlyMap<string, readonly number[]>
+
+async function readOwners(proc: string, wanted: ReadonlySet<string>): Promise<Owners> {
+  const owners = new Map<string, number[]>()
+  for (const table of ['net/tcp', 'net/tcp6']) {
+    try {
+      for await (const line of createInterface({ input: createReadStream(join(proc, table)) })) {
+        const [, local, remote, state, , , , uid, , inode] = line.trim().split(/ +/, 10)
+        const row = `${local} ${remote}`
+        // A socket that its process has closed has no inode, and is listed as root's.
+        if (wanted.has(row) && state === ESTABLISHED && Number(inode) > 0)
+          owners.set(row, [...(owners.get(row) ?? []), Number(uid)])
+      }
+    } catch (error) {
+      // A kernel without IPv6 has no tcp6.
+      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
+    }
+  }
+  return owners
+}
+
+const V6_LOOPBACK = [...Array<number>(15).fill(0), 1]
+const V4_MAPPED_PREFIX = [...Array<number>(10).fill(0), 0xff, 0xff]
+
+/** The rows that the peer's socket can have. An IPv6 socket reaches an IPv4 listener through mapped addresses. */
+function rowsOf({ remoteAddress = '', remotePort, localAddress = '', localPort }: Connection): string[] {
+  if (remotePort === undefined || localPort === undefined) return []
+  const row = (from: readonly number[], to: readonly number[]): string =>
+    `${endpoint(from, remotePort)} ${endpoint(to, localPort)}`
+  if (remoteAddress === '::1' && localAddress === '::1') return [row(V6_LOOPBACK, V6_LOOPBACK)]
+  if (!isIPv4(remoteAddress) || !isIPv4(localAddress)) return []
+  const [from, to] = [remoteAddress.split('.').map(Number), localAddress.split('.').map(Number)]
+  return [row(from, to), row([...V4_MAPPED_PREFIX, ...from], [...V4_MAPPED_PREFIX, ...to])]
+}
+
+/** The kernel prints an address as 32-bit words in the host's byte order. */
+function endpoint(address: readonly number[], port: number): string {
+  const bytes = Buffer.from(address)
+  if (endianness() === 'LE') bytes.swap32()
+  return `${bytes.toString('hex')}:${port.toString(16).padStart(4, '0')}`.toUpperCase()
+}
+
+/** In a user namespace, all users from outside appear as the overflow uid (user_namespaces(7)). */
+async function mayBeUnmapped(proc: string, uid: number): Promise<boolean> {
+  const read = (file: string, otherwise: string): Promise<string> =>
+    readFile(join(proc, file), 'utf8').catch(() => otherwise)
+  if (uid !== Number(await read('sys/kernel/overflowuid', '65534'))) return false
+  return !/^\s*0\s+0\s+4294967295\s*$/.test(await read('self/uid_map', ''))
+}

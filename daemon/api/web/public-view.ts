@@ -1,0 +1,128 @@
+// The routes of the web listener, and what each shows to a user who cannot open the API socket.
+//
+// A reason can quote a check's command or URL, or the last line of a hook. Other hosts write it, in the words of their
+// version, so it is withheld whole and never parsed.
+import {
+  type AppView,
+  type DriftReportView,
+  FleetError,
+  type MarkView,
+  type MemberView,
+  type Result,
+  type RolloutHost,
+  type RouteName,
+  type Update,
+} from '../../../protocol/index.ts'
+import type { ResponseFilter } from '../http/index.ts'
+
+const WITHHELD = { reason: '(reason withheld)', output: '(output withheld)', path: '(name withheld)' }
+
+/** `private` refuses the route. A function returns the public part of a result or update, or undefined if it has none. */
+type View<N extends RouteName> = 'private' | ((value: Sent<N>) => Sent<N> | undefined)
+type Sent<N extends RouteName> = Exclude<Result<N> | Update<N>, undefined>
+
+const unchanged = <T>(value: T): T => value
+
+/** An empty text says that nothing is wrong, which is public. */
+const withhold = <T extends string | null>(text: T): T | string =>
+  text === null || text === '' ? text : WITHHELD.reason
+
+const withoutReason = <T extends { readonly reason: string }>(value: T): T => ({
+  ...value,
+  reason: withhold(value.reason),
+})
+
+/** The ledger quotes a host only when it counts that host as failed. */
+const rollout = <T extends { readonly reason: string; readonly failed: number }>(status: T): T =>
+  status.failed === 0 ? status : withoutReason(status)
+
+const members = <T extends { readonly members: readonly MemberView[] }>(value: T): T => ({
+  ...value,
+  members: value.members.map(withoutReason),
+})
+
+/** The reasons of other marks name an app's files or quote a check. */
+const mark = (value: MarkView): MarkView =>
+  value.why === 'manual' || value.why === 'hotfix' || value.why === 'age' ? value : withoutReason(value)
+
+const app = (value: AppView): AppView => ({
+  ...value,
+  rollout: value.rollout && withoutReason(value.rollout),
+  hosts: value.hosts.map(host => ({
+    ...host,
+    problem: withhold(host.problem),
+    ...(host.standing === undefined ? {} : { standing: withoutReason(host.standing) }),
+  })),
+})
+
+const rolloutHost = (host: RolloutHost): RolloutHost => ({
+  ...host,
+  steps: host.steps.map(withoutReason),
+  problem: withhold(host.problem),
+  failure: host.failure && { reason: WITHHELD.reason, output: WITHHELD.output },
+})
+
+const drift = ({ layers, drain, drainFailure, ...report }: DriftReportView): DriftReportView => ({
+  ...report,
+  layers: layers.map(({ marks, compared, ...layer }) => ({
+    ...layer,
+    marks: marks.map(mark),
+    compared: compared && {
+      ...compared,
+      differences: compared.differences.map(({ what }) => ({ path: WITHHELD.path, what })),
+      error: withhold(compared.error),
+    },
+  })),
+  drain: drain && { ...drain, failure: withhold(drain.failure), waitingFor: withhold(drain.waitingFor) },
+  drainFailure: withhold(drainFailure),
+})
+
+/** The daemon's log is not served to anybody. The POST routes take signed statements, so the sender needs no authority. */
+export const WEB_ROUTES: { readonly [N in RouteName]?: View<N> } = {
+  'GET /v1/info': unchanged,
+  'GET /v1/members': members,
+  'GET /v1/members/watch': members,
+  'GET /v1/rtt': unchanged,
+  // Events and audit entries are refused, because a program would take a changed payload or entry for the real one.
+  'GET /v1/events': 'private',
+  'GET /v1/audit': 'private',
+  'GET /v1/why/:node': 'private',
+  'GET /v1/audit/verify': unchanged,
+  'GET /v1/logs/:group/:app': 'private',
+  'GET /v1/images': unchanged,
+  'GET /v1/images/:ref': image => (image.manifest.release === undefined ? image : undefined),
+  'GET /v1/images/:ref/peers': unchanged,
+  'GET /v1/apps': ({ apps, unknown }) => ({ apps: apps.map(app), unknown }),
+  'GET /v1/rollouts': ({ rollouts }) => ({ rollouts: rollouts.map(rollout) }),
+  'GET /v1/rollouts/:group': rollout,
+  'GET /v1/rollouts/:group/watch': rollout,
+  'GET /v1/rollouts/:group/history': ({ group, generations }) => ({ group, generations: generations.map(rollout) }),
+  'GET /v1/rollouts/:group/hosts': ({ generation, hosts }) => ({ generation, hosts: hosts.map(rolloutHost) }),
+  'GET /v1/rollouts/:group/explain/:node': withoutReason,
+  'GET /v1/ledger/:group': withoutReason,
+  'GET /v1/divergence': ({ layers, unknown }) => ({
+    layers: layers.map(layer => ({ ...layer, stragglers: layer.stragglers.map(withoutReason) })),
+    unknown,
+  }),
+  'GET /v1/hotfixes': ({ hotfixes, silent }) => ({
+    hotfixes: hotfixes.map(hotfix => ({ ...hotfix, mark: mark(hotfix.mark) })),
+    silent,
+  }),
+  'GET /v1/drift': drift,
+  'GET /v1/evidence': ({ evidence }) => ({ evidence: evidence.map(withoutReason) }),
+  'GET /v1/promises': ({ promises }) => ({ promises: promises.map(withoutReason) }),
+  'POST /v1/rollouts': rollout,
+  'POST /v1/orders': rollout,
+  'POST /v1/policy': unchanged,
+}
+
+/** Limits a request to the public view. `restriction` is the message of a refusal. */
+export function publicView(restriction: string): ResponseFilter {
+  const refuse = (): never => {
+    throw new FleetError('unauthorized', restriction)
+  }
+  return name => {
+    const view = WEB_ROUTES[name]
+    return typeof view === 'function' ? value => view(value as never) ?? refuse() : refuse()
+  }
+}

@@ -1,0 +1,81 @@
+import { expect, test } from 'vitest'
+import * as z from 'zod'
+import { filtered } from '../../../../daemon/api/http/filter.ts'
+import { publicView, WEB_ROUTES } from '../../../../daemon/api/web/public-view.ts'
+import { ROUTES, type Route, type RouteName } from '../../../../protocol/index.ts'
+import type { Schema } from '../http/json-schema.ts'
+
+const TEXT = 'free text'
+const filter = publicView('not for you')
+
+/** A value with every field present, and TEXT in each string that may hold any text. */
+function sampleOf(schema: Schema): unknown {
+  const choice = (schema.anyOf ?? schema.oneOf ?? schema.allOf)?.[0]
+  if (choice !== undefined) return sampleOf(choice)
+  // The last value of an enum is the least harmless one where that matters: the mark of a broken promise.
+  if (schema.enum !== undefined) return schema.enum.at(-1)
+  if ([schema.type].flat().includes('string')) return schema.pattern === undefined ? TEXT : 'name'
+  if (schema.type === 'array') return [sampleOf(schema.items ?? {})]
+  if (schema.type !== 'object') return 1
+  return Object.fromEntries(Object.entries(schema.properties ?? {}).map(([key, each]) => [key, sampleOf(each)]))
+}
+
+function pathsOfText(value: unknown, path: string): string[] {
+  if (typeof value !== 'object' || value === null) return value === TEXT ? [path] : []
+  return Object.entries(value).flatMap(([key, each]) =>
+    pathsOfText(each, Array.isArray(value) ? path : `${path}.${key}`),
+  )
+}
+
+/** Fields that hold a name, an address or a code. */
+const NAMES =
+  /\.(name|nodeName|holders|version|addrs|addresses|api|apiFingerprint|dataDir|features|taint|kind|cause|what|by)$/
+/** The daemon describes the hosts that hold up a rollout by their names and states alone. */
+const BLOCKERS = /\.blocked\./
+
+test('lets no text through that has not been judged to be harmless', () => {
+  const shown = Object.entries(WEB_ROUTES).flatMap(([name, view]) => {
+    const { result, events }: Route = ROUTES[name as RouteName]
+    if (view === 'private' || name === 'GET /v1/images/:ref') return []
+    const sample = sampleOf(z.toJSONSchema((events ?? result)!, { io: 'input', unrepresentable: 'any' }) as Schema)
+    return pathsOfText(filter(name as RouteName)(sample), '')
+  })
+  expect([...new Set(shown.filter(path => !NAMES.test(path) && !BLOCKERS.test(path)))].sort()).toEqual([
+    '.apps.hosts.standing.remedy',
+    '.chain',
+    '.consent.reason',
+    '.drain.reason',
+    '.layers.stragglers.remedy',
+    '.logs.error',
+    '.logs.problems.problem',
+    '.members.drained',
+    '.members.needsUpgrade.reason',
+  ])
+})
+
+test('refuses a release, whose manifest has its run settings, and describes any other image', () => {
+  const show = filter('GET /v1/images/:ref')
+  expect(show({ manifest: { name: 'os' } })).toEqual({ manifest: { name: 'os' } })
+  expect(() => show({ manifest: { release: { run: {} } } })).toThrow('not for you')
+})
+
+test('refuses a route that has no public view', () => {
+  expect(() => filter('GET /v1/manifests/:digest')).toThrow('not for you')
+})
+
+test("keeps a rollout's reason until a host has failed", () => {
+  const show = filter('GET /v1/rollouts/:group')
+  expect(show({ failed: 0, reason: 'paused for lunch' })).toMatchObject({ reason: 'paused for lunch' })
+  expect(show({ failed: 1, reason: 'n1 failed: exit 1: oops' })).toMatchObject({ reason: '(reason withheld)' })
+})
+
+test('applies to every update of a stream', async () => {
+  const name = 'GET /v1/members/watch'
+  const sent: unknown[] = []
+  const handler = async (_: unknown, update: (value: unknown) => Promise<void>): Promise<void> => {
+    for (const reason of ['', 'exit 1: oops']) await update({ members: [{ reason }] })
+  }
+  const watch = filtered(ROUTES[name], handler, filter(name)) as (...args: unknown[]) => Promise<unknown>
+  await watch({}, async (value: unknown) => void sent.push(value))
+  expect(sent).toEqual([{ members: [{ reason: '' }] }, { members: [{ reason: '(reason withheld)' }] }])
+})
