@@ -2,6 +2,7 @@ import { DAMAGE } from './damage.ts'
 import { HOST } from './host.ts'
 import { HOLDERS } from './images.ts'
 import { INVITES } from './invites.ts'
+import { ISOLATION } from './isolation.ts'
 import { NETWORK } from './network.ts'
 import { RELEASES_AND_SETTINGS } from './releases.ts'
 import { ROLLOUTS_AND_IMAGES } from './rollouts.ts'
@@ -16,6 +17,7 @@ const CHECKS: readonly Check[] = [
   TARGETS,
   HOLDERS,
   ...RELEASES_AND_SETTINGS,
+  ISOLATION,
   INVITES,
 ]
 

@@ -4,6 +4,7 @@ import type { Context } from '../context.ts'
 import { VERSION } from '../version.ts'
 import { gatherFetches } from './images.ts'
 import { gatherInvites } from './invites.ts'
+import { gatherSharedUsers } from './isolation.ts'
 import { gatherReleases } from './release-facts.ts'
 import { gatherTargets } from './targets.ts'
 import type { Facts, LedgerFact } from './types.ts'
@@ -35,13 +36,14 @@ export async function gather({ client }: Context): Promise<Facts> {
     }
   }
   const groups = [...new Set(members.filter(({ status }) => status !== 'left').map(({ group }) => group))].sort()
-  const [checkup, releases, targets, voters, fetches, invites, ...ledgers] = await Promise.all([
+  const [checkup, releases, targets, voters, fetches, invites, sharedUsers, ...ledgers] = await Promise.all([
     client.call('GET /v1/checkup'),
     gatherReleases(client, members),
     gatherTargets(client),
     gatherVoters(client),
     gatherFetches(client, members),
     gatherInvites(client),
+    gatherSharedUsers(client),
     ...groups.map(group => limit(() => ledgerOf(group))),
   ])
   return {
@@ -57,5 +59,6 @@ export async function gather({ client }: Context): Promise<Facts> {
     ...releases,
     ...voters,
     ...invites,
+    ...sharedUsers,
   }
 }

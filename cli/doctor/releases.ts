@@ -2,40 +2,6 @@ import type { MemberView } from '../../protocol/api/index.ts'
 import { plural } from '../text.ts'
 import { type Check, type Facts, type Finding, isReachable, names, type ReleaseFact } from './types.ts'
 
-/** Releases that this host runs as plain programs. A container does not see the host's files. */
-const programsHere = ({ releases, info }: Facts): string[] =>
-  releases.filter(({ isContainer, runsOn }) => !isContainer && runsOn.includes(info.id)).map(({ app }) => app)
-
-const ISOLATION: Check = {
-  name: 'isolation',
-  inspect(facts) {
-    const { info, checkup } = facts
-    const apps = programsHere(facts)
-    if (checkup.user === undefined || checkup.user.uid === 0 || apps.length === 0) return []
-    return [
-      {
-        severity: 'warning',
-        what:
-          `fleetd is not root, so the programs of its releases (${names(apps)}) run as its own user, ` +
-          `${checkup.user.name}: they can read ${info.dataDir}/node.key, use its API socket, ` +
-          "and read each other's data and secrets",
-        mend:
-          'Anyone who may deploy to this host can act as this member. To keep programs apart from the daemon, ' +
-          'run fleetd as root (User=root in its unit) with a data directory that root owns.',
-        on: info.name,
-        run: 'systemctl edit fleetd',
-      },
-    ]
-  },
-  good({ checkup: { user }, releasesError }) {
-    if (user === undefined) return 'not checked: this fleetd is too old to run releases'
-    if (user.uid === 0) return 'fleetd is root, so releases run as another user'
-    return releasesError !== undefined
-      ? `a release would run as ${user.name}, like fleetd itself`
-      : `no release runs here as a program; one would run as ${user.name}, like fleetd itself`
-  },
-}
-
 /** One finding for each reason, however many hosts give it. */
 function refusalsOf({ app, group, refusals }: ReleaseFact, { info }: Facts): Finding[] {
   return [...new Set(refusals.map(({ reason }) => reason))].map(reason => {
@@ -96,4 +62,4 @@ const SETTINGS: Check = {
   good: () => 'no host reports run settings that wait for a restart',
 }
 
-export const RELEASES_AND_SETTINGS: readonly Check[] = [RELEASES, SETTINGS, ISOLATION]
+export const RELEASES_AND_SETTINGS: readonly Check[] = [RELEASES, SETTINGS]

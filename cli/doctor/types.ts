@@ -3,6 +3,7 @@ import type {
   Divergence,
   GroupVoters,
   HostPromiseView,
+  HostSharedUser,
   Info,
   InviteView,
   LedgerView,
@@ -32,6 +33,9 @@ export interface Facts {
   /** The fleet's invites, or why they could not be read. */
   readonly invites?: readonly InviteView[]
   readonly invitesError?: string
+  /** Apps that can read the secrets of others, or why that could not be checked. An older daemon gives neither. */
+  readonly sharedUsers?: readonly HostSharedUser[]
+  readonly sharedUsersError?: string
   /** Why `releases` could not be read. */
   readonly releasesError?: string
   /** What members run beside their targets, or why that could not be read. */

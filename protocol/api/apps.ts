@@ -86,7 +86,7 @@ export const hostVerdictSchema = z.object({
   problem: reason.nullable(),
   /** It has the layer, if only as what an undeploy left behind. */
   hasLayer: z.boolean(),
-  /** What the host would do differently from what the release says. */
+  /** What the host would do differently from what the release says, and other warnings. */
   notes: z.array(reason).max(8),
 })
 export type HostVerdict = z.infer<typeof hostVerdictSchema>
@@ -100,6 +100,22 @@ export const preflightSchema = z.strictObject({
 })
 export type Preflight = z.infer<typeof preflightSchema>
 
+/** Apps of one host that run as the same user, so that one can read the secrets of another. */
+const sharedUserSchema = z.object({
+  apps: list(label),
+  /** Those of `apps` whose secrets another can read. */
+  exposed: list(label),
+  /** Null if the host did not report its users, and the names in the releases were compared. */
+  uid: counter.nullable(),
+  /** The host's daemon is not root, and runs every program as its own user. */
+  unprivileged: z.boolean(),
+  message: z.string(),
+  remedy: z.string(),
+})
+export type SharedUser = z.infer<typeof sharedUserSchema>
+const hostSharedUserSchema = sharedUserSchema.extend({ node: nodeId, name: z.string(), group: label })
+export type HostSharedUser = z.infer<typeof hostSharedUserSchema>
+
 const group = z.strictObject({ group: label })
 
 export const APP_ROUTES = {
@@ -112,6 +128,10 @@ export const APP_ROUTES = {
     }),
     /** `unknown`: groups whose ledger could not be read. */
     result: z.object({ apps: list(appSchema), unknown: list(label) }),
+  },
+  'GET /v1/shared-users': {
+    summary: "List apps that can read another app's secrets, on up to 16 of the hosts that run the same images",
+    result: z.object({ shared: list(hostSharedUserSchema) }),
   },
   'GET /v1/manifests/:digest': {
     summary: "Get an image's manifest from this daemon or from a member that has the image",

@@ -6,6 +6,7 @@ import type {
   Address,
   CheckupResult,
   GroupVoters,
+  HostSharedUser,
   Info,
   LedgerView,
   MemberView,
@@ -36,6 +37,11 @@ const ledger = (change: Partial<LedgerView> = {}): LedgerFact => ({
   ledger: { ...LEDGER, permits: [], voters: VOTERS, ...change },
 })
 
+const sharedOn = ({ id: node, name, group }: MemberView, unprivileged = false): HostSharedUser => ({
+  ...{ node, name, group, unprivileged, apps: ['blog', 'shop'], exposed: ['shop'], uid: 65_534 },
+  ...{ message: 'they share', remedy: 'set run.user' },
+})
+
 /** A fleet with which all is well, but for what is changed. */
 const UPGRADED: MemberView = {
   ...ALPHA,
@@ -52,6 +58,7 @@ function facts(change: Partial<Omit<Facts, 'checkup'>> & { checkup?: Partial<Che
     ledgers: [ledger()],
     promises: [],
     releases: [],
+    sharedUsers: [],
     targets: { layers: [], unknown: [] },
     ...rest,
     checkup: {
@@ -102,9 +109,14 @@ test('a fleet with which all is well has no findings, and every check says what 
     'holders: no host waits for an image that no live member has',
     'releases: none is deployed',
     'settings: no host reports run settings that wait for a restart',
-    'isolation: fleetd is root, so releases run as another user',
+    'isolation: fleetd is root, so releases run as another user; no app with secrets shares its user',
     'invites: this daemon is too old to list them',
   ])
+})
+
+test('does not vouch for the users of apps if the daemon is too old to check them', () => {
+  const { good } = diagnose(facts({ sharedUsers: undefined })).find(({ check }) => check === 'isolation')!
+  expect(good).toContain('too old to check whether apps share a user')
 })
 
 test('members that refused a document of a newer release are named together, with the remedy', () => {
@@ -441,6 +453,23 @@ const CASES: readonly (readonly [name: string, given: Facts, expected: readonly 
       checkup: UNPRIVILEGED,
     }),
     [],
+  ],
+  [
+    'apps that share a user, once for all hosts',
+    facts({ sharedUsers: [sharedOn(BETA), sharedOn(GAMMA)] }),
+    [
+      /^isolation warning: on beta, gamma, they share \| To keep them apart, set run.user\. \| on alpha: fleetctl deploy/,
+    ],
+  ],
+  [
+    'apps that share the user of an unprivileged daemon, once for this host',
+    facts({ releases: [SHOP], checkup: UNPRIVILEGED, sharedUsers: [sharedOn(ALPHA, true), sharedOn(BETA, true)] }),
+    [/^isolation warning: fleetd is not root/, /^isolation warning: on beta, they .* on beta: systemctl edit fleetd$/],
+  ],
+  [
+    'users that could not be read',
+    facts({ sharedUsersError: 'timed out' }),
+    [/^isolation warning: .*could not be checked: timed out/],
   ],
   [
     'hosts that refuse a release, once for each reason',

@@ -4,7 +4,9 @@ import {
   type APP_ROUTES,
   FleetError,
   type HostProgress,
+  type HostSharedUser,
   type HostVerdict,
+  LIMITS,
   type NodeId,
   type Preflight,
   type RolloutHost,
@@ -12,7 +14,7 @@ import {
 } from '../../../protocol/index.ts'
 import { hasBit, isFenced, type LedgerValue } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
-import { appStatuses, canBeAsked, isReachable, selectorOf } from '../../rollout/apps/index.ts'
+import { appStatuses, canBeAsked, isReachable, selectorOf, sharedUsersOn } from '../../rollout/apps/index.ts'
 import { statusOf } from '../../rollout/index.ts'
 import type { ClusterDeps, RolloutDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
@@ -21,6 +23,8 @@ import { memberFinder } from './member-finder.ts'
 const CONCURRENCY = 32
 /** Hosts that are asked for their stage at a time: those with a permit, those that failed, and the next in line. */
 const MAX_FOLLOWED = 32
+/** Of the hosts that run the same images, how many are asked for their users. */
+const MAX_ALIKE = 16
 /** After this long without a quorum, the cached ledger value is used. */
 const LEDGER_TIMEOUT_MS = 3_000
 
@@ -40,13 +44,23 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
       .filter(({ status }) => status !== 'left')
   const planOf = ({ plan }: LedgerValue) => (plan === null ? undefined : plans.get(plan))
 
+  async function askHost(member: MemberSnapshot, question: Preflight, signal: AbortSignal): Promise<HostVerdict> {
+    const verdict = await appPeers.preflight(member.id, question, signal)
+    if (verdict.problem !== null) return verdict
+    const shared = await sharedUsersOn(member, question, appPeers, signal)
+    const warnings = shared.map(({ message, remedy }) => `${message}; ${remedy}`.slice(0, LIMITS.reason))
+    return { ...verdict, notes: [...verdict.notes, ...warnings] }
+  }
+
   async function verdictOf(member: MemberSnapshot, question: Preflight, signal: AbortSignal): Promise<HostVerdict> {
     const hasLayer = member.layers.some(({ layer }) => layer === question.layer)
     if (!isReachable(member)) return { problem: null, hasLayer, notes: [`it is ${member.status}, and is left out`] }
     if (canBeAsked(member))
-      return appPeers
-        .preflight(member.id, question, signal)
-        .catch(error => ({ problem: `it did not answer: ${toFleetError(error).message}`, hasLayer, notes: [] }))
+      return askHost(member, question, signal).catch(error => ({
+        problem: `it did not answer: ${toFleetError(error).message}`,
+        hasLayer,
+        notes: [],
+      }))
     if (question.release === undefined && !question.restart) return { problem: null, hasLayer, notes: [] }
     return {
       problem: `its fleetd ${member.version} is too old for ${question.restart ? 'restarts' : 'releases'}; upgrade it`,
@@ -76,6 +90,16 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
         }),
       )
       return { apps: found.flatMap(apps => apps ?? []), unknown: names.filter((_, at) => found[at] === undefined) }
+    },
+
+    async 'GET /v1/shared-users'(_request, signal) {
+      const hosts = fewOfEachKind(present().filter(member => canBeAsked(member) && member.layers.length > 1))
+      const limit = pLimit(CONCURRENCY)
+      const ask = async (member: MemberSnapshot): Promise<HostSharedUser[]> => {
+        const { id: node, name, group } = member
+        return (await sharedUsersOn(member, null, appPeers, signal)).map(shared => ({ node, name, group, ...shared }))
+      }
+      return { shared: (await Promise.all(hosts.map(member => limit(ask, member)))).flat() }
     },
 
     async 'GET /v1/manifests/:digest'({ params: { digest } }, signal) {
@@ -129,6 +153,16 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
       return { generation: value.generation, hosts: await Promise.all(hosts.map(withProgress)) }
     },
   }
+}
+
+/** Hosts that run the same images nearly always have the same users, so a large group need not be asked in full. */
+function fewOfEachKind(members: readonly MemberSnapshot[]): MemberSnapshot[] {
+  const counts = new Map<string, number>()
+  return members.filter(({ group, layers }) => {
+    const kind = `${group} ${layers.map(({ digest }) => digest).sort()}`
+    counts.set(kind, (counts.get(kind) ?? 0) + 1)
+    return counts.get(kind)! <= MAX_ALIKE
+  })
 }
 
 function outcomeOf(value: LedgerValue, node: NodeId, index: number): Pick<RolloutHost, 'outcome' | 'passedOver'> {

@@ -7,6 +7,7 @@ import {
   createAppPeers,
   createPreflight,
   createProgramHost,
+  createProgramUsers,
   createReleaseLayers,
 } from '../../rollout/apps/index.ts'
 import {
@@ -106,6 +107,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     store,
     layers: layers.all,
     random,
+    programUsers: createProgramUsers({ configured: config.layers, host: programHost, layers: layers.all }),
     preflight: createPreflight({
       node: network.self,
       config: { ...config, layers: { ...config.layers, ...builtIn } },

@@ -29,7 +29,7 @@ export {
 } from './driver.ts'
 export { describeCommandEnd } from './hooks.ts'
 export { countLines, LOG_FILE, type LogView, withLog } from './logs/log-view.ts'
-export { isRoot } from './process/accounts.ts'
+export { DEFAULT_USER, findAccount, isRoot } from './process/accounts.ts'
 export { stopOrphanedPrograms } from './process/orphans.ts'
 export type { ProgramHost } from './runtime.ts'
 export { createRuntimes } from './runtimes.ts'

@@ -25,8 +25,10 @@ import type { ImageStore } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
 import type { LayerView } from '../layer.ts'
+import { type ProgramUsers, programUsersSchema } from './program-users.ts'
 
 const REPORT_TIMEOUT_MS = 2_000
+const USERS_TIMEOUT_MS = 5_000
 const PREFLIGHT_TIMEOUT_MS = 20_000
 /** How many of the members that have an image are asked for its manifest. */
 const MANIFEST_SOURCES = 3
@@ -60,6 +62,8 @@ export interface AppPeers {
   /** Null if the host has no such layer. */
   report(node: NodeId, layer: string, signal: AbortSignal): Promise<LayerReport | null>
   preflight(node: NodeId, question: Preflight, signal: AbortSignal): Promise<HostVerdict>
+  /** With `candidate`, as if that were deployed. Rejects for a host that runs 0.2. */
+  programUsers(node: NodeId, candidate: Preflight | null, signal: AbortSignal): Promise<ProgramUsers>
   /** Undefined if no member that answers has the image. Unlike a fetch, this stores nothing and trusts no signature. */
   manifest(image: Digest, signal: AbortSignal): Promise<Manifest | undefined>
 }
@@ -70,10 +74,13 @@ export interface AppPeersInit {
   readonly store: Pick<ImageStore, 'image' | 'manifestBytes'>
   readonly layers: readonly LayerView[]
   readonly preflight: (question: Preflight, signal: AbortSignal) => Promise<HostVerdict>
+  readonly programUsers: (candidate: Preflight | null) => Promise<ProgramUsers>
   readonly random: Random
 }
 
-export function createAppPeers({ network, members, store, layers, preflight, random }: AppPeersInit): AppPeers {
+export function createAppPeers(init: AppPeersInit): AppPeers {
+  const { network, members, store, layers, preflight, programUsers, random } = init
+
   /** Registers an RPC service that changes nothing, and returns its client function. */
   function rpc<Q, A>(
     service: string,
@@ -122,6 +129,11 @@ export function createAppPeers({ network, members, store, layers, preflight, ran
       'preflight',
       { question: preflightSchema, answer: hostVerdictSchema, timeoutMs: PREFLIGHT_TIMEOUT_MS },
       preflight,
+    ),
+    programUsers: rpc(
+      'program-users',
+      { question: preflightSchema.nullable(), answer: programUsersSchema, timeoutMs: USERS_TIMEOUT_MS },
+      programUsers,
     ),
     async manifest(image, signal) {
       const known = store.image(image)?.manifest ?? fetched.get(image)

@@ -1,0 +1,87 @@
+import { toFleetError } from '../../protocol/errors.ts'
+import type { Context } from '../context.ts'
+import { type Check, type Facts, type Finding, names } from './types.ts'
+
+/** Never throws. An older daemon does not have the route. */
+export function gatherSharedUsers(client: Context['client']): Promise<Pick<Facts, 'sharedUsers' | 'sharedUsersError'>> {
+  return client.call('GET /v1/shared-users').then(
+    ({ shared }) => ({ sharedUsers: shared }),
+    (error: unknown) => {
+      const { code, message } = toFleetError(error)
+      return code === 'not-found' ? {} : { sharedUsersError: message }
+    },
+  )
+}
+
+/** Releases that this host runs as plain programs. A container does not see the host's files. */
+const programsHere = ({ releases, info }: Facts): string[] =>
+  releases.filter(({ isContainer, runsOn }) => !isContainer && runsOn.includes(info.id)).map(({ app }) => app)
+
+function unprivilegedDaemon(facts: Facts): Finding[] {
+  const { info, checkup } = facts
+  const apps = programsHere(facts)
+  if (checkup.user === undefined || checkup.user.uid === 0 || apps.length === 0) return []
+  return [
+    {
+      severity: 'warning',
+      what:
+        `fleetd is not root, so the programs of its releases (${names(apps)}) run as its own user, ` +
+        `${checkup.user.name}: they can read ${info.dataDir}/node.key, use its API socket, ` +
+        "and read each other's data and secrets",
+      mend:
+        'Anyone who may deploy to this host can act as this member. To keep programs apart from the daemon, ' +
+        'run fleetd as root (User=root in its unit) with a data directory that root owns.',
+      on: info.name,
+      run: 'systemctl edit fleetd',
+    },
+  ]
+}
+
+/** One finding for each set of apps, however many hosts run it. */
+function sharedUserFindings(shared: NonNullable<Facts['sharedUsers']>, { info }: Facts): Finding[] {
+  const keyOf = ({ group, message }: (typeof shared)[number]): string => `${group} ${message}`
+  return [...new Set(shared.map(keyOf))].map(key => {
+    const alike = shared.filter(each => keyOf(each) === key)
+    const { name, group, message, remedy, unprivileged } = alike[0]!
+    return {
+      severity: 'warning',
+      what: `on ${names(alike.map(host => host.name))}, ${message}`,
+      mend: `To keep them apart, ${remedy}.`,
+      ...(unprivileged
+        ? { on: name, run: 'systemctl edit fleetd' }
+        : { on: info.name, run: `fleetctl deploy --group ${group}` }),
+    }
+  })
+}
+
+function daemonUser({ checkup: { user }, releasesError }: Facts): string {
+  if (user?.uid === 0) return 'fleetd is root, so releases run as another user'
+  return releasesError !== undefined
+    ? `a release would run as ${user?.name}, like fleetd itself`
+    : `no release runs here as a program; one would run as ${user?.name}, like fleetd itself`
+}
+
+export const ISOLATION: Check = {
+  name: 'isolation',
+  inspect(facts) {
+    const { info, sharedUsers = [], sharedUsersError } = facts
+    const own = unprivilegedDaemon(facts)
+    const others = sharedUsers.filter(({ node }) => node !== info.id || own.length === 0)
+    const findings = [...own, ...sharedUserFindings(others, facts)]
+    if (sharedUsersError !== undefined)
+      findings.push({
+        severity: 'warning',
+        what: `the users of the apps could not be checked: ${sharedUsersError}`,
+        mend: 'Fix what else is reported here, then try again with more time.',
+        on: info.name,
+        run: 'fleetctl doctor --timeout 1m',
+      })
+    return findings
+  },
+  good(facts) {
+    if (facts.checkup.user === undefined) return 'not checked: this fleetd is too old to run releases'
+    return facts.sharedUsers === undefined
+      ? `${daemonUser(facts)}; it is too old to check whether apps share a user`
+      : `${daemonUser(facts)}; no app with secrets shares its user`
+  },
+}

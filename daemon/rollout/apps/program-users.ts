@@ -1,0 +1,80 @@
+import { stat } from 'node:fs/promises'
+import * as z from 'zod'
+import { fields, LIMITS, type Manifest, type Preflight } from '../../../protocol/index.ts'
+import { DEFAULT_USER, findAccount, isRoot, type LayerConfig, type ProgramHost } from '../../host/drivers/index.ts'
+import type { LayerView } from '../layer.ts'
+
+const programSchema = z.object({
+  app: fields.label,
+  /** As the settings name it. */
+  user: z.string().max(LIMITS.name),
+  /** Null if only the name is known. */
+  uid: fields.counter.nullable(),
+  isContainer: z.boolean(),
+  hasSecrets: z.boolean(),
+})
+export type Program = z.infer<typeof programSchema>
+
+/** Which user each program of a host runs as. It lists none if no program has secrets. */
+export const programUsersSchema = z.object({
+  isRoot: z.boolean(),
+  programs: z.array(programSchema).max(LIMITS.layers + 1),
+})
+export type ProgramUsers = z.infer<typeof programUsersSchema>
+
+export interface ProgramUsersInit {
+  readonly configured: Readonly<Record<string, LayerConfig>>
+  readonly host: Pick<ProgramHost, 'manifestOf' | 'dataDirectory'>
+  readonly layers: readonly LayerView[]
+}
+
+/** The user of a container that names none is a matter of its image. */
+const IMAGE_USER = ''
+
+/** The program that an image brings, if it is a release. */
+export function programOf(app: string, image: Pick<Manifest, 'kind' | 'release'> | undefined): Program | undefined {
+  const release = image?.release
+  if (release === undefined || release.undeploy !== undefined) return undefined
+  const isContainer = image?.kind === 'oci'
+  const { user = isContainer ? IMAGE_USER : DEFAULT_USER } = release.run
+  const hasSecrets = Object.keys(release.secrets).length > 0
+  return { app, user: nameIn(user), uid: null, isContainer, hasSecrets }
+}
+
+const nameIn = (user: unknown): string => (typeof user === 'string' ? user.split(':')[0]!.slice(0, LIMITS.name) : '')
+
+/** Reports this host's programs as they are, or as they would be once `candidate` is deployed. */
+export function createProgramUsers(init: ProgramUsersInit): (candidate: Preflight | null) => Promise<ProgramUsers> {
+  const { configured, host, layers } = init
+
+  function programIn(app: string, image: Pick<Manifest, 'kind' | 'release'> | undefined): Program | undefined {
+    const layer = configured[app]
+    if (layer === undefined || image?.release?.undeploy !== undefined) return programOf(app, image)
+    // A configured layer gets no secrets, so only a process matters: it can read those of others.
+    if (layer.driver !== 'process') return undefined
+    return { app, user: nameIn(layer.user ?? 'root'), uid: null, isContainer: false, hasSecrets: false }
+  }
+
+  async function uidOf({ app, user, isContainer }: Program): Promise<number> {
+    if (!isRoot()) return process.geteuid!()
+    if (!isContainer || /^\d+$/.test(user)) return (await findAccount(user)).uid
+    // Only the image knows its users. A container that has run owns its data directory.
+    return (await stat(host.dataDirectory(app))).uid
+  }
+
+  return async candidate => {
+    const images = new Map<string, Pick<Manifest, 'kind' | 'release'> | undefined>()
+    for (const { layer, digest } of layers.map(each => each.status()))
+      if (digest !== null) images.set(layer, host.manifestOf(digest))
+    if (candidate !== null) images.set(candidate.layer, candidate)
+    const programs = [...images].flatMap(([app, image]) => programIn(app, image) ?? [])
+    if (!programs.some(({ hasSecrets }) => hasSecrets)) return { isRoot: isRoot(), programs: [] }
+    const resolved = programs.map(program =>
+      uidOf(program).then(
+        uid => [{ ...program, uid }],
+        () => [],
+      ),
+    )
+    return { isRoot: isRoot(), programs: (await Promise.all(resolved)).flat() }
+  }
+}

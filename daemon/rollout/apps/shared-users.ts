@@ -1,0 +1,70 @@
+import type { MemberSnapshot } from '../../../membership/index.ts'
+import type { Preflight, SharedUser } from '../../../protocol/index.ts'
+import type { AppPeers } from './peers.ts'
+import { type Program, type ProgramUsers, programOf } from './program-users.ts'
+
+const NAMES = new Intl.ListFormat('en-GB')
+
+/**
+ * The users of a host under which one app can read another's secrets. With a candidate, only the user that it would
+ * share. Never rejects.
+ */
+export async function sharedUsersOn(
+  member: Pick<MemberSnapshot, 'id' | 'layers'>,
+  candidate: Preflight | null,
+  peers: Pick<AppPeers, 'programUsers' | 'manifest'>,
+  signal: AbortSignal,
+): Promise<SharedUser[]> {
+  /** For a host that is too old to report its users, or does not answer. */
+  async function fromReleases(): Promise<ProgramUsers> {
+    const others = member.layers.filter(({ layer }) => layer !== candidate?.layer)
+    const programs = await Promise.all(
+      others.map(async ({ layer, digest }) =>
+        digest === null ? undefined : programOf(layer, await peers.manifest(digest, signal).catch(() => undefined)),
+      ),
+    )
+    if (candidate !== null) programs.push(programOf(candidate.layer, candidate))
+    return { isRoot: true, programs: programs.filter(program => program !== undefined) }
+  }
+
+  const shared = sharedUsersIn(await peers.programUsers(member.id, candidate, signal).catch(fromReleases))
+  return shared.filter(({ apps }) => candidate === null || apps.includes(candidate.layer))
+}
+
+export function sharedUsersIn({ isRoot, programs }: ProgramUsers): SharedUser[] {
+  // Most images start as root, which only the host's own programs share.
+  const relevant = programs.filter(({ isContainer, uid }) => !(isContainer && uid === 0))
+  const byName = relevant.toSorted((a, b) => a.app.localeCompare(b.app))
+  const users = new Set(byName.map(({ uid, user }) => uid ?? user))
+  return [...users].flatMap(id => {
+    const sharing = byName.filter(({ uid, user }) => (uid ?? user) === id)
+    // A container sees nothing of the host, but a process sees into a container that has its uid.
+    const reads = (reader: Program, owner: Program): boolean =>
+      reader !== owner && !reader.isContainer && owner.hasSecrets
+    const readers = sharing.filter(reader => sharing.some(owner => reads(reader, owner)))
+    const exposed = sharing.filter(owner => sharing.some(reader => reads(reader, owner)))
+    return exposed.length === 0 ? [] : [describe(sharing, readers, exposed, isRoot)]
+  })
+}
+
+function describe(sharing: Program[], readers: Program[], exposed: Program[], isRoot: boolean): SharedUser {
+  const appsOf = (programs: Program[]): string[] => programs.map(({ app }) => app)
+  const involved = sharing.filter(program => readers.includes(program) || exposed.includes(program))
+  const { user, uid } = readers[0]!
+  const effect =
+    readers.length === involved.length && exposed.length === involved.length
+      ? "they can read each other's secrets"
+      : `${NAMES.format(appsOf(readers))} can read the secrets of ${NAMES.format(appsOf(exposed))}`
+  const who = isRoot ? `the same user, ${user}` : 'the same user as fleetd, which is not root'
+  const basis = uid === null ? ' (going by their releases: the host did not report its users)' : ''
+  return {
+    apps: appsOf(involved),
+    exposed: appsOf(exposed),
+    uid,
+    unprivileged: !isRoot,
+    message: `${NAMES.format(appsOf(involved))} run as ${who}, so ${effect}${basis}`,
+    remedy: isRoot
+      ? 'set run.user in deploy.yaml to a user or an unused uid that no other app has, and deploy again'
+      : 'run fleetd as root, and give each app its own run.user',
+  }
+}
