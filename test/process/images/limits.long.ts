@@ -29,9 +29,10 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts o
     daemon.kill('SIGHUP')
     await eventually('the reload', () => daemon.log().split('configuration reloaded').length > before)
   }
+  /** Reads a file, since a program would read the counter some time after the sample's timestamp. */
   const counter = (at: number, which: 'tx' | 'rx'): (() => number) => {
-    const host = site.hosts[at]!
-    return () => Number(host.run('cat', `/sys/class/net/eth0/statistics/${which}_bytes`))
+    const file = `/proc/${site.daemons[at]!.process.pid}/net/dev`
+    return () => Number(/eth0: *(.*)/.exec(readFileSync(file, 'utf8'))![1]!.split(/ +/)[which === 'rx' ? 0 : 8])
   }
   interface Rate {
     /** Over any time of a second or a little more. Bytes a second. */
