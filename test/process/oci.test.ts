@@ -134,7 +134,7 @@ describe.skipIf(lacks('skopeo'))('skopeo', () => {
 describe.skipIf(lacks('root', 'skopeo', ...PODMAN_NEEDS))('podman', () => {
   const image = (): string => `${registries[2]}/team/shop:v1`
 
-  beforeAll(privatePodman)
+  beforeAll(() => privatePodman())
 
   test('pulls an image with the digest that it was pushed with', async () => {
     expect(await podman('pull', '--quiet', '--tls-verify=false', image())).toMatchObject({ code: 0 })

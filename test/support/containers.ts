@@ -101,13 +101,17 @@ export async function writeFiles(directory: string, files: Record<string, string
 
 export const PODMAN_NEEDS = ['podman', 'runc', BUSYBOX]
 
-/** Points every podman that this process or its children start at an empty store. Returns what removes it. */
-export async function privatePodman(): Promise<() => Promise<void>> {
+/**
+ * Points every podman that this process or its children start at an empty store. Returns what removes it. A container
+ * with a network changes this machine's interfaces, which aborts the requests of a browser in another test.
+ */
+export async function privatePodman({ hasNetwork = true } = {}): Promise<() => Promise<void>> {
   const dir = await mkdtemp(join(tmpdir(), 'podman-'))
   await writeFiles(dir, {
     // Sandboxed CI machines allow neither crun's use of cgroups nor podman's default limits.
     'containers.conf': `[containers]
 default_ulimits = ["nofile=1024:1024", "nproc=1024:1024"]
+${hasNetwork ? '' : 'netns = "none"'}
 [engine]
 runtime = "runc"
 cgroup_manager = "cgroupfs"

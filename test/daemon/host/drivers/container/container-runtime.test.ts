@@ -53,7 +53,7 @@ function instanceOf(written: object, secrets: Record<string, string> = {}): Prog
 describe.skipIf(lacks('root', ...PODMAN_NEEDS))('under podman', () => {
   let close: () => Promise<void>
   beforeAll(async () => {
-    close = await privatePodman()
+    close = await privatePodman({ hasNetwork: false })
   })
   afterAll(() => close())
   beforeEach(async () => writeFiles(slot, await busyboxImage({ 'var/cache/old': '' }, { User: 'app', Cmd: ['id'] })))
