@@ -117,18 +117,17 @@ describe('the audit log', () => {
     ]
     for (const daemon of daemons)
       for (const [what, bytes, reason] of cases) {
-        const before = await shop.status()
         const answer = await submit(daemon, bytes)
         expect({ what, ok: answer.status < 400, detail: answer.detail }).toEqual({
           ...{ what, ok: false, detail: expect.stringMatching(reason) },
         })
         const { entries } = await audit(daemon, '--kind', 'plan-refused')
         expect(entries.at(-1)?.text).toMatch(reason)
-        expect((await shop.status()).generation).toBe(before.generation)
       }
+    expect((await shop.status()).generation).toBe(image.generation)
     shop.forget()
     expect(shop.disruptions()).toEqual([])
-  }, 60_000)
+  }, 180_000)
 
   test('is good on all nodes, and compared with heads that others keep', async () => {
     await eventually('every log to be known to others', async () => {

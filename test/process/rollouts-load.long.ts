@@ -83,7 +83,10 @@ test('a canary that fails is undone within 10 s of its health deadline, and no o
   expect(await start('v3', '--strategy', 'canary', '--detach')).toMatchObject({ code: 0 })
   const undone = await reaches('rolled-back')
   const [canary, ...others] = watched.list()
-  expect(undone).toMatchObject({ failed: 1, reason: expect.stringMatching(/^the canary failed: /) })
+  expect(undone).toMatchObject({
+    failed: 1,
+    reason: expect.stringMatching(`^the canary ${canary!.name} failed: .*answered 500`),
+  })
   expect(others).toEqual([])
   // From the start of its drain on, the deadline and what it took to have the image before in place and well.
   const took = canary!.end - canary!.begin

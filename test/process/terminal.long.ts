@@ -91,18 +91,20 @@ const READING: Readonly<Record<string, Reading>> = {
   'audit verify': { args: of('audit', 'verify'), json: ['logs[0].entries', 'logs[0].problems'] },
   'policy show': { args: of('policy', 'show'), json: ['fleet', 'policy.version'] },
   'key show': { args: of('key', 'show'), json: ['publicKey'] },
+  'invites list': { args: of('invites', 'list'), json: ['invites[0].id'], table: true },
+  'context list': { args: of('context', 'list'), json: ['contexts[0].name', 'contexts[0].api'], table: true },
 }
 
 /** Those that change something, or print what a program reads or somebody copies. */
 const OTHERS =
-  'deploy restart rollback undeploy logs init invite join leave revoke force-leave event monitor taint report completion|secret set rm|image build sign fetch replicate export import pin unpin rm|rollout start approve pause resume promote abort undo|node write-off drain undrain replace consent|ledger recover|hotfix start extend clear|audit export|policy edit apply approve|key new'
+  'deploy restart rollback undeploy logs init invite join leave revoke force-leave event monitor taint report completion shutdown upgrade|host add|invites revoke|context add rm use|secret set rm|image build sign fetch replicate export import pin unpin rm|rollout start approve pause resume promote abort undo|node write-off drain undrain replace consent|ledger recover|hotfix start extend clear|audit export|policy edit apply approve|key new'
     .split('|')
     .flatMap((words, at) => {
       const [first, ...rest] = words.split(' ')
       return at === 0 ? [first!, ...rest] : rest.map(name => `${first} ${name}`)
     })
 
-test('no command is forgotten here', () => {
+test('every command is listed in this file', () => {
   const first = (usage: string): string => usage.split(' ')[0]!
   const all = [
     ...TREE.commands.map(({ usage }) => first(usage)),
@@ -112,6 +114,7 @@ test('no command is forgotten here', () => {
 })
 
 const connection = (): string[] => ['--api', `unix:${fleet.first.socket}`, '--key', fleet.box.operatorKey]
+const inPipe = (args: readonly string[]) => fleetctl([...connection(), ...args], { HOME: fleet.box.dir })
 const quoted = (word: string): string => `'${word.replaceAll("'", "'\\''")}'`
 
 function open(args: readonly string[], columns: number, env: NodeJS.ProcessEnv = {}): Pty {
@@ -174,7 +177,7 @@ function at(value: unknown, path: string): unknown {
 
 describe.each(Object.entries(READING))('fleetctl %s', (_, { args, json, table, view, shortHead, code = 0 }) => {
   test('in a pipe there are no escape codes, and nothing is cut', async () => {
-    const piped = await fleetctl([...connection(), ...args()])
+    const piped = await inPipe(args())
     expect(piped.code, piped.stderr).toBe(code)
     expect(piped.stdout).not.toContain(ESCAPE)
     expect(piped.stdout).not.toContain('…')
@@ -182,7 +185,7 @@ describe.each(Object.entries(READING))('fleetctl %s', (_, { args, json, table, v
   })
 
   test.each([80, 200])('it fits a terminal of %i columns, and says all that it says in a pipe', async columns => {
-    const piped = await fleetctl([...connection(), ...args()])
+    const piped = await inPipe(args())
     const shown = await inTerminal(args(), columns)
     const said = shown.lines.join('\n')
     expect(shown.code, said).toBe(code)
@@ -199,7 +202,7 @@ describe.each(Object.entries(READING))('fleetctl %s', (_, { args, json, table, v
   })
 
   test('as JSON it has the fields that scripts rely on, in a terminal too', async () => {
-    const piped = await fleetctl([...connection(), '--format', 'json', ...args()])
+    const piped = await inPipe(['--format', 'json', ...args()])
     const values = piped.stdout
       .trimEnd()
       .split('\n')

@@ -106,10 +106,10 @@ test(
     const words = [...command.matchAll(/"([^"]*)"|\S+/g)].map(([word, quoted]) => quoted ?? word)
     await late.json(...words.slice(1))
     expect((await late.ctl('status')).stdout).not.toContain('quorum')
-    await eventually(
-      'the permits to return',
-      async () => (await late.json<LedgerView>('ledger', 'show')).permits.length === 0,
-    )
+    // A host may learn of its permit only when it next polls the ledger, up to 90 s later.
+    await expect
+      .poll(async () => (await late.json<LedgerView>('ledger', 'show')).permits, { timeout: 120_000, interval: 500 })
+      .toEqual([])
     await rollOut(late, 'v2')
   },
   TIMEOUT_MS,

@@ -80,7 +80,8 @@ export async function rolloutFleet(count: number, options: { program?: string } 
         stopTimeout: '2s',
         // Long enough that a host can be stopped in the middle of it.
         hooks: { drain: 'sleep 0.3' },
-        checks: [{ name: 'runs', exec: 'true', interval: '200ms', timeout: '5s', failures: 3 }],
+        // Each check starts a process. Nine daemons that do so more often starve each other on a busy machine.
+        checks: [{ name: 'runs', exec: 'true', interval: '1s', timeout: '5s', failures: 3 }],
       },
     },
   }))
