@@ -63,7 +63,7 @@ async function busy(box: Sandbox): Promise<BusyFleet> {
           stopTimeout: '1s',
           // The first one of the second version drains until the test lets it go on.
           hooks: { drain: `while test -e ${held}; do sleep 0.2; done`, timeout: '10m' },
-          checks: [{ name: 'well', exec: 'true', interval: '200ms', timeout: '5s' }],
+          checks: [{ name: 'well', exec: 'true', interval: '1s', timeout: '5s' }],
         },
       },
     }

@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { lacks } from '../../support/needs.ts'
 import { NAMESPACES } from '../../support/netns.ts'
@@ -19,6 +19,10 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts o
     site = await createSite(3, index => ({ zone: index === 2 ? 'ship' : 'shore' }))
   }, 400_000)
   afterAll(() => site?.close())
+  afterEach(async () => {
+    for (const at of [0, 1])
+      await configure(at, { uploadLimit: undefined, downloadLimit: undefined, zoneUploadLimit: {} })
+  })
 
   /** Changes settings of a running daemon as an operator does: in its file, and with SIGHUP. */
   async function configure(at: number, change: Record<string, unknown>): Promise<void> {
@@ -84,7 +88,6 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts o
     const idle = await idleOf(counter(0, 'tx'))
     const fetches = Promise.all([isFetched(1, image), isFetched(2, image)])
     expectWithin(await rateOf(counter(0, 'tx'), fetches), 400 * KIB, idle)
-    await configure(0, { uploadLimit: undefined })
   }, 600_000)
 
   test('takes no more than --download-limit in any second on the way in, and a changed one counts at once', async () => {
@@ -96,7 +99,6 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts o
     expectWithin(await rateOf(counter(1, 'rx'), slow), 100 * KIB, idle)
     await configure(1, { downloadLimit: '500KiB' })
     expectWithin(await rateOf(counter(1, 'rx'), fetched), 500 * KIB, idle)
-    await configure(1, { downloadLimit: undefined })
     expect(await verify(site.daemons[1]!, image)).toBe(0)
   }, 600_000)
 
@@ -112,8 +114,6 @@ describe.skipIf(lacks(...NAMESPACES))('an image on its way between three hosts o
     expect(held).toBeLessThan(chunks)
     // Beside one sender the other is ten times slower, and must not hold it up.
     expectWithin(await rate, 400 * KIB + 40_000, idle)
-    await configure(0, { zoneUploadLimit: {} })
-    await configure(1, { zoneUploadLimit: {} })
   }, 600_000)
 
   test('stops at the border where --zone-budget is spent, also after a restart, and goes on with more', async () => {
