@@ -43,8 +43,8 @@ module.exports = {
       severity: 'error',
       from: {
         path: '^(protocol|membership|rollout/(audit|host|ledger|replacement|swarm))/',
-        // It reads directories, for fleetctl and the daemon alike.
-        pathNot: '^protocol/tree/',
+        // They read directories and match patterns, for fleetctl and the daemon alike.
+        pathNot: '^protocol/(tree|patterns)/',
       },
       to: { dependencyTypes: ['core'], pathNot: '^(node:)?(crypto|assert|util|buffer|zlib)$' },
     },

@@ -51,21 +51,6 @@ export function pair(text: string, before: Readonly<Record<string, string>> = {}
   return { ...before, [text.slice(0, at)]: text.slice(at + 1) }
 }
 
-export function pattern(text: string): RegExp {
-  try {
-    return new RegExp(`^(?:${text})$`)
-  } catch {
-    throw new InvalidArgumentError('expected a regular expression')
-  }
-}
-
-/** Parses `key=REGEXP` for a repeatable flag. All the patterns must match. */
-export function patternPair(text: string, before: Readonly<Record<string, string>> = {}): Record<string, string> {
-  const pairs = pair(text, before)
-  pattern(text.slice(text.indexOf('=') + 1))
-  return pairs
-}
-
 export function collect(text: string, before: readonly string[] = []): string[] {
   return [...before, text]
 }

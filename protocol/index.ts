@@ -1,5 +1,5 @@
 // What any two nodes must agree on: ids, codec, signed statements, limits and API types. This folder imports no other
-// part of fleetd. Apart from tree/, which is not exported here, it does no I/O.
+// part of fleetd. Apart from tree/ and patterns/, which are not exported here, it does no I/O.
 
 export * from './agent.ts'
 export * from './api/index.ts'

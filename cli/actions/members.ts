@@ -5,6 +5,7 @@ import { setTimeout as wait } from 'node:timers/promises'
 import type { MembersResult, MemberView } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import { completeAddress, PEER_PORT } from '../../protocol/input/address.ts'
+import type { Condition, PatternFilter } from '../../protocol/patterns/index.ts'
 import type { Context } from '../context.ts'
 import type { Tint } from '../paint.ts'
 import { voteWarnings } from '../quorum.ts'
@@ -14,7 +15,7 @@ import { VERSION } from '../version.ts'
 
 interface MembersOptions {
   readonly status?: readonly string[]
-  readonly name?: RegExp
+  readonly name?: string
   readonly tag?: Readonly<Record<string, string>>
   readonly group?: string
   readonly zone?: string
@@ -25,9 +26,10 @@ interface MembersOptions {
 const WATCH_INTERVAL_MS = 1_000
 
 export async function members(context: Context, options: MembersOptions): Promise<undefined> {
+  const filter = await filterOf(options)
   const read = async (): Promise<MembersResult> => {
     const { members } = await context.client.call('GET /v1/members')
-    return { members: members.filter(filter(options)).sort(ORDER[options.sort ?? 'name']) }
+    return { members: (await filter(members, context.signal)).toSorted(ORDER[options.sort ?? 'name']) }
   }
   if (options.watch !== true) {
     const members = await read()
@@ -59,14 +61,16 @@ const ORDER = {
   },
 } as const
 
-function filter({ status, name, tag = {}, group, zone }: MembersOptions): (member: MemberView) => boolean {
-  const tags = Object.entries(tag).map(([key, pattern]) => [key, new RegExp(`^(?:${pattern})$`)] as const)
-  return member =>
+async function filterOf({ status, name, tag, group, zone }: MembersOptions): Promise<PatternFilter<MemberView>> {
+  const passes = (member: MemberView): boolean =>
     (status === undefined || status.includes(member.status)) &&
-    (name === undefined || name.test(member.name)) &&
     (group === undefined || member.group === group) &&
-    (zone === undefined || member.zone === zone) &&
-    tags.every(([key, pattern]) => pattern.test(member.tags[key] ?? ''))
+    (zone === undefined || member.zone === zone)
+  if (name === undefined && tag === undefined) return async members => members.filter(passes)
+  const { compileFilter, tagConditions } = await import('../../protocol/patterns/index.ts')
+  const byName: Condition<MemberView>[] = name === undefined ? [] : [[name, member => member.name]]
+  const filter = await compileFilter([...byName, ...tagConditions<MemberView>(tag ?? {})])
+  return (members, signal) => filter(members.filter(passes), signal)
 }
 
 const STATUS_TINTS: Readonly<Record<MemberView['status'], Tint>> = {

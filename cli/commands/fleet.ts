@@ -2,7 +2,7 @@ import { event, events } from '../actions/events.ts'
 import { promises, report, services } from '../actions/health.ts'
 import { info, join, leave, members, rtt, tags, version } from '../actions/members.ts'
 import type { Flag, Spec } from '../spec.ts'
-import { collect, cursor, duration, oneOf, pair, pattern, patternPair, someOf } from '../values.ts'
+import { collect, cursor, duration, oneOf, pair, someOf } from '../values.ts'
 
 export const GROUP_FLAG: Flag = { flags: '--group <group>', help: "the group (default: this daemon's)" }
 
@@ -40,11 +40,11 @@ export const FLEET: readonly Spec[] = [
         help: 'only this status: alive, suspect, failed, left, away or overdue (repeatable)',
         parse: someOf('alive', 'suspect', 'failed', 'left', 'away', 'overdue'),
       },
-      { flags: '--name <regexp>', help: 'only members whose whole name matches', parse: pattern },
+      { flags: '--name <regexp>', help: 'only members whose whole name matches' },
       {
         flags: '--tag <key=regexp>',
         help: 'only members whose whole tag value matches (repeatable)',
-        parse: patternPair,
+        parse: pair,
       },
       { flags: '--group <group>', help: 'only this group' },
       { flags: '--zone <zone>', help: 'only this zone' },

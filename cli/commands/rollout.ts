@@ -1,6 +1,6 @@
 import { rolloutExplain, rolloutHistory, rolloutList, rolloutStatus } from '../actions/rollout.ts'
 import type { Flag, Group, Spec } from '../spec.ts'
-import { collect, coordination, countOrShare, duration, patternPair, positive, strategy, waves } from '../values.ts'
+import { collect, coordination, countOrShare, duration, pair, positive, strategy, waves } from '../values.ts'
 import { GROUP_FLAG } from './fleet.ts'
 
 const REASON: Flag = { flags: '--reason <text>', help: 'a note to store with the rollout and show in its status' }
@@ -29,7 +29,7 @@ export const ROLLOUT: Group = {
         { flags: '--layer <layer>', help: "the layer to replace, as named in the hosts' configuration" },
         { flags: '--image <image>', help: 'name:version, a digest or a digest prefix' },
         GROUP_FLAG,
-        { flags: '--select <key=regexp>', help: 'only hosts with this tag (repeatable)', parse: patternPair },
+        { flags: '--select <key=regexp>', help: 'only hosts with this tag (repeatable)', parse: pair },
         {
           flags: '--strategy <strategy>',
           help: 'rolling (default), canary, waves, surge (start new hosts before removing old ones) or at-once (all down together)',

@@ -11,8 +11,10 @@ import {
   type RolloutDraft,
   sign,
 } from '../../protocol/index.ts'
+import { printWarnings } from '../build/warnings.ts'
 import type { Context } from '../context.ts'
 import { groupOr } from '../nodes.ts'
+import { adjustments } from './adjustments.ts'
 import { countSigned, submitPlan } from './approval.ts'
 import { assertOperator, readAuthority } from './authority.ts'
 import { blastRadius, inOrder } from './blast-radius.ts'
@@ -49,7 +51,7 @@ export async function run(context: Context, flags: RolloutStartOptions): Promise
   const authority = await readAuthority(context)
   if (operator !== undefined) assertOperator(authority, operator.publicKey, context.keyFile)
 
-  const { plan, draft } = await draftPlan(context, authority, { ...options, layer, image, group })
+  const { plan, draft, adjusted } = await draftPlan(context, authority, { ...options, layer, image, group })
   const warned = [
     ...warnings(plan, draft),
     ...(isProtected(authority.policy, group)
@@ -57,13 +59,14 @@ export async function run(context: Context, flags: RolloutStartOptions): Promise
       : []),
   ]
   if (operator === undefined) {
+    const all = [...adjusted, ...warned]
     const time = estimate(plan, Date.now() as Millis)
-    context.show(
-      { plan, roster: inOrder(plan, draft), excluded: draft.excluded, warnings: warned, estimate: time },
-      () => blastRadius(plan, draft, time, warned),
+    context.show({ plan, roster: inOrder(plan, draft), excluded: draft.excluded, warnings: all, estimate: time }, () =>
+      blastRadius(plan, draft, time, all),
     )
     return 0
   }
+  printWarnings(context, adjusted)
   for (const warning of warned) context.hint(`Warning: ${warning}.`)
 
   return signAndSubmit(context, { authority, key: operator }, plan, options)
@@ -75,7 +78,7 @@ export async function draftPlan(
   authority: Authority,
   options: RolloutStartOptions & { readonly layer: string; readonly image: string; readonly group: string },
   { hosts, forceIfDenied }: { readonly hosts?: readonly NodeId[] | undefined; readonly forceIfDenied?: boolean } = {},
-): Promise<{ plan: Plan; draft: RolloutDraft }> {
+): Promise<{ plan: Plan; draft: RolloutDraft; adjusted: string[] }> {
   const { layer, image, group } = options
   const select = Object.entries(options.select ?? {}).map(([key, pattern]) => `${key}=${pattern}`)
   const [whole, { members }] = await Promise.all([
@@ -102,7 +105,7 @@ export async function draftPlan(
       classOf: node => known.get(node)?.class,
     },
   )
-  return { plan, draft }
+  return { plan, draft, adjusted: adjustments(options, plan) }
 }
 
 /** Signs a plan, and submits it or saves it to `options.sign`. Returns the exit code. */

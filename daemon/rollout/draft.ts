@@ -10,7 +10,7 @@ import { isDenied, isFenced, type LedgerValue, settled } from '../../rollout/ind
 import { failingLayers } from '../cluster/members/directory.ts'
 import type { MemberLookup } from '../cluster/members/lookup.ts'
 
-type Member = ReturnType<MemberLookup['all']>[number]
+export type Member = ReturnType<MemberLookup['all']>[number]
 
 export interface Draft {
   readonly group: string
@@ -65,14 +65,12 @@ const EMPTY_LAYER: Pick<LayerStatus, 'digest' | 'version' | 'surges'> = { digest
 /** Computes the roster and generation that a plan for this layer would have if it were signed now. */
 export function draftOf(
   ledger: LedgerValue,
-  { layer, select, coordination, image, release }: DraftScope,
-  members: ReturnType<MemberLookup['all']>,
+  { layer, coordination, image, release }: DraftScope,
+  members: readonly Member[],
+  selected: ReadonlySet<NodeId>,
 ): Draft {
   const value = settled(ledger)
   const { group } = value
-  const patterns = Object.entries(select).map(([key, pattern]) => [key, new RegExp(`^(?:${pattern})$`)] as const)
-  const isSelected = (tags: Member['tags']): boolean =>
-    patterns.every(([key, pattern]) => pattern.test(tags[key] ?? '')) && (release?.selects(tags) ?? true)
   const isDrained = (id: NodeId): boolean => value.permits.some(({ node, kind }) => node === id && kind === 'drain')
   const roster: Draft['roster'][number][] = []
   const excluded: Draft['excluded'][number][] = []
@@ -82,7 +80,7 @@ export function draftOf(
     const hasAgent = layer === AGENT_LAYER && agentArchitectureOf(member.features) !== undefined
     const canCreate = release === undefined ? hasAgent : member.features.includes('releases')
     const running = member.layers.find(status => status.layer === layer) ?? (canCreate ? EMPTY_LAYER : undefined)
-    if (!isSelected(member.tags)) {
+    if (!selected.has(member.id)) {
       if (running !== undefined && !isFenced(value, member.id)) unselected += 1
       continue
     }

@@ -32,6 +32,7 @@ import { type EffectiveLedger, refusalError } from '../ledger/index.ts'
 import { memberBlockers, rolloutBlockers } from './blockers.ts'
 import { serveConfirmations } from './confirmation.ts'
 import { type Draft, type DraftScope, draftOf } from './draft.ts'
+import { selectedAmong } from './draft-selection.ts'
 import { createExplanations } from './explain.ts'
 import { createLedgerObserver, type LedgerObserverInit } from './observer.ts'
 import { historyOf, repeatOf, statusOf } from './status.ts'
@@ -220,7 +221,10 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
     },
 
     async draft(group, scope, signal) {
-      return draftOf(await readOrThrow(group, signal), scope, members.all())
+      const ledger = await readOrThrow(group, signal)
+      const all = members.all()
+      const ofGroup = all.filter(member => member.group === group)
+      return draftOf(ledger, scope, all, await selectedAmong(ofGroup, scope, signal))
     },
 
     async submit(bytes, signal) {

@@ -177,16 +177,7 @@ export const draftSchema = z.object({
 })
 export type RolloutDraft = z.infer<typeof draftSchema>
 
-const pattern = z.string().refine(text => {
-  const at = text.indexOf('=')
-  if (at < 1) return false
-  try {
-    new RegExp(text.slice(at + 1))
-    return true
-  } catch {
-    return false
-  }
-}, 'expected TAG=REGULAR-EXPRESSION')
+const pattern = z.string().refine(text => text.indexOf('=') > 0, 'expected TAG=REGULAR-EXPRESSION')
 
 /** `select` may be given several times: every one must match. */
 export const draftQuerySchema = z.strictObject({

@@ -12,6 +12,7 @@ import {
   type RolloutHost,
   toFleetError,
 } from '../../../protocol/index.ts'
+import { filterInTurns } from '../../../protocol/patterns/index.ts'
 import { hasBit, isFenced, type LedgerValue } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { appStatuses, canBeAsked, isReachable, selectorOf, sharedUsersOn } from '../../rollout/apps/index.ts'
@@ -118,8 +119,10 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
         selects?.(member.tags) ??
         (member.layers.some(each => each.layer === layer) || (isUndeploy && canBeAsked(member)))
       const value = groups.known(params.group) ?? { fenced: [] }
-      const involved = present().filter(
+      const involved = await filterInTurns(
+        present(),
         member => member.group === params.group && !isFenced(value, member.id) && isInvolved(member),
+        signal,
       )
       const limit = pLimit(CONCURRENCY)
       let asked = 0

@@ -28,7 +28,7 @@ export const SERF_LIMITS = {
   filters: 64,
   /** The length of a regular expression in a member filter. */
   pattern: 512,
-  /** Members that are filtered and encoded per turn of the event loop: about 10 ms at worst. */
+  /** Members that are encoded per turn of the event loop: about 10 ms at worst. */
   batch: 200,
   /** How long a client gets to read pending output when its connection is closing. */
   drainTimeoutMs: 1_000,

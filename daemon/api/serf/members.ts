@@ -2,7 +2,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { multiaddr } from '@multiformats/multiaddr'
 import type { MemberSnapshot, Status } from '../../../membership/index.ts'
 import { withoutSuperseded } from '../../../protocol/index.ts'
-import { matcherOf } from '../../cluster/queries/patterns.ts'
+import { filterInTurns, matcherOf, tagOf } from '../../../protocol/patterns/index.ts'
 import { addressOf, primaryEndpoint } from '../../network/index.ts'
 import { SERF_LIMITS } from './limits.ts'
 
@@ -77,7 +77,7 @@ export async function filterOf({ tags, status, name }: MemberFilter): Promise<(m
   const matches = await matcherOf([...Object.values(tags), status, name], SERF_LIMITS.pattern)
   const tagged = Object.entries(tags)
   return member =>
-    tagged.every(([tag, pattern]) => matches(pattern, Object.hasOwn(member.tags, tag) ? member.tags[tag]! : '')) &&
+    tagged.every(([tag, pattern]) => matches(pattern, tagOf(member.tags, tag))) &&
     (status === '' || matches(status, SERF_STATUS[member.status])) &&
     (name === '' || matches(name, member.name))
 }
@@ -91,9 +91,9 @@ export async function recordsOf(
   passes: (member: MemberSnapshot) => boolean = () => true,
 ): Promise<SerfMember[]> {
   const records: SerfMember[] = []
-  for (const [i, member] of withoutSuperseded(members).entries()) {
+  for (const [i, member] of (await filterInTurns(withoutSuperseded(members), passes)).entries()) {
     if (i % SERF_LIMITS.batch === SERF_LIMITS.batch - 1) await nextTurn()
-    if (passes(member)) records.push(memberRecord(member))
+    records.push(memberRecord(member))
   }
   return records
 }

@@ -17,12 +17,12 @@ import {
   type Statement,
   toFleetError,
 } from '../../../protocol/index.ts'
+import { filterInTurns, type Matcher, matcherOf } from '../../../protocol/patterns/index.ts'
 import { encodeEvents } from '../../network/events-topic.ts'
 import type { GossipVerdict, Network } from '../../network/index.ts'
 import type { IncomingQuery } from '../event-bus.ts'
 import type { LocalMember, MemberReader } from '../members/index.ts'
 import type { Trust } from '../trust/index.ts'
-import { matcherOf } from './patterns.ts'
 import { createReplies } from './replies.ts'
 import { ANSWERS, BATCHES, decodeBatch } from './wire.ts'
 
@@ -221,6 +221,13 @@ export function createQueries(init: QueriesInit): Queries {
     return trust.sign(QUERY, parsed.data)
   }
 
+  async function recipientsOf(query: Query, matches: Matcher, signal: AbortSignal): Promise<NodeId[]> {
+    const live = members()
+      .members()
+      .filter(({ status }) => status === 'alive' || status === 'suspect')
+    return (await filterInTurns(live, member => passes(query, member, matches), signal)).map(({ id }) => id)
+  }
+
   return {
     async ask(outgoing, on, signal) {
       signal.throwIfAborted()
@@ -228,15 +235,9 @@ export function createQueries(init: QueriesInit): Queries {
         throw new FleetError('unavailable', `this daemon has ${MAX_RUNNING} queries running; wait until one has ended`)
       const query = compose(outgoing)
       const matches = await matcherOf(Object.values(query.body.tags), LIMITS.tagPattern)
-      signal.throwIfAborted()
       // Only internal queries end early. A handler may use the whole timeout.
-      const awaited = query.body.name.startsWith('_')
-        ? members()
-            .members()
-            .filter(({ status }) => status === 'alive' || status === 'suspect')
-            .filter(member => passes(query.body, member, matches))
-            .map(member => member.id)
-        : undefined
+      const awaited = query.body.name.startsWith('_') ? await recipientsOf(query.body, matches, signal) : undefined
+      signal.throwIfAborted()
       if (inbox.hear(now(), query) === 'too-often')
         throw new FleetError('unavailable', 'query rate limit exceeded on this node; retry in a few seconds')
       let totals: Totals = { acks: 0, responses: 0 }

@@ -1,5 +1,5 @@
 import { LIMITS, type Plan, type Release, selectorSchema } from '../../../protocol/index.ts'
-import { matcherOf } from '../../cluster/queries/patterns.ts'
+import { matcherOf, tagOf } from '../../../protocol/patterns/index.ts'
 
 export type Selector = (tags: Readonly<Record<string, string>>) => boolean
 
@@ -7,7 +7,7 @@ export type Selector = (tags: Readonly<Record<string, string>>) => boolean
 export async function compileSelector(select: NonNullable<Plan['select']>): Promise<Selector> {
   const patterns = select.map(([, pattern]) => pattern)
   const matches = await matcherOf(patterns, LIMITS.tagPattern)
-  return tags => select.every(([key, pattern]) => matches(pattern, tags[key] ?? ''))
+  return tags => select.every(([key, pattern]) => matches(pattern, tagOf(tags, key)))
 }
 
 /** Whether a release is for a host with these tags. */

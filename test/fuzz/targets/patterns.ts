@@ -1,5 +1,5 @@
-import { matcherOf } from '../../../daemon/cluster/queries/patterns.ts'
 import { LIMITS } from '../../../protocol/index.ts'
+import { matcherOf } from '../../../protocol/patterns/index.ts'
 import { Broken, type Target } from '../target.ts'
 
 /** Values of the largest kind that a member may have, made to keep a matcher that goes back and forth busy. */

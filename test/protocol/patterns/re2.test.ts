@@ -1,6 +1,6 @@
 import { RE2JS } from 're2js'
 import { afterEach, expect, test, vi } from 'vitest'
-import { matcherOf } from '../../../../daemon/cluster/queries/patterns.ts'
+import { matcherOf } from '../../../protocol/patterns/index.ts'
 
 afterEach(() => vi.restoreAllMocks())
 

@@ -1,4 +1,4 @@
-import { FleetError } from '../../../protocol/index.ts'
+import { FleetError } from '../errors.ts'
 
 /**
  * Limit on the total RE2 instructions of one filter. With values of LIMITS.tagValue bytes, matching then takes tens of
