@@ -52,6 +52,8 @@ export interface Context {
 
 /** The default time limit for one request. Streams have none. */
 const REQUEST_TIMEOUT_MS = 10_000
+/** A longer timer would fire at once. */
+const MAX_TIMER_MS = 2 ** 31 - 1
 
 export function createContext(
   options: GlobalOptions,
@@ -63,6 +65,7 @@ export function createContext(
   const selection = select(options, env)
   const json = options.format === 'json'
   const live = stdout.isTTY === true && !json
+  const timeout = Math.min(options.timeout ?? REQUEST_TIMEOUT_MS, MAX_TIMER_MS)
   const signal = options.timeout === undefined ? interrupted : AbortSignal.any([interrupted, deadline(options.timeout)])
   const color = live && options.color && (env.NO_COLOR ?? '') === '' && env.TERM !== 'dumb'
   const print = (text: string): void => void stdout.write(text + '\n')
@@ -73,7 +76,7 @@ export function createContext(
   const client = createClient({
     endpoint: selection.endpoint,
     prover: async () => proverOf?.(context),
-    timeout: options.timeout ?? REQUEST_TIMEOUT_MS,
+    timeout,
     signal,
     onLongCall: activity => showElapsed({ json, terminal }, activity),
     ssh: { env },
@@ -103,9 +106,10 @@ export function createContext(
 
 function deadline(timeout: number): AbortSignal {
   const controller = new AbortController()
-  setTimeout(
-    () => controller.abort(new FleetError('timeout', `timed out after ${timeout / 1000} s; raise --timeout`)),
-    timeout,
-  ).unref()
+  const expire = (): void =>
+    controller.abort(new FleetError('timeout', `timed out after ${timeout / 1000} s; raise --timeout`))
+  const wait = (ms: number): void =>
+    void setTimeout(() => (ms > MAX_TIMER_MS ? wait(ms - MAX_TIMER_MS) : expire()), Math.min(ms, MAX_TIMER_MS)).unref()
+  wait(timeout)
   return controller.signal
 }

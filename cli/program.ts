@@ -16,6 +16,7 @@ import { ROLLOUT } from './commands/rollout.ts'
 import { SECRET } from './commands/secret.ts'
 import { UPGRADE } from './commands/upgrade.ts'
 import type { GlobalOptions } from './context.ts'
+import type { FlagUse } from './flag-warnings.ts'
 import type { Group, Spec } from './spec.ts'
 import { duration, oneOf } from './values.ts'
 
@@ -108,6 +109,16 @@ Exit: ${Object.entries(EXIT_CODES)
     if (argv.includes(group.name)) for (const spec of group.commands) add(parent, spec, perform)
   }
   return program
+}
+
+/** Returns a list to which parsing adds each use of a flag with a value. Commander keeps only the result. */
+export function recordFlags(command: Command, uses: FlagUse[] = []): readonly FlagUse[] {
+  for (const option of command.options.filter(({ required }) => required))
+    command.on(`option:${option.name()}`, (text: string) =>
+      uses.push({ name: `--${option.name()}`, text, parse: option.parseArg as FlagUse['parse'] }),
+    )
+  for (const each of command.commands) recordFlags(each, uses)
+  return uses
 }
 
 function add(parent: Command, spec: Spec, perform: Perform): void {

@@ -1,10 +1,12 @@
 import type { Command } from 'commander'
 import { CommanderError } from 'commander'
 import { EXIT_CODE, FleetError, toFleetError } from '../protocol/errors.ts'
+import { printWarnings } from './build/warnings.ts'
 import { type Context, createContext, type Terminal } from './context.ts'
 import { LOCAL } from './contexts/store.ts'
+import { combinationWarnings, flagWarnings } from './flag-warnings.ts'
 import { withoutKeys } from './key-source.ts'
-import { createProgram, pathOf } from './program.ts'
+import { createProgram, pathOf, recordFlags } from './program.ts'
 import { plain } from './text.ts'
 import { VERSION } from './version.ts'
 
@@ -21,6 +23,8 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
   if (argv[0] === 'help') return run([...argv.slice(1), '--help'], terminal, interrupted)
   let code = 0
   let what = ''
+  /** With --format json, an error is all of standard error, so these wait for the outcome. */
+  let heldWarnings: string[] = []
   const program: Command = createProgram(VERSION, argv, async (name, options, load, args) => {
     what = name
     // These commands must work when the selected context is missing.
@@ -29,9 +33,15 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
       (await import('./signing/index.ts')).proverOf(own),
     )
     checkSelection(name, args.at(-1) as object, context)
+    const warnings = [...flagWarnings(uses, argv), ...combinationWarnings(context, args.at(-1) as object)].map(text =>
+      withoutKeys(text, argv),
+    )
+    if (context.json) heldWarnings = warnings
+    else printWarnings(context, warnings)
     const action = await load()
     try {
       code = (await action(context, ...(args as never[]))) ?? 0
+      printWarnings(context, heldWarnings)
     } catch (error) {
       // Aborted operations throw all sorts of errors, so report the abort's reason instead.
       throw context.signal.aborted ? context.signal.reason : error
@@ -39,6 +49,7 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
       await context.close()
     }
   })
+  const uses = recordFlags(program)
   try {
     await program.parseAsync(argv as string[], { from: 'user' })
     return code
@@ -55,7 +66,7 @@ export async function run(argv: readonly string[], terminal: Terminal, interrupt
     }
     if (interrupted.aborted) return INTERRUPTED
     const error = toFleetError(thrown)
-    report(error, what, argv, terminal)
+    report(error, what, argv, terminal, heldWarnings)
     return EXIT_CODE[error.code] ?? 1
   }
 }
@@ -77,10 +88,21 @@ function checkSelection(command: string, flags: object, { selection, options, te
     terminal.stderr.write(plain(`warning: FLEETCTL_API overrides the address of context ${context.name}`) + '\n')
 }
 
-function report(error: FleetError, what: string, argv: readonly string[], { stderr }: Terminal): void {
+function report(
+  error: FleetError,
+  what: string,
+  argv: readonly string[],
+  { stderr }: Terminal,
+  warnings: readonly string[] = [],
+): void {
   const message = withoutKeys(error.message, argv)
   if (wantsJson(argv)) {
-    stderr.write(JSON.stringify({ error: { ...error.detail, code: error.code, message } }) + '\n')
+    stderr.write(
+      JSON.stringify({
+        error: { ...error.detail, code: error.code, message },
+        ...(warnings.length > 0 && { warnings }),
+      }) + '\n',
+    )
     return
   }
   // `detail.more` lists further problems, if there are several.

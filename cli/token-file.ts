@@ -1,8 +1,9 @@
-import { open } from 'node:fs/promises'
+import { stat } from 'node:fs/promises'
 import { FleetError } from '../protocol/errors.ts'
 import { decodeText } from '../protocol/input/text.ts'
 import { mayBeToken, notAFile } from '../protocol/key-material.ts'
 import { bearerIn, MAX_TOKEN_FILE_BYTES } from '../protocol/token-file.ts'
+import { readUpTo } from './read-input.ts'
 
 const API = 'the API'
 
@@ -13,14 +14,6 @@ export async function readToken(path: string): Promise<string> {
       throw new FleetError('bad-input', notAFile('--api-token-file (or FLEETCTL_API_TOKEN_FILE)', 'token'))
     throw new FleetError('bad-input', `cannot read the token for ${API} in ${path}: ${cause.message}`, { cause })
   }
-  const handle = await open(path).catch(failed)
-  try {
-    const { mode, size } = await handle.stat()
-    return bearerIn(
-      { path, mode, text: size > MAX_TOKEN_FILE_BYTES ? '' : await handle.readFile().then(decodeText, failed) },
-      API,
-    )
-  } finally {
-    await handle.close()
-  }
+  const [{ mode }, bytes] = await Promise.all([stat(path), readUpTo(path, MAX_TOKEN_FILE_BYTES)]).catch(failed)
+  return bearerIn({ path, mode, text: bytes === undefined ? '' : decodeText(bytes) }, API)
 }

@@ -1,10 +1,13 @@
 import { InvalidArgumentError } from 'commander'
 import { durationAmbiguity, parseDuration } from '../protocol/input/duration.ts'
 import { storedVersion } from '../protocol/input/names.ts'
+import { LIMITS } from '../protocol/limits.ts'
 
 /** Parses `30s`, `1.5h` or `1h30m` into milliseconds. */
 export function duration(text: string): number {
   const value = parseDuration(text)
+  if (value !== undefined && Number.isNaN(new Date(Date.now() + value).getTime()))
+    throw new InvalidArgumentError('expected a shorter length of time; a date is at most in the year 275760')
   if (value !== undefined) return value
   throw new InvalidArgumentError(durationAmbiguity(text) ?? 'expected a length of time such as 500ms, 30s, 1h30m or 7d')
 }
@@ -13,6 +16,12 @@ export function duration(text: string): number {
 export function version(text: string): string {
   if (/^\w[\w.+-]{0,127}$/.test(text)) return storedVersion(text)
   throw new InvalidArgumentError('expected ASCII letters, digits and . - _ +, such as v1.2.3')
+}
+
+/** Checked here, since a command may upload an image before it signs the reason. */
+export function reason(text: string): string {
+  if (text.length <= LIMITS.reason) return text
+  throw new InvalidArgumentError(`expected at most ${LIMITS.reason} characters`)
 }
 
 export function positive(text: string): number {
@@ -48,12 +57,17 @@ export function waves(text: string): (number | string)[] {
 export function pair(text: string, before: Readonly<Record<string, string>> = {}): Record<string, string> {
   const at = text.indexOf('=')
   if (at < 1) throw new InvalidArgumentError('expected KEY=VALUE')
+  // Schemas drop this key.
+  if (text.startsWith('__proto__=')) throw new InvalidArgumentError('expected a key other than __proto__')
   return { ...before, [text.slice(0, at)]: text.slice(at + 1) }
 }
 
-export function collect(text: string, before: readonly string[] = []): string[] {
-  return [...before, text]
-}
+/** Marks a parser that adds to the flag's earlier values instead of replacing them. */
+export const repeatable = <P extends object>(parse: P): P => Object.assign(parse, { isRepeatable: true })
+
+export const isRepeatable = (parse: object | undefined): boolean => parse !== undefined && 'isRepeatable' in parse
+
+export const collect = repeatable((text: string, before: readonly string[] = []): string[] => [...before, text])
 
 /** A parser that also lists its allowed values, for shell completion. */
 export interface ChoiceParser<A extends readonly unknown[], T> {
@@ -83,5 +97,7 @@ export const coordination = Object.assign(
 /** Like `oneOf`, for a repeatable flag. */
 export function someOf(...choices: readonly string[]): ChoiceParser<[before?: readonly string[]], string[]> {
   const one = oneOf(...choices)
-  return Object.assign((text: string, before: readonly string[] = []) => [...before, one(text)], { choices })
+  return repeatable(
+    Object.assign((text: string, before: readonly string[] = []) => [...before, one(text)], { choices }),
+  )
 }

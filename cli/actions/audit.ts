@@ -1,5 +1,6 @@
 // Commands that read and verify audit logs.
 import type { AuditEntryView, AuditPage, AuditVerified } from '../../protocol/api/index.ts'
+import { printWarnings } from '../build/warnings.ts'
 import type { Context } from '../context.ts'
 import { type TableColumn, table } from '../table.ts'
 import { plain, plural, short, stamp } from '../text.ts'
@@ -47,6 +48,7 @@ export async function auditVerify(
   node: string | undefined,
   { file }: { readonly file?: string },
 ): Promise<number> {
+  if (file !== undefined && node !== undefined) printWarnings(context, [plain(`node ${node} is ignored with --file`)])
   const logs =
     file === undefined
       ? (await context.client.call('GET /v1/audit/verify', { query: { node } })).logs

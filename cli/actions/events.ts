@@ -1,12 +1,13 @@
 // Commands for user events, queries and the daemon's live log.
-import { addAbortSignal } from 'node:stream'
 import type { EventView, LogLevel, MemberView, MonitorItem } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import { LIMITS } from '../../protocol/limits.ts'
+import { printWarnings } from '../build/warnings.ts'
 import type { Context } from '../context.ts'
 import { block } from '../fit.ts'
 import type { Tint } from '../paint.ts'
 import { payloadFields, payloadText } from '../payload.ts'
+import { readUpTo } from '../read-input.ts'
 import { plain, plural, stamp } from '../text.ts'
 
 interface EventOptions {
@@ -20,24 +21,15 @@ export async function event(
   options: EventOptions,
 ): Promise<undefined> {
   const bytes =
-    payload === '-' ? await readAll(addAbortSignal(context.signal, context.terminal.stdin)) : Buffer.from(payload ?? '')
-  if (bytes.byteLength > LIMITS.eventPayload) throw tooLarge()
+    payload === '-'
+      ? await readUpTo(context.terminal.stdin, LIMITS.eventPayload, context.signal)
+      : Buffer.from(payload ?? '')
+  if (bytes === undefined || bytes.byteLength > LIMITS.eventPayload) throw tooLarge()
   const fired = await context.client.call('POST /v1/events', {
     body: { name, payload: bytes.toString('base64url'), coalesce: options.coalesce === true },
   })
   context.show(fired, () => `sent event ${name}: this node's ${ordinal(fired.seq)}, cursor ${fired.cursor}`)
   return
-}
-
-async function readAll(stdin: NodeJS.ReadStream): Promise<Buffer> {
-  const parts: Buffer[] = []
-  let size = 0
-  for await (const part of stdin as AsyncIterable<Buffer>) {
-    parts.push(part)
-    size += part.byteLength
-    if (size > LIMITS.eventPayload) throw tooLarge()
-  }
-  return Buffer.concat(parts)
 }
 
 const tooLarge = (): FleetError =>
@@ -141,6 +133,12 @@ interface QueryOptions {
   readonly timeout?: number
 }
 
+/** To the daemon, 0 means its default. */
+function timeoutOf(context: Context, timeout: number | undefined): number {
+  if (timeout === 0) printWarnings(context, ['--timeout 0 is ignored; the query has the default time limit'])
+  return timeout ?? 0
+}
+
 export async function query(
   context: Context,
   name: string,
@@ -155,7 +153,7 @@ export async function query(
     groups: [...(options.group ?? [])],
     zones: [...(options.zone ?? [])],
     ack: options.ack,
-    timeoutMs: options.timeout ?? 0,
+    timeoutMs: timeoutOf(context, options.timeout),
   }
   const totals = await context.client.stream('POST /v1/queries', { body }, answer => {
     const { type, node, name: by } = answer
@@ -184,7 +182,7 @@ const PING = '_ping'
 const isLive = ({ status }: MemberView): boolean => status === 'alive' || status === 'suspect'
 
 /** Pings all members and compares the acks with the member list. Exits with 1 if a live member did not respond. */
-export async function reachability(context: Context, { verbose, timeout = 0 }: ReachabilityOptions): Promise<number> {
+export async function reachability(context: Context, { verbose, timeout }: ReachabilityOptions): Promise<number> {
   const { client, json } = context
   const { members } = await client.call('GET /v1/members')
   const missing = new Map(members.filter(isLive).map(({ id, name }) => [id, name]))
@@ -195,11 +193,15 @@ export async function reachability(context: Context, { verbose, timeout = 0 }: R
   }
   progress(`Pinging ${plural(expected, 'live member')}`)
   const began = performance.now()
-  await client.stream('POST /v1/queries', { body: { name: PING, timeoutMs: timeout } }, ({ type, node, name }) => {
-    if (type !== 'ack') return
-    if (verbose === true) progress(`  ${name} after ${Math.round(performance.now() - began)} ms`)
-    if (!missing.delete(node)) unexpected.push(name)
-  })
+  await client.stream(
+    'POST /v1/queries',
+    { body: { name: PING, timeoutMs: timeoutOf(context, timeout) } },
+    ({ type, node, name }) => {
+      if (type !== 'ack') return
+      if (verbose === true) progress(`  ${name} after ${Math.round(performance.now() - began)} ms`)
+      if (!missing.delete(node)) unexpected.push(name)
+    },
+  )
   const reached = expected - missing.size
   const took = Math.round(performance.now() - began)
   if (json)

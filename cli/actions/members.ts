@@ -6,6 +6,7 @@ import type { MembersResult, MemberView } from '../../protocol/api/index.ts'
 import { FleetError } from '../../protocol/errors.ts'
 import { completeAddress, PEER_PORT } from '../../protocol/input/address.ts'
 import type { Condition, PatternFilter } from '../../protocol/patterns/index.ts'
+import { printWarnings } from '../build/warnings.ts'
 import type { Context } from '../context.ts'
 import type { Tint } from '../paint.ts'
 import { voteWarnings } from '../quorum.ts'
@@ -180,6 +181,11 @@ interface TagsOptions {
 
 export async function tags(context: Context, options: TagsOptions): Promise<undefined> {
   const { client } = context
+  const contested = (options.delete ?? []).filter(key => Object.hasOwn(options.set ?? {}, key))
+  printWarnings(
+    context,
+    contested.map(key => plain(`tag ${key} is both set and deleted; it is deleted`)),
+  )
   const { tags } =
     options.set === undefined && options.delete === undefined
       ? await client.call('GET /v1/info')

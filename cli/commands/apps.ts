@@ -1,7 +1,7 @@
 import { storedVersion } from '../../protocol/input/names.ts'
 import { status } from '../deploy/status.ts'
 import { type Flag, forApp, type Spec } from '../spec.ts'
-import { countOrShare, duration, version } from '../values.ts'
+import { countOrShare, duration, reason, version } from '../values.ts'
 
 const load = () => import('../deploy/index.ts')
 
@@ -12,7 +12,7 @@ const GROUP: Flag = {
 const ROLLOUT: readonly Flag[] = [
   { flags: '--detach', help: 'start the rollout and do not follow it' },
   { flags: '--no-copy', help: 'do not wait until a second member has the image' },
-  { flags: '--reason <text>', help: 'a note for the history and the audit log' },
+  { flags: '--reason <text>', help: 'a note for the history and the audit log', parse: reason },
   { flags: '--sign <file>', help: 'save the signed plan for other operators to approve, instead of starting it' },
 ]
 const PACE: readonly Flag[] = [

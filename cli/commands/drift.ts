@@ -1,7 +1,7 @@
 import { why } from '../actions/audit.ts'
 import { divergence, drift, evidenceGet, evidenceList, hotfixList } from '../actions/drift.ts'
 import type { Flag, Group, Spec } from '../spec.ts'
-import { duration } from '../values.ts'
+import { duration, reason } from '../values.ts'
 
 const ttlFlag = (what: string, required: boolean): Flag => ({
   flags: '--ttl <time>',
@@ -10,7 +10,12 @@ const ttlFlag = (what: string, required: boolean): Flag => ({
   ...(required ? { required: true as const } : {}),
 })
 const LAYER: Flag = { flags: '--layer <layer>', help: 'the layer to change', required: true }
-const REASON: Flag = { flags: '--reason <text>', help: 'the reason, visible to all members', required: true }
+const REASON: Flag = {
+  flags: '--reason <text>',
+  help: 'the reason, visible to all members',
+  parse: reason,
+  required: true,
+}
 
 export const EVIDENCE: Group = {
   name: 'evidence',
@@ -48,7 +53,11 @@ export const HOTFIX: Group = {
     {
       usage: 'extend <node>',
       summary: 'Extend a hotfix',
-      flags: [LAYER, ttlFlag('the new time limit, counted from now', true), { flags: REASON.flags, help: REASON.help }],
+      flags: [
+        LAYER,
+        ttlFlag('the new time limit, counted from now', true),
+        { flags: REASON.flags, help: REASON.help, parse: reason },
+      ],
       example: 'fleetctl hotfix extend gamma --layer app --ttl 2h',
       load: async () => (await import('../signing/index.ts')).hotfix('extend'),
     },

@@ -2,7 +2,7 @@ import { event, events } from '../actions/events.ts'
 import { promises, report, services } from '../actions/health.ts'
 import { info, join, leave, members, rtt, tags, version } from '../actions/members.ts'
 import type { Flag, Spec } from '../spec.ts'
-import { collect, cursor, duration, oneOf, pair, someOf } from '../values.ts'
+import { collect, cursor, duration, oneOf, pair, reason, someOf } from '../values.ts'
 
 export const GROUP_FLAG: Flag = { flags: '--group <group>', help: "the group (default: this daemon's)" }
 
@@ -133,7 +133,7 @@ export const FLEET: readonly Spec[] = [
   {
     usage: 'revoke <node>',
     summary: 'Remove a node from the fleet permanently',
-    flags: [{ flags: '--reason <text>', help: 'the reason, visible to all members', required: true }],
+    flags: [{ flags: '--reason <text>', help: 'the reason, visible to all members', parse: reason, required: true }],
     example: `fleetctl revoke gamma --reason "laptop was stolen"
     NODE is a name, an id or an id prefix; this cannot be undone, and the host can only join as a new node`,
     load: async () => (await import('../signing/index.ts')).revoke,

@@ -1,4 +1,5 @@
 import type { Group } from '../spec.ts'
+import { reason } from '../values.ts'
 
 export const INVITES: Group = {
   name: 'invites',
@@ -14,7 +15,7 @@ export const INVITES: Group = {
     {
       usage: 'revoke <invite>',
       summary: 'Keep new hosts from joining with an invite. Those that have joined stay',
-      flags: [{ flags: '--reason <text>', help: 'the reason, visible to all members' }],
+      flags: [{ flags: '--reason <text>', help: 'the reason, visible to all members', parse: reason }],
       example: `fleetctl invites revoke 3f9a1c0b77de --reason "pasted into a ticket"
     INVITE is an id, an id prefix or the token itself; this cannot be undone`,
       load: async () => (await import('../signing/index.ts')).inviteRevoke,

@@ -1,6 +1,6 @@
 import { ledgerShow } from '../actions/rollout.ts'
 import type { Group } from '../spec.ts'
-import { collect } from '../values.ts'
+import { collect, reason } from '../values.ts'
 
 export const LEDGER: Group = {
   name: 'ledger',
@@ -21,7 +21,7 @@ export const LEDGER: Group = {
           help: 'a voter that will never come back; name every unreachable voter (repeatable)',
           parse: collect,
         },
-        { flags: '--reason <text>', help: 'why the ledger is recovered', required: true },
+        { flags: '--reason <text>', help: 'why the ledger is recovered', parse: reason, required: true },
         { flags: '--dry-run', help: 'show what would be signed, and change nothing' },
       ],
       example: `fleetctl ledger recover web --lost beta --lost gamma --reason "the rack burnt"

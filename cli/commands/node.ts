@@ -1,7 +1,12 @@
 import type { Flag, Group } from '../spec.ts'
-import { duration } from '../values.ts'
+import { duration, reason } from '../values.ts'
 
-const REASON: Flag = { flags: '--reason <text>', help: 'the reason, visible to all members', required: true }
+const REASON: Flag = {
+  flags: '--reason <text>',
+  help: 'the reason, visible to all members',
+  parse: reason,
+  required: true,
+}
 const DETACH: Flag = { flags: '--detach', help: 'do not wait for it to finish' }
 
 export const NODE: Group = {
@@ -19,7 +24,7 @@ export const NODE: Group = {
     {
       usage: 'undrain <node>',
       summary: 'Put a drained host back into service',
-      flags: [{ flags: REASON.flags, help: 'a note for the audit log' }, DETACH],
+      flags: [{ flags: REASON.flags, help: 'a note for the audit log', parse: reason }, DETACH],
       example: `fleetctl node undrain gamma
     gamma releases its permit once its layers are healthy, then catches up on the rollouts that it missed`,
       load: async () => (await import('../signing/index.ts')).undrain,
@@ -37,7 +42,7 @@ export const NODE: Group = {
       summary: 'Allow a rollout to replace a host in a protected group',
       flags: [
         { flags: '--ttl <time>', help: 'how long the consent is valid (default: 24h; at most 31d)', parse: duration },
-        { flags: REASON.flags, help: 'a note for the audit log' },
+        { flags: REASON.flags, help: 'a note for the audit log', parse: reason },
       ],
       example: `fleetctl node consent gamma --ttl 2h
     valid for one rollout: the one that gamma is waiting in, or else the next; the policy lists the protected groups`,
@@ -46,7 +51,7 @@ export const NODE: Group = {
     {
       usage: 'write-off <node>',
       summary: 'Release the permit of a node that will not come back, and fence the node',
-      flags: [{ flags: '--reason <text>', help: 'why the node is written off', required: true }],
+      flags: [{ flags: '--reason <text>', help: 'why the node is written off', parse: reason, required: true }],
       example: `fleetctl node write-off gamma --reason "disk died"
     only for a node that is permanently gone: it never gets a permit again, and can only join as a new node`,
       load: async () => (await import('../signing/index.ts')).writeOff,

@@ -1,5 +1,6 @@
 import { policyShow } from '../actions/rollout.ts'
 import type { Flag, Group } from '../spec.ts'
+import { repeatable } from '../values.ts'
 
 const SIGN: Flag = {
   flags: '--sign <file>',
@@ -7,9 +8,9 @@ const SIGN: Flag = {
 }
 
 /** Parses names separated by commas or spaces. The flag may be repeated. */
-const names = (text: string, before: readonly string[] = []): string[] => [
+const names = repeatable((text: string, before: readonly string[] = []): string[] => [
   ...new Set([...before, ...text.split(/[\s,]+/).filter(name => name !== '')]),
-]
+])
 
 export const POLICY: Group = {
   name: 'policy',

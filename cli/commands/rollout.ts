@@ -1,9 +1,13 @@
 import { rolloutExplain, rolloutHistory, rolloutList, rolloutStatus } from '../actions/rollout.ts'
 import type { Flag, Group, Spec } from '../spec.ts'
-import { collect, coordination, countOrShare, duration, pair, positive, strategy, waves } from '../values.ts'
+import { collect, coordination, countOrShare, duration, pair, positive, reason, strategy, waves } from '../values.ts'
 import { GROUP_FLAG } from './fleet.ts'
 
-const REASON: Flag = { flags: '--reason <text>', help: 'a note to store with the rollout and show in its status' }
+const REASON: Flag = {
+  flags: '--reason <text>',
+  help: 'a note to store with the rollout and show in its status',
+  parse: reason,
+}
 
 const SIGN_ORDER: Flag = {
   flags: '--sign <file>',

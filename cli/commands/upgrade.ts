@@ -1,5 +1,5 @@
 import type { Spec } from '../spec.ts'
-import { countOrShare, duration } from '../values.ts'
+import { countOrShare, duration, reason } from '../values.ts'
 
 export const UPGRADE: Spec = {
   usage: 'upgrade [package]',
@@ -16,7 +16,7 @@ export const UPGRADE: Spec = {
     },
     { flags: '--min-healthy <time>', help: 'how long each daemon must stay healthy (default: 10s)', parse: duration },
     { flags: '--deadline <time>', help: 'how long each daemon may take to get there (default: 2m)', parse: duration },
-    { flags: '--reason <text>', help: 'a note for the history and the audit log' },
+    { flags: '--reason <text>', help: 'a note for the history and the audit log', parse: reason },
     { flags: '--sign <file>', help: "save one group's signed plan for other operators to approve" },
   ],
   example: `fleetctl upgrade fleetd_0.2.1_amd64.deb

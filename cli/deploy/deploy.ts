@@ -9,6 +9,7 @@ import {
 } from '../../protocol/index.ts'
 import { type Measured, missingBytes } from '../build/index.ts'
 import type { Context } from '../context.ts'
+import { warnOfIgnored } from '../flag-warnings.ts'
 import { follow } from '../follow.ts'
 import { secretVersions } from '../secrets/versions.ts'
 import { assertMayDeploy } from '../signing/authority.ts'
@@ -39,8 +40,12 @@ interface Candidate {
 }
 
 export async function deploy(context: Context, place: string | undefined, options: Options): Promise<number> {
-  if (options.init === true) return writeDeployFile(context, place ?? '.', options.group)
+  if (options.init === true) {
+    warnOfIgnored(context, options, ['version', 'dryRun', 'force', 'reason', 'sign'], 'with --init')
+    return writeDeployFile(context, place ?? '.', options.group)
+  }
   const file = await readDeployFile(place ?? '.')
+  for (const warning of file.warnings) warn(context, warning)
   const { name, layer } = file
   const { version, group: _group, init: _init, dryRun, ...flags } = options
   if (Object.values<string | undefined>(UNDEPLOY_VERSIONS).includes(version))

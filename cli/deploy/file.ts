@@ -2,6 +2,7 @@ import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import * as z from 'zod'
 import {
+  encode,
   FleetError,
   fields,
   LIMITS,
@@ -56,6 +57,8 @@ export interface DeployFile extends Omit<z.output<typeof deployFileSchema>, 'lay
   readonly layer: string
   /** `run` as it goes into the manifest: without defaults, and without the names of secrets. */
   readonly written: Record<string, unknown>
+  /** Values that are not used as they were written. */
+  readonly warnings: readonly string[]
   /** `FILE:LINE` of a key. */
   placeOf(...keys: string[]): string
   /** Throws `bad-input` at the line of a setting that does not suit the kind of source. */
@@ -82,11 +85,18 @@ export async function readDeployFile(place: string): Promise<DeployFile> {
   const given = withoutEmptyKeys(yaml.valueFor(deployFileSchema))
   const file = yaml.check(deployFileSchema, given)
   const { secrets: _, ...written } = (given as { run?: Record<string, unknown> }).run ?? {}
+  // The manifest holds them. It is complete only after the source was read, which can take minutes.
+  if (encode(written).byteLength > LIMITS.manifest)
+    throw new FleetError(
+      'bad-input',
+      `${yaml.placeOf(['run'])}: run is larger than ${LIMITS.manifest / 1024} KiB, the limit for a release; move large values into files of the source`,
+    )
   return {
     ...file,
     path,
     layer: file.layer ?? file.name,
     written,
+    warnings: yaml.warningsFor(file),
     placeOf: (...keys) => yaml.placeOf(keys),
     assertRunnable: isContainer => void yaml.check(runnableSchema(isContainer), file.run),
   }

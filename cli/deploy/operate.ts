@@ -2,9 +2,11 @@ import { type AppView, type Digest, FleetError, type Manifest, UNDEPLOY_VERSIONS
 import { openTree, Warnings } from '../../protocol/tree/index.ts'
 import { measure } from '../build/index.ts'
 import type { Context } from '../context.ts'
+import { warnOfIgnored } from '../flag-warnings.ts'
 import { follow } from '../follow.ts'
 import { findNode } from '../nodes.ts'
 import { assertMayDeploy } from '../signing/authority.ts'
+import { saveOrder } from '../signing/rollout-order.ts'
 import type { RolloutStartOptions } from '../signing/rollout-start.ts'
 import { abortRepeat, assertReversible, findRepeat } from '../signing/undo-repeat.ts'
 import { plural, short } from '../text.ts'
@@ -81,9 +83,13 @@ export async function rollback(
   const repeat = isUndo ? await findRepeat(context, group) : undefined
   if (isUndo && repeat === undefined) {
     const { generation } = rollout
+    const order = { group, generation, verb: 'undo', reason: flags.reason ?? '' } as const
+    const planFlags = ['maxUnavailable', 'minHealthy', 'deadline', 'force'] as const
+    warnOfIgnored(context, flags, planFlags, 'when a rollout in progress is undone')
+    if (flags.sign !== undefined) return (await saveOrder(context, order, flags.sign)) ?? 0
     const back = rollout.image.digest === target.digest ? '' : `, back to ${target.version}`
     announce(context, `undoing the rollout of ${rollout.image.version}${back}`)
-    await giveOrder(context, signer, { group, generation, verb: 'undo', reason: flags.reason ?? '' })
+    await giveOrder(context, signer, order)
     return flags.detach === true ? 0 : follow(context, { group, generation, untilPaused: true, wanted: 'rolled-back' })
   }
   const image = to === undefined ? previousOf(app) : releaseNamed(app, to)

@@ -58,13 +58,14 @@ export function withQuickPace(options: RolloutStartOptions): RolloutStartOptions
 export async function rollOut(context: Context, signer: Signer, rollout: Rollout): Promise<number> {
   const { group, layer, image, options, purpose, hosts } = rollout
   await endFailedFirstRollout(context, signer, group, layer)
-  const { plan, draft } = await draftPlan(
+  const { plan, draft, adjusted } = await draftPlan(
     context,
     signer.authority,
     { ...withQuickPace(options), group, layer, image },
     // An image that completed here before is not held to a later failure, such as that of a restart.
     { hosts, forceIfDenied: purpose !== undefined },
   )
+  for (const warning of adjusted) warn(context, warning)
   if (draft.down.length > 0) warn(context, alreadyDown(plan, draft.down))
   const code = await signAndSubmit(context, signer, withPurpose(plan, purpose), options)
   if (code !== PAUSED || !(await endFailedFirstRollout(context, signer, group, layer))) return code

@@ -2,6 +2,7 @@ import { setMaxListeners } from 'node:events'
 import pLimit from 'p-limit'
 import type { Info } from '../../protocol/api/index.ts'
 import { FleetError, type KeyPair, recordSchema, toFleetError } from '../../protocol/index.ts'
+import { printWarnings } from '../build/warnings.ts'
 import type { Context } from '../context.ts'
 import { warnIfOverridden } from '../contexts/actions.ts'
 import { assertContextName, readContexts } from '../contexts/store.ts'
@@ -14,7 +15,7 @@ import { plain, plural, short, size } from '../text.ts'
 import { type Fleet, memberAmong, resumedFleet, saveContext, selectedFleet } from './fleet.ts'
 import { type Host, logIn } from './host.ts'
 import { assertFits, assertTakesOneTimeInvites, isAlive, join, type Labels } from './join.ts'
-import { type DebianPackage, findPackages, givenPackages, noPackage, packageFor } from './packages.ts'
+import { type DebianPackage, findPackages, givenPackages, noPackage, packageFor, shadowedPackages } from './packages.ts'
 
 /** Logins or uploads at a time. By default sshd, on a bastion too, drops connections while ten are logging in. */
 const CONCURRENCY = 8
@@ -50,6 +51,7 @@ export async function add(context: Context, addresses: readonly string[], option
   if (options.newFleet !== undefined) assertContextName(options.newFleet)
   setMaxListeners(0, context.signal) // every ssh listens
   const packages = await (options.package === undefined ? findPackages() : givenPackages(options.package))
+  if (options.package !== undefined) printWarnings(context, shadowedPackages(packages))
   const job: Job = { context, options, labels, packages, failures: [] }
   const hosts = await logInAll(job, targets)
   try {

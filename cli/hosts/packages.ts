@@ -51,6 +51,13 @@ async function describe(path: string): Promise<DebianPackage> {
 export const packageFor = (all: readonly DebianPackage[], architecture: string): DebianPackage | undefined =>
   all.find(each => each.architecture === architecture) ?? all.find(each => each.architecture === undefined)
 
+/** A warning for each package that `packageFor` never chooses. */
+export const shadowedPackages = (all: readonly DebianPackage[]): string[] =>
+  all.flatMap(({ path, architecture }) => {
+    const first = all.find(each => each.architecture === architecture)!
+    return first.path === path ? [] : [`--package ${path} is ignored, because ${first.path} comes before it`]
+  })
+
 export function noPackage(architecture: string, given: readonly string[] | undefined): FleetError {
   const cause =
     given === undefined

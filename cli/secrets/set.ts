@@ -14,6 +14,7 @@ import {
   sign,
   toDocument,
 } from '../../protocol/index.ts'
+import { printWarnings } from '../build/warnings.ts'
 import type { Context } from '../context.ts'
 import { assertOperator, readAuthority } from '../signing/authority.ts'
 import { loadKey } from '../signing/key-store.ts'
@@ -34,6 +35,8 @@ export async function set(context: Context, name: string, options: Options): Pro
   const { group, members } = await findGroup(context, options)
   const allowed = (options.allowHost ?? []).map(host => findHost(host, group, members))
   const dropped = (options.dropHost ?? []).map(host => findHost(host, group, members))
+  if (allowed.some(node => dropped.includes(node)))
+    printWarnings(context, ['--allow-host is ignored for a host that --drop-host names too'])
   const operator = await loadKey(context)
   assertOperator(authority, operator.publicKey, context.keyFile)
   const value = await readValue(context, name, options)

@@ -1,7 +1,6 @@
-import { createReadStream } from 'node:fs'
-import { addAbortSignal, type Readable } from 'node:stream'
 import { FleetError, LIMITS } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
+import { readUpTo } from '../read-input.ts'
 import { promptHidden } from './prompt.ts'
 
 export interface ValueOptions {
@@ -32,7 +31,8 @@ export async function readValue(context: Context, name: string, { fromFile, raw 
       ? await readFile(fromFile, signal)
       : terminal.stdin.isTTY === true
         ? Buffer.from(await promptHidden(`Value of ${name} (hidden): `, terminal, signal))
-        : await readAll(terminal.stdin, signal)
+        : await readUpTo(terminal.stdin, MAX_INPUT_BYTES, signal)
+  if (bytes === undefined) throw tooLarge()
   return parseValue(bytes, raw === true)
 }
 
@@ -62,23 +62,11 @@ function decodeText(bytes: Uint8Array, isRaw: boolean): string {
 }
 
 /** The error does not name the file: `--from-file "$(cat key)"` would print the value. */
-async function readFile(path: string, signal: AbortSignal): Promise<Buffer> {
+async function readFile(path: string, signal: AbortSignal): Promise<Buffer | undefined> {
   try {
-    return await readAll(createReadStream(path), signal)
+    return await readUpTo(path, MAX_INPUT_BYTES, signal)
   } catch (error) {
-    if (error instanceof FleetError) throw error
     const { code = 'unknown error' } = error as NodeJS.ErrnoException
     throw new FleetError('bad-input', `cannot read the file given to --from-file: ${FILE_PROBLEMS[code] ?? code}`)
   }
-}
-
-async function readAll(stream: Readable, signal: AbortSignal): Promise<Buffer> {
-  const parts: Buffer[] = []
-  let size = 0
-  for await (const part of addAbortSignal(signal, stream)) {
-    parts.push(Buffer.from(part))
-    size += parts.at(-1)!.byteLength
-    if (size > MAX_INPUT_BYTES) throw tooLarge()
-  }
-  return Buffer.concat(parts)
 }

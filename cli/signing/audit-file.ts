@@ -1,4 +1,4 @@
-import { readFile } from 'node:fs/promises'
+import { createReadStream } from 'node:fs'
 import * as z from 'zod'
 import { FleetError } from '../../protocol/errors.ts'
 import {
@@ -12,6 +12,9 @@ import {
   type SignedHead,
 } from '../../protocol/index.ts'
 
+/** Far longer than any entry, and than a run of entries whose line breaks were damaged. */
+const MAX_LINE_CHARACTERS = 4 * 1024 * 1024
+
 const headSchema = z.object({
   format: z.literal('fleetd/audit/1'),
   fleet: fields.digest.transform(text => text as string as FleetId),
@@ -22,11 +25,33 @@ const headSchema = z.object({
 
 /** Verifies an exported audit log without a daemon. Throws `bad-input` if the file is not an export. */
 export async function verifyFile(file: string): Promise<AuditVerified['logs'][number]> {
-  const text = await readFile(file, 'utf8').catch(error => {
-    throw new FleetError('bad-input', `cannot read ${file}: ${(error as Error).message}`)
-  })
-  const [first = '', ...lines] = text.split('\n')
-  const { fleet, node, name, heads } = headOf(first, file)
+  const lines = linesOf(file)
+  try {
+    return await verifyLines(lines, file)
+  } finally {
+    await lines.return(undefined)
+  }
+}
+
+/** Yields undefined for a line that is too long, and then ends. */
+async function* linesOf(file: string): AsyncGenerator<string | undefined, undefined> {
+  let rest = ''
+  try {
+    for await (const part of createReadStream(file, 'utf8') as AsyncIterable<string>) {
+      const lines = part.split('\n')
+      lines[0] = rest + lines[0]
+      rest = lines.pop()!
+      yield* lines
+      if (rest.length > MAX_LINE_CHARACTERS) break
+    }
+  } catch (cause) {
+    throw new FleetError('bad-input', `cannot read ${file}: ${(cause as Error).message}`, { cause })
+  }
+  yield rest.length > MAX_LINE_CHARACTERS ? undefined : rest
+}
+
+async function verifyLines(lines: ReturnType<typeof linesOf>, file: string): Promise<AuditVerified['logs'][number]> {
+  const { fleet, node, name, heads } = headOf((await lines.next()).value ?? '', file)
   const signed: SignedHead[] = []
   for (const text of heads) {
     try {
@@ -38,8 +63,14 @@ export async function verifyFile(file: string): Promise<AuditVerified['logs'][nu
     }
   }
   const check = createAuditCheck(node, signed)
-  for (const line of lines) if (line !== '') check.take(line)
-  return { node, name, witnesses: 0, error: null, ...check.end() }
+  let error: string | null = null
+  let number = 1
+  for await (const line of lines) {
+    number += 1
+    if (line === undefined) error = `line ${number} is longer than any entry`
+    else if (line !== '') check.take(line)
+  }
+  return { node, name, witnesses: 0, error, ...check.end() }
 }
 
 function headOf(line: string, file: string): z.output<typeof headSchema> {

@@ -1,4 +1,4 @@
-import { mkdir, open, readFile, stat } from 'node:fs/promises'
+import { mkdir, open, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import {
   decodeText,
@@ -13,7 +13,10 @@ import {
 } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { KEY_IN_VARIABLE } from '../key-source.ts'
+import { readUpTo } from '../read-input.ts'
 import { ask } from './passphrase.ts'
+
+const MAX_KEY_FILE_BYTES = 64 * 1024
 
 /** A command may need its key for the API and for a signature, and asks for the passphrase once. */
 const loaded = new WeakMap<Context, Promise<KeyPair>>()
@@ -103,9 +106,11 @@ async function readKeyFile(path: string): Promise<string> {
     const mode = (info.mode & 0o777).toString(8).padStart(4, '0')
     throw new FleetError('refused', `others can read the key ${path} (mode ${mode}); run: chmod 600 ${path}`)
   }
-  return readFile(path).then(decodeText, (error: NodeJS.ErrnoException) => {
+  const bytes = await readUpTo(path, MAX_KEY_FILE_BYTES).catch((error: NodeJS.ErrnoException) => {
     throw new FleetError('refused', `cannot read the key ${path}: ${error.message}`, { cause: error })
   })
+  if (bytes === undefined) throw new FleetError('bad-input', `${path} is too large to be a key; name yours with --key`)
+  return decodeText(bytes)
 }
 
 /** Prefixes errors from `work` with the key file's name. */

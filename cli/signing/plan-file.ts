@@ -1,8 +1,10 @@
 import { InvalidArgumentError } from 'commander'
 import * as z from 'zod'
-import { settings } from '../../protocol/index.ts'
+import { fields, LIMITS, settings } from '../../protocol/index.ts'
+import { printWarnings } from '../build/warnings.ts'
+import type { Context } from '../context.ts'
 import { coordination, countOrShare, duration, strategy } from '../values.ts'
-import { readYaml } from './yaml-file.ts'
+import { openYaml } from './yaml-file.ts'
 
 const time = settings.timeText.transform((text, ctx) => parsed(() => duration(text), ctx))
 const count = z.union([
@@ -31,18 +33,23 @@ export const planFileSchema = z.strictObject({
   analysis: time.optional(),
   maxPerZone: z.number().int().min(1).optional(),
   orderBy: z.string().optional(),
-  window: z.array(z.string()).min(1).optional(),
+  window: z.array(z.string()).min(1).max(LIMITS.windows).optional(),
   minHealthy: time.optional(),
   deadline: time.optional(),
   progressDeadline: time.optional(),
   maxFailed: z.number().int().min(1).optional(),
-  reason: z.string().optional(),
+  reason: fields.reason.optional(),
   force: z.boolean().optional(),
 })
 export type PlanFile = z.infer<typeof planFileSchema>
 
 /** Reads plan settings, named like the flags. Throws `bad-input` with the file, line and expected value. */
-export const readPlanFile = (file: string): Promise<PlanFile> => readYaml(file, planFileSchema, '--file ')
+export async function readPlanFile(context: Context, file: string): Promise<PlanFile> {
+  const yaml = await openYaml(file, '--file ')
+  const plan = yaml.check(planFileSchema)
+  printWarnings(context, yaml.warningsFor(plan))
+  return plan
+}
 
 function parsed<T>(parse: () => T, ctx: z.RefinementCtx): T {
   try {

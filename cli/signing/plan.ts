@@ -201,11 +201,13 @@ function budgetFor(draft: RolloutDraft, request: PlanRequest, strategy: Strategy
   return Math.min(wanted, allowed, size)
 }
 
-/** The cumulative host count of each wave, ending with all hosts. Percentages round up; empty waves are dropped. */
+/** The cumulative host count of each wave. Percentages round up. */
+export const waveEnds = (wanted: readonly (number | string)[], size: number): number[] =>
+  wanted.map(wave => (typeof wave === 'number' ? wave : Math.ceil((Number.parseInt(wave, 10) * size) / 100)))
+
+/** The plan's waves, which end with all hosts. Empty ones are dropped. */
 function wavesOf(wanted: readonly (number | string)[], size: number): number[] {
-  const ends = wanted.map(wave =>
-    typeof wave === 'number' ? wave : Math.ceil((Number.parseInt(wave, 10) * size) / 100),
-  )
+  const ends = waveEnds(wanted, size)
   const growing = ends.filter((end, at) => end > Math.max(0, ...ends.slice(0, at)) && end < size)
   return [...growing, size]
 }

@@ -39,7 +39,7 @@ export interface RolloutStartOptions extends Omit<PlanRequest, 'window'>, SpareC
 }
 
 export async function run(context: Context, flags: RolloutStartOptions): Promise<number> {
-  const options = flags.file === undefined ? flags : await withFile(flags, flags.file)
+  const options = flags.file === undefined ? flags : await withFile(context, flags, flags.file)
   const { layer, image } = options
   if (layer === undefined || image === undefined)
     throw new FleetError(
@@ -105,7 +105,7 @@ export async function draftPlan(
       classOf: node => known.get(node)?.class,
     },
   )
-  return { plan, draft, adjusted: adjustments(options, plan) }
+  return { plan, draft, adjusted: adjustments(options, plan, node => known.get(node)?.tags ?? {}) }
 }
 
 /** Signs a plan, and submits it or saves it to `options.sign`. Returns the exit code. */
@@ -135,8 +135,8 @@ export async function signAndSubmit(
   return submitPlan(context, signed, options.detach === true)
 }
 
-async function withFile(flags: RolloutStartOptions, file: string): Promise<RolloutStartOptions> {
-  const { select, ...settings } = await readPlanFile(file)
+async function withFile(context: Context, flags: RolloutStartOptions, file: string): Promise<RolloutStartOptions> {
+  const { select, ...settings } = await readPlanFile(context, file)
   const given = Object.fromEntries(Object.entries(settings).filter(([, value]) => value !== undefined))
   return { ...given, ...flags, select: { ...select, ...flags.select } }
 }

@@ -1,5 +1,6 @@
-import { readFile, writeFile } from 'node:fs/promises'
+import { writeFile } from 'node:fs/promises'
 import {
+  decodeText,
   FleetError,
   type FleetId,
   NeedsUpgradeError,
@@ -8,6 +9,7 @@ import {
   type StatementKind,
   toDocument,
 } from '../../protocol/index.ts'
+import { readUpTo } from '../read-input.ts'
 
 // Files that pass a signed statement from one operator to the next. They hold it in base64url, and nothing secret.
 
@@ -33,12 +35,13 @@ export async function readStatement<T>(
   kind: StatementKind<T>,
   { fleet, what }: { readonly fleet: FleetId; readonly what: string },
 ): Promise<Statement<T>> {
-  const text = await readFile(file, 'utf8').catch((error: NodeJS.ErrnoException) => {
+  // Room for base64 in UTF-16.
+  const bytes = await readUpTo(file, 3 * kind.maxBytes).catch((error: NodeJS.ErrnoException) => {
     throw new FleetError('bad-input', `cannot read the ${what} in ${file}: ${error.message}`, { cause: error })
   })
-  if (text.length > 2 * kind.maxBytes) throw new FleetError('bad-input', `${file} is too large to be a ${what}`)
+  if (bytes === undefined) throw new FleetError('bad-input', `${file} is too large to be a ${what}`)
   try {
-    return open(kind, fleet, Uint8Array.from(Buffer.from(text.trim(), 'base64url')))
+    return open(kind, fleet, Uint8Array.from(Buffer.from(decodeText(bytes).trim(), 'base64url')))
   } catch (error) {
     if (error instanceof NeedsUpgradeError) throw error
     if (error instanceof FleetError && error.code !== 'unauthorized')

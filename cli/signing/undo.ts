@@ -1,5 +1,6 @@
 import { FleetError } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
+import { warnOfIgnored } from '../flag-warnings.ts'
 import { oneLine } from '../follow.ts'
 import { groupOr } from '../nodes.ts'
 import { giveOrder, saveOrder } from './rollout-order.ts'
@@ -24,6 +25,7 @@ export async function run(context: Context, options: Options): Promise<number | 
   if (options.to !== undefined) return backTo(context, group, options.to, options)
   const repeat = await findRepeat(context, group)
   if (repeat !== undefined) return undoRepeat(context, repeat, options)
+  warnOfIgnored(context, options, ['force'], 'without --to')
   const order = { group, verb: 'undo', reason: options.reason ?? '' } as const
   if (options.sign !== undefined) return saveOrder(context, order, options.sign)
   const status = await giveOrder(context, order)

@@ -27,7 +27,8 @@ export async function upgradeGroup(
   await abortFailedFirstUpgrade(context, signer, group)
   const start = async (): Promise<number> => {
     const request = { ...withQuickPace(options), group, layer: AGENT_LAYER, image }
-    const { plan, draft } = await draftPlan(context, signer.authority, request, { hosts })
+    const { plan, draft, adjusted } = await draftPlan(context, signer.authority, request, { hosts })
+    for (const warning of adjusted) warn(context, warning)
     if (draft.down.length > 0) warn(context, alreadyDown(plan, draft.down))
     // With a selector, the plan would also bind the hosts that are left out.
     const { select: _, ...rosterOnly } = plan

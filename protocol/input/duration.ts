@@ -12,13 +12,25 @@ const PART = /(\d+(?:\.\d+)?|\.\d+)\s*([a-z]+)\s*/giy
 
 /** Parses `500ms`, `1.5h`, `1h30m` or `2 days` into milliseconds. Undefined if it is invalid. Only 0 needs no unit. */
 export function parseDuration(given: string): number | undefined {
+  const total = Math.round(exactMs(given))
+  return Number.isSafeInteger(total) ? total : undefined
+}
+
+/** Says so if `parseDuration` drops a fraction of a millisecond. Undefined for any other text. */
+export function durationRounding(given: string): string | undefined {
+  const [exact, rounded] = [exactMs(given), parseDuration(given)]
+  // 1.1s is not exactly 1100 in floating point.
+  const isExact = rounded === undefined || Math.abs(exact - rounded) <= exact * 1e-12
+  return isExact ? undefined : `${given.trim()} is rounded to ${rounded}ms`
+}
+
+function exactMs(given: string): number {
   const text = given.trim()
   if (text === '0') return 0
   const parts = [...text.matchAll(PART)]
-  if (parts.length === 0 || parts.map(([part]) => part).join('') !== text) return undefined
+  if (parts.length === 0 || parts.map(([part]) => part).join('') !== text) return Number.NaN
   const unitMs = (unit: string): number => UNITS.find(([name]) => name.test(unit))?.[1] ?? Number.NaN
-  const total = Math.round(parts.reduce((sum, [, count, unit]) => sum + Number(count) * unitMs(unit!), 0))
-  return Number.isSafeInteger(total) ? total : undefined
+  return parts.reduce((sum, [, count, unit]) => sum + Number(count) * unitMs(unit!), 0)
 }
 
 /** What to write instead of an ambiguous duration. Undefined for any other text. */

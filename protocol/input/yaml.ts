@@ -1,37 +1,69 @@
-import { type Document, isMap, isNode, isScalar, LineCounter, parseDocument, visit, type YAMLError } from 'yaml'
+import { type Document, isMap, isNode, isScalar, Lexer, LineCounter, parseDocument, visit, type YAMLError } from 'yaml'
 import { FleetError } from '../errors.ts'
 import { Literal } from '../settings/coerce.ts'
 import { decodeText } from './text.ts'
+import { type Finding, keyText, review } from './yaml-review.ts'
 
 const MAX_PROBLEMS = 20
+/** The parser needs up to a kilobyte for each. The largest valid file has fewer than 100,000. */
+const MAX_TOKENS = 150_000
+const MAX_DEPTH = 64
+/** Each is resolved by a search through all the others. */
+const MAX_ALIASES = 4_096
 
 export interface ParsedYaml {
   /** The content, with a `Literal` for each scalar that is not text. Pass it to `coerce`. */
   readonly content: unknown
+  /** Text that looks like a value and that YAML drops, each as `FILE:LINE: ...`. */
+  readonly warnings: readonly string[]
   /** The line of the key at `path` or, if it is missing, of its nearest ancestor. */
   lineOf(path: readonly PropertyKey[]): number
 }
 
-type Problem = readonly [offset: number, cause: string]
-
 /** Parses the bytes of `file`. Throws `bad-input` with the line and cause; `detail.more` lists further problems. */
 export function parseYaml(file: string, bytes: Uint8Array): ParsedYaml {
   const text = decodeText(bytes)
+  assertSmall(file, text)
   const lines = new LineCounter()
-  const document = parseDocument(text, { lineCounter: lines, merge: true, prettyErrors: false })
+  const document = parseDocument(text, { lineCounter: lines, merge: true, prettyErrors: false, uniqueKeys: false })
   // An empty document reports line 0.
   const lineAt = (offset: number): number => Math.max(1, lines.linePos(offset).line)
-  const problems = document.errors.length > 0 ? syntaxProblems(document.errors, text) : valueProblems(document)
-  const [first, ...more] = new Set(problems.map(([offset, cause]) => `${file}:${lineAt(offset)}: ${cause}`))
+  const { problems, warnings } =
+    document.errors.length > 0
+      ? { problems: syntaxProblems(document.errors, text), warnings: [] }
+      : review(document.contents, text)
+  const placed = (findings: readonly Finding[]): string[] => [
+    ...new Set(findings.map(([offset, cause]) => `${file}:${lineAt(offset)}: ${cause}`)),
+  ]
+  const [first, ...more] = placed(problems)
   if (first !== undefined)
     throw new FleetError('bad-input', first, more.length > 0 ? { detail: { more: more.slice(0, MAX_PROBLEMS) } } : {})
-  return { content: contentOf(file, document), lineOf: path => lineAt(offsetOf(document, path)) }
+  return {
+    content: contentOf(file, document),
+    warnings: placed(warnings),
+    lineOf: path => lineAt(offsetOf(document, path)),
+  }
 }
 
-/** Most errors after the first are its consequences. Tabs and duplicate keys are not. */
-const syntaxProblems = (errors: readonly YAMLError[], text: string): Problem[] =>
+/** Runs before the parser, since the lexer alone needs no memory. */
+function assertSmall(file: string, text: string): void {
+  const refusal = (excess: string): FleetError =>
+    new FleetError('bad-input', `${file}: it is too large for a settings file: it has more than ${excess}`)
+  let [tokens, depth, aliases] = [0, 0, 0]
+  for (const token of new Lexer().lex(text)) {
+    if (token === '[' || token === '{') depth += 1
+    else if (token === ']' || token === '}') depth -= 1
+    if (depth > MAX_DEPTH) throw refusal(`${MAX_DEPTH} levels of brackets`)
+    if (token.startsWith('*') && ++aliases > MAX_ALIASES) throw refusal(`${MAX_ALIASES} aliases`)
+    if (++tokens > MAX_TOKENS) throw refusal(`${MAX_TOKENS} YAML tokens`)
+  }
+}
+
+/** Most errors after the first are its consequences. Tabs are not. */
+const syntaxProblems = (errors: readonly YAMLError[], text: string): Finding[] =>
   errors
-    .filter(({ code }, at) => at === 0 || (code === errors[0]!.code && /^(TAB_AS_INDENT|DUPLICATE_KEY)$/.test(code)))
+    .filter(({ code }, at) => at === 0 || (code === errors[0]!.code && code === 'TAB_AS_INDENT'))
+    .slice(0, MAX_PROBLEMS + 1)
     .map(error => [error.pos[0], `not valid YAML: ${causeOf(error, text)}`])
 
 function causeOf({ code, message, pos }: YAMLError, text: string): string {
@@ -44,29 +76,12 @@ function causeOf({ code, message, pos }: YAMLError, text: string): string {
   return message.split('\n')[0]!
 }
 
-/** Bytes in another encoding do no harm in a comment, so only keys and values are checked. */
-function valueProblems(document: Document): Problem[] {
-  const problems: Problem[] = []
-  visit(document, {
-    Scalar(_, { value, range }) {
-      if (typeof value === 'string' && value.includes('\ufffd'))
-        problems.push([range?.[0] ?? 0, 'it is not UTF-8; save the file with that encoding'])
-    },
-    Alias(_, alias) {
-      if (alias.resolve(document) !== undefined) return
-      const cause = `unknown alias *${alias.source}: there is no anchor &${alias.source} above it`
-      problems.push([alias.range?.[0] ?? 0, `${cause}; put a value that starts with * in quotes`])
-    },
-  })
-  return problems
-}
-
 function contentOf(file: string, document: Document): unknown {
   if (document.contents === null || (isScalar(document.contents) && document.contents.value === null)) return {}
   visit(document, {
     Scalar(role, scalar) {
-      if (role !== 'key' && typeof scalar.value !== 'string')
-        scalar.value = new Literal(scalar.value, scalar.source ?? '')
+      if (typeof scalar.value === 'string' || typeof scalar.value === 'symbol') return
+      scalar.value = role === 'key' ? keyText(scalar) : new Literal(scalar.value, scalar.source ?? '')
     },
   })
   try {
@@ -80,7 +95,7 @@ function offsetOf(document: Document, path: readonly PropertyKey[]): number {
   if (path.length === 0) return 0
   const parent = path.length === 1 ? document.contents : document.getIn(path.slice(0, -1), true)
   const node = isMap(parent)
-    ? parent.items.find(({ key }) => isScalar(key) && String(key.value) === path.at(-1))?.key
+    ? parent.items.find(({ key }) => isScalar(key) && keyText(key) === path.at(-1))?.key
     : document.getIn(path, true)
   return (isNode(node) ? node.range?.[0] : undefined) ?? offsetOf(document, path.slice(0, -1))
 }

@@ -47,6 +47,47 @@ test('numbers and booleans stay as they were typed where text is meant', async (
   })
 })
 
+const withEnv = (...lines: string[]): string =>
+  `name: shop\nsource: .\nrun:\n  command: x\n  env:\n${lines.map(line => `    ${line}\n`).join('')}`
+
+test('keeps keys as they were typed', async () => {
+  const keys = ['010', '1.1', '1.10', '0x1F', 'TRUE', 'NULL']
+  const file = await read(withEnv(...keys.map(key => `${key}: x`)))
+  expect(Object.keys(file.run.env)).toEqual(keys)
+  expect(file.warnings).toEqual([])
+})
+
+test.each([
+  [withEnv('A: !secret x'), ':6: !secret is a YAML tag'],
+  [withEnv('A: &x y'), ':6: &x is a YAML anchor'],
+  [withEnv('COLOR: #fff'), ':6: the value is empty, because # starts a comment'],
+  [withEnv('- A=1', '- A=2'), ':6: A is given more than once'],
+  [withEnv('1: a', '"1": b'), ':7: 1 is given more than once'],
+  [`${withEnv('A: 1')}  stopTimeout: 10.4ms\n`, ':7: 10.4ms is rounded to 10ms'],
+])('warns of a value that is not used as written: %j', async (content, warning) => {
+  expect((await read(content)).warnings).toEqual([expect.stringContaining(warning)])
+})
+
+test('does not warn of ordinary YAML', async () => {
+  const env = withEnv('A: &a !!str 1 # one', 'B: *a', 'C: # empty', 'D: "!#&"', '<<: { E: 1 }', '<<: { F: 1 }')
+  const content = `${env}  stopTimeout: 1.1s\n  hooks: { drain: env A=1 A=2 true }\nrollout: { select: [a=1, b=2] }\n`
+  expect((await read(content)).warnings).toEqual([])
+})
+
+const nestedAliases = Array.from({ length: 30 }, (_, at) => `a${at + 1}: &a${at + 1} [*a${at}, *a${at}]\n`).join('')
+
+test.each([
+  ['aliases of an empty list', `a0: &a0 []\n${nestedAliases}`, 'too large with its aliases expanded'],
+  ['an alias inside its own anchor', 'run: &a { env: *a }', 'inside its own anchor'],
+  ['deep nesting', '['.repeat(500_000), 'levels of brackets'],
+  ['a huge list', `exclude: [${'a,'.repeat(400_000)}]`, 'YAML tokens'],
+  ['settings that no manifest can hold', withEnv(`A: ${'x'.repeat(70_000)}`), ':3: run is larger than 64 KiB'],
+  ['a reason that no plan can hold', `${CLEAN}rollout: { reason: ${'x'.repeat(1_025)} }`, 'rollout.reason'],
+  ['the key __proto__', withEnv('__proto__: x'), ':6: __proto__ cannot be a key'],
+])('refuses %s', async (_, content, problem) => {
+  expect(await problemsIn(content)).toEqual([expect.stringContaining(problem)])
+})
+
 test('a name with a slash becomes one that a path can hold', async () => {
   expect(await read(CLEAN.replace('shop', 'acme/shop'))).toMatchObject({ name: 'acme_shop', layer: 'acme_shop' })
 })

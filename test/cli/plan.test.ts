@@ -1,5 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
+import { adjustments } from '../../cli/signing/adjustments.ts'
 import { estimate } from '../../cli/signing/estimate.ts'
 import { warnings } from '../../cli/signing/lint.ts'
 import { composePlan, type PlanRequest } from '../../cli/signing/plan.ts'
@@ -293,4 +294,16 @@ test('who is brought elsewhere by an undo is said before anybody signs', () => {
   expect(warnings(compose(3, {}), { ...drafted, roster })).toEqual([
     'an undo brings every host to shop:0, and n1 runs something else now',
   ])
+})
+
+test.each<[PlanRequest, string[]]>([
+  [{ maxUnavailable: 5 }, ["max-unavailable is lowered from 5 to 3, the policy's budget for group web"]],
+  [{ maxUnavailable: '0%' }, [expect.stringContaining('raised from 0% to 1')]],
+  [{ waves: [2, 2, 5] }, [expect.stringContaining('waves 2,2,5 become 2,5,10')]],
+  [{ waves: ['50%', '20%'] }, [expect.stringContaining('waves 50%,20% become 5,10')]],
+  [{ waves: [1, '50%'], maxUnavailable: '25%' }, []],
+  [{ waves: [1, '100%'], orderBy: 'rack' }, []],
+  [{ strategy: 'waves' }, []],
+])('says where the plan for %j differs from it', (request, expected) => {
+  expect(adjustments(request, compose(10, request, 3), () => ({ rack: '1' }))).toEqual(expected)
 })

@@ -1,0 +1,23 @@
+import { createReadStream } from 'node:fs'
+import { addAbortSignal, type Readable } from 'node:stream'
+
+/**
+ * Reads a file or a stream. Resolves to undefined as soon as it exceeds `maxBytes`, whatever size it claims: a device
+ * or a pipe has none, and may never end.
+ */
+export async function readUpTo(
+  source: string | Readable,
+  maxBytes: number,
+  signal?: AbortSignal,
+): Promise<Buffer | undefined> {
+  const stream = typeof source === 'string' ? createReadStream(source) : source
+  if (signal !== undefined) addAbortSignal(signal, stream)
+  const parts: Buffer[] = []
+  let size = 0
+  for await (const part of stream) {
+    parts.push(Buffer.from(part))
+    size += parts.at(-1)!.byteLength
+    if (size > maxBytes) return undefined
+  }
+  return Buffer.concat(parts)
+}

@@ -1,0 +1,106 @@
+import { isAlias, isCollection, isMap, isNode, isPair, isScalar, type Node, type Scalar, type YAMLMap } from 'yaml'
+
+/** Far more than any valid file needs. The library's own limit does not count aliases of empty lists. */
+const MAX_VALUES = 100_000
+const MAX_CHARACTERS = 4 * 1024 * 1024
+
+export type Finding = readonly [offset: number, text: string]
+
+export interface Review {
+  readonly problems: Finding[]
+  /** Text that looks like a value, and that YAML drops. */
+  readonly warnings: Finding[]
+}
+
+/** The size of a node with its aliases expanded. */
+interface Size {
+  values: number
+  characters: number
+}
+
+interface Anchor {
+  readonly node: Node
+  /** Undefined while the walk is inside the node. */
+  size?: Size
+  isUsed?: true
+}
+
+const QUOTE_IT = 'to keep it, put the value in quotes'
+
+const offsetOf = (node: Node): number => node.range?.[0] ?? 0
+
+/** A key as it was typed: `010` is not `10`. */
+export const keyText = ({ value, source }: Scalar): string => (typeof value === 'string' ? value : (source ?? ''))
+
+/** Checks a parsed document in one pass, without expanding its aliases. */
+export function review(contents: unknown, text: string): Review {
+  const found: Review = { problems: [], warnings: [] }
+  const anchors = new Map<string, Anchor>()
+  const declared: Anchor[] = []
+
+  function walk(node: unknown): Size {
+    if (isPair(node)) return sum([node.key, node.value].map(walk))
+    if (!isNode(node)) return { values: 0, characters: 0 }
+    if (isAlias(node)) return follow(node, node.source)
+    const anchor: Anchor = { node }
+    if (node.anchor !== undefined) {
+      anchors.set(node.anchor, anchor)
+      declared.push(anchor)
+    }
+    if (isMap(node)) reviewKeys(node, found)
+    if (isScalar(node)) reviewScalar(node, text, found)
+    if (node.tag?.startsWith('!') === true)
+      found.warnings.push([offsetOf(node), `${node.tag} is a YAML tag, and is dropped; ${QUOTE_IT}`])
+    const own = { values: 1, characters: isScalar(node) ? (node.source?.length ?? 0) : 0 }
+    anchor.size = isCollection(node) ? sum([own, ...node.items.map(walk)]) : own
+    return anchor.size
+  }
+
+  function follow(alias: Node, name: string): Size {
+    const anchor = anchors.get(name)
+    if (anchor !== undefined) anchor.isUsed = true
+    if (anchor?.size !== undefined) return anchor.size
+    const unknown = `unknown alias *${name}: there is no anchor &${name} above it; put a value that starts with * in quotes`
+    found.problems.push([offsetOf(alias), anchor === undefined ? unknown : `alias *${name} is inside its own anchor`])
+    return { values: 0, characters: 0 }
+  }
+
+  const { values, characters } = walk(contents)
+  if (values > MAX_VALUES || characters > MAX_CHARACTERS)
+    found.problems.push([0, 'it is too large with its aliases expanded; use fewer aliases'])
+  for (const { node, isUsed } of declared)
+    if (isScalar(node) && isUsed === undefined)
+      found.warnings.push([offsetOf(node), `&${node.anchor} is a YAML anchor, and is dropped; ${QUOTE_IT}`])
+  return found
+}
+
+const sum = (sizes: readonly Size[]): Size => ({
+  values: sizes.reduce((total, { values }) => total + values, 0),
+  characters: sizes.reduce((total, { characters }) => total + characters, 0),
+})
+
+/** The library's own check for duplicates takes quadratic time. */
+function reviewKeys({ items }: YAMLMap, { problems, warnings }: Review): void {
+  const seen = new Map<string, Scalar>()
+  for (const { key } of items) {
+    // A merge key's value is a symbol, and it may be repeated.
+    if (!isScalar(key) || typeof key.value === 'symbol') continue
+    const name = keyText(key)
+    const earlier = seen.get(name)
+    seen.set(name, key)
+    if (name === '__proto__') problems.push([offsetOf(key), '__proto__ cannot be a key; choose another name'])
+    if (earlier === undefined) continue
+    // To YAML, 1 and "1" are different keys.
+    if (earlier.value === key.value) problems.push([offsetOf(key), 'not valid YAML: Map keys must be unique'])
+    else warnings.push([offsetOf(key), `${name} is given more than once; only the last value is used`])
+  }
+}
+
+function reviewScalar(scalar: Scalar, text: string, { problems, warnings }: Review): void {
+  const at = offsetOf(scalar)
+  // Bytes in another encoding do no harm in a comment, so only keys and values are checked.
+  if (typeof scalar.value === 'string' && scalar.value.includes('\ufffd'))
+    problems.push([at, 'it is not UTF-8; save the file with that encoding'])
+  if (scalar.value === null && scalar.source === '' && /^[ \t]*#[^\s#]/.test(text.slice(at, at + 80)))
+    warnings.push([at, `the value is empty, because # starts a comment; ${QUOTE_IT}`])
+}
