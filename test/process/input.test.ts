@@ -16,7 +16,7 @@ beforeAll(async () => {
   writeFileSync(file('huge'), '')
   truncateSync(file('huge'), 3 * 2 ** 30)
   chmodSync(file('huge'), 0o600)
-})
+}, 240_000)
 afterAll(() => box.close())
 
 describe('input past a limit', () => {

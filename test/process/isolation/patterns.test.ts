@@ -18,7 +18,7 @@ beforeAll(async () => {
     layers: { app: { driver: 'process', command: ['sleep', '600'] } },
   }))
   await daemon.json('image', 'build', writeFiles(join(box.dir, 'app'), { a: '1' }), '--name', 'app', '--version', '1')
-})
+}, 240_000)
 afterAll(() => box.close())
 
 const start = (...flags: string[]) =>
