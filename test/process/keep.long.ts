@@ -100,7 +100,7 @@ describe('the audit log', () => {
     const plan: Plan = {
       ...{ ...NO_GATES, group: 'web', generation: 3, layer: 'app', image: image.image!.digest, version: 'shop:v2' },
       ...{ previous: image.target, roster: await rosterOf(), strategy: 'rolling', canary: 0, maxUnavailable: 1 },
-      ...{ minHealthy: 100, deadline: 10_000, maxFailed: 1, notAfter: (Date.now() + 60_000) as Millis, force: false },
+      ...{ minHealthy: 100, deadline: 10_000, maxFailed: 1, notAfter: (Date.now() + 600_000) as Millis, force: false },
       reason: 'not this one',
     }
     const made = (change: Partial<Plan>, key: KeyPair) =>

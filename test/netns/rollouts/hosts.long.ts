@@ -41,7 +41,9 @@ describe.skipIf(lacks(...NAMESPACES))('nine hosts, two of which may be down at o
     await fleet.begin(initiator!)
     await holder
     await lose(initiator!)
-    if ((await allButOne()).phase !== 'done') await fleet.writeOff(0, initiator!)
+    await allButOne()
+    // Also if the rollout ended without it, or it would count against the budget of the next ones.
+    await fleet.writeOff(0, initiator!)
     await fleet.done(0)
     // The lost one is one of the two that may be down.
     judged(here.length, 1)
