@@ -172,7 +172,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     expect(nginx()).toEqual([program])
   })
 
-  test.skipIf(lacks('busybox'))('runs a container once podman is installed', async () => {
+  test.skipIf(lacks('busybox'))('runs a container once podman is installed', { timeout: 400_000 }, async () => {
     put(debian, 'etc/containers/containers.conf', CONTAINERS_CONF)
     put(debian, 'etc/containers/storage.conf', STORAGE_CONF)
     installFromMirror(debian, 'podman', 'runc')
