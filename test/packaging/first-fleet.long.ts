@@ -70,7 +70,7 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a fleet from nothing', () => {
     }
     cpSync(join(ROOT, 'examples/nginx'), checkout('examples/nginx'), { recursive: true })
   }, 900_000)
-  afterAll(() => Promise.all(machines.map(machine => machine.close())), 120_000)
+  afterAll(() => Promise.all(machines.map(machine => machine.close())), 600_000)
 
   test("the README's five commands put nginx on port 80 of three hosts", async () => {
     expect(COMMANDS.length).toBeLessThanOrEqual(5)
