@@ -1,4 +1,4 @@
-import { type PublicKey, publicKeyOf } from '../../protocol/index.ts'
+import { keysOfFleet, type PublicKey } from '../../protocol/index.ts'
 import type { Context } from '../context.ts'
 import { readAuthority } from '../signing/authority.ts'
 
@@ -13,10 +13,5 @@ export function fleetKeys(context: Context): (key: PublicKey) => Promise<boolean
 
 async function fetchKeys(context: Context): Promise<ReadonlySet<PublicKey>> {
   const [{ policy }, { members }] = await Promise.all([readAuthority(context), context.client.call('GET /v1/members')])
-  return new Set([
-    ...policy.operators,
-    ...policy.publishers,
-    ...(policy.deployers ?? []).map(({ key }) => key),
-    ...members.map(({ id }) => publicKeyOf(id)),
-  ])
+  return keysOfFleet(policy, members)
 }

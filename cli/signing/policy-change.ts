@@ -3,6 +3,7 @@ import {
   type Authority,
   FleetError,
   genesisVotersOf,
+  mayHaveDroppedDeployers,
   type Policy,
   type PublicKey,
   policySchema,
@@ -43,7 +44,8 @@ export function nextPolicy(authority: Authority, file: PolicyFile): Policy {
       Object.entries(groups).map(([name, group]) => [name, { ...group, genesisVoters: firstVoters(name, group) }]),
     ),
   })
-  return withUnknownFields(policy, next)
+  // An empty list tells daemons that the deployers were removed on purpose.
+  return withUnknownFields(policy, mayHaveDroppedDeployers(policy, next) ? { ...next, deployers } : next)
 
   function firstVoters(name: string, { genesisVoters: wanted }: PolicyFile['groups'][string]): readonly string[] {
     const existing = genesisVotersOf(authority, name)

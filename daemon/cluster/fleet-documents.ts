@@ -1,5 +1,11 @@
 import type { Logger } from 'pino'
-import { type DocumentKind, decodeDocument, type NodeId, toFleetError } from '../../protocol/index.ts'
+import {
+  type DocumentKind,
+  decodeDocument,
+  mayHaveDroppedDeployers,
+  type NodeId,
+  toFleetError,
+} from '../../protocol/index.ts'
 import { createListeners } from '../base/listeners.ts'
 import type { TrustedClock } from '../base/trusted-clock.ts'
 import type { Audit } from './audit/index.ts'
@@ -41,6 +47,11 @@ export function createFleetDocuments(init: {
     const { chain, policy } = trust.demand()
     const { clock, signers, id } = chain.at(-1)!
     latest.signed(clock)
+    // An older daemon has accepted it, so refusing it here would fork the policy.
+    if (chain.length > 1 && mayHaveDroppedDeployers(chain.at(-2)!.body, policy))
+      log.warn(
+        `policy ${policy.version} leaves out all deployers, as fleetctl 0.1 does; if that was not meant, add them again with "fleetctl policy edit --add-deployer"`,
+      )
     audit.note({
       kind: 'policy',
       by: signers.join(' '),

@@ -1,6 +1,7 @@
 import { FleetError } from '../errors.ts'
 import type { Policy } from '../statements/policy.ts'
 import { assertDeployersUnderstood } from './grants.ts'
+import { mayHaveDroppedDeployers } from './legacy/dropped-deployers.ts'
 
 type Members = Parameters<typeof assertDeployersUnderstood>[2]
 
@@ -13,6 +14,11 @@ export function assertPolicyUnderstood(current: Policy, next: Policy, members: M
     throw new FleetError(
       'refused',
       `policy ${next.version} leaves out signedOrders, as fleetctl 0.1 does; upgrade fleetctl and make the change again`,
+    )
+  if (mayHaveDroppedDeployers(current, next))
+    throw new FleetError(
+      'refused',
+      `policy ${next.version} leaves out all deployers, as fleetctl 0.1 does; upgrade fleetctl and make the change again, or remove them first with "fleetctl policy edit --remove-deployer"`,
     )
   if (current.signedOrders === true || next.signedOrders !== true) return
   const old = members.filter(({ status, features }) => status !== 'left' && !features?.includes('signed-orders'))

@@ -1,0 +1,11 @@
+import { type NodeId, type PublicKey, publicKeyOf } from '../ids.ts'
+import type { Policy } from '../statements/policy.ts'
+
+/** Every key that may sign something in a fleet. */
+export const keysOfFleet = (policy: Policy, members: readonly { readonly id: NodeId }[]): ReadonlySet<PublicKey> =>
+  new Set([
+    ...policy.operators,
+    ...policy.publishers,
+    ...(policy.deployers ?? []).map(({ key }) => key),
+    ...members.map(({ id }) => publicKeyOf(id)),
+  ])
