@@ -19,7 +19,7 @@ export type Content = {
   | (Tree & {
       readonly kind: 'tree' | 'file'
       /** The path under which the build cache remembers its chunks. */
-      readonly location?: string
+      readonly location?: string | undefined
     })
   | {
       readonly kind: 'oci'

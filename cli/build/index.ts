@@ -2,8 +2,9 @@
 // lacks. Nothing here signs an image.
 export type { Content, ContentBlob, ContentFields } from './content.ts'
 export { fleetKeys } from './fleet-keys.ts'
+export { builtEarlier, measureOnce } from './legacy/earlier-image.ts'
+export { buildOnOldDaemon } from './legacy/old-daemon.ts'
 export { findImage, type Measured, measure, measureStored } from './measure.ts'
-export { buildOnOldDaemon } from './old-daemon.ts'
 export { openSource, type SourceOptions } from './source.ts'
 export { isUploadUnsupported } from './unsupported.ts'
 export { missingBytes, upload } from './upload.ts'

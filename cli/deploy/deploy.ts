@@ -1,5 +1,6 @@
 import {
   type AppView,
+  type Digest,
   FleetError,
   type Manifest,
   parseWindow,
@@ -20,6 +21,7 @@ import { changesBetween, describeChange } from './changes.ts'
 import { type DeployFile, readDeployFile } from './file.ts'
 import { findApp } from './group.ts'
 import { writeDeployFile } from './init.ts'
+import { deployedEarlier } from './legacy/earlier-release.ts'
 import { type Host, listed, preflight, warn } from './preflight.ts'
 import { digestOf, labelOf, manifestOf, publish, releaseManifest } from './release.ts'
 import { isUnderWay, rollOut, signerOf } from './roll-out.ts'
@@ -63,10 +65,12 @@ export async function deploy(context: Context, place: string | undefined, option
   const release = await releaseOf(context, file, group)
 
   const outcome = await withSource(context, file, async measured => {
-    const candidate = await candidateOf(context, { name, version, group, release, measured })
+    const built = await candidateOf(context, { name, version, group, release, measured })
+    const namesakes = await namesakesOf(context, built)
+    const candidate = { ...built, ...(await deployedEarlier(context, file, built.manifest, namesakes)) }
     const done = await withoutRollout(context, candidate, options)
     if (done !== undefined) return { code: done }
-    await assertVersionFree(context, candidate)
+    assertVersionFree(candidate, namesakes)
     const hosts = await preflight(context, { group, layer }, candidate.manifest)
     if (hosts.length === 0)
       throw new FleetError(
@@ -76,7 +80,7 @@ export async function deploy(context: Context, place: string | undefined, option
     if (file.run.checks.length === 0)
       warn(context, `${file.path} has no run.checks, so the release counts as healthy as long as it keeps running`)
     if (signer === undefined) return { code: await showPlan(context, candidate, hosts) }
-    const image = await publish(context, signer, measured, candidate.manifest)
+    const image = await publish(context, signer, candidate.measured, candidate.manifest)
     context.show(
       summaryOf(candidate, true),
       () => `deploying ${labelOf(candidate.manifest)} to ${plural(hosts.length, 'host')} of group ${group}`,
@@ -167,22 +171,28 @@ async function withoutRollout(
   return 0
 }
 
-/** A version that means two things could not be rolled back to. */
-async function assertVersionFree({ client }: Context, { group, manifest, app }: Candidate): Promise<void> {
+/** The images that have the release's name and version already. */
+async function namesakesOf({ client }: Context, { group, manifest, app }: Candidate): Promise<Digest[]> {
   const [{ images }, { generations }] = await Promise.all([
     client.call('GET /v1/images'),
     client.call('GET /v1/rollouts/:group/history', { params: { group } }),
   ])
-  const known = [
+  return [
     ...images.map(({ digest, name, version }) => ({ digest, version: `${name}:${version}` })),
     ...generations.map(({ image }) => image),
     ...(app === undefined ? [] : [...app.earlier, ...(app.target === null ? [] : [app.target])]),
-  ].filter(({ version }) => version === labelOf(manifest))
-  const [other] = known
-  if (other !== undefined && !known.some(({ digest }) => digest === digestOf(manifest)))
+  ]
+    .filter(({ version }) => version === labelOf(manifest))
+    .map(({ digest }) => digest)
+}
+
+/** A version that means two things could not be rolled back to. */
+function assertVersionFree({ manifest }: Candidate, namesakes: readonly Digest[]): void {
+  const [other] = namesakes
+  if (other !== undefined && !namesakes.includes(digestOf(manifest)))
     throw new FleetError(
       'conflict',
-      `${labelOf(manifest)} exists with other files or settings (image ${short(other.digest)}); give another --version, or leave it out to get a unique one`,
+      `${labelOf(manifest)} exists with other files or settings (image ${short(other)}); give another --version, or leave it out to get a unique one`,
     )
 }
 

@@ -11,6 +11,8 @@ import { warn } from './preflight.ts'
 /** An image that the fleet has already, such as one that was pushed to its registry. */
 const IN_FLEET = 'fleet://'
 
+export const isInFleet = (source: string): boolean => source.startsWith(IN_FLEET)
+
 /** Reads and hashes the source of a deploy file, and lets `use` upload it before its temporary files are removed. */
 export async function withSource<T>(
   context: Context,
@@ -18,7 +20,7 @@ export async function withSource<T>(
   use: (measured: Measured) => Promise<T>,
 ): Promise<T> {
   const { source } = file
-  if (source.startsWith(IN_FLEET)) {
+  if (isInFleet(source)) {
     const measured = await measureStored(context, source.slice(IN_FLEET.length))
     file.assertRunnable(measured.fields.kind === 'oci')
     return use(measured)
@@ -36,7 +38,8 @@ export async function withSource<T>(
   }
 }
 
-async function openTree(context: Context, { path, source, exclude, include }: DeployFile): Promise<Content> {
+/** The path of a source on this machine, and the patterns that the deploy file excludes from it. */
+export async function locateTree({ path, source, exclude }: DeployFile): Promise<{ root: string; exclude: string[] }> {
   const root = resolve(dirname(path), source)
   if ((await stat(root).catch(() => undefined)) === undefined) {
     const remedy = source.includes(':')
@@ -47,7 +50,12 @@ async function openTree(context: Context, { path, source, exclude, include }: De
   // The deploy file stays out too, so that a change of settings alone moves no content.
   const itself = relative(await realpath(root), await realpath(path))
   const own = itself.startsWith('../') || itself === '' ? [] : [`/${itself.replaceAll(/[\\*?[\]]/g, '\\$&')}`]
-  const { select, isWanted, notices } = deploySelection([...own, ...exclude], include)
+  return { root, exclude: [...own, ...exclude] }
+}
+
+async function openTree(context: Context, file: DeployFile): Promise<Content> {
+  const { root, exclude } = await locateTree(file)
+  const { select, isWanted, notices } = deploySelection(exclude, file.include)
   const content = await openSource(
     root,
     { kind: 'tree', select, isWanted, isFleetKey: fleetKeys(context) },

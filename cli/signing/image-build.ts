@@ -75,17 +75,19 @@ async function descriptionOf(context: Context, options: Options): Promise<Descri
 
 async function build(context: Context, path: string, kind: Options['kind'], description: Description): Promise<Built> {
   // The other commands that sign do not need the archive libraries.
-  const { buildOnOldDaemon, fleetKeys, isUploadUnsupported, measure, openSource, upload } = await import(
+  const { buildOnOldDaemon, builtEarlier, fleetKeys, isUploadUnsupported, measure, openSource, upload } = await import(
     '../build/index.ts'
   )
   const content = await openSource(path, { kind, isFleetKey: fleetKeys(context) }, context.signal)
   try {
     const measured = await measure(context, content)
     const manifest: Manifest = { format: 1, ...description, ...measured.fields }
-    const { warnings = [], ...built } = await upload(context, measured, manifest).catch(error => {
-      if (!isUploadUnsupported(error)) throw error
-      return buildOnOldDaemon(context, path, manifest)
-    })
+    const { warnings = [], ...built } =
+      (await builtEarlier(context, path, manifest)) ??
+      (await upload(context, measured, manifest).catch(error => {
+        if (!isUploadUnsupported(error)) throw error
+        return buildOnOldDaemon(context, path, manifest)
+      }))
     const all = [...content.warnings, ...warnings]
     return all.length > 0 ? { ...built, warnings: all } : built
   } finally {

@@ -13,6 +13,7 @@ export {
   type Images,
   type TransferStats,
 } from './images.ts'
+export { lastOfRepacked } from './legacy/repacked.ts'
 export { openPins, type Pins } from './pins.ts'
 export { createRetention, type Retention, type RetentionReason } from './retention.ts'
 export { createScrub, type Scrub } from './scrub.ts'

@@ -44,6 +44,8 @@ export const infoSchema = z.object({
   /** The taints of its layers: `manual`, `drift`, `hotfix`, `age` or `promise`. */
   taint: list(z.string()),
   dataDir: z.string(),
+  /** `0.1` if that release created the data directory. */
+  upgradedFrom: z.string().optional(),
   pid: z.number().int(),
   startedAt: time,
 })

@@ -43,6 +43,8 @@ export interface CredentialRules {
   readonly isFleetKey?: ((key: PublicKey) => Promise<boolean>) | undefined
   /** Whether the user asked for this file by name, and needs no warning. A fleet's key is left out even so. */
   readonly isWanted?: ((path: string) => boolean) | undefined
+  /** Keeps keys too. Only to learn the digest of what an earlier release packed: such a tree is never stored. */
+  readonly keepCredentials?: boolean
 }
 
 /** Leaves out the files that hold a fleet's private key, and warns of those that may hold other credentials. */
@@ -72,7 +74,7 @@ export async function assertNoKey(file: FileEntry, rules: CredentialRules, warni
 }
 
 async function screen(file: FileEntry, rules: CredentialRules, warnings: Warnings): Promise<'key' | 'keep'> {
-  if (file.size === 0) return 'keep'
+  if (file.size === 0 || rules.keepCredentials === true) return 'keep'
   const bytes = file.size >= SEED_BYTES && file.size <= MAX_SEARCHED_BYTES ? headOf(file, file.size) : Buffer.alloc(0)
   const text = bytes.subarray(0, 4).includes(0) ? decodeText(bytes) : bytes.toString('latin1')
   if (KEY_FILE.every(mark => mark.test(text)) || ENCODED_KEY_FILE.test(text)) return 'key'

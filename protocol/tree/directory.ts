@@ -22,7 +22,7 @@ export type PathSelection = (path: string, isDirectory: boolean) => 'keep' | 'sk
 
 interface DirectoryOptions extends CredentialRules {
   readonly select?: PathSelection
-  /** Builds what daemons from before uploads build: nothing is private, and every time is zero. */
+  /** Builds what fleetd 0.1 builds: nothing is private, and every time is zero. */
   readonly dropMetadata?: boolean
 }
 

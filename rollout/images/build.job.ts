@@ -1,6 +1,6 @@
 import { stat } from 'node:fs/promises'
 import { FleetError, toFleetError } from '../../protocol/errors.ts'
-import type { ChunkRef } from '../../protocol/index.ts'
+import type { ChunkRef, EarlierPacking, PublicKey } from '../../protocol/index.ts'
 import { cutTree, readDirectory, readPlainFile, type Tree } from '../../protocol/tree/index.ts'
 
 /** Chunks go to the daemon in batches of up to this size, because syncs dominate the cost. */
@@ -11,6 +11,8 @@ const MAX_BATCHES = 3
 interface Source {
   readonly path: string
   readonly kind: 'tree' | 'file'
+  readonly fleetKeys?: ReadonlySet<PublicKey> | undefined
+  readonly packing?: EarlierPacking
 }
 
 interface Daemon {
@@ -50,7 +52,7 @@ export async function run(source: Source, daemon: Daemon, signal: AbortSignal): 
 
 const sharedMemory = (): Uint8Array => new Uint8Array(new SharedArrayBuffer(BATCH_BYTES))
 
-async function openSource({ path, kind }: Source, signal: AbortSignal): Promise<Tree> {
+async function openSource({ path, kind, fleetKeys, packing }: Source, signal: AbortSignal): Promise<Tree> {
   const info = await stat(path, { bigint: true }).catch((error: NodeJS.ErrnoException) => {
     const cause =
       error.code === 'ENOENT' ? "there is no such file or directory on the daemon's host" : toFleetError(error).message
@@ -60,5 +62,6 @@ async function openSource({ path, kind }: Source, signal: AbortSignal): Promise<
     throw new FleetError('bad-input', `${path} is not a directory; use --kind file for a file`)
   if (kind === 'file' && !info.isFile())
     throw new FleetError('bad-input', `${path} is not a file; use --kind tree for a directory`)
-  return kind === 'tree' ? readDirectory(path, signal) : readPlainFile(path, info, signal)
+  const rules = { isFleetKey: async (key: PublicKey) => fleetKeys?.has(key) === true, ...packing }
+  return kind === 'tree' ? readDirectory(path, signal, rules) : readPlainFile(path, info, signal, rules)
 }

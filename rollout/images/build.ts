@@ -5,10 +5,12 @@ import {
   encodeIndex,
   encodeManifest,
   type Manifest,
+  type PublicKey,
   sha256,
   toFleetError,
 } from '../../protocol/index.ts'
 import { run as readSource } from './build.job.ts'
+import { builtEarlier } from './legacy/earlier-image.ts'
 import type { ChunkReader, ChunkWriter, Hold, ImageCatalog } from './store.ts'
 import { chunkOf, type VerifiedChunk } from './verify-chunk.ts'
 
@@ -23,6 +25,10 @@ export interface BuildRequest {
   readonly requires?: Manifest['requires'] | undefined
   readonly barrier?: boolean | undefined
   readonly reversible?: boolean | undefined
+  /** A file with the private half of one of these keys is left out, whatever its format. */
+  readonly fleetKeys?: ReadonlySet<PublicKey>
+  /** The store may hold images that fleetd 0.1 built. */
+  readonly wasUpgradedFromFirst?: boolean
 }
 
 export interface BuiltImage {
@@ -45,7 +51,7 @@ export async function buildImage(
   request: BuildRequest,
   options: { signal: AbortSignal; onProgress?: (bytes: number) => void },
 ): Promise<BuiltImage> {
-  const { path, kind } = request
+  const { path, kind, fleetKeys } = request
   const hold = store.hold()
   try {
     const refs: ChunkRef[] = []
@@ -67,7 +73,7 @@ export async function buildImage(
       options.onProgress?.(size)
       await store.put(...lacking)
     }
-    const warnings = await readSource({ path, kind }, { store: storeBatch }, options.signal)
+    const warnings = await readSource({ path, kind, fleetKeys }, { store: storeBatch }, options.signal)
     const index = encodeIndex(refs)
     const manifest: Manifest = {
       format: 1,
@@ -83,6 +89,14 @@ export async function buildImage(
       barrier: request.barrier ?? false,
       reversible: request.reversible ?? true,
     }
+    const earlier = await builtEarlier(store, request, manifest, options.signal)
+    if (earlier !== undefined)
+      return {
+        digest: earlier.digest,
+        manifest: earlier.manifest,
+        newChunks: 0,
+        warnings: [...warnings, earlier.warning],
+      }
     const bytes = encodeManifest(manifest)
     const digest = sha256(bytes)
     await store.addImage(digest, bytes, index)

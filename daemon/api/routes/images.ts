@@ -5,6 +5,7 @@ import {
   type FetchProgress,
   FleetError,
   type ImageCopies,
+  keysOfFleet,
   open,
   openCopiesOrder,
   type SpareCopyProgress,
@@ -23,7 +24,7 @@ const OFFER_TIMEOUT_MS = 30_000
 const OFFER_POLL = { share: 0.1, minMs: 10, maxMs: 250 } as const
 
 interface Deps {
-  readonly node: Pick<NodeDeps, 'labels'>
+  readonly node: Pick<NodeDeps, 'labels' | 'dataDir'>
   readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members' | 'audit' | 'spread'>
   readonly images: Pick<ImageDeps, 'store' | 'images' | 'retention' | 'keeper' | 'copyOrders' | 'spareCopies'>
 }
@@ -121,11 +122,16 @@ export function imageHandlers(deps: Deps) {
       return { from: nameOfImage(from), to: nameOfImage(to), ...difference }
     },
     async 'POST /v1/images/build'({ body: build }, progress, signal) {
-      trust.demand()
+      const { policy } = trust.demand()
       const kind =
         build.kind ?? ((await stat(build.path).catch(() => undefined))?.isDirectory() === true ? 'tree' : 'file')
       const built = await images.build(
-        { ...build, kind },
+        {
+          ...build,
+          kind,
+          fleetKeys: keysOfFleet(policy, members().members()),
+          wasUpgradedFromFirst: !deps.node.dataDir.acceptsReleases,
+        },
         { signal, onProgress: done => progress({ done, total: done }) },
       )
       const { name, version, size, chunks } = built.manifest

@@ -33,6 +33,7 @@ export function nodeHandlers({ node, cluster, host }: Deps) {
       api: node.api(),
       apiFingerprint: node.apiFingerprint(),
       dataDir: node.dataDir.path,
+      upgradedFrom: node.dataDir.acceptsReleases ? undefined : '0.1',
       taint: host.keeping.taints(),
       pid: process.pid,
       startedAt: node.startedAt,

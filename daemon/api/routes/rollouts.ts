@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { FleetError, type RolloutStatusView, toFleetError } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
+import { lastOfRepacked } from '../../images/index.ts'
 import { planSelectOf, selectorOf } from '../../rollout/apps/index.ts'
 import { findImage, lackingOf, lineageOf } from '../../rollout/index.ts'
 import type { ClusterDeps, ImageDeps, RolloutDeps } from '../deps.ts'
@@ -21,20 +22,22 @@ const FIRST_STATUS_TIMEOUT_MS = 60_000
 
 interface Deps {
   readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'audit'>
-  readonly images: Pick<ImageDeps, 'images'>
+  readonly images: Pick<ImageDeps, 'images' | 'store'>
   readonly rollouts: Pick<RolloutDeps, 'groups' | 'rollouts'>
 }
 
 /** Routes that draft, start, control and watch rollouts. */
 export function rolloutHandlers(deps: Deps) {
   const { trust } = deps.cluster
-  const { images } = deps.images
+  const { images, store } = deps.images
   const { rollouts } = deps.rollouts
   const { find } = memberFinder(deps.cluster)
   return {
     async 'GET /v1/rollouts/:group/draft'({ params: { group }, query: { image, ...scope } }, signal) {
-      trust.demand()
-      const stored = await findImage(images, image, signal)
+      const { fleet } = trust.demand()
+      const repacked =
+        images.tagged(image) === undefined ? await lastOfRepacked(store, fleet, image, signal) : undefined
+      const stored = repacked ?? (await findImage(images, image, signal))
       if (stored.endorsement === undefined)
         throw new FleetError(
           'refused',

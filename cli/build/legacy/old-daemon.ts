@@ -1,9 +1,10 @@
 import { stat } from 'node:fs/promises'
-import { type Built, encodeManifest, FleetError, type Manifest, sha256 } from '../../protocol/index.ts'
-import { quote, readDirectory } from '../../protocol/tree/index.ts'
-import type { Context } from '../context.ts'
-import { measure } from './measure.ts'
-import { createMeter } from './meter.ts'
+import { type Built, encodeManifest, FleetError, type Manifest, PACKING_0_1, sha256 } from '../../../protocol/index.ts'
+import { quote, readDirectory } from '../../../protocol/tree/index.ts'
+import type { Context } from '../../context.ts'
+import { createMeter } from '../meter.ts'
+import { openSource } from '../source.ts'
+import { measureOnce } from './earlier-image.ts'
 
 const LOSSY =
   'the daemon is too old to keep private modes and the mtimes of Python sources: in this image every file is ' +
@@ -22,6 +23,8 @@ export async function buildOnOldDaemon(context: Context, path: string, manifest:
     throw refused('to accept uploads', 'copy the files to its host and run "fleetctl image build" over its unix socket')
   if (kind === 'oci' || (kind === 'tree' && !(await stat(path)).isDirectory()))
     throw refused(`to make a tree of the file ${quote(path)}`, 'unpack or copy it into a directory and build that')
+  if (kind === 'tree' && (await readDirectory(path, context.signal, PACKING_0_1)).size > manifest.size)
+    throw refused(`to leave a fleet's private key out of ${quote(path)}`, 'move the key out of that directory')
   const meter = createMeter(context, 'building')
   const body = { path, name, version, kind, labels, provenance, requires, barrier, reversible }
   const built = await client
@@ -37,7 +40,6 @@ export async function buildOnOldDaemon(context: Context, path: string, manifest:
 }
 
 async function digestWithoutMetadata(context: Context, path: string, manifest: Manifest): Promise<string> {
-  const tree = await readDirectory(path, context.signal, { dropMetadata: true })
-  const { fields } = await measure(context, { kind: 'tree', ...tree, close: async () => undefined })
+  const fields = await measureOnce(context, await openSource(path, PACKING_0_1, context.signal))
   return sha256(encodeManifest({ ...manifest, ...fields }))
 }

@@ -1,0 +1,33 @@
+import {
+  type ChunkRef,
+  type EarlierImage,
+  encodeIndex,
+  findEarlierImage,
+  type Manifest,
+  sha256,
+} from '../../../protocol/index.ts'
+import { run as readSource } from '../build.job.ts'
+import type { ImageCatalog } from '../store.ts'
+
+/** The image that an earlier release built from `path` under the manifest's name and version, if the store has it. */
+export function builtEarlier(
+  store: ImageCatalog,
+  { path, wasUpgradedFromFirst = false }: { readonly path: string; readonly wasUpgradedFromFirst?: boolean },
+  manifest: Manifest,
+  signal: AbortSignal,
+): Promise<EarlierImage | undefined> {
+  const namesakes = store
+    .images()
+    .filter(({ manifest: { name, version } }) => name === manifest.name && version === manifest.version)
+  return findEarlierImage({
+    manifest,
+    namesakes: namesakes.map(({ digest }) => digest),
+    wasUpgradedFromFirst,
+    async measure(packing) {
+      const refs: ChunkRef[] = []
+      await readSource({ path, kind: 'tree', packing }, { store: async batch => void refs.push(...batch) }, signal)
+      const size = refs.reduce((sum, { length }) => sum + length, 0)
+      return { size, chunks: refs.length, index: sha256(encodeIndex(refs)) }
+    },
+  })
+}
