@@ -5,15 +5,17 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import * as z from 'zod'
 import { FLEETD, type Sandbox, sandbox } from '../support/daemons.ts'
 import { fetchFrom } from '../support/http.ts'
-import { BUILD_TIMEOUT_MS, buildOldRelease, extractCommit, OLD_FLEETD, OLD_ROOT, ROOT } from './old-build.ts'
+import { BUILD_TIMEOUT_MS, buildRelease, extractCommit, ROOT, V0_1, V0_2 } from './old-build.ts'
 import { breakingChanges, type Direction, type Schema } from './schema-changes.ts'
 
 const run = promisify(execFile)
 
 let box: Sandbox
+let current: { interface: Awaited<ReturnType<typeof interfaceOf>>; routes: Awaited<ReturnType<typeof routesOf>> }
 beforeAll(async () => {
   box = await sandbox()
-  await buildOldRelease()
+  await Promise.all([V0_1, V0_2].map(buildRelease))
+  current = { interface: await interfaceOf(ROOT), routes: await routesOf('new', FLEETD) }
 }, BUILD_TIMEOUT_MS)
 afterAll(() => box?.close())
 
@@ -23,14 +25,18 @@ async function interfaceOf(tree: string): Promise<{ names: string[]; config: Sch
   return JSON.parse(stdout)
 }
 
-test('every command, flag, exit code, variable and setting of the old release still exists', async () => {
-  const [old, next] = await Promise.all([interfaceOf(OLD_ROOT), interfaceOf(ROOT)])
-  expect(old.names).toEqual(expect.arrayContaining(['fleetctl rollout start --soak VALUE', 'FLEETD_DATA_DIR']))
-  expect(old.names).not.toContain('fleetd --releases')
-  expect(old.names.filter(name => !next.names.includes(name))).toEqual([])
-  expect(old.config.properties).toHaveProperty('layers')
-  expect(breakingChanges(old.config, next.config, 'input', 'config')).toEqual([])
-}, 60_000)
+test.each([V0_1, V0_2])(
+  'every command, flag, exit code, variable and setting of $version still exists',
+  async release => {
+    const [old, next] = [await interfaceOf(release.root), current.interface]
+    expect(old.names).toEqual(expect.arrayContaining(['fleetctl rollout start --soak VALUE', 'FLEETD_DATA_DIR']))
+    expect(old.names.includes('fleetctl deploy')).toBe(release === V0_2)
+    expect(old.names.filter(name => !next.names.includes(name))).toEqual([])
+    expect(old.config.properties).toHaveProperty('layers')
+    expect(breakingChanges(old.config, next.config, 'input', 'config')).toEqual([])
+  },
+  60_000,
+)
 
 type Content = Readonly<Record<string, { readonly schema?: Schema; readonly 'x-update'?: Schema }>>
 interface Operation {
@@ -76,16 +82,20 @@ async function routesOf(name: string, program: string): Promise<Map<string, Reco
   )
 }
 
-test('every route of the old daemon still takes and answers the same fields', async () => {
-  const [old, next] = await Promise.all([routesOf('old', OLD_FLEETD), routesOf('new', FLEETD)])
-  expect(old.size).toBeGreaterThan(50)
-  const changes = [...old].flatMap(([route, schemas]) =>
-    (['input', 'output'] as const).flatMap(direction =>
-      breakingChanges(schemas[direction], next.get(route)?.[direction], direction, `${route} ${direction}`),
-    ),
-  )
-  expect(changes).toEqual([])
-}, 60_000)
+test.each([V0_1, V0_2])(
+  'every route of $version still takes and answers the same fields',
+  async ({ version, fleetd }) => {
+    const [old, next] = [await routesOf(`old-${version}`, fleetd), current.routes]
+    expect(old.size).toBeGreaterThan(50)
+    const changes = [...old].flatMap(([route, schemas]) =>
+      (['input', 'output'] as const).flatMap(direction =>
+        breakingChanges(schemas[direction], next.get(route)?.[direction], direction, `${route} ${direction}`),
+      ),
+    )
+    expect(changes).toEqual([])
+  },
+  60_000,
+)
 
 const OLD = z.object({ hosts: z.array(z.object({ name: z.string(), state: z.enum(['up', 'down']).nullable() })) })
 const withHost = (host: z.ZodRawShape) => z.object({ hosts: z.array(OLD.shape.hosts.element.extend(host)) })
@@ -105,5 +115,7 @@ test.each([
 test('a clone without the old commit fails with the remedy', async () => {
   const clone = join(box.dir, 'shallow')
   await run('git', ['clone', '--quiet', '--depth=1', '--no-checkout', `file://${ROOT}`, clone])
-  await expect(extractCommit(clone, join(box.dir, 'tree'))).rejects.toThrow(/commit 36cb64e.*git fetch --unshallow/)
+  await expect(extractCommit(clone, V0_1.commit, join(box.dir, 'tree'))).rejects.toThrow(
+    /commit 36cb64e.*git fetch --unshallow/,
+  )
 })

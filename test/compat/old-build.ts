@@ -1,50 +1,96 @@
 import { execFile } from 'node:child_process'
+import { hash } from 'node:crypto'
+import { once } from 'node:events'
 import { existsSync } from 'node:fs'
 import { cp, mkdir, mkdtemp, rename, rm, symlink } from 'node:fs/promises'
+import { createServer, type Server } from 'node:net'
 import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { isInstalled } from '../../build.mjs'
 
-/** The last release before `fleetctl deploy`. Everything that it offers has to keep working. */
-export const OLD_COMMIT = '36cb64e9d40ee1c0e9040ba31695034d7f129636'
-
 export const ROOT = resolve(import.meta.dirname, '../..')
-export const OLD_ROOT = join(ROOT, 'node_modules/.cache/compat', OLD_COMMIT)
-export const OLD_FLEETD = join(OLD_ROOT, 'dist/fleetd.js')
-export const OLD_FLEETCTL = join(OLD_ROOT, 'dist/fleetctl.js')
+
+/** A published version, and where its build is kept. Everything that it offers has to keep working. */
+export interface OldRelease {
+  readonly version: string
+  readonly commit: string
+  readonly root: string
+  readonly fleetd: string
+  readonly fleetctl: string
+}
+
+function releaseAt(version: string, commit: string): OldRelease {
+  const root = join(ROOT, 'node_modules/.cache/compat', commit)
+  return { version, commit, root, fleetd: join(root, 'dist/fleetd.js'), fleetctl: join(root, 'dist/fleetctl.js') }
+}
+
+export const V0_1: OldRelease = releaseAt('0.1', '36cb64e9d40ee1c0e9040ba31695034d7f129636')
+export const V0_2: OldRelease = releaseAt('0.2', 'b4a3b74ff3e665f077238a871ea65544b690fc83')
+
+// "Old" without a version means 0.1, the last release before `fleetctl deploy`.
+export const OLD_COMMIT: string = V0_1.commit
+export const OLD_ROOT: string = V0_1.root
+export const OLD_FLEETD: string = V0_1.fleetd
+export const OLD_FLEETCTL: string = V0_1.fleetctl
+export const buildOldRelease = (): Promise<void> => buildRelease(V0_1)
 
 /** Enough for `npm ci`, which the first build needs once the checkout's dependencies have moved on. */
 export const BUILD_TIMEOUT_MS = 300_000
 
+const LOCK_POLL_MS = 100
+
 const run = promisify(execFile)
 
-/** Builds the old release from git history, unless the cache has a build whose dependencies still match its lock file. */
-export async function buildOldRelease(): Promise<void> {
-  if (existsSync(OLD_FLEETD) && isInstalled(OLD_ROOT)) return
+/** Builds a release from git history, unless the cache has a build whose dependencies still match its lock file. */
+export async function buildRelease(release: OldRelease): Promise<void> {
+  const lock = await lockOf(release.root)
+  try {
+    if (!existsSync(release.fleetd) || !isInstalled(release.root)) await build(release)
+  } finally {
+    lock.close()
+  }
+}
+
+/** Test files run side by side. The lock is an abstract socket, which the kernel frees if its holder is killed. */
+async function lockOf(root: string): Promise<Server> {
+  for (;;) {
+    const server = createServer().listen(`\0fleetd-compat-${hash('sha1', root)}`)
+    try {
+      await once(server, 'listening')
+      return server
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'EADDRINUSE') throw error
+      await sleep(LOCK_POLL_MS)
+    }
+  }
+}
+
+async function build({ commit, root }: OldRelease): Promise<void> {
   // Not in the cache itself: esbuild ignores a tsconfig.json below node_modules.
   const scratch = await mkdtemp(join(tmpdir(), 'fleetd-compat-'))
   try {
     const tree = join(scratch, 'tree')
-    await extractCommit(ROOT, tree)
+    await extractCommit(ROOT, commit, tree)
     await provideDependencies(tree)
     await run(process.execPath, ['build.mjs'], { cwd: tree })
-    await moveToCache(tree)
+    await moveToCache(tree, root)
   } finally {
     await rm(scratch, { recursive: true, force: true })
   }
 }
 
-export async function extractCommit(repository: string, tree: string): Promise<void> {
-  await run('git', ['cat-file', '-e', `${OLD_COMMIT}^{commit}`], { cwd: repository }).catch((cause: unknown) => {
+export async function extractCommit(repository: string, commit: string, tree: string): Promise<void> {
+  await run('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: repository }).catch((cause: unknown) => {
     throw new Error(
-      `cannot build the old release: git does not find commit ${OLD_COMMIT.slice(0, 7)} in ${repository}; ` +
+      `cannot build the old release: git does not find commit ${commit.slice(0, 7)} in ${repository}; ` +
         'the compatibility tests need a clone with its history, so in a shallow one run "git fetch --unshallow"',
       { cause },
     )
   })
   await mkdir(tree)
-  await run('git', ['archive', '--output', `${tree}.tar`, OLD_COMMIT], { cwd: repository })
+  await run('git', ['archive', '--output', `${tree}.tar`, commit], { cwd: repository })
   await run('tar', ['-xf', `${tree}.tar`, '-C', tree])
 }
 
@@ -59,10 +105,10 @@ async function provideDependencies(tree: string): Promise<void> {
 }
 
 /** The last step is a rename, so an interrupted run leaves nothing that looks like a build. */
-async function moveToCache(tree: string): Promise<void> {
-  await mkdir(dirname(OLD_ROOT), { recursive: true })
-  const partial = await mkdtemp(`${OLD_ROOT}.partial-`)
+async function moveToCache(tree: string, root: string): Promise<void> {
+  await mkdir(dirname(root), { recursive: true })
+  const partial = await mkdtemp(`${root}.partial-`)
   await cp(tree, partial, { recursive: true, verbatimSymlinks: true })
-  await rm(OLD_ROOT, { recursive: true, force: true })
-  await rename(partial, OLD_ROOT)
+  await rm(root, { recursive: true, force: true })
+  await rename(partial, root)
 }

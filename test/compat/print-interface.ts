@@ -1,7 +1,7 @@
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 
-// Prints the commands and settings of the source tree in the working directory, as JSON. It is run in both releases.
+// Prints the commands and settings of the source tree in the working directory, as JSON. It is run in every release.
 
 const load = (path: string) => import(join(process.cwd(), path))
 const z = createRequire(join(process.cwd(), 'package.json'))('zod')

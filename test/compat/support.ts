@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { stringify } from 'yaml'
 import type { MembersResult, MemberView } from '../../protocol/index.ts'
 import type { CtlResult, Daemon, Sandbox } from '../support/daemons.ts'
+import { fetchFrom } from '../support/http.ts'
 import { eventually } from '../support/wait.ts'
 
 /** One build of fleetctl, pointed at one daemon. */
@@ -107,4 +108,21 @@ export function writeRelease(box: Sandbox, name: string, rollout: Record<string,
     rollout: { minHealthy: '100ms', ...rollout },
   }
   return writeApp(box, name, { 'deploy.yaml': stringify(file) })
+}
+
+export async function getJson<T = object>({ socket }: Daemon, path: string): Promise<T> {
+  const { status, body } = await fetchFrom(socket, path)
+  if (status !== 200) throw new Error(`GET ${path} answered ${status}: ${body}`)
+  return JSON.parse(body) as T
+}
+
+/** Each metric with its type, and with the names of its labels. */
+export async function metricNames(host: Daemon): Promise<string[]> {
+  const { body } = await fetchFrom(host.socket, '/metrics')
+  const types = [...body.matchAll(/^# TYPE (.+)$/gm)].map(([, type]) => type!)
+  const labelled = [...body.matchAll(/^(fleet\w+)\{(.*)\}/gm)].flatMap(([, name, labels]) =>
+    [...labels!.matchAll(/(\w+)="/g)].map(([, label]) => `${name}{${label}}`),
+  )
+  // Series of transfers and peers appear with their first event, so only their declarations can be compared.
+  return [...new Set([...types, ...labelled.filter(name => name.includes('layer'))])]
 }

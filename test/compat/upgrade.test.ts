@@ -5,16 +5,17 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
 import type { EvidenceList, ImageList, Info, LedgerView, MemberView } from '../../protocol/index.ts'
 import { type Daemon, FLEETCTL, FLEETD, type Sandbox, sandbox } from '../support/daemons.ts'
-import { fetchFrom } from '../support/http.ts'
 import { lacks } from '../support/needs.ts'
 import { eventually } from '../support/wait.ts'
 import { BUILD_TIMEOUT_MS, buildOldRelease, OLD_FLEETCTL, OLD_FLEETD } from './old-build.ts'
 import {
   appLayer,
   buildApp,
+  getJson,
   isAlive,
   isRunning,
   membersThat,
+  metricNames,
   type Operator,
   operator,
   rolloutOf,
@@ -48,7 +49,7 @@ beforeAll(async () => {
   await rollOutAndFail()
   await leaveFilesForLater()
   const { token } = await oldCtl.json<{ token: string }>('invite', '--ttl', '1h', '--group', 'late')
-  before = { state: await storedState(), audit: await auditLog(), metrics: await metricNames(), token }
+  before = { state: await storedState(), audit: await auditLog(), metrics: await metricNames(host), token }
   host = await host.restart({ program: FLEETD })
 }, 180_000)
 afterAll(() => box?.close())
@@ -90,11 +91,7 @@ async function leaveFilesForLater(): Promise<void> {
   await oldCtl.json('image', 'rm', 'shop:v3')
 }
 
-const get = async <T>(path: string): Promise<T> => {
-  const { status, body } = await fetchFrom(host.socket, path)
-  if (status !== 200) throw new Error(`GET ${path} answered ${status}: ${body}`)
-  return JSON.parse(body) as T
-}
+const get = <T>(path: string): Promise<T> => getJson<T>(host, path)
 
 type StoredState = Awaited<ReturnType<typeof storedState>>
 
@@ -120,17 +117,6 @@ async function storedState() {
 
 /** Without the first line, which lists the signed heads. A daemon signs another from time to time. */
 const auditLog = async (): Promise<string> => (await oldCtl.run('audit', 'export')).stdout.replace(/^.*\n/, '')
-
-/** Each metric with its type, and with the names of its labels. */
-async function metricNames(): Promise<string[]> {
-  const { body } = await fetchFrom(host.socket, '/metrics')
-  const types = [...body.matchAll(/^# TYPE (.+)$/gm)].map(([, type]) => type!)
-  const labelled = [...body.matchAll(/^(fleet\w+)\{(.*)\}/gm)].flatMap(([, name, labels]) =>
-    [...labels!.matchAll(/(\w+)="/g)].map(([, label]) => `${name}{${label}}`),
-  )
-  // Series of transfers and peers appear with their first event, so only their declarations can be compared.
-  return [...new Set([...types, ...labelled.filter(name => name.includes('layer'))])]
-}
 
 test('the upgraded daemon has everything that the old one stored', async () => {
   expect(before.state).toMatchObject({
@@ -161,7 +147,7 @@ test('it adopts the running program, and finds its slot and its settings unchang
 })
 
 test('it exports every metric of the old daemon', async () => {
-  const now = await metricNames()
+  const now = await metricNames(host)
   expect(before.metrics.length).toBeGreaterThan(30)
   expect(before.metrics.filter(name => !now.includes(name))).toEqual([])
 })

@@ -1,0 +1,219 @@
+import { copyFileSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import pLimit from 'p-limit'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { parse, stringify } from 'yaml'
+import type { ImageList, LedgerView, MemberView, PolicyView } from '../../protocol/index.ts'
+import { writeFiles } from '../process/deploy/fleet.ts'
+import { type Daemon, FLEETCTL, FLEETD, type Sandbox, sandbox } from '../support/daemons.ts'
+import { eventually } from '../support/wait.ts'
+import { BUILD_TIMEOUT_MS, buildRelease, V0_1, V0_2 } from './old-build.ts'
+import { buildApp, getJson, isAlive, membersThat, metricNames, type Operator, operator, writeApp } from './support.ts'
+
+// Two hosts run 0.2, and n0 is upgraded, which leaves a mixed fleet. The tests run in order.
+
+const SECRET = 'postgres://shop:hunter2@db/shop'
+/** Records each start where the test can read it, and prints a line for the log. */
+const COMMAND =
+  'echo "$(cat version) $DATABASE_URL" >> "$FLEET_DATA/starts"; echo "serving $(cat version)"; exec sleep 3600'
+
+// Each test runs several rollouts or dozens of commands.
+vi.setConfig({ testTimeout: 240_000, hookTimeout: 400_000 })
+
+let box: Sandbox
+let upgraded: Daemon
+let other: Daemon
+let deployer: string
+let invites: Record<'open' | 'revoked', string>
+let before: { state: object; metrics: string[]; tool: string }
+
+const oldCtl = (daemon = upgraded, key?: string): Operator => operator(V0_2.fleetctl, box, daemon, key)
+const newCtl = (daemon = upgraded, key?: string): Operator => operator(FLEETCTL, box, daemon, key)
+const deployerKey = (): string => join(box.dir, 'ci.key')
+
+const startsOn = ({ dir }: Daemon): string[] =>
+  readFileSync(join(dir, 'data/shop/starts'), 'utf8').trimEnd().split('\n')
+
+const runs =
+  (version: string) =>
+  ({ status, layers }: MemberView): boolean =>
+    status === 'alive' && layers.some(layer => layer.version === `shop:${version}` && layer.state === 'running')
+
+/** The arguments that deploy a version. Its source has a .env file that 0.2 packs. */
+function deployOf(version: string): string[] {
+  const run = { command: COMMAND, secrets: ['DATABASE_URL'], stopTimeout: '1s' }
+  const file = { name: 'shop', group: 'web', source: '.', run, rollout: { minHealthy: '100ms', strategy: 'at-once' } }
+  const files = { version, 'api/.env': 'A=1', 'deploy.yaml': stringify(file) }
+  return ['deploy', writeFiles(join(box.dir, `shop-${version}`), files), '--version', version]
+}
+
+beforeAll(async () => void (await Promise.all([V0_1, V0_2].map(buildRelease))), BUILD_TIMEOUT_MS)
+beforeAll(async () => {
+  box = await sandbox()
+  const invite = async (...flags: string[]) => (await oldCtl().json<{ token: string }>('invite', ...flags)).token
+  upgraded = await box.start({ name: 'n0', init: true, group: 'web', program: V0_2.fleetd })
+  other = await box.start({ name: 'n1', group: 'web', program: V0_2.fleetd, join: [await invite('--group', 'web')] })
+  await membersThat(oldCtl(), 2, isAlive)
+
+  writeFileSync(join(box.dir, 'secret'), SECRET)
+  await oldCtl().json('secret', 'set', 'DATABASE_URL', '--group', 'web', '--from-file', 'secret')
+  deployer = (await oldCtl(upgraded, deployerKey()).json<{ publicKey: string }>('key', 'new')).publicKey
+  await addDeployer(oldCtl())
+  await oldCtl().json(...deployOf('1'))
+  await oldCtl(upgraded, deployerKey()).json(...deployOf('2'))
+  invites = { open: await invite('--once', '--group', 'web'), revoked: await invite() }
+  await oldCtl().json('invites', 'revoke', invites.revoked)
+  copyFileSync(deployerKey(), join(writeApp(box, 'tool'), 'ci.key'))
+  const { digest: tool } = await buildApp(oldCtl(), join(box.dir, 'app-tool'), 'tool')
+
+  before = { state: await storedState(), metrics: await metricNames(upgraded), tool }
+  upgraded = await upgraded.restart({ program: FLEETD })
+})
+afterAll(() => box?.close())
+
+const addDeployer = (ctl: Operator): Promise<unknown> =>
+  ctl.json(
+    'policy',
+    'edit',
+    '--add-deployer',
+    deployer,
+    '--apps',
+    'shop',
+    '--groups',
+    'web',
+    '--secrets',
+    'DATABASE_URL',
+  )
+
+const policy = async (): Promise<PolicyView['policy']> => (await getJson<PolicyView>(upgraded, '/v1/policy')).policy
+
+/** What the data directory holds, as the API shows it. */
+async function storedState(): Promise<object> {
+  const { images } = await getJson<ImageList>(upgraded, '/v1/images')
+  const { generation, plan, targets } = await eventually('the ledger', () =>
+    getJson<LedgerView>(upgraded, '/v1/ledger/web'),
+  )
+  const { secrets } = await oldCtl().json<{ secrets: { name: string; version: string }[] }>(
+    'secret',
+    'list',
+    '--group',
+    'web',
+  )
+  return {
+    policy: await getJson(upgraded, '/v1/policy'),
+    invites: await getJson(upgraded, '/v1/invites'),
+    secrets: secrets.map(({ name, version }) => ({ name, version })),
+    images: images.map(({ kept: _, ...image }) => image).sort((a, b) => a.digest.localeCompare(b.digest)),
+    ledger: { generation, plan, targets },
+    history: await getJson(upgraded, '/v1/rollouts/web/history'),
+  }
+}
+
+test('the upgraded daemon has the releases, secrets, invites and deployers of 0.2, and its metrics', async () => {
+  expect(before.state).toMatchObject({
+    policy: { policy: { deployers: [{ key: deployer }] } },
+    invites: { invites: expect.arrayContaining([expect.objectContaining({ state: 'revoked' })]) },
+    secrets: [{ name: 'DATABASE_URL', version: expect.anything() }],
+    ledger: { generation: 2 },
+  })
+  await membersThat(newCtl(), 2, runs('2'))
+  expect(await storedState()).toMatchObject(before.state)
+  const metrics = await metricNames(upgraded)
+  expect(before.metrics.filter(name => !metrics.includes(name))).toEqual([])
+  expect(await newCtl().json('audit', 'verify', 'n0')).toMatchObject({ logs: [{ error: null, problems: [] }] })
+})
+
+test('it adopts the running release with its slot and its log', async () => {
+  expect(startsOn(upgraded)).toEqual([`1 ${SECRET}`, `2 ${SECRET}`])
+  expect(await newCtl().run('drift', '--scan')).toMatchObject({ code: 0 })
+  for (const ctl of [oldCtl(upgraded), newCtl(other)])
+    expect((await ctl.run('logs', 'shop')).stdout.match(/serving 2/g)).toHaveLength(2)
+})
+
+test('a repeated deploy or build keeps its image, and warns of the credentials in it', async () => {
+  const repeated = await newCtl().run(...deployOf('2'))
+  expect(repeated).toMatchObject({ code: 0, stdout: expect.stringContaining('nothing to do') })
+  expect(repeated.stderr).toMatch(/shop:2 .* still holds/)
+  expect(await buildApp(newCtl(), join(box.dir, 'app-tool'), 'tool')).toMatchObject({ digest: before.tool })
+
+  const changed = deployOf('2')
+  writeFileSync(join(box.dir, 'shop-2/api/.env'), 'A=2')
+  expect(await newCtl().run(...changed)).toMatchObject({ code: 6 })
+})
+
+test('the fleetctl and the deployer key of 0.2 deploy through the new daemon, and the new fleetctl through 0.2', async () => {
+  await oldCtl(upgraded, deployerKey()).json(...deployOf('3'))
+  await newCtl(other, deployerKey()).json(...deployOf('4'))
+  await oldCtl().json('rollback', 'shop', '--to', '1', '--min-healthy', '100ms')
+  await membersThat(oldCtl(other), 2, runs('1'))
+  for (const host of [upgraded, other])
+    expect(startsOn(host)).toEqual(['1', '2', '3', '4', '1'].map(version => `${version} ${SECRET}`))
+})
+
+const READS = [
+  ...['members', 'info', 'doctor', 'status', 'status shop', 'secret list', 'invites list', 'image list', 'policy show'],
+  ...['rollout status', 'rollout history', 'ledger show', 'why n0', 'why n1', 'drift n0', 'drift n1', 'audit verify'],
+]
+
+test('each fleetctl reads everything from the other daemon', async () => {
+  const limit = pLimit(2)
+  const read = async (ctl: Operator, line: string) => ({ line, ...(await ctl.run(...line.split(' '))) })
+  const results = await Promise.all(
+    READS.flatMap(line => [oldCtl(upgraded), newCtl(other)].map(ctl => limit(read, ctl, line))),
+  )
+  expect(results.filter(({ code, stdout }) => code !== 0 || /undefined|NaN|\[object/.test(stdout))).toEqual([])
+})
+
+test('a new daemon joins with an invite of 0.2 and gets the release and its secret, but not with a revoked one', async () => {
+  const join = (name: string, token: string) => box.start({ name, group: 'web', join: [token] })
+  const late = await join('late', invites.open)
+  await membersThat(oldCtl(other), 3, runs('1'))
+  await expect.poll(() => startsOn(late), { timeout: 30_000 }).toEqual([`1 ${SECRET}`])
+  const refusal = await join('intruder', invites.revoked).then(
+    daemon => daemon.log,
+    error => () => String(error),
+  )
+  await expect.poll(refusal, { timeout: 30_000 }).toMatch(/revoked/)
+})
+
+/** Applies the policy as this fleetctl shows it, with some changes. */
+async function applyPolicy(ctl: Operator, changes: object) {
+  const shown = parse((await ctl.run('policy', 'show', '--yaml')).stdout)
+  writeFileSync(join(box.dir, 'policy.yaml'), stringify({ ...shown, ...changes }))
+  return ctl.run('policy', 'apply', 'policy.yaml')
+}
+
+test('a policy from fleetctl 0.1, which would drop the deployers, is refused', async () => {
+  const current = await policy()
+  const refused = await applyPolicy(operator(V0_1.fleetctl, box, upgraded), { pushes: 'publishers' })
+  expect(refused).toMatchObject({ code: 5, stderr: expect.stringMatching(/deployer.*upgrade fleetctl/s) })
+  expect(await policy()).toEqual(current)
+})
+
+test('the last deployer can still be removed on purpose', async () => {
+  await oldCtl().json('policy', 'edit', '--remove-deployer', deployer)
+  expect(await policy()).not.toHaveProperty('deployers')
+  await addDeployer(newCtl())
+  expect(await applyPolicy(newCtl(), { deployers: [], pushes: 'publishers' })).toMatchObject({ code: 0 })
+  expect(await policy()).toMatchObject({ deployers: [], pushes: 'publishers' })
+})
+
+test('a host logs a warning if a 0.2 daemon let fleetctl 0.1 drop the deployers', async () => {
+  await addDeployer(newCtl())
+  const { version } = await policy()
+  await eventually(
+    'the policy on n1',
+    async () => (await getJson<PolicyView>(other, '/v1/policy')).policy.version === version,
+  )
+  expect(await applyPolicy(operator(V0_1.fleetctl, box, other), { pushes: 'members' })).toMatchObject({ code: 0 })
+  await expect.poll(upgraded.log, { timeout: 30_000 }).toMatch(`policy ${version + 1} leaves out all deployers`)
+})
+
+test('0.2 opens the directory again, and restarts the release with its secret', async () => {
+  const starts = startsOn(upgraded)
+  upgraded = await upgraded.restart({ program: V0_2.fleetd })
+  await membersThat(oldCtl(), 3, runs('1'))
+  expect(startsOn(upgraded)).toEqual(starts)
+  await oldCtl().json('restart', 'shop', '--min-healthy', '100ms')
+  expect(startsOn(upgraded)).toEqual([...starts, `1 ${SECRET}`])
+})
