@@ -1,4 +1,12 @@
-import { assertPath, MAX_ENTRIES, type PathSelection, quote, type SourceEntry } from '../../protocol/tree/index.ts'
+import {
+  assertFits,
+  assertPath,
+  MAX_ENTRIES,
+  MAX_PATH_BYTES,
+  type PathSelection,
+  quote,
+  type SourceEntry,
+} from '../../protocol/tree/index.ts'
 
 /** A member that an image cannot hold. The message is complete but for the name of the archive. */
 export class MemberError extends Error {
@@ -11,6 +19,8 @@ type Unnamed<T> = T extends unknown ? Omit<T, 'path'> : never
 
 /** A member's name as a path in the tree; empty for the root. */
 function pathOf(name: string): string {
+  // A header can hold megabytes, and every name is kept in memory. Archivers add a "./" or a slash.
+  if (name.length > 2 * MAX_PATH_BYTES) assertPath(name, name)
   const parts = name.split('/').filter(part => part !== '' && part !== '.')
   if (name.startsWith('/') || parts.includes('..'))
     throw new MemberError(name, 'leads out of the archive; pack it again with relative paths')
@@ -25,6 +35,8 @@ function parentsOf(path: string): string[] {
 export class Listing {
   readonly #members = new Map<string, SourceEntry>()
   readonly #select: PathSelection
+  #count = 0
+  #bytes = 0
 
   constructor(select: PathSelection) {
     this.#select = select
@@ -34,11 +46,20 @@ export class Listing {
     return this.#select(pathOf(name), false) === 'keep'
   }
 
+  /** Refuses a file by its header, before its content is unpacked. One that is left out is unpacked too. */
+  expectFile(name: string, size: number): void {
+    this.#bytes += size
+    assertFits(this.#bytes, 'the content of the archive')
+    if (this.isKept(name)) assertPath(pathOf(name), pathOf(name))
+  }
+
   add(name: string, member: Unnamed<SourceEntry>): void {
     const path = pathOf(name)
     if (path === '' && member.type === 'directory') return
     if (path === '') throw new MemberError(name, 'is not a name that a file can have')
-    if (this.#members.size >= MAX_ENTRIES) throw new MemberError(name, `is past the limit of ${MAX_ENTRIES} entries`)
+    if (member.type === 'symlink' && member.target.length > MAX_PATH_BYTES)
+      throw new MemberError(name, 'links to a name that is too long')
+    if (++this.#count > MAX_ENTRIES) throw new MemberError(name, `is past the limit of ${MAX_ENTRIES} entries`)
     this.#members.set(path, { ...member, path })
   }
 

@@ -77,6 +77,7 @@ async function addMember(
   if (type === 'block-device' || type === 'character-device') return listing.addSpecial(name, 'a device')
   if (type !== 'file' && type !== 'contiguous-file')
     throw new MemberError(name, 'is of a type that is not supported, such as a sparse file; pack it again without it')
+  listing.expectFile(name, header.size ?? 0)
   if (listing.isKept(name)) warnOfAttributes(name, Object.keys(pax), warnings)
   // Some writers round the time in the header. Python compares the truncated one with its bytecode.
   const mtimeSeconds = Math.floor(Number(pax.mtime ?? (header.mtime?.getTime() ?? 0) / 1000)) || 0

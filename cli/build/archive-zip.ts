@@ -3,7 +3,8 @@ import { constants } from 'node:fs'
 import { buffer } from 'node:stream/consumers'
 import { crc32 } from 'node:zlib'
 import yauzl, { type Entry, type ZipFile } from 'yauzl'
-import { MAX_PATH_BYTES } from '../../protocol/tree/index.ts'
+import { FleetError } from '../../protocol/index.ts'
+import { assertFits, MAX_ENTRIES, MAX_PATH_BYTES, quote } from '../../protocol/tree/index.ts'
 import { MemberError } from './archive-listing.ts'
 import type { Unpacking } from './archive-tar.ts'
 
@@ -15,9 +16,22 @@ const { S_IFMT, S_IFDIR, S_IFLNK, S_IFREG, S_IFIFO } = constants
 export const isZip = (head: Buffer): boolean => ['504b0304', '504b0506'].includes(head.toString('hex', 0, 4))
 
 export async function readZip(path: string, unpacking: Unpacking): Promise<void> {
+  // The directory states every size, so a zip bomb is refused before anything is unpacked.
+  let bytes = 0
+  await eachMember(path, async (_zip, member) => {
+    unpacking.signal.throwIfAborted()
+    bytes += member.uncompressedSize
+    assertFits(bytes, 'the content of the archive')
+  })
+  await eachMember(path, (zip, member) => addMember(zip, member, unpacking))
+}
+
+async function eachMember(path: string, visit: (zip: ZipFile, member: Entry) => Promise<void>): Promise<void> {
   const zip = await yauzl.openPromise(path, { decodeStrings: false, autoClose: false })
   try {
-    for await (const member of zip.eachEntry()) await addMember(zip, member, unpacking)
+    if (zip.entryCount > MAX_ENTRIES)
+      throw new FleetError('too-large', `${quote(path)} has more than ${MAX_ENTRIES} entries; pack fewer files`)
+    for await (const member of zip.eachEntry()) await visit(zip, member)
   } finally {
     zip.close()
   }
@@ -35,6 +49,7 @@ async function addMember(zip: ZipFile, member: Entry, { listing, spool, signal }
     return listing.addSpecial(name, type === S_IFIFO ? 'a named pipe' : 'a device or a socket')
   const content = contentOf(zip, member, name, signal)
   if (type === S_IFREG) {
+    listing.expectFile(name, member.uncompressedSize)
     // Without a Unix timestamp, a zip has local time in an unknown zone. UTC gives every builder the same digest.
     const mtimeSeconds = Math.floor(member.getLastModDate({ timezone: 'UTC' }).getTime() / 1000) || 0
     return listing.add(name, { type: 'file', mode, mtimeSeconds, ...(await spool.append(content)) })

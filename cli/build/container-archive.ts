@@ -5,6 +5,7 @@ import { pipeline } from 'node:stream/promises'
 import tar from 'tar-stream'
 import * as z from 'zod'
 import { FleetError } from '../../protocol/index.ts'
+import { assertFits } from '../../protocol/tree/index.ts'
 import type { BlobStore } from './container-blobs.ts'
 import {
   addJson,
@@ -65,9 +66,12 @@ async function extract(path: string, store: BlobStore): Promise<Files> {
   const reader = tar.extract()
   const consume = async (): Promise<void> => {
     let count = 0
+    let bytes = 0
     for await (const entry of reader) {
       if (++count > MAX_ENTRIES) throw new FleetError('bad-input', `it has too many files for an image; ${SAVE_AGAIN}`)
-      const { name, type, linkname } = entry.header
+      const { name, type, linkname, size = 0 } = entry.header
+      bytes += size
+      assertFits(bytes, 'its content')
       if (type === 'file') entries.set(normal(name), await store.add(entry as AsyncIterable<Uint8Array>))
       else entry.resume()
       if (type === 'symlink') entries.set(normal(name), posix.resolve(posix.dirname(normal(name)), linkname ?? ''))

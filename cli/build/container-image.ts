@@ -1,7 +1,8 @@
 import pLimit from 'p-limit'
 import * as z from 'zod'
 import { check, FleetError, issueText, LIMITS } from '../../protocol/index.ts'
-import type { BlobStore } from './container-blobs.ts'
+import { assertFits } from '../../protocol/tree/index.ts'
+import { type BlobStore, MAX_DOCUMENT_BYTES } from './container-blobs.ts'
 import type { PlainLayers } from './container-layers.ts'
 import type { ContentBlob } from './content.ts'
 
@@ -99,6 +100,10 @@ export async function collectImage(
   const layers = [...new Map(images.flatMap(image => image.layers).map(layer => [layer.digest, layer])).values()]
   if (layers.length + 2 * images.length >= LIMITS.blobs)
     throw new FleetError('too-large', `it has over ${LIMITS.blobs} objects; choose fewer platforms with ?platform=`)
+  assertFits(
+    layers.reduce((sum, { size }) => sum + size, 0),
+    'the size of its layers',
+  )
   const fetched = await fetchLayers(origin, layers)
   const unpacked: UnpackedImage[] = []
   for (const image of images) unpacked.push(await unpackImage(image, fetched, store, plain))
@@ -200,6 +205,8 @@ async function readImage(origin: ContainerOrigin, store: BlobStore, entry: BlobD
   const { config, layers, annotations } = parseAs(manifestSchema, raw, 'the manifest')
   if (config.mediaType !== MEDIA_TYPE.config && config.mediaType !== MEDIA_TYPE.dockerConfig)
     throw new FleetError('bad-input', `it is not a container image, but an artifact of type ${config.mediaType}`)
+  if (config.size > MAX_DOCUMENT_BYTES)
+    throw new FleetError('too-large', `the image configuration is over ${MAX_DOCUMENT_BYTES} bytes`)
   const configBlob = await origin.fetch(config, 'blobs')
   const what = 'the image configuration'
   const platform = entry.platform ?? parseAs(platformSchema, await store.json(configBlob, what), what)

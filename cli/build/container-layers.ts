@@ -1,11 +1,9 @@
 import { createHash } from 'node:crypto'
 import { type Digest, FleetError } from '../../protocol/index.ts'
+import { MAX_IMAGE_BYTES } from '../../protocol/tree/index.ts'
 import type { BlobStore } from './container-blobs.ts'
 import type { ContentBlob } from './content.ts'
 import { compressionOfFile, decompress } from './decompress.ts'
-
-/** About the largest image that a fleet can store. */
-const MAX_UNPACKED_BYTES = 170 * 2 ** 30
 
 export interface UnpackOptions {
   readonly signal: AbortSignal
@@ -56,7 +54,7 @@ export class PlainLayers {
   }
 
   private async measure(content: AsyncIterable<Uint8Array>): Promise<Omit<ContentBlob, 'bytes'>> {
-    const { signal, onProgress, maxBytes = MAX_UNPACKED_BYTES } = this.options
+    const { signal, onProgress, maxBytes = MAX_IMAGE_BYTES } = this.options
     const hash = createHash('sha256')
     let size = 0
     for await (const piece of content) {

@@ -6,6 +6,10 @@ import { join } from 'node:path'
 import { FleetError } from '../../protocol/index.ts'
 import type { FileEntry } from '../../protocol/tree/index.ts'
 
+const ZEROS = Buffer.alloc(256 * 1024)
+
+const isZeros = (piece: Uint8Array): boolean => ZEROS.subarray(0, piece.byteLength).equals(piece)
+
 function failed(error: Error): never {
   throw new FleetError(
     (error as NodeJS.ErrnoException).code === 'ENOSPC' ? 'no-space' : 'bad-input',
@@ -27,19 +31,28 @@ export class Spool {
 
   static async open(): Promise<Spool> {
     const path = join(tmpdir(), `fleetctl-${randomUUID()}`)
-    const file = await open(path, 'ax+', 0o600).catch(failed)
+    const file = await open(path, 'wx+', 0o600).catch(failed)
     await unlink(path)
     return new Spool(file)
   }
 
   async append(content: AsyncIterable<Uint8Array>): Promise<Pick<FileEntry, 'size' | 'read'>> {
     const start = this.#size
+    let endsInHole = false
     for await (const piece of content) {
-      await this.#file.appendFile(piece).catch(failed)
+      // Zeros stay a hole, so a small archive that expands to gigabytes of them fills no disk.
+      endsInHole = isZeros(piece)
+      if (!endsInHole) await this.#write(piece, this.#size).catch(failed)
       this.#size += piece.byteLength
     }
+    if (endsInHole) await this.#file.truncate(this.#size).catch(failed)
     const size = this.#size - start
     return { size, read: (into, position) => this.#read(into, start + position) }
+  }
+
+  async #write(piece: Uint8Array, position: number): Promise<void> {
+    for (let done = 0; done < piece.byteLength; )
+      done += (await this.#file.write(piece, done, piece.byteLength - done, position + done)).bytesWritten
   }
 
   #read(into: Uint8Array, position: number): void {

@@ -11,6 +11,7 @@ import { cannotRead, changed, lost, readFileEntry, stampOf } from './file.ts'
 import type { Tree } from './parts.ts'
 import { warnOfReferences } from './references.ts'
 import { settledFiles } from './settled.ts'
+import { assertFits } from './size-limit.ts'
 import { openTree } from './tree.ts'
 import { quote, Warnings } from './warnings.ts'
 
@@ -31,10 +32,11 @@ interface Walk {
   readonly prefix: string
   readonly select: PathSelection
   readonly signal: AbortSignal
-  readonly onEntry: (location: string, path: string, info: BigIntStats) => void
+  readonly kept: string[]
   seen: number
-  kept: number
 }
+
+type OnEntry = (location: string, path: string, info: BigIntStats) => void
 
 /** Lists a directory. Of its files, it reads only the small ones, which may be keys. */
 export async function readDirectory(
@@ -43,14 +45,17 @@ export async function readDirectory(
   { select = () => 'keep', dropMetadata = false, ...rules }: DirectoryOptions = {},
 ): Promise<Tree> {
   const root = resolve(directory)
-  const walk = (onEntry: Walk['onEntry']): Promise<void> =>
-    visit({ prefix: join(root, '/'), select, signal, onEntry, seen: 0, kept: 0 }, '', false)
+  const walk = (onEntry: OnEntry): Promise<void> =>
+    inspectAll({ prefix: join(root, '/'), select, signal, kept: [], seen: 0 }, onEntry)
   const isSettled = settledFiles()
   const listed: SourceEntry[] = []
   const stamps = new Map<string, string>()
+  const what = `the content of ${quote(root)}`
+  let bytes = 0
   await walk((location, path, info) => {
-    assertPath(path, location)
     const file = info.isFile() ? readFileEntry(location, path, info, isSettled) : undefined
+    bytes += file?.size ?? 0
+    assertFits(bytes, what)
     const entry = file ?? entryOf(location, path, info)
     listed.push(dropMetadata ? withoutMetadata(entry) : entry)
     stamps.set(path, file?.stamp ?? entryStampOf(info))
@@ -77,6 +82,20 @@ function withoutMetadata(entry: SourceEntry): SourceEntry {
   return entry.type === 'directory' ? { ...entry, mode: 0o755 } : entry
 }
 
+/** Names are collected first. They are cheap, so a tree with too many is refused before any file is looked up. */
+async function inspectAll(walk: Walk, onEntry: OnEntry): Promise<void> {
+  await visit(walk, '', false)
+  for (const path of walk.kept) {
+    if (walk.seen++ % ENTRIES_PER_TURN === 0) await nextTurn().then(() => walk.signal.throwIfAborted())
+    const location = walk.prefix + path
+    try {
+      onEntry(location, path, lstatSync(location, { bigint: true }))
+    } catch (error) {
+      throw lost(location, error)
+    }
+  }
+}
+
 /** `below` is empty, or ends with a slash. */
 async function visit(walk: Walk, below: string, isExcluded: boolean): Promise<void> {
   for (const child of childrenOf(walk.prefix + below, isExcluded)) {
@@ -85,9 +104,9 @@ async function visit(walk: Walk, below: string, isExcluded: boolean): Promise<vo
     const verdict = walk.select(path, child.isDirectory())
     if (verdict === 'keep') add(walk, path)
     if (verdict === 'skip' || !child.isDirectory()) continue
-    const known = walk.kept
+    const known = walk.kept.length
     await visit(walk, `${path}/`, verdict === 'search')
-    if (verdict === 'search' && walk.kept > known) add(walk, path)
+    if (verdict === 'search' && walk.kept.length > known) add(walk, path)
   }
 }
 
@@ -102,16 +121,9 @@ function childrenOf(directory: string, isExcluded: boolean): Dirent[] {
 }
 
 function add(walk: Walk, path: string): void {
-  if (++walk.kept > MAX_ENTRIES)
+  if (walk.kept.push(path) > MAX_ENTRIES)
     throw new FleetError('too-large', `${quote(walk.prefix)} has more than ${MAX_ENTRIES} entries; leave some out`)
-  const location = walk.prefix + path
-  try {
-    walk.onEntry(location, path, lstatSync(location, { bigint: true }))
-  } catch (error) {
-    // A name that is not valid UTF-8 cannot be looked up.
-    assertPath(path, location)
-    throw lost(location, error)
-  }
+  assertPath(path, walk.prefix + path)
 }
 
 /** The entry for anything but a regular file. */

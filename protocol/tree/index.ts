@@ -18,5 +18,6 @@ export {
 export { cannotRead, readFileEntry } from './file.ts'
 export type { Part, Tree } from './parts.ts'
 export { isExecutable, readExecutable, readPlainFile } from './single-file.ts'
+export { assertFits, MAX_IMAGE_BYTES } from './size-limit.ts'
 export { openTree } from './tree.ts'
 export { quote, Warnings } from './warnings.ts'

@@ -1,3 +1,5 @@
+import { assertFits } from './size-limit.ts'
+
 const PIECE_BYTES = 256 * 1024
 
 /** A stretch of an image's content, such as one member of a tar with its header and padding. */
@@ -31,6 +33,7 @@ export function joinParts(
   const starts = new Float64Array(parts.length + 1)
   for (const [index, part] of parts.entries()) starts[index + 1] = starts[index]! + part.size
   const size = starts[parts.length]!
+  assertFits(size, 'the source')
   const read: Tree['read'] = (into, position) => {
     for (let index = indexAt(starts, position), filled = 0; filled < into.byteLength; index++) {
       const end = Math.min(into.byteLength, starts[index + 1]! - position)
