@@ -1,4 +1,3 @@
-import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import * as z from 'zod'
 import {
@@ -17,6 +16,7 @@ import {
 import type { ContentFields } from '../build/content.ts'
 import { printWarnings } from '../build/warnings.ts'
 import type { Context } from '../context.ts'
+import { readUpTo } from '../read-input.ts'
 import { size } from '../text.ts'
 import { checked } from './checked.ts'
 import { endorserOf } from './image-sign.ts'
@@ -36,6 +36,7 @@ interface Options {
 type Description = Omit<Manifest, keyof ContentFields | 'format' | 'release'>
 
 const NAME_SYNTAX = 'expected letters, digits, dot, dash or underscore, or a lower-case path such as acme/shop'
+const MAX_PROVENANCE_BYTES = 1024 * 1024
 const MAX_NAMED_DIGESTS = 5
 
 export async function run(context: Context, path: string, options: Options): Promise<undefined> {
@@ -66,7 +67,7 @@ async function descriptionOf(context: Context, options: Options): Promise<Descri
     name: options.name,
     version: storedVersion(options.version),
     labels: { ...options.label },
-    provenance: options.provenance === undefined ? {} : await readProvenance(options.provenance),
+    provenance: options.provenance === undefined ? {} : await readProvenance(context, options.provenance),
     requires: await digestsOf(context, options.requires ?? {}),
     barrier: options.barrier === true,
     reversible: options.irreversible !== true,
@@ -120,10 +121,14 @@ async function digestsOf(
   return Object.fromEntries(await Promise.all(found))
 }
 
-async function readProvenance(file: string): Promise<Provenance> {
-  const text = await readFile(file).then(decodeText, (error: Error) => {
+async function readProvenance(context: Context, file: string): Promise<Provenance> {
+  const bytes = await readUpTo(file, MAX_PROVENANCE_BYTES).catch((error: Error) => {
     throw new FleetError('bad-input', `--provenance ${file}: ${error.message}`)
   })
+  if (bytes === undefined) throw new FleetError('bad-input', `--provenance ${file}: it is larger than 1 MiB`)
+  const text = decodeText(bytes)
+  if (text.includes('\ufffd'))
+    printWarnings(context, [`--provenance ${file} is not UTF-8; U+FFFD replaces its invalid bytes`])
   let value: unknown
   try {
     value = JSON.parse(text)

@@ -1,10 +1,9 @@
 import { InvalidArgumentError } from 'commander'
 import * as z from 'zod'
 import { fields, LIMITS, settings } from '../../protocol/index.ts'
-import { printWarnings } from '../build/warnings.ts'
 import type { Context } from '../context.ts'
 import { coordination, countOrShare, duration, strategy } from '../values.ts'
-import { openYaml } from './yaml-file.ts'
+import { readYaml } from './yaml-file.ts'
 
 const time = settings.timeText.transform((text, ctx) => parsed(() => duration(text), ctx))
 const count = z.union([
@@ -44,12 +43,8 @@ export const planFileSchema = z.strictObject({
 export type PlanFile = z.infer<typeof planFileSchema>
 
 /** Reads plan settings, named like the flags. Throws `bad-input` with the file, line and expected value. */
-export async function readPlanFile(context: Context, file: string): Promise<PlanFile> {
-  const yaml = await openYaml(file, '--file ')
-  const plan = yaml.check(planFileSchema)
-  printWarnings(context, yaml.warningsFor(plan))
-  return plan
-}
+export const readPlanFile = (context: Context, file: string): Promise<PlanFile> =>
+  readYaml(context, file, planFileSchema, '--file ')
 
 function parsed<T>(parse: () => T, ctx: z.RefinementCtx): T {
   try {

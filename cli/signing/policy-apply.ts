@@ -41,7 +41,7 @@ export async function run(context: Context, file: string, options: PolicyApplyOp
       'conflict',
       `the policy was changed while you were editing it: it is now version ${authority.policy.version}`,
     )
-  const wanted = await readPolicyFile(file)
+  const wanted = await readPolicyFile(context, file)
   // The editor was shown these settings, so there a missing one was deleted on purpose.
   return applyPolicy(
     context,

@@ -1,6 +1,7 @@
 import { stringify } from 'yaml'
 import * as z from 'zod'
 import { deployerSchema, type Policy, policyGroupSchema, policySchema } from '../../protocol/index.ts'
+import type { Context } from '../context.ts'
 import { unknownSettings } from './policy-unknown.ts'
 import { readYaml } from './yaml-file.ts'
 
@@ -19,7 +20,8 @@ const policyFileSchema = policySchema
 export type PolicyFile = z.output<typeof policyFileSchema>
 
 /** Throws `bad-input` with file, line and what was expected. */
-export const readPolicyFile = (file: string): Promise<PolicyFile> => readYaml(file, policyFileSchema)
+export const readPolicyFile = (context: Context, file: string): Promise<PolicyFile> =>
+  readYaml(context, file, policyFileSchema)
 
 /** Formats a policy for editing and `readPolicyFile`. First voters are omitted, because they cannot be changed. */
 export function formatPolicyFile(policy: Policy): string {

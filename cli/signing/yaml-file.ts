@@ -5,6 +5,8 @@ import { characterHint } from '../../protocol/input/text.ts'
 import { parseYaml } from '../../protocol/input/yaml.ts'
 import { nearest } from '../../protocol/nearest.ts'
 import { coerce, isRecord } from '../../protocol/settings/coerce.ts'
+import { printWarnings } from '../build/warnings.ts'
+import type { Context } from '../context.ts'
 import { readUpTo } from '../read-input.ts'
 import { plain } from '../text.ts'
 
@@ -65,8 +67,18 @@ export async function openYaml(file: string, named = ''): Promise<YamlFile> {
   }
 }
 
-export const readYaml = async <S extends z.ZodType>(file: string, schema: S): Promise<z.output<S>> =>
-  (await openYaml(file)).check(schema)
+/** Reads and validates a file, and prints its warnings. */
+export async function readYaml<S extends z.ZodType>(
+  context: Context,
+  file: string,
+  schema: S,
+  named = '',
+): Promise<z.output<S>> {
+  const yaml = await openYaml(file, named)
+  const result = yaml.check(schema)
+  printWarnings(context, yaml.warningsFor(result))
+  return result
+}
 
 interface Finding {
   readonly path: PropertyKey[]

@@ -27,6 +27,7 @@ describe('input past a limit', () => {
     [['rollout', 'approve'], 'too large to be a plan'],
     [['policy', 'approve'], 'too large to be a policy'],
     [['audit', 'verify', '--file'], 'not an exported audit log'],
+    [['image', 'build', '.', '--name', 'a', '--version', '1', '--provenance'], 'larger than 1 MiB'],
     [['secret', 'set', 'A', '--from-file'], 'larger than 64 KiB'],
   ])('%j refuses an endless file', async (command, message) => {
     const result = await daemon.ctl(...command, '/dev/zero')
@@ -53,6 +54,14 @@ describe('input past a limit', () => {
     const result = await daemon.ctl('deploy', file('missing'), '--reason', 'x'.repeat(1_025))
     expectExit(result, 2)
     expect(result.stderr).toContain('at most 1024 characters')
+  })
+
+  test('refuses an exclude pattern that does not finish', async () => {
+    const source = writeFiles(file('long-names'), { ['a'.repeat(200)]: '1' })
+    const app = { name: 'globs', run: { command: 'true' }, exclude: [`${'*a'.repeat(12)}*b`] }
+    const result = await deploy(daemon, source, app, '--dry-run')
+    expectExit(result, 2)
+    expect(result.stderr).toContain('takes too long')
   })
 
   test('accepts a --timeout that is too long for a timer', async () => {
@@ -103,6 +112,14 @@ describe('values that are not used as written', () => {
     expect(result.stderr).toContain('plan.yaml:2: !urgent is a YAML tag')
     expect(result.stderr).toContain('canary is lowered from 5 to 1')
     expect(result.stderr).toContain('has the tag rack')
+  })
+
+  test('warns of values that YAML drops from a policy', async () => {
+    const { stdout } = await daemon.ctl('policy', 'show', '--yaml')
+    writeFileSync(file('policy.yaml'), stdout.replace('pushes: members', 'pushes: ! publishers'))
+    const result = await daemon.ctl('policy', 'apply', file('policy.yaml'), '--dry-run')
+    expectExit(result, 0)
+    expect(result.stderr).toContain('! is a YAML tag')
   })
 
   test('deploy warns of values that YAML drops, and --init of flags that it ignores', async () => {
