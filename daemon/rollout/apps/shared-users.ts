@@ -3,7 +3,9 @@ import type { Preflight, SharedUser } from '../../../protocol/index.ts'
 import type { AppPeers } from './peers.ts'
 import { type Program, type ProgramUsers, programOf } from './program-users.ts'
 
-const NAMES = new Intl.ListFormat('en-GB')
+/** Not Intl.ListFormat, whose locale data would stay in the daemon's memory. */
+const listed = (names: readonly string[]): string =>
+  names.length < 2 ? names.join('') : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`
 
 /**
  * The users of a host under which one app can read another's secrets. With a candidate, only the user that it would
@@ -54,7 +56,7 @@ function describe(sharing: Program[], readers: Program[], exposed: Program[], is
   const effect =
     readers.length === involved.length && exposed.length === involved.length
       ? "they can read each other's secrets"
-      : `${NAMES.format(appsOf(readers))} can read the secrets of ${NAMES.format(appsOf(exposed))}`
+      : `${listed(appsOf(readers))} can read the secrets of ${listed(appsOf(exposed))}`
   const who = isRoot ? `the same user, ${user}` : 'the same user as fleetd, which is not root'
   const basis = uid === null ? ' (going by their releases: the host did not report its users)' : ''
   return {
@@ -62,7 +64,7 @@ function describe(sharing: Program[], readers: Program[], exposed: Program[], is
     exposed: appsOf(exposed),
     uid,
     unprivileged: !isRoot,
-    message: `${NAMES.format(appsOf(involved))} run as ${who}, so ${effect}${basis}`,
+    message: `${listed(appsOf(involved))} run as ${who}, so ${effect}${basis}`,
     remedy: isRoot
       ? 'set run.user in deploy.yaml to a user or an unused uid that no other app has, and deploy again'
       : 'run fleetd as root, and give each app its own run.user',
