@@ -8,6 +8,7 @@ import {
   openRecovery,
   type RolloutStatusView,
 } from '../../../../../protocol/index.ts'
+import { compileFilter, tagConditions } from '../../../../../protocol/patterns/index.ts'
 import type { Ground } from './fake.ts'
 import { RECOVERED } from './samples.ts'
 
@@ -16,9 +17,8 @@ export const rolloutCalls = ({ fake, trip, demand, find, listeners }: Ground) =>
   ({
     async 'GET /v1/rollouts/:group/draft'({ params: { group }, query: { layer, image, select } }) {
       const { digest, name, version } = find(image)
-      const fits = (candidate: MemberView): boolean =>
-        Object.entries(select).every(([key, pattern]) => new RegExp(pattern).test(candidate.tags[key] ?? ''))
-      const roster = fake.members.filter(candidate => candidate.status === 'alive' && fits(candidate))
+      const selected = await compileFilter(tagConditions<MemberView>(select))
+      const roster = await selected(fake.members.filter(({ status }) => status === 'alive'))
       return {
         group,
         layer,
