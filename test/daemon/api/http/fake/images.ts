@@ -16,7 +16,13 @@ import type { Ground } from './fake.ts'
 import { nodeId } from './samples.ts'
 
 async function trueDigest(request: BuildRequest): Promise<Digest> {
-  const nowhere = { hold: () => ({ keep() {}, release() {} }), has: () => true, async put() {}, async addImage() {} }
+  const nowhere = {
+    hold: () => ({ keep() {}, release() {} }),
+    has: () => true,
+    images: () => [],
+    async put() {},
+    async addImage() {},
+  }
   return (await buildImage(nowhere as unknown as ImageStore, request, { signal: new AbortController().signal })).digest
 }
 
