@@ -29,7 +29,7 @@ function pathsOfText(value: unknown, path: string): string[] {
 
 /** Fields that hold a name, an address or a code. */
 const NAMES =
-  /\.(name|nodeName|holders|version|addrs|addresses|api|apiFingerprint|dataDir|features|taint|kind|cause|what|by)$/
+  /\.(name|nodeName|holders|version|upgradedFrom|addrs|addresses|api|apiFingerprint|dataDir|features|taint|kind|cause|what|by)$/
 /** The daemon describes the hosts that hold up a rollout by their names and states alone. */
 const BLOCKERS = /\.blocked\./
 
