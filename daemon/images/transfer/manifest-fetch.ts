@@ -154,13 +154,18 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
   return async (digest, signal, onPart = () => undefined) => {
     let lastError = ''
     let timedOut = 0
+    /** When each provider last timed out, as a count of all timeouts. */
+    const lastTimeouts = new Map<NodeId, number>()
     for (;;) {
       const known = store.image(digest)
       if (known !== undefined && (known.endorsement !== undefined || init.vouched(digest))) return known
-      for (const peer of linkedFirst(
+      const providers = linkedFirst(
         init,
         init.providers(digest).filter(provider => provider !== network.self),
-      )) {
+      )
+      // A link can outlast a partition, so those that did not answer come last even if they are linked.
+      providers.sort((a, b) => (lastTimeouts.get(a) ?? 0) - (lastTimeouts.get(b) ?? 0))
+      for (const peer of providers) {
         const timeoutMs = timeouts.get(digest) ?? INITIAL_TIMEOUT_MS
         const startedAt = performance.now()
         let parts: ImageMetadata | undefined
@@ -176,7 +181,8 @@ export function createManifestFetcher(init: ManifestFetcherInit): FetchManifest 
           lastError = message
           if (code === 'timeout' || isSlowFailure(performance.now() - startedAt)) {
             timeouts.set(digest, Math.min(MAX_TIMEOUT_MS, timeoutMs * 2))
-            await pause(overloadPauseMs(++timedOut), signal)
+            lastTimeouts.set(peer, ++timedOut)
+            await pause(overloadPauseMs(timedOut), signal)
             // The providers have changed meanwhile, and a neighbour may be among them.
             if (overloadPauseMs(timedOut) > 0) break
           }

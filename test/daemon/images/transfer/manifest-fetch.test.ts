@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { createManifestFetcher } from '../../../../daemon/images/transfer/manifest-fetch.ts'
 import { indexResponse } from '../../../../daemon/images/transfer/manifest-serve.ts'
 import {
@@ -162,4 +162,33 @@ test('a host that cannot take it in says so at once, and blames nobody', async (
   })
   await expect(learning(sha256(manifest), AbortSignal.timeout(10_000))).rejects.toThrow('the disk is full')
   expect(asked).toBe(1)
+})
+
+test('asks every provider before it asks one again that has timed out', async () => {
+  vi.useFakeTimers()
+  onTestFinished(() => void vi.useRealTimers())
+  const providers = [2, 3, 4, 5, 6, 7].map(nodeNumber)
+  const asked: string[] = []
+  const stop = new AbortController()
+  const learning = createManifestFetcher({
+    network: {
+      self: nodeNumber(1),
+      links: () => providers,
+      async request(peer) {
+        if (asked.push(peer) === providers.length) stop.abort()
+        throw new FleetError('timeout', 'no answer')
+      },
+    } as Partial<Network> as Network,
+    store: { image: (_: Digest) => undefined, images: () => [] } as Partial<ImageStore> as ImageStore,
+    random: seededRandom(1),
+    log: quiet,
+    providers: () => providers,
+    vouched: () => false,
+    assertTrusted() {},
+    admit: () => Promise.reject(new Error('nothing was fetched')),
+  })
+  const ended = learning(sha256(Buffer.from('image')), stop.signal).catch(() => undefined)
+  await vi.advanceTimersByTimeAsync(10 * 60_000)
+  await ended
+  expect(asked.toSorted()).toEqual(providers.toSorted())
 })
