@@ -140,7 +140,9 @@ export function createClient({ endpoint, prover, timeout, signal, onLongCall, ss
           stop.addEventListener('abort', () => response.destroy(stop.reason as Error), { once: true })
           done(response)
         })
-        request.end(body)
+        // `end(body)` adds an empty write, which fails with EPIPE if the daemon has already answered and closed.
+        if (body === undefined) request.end()
+        else request.write(body, () => request.end())
       })
     } catch (error) {
       limit.release()
