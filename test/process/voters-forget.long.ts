@@ -1,8 +1,9 @@
 import { cpSync, mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import type { LedgerView } from '../../protocol/index.ts'
+import type { GroupVoters, LedgerView } from '../../protocol/index.ts'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
+import { fetchFrom } from '../support/http.ts'
 import { terminate, votersBecome } from '../support/voters.ts'
 
 const POLL = { timeout: 60_000, interval: 500 }
@@ -15,6 +16,13 @@ afterEach(() => box.close())
 
 const permitsAt = async (host: Daemon) =>
   (await host.json<LedgerView>('ledger', 'show', 'web')).permits.map(({ name }) => name)
+
+async function problemsOfVoters(host: Daemon): Promise<(string | null)[]> {
+  const { groups } = JSON.parse((await fetchFrom(host.socket, '/v1/voters?group=web')).body) as {
+    groups: GroupVoters[]
+  }
+  return groups[0]!.voters.map(({ problem }) => problem)
+}
 
 test.each(['deleted', 'restored from a snapshot'])(
   'no second host is drained after the state of a voter was %s',
@@ -34,7 +42,8 @@ test.each(['deleted', 'restored from a snapshot'])(
 
     await expect.poll(() => permitsAt(c), POLL).toEqual(['n0'])
     expect(await c.ctl('node', 'drain', 'n2', '--reason', 'too')).toMatchObject({ code: 5 })
-    await expect.poll(async () => (await b.ctl('doctor')).stdout, POLL).not.toMatch(/lost its ledger state/)
+    await expect.poll(() => problemsOfVoters(b), POLL).toEqual([null, null, null])
+    expect((await b.ctl('doctor')).stdout).not.toMatch(/lost\s+its\s+ledger\s+state/)
     await terminate(a)
     expect(await permitsAt(b)).toEqual(['n0'])
   },
