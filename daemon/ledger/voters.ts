@@ -117,6 +117,7 @@ function reconcile(upkeep: Upkeep, group: string): void {
   groups.follow(group)
   const value = groups.known(group)
   if (value === undefined || dueAt.get(group) === Number.POSITIVE_INFINITY) return
+  checkOwnVote(upkeep, value)
   const electorate = withoutSelfIfUnable(upkeep, upkeep.electorate(value))
   if (!value.voters.includes(self) || nextVoters(electorate) === undefined) return void dueAt.delete(group)
   const isHere = (voter: NodeId): boolean => electorate.candidates.some(({ node, here }) => here && node === voter)
@@ -129,13 +130,21 @@ function reconcile(upkeep: Upkeep, group: string): void {
     .then(() => (groups.known(group)?.epoch === value.epoch ? dueAt.set(group, now() + RETRY_MS) : dueAt.delete(group)))
 }
 
-/** The other voters see this node alive, so it is for this one to give up a seat that it cannot fill. */
-function withoutSelfIfUnable({ self, registers, unableSince, now }: Upkeep, electorate: Electorate): Electorate {
-  const { group, replaceAfterMs } = electorate
+function checkOwnVote({ self, registers, unableSince, now }: Upkeep, value: LedgerValue): void {
+  const { group } = value
   registers.probe(self, group, timeLimit(RECONCILE_INTERVAL_MS)).then(
     () => unableSince.delete(group),
-    () => unableSince.set(group, unableSince.get(group) ?? now()),
+    () => {
+      unableSince.set(group, unableSince.get(group) ?? now())
+      // This restores lost state if enough voters answer now. An idle ledger's next poll may be a minute away.
+      registers.useVotersOf(value)
+    },
   )
+}
+
+/** The other voters see this node alive, so it is for this one to give up a seat that it cannot fill. */
+function withoutSelfIfUnable({ self, unableSince, now }: Upkeep, electorate: Electorate): Electorate {
+  const { group, replaceAfterMs } = electorate
   if (now() - (unableSince.get(group) ?? now()) < replaceAfterMs / 4) return electorate
   return { ...electorate, isGone: node => node === self || electorate.isGone(node) }
 }

@@ -1,0 +1,30 @@
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { createVoterUpkeep } from '../../../daemon/ledger/voters.ts'
+import { FleetError } from '../../../protocol/index.ts'
+import { genesis } from '../../../rollout/index.ts'
+import { quiet } from '../network/support.ts'
+import { ids, now } from './peers.ts'
+
+test('a voter that cannot vote tries to restore its state every few seconds, until it can', async () => {
+  vi.useFakeTimers()
+  onTestFinished(() => void vi.useRealTimers())
+  const voters = ids.slice(0, 3)
+  const value = genesis('web', voters)
+  const members = voters.map(id => ({ id, group: 'web', zone: 'z', status: 'alive', since: 0, features: [] }))
+  const directory = { all: () => members, find: (id: string) => members.find(m => m.id === id), isSpare: () => false }
+  const node = { network: { self: ids[0], serve() {} }, trust: { authority() {} }, directory, now, log: quiet }
+  const useVotersOf = vi.fn()
+  const registers = {
+    useVotersOf,
+    votedGroups: () => ['web'],
+    async probe() {
+      if (useVotersOf.mock.calls.length < 3) throw new FleetError('unavailable', 'it has lost its ledger state')
+    },
+  }
+  const groups = { follow() {}, known: () => value }
+  const upkeep = createVoterUpkeep(node as never, { registers, groups, members: {}, replaceAfterMs: 120_000 } as never)
+  upkeep.start()
+  await vi.advanceTimersByTimeAsync(20_000)
+  upkeep.stop()
+  expect(useVotersOf.mock.calls).toEqual([[value], [value], [value]])
+})
