@@ -78,6 +78,7 @@ export async function sandbox(): Promise<Sandbox> {
   await chmod(dir, 0o711)
   const running = new Set<Daemon>()
   const operatorKey = join(dir, 'operator.key')
+  let isClosed = false
 
   const start = async (options: DaemonOptions): Promise<Daemon> => {
     const dataDir = join(dir, options.name)
@@ -104,6 +105,8 @@ export async function sandbox(): Promise<Sandbox> {
     ]
     const logFile = join(dir, `${options.name}.log`)
     const [program = FLEETD, ...behind] = [...(options.within ?? []), options.program ?? FLEETD, ...args]
+    // A hook that has timed out goes on running, and nothing would stop its daemons.
+    if (isClosed) throw new Error(`cannot start ${options.name}: the sandbox is closed`)
     const child = spawn(program, behind, {
       stdio: ['ignore', 'pipe', 'pipe'],
       env: { ...process.env, NODE_OPTIONS: '' },
@@ -169,6 +172,7 @@ export async function sandbox(): Promise<Sandbox> {
       return [first, ...rest]
     },
     async close() {
+      isClosed = true
       for (const daemon of running) daemon.kill('SIGCONT')
       for (const daemon of running) daemon.kill('SIGKILL')
       await Promise.all([...running].map(daemon => daemon.exited()))
@@ -211,7 +215,9 @@ function killOrphans(dir: string): void {
     try {
       if (
         readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes(dir) ||
-        readlinkSync(`/proc/${pid}/cwd`).startsWith(dir)
+        readlinkSync(`/proc/${pid}/cwd`).startsWith(dir) ||
+        // A working directory loses its path when its file system is unmounted.
+        readFileSync(`/proc/${pid}/environ`, 'utf8').includes(`FLEET_DATA=${dir}/`)
       )
         process.kill(pid, 'SIGKILL')
     } catch {
