@@ -7,16 +7,18 @@ import { examine } from './checker.ts'
 import { K, rolloutFleet } from './fleet.ts'
 
 test.skipIf(lacks(...NAMESPACES))(
-  'daemons that were built without a budget are found out',
+  'the checker catches daemons that were built without a budget',
   async () => {
     const program = resolve(import.meta.dirname, '../../../dist/test/without-budget/fleetd.js')
     await bundleDaemon(program, { 'rollout/ledger/budget.ts': 'test/netns/rollouts/no-budget.ts' })
     const fleet = await rolloutFleet(7, { program })
     try {
+      // Otherwise it is up to chance whether the first hosts are back before the others begin.
+      fleet.stallDrains()
       await fleet.begin(0)
-      await fleet.done(0)
-      // How many programs are down at the same moment is up to chance: each is for a tenth of a second.
-      expect(examine(fleet.recorder.trace(K)).join('\n')).toMatch(/^I1: [3-7] members are out of service/m)
+      await expect
+        .poll(() => examine(fleet.recorder.trace(K)).join('\n'), { timeout: 60_000, interval: 250 })
+        .toMatch(/^I1: [3-7] members are out of service/m)
     } finally {
       await fleet.close()
     }

@@ -47,6 +47,8 @@ export interface RolloutFleet {
   voters(at: number): Promise<number[]>
   /** The first of these hosts that has drained under a permit since now, and its token. */
   nextHolder(among: readonly number[]): Promise<{ index: number; token: number }>
+  /** From now on, no drain hook ends. */
+  stallDrains(): void
   /** Nothing passes between these sides, either way. */
   cut(...sides: readonly (readonly number[])[]): void
   heal(): void
@@ -67,6 +69,7 @@ export async function rolloutFleet(count: number, options: { program?: string } 
   const box = await sandbox()
   const hosts = hostsOn(world, world.lan(), count)
   const traceOf = (name: string): string => join(box.dir, `${name}.trace`)
+  const stallFile = join(box.dir, 'stall')
   const recorder = createRecorder(GROUP, traceOf)
   const daemons = await box.fleet(count, index => ({
     ...options,
@@ -79,7 +82,7 @@ export async function rolloutFleet(count: number, options: { program?: string } 
         env: { TRACE: traceOf(hosts[index]!.name) },
         stopTimeout: '2s',
         // Long enough that a host can be stopped in the middle of it.
-        hooks: { drain: 'sleep 0.3' },
+        hooks: { drain: `sleep 0.3; while [ -e ${stallFile} ]; do sleep 1; done` },
         // Each check starts a process. Nine daemons that do so more often starve each other on a busy machine.
         checks: [{ name: 'runs', exec: 'true', interval: '1s', timeout: '5s', failures: 3 }],
       },
@@ -157,6 +160,7 @@ export async function rolloutFleet(count: number, options: { program?: string } 
         { seconds: PATIENCE, everyMs: 10 },
       )
     },
+    stallDrains: () => writeFileSync(stallFile, ''),
     cut(...sides) {
       for (const side of sides) {
         const others = sides.filter(other => other !== side).flat()
