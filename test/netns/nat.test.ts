@@ -107,7 +107,7 @@ describe.skipIf(lacks(...NAMESPACES))('two hosts behind routers of their own, an
     for (const daemon of daemons) expect({ [daemon.name]: everFailed(daemon) }).toEqual({ [daemon.name]: [] })
   }, 120_000)
 
-  test('are still connected when one of those is gone for good', async () => {
+  test('stay connected when one of those is permanently lost', async () => {
     daemons[0].kill('SIGKILL')
     await allSee(daemons.slice(1), { n0: 'failed', n1: 'alive', n2: 'alive', n3: 'alive' })
     writeFileSync(join(box.dir, 'disk.img'), randomBytes(IMAGE))

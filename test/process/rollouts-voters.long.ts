@@ -5,7 +5,7 @@ import type { AuditList, LedgerView, MemberView } from '../../protocol/index.ts'
 import { type CtlResult, type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
 
-// Voters that are gone for good, with real daemons.
+// Voters that are permanently lost, with real daemons.
 
 const GROUP = ['--group', 'web']
 const LAYERS = { app: { driver: 'process', command: ['sleep', '3600'], stopTimeout: '1s' } }
@@ -211,7 +211,7 @@ describe('three voters of five that will not come back', () => {
   }, 120_000)
 })
 
-test('a group that is new once the host that made the fleet is gone for good begins by a recovery', async () => {
+test('a group that first appears after the founder is lost starts with a recovery', async () => {
   const all = await electorate(3, 3)
   try {
     const { id } = await all.daemons.get('n0')!.json<{ id: string }>('info')
