@@ -37,6 +37,23 @@ function unprivilegedDaemon(facts: Facts): Finding[] {
   ]
 }
 
+function missingProtections({ info, checkup: { protections } }: Facts): Finding[] {
+  const findings: Omit<Finding, 'severity' | 'on'>[] = []
+  if (protections?.descriptors === false)
+    findings.push({
+      what: 'fleetd cannot close descriptors here, so a program can inherit a file that the daemon opens as it starts',
+      mend: 'Install bash, util-linux and GNU coreutils 8.30 or later. The command is for Alpine Linux.',
+      run: 'apk add bash setpriv coreutils',
+    })
+  if (protections?.hardLinks === false)
+    findings.push({
+      what: "fs.protected_hardlinks is off, so an app can link a file of root's into a directory that fleetd gives it",
+      mend: 'Turn it on, and set it in /etc/sysctl.conf too.',
+      run: 'sysctl fs.protected_hardlinks=1',
+    })
+  return findings.map(finding => ({ ...finding, severity: 'warning', on: info.name }))
+}
+
 /** One finding for each set of apps, however many hosts run it. */
 function sharedUserFindings(shared: NonNullable<Facts['sharedUsers']>, { info }: Facts): Finding[] {
   const keyOf = ({ group, message }: (typeof shared)[number]): string => `${group} ${message}`
@@ -67,7 +84,7 @@ export const ISOLATION: Check = {
     const { info, sharedUsers = [], sharedUsersError } = facts
     const own = unprivilegedDaemon(facts)
     const others = sharedUsers.filter(({ node }) => node !== info.id || own.length === 0)
-    const findings = [...own, ...sharedUserFindings(others, facts)]
+    const findings = [...own, ...missingProtections(facts), ...sharedUserFindings(others, facts)]
     if (sharedUsersError !== undefined)
       findings.push({
         severity: 'warning',
@@ -82,6 +99,6 @@ export const ISOLATION: Check = {
     if (facts.checkup.user === undefined) return 'not checked: this fleetd is too old to run releases'
     return facts.sharedUsers === undefined
       ? `${daemonUser(facts)}; it is too old to check whether apps share a user`
-      : `${daemonUser(facts)}; no app with secrets shares its user`
+      : `${daemonUser(facts)}; no app with secrets or volumes shares its user`
   },
 }

@@ -33,7 +33,7 @@ export interface Facts {
   /** The fleet's invites, or why they could not be read. */
   readonly invites?: readonly InviteView[]
   readonly invitesError?: string
-  /** Apps that can read the secrets of others, or why that could not be checked. An older daemon gives neither. */
+  /** Apps that share a user unsafely, or why that could not be checked. An older daemon gives neither. */
   readonly sharedUsers?: readonly HostSharedUser[]
   readonly sharedUsersError?: string
   /** Why `releases` could not be read. */

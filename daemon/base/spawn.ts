@@ -43,6 +43,10 @@ export async function prepareSpawn(launch: Launch): Promise<Spawn> {
   return stdio => spawnDirectly(launch, stdio)
 }
 
+/** Whether programs start through the chain, and not through `spawnDirectly`. */
+export const canCloseDescriptors = (account: Launch['account']): Promise<boolean> =>
+  chainWorks({ command: [], env: {}, cwd: '/', account })
+
 /** The chain would report a missing program only as exit code 127. */
 function assertInstalled({ command: [program = ''], env, cwd }: Launch): void {
   const isPath = program.includes('/')

@@ -100,7 +100,7 @@ export const preflightSchema = z.strictObject({
 })
 export type Preflight = z.infer<typeof preflightSchema>
 
-/** Apps of one host that run as the same user, so that one can read the secrets of another. */
+/** Apps of one host that run as the same user, so that one can reach the secrets or volumes of another. */
 const sharedUserSchema = z.object({
   apps: list(label),
   /** Those of `apps` whose secrets another can read. */
@@ -130,7 +130,7 @@ export const APP_ROUTES = {
     result: z.object({ apps: list(appSchema), unknown: list(label) }),
   },
   'GET /v1/shared-users': {
-    summary: "List apps that can read another app's secrets, on up to 16 of the hosts that run the same images",
+    summary: "List apps that can reach another's secrets or volumes, on up to 16 of the hosts that run the same images",
     result: z.object({ shared: list(hostSharedUserSchema) }),
   },
   'GET /v1/manifests/:digest': {

@@ -59,6 +59,8 @@ export const checkupSchema = z.object({
   refusal: z.object({ at: time, by: nodeId, reason: z.enum(REFUSALS), aheadMs: z.number().optional() }).optional(),
   /** The user that the daemon runs as. Older daemons omit it. */
   user: z.object({ uid: counter, name: z.string() }).optional(),
+  /** Whether the host can close a program's inherited descriptors, and protects hard links. Only under a root daemon. */
+  protections: z.object({ descriptors: z.boolean(), hardLinks: z.boolean() }).optional(),
   /** A new sample of members each time; all of them in a small fleet. */
   peers: list(peerCheckSchema),
 })

@@ -13,6 +13,7 @@ import {
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
 import { answerOf, CHECKUP, clockOf, MIN_REQUEST_INTERVAL_MS, serveCheckup, TCP_PROBE_TIMEOUT_MS } from './peer.ts'
+import { hostProtections } from './protections.ts'
 
 /** How many live members, and how many failed or overdue ones, are checked. */
 const MAX_LIVE_PEERS = 24
@@ -111,6 +112,7 @@ export function createCheckup(init: CheckupInit): CheckupRunner {
       twin: init.twin(),
       ...(refusal === undefined ? {} : { refusal }),
       user: ownUser(),
+      protections: await hostProtections(),
       peers: peers.sort((a, b) => (a.name < b.name ? -1 : 1)),
     }
   }

@@ -1,6 +1,6 @@
 import { stat } from 'node:fs/promises'
 import * as z from 'zod'
-import { fields, LIMITS, type Manifest, type Preflight } from '../../../protocol/index.ts'
+import { fields, LIMITS, type Manifest, type Preflight, settings } from '../../../protocol/index.ts'
 import { DEFAULT_USER, findAccount, isRoot, type LayerConfig, type ProgramHost } from '../../host/drivers/index.ts'
 import type { LayerView } from '../layer.ts'
 
@@ -12,10 +12,12 @@ const programSchema = z.object({
   uid: fields.counter.nullable(),
   isContainer: z.boolean(),
   hasSecrets: z.boolean(),
+  /** Whether it is a container with volumes below FLEET_DATA. */
+  hasVolumes: z.boolean(),
 })
 export type Program = z.infer<typeof programSchema>
 
-/** Which user each program of a host runs as. It lists none if no program has secrets. */
+/** Which user each program of a host runs as. It lists none if no program has secrets or volumes. */
 export const programUsersSchema = z.object({
   isRoot: z.boolean(),
   programs: z.array(programSchema).max(LIMITS.layers + 1),
@@ -38,7 +40,12 @@ export function programOf(app: string, image: Pick<Manifest, 'kind' | 'release'>
   const isContainer = image?.kind === 'oci'
   const { user = isContainer ? IMAGE_USER : DEFAULT_USER } = release.run
   const hasSecrets = Object.keys(release.secrets).length > 0
-  return { app, user: nameIn(user), uid: null, isContainer, hasSecrets }
+  return { app, user: nameIn(user), uid: null, isContainer, hasSecrets, hasVolumes: hasVolumes(release.run.volumes) }
+}
+
+function hasVolumes(written: unknown): boolean {
+  const volumes = settings.containerFields.volumes.safeParse(written).data ?? []
+  return volumes.some(volume => settings.splitVolume(volume).source?.startsWith('/') === false)
 }
 
 const nameIn = (user: unknown): string => (typeof user === 'string' ? user.split(':')[0]!.slice(0, LIMITS.name) : '')
@@ -50,9 +57,18 @@ export function createProgramUsers(init: ProgramUsersInit): (candidate: Prefligh
   function programIn(app: string, image: Pick<Manifest, 'kind' | 'release'> | undefined): Program | undefined {
     const layer = configured[app]
     if (layer === undefined || image?.release?.undeploy !== undefined) return programOf(app, image)
-    // A configured layer gets no secrets, so only a process matters: it can read those of others.
-    if (layer.driver !== 'process') return undefined
-    return { app, user: nameIn(layer.user ?? 'root'), uid: null, isContainer: false, hasSecrets: false }
+    if (layer.driver !== 'process' && layer.driver !== 'container') return undefined
+    const isContainer = layer.driver === 'container'
+    const user = nameIn(layer.user ?? (isContainer ? IMAGE_USER : 'root'))
+    // A configured layer gets no secrets.
+    return {
+      app,
+      user,
+      uid: null,
+      isContainer,
+      hasSecrets: false,
+      hasVolumes: isContainer && hasVolumes(layer.volumes),
+    }
   }
 
   async function uidOf({ app, user, isContainer }: Program): Promise<number> {
@@ -68,7 +84,7 @@ export function createProgramUsers(init: ProgramUsersInit): (candidate: Prefligh
       if (digest !== null) images.set(layer, host.manifestOf(digest))
     if (candidate !== null) images.set(candidate.layer, candidate)
     const programs = [...images].flatMap(([app, image]) => programIn(app, image) ?? [])
-    if (!programs.some(({ hasSecrets }) => hasSecrets)) return { isRoot: isRoot(), programs: [] }
+    if (!programs.some(program => program.hasSecrets || program.hasVolumes)) return { isRoot: isRoot(), programs: [] }
     const resolved = programs.map(program =>
       uidOf(program).then(
         uid => [{ ...program, uid }],

@@ -8,8 +8,8 @@ const listed = (names: readonly string[]): string =>
   names.length < 2 ? names.join('') : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`
 
 /**
- * The users of a host under which one app can read another's secrets. With a candidate, only the user that it would
- * share. Never rejects.
+ * The users of a host under which one app can reach another's secrets or volumes. With a candidate, only the user
+ * that it would share. Never rejects.
  */
 export async function sharedUsersOn(
   member: Pick<MemberSnapshot, 'id' | 'layers'>,
@@ -41,27 +41,43 @@ export function sharedUsersIn({ isRoot, programs }: ProgramUsers): SharedUser[] 
   return [...users].flatMap(id => {
     const sharing = byName.filter(({ uid, user }) => (uid ?? user) === id)
     // A container sees nothing of the host, but a process sees into a container that has its uid.
-    const reads = (reader: Program, owner: Program): boolean =>
-      reader !== owner && !reader.isContainer && owner.hasSecrets
-    const readers = sharing.filter(reader => sharing.some(owner => reads(reader, owner)))
-    const exposed = sharing.filter(owner => sharing.some(reader => reads(reader, owner)))
-    return exposed.length === 0 ? [] : [describe(sharing, readers, exposed, isRoot)]
+    const processes = sharing.filter(({ isContainer }) => !isContainer)
+    const exposureOf = (isAtRisk: (program: Program) => boolean): Exposure => {
+      const victims = sharing.filter(victim => isAtRisk(victim) && processes.some(other => other !== victim))
+      return { victims, attackers: processes.filter(other => victims.some(victim => victim !== other)) }
+    }
+    const secrets = exposureOf(({ hasSecrets }) => hasSecrets)
+    // Engines take a volume by its path, and the owner of FLEET_DATA can put a link there after fleetd has checked it.
+    const volumes = exposureOf(({ hasVolumes }) => hasVolumes)
+    return secrets.victims.length + volumes.victims.length === 0 ? [] : [describe(sharing, secrets, volumes, isRoot)]
   })
 }
 
-function describe(sharing: Program[], readers: Program[], exposed: Program[], isRoot: boolean): SharedUser {
-  const appsOf = (programs: Program[]): string[] => programs.map(({ app }) => app)
-  const involved = sharing.filter(program => readers.includes(program) || exposed.includes(program))
-  const { user, uid } = readers[0]!
-  const effect =
-    readers.length === involved.length && exposed.length === involved.length
-      ? "they can read each other's secrets"
-      : `${listed(appsOf(readers))} can read the secrets of ${listed(appsOf(exposed))}`
+/** Each of `attackers`, if it is broken into, can harm another app among `victims`. */
+interface Exposure {
+  readonly attackers: readonly Program[]
+  readonly victims: readonly Program[]
+}
+
+const appsOf = (programs: readonly Program[]): string[] => programs.map(({ app }) => app)
+
+function describe(sharing: Program[], secrets: Exposure, volumes: Exposure, isRoot: boolean): SharedUser {
+  const involved = sharing.filter(program =>
+    [secrets, volumes].some(({ attackers, victims }) => attackers.includes(program) || victims.includes(program)),
+  )
+  const { user, uid } = involved.find(({ isContainer }) => !isContainer)!
+  const can = ({ attackers, victims }: Exposure, harm: (owners: string) => string): string[] =>
+    victims.length === 0 ? [] : [`${listed(appsOf(attackers))} can ${harm(listed(appsOf(victims)))}`]
+  const isMutual = secrets.attackers.length === involved.length && secrets.victims.length === involved.length
+  const effect = [
+    ...(isMutual ? ["they can read each other's secrets"] : can(secrets, owners => `read the secrets of ${owners}`)),
+    ...can(volumes, owners => `redirect the volumes of ${owners} to any path of the host`),
+  ].join(', and ')
   const who = isRoot ? `the same user, ${user}` : 'the same user as fleetd, which is not root'
   const basis = uid === null ? ' (going by their releases: the host did not report its users)' : ''
   return {
     apps: appsOf(involved),
-    exposed: appsOf(exposed),
+    exposed: appsOf(secrets.victims),
     uid,
     unprivileged: !isRoot,
     message: `${listed(appsOf(involved))} run as ${who}, so ${effect}${basis}`,

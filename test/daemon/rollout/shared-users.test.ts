@@ -4,7 +4,7 @@ import { sharedUsersIn, sharedUsersOn } from '../../../daemon/rollout/apps/share
 import { FleetError, type Preflight } from '../../../protocol/index.ts'
 
 const program = (app: string, more: Partial<Program> = {}): Program => ({
-  ...{ app, user: 'www', uid: 33, isContainer: false, hasSecrets: true },
+  ...{ app, user: 'www', uid: 33, isContainer: false, hasSecrets: true, hasVolumes: false },
   ...more,
 })
 const container = (app: string, more: Partial<Program> = {}): Program => program(app, { isContainer: true, ...more })
@@ -12,13 +12,25 @@ const NO_SECRETS = { hasSecrets: false }
 
 test.each([
   ['different users', [program('a'), program('b', { uid: 34 })], []],
-  ['two containers', [container('a'), container('b')], []],
+  ['two containers', [container('a', { hasVolumes: true }), container('b')], []],
   ['a container beside a process with secrets', [container('a', NO_SECRETS), program('b')], []],
   ['a container that starts as root', [container('a', { uid: 0 }), program('b', { uid: 0, ...NO_SECRETS })], []],
   [
     'a process beside a container with secrets',
     [container('a'), program('b')],
     ['a and b run as the same user, www, so b can read the secrets of a'],
+  ],
+  [
+    'a process beside a container with volumes',
+    [container('a', { ...NO_SECRETS, hasVolumes: true }), program('b', NO_SECRETS)],
+    ['a and b run as the same user, www, so b can redirect the volumes of a to any path of the host'],
+  ],
+  [
+    'a process beside a container with secrets and volumes',
+    [container('a', { hasVolumes: true }), program('b')],
+    [
+      'a and b run as the same user, www, so b can read the secrets of a, and b can redirect the volumes of a to any path of the host',
+    ],
   ],
   [
     'three apps, of which one has secrets',

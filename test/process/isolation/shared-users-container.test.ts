@@ -10,7 +10,7 @@ const APP_UID = '1234'
 const SOURCE = 'oci-archive:image.tar'
 
 test.skipIf(lacks('root', ...PODMAN_NEEDS))(
-  'deploy warns about a program that has the uid of a container with secrets',
+  'deploy warns about a program that has the uid of a container with secrets or volumes',
   async () => {
     const closePodman = await privatePodman()
     const box = await sandbox()
@@ -39,6 +39,13 @@ test.skipIf(lacks('root', ...PODMAN_NEEDS))(
     )
     expect(await warningsOf({ run: { command: 'true' } })).not.toContain('same user')
     expect(await warningsOf({ source: SOURCE, run: { user: APP_UID } })).not.toContain('same user')
+
+    expectExit(await deploy(host, apps, { name: 'boxed', source: SOURCE, run: { volumes: ['state:/state'] } }), 0)
+    expect(await warningsOf({ run: { command: 'true', user: APP_UID } })).toContain(
+      'other can redirect the volumes of boxed',
+    )
+    expectExit(await deploy(host, apps, { name: 'boxed', source: SOURCE, run: { volumes: ['/anonymous'] } }), 0)
+    expect(await warningsOf({ run: { command: 'true', user: APP_UID } })).not.toContain('same user')
   },
-  120_000,
+  180_000,
 )
