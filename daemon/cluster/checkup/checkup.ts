@@ -21,8 +21,8 @@ const MAX_FAILED_PEERS = 8
 /** Must exceed the time that the peer takes to probe this host. */
 const REQUEST_TIMEOUT_MS = 2 * TCP_PROBE_TIMEOUT_MS
 /**
- * How long a result is reused. A peer refuses requests less than MIN_REQUEST_INTERVAL_MS apart, which would look like a
- * failure. The margin covers varying latency.
+ * How long the peers' answers are reused. A peer refuses requests less than MIN_REQUEST_INTERVAL_MS apart, which would
+ * look like a failure. The margin covers varying latency.
  */
 const CACHE_MS = MIN_REQUEST_INTERVAL_MS + 250
 
@@ -34,10 +34,7 @@ interface Peer {
 }
 
 export interface CheckupRunner {
-  /**
-   * Runs the checks, or reuses a very recent result. Takes a few seconds if a peer does not answer. Rejects only on
-   * abort or if disk usage cannot be read.
-   */
+  /** Takes a few seconds if a peer does not answer. Rejects only on abort or if disk usage cannot be read. */
   run(signal: AbortSignal): Promise<CheckupReport>
 }
 
@@ -91,14 +88,18 @@ export function createCheckup(init: CheckupInit): CheckupRunner {
     return { node: id, name, status, addresses, port, ...answer }
   }
 
-  const examine = async (): Promise<CheckupReport> => {
+  const checkPeers = async (): Promise<PeerCheck[]> => {
     const others = random.shuffle(members().filter(({ id, status }) => id !== network.self && status !== 'left'))
     const there = others.filter(({ status }) => status === 'alive' || status === 'suspect')
     const gone = others.filter(({ status }) => status === 'failed' || status === 'overdue')
-    const [disk, ...peers] = await Promise.all([
-      init.disk(),
-      ...[...there.slice(0, MAX_LIVE_PEERS), ...gone.slice(0, MAX_FAILED_PEERS)].map(checkPeer),
-    ])
+    const sample = [...there.slice(0, MAX_LIVE_PEERS), ...gone.slice(0, MAX_FAILED_PEERS)]
+    return (await Promise.all(sample.map(checkPeer))).sort((a, b) => (a.name < b.name ? -1 : 1))
+  }
+
+  let last: { readonly at: Millis; readonly peers: Promise<PeerCheck[]> } | undefined
+  const examine = async (): Promise<CheckupReport> => {
+    if (last === undefined || now() - last.at >= CACHE_MS) last = { at: now(), peers: checkPeers() }
+    const [disk, peers] = await Promise.all([init.disk(), last.peers])
     const refusal = init.refusal?.()
     return {
       at: now(),
@@ -113,17 +114,11 @@ export function createCheckup(init: CheckupInit): CheckupRunner {
       ...(refusal === undefined ? {} : { refusal }),
       user: ownUser(),
       protections: await hostProtections(),
-      peers: peers.sort((a, b) => (a.name < b.name ? -1 : 1)),
+      peers,
     }
   }
 
-  let last: { readonly at: Millis; readonly found: Promise<CheckupReport> } | undefined
-  return {
-    async run(signal) {
-      if (last === undefined || now() - last.at >= CACHE_MS) last = { at: now(), found: examine() }
-      return await unlessAborted(last.found, signal)
-    },
-  }
+  return { run: signal => unlessAborted(examine, signal) }
 }
 
 function ownUser(): NonNullable<CheckupReport['user']> {
@@ -137,12 +132,12 @@ function ownUser(): NonNullable<CheckupReport['user']> {
 }
 
 /** Stops waiting on abort without cancelling the work, which other callers may share. */
-async function unlessAborted<T>(found: Promise<T>, signal: AbortSignal): Promise<T> {
+async function unlessAborted<T>(work: () => Promise<T>, signal: AbortSignal): Promise<T> {
   signal.throwIfAborted()
   const over = new AbortController()
   try {
     return await Promise.race([
-      found,
+      work(),
       once(signal, 'abort', { signal: over.signal }).then(() => Promise.reject(signal.reason as Error)),
     ])
   } finally {

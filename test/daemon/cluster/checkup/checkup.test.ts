@@ -69,12 +69,15 @@ test('of a large fleet some are examined, who is gone among them, and one that s
   }))
   const served = new Map<string, RequestHandler>()
   let time = 7
+  let requests = 0
+  let damagedChunks = 2
   const checkup = createCheckup({
     network: {
       self: SELF,
       links: () => [],
       tcpProbe: async () => 'open',
       async request(node) {
+        requests += 1
         if (others.find(({ id }) => id === node)!.status === 'failed') throw new FleetError('unavailable', 'gone')
         return new Uint8Array([1, 2, 3])
       },
@@ -83,7 +86,7 @@ test('of a large fleet some are examined, who is gone among them, and one that s
     members: () => [{ id: SELF, name: 'me', status: 'alive', addresses: at('192.0.2.1') }, ...others],
     disk: async () => ({ path: '/', used: 1, quota: 2, free: 3, minFree: 4 }),
     healthScore: () => 1,
-    damagedChunks: () => 2,
+    damagedChunks: () => damagedChunks,
     twin: () => null,
     now: () => ms(time),
     wall: () => 6.5,
@@ -96,10 +99,13 @@ test('of a large fleet some are examined, who is gone among them, and one that s
   expect([count('alive'), count('failed'), peers.length]).toEqual([24, 8, 32])
   expect(new Set(peers.map(({ silence }) => silence))).toContain('gone')
   for (const { clock, back, silence } of peers) expect([clock, back, typeof silence]).toEqual([null, null, 'string'])
-  // Members that are asked again within the second would refuse, and look silent.
+  // Members that are asked again within the second would refuse, and look silent. The host's own state is never reused.
   time += 1_249
-  expect((await checkup.run(AbortSignal.timeout(5_000))).at).toBe(7)
+  damagedChunks = 0
+  expect(await checkup.run(AbortSignal.timeout(5_000))).toMatchObject({ peers, at: 1_256, damagedChunks: 0 })
+  expect(requests).toBe(32)
   time += 1
-  expect((await checkup.run(AbortSignal.timeout(5_000))).at).toBe(1_257)
+  await checkup.run(AbortSignal.timeout(5_000))
+  expect(requests).toBe(64)
   await expect(checkup.run(AbortSignal.abort(new Error('not wanted')))).rejects.toThrow('not wanted')
 })
