@@ -1,6 +1,7 @@
 import { afterEach, expect, test } from 'vitest'
 import { type Daemon, type Sandbox, sandbox } from '../support/daemons.ts'
 import { eventually } from '../support/wait.ts'
+import { expiryOf, invite } from './members/support.ts'
 
 let box: Sandbox
 afterEach(() => box?.close())
@@ -14,23 +15,29 @@ const seen = (daemons: readonly Daemon[]): Promise<number[]> =>
     }),
   )
 
-test('a fleet whose invites are long over finds itself again when all of it was without power', async () => {
+test('a fleet whose invites have expired forms again after a power cut', async () => {
   box = await sandbox()
   const first = await box.start({ name: 'n0', init: true })
   const daemons = [first]
+  const tokens = new Map<Daemon, string>()
   for (const name of ['n1', 'n2', 'n3', 'n4']) {
-    const { token } = await first.json<{ token: string }>('invite', '--ttl', '4s')
-    daemons.push(await box.start({ name, join: [token] }))
+    // The invite comes after the start, which can take longer than the invite lasts. So can a join on a busy machine.
+    const daemon = await box.start({ name })
+    await eventually(`${name} to join`, async () => {
+      tokens.set(daemon, await invite(first, '4s'))
+      return (await daemon.ctl('join', tokens.get(daemon)!)).code === 0
+    })
+    daemons.push(daemon)
   }
-  const { token } = await first.json<{ token: string }>('invite', '--ttl', '4s')
+  const restart = (daemon: Daemon) => daemon.restart(tokens.has(daemon) ? { join: [tokens.get(daemon)!] } : {})
   await eventually('all to see all', async () => (await seen(daemons)).every(count => count === 5))
-  await eventually('every invite to be over', async () => /expired/.test((await first.ctl('join', token)).stderr))
+  await Promise.all([...tokens.values()].map(expiryOf))
   for (const daemon of daemons) daemon.kill('SIGKILL')
   await Promise.all(daemons.map(daemon => daemon.exited()))
-  // The first two have found each other, and are strangers to nobody but themselves, when the others come.
-  const again = await Promise.all(daemons.slice(0, 2).map(daemon => daemon.restart()))
+  // The first two find each other before the others start.
+  const again = await Promise.all(daemons.slice(0, 2).map(restart))
   await eventually('the first two to see each other', async () => (await seen(again)).every(count => count === 2))
-  again.push(...(await Promise.all(daemons.slice(2).map(daemon => daemon.restart()))))
+  again.push(...(await Promise.all(daemons.slice(2).map(restart))))
   let counts: number[] = []
   await eventually(
     'all to see all again',
