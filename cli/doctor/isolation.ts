@@ -99,6 +99,6 @@ export const ISOLATION: Check = {
     if (facts.checkup.user === undefined) return 'not checked: this fleetd is too old to run releases'
     return facts.sharedUsers === undefined
       ? `${daemonUser(facts)}; it is too old to check whether apps share a user`
-      : `${daemonUser(facts)}; no app with secrets or volumes shares its user`
+      : `${daemonUser(facts)}; no app with secrets shares its user`
   },
 }

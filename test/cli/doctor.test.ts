@@ -109,7 +109,7 @@ test('a fleet with which all is well has no findings, and every check says what 
     'holders: no host waits for an image that no live member has',
     'releases: none is deployed',
     'settings: no host reports run settings that wait for a restart',
-    'isolation: fleetd is root, so releases run as another user; no app with secrets or volumes shares its user',
+    'isolation: fleetd is root, so releases run as another user; no app with secrets shares its user',
     'invites: this daemon is too old to list them',
   ])
 })

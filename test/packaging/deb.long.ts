@@ -176,9 +176,9 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     put(debian, 'etc/containers/containers.conf', CONTAINERS_CONF)
     put(debian, 'etc/containers/storage.conf', STORAGE_CONF)
     installFromMirror(debian, 'podman', 'runc')
-    const Cmd = ['sh', '-c', 'trap exit TERM; httpd -f -p 8081 -h /www & wait']
+    const Cmd = ['sh', '-c', 'trap exit TERM; cat /www/index.html >/site/index.html; httpd -f -p 8081 -h /site & wait']
     put(debian, 'root/box/image.tar', await tarOf(await busyboxImage({ 'www/index.html': 'boxed' }, { Cmd })))
-    const run = { user: 'app', checks: [{ http: 'http://127.0.0.1:8081/' }] }
+    const run = { user: 'app', volumes: ['site:/site'], checks: [{ http: 'http://127.0.0.1:8081/' }] }
     put(
       debian,
       'root/box/deploy.yaml',
@@ -187,10 +187,13 @@ describe.skipIf(lacks(...DEBIAN_NEEDS))('a new installation of the Debian packag
     debian.run('fleetctl', 'deploy', '/root/box')
     expect(served(debian, 8081)).toBe('boxed')
     const container = debian.run('podman', 'ps', '--quiet')
+    expect(debian.run('podman', 'inspect', '--latest', '--format={{.Mounts}}')).toContain('/run/fleetd-volumes/')
     debian.run('systemctl', 'restart', 'fleetd')
     expect(debian.run('podman', 'ps', '--quiet')).toBe(container)
     debian.run('fleetctl', 'undeploy', 'box')
     expect(debian.run('podman', 'ps', '--all', '--quiet')).toBe('')
+    expect(debian.run('ls', '/run/fleetd-volumes')).toBe('')
+    expect(debian.run('cat', '/var/lib/fleetd/data/box/volumes/site/index.html')).toBe('boxed')
   })
 
   test('lets service and exec layers change the host only in the unconfined mode', () => {

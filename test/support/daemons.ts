@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { stringify } from 'yaml'
 import { unseal } from '../../rollout/images/slot/seal.ts'
+import { unpinAll } from './pins.ts'
 import { eventually } from './wait.ts'
 
 /** Real fleetd and fleetctl processes from dist/ on loopback, in a temporary directory of their own. */
@@ -177,6 +178,7 @@ export async function sandbox(): Promise<Sandbox> {
       for (const daemon of running) daemon.kill('SIGKILL')
       await Promise.all([...running].map(daemon => daemon.exited()))
       killOrphans(dir)
+      await unpinAll(dir)
       // Only root may remove what is in a sealed slot.
       await unseal(dir)
       await rm(dir, { recursive: true, force: true })

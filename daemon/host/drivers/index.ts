@@ -14,6 +14,7 @@ import { configuredWorkload } from './workload.ts'
 
 export type { DriverInit, Succession } from './base-driver.ts'
 export { type LayerConfig, layerSchema } from './config.ts'
+export { canPinVolumes } from './container/volume-pins.ts'
 export {
   type ActiveSettings,
   type Driver,

@@ -1,7 +1,14 @@
 import { stat } from 'node:fs/promises'
 import * as z from 'zod'
 import { fields, LIMITS, type Manifest, type Preflight, settings } from '../../../protocol/index.ts'
-import { DEFAULT_USER, findAccount, isRoot, type LayerConfig, type ProgramHost } from '../../host/drivers/index.ts'
+import {
+  canPinVolumes,
+  DEFAULT_USER,
+  findAccount,
+  isRoot,
+  type LayerConfig,
+  type ProgramHost,
+} from '../../host/drivers/index.ts'
 import type { LayerView } from '../layer.ts'
 
 const programSchema = z.object({
@@ -12,12 +19,12 @@ const programSchema = z.object({
   uid: fields.counter.nullable(),
   isContainer: z.boolean(),
   hasSecrets: z.boolean(),
-  /** Whether it is a container with volumes below FLEET_DATA. */
-  hasVolumes: z.boolean(),
+  /** Whether it is a container with volumes below FLEET_DATA, on a host that is not known to pin them. */
+  hasUnpinnedVolumes: z.boolean(),
 })
 export type Program = z.infer<typeof programSchema>
 
-/** Which user each program of a host runs as. It lists none if no program has secrets or volumes. */
+/** Which user each program of a host runs as. It lists none if no program has secrets or unpinned volumes. */
 export const programUsersSchema = z.object({
   isRoot: z.boolean(),
   programs: z.array(programSchema).max(LIMITS.layers + 1),
@@ -40,7 +47,14 @@ export function programOf(app: string, image: Pick<Manifest, 'kind' | 'release'>
   const isContainer = image?.kind === 'oci'
   const { user = isContainer ? IMAGE_USER : DEFAULT_USER } = release.run
   const hasSecrets = Object.keys(release.secrets).length > 0
-  return { app, user: nameIn(user), uid: null, isContainer, hasSecrets, hasVolumes: hasVolumes(release.run.volumes) }
+  return {
+    app,
+    user: nameIn(user),
+    uid: null,
+    isContainer,
+    hasSecrets,
+    hasUnpinnedVolumes: hasVolumes(release.run.volumes),
+  }
 }
 
 function hasVolumes(written: unknown): boolean {
@@ -67,7 +81,7 @@ export function createProgramUsers(init: ProgramUsersInit): (candidate: Prefligh
       uid: null,
       isContainer,
       hasSecrets: false,
-      hasVolumes: isContainer && hasVolumes(layer.volumes),
+      hasUnpinnedVolumes: isContainer && hasVolumes(layer.volumes),
     }
   }
 
@@ -83,8 +97,11 @@ export function createProgramUsers(init: ProgramUsersInit): (candidate: Prefligh
     for (const { layer, digest } of layers.map(each => each.status()))
       if (digest !== null) images.set(layer, host.manifestOf(digest))
     if (candidate !== null) images.set(candidate.layer, candidate)
-    const programs = [...images].flatMap(([app, image]) => programIn(app, image) ?? [])
-    if (!programs.some(program => program.hasSecrets || program.hasVolumes)) return { isRoot: isRoot(), programs: [] }
+    const programs = [...images]
+      .flatMap(([app, image]) => programIn(app, image) ?? [])
+      .map(program => ({ ...program, hasUnpinnedVolumes: program.hasUnpinnedVolumes && !canPinVolumes() }))
+    if (!programs.some(program => program.hasSecrets || program.hasUnpinnedVolumes))
+      return { isRoot: isRoot(), programs: [] }
     const resolved = programs.map(program =>
       uidOf(program).then(
         uid => [{ ...program, uid }],

@@ -48,7 +48,7 @@ export function sharedUsersIn({ isRoot, programs }: ProgramUsers): SharedUser[] 
     }
     const secrets = exposureOf(({ hasSecrets }) => hasSecrets)
     // Engines take a volume by its path, and the owner of FLEET_DATA can put a link there after fleetd has checked it.
-    const volumes = exposureOf(({ hasVolumes }) => hasVolumes)
+    const volumes = exposureOf(({ hasUnpinnedVolumes }) => hasUnpinnedVolumes)
     return secrets.victims.length + volumes.victims.length === 0 ? [] : [describe(sharing, secrets, volumes, isRoot)]
   })
 }

@@ -4,7 +4,7 @@ import { sharedUsersIn, sharedUsersOn } from '../../../daemon/rollout/apps/share
 import { FleetError, type Preflight } from '../../../protocol/index.ts'
 
 const program = (app: string, more: Partial<Program> = {}): Program => ({
-  ...{ app, user: 'www', uid: 33, isContainer: false, hasSecrets: true, hasVolumes: false },
+  ...{ app, user: 'www', uid: 33, isContainer: false, hasSecrets: true, hasUnpinnedVolumes: false },
   ...more,
 })
 const container = (app: string, more: Partial<Program> = {}): Program => program(app, { isContainer: true, ...more })
@@ -12,7 +12,7 @@ const NO_SECRETS = { hasSecrets: false }
 
 test.each([
   ['different users', [program('a'), program('b', { uid: 34 })], []],
-  ['two containers', [container('a', { hasVolumes: true }), container('b')], []],
+  ['two containers', [container('a', { hasUnpinnedVolumes: true }), container('b')], []],
   ['a container beside a process with secrets', [container('a', NO_SECRETS), program('b')], []],
   ['a container that starts as root', [container('a', { uid: 0 }), program('b', { uid: 0, ...NO_SECRETS })], []],
   [
@@ -22,12 +22,12 @@ test.each([
   ],
   [
     'a process beside a container with volumes',
-    [container('a', { ...NO_SECRETS, hasVolumes: true }), program('b', NO_SECRETS)],
+    [container('a', { ...NO_SECRETS, hasUnpinnedVolumes: true }), program('b', NO_SECRETS)],
     ['a and b run as the same user, www, so b can redirect the volumes of a to any path of the host'],
   ],
   [
     'a process beside a container with secrets and volumes',
-    [container('a', { hasVolumes: true }), program('b')],
+    [container('a', { hasUnpinnedVolumes: true }), program('b')],
     [
       'a and b run as the same user, www, so b can read the secrets of a, and b can redirect the volumes of a to any path of the host',
     ],

@@ -3,6 +3,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { busyboxImage, PODMAN_NEEDS, privatePodman, tarOf, writeFiles } from '../../support/containers.ts'
 import { sandbox } from '../../support/daemons.ts'
 import { lacks } from '../../support/needs.ts'
+import { pinsOf } from '../../support/pins.ts'
 import { deploy, expectExit, webFleet } from '../deploy/fleet.ts'
 
 /** The uid of user `app` in the image. */
@@ -10,11 +11,11 @@ const APP_UID = '1234'
 const SOURCE = 'oci-archive:image.tar'
 
 test.skipIf(lacks('root', ...PODMAN_NEEDS))(
-  'deploy warns about a program that has the uid of a container with secrets or volumes',
+  'deploy warns about a program that has the uid of a container with secrets or unpinned volumes',
   async () => {
-    const closePodman = await privatePodman()
+    const closePodman = await privatePodman({ hasNetwork: false })
     const box = await sandbox()
-    const [host] = await webFleet(box, 1)
+    let [host] = await webFleet(box, 1)
     onTestFinished(async () => {
       // First the daemon, which would start its container again.
       host.kill('SIGKILL')
@@ -40,6 +41,17 @@ test.skipIf(lacks('root', ...PODMAN_NEEDS))(
     expect(await warningsOf({ run: { command: 'true' } })).not.toContain('same user')
     expect(await warningsOf({ source: SOURCE, run: { user: APP_UID } })).not.toContain('same user')
 
+    expectExit(await deploy(host, apps, { name: 'boxed', source: SOURCE, run: { volumes: ['state:/state'] } }), 0)
+    expect(pinsOf(box.dir)).toHaveLength(1)
+    expect(await warningsOf({ run: { command: 'true', user: APP_UID } })).not.toContain('same user')
+    expectExit(await deploy(host, apps, { name: 'boxed', source: SOURCE, run: { volumes: ['/anonymous'] } }), 0)
+    expect(pinsOf(box.dir)).toEqual([])
+
+    // As in a container that was given the host's engine, which would not see the daemon's mounts.
+    const socket = join(box.dir, 'docker.sock')
+    const mountSocket = `touch ${socket} && mount --bind ${socket} ${socket} && exec "$@"`
+    expectExit(await host.ctl('undeploy', 'boxed'), 0)
+    host = await host.restart({ within: ['unshare', '--mount', 'sh', '-c', mountSocket, 'sh'] })
     expectExit(await deploy(host, apps, { name: 'boxed', source: SOURCE, run: { volumes: ['state:/state'] } }), 0)
     expect(await warningsOf({ run: { command: 'true', user: APP_UID } })).toContain(
       'other can redirect the volumes of boxed',

@@ -76,6 +76,6 @@ describe.skipIf(lacks('root'))('apps that share a user under a root daemon', () 
 
   test('the warnings end once each app has its own user', async () => {
     expect((await deployApp('blog', { secrets: ['BLOG_KEY'], user: '60001' })).stderr).not.toContain('same user')
-    await doctorSays(/ok isolation: .*no app with secrets or volumes shares its user/)
+    await doctorSays(/ok isolation: .*no app with secrets shares its user/)
   }, 60_000)
 })

@@ -8,8 +8,9 @@ import type { Workload } from '../workload.ts'
 import { type Engine, findEngine, removeContainer } from './engine.ts'
 import { assertVariableName, containerEnvironment } from './environment.ts'
 import { EngineImages } from './images.ts'
-import { checkSources, clearScratch, type Mount, planMounts, prepareMounts } from './mounts.ts'
+import { checkSources, clearScratch, type Mount, type MountPlaces, planMounts, prepareMounts } from './mounts.ts'
 import { type ContainerUser, findUser } from './user.ts'
+import { VolumePins } from './volume-pins.ts'
 
 /**
  * The supervisor captures the output and runs the checks, so the engine does neither. Containers may not create device
@@ -29,7 +30,7 @@ class ContainerRuntime implements Runtime {
   private readonly name: string
   /** A directory that only the daemon can enter. */
   private readonly directory: string
-  private readonly data: string
+  private readonly places: MountPlaces
   private readonly images: EngineImages
   private found: Engine | undefined
   private user: { readonly key: string; readonly ids: ContainerUser } | undefined
@@ -39,12 +40,16 @@ class ContainerRuntime implements Runtime {
     const words = layer.toLowerCase().match(/[a-z0-9]+/g) ?? []
     this.name = ['fleetd', ...words, sha256(Buffer.from(`${node}/${layer}`)).slice(0, 12)].join('-')
     this.directory = join(directory, 'container')
-    this.data = host.dataDirectory(layer)
+    this.places = {
+      data: host.dataDirectory(layer),
+      scratch: join(this.directory, 'scratch'),
+      pins: new VolumePins(this.name),
+    }
     this.images = new EngineImages(this.name, join(directory, 'slots'), join(this.directory, 'loaded'), log)
   }
 
   async verify(workload: Pick<Workload, 'run' | 'fromRelease'>): Promise<void> {
-    await checkSources(this.plan(workload).mounts, this.data)
+    await checkSources(this.plan(workload).mounts, this.places.data)
     this.found = await findEngine(await this.lastEngine())
   }
 
@@ -65,7 +70,7 @@ class ContainerRuntime implements Runtime {
   /** Finds out what would stop the container from starting while the old one still serves. */
   async activate(instance: ProgramInstance): Promise<void> {
     containerEnvironment(instance)
-    await checkSources(this.plan(instance).mounts, this.data)
+    await checkSources(this.plan(instance).mounts, this.places.data)
     await this.loadAndFindUser(await this.engine(), instance)
   }
 
@@ -89,7 +94,7 @@ class ContainerRuntime implements Runtime {
       `--env-file=${join(this.directory, 'env')}`,
       ...environment.flags,
       ...ports,
-      ...(await prepareMounts(mounts, { data: this.data, scratch: join(this.directory, 'scratch') }, engine, user)),
+      ...(await prepareMounts(mounts, this.places, engine, user)),
       ...(run.user === undefined ? [] : [`--user=${run.user}`]),
     ]
     const program = programArguments(this.images.nameOf(image), run.command)
@@ -100,7 +105,7 @@ class ContainerRuntime implements Runtime {
     const { name } = await this.engine()
     // The container has every other variable already. A hook also gets the image that it concerns.
     const interpreter = [name, 'exec', '--env=FLEET_IMAGE', this.name, '/bin/sh', '-c'] as const
-    return { cwd: slot, env: { FLEET_IMAGE: image }, interpreter, appDirectories: [slot, this.data] }
+    return { cwd: slot, env: { FLEET_IMAGE: image }, interpreter, appDirectories: [slot, this.places.data] }
   }
 
   async stopped(): Promise<void> {
@@ -108,7 +113,10 @@ class ContainerRuntime implements Runtime {
     // The program's stop timeout has already passed.
     if (engine !== undefined) await removeContainer(engine, this.name, 0)
     await rm(join(this.directory, 'env'), { force: true })
-    await clearScratch(join(this.directory, 'scratch'))
+    await clearScratch(this.places.scratch)
+    await this.places.pins
+      .release()
+      .catch(error => this.init.log.warn({ err: error }, 'cannot clean up after a container'))
   }
 
   async unload(image: Digest): Promise<void> {
@@ -119,7 +127,7 @@ class ContainerRuntime implements Runtime {
   /** Variables can make a valid setting invalid, so the settings are checked again with this host's values. */
   private plan(workload: Pick<Workload, 'run' | 'fromRelease'>): { mounts: Mount[]; ports: string[] } {
     for (const name of Object.keys(workload.run.env)) assertVariableName(name)
-    const mounts = planMounts(workload, this.data, this.init.host.releaseUsers)
+    const mounts = planMounts(workload, this.places.data, this.init.host.releaseUsers)
     return { mounts, ports: workload.run.ports.map(publishFlag) }
   }
 

@@ -1,12 +1,13 @@
 import { chmod, lstat, mkdir, realpath } from 'node:fs/promises'
 import { join, posix } from 'node:path'
 import { FleetError, settings } from '../../../../protocol/index.ts'
-import { erase, openBeneath } from '../../../../rollout/index.ts'
+import { erase, openBeneath, type PathHandle } from '../../../../rollout/index.ts'
 import { isRoot } from '../process/accounts.ts'
 import { makeDirectory, prepareData } from '../slots/permissions.ts'
 import type { Workload } from '../workload.ts'
 import type { Engine } from './engine.ts'
 import type { ContainerUser } from './user.ts'
+import { canPinVolumes, type VolumePins } from './volume-pins.ts'
 
 /** Named volumes are directories in this one, below FLEET_DATA. */
 const VOLUMES = 'volumes'
@@ -65,6 +66,7 @@ export interface MountPlaces {
   readonly data: string
   /** A directory that only the daemon can enter, for `writable` paths. */
   readonly scratch: string
+  readonly pins: VolumePins
 }
 
 /** Throws `refused` for a host path that is missing, or a link on the way to a volume. Touches nothing. */
@@ -87,10 +89,7 @@ const stepsTo = (data: string, source: string): string[] =>
     .filter(Boolean)
     .map((_, depth, parts) => join(data, ...parts.slice(0, depth + 1)))
 
-/**
- * Creates the directories and returns the engine's flags. No container of the layer may run meanwhile: it could swap a
- * checked directory for a link.
- */
+/** Creates the directories and returns the engine's flags. No container of the layer may run meanwhile. */
 export async function prepareMounts(
   mounts: readonly Mount[],
   places: MountPlaces,
@@ -103,20 +102,51 @@ export async function prepareMounts(
   if (access.mode !== undefined) await chmod(data, access.mode)
   await checkSources(mounts, data)
   await clearScratch(places.scratch)
+  await places.pins.release()
   const flags = [...access.flags]
   for (const [position, { kind, source, target, options }] of mounts.entries()) {
-    const path =
-      kind === 'data' ? join(data, source) : kind === 'scratch' ? join(places.scratch, `${position}`) : source
-    if (kind === 'data') createDirectories(data, source, access)
-    if (kind === 'scratch') {
-      await mkdir(places.scratch, { recursive: true })
-      createDirectories(places.scratch, `${position}`, { mode: 0o1777 })
-    }
+    let path = source
+    if (kind === 'data') path = await prepareVolume(`${position}`, source, { ...places, data }, access)
+    if (kind === 'scratch') path = await prepareScratch(`${position}`, places.scratch)
     // `z` lets the container use our directories under SELinux, and does nothing elsewhere.
     const all = kind === 'host' ? options : [...options.filter(option => option === 'ro'), 'z']
     flags.push(`--volume=${kind === 'anonymous' ? target : [path, target, all.join(',')].filter(Boolean).join(':')}`)
   }
   return flags
+}
+
+/** Returns the path for the engine, which no process of an app can redirect. */
+async function prepareVolume(
+  name: string,
+  source: string,
+  { data, pins }: MountPlaces,
+  access: Access,
+): Promise<string> {
+  const path = join(data, source)
+  const volume = openOrCreate(data, source, access)
+  try {
+    if (volume === undefined || volume.info.isSymbolicLink())
+      throw new FleetError('refused', `cannot mount ${path} through a file or a link; replace that with a directory`)
+    const parents = [data, ...stepsTo(data, source)].slice(0, -1)
+    return (await onlyRootChanges(parents)) || !canPinVolumes() ? path : await pins.add(name, path, volume)
+  } finally {
+    volume?.close()
+  }
+}
+
+/** `directories` go from the top down, so that each vouches for the path of the next. */
+async function onlyRootChanges(directories: readonly string[]): Promise<boolean> {
+  for (const directory of directories) {
+    const { uid, mode } = await lstat(directory)
+    if (uid !== 0 || (mode & 0o022) !== 0) return false
+  }
+  return true
+}
+
+async function prepareScratch(name: string, scratch: string): Promise<string> {
+  await mkdir(scratch, { recursive: true })
+  openOrCreate(scratch, name, { mode: 0o1777 })?.close()
+  return join(scratch, name)
 }
 
 /** What a container wrote as another user may not be ours to delete. It then stays for the next container. */
@@ -138,6 +168,5 @@ function accessFor(engine: Engine, user: ContainerUser): Access & { readonly fla
   return { mode: 0o2770, flags: [`--group-add=${engine.isRootless ? 0 : process.getegid?.()}`] }
 }
 
-function createDirectories(root: string, path: string, { owner, mode = 0o755 }: Access): void {
-  openBeneath(root, path, (parent, name) => makeDirectory(parent, name, mode, owner))?.close()
-}
+const openOrCreate = (root: string, path: string, { owner, mode = 0o755 }: Access): PathHandle | undefined =>
+  openBeneath(root, path, (parent, name) => makeDirectory(parent, name, mode, owner))

@@ -1,9 +1,9 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { mkdir, mkdtemp, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises'
+import { chmod, mkdir, mkdtemp, readFile, rename, rm, stat, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import pino from 'pino'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
@@ -14,6 +14,7 @@ import type { ProgramInstance, Runtime } from '../../../../../daemon/host/driver
 import { type NodeId, settings, sha256 } from '../../../../../protocol/index.ts'
 import { busyboxImage, Layout, PODMAN_NEEDS, privatePodman, run, writeFiles } from '../../../../support/containers.ts'
 import { lacks } from '../../../../support/needs.ts'
+import { pinsOf, unpinAll } from '../../../../support/pins.ts'
 
 const signal = new AbortController().signal
 const image = sha256(Buffer.from('v1'))
@@ -30,6 +31,7 @@ beforeEach(async () => {
 afterEach(async () => {
   vi.unstubAllEnvs()
   vi.restoreAllMocks()
+  await unpinAll(dir)
   await rm(dir, { recursive: true, force: true })
 })
 
@@ -73,6 +75,41 @@ describe.skipIf(lacks('root', ...PODMAN_NEEDS))('under podman', () => {
     expect(await outputOf(runtimeOf(), instance)).toBe('1234\nwritten\nnot\n')
     for (const path of ['a', 'volumes/db/b', 'files/up/c']) expect((await stat(join(data, path))).uid).toBe(1234)
     expect((await stat(data)).mode & 0o777).toBe(0o700)
+  })
+
+  it.each([
+    ['a volume', 'app', 'db:/db', 'volumes/db'],
+    ['the directory above a volume', 'app', 'db:/db', 'volumes'],
+    ['a file that is mounted', 'app', './volumes/db/file:/db/file', 'volumes/db/file'],
+    ['a volume that a root container has opened to all', '0', 'db:/db', 'volumes/db'],
+  ])('mounts what it has checked, although a link then replaces %s', async (_what, user, volume, replaced) => {
+    await writeFiles(data, { 'volumes/db/file': "the app's" })
+    await writeFiles(join(dir, 'outside'), { 'volumes/db/file': "the host's" })
+    if (user === '0') await chmod(join(data, 'volumes'), 0o777)
+    const { command } = await runtimeOf().invocation(instanceOf({ command: 'cat /db/file', user, volumes: [volume] }))
+    await rename(join(data, replaced), join(data, 'moved'))
+    await symlink(join(dir, 'outside', replaced), join(data, replaced))
+    expect(await run(command[0]!, ...command.slice(1))).toBe("the app's")
+  })
+
+  it('keeps a disk that is mounted in a volume, and leaves no mount of its own after the stop', async () => {
+    const disk = join(data, 'volumes/db/wal')
+    await mkdir(disk, { recursive: true })
+    // As under systemd, where an unmount reaches every copy of a mount.
+    await run('mount', '--bind', '--make-shared', data, data)
+    try {
+      await run('mount', '-t', 'tmpfs', 'tmpfs', disk)
+      const instance = instanceOf({ command: 'echo start >>/db/wal/log', volumes: ['db:/db'] })
+      for (const _ of ['first', 'after a crash']) await outputOf(runtimeOf(), instance)
+      const pins = pinsOf(dir)
+      expect(pins).toHaveLength(1)
+      expect((await stat(dirname(pins[0]!))).mode & 0o777).toBe(0o700)
+      await runtimeOf().stopped()
+      expect(existsSync(dirname(pins[0]!))).toBe(false)
+      expect(await readFile(join(disk, 'log'), 'utf8')).toBe('start\nstart\n')
+    } finally {
+      await run('umount', '--lazy', data)
+    }
   })
 
   it('looks up `user` in the image', async () => {
