@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
 import { type AuditList, auditGenesis, type Millis, nextEntry } from '../../protocol/index.ts'
 import type { Fake } from '../daemon/api/http/fake/index.ts'
+import { divergenceFrom } from '../daemon/api/http/fake/samples.ts'
 import { type Bench, bench } from './support.ts'
 
 let ctl: Bench
@@ -105,10 +106,11 @@ test('evidence is listed with who keeps it, and told with what was written last'
   expect(await ctl.run(['evidence', 'get', 'ffff'])).toMatchObject({ code: 1 })
 })
 
-test('divergence names who runs what it should not, and exits with 1', async () => {
+test('divergence names the hosts that are out of date, and exits with 1', async () => {
+  fake.divergence = divergenceFrom(fake.id, (Date.now() - 51 * 3_600_000) as Millis)
   const { code, stdout } = await ctl.run(['divergence'])
   expect(code).toBe(1)
   expect(stdout).toMatch(
-    /^group web, layer app: wanted shop:v1; running: 2 nodes shop:v1, 1 node shop:v0\n {2}alpha runs shop:v0, out of date for \d+d .*: it is failed\ngroup db: its ledger could not be read/,
+    /^group web, layer app: wanted shop:v1; running: 2 nodes shop:v1, 1 node shop:v0\n {2}alpha runs shop:v0, out of date for 2d 3h: it is failed\ngroup db: its ledger could not be read/,
   )
 })

@@ -112,17 +112,11 @@ export const EVIDENCE: Evidence = {
 }
 
 /** One of three members runs what was there before, and one group's ledger cannot be read. */
-export function divergenceFrom(id: NodeId): Divergence {
+export function divergenceFrom(id: NodeId, since = 1_700_000_000_000 as Millis): Divergence {
   const [digest, other] = ['ab', 'cd'].map(part => part.repeat(32) as Digest) as [Digest, Digest]
-  const straggler = {
-    node: id,
-    name: 'alpha',
-    digest: other,
-    version: 'shop:v0',
-    since: 1_700_000_000_000 as Millis,
-  }
+  const straggler = { node: id, name: 'alpha', digest: other, version: 'shop:v0', since }
   const running = [
-    { digest, version: 'shop:v1', nodes: 2, since: 1_700_000_000_000 as Millis },
+    { digest, version: 'shop:v1', nodes: 2, since },
     { digest: other, version: 'shop:v0', nodes: 1, since: null },
   ]
   const layer = { group: 'web', layer: 'app', wanted: { digest, version: 'shop:v1' }, running }
