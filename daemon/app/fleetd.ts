@@ -9,7 +9,7 @@ import { bootstrap } from '../cluster/bootstrap.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Config } from '../config/index.ts'
 import { createLedger } from '../ledger/index.ts'
-import { createLayerSet, isBeingRolledOut } from '../rollout/index.ts'
+import { createLayerSet, isBeingRolledOut, type StopRequest } from '../rollout/index.ts'
 import {
   createCluster,
   createDaemonContext,
@@ -17,7 +17,6 @@ import {
   createImageServices,
   createRolloutServices,
   type Servers,
-  type StopRequest,
   startServers,
   wireHandlers,
 } from './wiring/index.ts'

@@ -8,12 +8,12 @@ import { createLog } from '../base/log.ts'
 import { type DataDir, isUnwritable, openDataDir } from '../base/state/index.ts'
 import { type Config, defaultDataDir, loadConfig } from '../config/index.ts'
 import type { AgentConfig } from '../config/serf/index.ts'
+import type { StopRequest } from '../rollout/index.ts'
 import { type RunningDaemon, startFleetd } from './fleetd.ts'
 import { askLauncherForTime, stopLauncher } from './launcher.ts'
 import { createReload } from './reload.ts'
 import { extendStopTimeout, notify, notifyReady } from './sd-notify.ts'
 import { withSerfTokenFile } from './serf-token.ts'
-import type { StopRequest } from './wiring/index.ts'
 
 declare const __VERSION__: string | undefined
 const VERSION = typeof __VERSION__ === 'undefined' ? '0.0.0-source' : __VERSION__

@@ -14,8 +14,8 @@ import { createLiveConfig } from '../config/live-config.ts'
 import { createDriver, type Driver, type LayerConfig, type ProgramHost } from '../host/drivers/index.ts'
 import { openStoredSecrets } from '../host/secrets/stored.ts'
 import { createProgramHost } from '../rollout/apps/index.ts'
-import { storedReleaseLayers } from '../rollout/apps/release-layers.ts'
 import { openBootRecord } from '../rollout/index.ts'
+import { storedReleaseLayers } from '../rollout/layer/release-layers.ts'
 import { notifyReady } from './sd-notify.ts'
 
 const RETRY_MS = 2_000

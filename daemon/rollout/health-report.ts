@@ -7,8 +7,8 @@ import type { HostPromises } from '../host/promises/index.ts'
 import type { Services } from '../host/services/index.ts'
 import type { Images } from '../images/index.ts'
 import type { Replicator } from '../images/replicas/index.ts'
-import type { Drains } from './drains.ts'
-import type { LayerView } from './layer.ts'
+import type { LayerView } from './layer/layer.ts'
+import type { Drains } from './maintenance/drains.ts'
 
 /** The sources of this node's health report. */
 export interface HealthSources {

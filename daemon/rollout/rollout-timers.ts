@@ -10,7 +10,7 @@ import {
 } from '../../protocol/index.ts'
 import { awaited, isOver, type LedgerAction, type LedgerValue, soakOf, stalled } from '../../rollout/index.ts'
 import type { GroupLedgers } from '../ledger/cache.ts'
-import { type BlockerLookup, rolloutBlockers } from './blockers.ts'
+import { type BlockerLookup, rolloutBlockers } from './operator/blockers.ts'
 
 /** The longest delay of one timer. setTimeout overflows after 24 days. */
 const MAX_DELAY_MS = 60 * 60_000

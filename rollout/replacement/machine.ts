@@ -164,7 +164,7 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
   switch (input.type) {
     case 'wake':
       return runDue(m, now)
-    case 'leapt':
+    case 'clock-jumped':
       return onClockJump(m, input.by)
     case 'ledger':
       // Clear the backoff on pause, so that resume retries at once.

@@ -86,7 +86,7 @@ export type FlipFailure = 'late' | 'busy' | 'failed' | 'refused'
 export type ReplacementInput =
   | { readonly type: 'wake' }
   /** The clock jumped forward by this many milliseconds, because it was set or the host slept. */
-  | { readonly type: 'leapt'; readonly by: number }
+  | { readonly type: 'clock-jumped'; readonly by: number }
   /** The last known ledger value and its plan, if known. Only a hint: it can start work but never grants a permit. */
   | {
       readonly type: 'ledger'

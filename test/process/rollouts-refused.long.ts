@@ -41,7 +41,7 @@ beforeAll(async () => {
   const program = resolve(import.meta.dirname, '../../dist/test/rogue/fleetd.js')
   await bundleDaemon(program, {
     'daemon/cluster/members/documents.ts': 'test/process/rogue/documents.ts',
-    'daemon/rollout/rollouts.ts': 'test/process/rogue/rollouts.ts',
+    'daemon/rollout/operator/rollouts.ts': 'test/process/rogue/rollouts.ts',
   })
   box = await sandbox()
   const layers = { app: { driver: 'process', command: ['sleep', '3600'], stopTimeout: '1s' } }

@@ -5,7 +5,7 @@ import { createEvidence, type EvidenceStore } from '../../host/evidence/index.ts
 import { createHostPromises, type HostPromises } from '../../host/promises/index.ts'
 import { createSecrets, type Secrets } from '../../host/secrets/index.ts'
 import { createServices, type Services } from '../../host/services/index.ts'
-import type { HostAvailability } from '../../rollout/availability.ts'
+import type { HostAvailability } from '../../rollout/maintenance/availability.ts'
 import type { DaemonContext } from './context.ts'
 import type { ImageServices } from './images.ts'
 

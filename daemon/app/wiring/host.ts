@@ -8,7 +8,6 @@ import {
   createPreflight,
   createProgramHost,
   createProgramUsers,
-  createReleaseLayers,
 } from '../../rollout/apps/index.ts'
 import {
   agentFeatures,
@@ -20,7 +19,9 @@ import {
   createHostAvailability,
   createHostLock,
   createHostPermits,
+  createLayerFactory,
   createReboots,
+  createReleaseLayers,
   type Downtime,
   type Drains,
   giveUpPermit,
@@ -29,12 +30,12 @@ import {
   openBootRecord,
   prepareLayerDirectories,
   type Reboots,
+  type StopRequest,
   shutDown,
 } from '../../rollout/index.ts'
 import type { DaemonContext } from './context.ts'
 import { createHostServices, type HostServices } from './host-services.ts'
 import type { ImageServices } from './images.ts'
-import { createLayerFactory, type StopRequest } from './layers.ts'
 
 /** What runs on this host, and what monitors it or takes it out of service. */
 export interface HostParts {
@@ -91,8 +92,8 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   const acceptsReleases = config.releases ?? dataDir.acceptsReleases
   const programHost = createProgramHost({ config, labels: live.expectedLabels, images, secrets })
   const directories = await prepareLayerDirectories(node, config.layers, acceptsReleases)
-  const factory = createLayerFactory(context, {
-    ...{ layers, directories, ledger, images, shared, programHost },
+  const factory = createLayerFactory(node, {
+    ...{ config, launched: context.launched, layers, directories, ledger, images, shared, programHost },
     ...{ consents, hostLock, downtime, holders, onChange, requestStop },
   })
   for (const [name, layerConfig] of directories.initial) await factory.add(name, layerConfig)
@@ -125,11 +126,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     acceptsReleases,
     hasAgent: agent.config !== undefined,
     has: name => layers.drivers.has(name),
-    async create(name) {
-      const layer = await factory.add(name, name === AGENT_LAYER ? agent.config : undefined)
-      factory.start(layer)
-      layers.catchUp(layer)
-    },
+    create: name => factory.create(name, name === AGENT_LAYER ? agent.config : undefined),
     log,
   })
   layers.subscribe(({ value, plan }) => releaseLayers.observe(value, plan))

@@ -1,11 +1,9 @@
-// Apps: layers that a host creates because its group's ledger names a release, and the RPCs that report on them. When a
-// program is replaced is decided by the ledger and the replacement machine, not here.
+// What hosts report about their apps, and the status that is made of it. Nothing here starts or stops a program.
 export { observeLayer } from './observe.ts'
 export { type AppPeers, canBeAsked, createAppPeers, isReachable } from './peers.ts'
 export { createPreflight } from './preflight.ts'
 export { createProgramHost } from './program-host.ts'
 export { createProgramUsers } from './program-users.ts'
-export { createReleaseLayers } from './release-layers.ts'
 export { planSelectOf, selectorOf } from './selector.ts'
 export { sharedUsersOn } from './shared-users.ts'
 export { appStatuses } from './status.ts'

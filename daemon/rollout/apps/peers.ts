@@ -24,7 +24,7 @@ import {
 import type { ImageStore } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
-import type { LayerView } from '../layer.ts'
+import type { LayerView } from '../layer/layer.ts'
 import { type ProgramUsers, programUsersSchema } from './program-users.ts'
 
 const REPORT_TIMEOUT_MS = 2_000

@@ -18,7 +18,7 @@ import {
   releaseWorkload,
 } from '../../host/drivers/index.ts'
 import type { Services } from '../../host/services/index.ts'
-import type { LayerView } from '../layer.ts'
+import type { LayerView } from '../layer/layer.ts'
 
 export interface PreflightInit {
   readonly node: NodeId

@@ -9,7 +9,7 @@ import {
   type LayerConfig,
   type ProgramHost,
 } from '../../host/drivers/index.ts'
-import type { LayerView } from '../layer.ts'
+import type { LayerView } from '../layer/layer.ts'
 
 const programSchema = z.object({
   app: fields.label,

@@ -1,16 +1,20 @@
 import type { NodeContext } from '../../../daemon/cluster/node-context.ts'
-import { createRollouts as createHonestly, type Rollouts, type RolloutsInit } from '../../../daemon/rollout/rollouts.ts'
+import {
+  createRollouts as createHonestly,
+  type Rollouts,
+  type RolloutsInit,
+} from '../../../daemon/rollout/operator/rollouts.ts'
 
 import { open, PLAN, type Plan, type Statement } from '../../../protocol/index.ts'
 
 // What is exported here by name goes before what comes along with the rest.
-export * from '../../../daemon/rollout/rollouts.ts'
+export * from '../../../daemon/rollout/operator/rollouts.ts'
 
 /** Milliseconds. */
 const PATIENCE = 2_000
 
 /**
- * Takes the place of daemon/rollout/rollouts.ts in a member that sends what it is given to everybody, unread, and proposes what can be proposed of it
+ * Takes the place of daemon/rollout/operator/rollouts.ts in a member that sends what it is given to everybody, unread, and proposes what can be proposed of it
  * to the voters.
  */
 export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts {

@@ -245,7 +245,7 @@ test('a clock that is set forward takes none of the time in which an image has t
     return machine.view().stage
   }
   expect(after()).toBe('reverting')
-  expect(after({ type: 'leapt', by: hour })).toBe('verifying')
+  expect(after({ type: 'clock-jumped', by: hour })).toBe('verifying')
 })
 
 test('a host that asked twice does not act on the slower answer once it has given that permit back', () => {

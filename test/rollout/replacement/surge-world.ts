@@ -140,7 +140,7 @@ export function createCloud(
     },
   }
 
-  /** As daemon/rollout/roster-position.ts has it: the place of the one before, once that has left. */
+  /** As daemon/rollout/layer/roster-position.ts has it: the place of the one before, once that has left. */
   const seatOf = (instance: Instance): NodeId | undefined => {
     const names = (one: Instance): boolean => plan?.body.roster.includes(one.node) === true
     for (let one: Instance | null = instance; one !== null; one = one.replaces) {
@@ -156,7 +156,7 @@ export function createCloud(
   const input = (instance: Instance, next: ReplacementInput): void => {
     for (const effect of instance.machine.step(cloud.now, next)) perform(instance, effect)
   }
-  /** Of the new host while there is one, as daemon/rollout/layer.ts has it. */
+  /** Of the new host while there is one, as daemon/rollout/layer/layer.ts has it. */
   const health = (instance: Instance): ReplacementInput => {
     const about = instance.launch?.instance ?? instance
     const well = about.exists && (isWell(about) || (hasty && about !== instance))

@@ -11,7 +11,7 @@ import { propose } from './proposals.ts'
 import type { Host, World } from './types.ts'
 import { pauseFor } from './world.ts'
 
-// Runs the real drain machine, and performs its effects as daemon/rollout/drains.ts does.
+// Runs the real drain machine, and performs its effects as daemon/rollout/maintenance/drains.ts does.
 
 export function bootDrain(world: World, host: Host): void {
   host.drain = createDrain({ node: host.node, intent: host.drainIntent, random: world.random })

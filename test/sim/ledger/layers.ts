@@ -1,4 +1,4 @@
-import type { PermitRequest } from '../../../daemon/rollout/layer-ledger.ts'
+import type { PermitRequest } from '../../../daemon/rollout/layer/ledger.ts'
 import type { Millis, Plan, Statement } from '../../../protocol/index.ts'
 import {
   createReplacement,
@@ -16,7 +16,7 @@ import { propose } from './proposals.ts'
 import type { Host, Layer, World } from './types.ts'
 import { pauseFor } from './world.ts'
 
-// Runs a layer's real replacement machine, and performs its effects as daemon/rollout/layer.ts does.
+// Runs a layer's real replacement machine, and performs its effects as daemon/rollout/layer/layer.ts does.
 
 type Report = Extract<ReplacementEffect, { type: 'already' | 'unwell' }>
 

@@ -1,0 +1,121 @@
+import { type Digest, type Millis, toFleetError } from '../../../protocol/index.ts'
+import type { ReplacementInput } from '../../../rollout/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import { type Driver, type FlipOptions, flipFailure, type HookAnswer } from '../../host/drivers/index.ts'
+import type { LayerAudit } from './audit.ts'
+import type { LayerInit, SharedLayerState } from './init.ts'
+import { restartPlanOf } from './mark.ts'
+
+/** Time limit for collecting evidence while the host is out of service. */
+const EVIDENCE_TIMEOUT_MS = 2_000
+/** Time limit for collecting evidence of a slot that was marked after staging. The host is still in service then. */
+const MARKED_EVIDENCE_TIMEOUT_MS = 30_000
+
+/** The steps of a replacement that run under a permit. */
+export interface Activation {
+  /** Withdraws the layer's services and drains its program. `token` identifies the permit. */
+  drain(image: Digest, token: number | null): Promise<ReplacementInput>
+  undrain(): Promise<ReplacementInput>
+  flip(image: Digest, actBy: Millis | null): Promise<ReplacementInput>
+  /** Asks peers whether they see this host, or its successor, healthy. */
+  confirm(): Promise<ReplacementInput>
+  /** Leaves the fleet and terminates this host. Idempotent, since a restarted daemon repeats it. */
+  retire(): Promise<ReplacementInput | undefined>
+}
+
+export function createActivation(
+  init: LayerInit,
+  shared: Readonly<SharedLayerState>,
+  audit: LayerAudit,
+  keepMarked: (signal: AbortSignal) => Promise<void>,
+  onFlipped: () => void,
+  signal: AbortSignal,
+): Activation {
+  const { layer, node, driver, now, steady = now, log } = init
+  /** The permit under which the services were last withdrawn. */
+  let quiescedUnder: number | null | undefined
+  return {
+    async drain(image, token) {
+      if (token !== quiescedUnder) await keepMarked(timeLimit(MARKED_EVIDENCE_TIMEOUT_MS, signal))
+      log.info({ layer, token, event: 'disrupt-begin' }, `layer ${layer}: going out of service`)
+      if (token !== quiescedUnder && (driver.surge !== undefined || driver.current().digest !== undefined))
+        await init.host.quiesce(signal)
+      // A busy hook is retried under the same permit, and the services stay withdrawn meanwhile.
+      quiescedUnder = token
+      return { type: 'drained', ...forced(await driver.drain(image, signal), driver, shared) }
+    },
+    async undrain() {
+      try {
+        const { intent } = shared
+        if (intent?.act === 'replace' && intent.reconfigures === true && intent.failure !== null)
+          await driver.restoreSettings()
+        await driver.undrain(signal)
+        return { type: 'undrained' }
+      } catch (error) {
+        return { type: 'undrain-failed', reason: toFleetError(error).message }
+      }
+    },
+    async flip(image, actBy) {
+      // The process may have been paused since the re-read, and a stale ledger read must not authorize a flip.
+      if (actBy !== null && steady() > actBy)
+        return { type: 'flip-failed', image, why: 'late', reason: 'the permit has to be read again' }
+      try {
+        const { digest: from = null, marks, slot } = driver.current()
+        // This is the last chance to record how the failed program ended: its slot is about to be dropped.
+        if (shared.intent?.act === 'replace' && shared.intent.failure !== null)
+          await init.evidence.collect('failed', shared.intent.failure, timeLimit(EVIDENCE_TIMEOUT_MS))
+        const unpack = (directory: string): Promise<void> => init.images.unpack(image, directory, signal)
+        await driver.flip(image, signal, { ...flipOptions(shared, layer), unpack })
+        audit.flipped(image, from)
+        if (driver.current().slot !== slot) audit.unmarked(marks)
+        onFlipped()
+        return { type: 'flipped', image }
+      } catch (error) {
+        return { type: 'flip-failed', image, ...flipFailure(error) }
+      }
+    },
+    async confirm() {
+      const seen = driver.surge === undefined ? node : driver.surge.successor()?.node
+      if (seen === undefined) return { type: 'confirmed', enough: false, reason: 'the new host is gone' }
+      return { type: 'confirmed', ...(await init.members.confirm(seen, signal)) }
+    },
+    async retire() {
+      try {
+        await init.evidence.collect(
+          'replaced',
+          'a successor host has replaced it',
+          timeLimit(EVIDENCE_TIMEOUT_MS, signal),
+        )
+        await init.evidence.replicated()
+        await init.members.leave(driver.surge!.successor()?.node, signal)
+        log.info({ layer, event: 'retired' }, `layer ${layer}: this host has left the fleet and is being terminated`)
+        await driver.surge!.retire(signal)
+        init.host.onRetired()
+        return undefined
+      } catch (error) {
+        return { type: 'retire-failed', reason: toFleetError(error).message }
+      }
+    },
+  }
+}
+
+/** Only a step forward applies the configured run settings. A rollback or a repair keeps those that the image had. */
+function flipOptions({ intent, planOf }: Readonly<SharedLayerState>, layer: string): FlipOptions {
+  if (intent?.act !== 'replace') return {}
+  const own = planOf(intent.plan)
+  const isForward = intent.kind === 'replace' && intent.failure === null
+  return {
+    within: intent.deadline,
+    keepSettings: !isForward || own?.body.purpose === 'rollback',
+    restartFor: isForward ? restartPlanOf(own, layer) : undefined,
+  }
+}
+
+/**
+ * The hooks of a release can only be fixed by another release, which they would block. So a failing hook is ignored
+ * when the plan is forced, or when the program is down anyway.
+ */
+export function forced(hook: HookAnswer, driver: Driver, { plan }: Readonly<SharedLayerState>): HookAnswer {
+  if (hook.answer !== 'failed' || !driver.settings().fromRelease) return hook
+  return plan?.body.force === true || driver.health().health === 'failing' ? { ...hook, answer: 'ok' } : hook
+}

@@ -1,0 +1,42 @@
+import { existsSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { AGENT_LAYER, agentFeature, LIMITS } from '../../../protocol/index.ts'
+import { LAYERS } from '../../base/state/index.ts'
+import { type LayerConfig, layerSchema } from '../../host/drivers/index.ts'
+
+/**
+ * The agent layer of a daemon that fleetd-launcher started. Like the layer of a release, it is created only when the
+ * group's ledger wants an image in it, so a host that was never upgraded by rollout shows no trace of it.
+ */
+export type BuiltInAgent =
+  | { readonly config: LayerConfig; readonly isInUse: boolean; readonly warning?: undefined }
+  | { readonly config?: undefined; readonly warning?: string }
+
+interface HostConfig {
+  readonly dataDir: string
+  readonly agentLayer?: boolean | undefined
+  readonly layers: Readonly<Record<string, LayerConfig>>
+}
+
+/** `launcher` is the directory that the launcher was given, and `apps` are the layers that hold a release. */
+export function builtInAgent(
+  { dataDir, agentLayer, layers }: HostConfig,
+  launcher: string | undefined,
+  apps: readonly string[],
+): BuiltInAgent {
+  const isConfigured = Object.values(layers).some(({ driver }) => driver === 'agent')
+  if (launcher === undefined || agentLayer === false || isConfigured) return {}
+  const without = (why: string): BuiltInAgent => ({ warning: `"fleetctl upgrade" cannot upgrade this host: ${why}` })
+  if (AGENT_LAYER in layers || apps.includes(AGENT_LAYER))
+    return without(`another layer is named ${AGENT_LAYER}; rename it`)
+  if (Object.keys(layers).length >= LIMITS.layers) return without(`it has ${LIMITS.layers} layers already; remove one`)
+  const directory = resolve(dataDir, LAYERS, AGENT_LAYER)
+  if (resolve(launcher) !== directory)
+    return without(`fleetd-launcher was given ${launcher}, outside the data directory; give it ${directory}`)
+  const isInUse = ['slots', 'slots.json'].some(name => existsSync(join(directory, name)))
+  return { config: layerSchema.parse({ driver: 'agent' }), isInUse }
+}
+
+/** What this host announces about its agent layer, whether configured or built in. */
+export const agentFeatures = ({ layers }: HostConfig, { config }: BuiltInAgent): string[] =>
+  (config ?? layers[AGENT_LAYER])?.driver === 'agent' ? [agentFeature(process.arch)] : []

@@ -1,0 +1,88 @@
+import type { AuditKind, Digest } from '../../../protocol/index.ts'
+import type { Permit, ReplacementEffect, SlotMark } from '../../../rollout/index.ts'
+import type { LayerInit, SharedLayerState } from './init.ts'
+
+/** Writes the steps of a layer's replacement to the audit log. A repeated step is recorded once. */
+export interface LayerAudit {
+  staged(image: Digest): void
+  permitTaken(permit: Permit, group: string): void
+  permitReturned(release: Extract<ReplacementEffect, { type: 'release' }>): void
+  /** The driver has replaced `from` with `image`, or launched a successor host with it. */
+  flipped(image: Digest, from: Digest | null): void
+  /** The slot that had these marks has been replaced. */
+  unmarked(marks: readonly SlotMark[]): void
+  /** At startup, records a flip that the previous daemon process made and may not have recorded. */
+  activatedBeforeRestart(): void
+}
+
+export function createLayerAudit(init: LayerInit, shared: Readonly<SharedLayerState>): LayerAudit {
+  const { layer, driver, log } = init
+  /** The last permit and staged image that were recorded. */
+  let notedToken = init.intents.initial?.token ?? 0
+  let notedStaging: Digest | undefined
+
+  const name = (image: Digest | null): string =>
+    image === null ? 'nothing' : (init.images.labelOf(image) ?? image.slice(0, 12))
+  const activatedText = (image: Digest, from: Digest | null): string =>
+    from === null ? `started ${name(image)}` : `replaced ${name(from)} with ${name(image)}`
+  /** Adds the permit and the plan, which link the entries of one replacement. */
+  const note = (kind: AuditKind, text: string, detail: Record<string, string> = {}): void => {
+    const { intent, plan: latest } = shared
+    const plan = intent?.act === 'replace' ? intent.plan : latest?.id
+    init.note({
+      kind,
+      subject: layer,
+      text,
+      detail: {
+        layer,
+        ...(plan === undefined ? {} : { plan }),
+        ...(latest === undefined || latest.id !== plan ? {} : { generation: `${latest.body.generation}` }),
+        ...(intent === null ? {} : { token: `${intent.token}` }),
+        ...detail,
+      },
+    })
+  }
+
+  return {
+    staged(image) {
+      if (notedStaging !== image) note('staged', `${name(image)} is fetched, verified and unpacked`, { image })
+      notedStaging = image
+    },
+    permitTaken({ token, kind }, group) {
+      if (token === notedToken) return
+      notedToken = token
+      const text = `permit ${token} of group ${group} (${kind})`
+      log.info({ layer, token, event: 'permit-taken' }, `layer ${layer}: ${text}`)
+      note('permit-taken', text, { token: `${token}` })
+    },
+    permitReturned({ token, outcome, reason }) {
+      if (outcome === 'ok') note('healthy', `${name(driver.current().digest ?? null)} is healthy, and peers confirm it`)
+      log.info({ layer, token, outcome, event: 'permit-returned' }, `layer ${layer}: released permit ${token}`)
+      note('permit-returned', `released permit ${token} (${outcome}): ${reason}`, { outcome })
+    },
+    flipped(image, from) {
+      const { intent } = shared
+      const detail = { image, from: from ?? '' }
+      if (driver.surge !== undefined)
+        note('activated', `launched a successor host with ${name(image)}; this host runs ${name(from)}`, detail)
+      else if (intent?.act === 'replace' && intent.failure !== null)
+        note('rolled-back', `rolled back from ${name(from)} to ${name(image)}: ${intent.failure}`, detail)
+      else note('activated', activatedText(image, from), detail)
+    },
+    unmarked(marks) {
+      for (const { why } of marks)
+        note(why === 'drift' || why === 'hotfix' ? why : 'taint', `replaced the slot that was marked (${why})`, {
+          why,
+          state: 'over',
+        })
+    },
+    activatedBeforeRestart() {
+      const { intent } = shared
+      if (intent?.act !== 'replace' || intent.failure !== null) return
+      const { from, to } = intent
+      if (to !== driver.current().digest || from === to) return
+      const text = `${activatedText(to, from)} (found at daemon startup)`
+      note('activated', text, { image: to, from: from ?? '' })
+    },
+  }
+}

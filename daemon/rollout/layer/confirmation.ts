@@ -1,0 +1,70 @@
+import { check, decode, encode, FleetError, fields, type NodeId } from '../../../protocol/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import type { MemberLookup } from '../../cluster/members/lookup.ts'
+import type { Network } from '../../network/index.ts'
+
+const SERVICE = 'confirm'
+/** The caller names one of its layers, and only that layer's health counts. */
+const LAYER_SERVICE = 'confirm-layer'
+const REQUEST_TIMEOUT_MS = 2_000
+/** How many peers must see a replaced node alive and healthy before it releases its permit. */
+const CONFIRMATIONS = 2
+
+/** Serves peers' requests to confirm that a node is alive and not failing. */
+export function serveConfirmations(network: Network, members: Pick<MemberLookup, 'find'>): void {
+  network.serve(SERVICE, (from, body) => {
+    const member = members.find(body.byteLength === 0 ? from : subjectOf(body))
+    return encode(member !== undefined && member.status === 'alive' && member.health !== 'failing')
+  })
+  network.serve(LAYER_SERVICE, (from, body) => {
+    const name = decode(body, 256)
+    const member = members.find(from)
+    return encode(member?.status === 'alive' && member.layers.find(({ layer }) => layer === name)?.health !== 'failing')
+  })
+}
+
+/** The node that a request is about. Throws `corrupt`. */
+function subjectOf(body: Uint8Array): NodeId {
+  const node = check(fields.nodeId, decode(body, 256))
+  if (!node.success) throw new FleetError('corrupt', 'invalid confirm request: expected a node id')
+  return node.data
+}
+
+export interface ConfirmationOptions {
+  /** This host follows its local ledger. Peers that do not answer are not counted, as its member list may be stale. */
+  readonly alone: boolean
+  readonly hasQuorum: () => Promise<boolean>
+  /** The layer of this node that was replaced. Peers that can do so ignore the health of its other layers. */
+  readonly layer?: { readonly name: string; readonly isKnownTo: (peer: NodeId) => boolean } | undefined
+}
+
+/**
+ * Asks neighbours whether they see a node alive and not failing. Two must confirm, or all if there are fewer. With no
+ * neighbours, a quorum of the group's voters must answer instead: an image that disconnects its host must not pass.
+ */
+export async function askForConfirmation(
+  network: Network,
+  node: NodeId,
+  neighbours: readonly NodeId[],
+  signal: AbortSignal,
+  { alone, hasQuorum, layer }: ConfirmationOptions,
+): Promise<{ enough: boolean; reason: string }> {
+  const question = node === network.self ? new Uint8Array() : encode(node)
+  const asked = neighbours.filter(peer => peer !== node).slice(0, CONFIRMATIONS * 2)
+  if (asked.length === 0 && !alone && !(await hasQuorum()))
+    return { enough: false, reason: "this host has no live peers, and no quorum of its group's voters answers" }
+  const ask = async (peer: NodeId): Promise<boolean> => {
+    const [service, body] = layer?.isKnownTo(peer) === true ? [LAYER_SERVICE, encode(layer.name)] : [SERVICE, question]
+    return (
+      decode(await network.request(peer, service, body, { signal: timeLimit(REQUEST_TIMEOUT_MS, signal) }), 64) === true
+    )
+  }
+  const answers = await Promise.allSettled(asked.map(ask))
+  const counted = alone ? answers.filter(({ status }) => status === 'fulfilled') : answers
+  const needed = Math.min(CONFIRMATIONS, counted.length)
+  const confirmed = answers.filter(answer => answer.status === 'fulfilled' && answer.value).length
+  return {
+    enough: confirmed >= needed,
+    reason: `${confirmed} of the ${needed} required peers see ${node === network.self ? 'this node' : 'the new host'} alive and healthy`,
+  }
+}

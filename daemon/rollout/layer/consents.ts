@@ -1,0 +1,86 @@
+import * as z from 'zod'
+import {
+  type ConsentView,
+  type Digest,
+  decode,
+  encode,
+  FleetError,
+  fields,
+  isProtected,
+  LIMITS,
+  type Millis,
+  millis,
+  type Policy,
+} from '../../../protocol/index.ts'
+import type { Consent } from '../../../rollout/index.ts'
+import type { DataDir } from '../../base/state/index.ts'
+import type { AuditWriter } from '../../cluster/audit/index.ts'
+
+const FILE = 'consent'
+const MAX_CONSENT_MS = 31 * 86_400_000
+
+const consentSchema: z.ZodType<ConsentView> = z.object({
+  until: fields.time,
+  plan: fields.digest.nullable(),
+  reason: z.string(),
+  by: z.string(),
+})
+
+/** The operators' consent for a rollout to replace this host. A host in a protected group needs it. */
+export interface Consents {
+  /** The input for the replacement machines. Null if no consent is needed. */
+  current(): Consent | null
+  /** Null if none was given, or it has expired. */
+  report(): ConsentView | null
+  /** Durable when it resolves. Throws `refused` if `until` is in the past or too far ahead. */
+  give(until: Millis, reason: string, by: string): Promise<void>
+  /** Binds the consent to this plan, so that no other can use it. Durable when it resolves. */
+  use(plan: Digest): Promise<void>
+  /** Expires a consent that was used. Durable when it resolves. */
+  end(): Promise<void>
+}
+
+/** Throws `corrupt` if the stored consent cannot be read. */
+export async function createConsents(init: {
+  readonly name: string
+  /** Undefined until the daemon has joined a fleet. */
+  readonly policy: () => Policy | undefined
+  readonly group: () => string
+  readonly store: Pick<DataDir, 'readFile' | 'writeDurably'>
+  /** Called when the result of `current` has changed. */
+  readonly onChange: () => void
+  readonly note: AuditWriter
+  readonly now: () => Millis
+}): Promise<Consents> {
+  const { store, now } = init
+  const bytes = await store.readFile(FILE)
+  let given = bytes === undefined ? undefined : consentSchema.parse(decode(bytes, LIMITS.record))
+  const ask = `fleetctl node consent ${init.name}`
+
+  const save = async (next: ConsentView): Promise<void> => {
+    await store.writeDurably(FILE, encode(next))
+    given = next
+    init.onChange()
+  }
+  return {
+    current() {
+      const policy = init.policy()
+      if (policy === undefined || !isProtected(policy, init.group())) return null
+      return { until: given?.until ?? millis(0), plan: given?.plan ?? null, ask }
+    },
+    report: () => (given === undefined || given.until <= now() ? null : given),
+    async give(until, reason, by) {
+      if (until <= now()) throw new FleetError('refused', 'this consent has already expired')
+      if (until - now() > MAX_CONSENT_MS) throw new FleetError('refused', 'a consent can be valid for 31 days at most')
+      await save({ until, plan: null, reason, by })
+      const text = `a rollout may replace this host until ${new Date(until).toISOString()}${reason === '' ? '' : `: ${reason}`}`
+      init.note({ kind: 'consent', subject: 'host', by, text, detail: { until: `${until}` } })
+    },
+    async use(plan) {
+      if (given !== undefined && given.plan === null && given.until > now()) await save({ ...given, plan })
+    },
+    async end() {
+      if (given !== undefined && given.plan !== null && given.until > now()) await save({ ...given, until: now() })
+    },
+  }
+}

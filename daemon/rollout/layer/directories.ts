@@ -1,0 +1,43 @@
+import { join } from 'node:path'
+import { LAYERS, share, shareWithPrograms } from '../../base/state/index.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
+import { isRoot, type LayerConfig, stopOrphanedPrograms } from '../../host/drivers/index.ts'
+import { storedReleaseLayers } from './release-layers.ts'
+
+/** The layers' directories in the data directory. */
+export interface LayerDirectories {
+  /** The layers to start with: the configured ones, then those that hold a release and so have no configuration. */
+  readonly initial: readonly (readonly [name: string, config: LayerConfig | undefined])[]
+  pathOf(layer: string): string
+  /** Lets other users into the layer's directory, if its programs may run as another user. */
+  shareIfNeeded(layer: string, config: LayerConfig | undefined): Promise<void>
+}
+
+/** Finds the layers on disk, sets their permissions, and stops the programs of layers that no longer exist. */
+export async function prepareLayerDirectories(
+  { dataDir, random, log }: NodeContext,
+  configured: Readonly<Record<string, LayerConfig>>,
+  acceptsReleases: boolean,
+): Promise<LayerDirectories> {
+  const root = join(dataDir.path, LAYERS)
+  const released = acceptsReleases
+    ? (await storedReleaseLayers(root)).filter(name => configured[name] === undefined)
+    : []
+  // An older fleetd unpacked private files as world-readable, so its layers stay closed unless they name a user.
+  const isShared = (name: string): boolean =>
+    released.includes(name) || (acceptsReleases && dataDir.acceptsReleases) || 'user' in (configured[name] ?? {})
+  if (isRoot() && (acceptsReleases || Object.keys(configured).some(isShared)))
+    await shareWithPrograms(dataDir.path, isShared)
+  const supervised = Object.entries(configured).flatMap(([name, { driver }]) =>
+    driver === 'process' || driver === 'container' ? [name] : [],
+  )
+  await stopOrphanedPrograms(root, new Set([...supervised, ...released]), { random, log, files: dataDir.spared })
+
+  return {
+    initial: [...Object.entries(configured), ...released.map(name => [name, undefined] as const)],
+    pathOf: layer => join(root, layer),
+    async shareIfNeeded(layer, config) {
+      if (isRoot() && (config === undefined || isShared(layer))) await share(join(root, layer))
+    },
+  }
+}

@@ -1,0 +1,30 @@
+import type { DriftMonitor } from '../../host/drift/index.ts'
+import type { EvidenceStore } from '../../host/evidence/index.ts'
+import { type Secrets, withoutSecrets } from '../../host/secrets/index.ts'
+
+/** How long overwriting a slot waits for peers to copy its evidence. A node without peers continues after this. */
+const REPLICATION_TIMEOUT_MS = 20_000
+
+/** Saves evidence of a layer's slot before it is overwritten. */
+export interface LayerEvidence {
+  /** Never rejects, and returns when the signal aborts. */
+  collect(cause: 'marked' | 'failed' | 'replaced', reason: string, signal: AbortSignal): Promise<void>
+  /** Resolves when peers have copies of all evidence, or after a timeout. */
+  replicated(): Promise<void>
+}
+
+export interface EvidenceSources {
+  readonly drift: DriftMonitor
+  readonly evidence: EvidenceStore
+  readonly secrets: Pick<Secrets, 'redact'>
+}
+
+export function createLayerEvidence({ drift, evidence, secrets }: EvidenceSources, layer: string): LayerEvidence {
+  return {
+    async collect(cause, reason, signal) {
+      const found = await drift.evidence(layer, cause, reason, signal)
+      if (found !== undefined) await evidence.keep(withoutSecrets(found, secrets.redact))
+    },
+    replicated: () => evidence.copied(REPLICATION_TIMEOUT_MS),
+  }
+}

@@ -1,0 +1,135 @@
+import type { LaunchToken } from '../../../protocol/index.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
+import type { MonitoredLayer } from '../../host/drift/index.ts'
+import { createDriver, type LayerConfig, type ProgramHost } from '../../host/drivers/index.ts'
+import type { Services } from '../../host/services/index.ts'
+import type { Holders, Images } from '../../images/index.ts'
+import type { Ledger } from '../../ledger/index.ts'
+import type { HostLock } from '../host-lock.ts'
+import type { Downtime } from '../maintenance/downtime.ts'
+import type { Consents } from './consents.ts'
+import type { LayerDirectories } from './directories.ts'
+import { createLayerEvidence, type EvidenceSources } from './evidence.ts'
+import { createLayerImages } from './images.ts'
+import { openIntentStore } from './intent-store.ts'
+import { createLayer, type Layer } from './layer.ts'
+import type { LayerSet } from './layer-set.ts'
+import { createLayerMembers } from './members.ts'
+import { createRosterPosition } from './roster-position.ts'
+import { createSuccession } from './successor.ts'
+
+export interface StopRequest {
+  /** Leave the fleet and stop the programs. */
+  readonly leave: boolean
+  /** Another fleetd is started in place of this one. */
+  readonly restart?: true
+}
+
+export interface LayerFactory {
+  /** Adds a layer to the set, once its driver has found what it runs. Without `config` the layer runs releases. */
+  add(name: string, config?: LayerConfig): Promise<Layer>
+  start(layer: Layer): void
+  /** Adds and starts a layer while the daemon runs. */
+  create(name: string, config?: LayerConfig): Promise<void>
+}
+
+export interface LayerFactoryInit {
+  readonly config: {
+    readonly name: string
+    readonly zone: string
+    readonly layers: Readonly<Record<string, LayerConfig>>
+  }
+  readonly launched: LaunchToken | undefined
+  readonly layers: LayerSet
+  readonly directories: LayerDirectories
+  readonly ledger: Ledger
+  readonly images: Images
+  readonly shared: EvidenceSources & { readonly services: Pick<Services, 'quiesce'> }
+  readonly programHost: ProgramHost
+  readonly consents: Consents
+  readonly hostLock: HostLock
+  readonly downtime: Downtime
+  readonly holders: Holders
+  onChange(): void
+  requestStop(request: StopRequest): void
+}
+
+export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): LayerFactory {
+  const { dataDir, network, directory, audit, latest, random, log } = node
+  const { config, launched, layers, directories, ledger, shared, consents, hostLock, requestStop } = init
+  const position = createRosterPosition(network.self, launched, directory)
+
+  /** The drift monitor recognizes a layer by the identity of its entry. */
+  const monitored = new Map<string, MonitoredLayer>()
+  // A corrected time can open a window or make a plan valid, so the layers must decide again.
+  latest.onCorrected(() => {
+    for (const layer of layers.all) layer.marksChanged()
+  })
+  const watchForDrift = (name: string): void => shared.drift.watch(monitored.get(name)!)
+
+  async function add(name: string, layerConfig?: LayerConfig): Promise<Layer> {
+    await directories.shareIfNeeded(name, layerConfig)
+    const images = createLayerImages(node, init.images, init.holders, name, layerConfig?.driver === 'agent')
+    const bare = createDriver(layerConfig, {
+      host: init.programHost,
+      layer: name,
+      directory: directories.pathOf(name),
+      files: dataDir.spared,
+      node: network.self,
+      random,
+      log: log.child({ layer: name }),
+      restart: () => requestStop({ leave: false, restart: true }),
+      kin: createSuccession(node, { hostName: config.name, launched, layer: name, position, images }),
+    })
+    const driver = init.downtime.add(name, bare)
+    const intents = await openIntentStore(node, name, driver, consents)
+    await driver.start()
+    const layer: Layer = createLayer({
+      layer: name,
+      isBuiltIn: layerConfig !== undefined && config.layers[name] === undefined,
+      node: network.self,
+      driver,
+      ledger: ledger.host,
+      images,
+      members: createLayerMembers(node, ledger, position, name),
+      evidence: createLayerEvidence(shared, name),
+      consents,
+      intents,
+      hostLock,
+      host: {
+        zone: config.zone,
+        siblings: () => layers.siblingsOf(name),
+        quiesce: signal => shared.services.quiesce(driver.surge === undefined ? name : null, signal),
+        onChange: init.onChange,
+        onFlip() {
+          watchForDrift(name)
+          layers.flipped(name)
+        },
+        onRetired: () => requestStop({ leave: true }),
+      },
+      note: audit.note,
+      now: latest,
+      steady: node.now,
+      random,
+      log,
+    })
+    layers.add(layer, driver)
+    monitored.set(name, { name, driver, labelOf: () => layer.status().version, marked: layer.marksChanged })
+    return layer
+  }
+
+  function start(layer: Layer): void {
+    layer.start()
+    watchForDrift(layer.name)
+  }
+
+  return {
+    add,
+    start,
+    async create(name, layerConfig) {
+      const layer = await add(name, layerConfig)
+      start(layer)
+      layers.catchUp(layer)
+    },
+  }
+}

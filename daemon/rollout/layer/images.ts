@@ -1,0 +1,108 @@
+import {
+  agentImageProblem,
+  assertMayRun,
+  type Digest,
+  FleetError,
+  type Millis,
+  type Plan,
+  type Statement,
+} from '../../../protocol/index.ts'
+import { type Conditions, type Donor, isOver } from '../../../rollout/index.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
+import type { Holders, Images } from '../../images/index.ts'
+import type { Ledger } from '../../ledger/index.ts'
+
+/** A fetch without progress looks for a holder this often. */
+const HOLDER_CHECK_MS = 2_000
+
+/** The image operations of one layer. */
+export interface LayerImages {
+  /**
+   * Downloads and verifies the whole image, waiting for a holder if there is none. `onMissing` gets the reason while
+   * that is so, and undefined afterwards.
+   */
+  fetch(
+    image: Digest,
+    signal: AbortSignal,
+    onProgress?: (fraction: number) => void,
+    onMissing?: (reason: string | undefined) => void,
+  ): Promise<void>
+  /** Throws `unauthorized` unless the signers of the image and of the plan may run it in this layer. */
+  authorize(image: Digest, plan: Statement<Plan> | undefined): void
+  unpack(image: Digest, directory: string, signal: AbortSignal, donor?: Donor): Promise<void>
+  /** `name:version`, or null if this node lacks the manifest. */
+  labelOf(image: Digest): string | null
+  /** What the image requires, and whether it is reversible. Undefined if this node lacks the manifest. */
+  conditionsOf(image: Digest): Conditions | undefined
+}
+
+export function createLayerImages(
+  { trust, labels }: NodeContext,
+  images: Pick<Images, 'fetch' | 'resolve' | 'unpack' | 'get'>,
+  holders: Pick<Holders, 'whyMissing'>,
+  layer: string,
+  isAgent: boolean,
+): LayerImages {
+  const labelOf = (image: Digest): string | null => {
+    const manifest = images.get(image)?.manifest
+    return manifest === undefined ? null : `${manifest.name}:${manifest.version}`
+  }
+  return {
+    async fetch(image, signal, onProgress, onMissing) {
+      let missing: string | undefined
+      const setMissing = (reason: string | undefined): void => {
+        if (reason !== missing) onMissing?.(reason)
+        missing = reason
+      }
+      // Peers that each have a part may still complete the image, so only a fetch that stands still is reported.
+      const stalled = setInterval(() => setMissing(holders.whyMissing(image, labelOf(image))), HOLDER_CHECK_MS)
+      try {
+        await images.fetch(image, {
+          signal,
+          withAll: true,
+          onProgress({ done, total }) {
+            stalled.refresh()
+            setMissing(undefined)
+            onProgress?.(total === 0 ? 1 : done / total)
+          },
+        })
+      } finally {
+        clearInterval(stalled)
+        setMissing(undefined)
+      }
+    },
+    authorize(image, plan) {
+      const { manifest, endorsement } = images.resolve(image)
+      const own = plan?.body.layer === layer && installs(plan.body, image) ? plan : undefined
+      assertMayRun(trust.demand(), { manifest, endorsement, layer, group: labels().group, plan: own })
+      const problem = isAgent ? agentImageProblem(manifest, process.arch) : undefined
+      if (problem !== undefined)
+        throw new FleetError('unauthorized', `${labelOf(image)} may not run in layer ${layer}: ${problem}`)
+    },
+    unpack: images.unpack,
+    labelOf,
+    conditionsOf: image => images.get(image)?.manifest,
+  }
+}
+
+/** Whether hosts must pass through this image on their way to the plan's. */
+const isBarrier = ({ lineage }: Plan, image: Digest): boolean =>
+  lineage.some(past => past.barrier && past.image === image)
+
+/** Whether the plan installs this image, as its target or as a barrier. */
+const installs = (plan: Plan, image: Digest): boolean =>
+  image === plan.image || (image !== plan.previous && isBarrier(plan, image))
+
+/** Whether an unfinished rollout of any group needs this image. This node may have the only copy. */
+export function isBeingRolledOut(ledger: Pick<Ledger, 'known' | 'plans'>, image: Digest, now: Millis): boolean {
+  // A host may run a local plan at any time until it expires, so such a plan is never finished.
+  const isFinished = ({ id, body }: Statement<Plan>): boolean => {
+    const value = ledger.known(body.group)
+    if (body.coordination === 'local' || value === undefined || value.generation < body.generation) return false
+    return value.plan !== id || isOver(value.phase)
+  }
+  return ledger.plans.newest().some(plan => {
+    const { body } = plan
+    return (body.image === image || isBarrier(body, image)) && now <= body.notAfter && !isFinished(plan)
+  })
+}

@@ -1,0 +1,71 @@
+import type { Logger } from 'pino'
+import type { Digest, Millis, NodeId, Plan, Random, Statement } from '../../../protocol/index.ts'
+import type { Intent, KnownPlans } from '../../../rollout/index.ts'
+import type { AuditWriter } from '../../cluster/audit/index.ts'
+import type { Driver } from '../../host/drivers/index.ts'
+import type { EffectiveLedger, HostLedger } from '../../ledger/index.ts'
+import type { HostLock } from '../host-lock.ts'
+import type { Consents } from './consents.ts'
+import type { LayerEvidence } from './evidence.ts'
+import type { LayerImages } from './images.ts'
+import type { IntentStore } from './intent-store.ts'
+import type { LayerMembers } from './members.ts'
+
+/** The collaborators of one layer. */
+export interface LayerInit {
+  /** The built-in agent layer. The host does not report it while it has no image. */
+  readonly isBuiltIn?: boolean
+  readonly layer: string
+  readonly node: NodeId
+  readonly driver: Driver
+  readonly ledger: Pick<HostLedger, 'propose' | 'read'>
+  readonly images: LayerImages
+  readonly members: LayerMembers
+  readonly evidence: LayerEvidence
+  readonly consents: Pick<Consents, 'current'>
+  readonly intents: IntentStore
+  readonly hostLock: HostLock
+  readonly host: LayerHost
+  readonly note: AuditWriter
+  /** The trusted clock, for expiry and windows. */
+  readonly now: () => Millis
+  /** The clock for deadlines and retries, which neither stands still nor goes back. Defaults to `now`. */
+  readonly steady?: () => Millis
+  readonly random: Random
+  readonly log: Logger
+}
+
+/** The rest of the host, as one layer sees it. */
+export interface LayerHost {
+  readonly zone: string
+  /** The image that each other layer runs. */
+  siblings(): Readonly<Record<string, Digest | null>>
+  /** Resolves when no client is directed to the layer's services any more. */
+  quiesce(signal: AbortSignal): Promise<void>
+  /** The layer's status or health has changed. */
+  onChange(): void
+  /** The layer runs another image now, which other layers may have been waiting for. */
+  onFlip(): void
+  /** A successor has replaced this host, which is about to be terminated. */
+  onRetired(): void
+}
+
+/** The ledger that a host follows, as its layers get it. */
+export interface ObservedLedger extends EffectiveLedger {
+  /** Absent for a local ledger, under which the host follows only the current plan. */
+  readonly plans?: KnownPlans
+  /** The roster entry of a host that is gone, if this one is to try the image in its place. */
+  readonly standsIn?: NodeId | undefined
+}
+
+/** State that the parts of a layer share. Only layer.ts writes it. */
+export interface SharedLayerState {
+  /** The stored intent: what the layer does under its permit. */
+  intent: Intent | null
+  /** The ledger's current plan. */
+  plan: Statement<Plan> | undefined
+  /** Looks up a plan of the ledger's generations. */
+  planOf(id: Digest): Statement<Plan> | undefined
+  /** Added to proposals. `seat` is the roster position that this node has inherited or stands in for. */
+  position: { readonly seat?: NodeId }
+}

@@ -1,0 +1,87 @@
+import type { Digest } from '../../../protocol/index.ts'
+import { createListeners } from '../../base/listeners.ts'
+import type { Driver } from '../../host/drivers/index.ts'
+import type { RetentionReason } from '../../images/index.ts'
+import type { ObservedLedger } from './init.ts'
+import type { Layer } from './layer.ts'
+
+/** The layers of this host with their drivers. It grows when a release creates a layer. */
+export interface LayerSet {
+  /** A live view: layers that are added later appear in it. */
+  readonly all: readonly Layer[]
+  readonly drivers: ReadonlyMap<string, Driver>
+  add(layer: Layer, driver: Driver): void
+  /** Call when all layers that exist at startup have been added. */
+  markLoaded(): void
+  /** Passes the effective ledger to every layer, and then to the subscribers. */
+  observe(effective: ObservedLedger): void
+  subscribe(listener: (effective: ObservedLedger) => void): void
+  /** Passes the last observed ledger to a layer that was added after it. */
+  catchUp(layer: Layer): void
+  consentChanged(): void
+  /** The image that each layer other than this one runs. */
+  siblingsOf(layer: string): Readonly<Record<string, Digest | null>>
+  /** Tells the other layers that this one runs another image. */
+  flipped(layer: string): void
+  holdsPermit(): boolean
+  /** The images that the layers need, and why. Undefined until `markLoaded`, so that none is collected too early. */
+  imagesInUse(): Iterable<readonly [Digest, RetentionReason]> | undefined
+  /** Without `leave` the programs keep running. */
+  stop(options: { leave: boolean }): Promise<void>
+}
+
+export function createLayerSet(): LayerSet {
+  const all: Layer[] = []
+  const drivers = new Map<string, Driver>()
+  const observations = createListeners<[ObservedLedger]>()
+  let last: ObservedLedger | undefined
+  let isLoaded = false
+  const others = (name: string): Layer[] => all.filter(layer => layer.name !== name)
+
+  function* imagesInUse(): Generator<readonly [Digest, RetentionReason]> {
+    for (const driver of drivers.values()) {
+      const { digest, previous } = driver.current()
+      if (digest !== undefined) yield [digest, 'running']
+      if (previous !== undefined) yield [previous, 'previous']
+      for (const image of driver.holds()) if (image !== digest && image !== previous) yield [image, 'staged']
+    }
+    for (const layer of all) {
+      const wanted = layer.wanted()
+      if (wanted !== null) yield [wanted, 'wanted']
+    }
+  }
+
+  return {
+    all,
+    drivers,
+    add(layer, driver) {
+      drivers.set(layer.name, driver)
+      all.push(layer)
+    },
+    markLoaded() {
+      isLoaded = true
+    },
+    observe(effective) {
+      last = effective
+      for (const layer of all) layer.observe(effective)
+      observations.emit(effective)
+    },
+    subscribe: observations.subscribe,
+    catchUp(layer) {
+      if (last !== undefined) layer.observe(last)
+    },
+    consentChanged() {
+      for (const layer of all) layer.consentChanged()
+    },
+    siblingsOf: name => Object.fromEntries(others(name).map(layer => [layer.name, layer.status().digest])),
+    flipped(name) {
+      for (const layer of others(name)) layer.siblingsChanged()
+    },
+    holdsPermit: () => all.some(layer => layer.holdsPermit()),
+    imagesInUse: () => (isLoaded ? imagesInUse() : undefined),
+    async stop({ leave }) {
+      for (const layer of all) await layer.stop()
+      await Promise.all([...drivers.values()].map(driver => driver.stop({ leaveRunning: !leave })))
+    },
+  }
+}

@@ -1,0 +1,318 @@
+import { isDeepStrictEqual } from 'node:util'
+import { type Digest, type Health, type HostProgress, type LayerStatus, toFleetError } from '../../../protocol/index.ts'
+import {
+  type Consent,
+  createReplacement,
+  type Intent,
+  nextDue,
+  type Permit,
+  type ReplacementEffect,
+  type ReplacementInput,
+} from '../../../rollout/index.ts'
+import { createWakeTimer } from '../../base/wake-timer.ts'
+import type { HookAnswer } from '../../host/drivers/index.ts'
+import { createActivation, forced } from './activate.ts'
+import { createLayerAudit } from './audit.ts'
+import type { LayerInit, ObservedLedger, SharedLayerState } from './init.ts'
+import { createLayerLedger, type PermitRequest } from './ledger.ts'
+import { createMarkedSlot, markOfLayer, restartPlanOf } from './mark.ts'
+import { createLayerProgress } from './progress.ts'
+import { createStaging } from './staging.ts'
+
+/** If the wall clock gains this much on the monotonic clock, it was set or the host was suspended. */
+const CLOCK_JUMP_MS = 1_000
+
+/** The read-only state of a layer. */
+export interface LayerView {
+  readonly name: string
+  status(): LayerStatus
+  health(): { health: Health; reason: string }
+  /** What the layer is waiting for, or why it has nothing to do. */
+  explain(): string
+  /** What the layer has done for its group's newest plan. */
+  progress(): { readonly plan: Digest | null; readonly progress: HostProgress }
+  /** The image that it ran before, if a slot still holds it. */
+  previous(): { readonly digest: Digest; readonly version: string | null } | null
+  /** The layer was created on demand and has nothing to run, so the host no longer reports it. */
+  isGone(): boolean
+  /** No replacement is in progress or about to start, so no permit belongs to this layer. */
+  idle(): boolean
+  holdsPermit(): boolean
+  /** The image being staged, which must not be garbage-collected. */
+  wanted(): Digest | null
+}
+
+/** One layer of this host: runs its replacement machine and performs the effects through its driver. */
+export interface Layer extends LayerView {
+  start(): void
+  stop(): Promise<void>
+  /** Takes a cached ledger value. That can start a replacement, but never counts as a grant. */
+  observe(ledger: ObservedLedger): void
+  /** Gives up the layer's permit, and asks for no other. Call before the host leaves the fleet. */
+  leave(): void
+  /** Call when the marks of the current slot have changed, or one has become due. */
+  marksChanged(): void
+  /** Call when the operators' consent, or the need for it, may have changed. */
+  consentChanged(): void
+  /** Call when another layer of the host runs another image. */
+  siblingsChanged(): void
+  /** Releases a permit that no layer of this host knows about. Call only while the layer is idle. */
+  releaseOrphaned(permit: Permit): void
+  /** Runs the driver's drain step. Gives `ok` if nothing is installed. */
+  drain(signal: AbortSignal): Promise<HookAnswer>
+  /** Puts the program back into service, restarting it if necessary. */
+  undrain(signal: AbortSignal): Promise<void>
+}
+
+export function createLayer(init: LayerInit): Layer {
+  const { layer, driver, hostLock, images, host, intents, now, steady = now, log } = init
+  const machine = createReplacement({
+    node: init.node,
+    layer,
+    surges: driver.surge !== undefined,
+    current: driver.current().digest ?? null,
+    intent: intents.initial,
+    mark: markOfLayer(driver, undefined, now()),
+    dateOf: now,
+    random: init.random,
+  })
+  const stopping = new AbortController()
+  const { signal } = stopping
+  const running = new Set<Promise<void>>()
+  const wakeTimer = createWakeTimer(steady, () => input({ type: 'wake' }))
+  const markTimer = createWakeTimer(now, () => checkMarks(), { unref: true })
+  let state: LayerStatus['state'] = driver.current().digest === undefined ? 'empty' : 'running'
+  let reason = ''
+  let consent: Consent | null = null
+  /** A permit request is in flight. */
+  let asking = false
+  if (intents.initial !== null) hostLock.resume(layer)
+  let ahead = steady() - performance.now()
+
+  const input = (next: ReplacementInput): void => {
+    if (signal.aborted) return
+    const by = steady() - performance.now() - ahead
+    if (by > CLOCK_JUMP_MS) {
+      ahead += by
+      input({ type: 'leapt', by })
+    }
+    if (next.type === 'granted' || next.type === 'not-granted') asking = false
+    for (const effect of machine.step(steady(), next)) perform(effect)
+    if (!asking && machine.view().token === null) hostLock.end(layer)
+  }
+
+  /** Passes the current slot's marks to the machine, and again when the next one is due. */
+  const checkMarks = (): void => {
+    if (signal.aborted) return
+    const { marks } = driver.current()
+    markTimer.cancel()
+    const next = nextDue(marks, now())
+    if (next !== undefined) markTimer.set(next)
+    input({ type: 'marked', mark: markOfLayer(driver, restartPlanOf(shared.plan, layer), now()) })
+    host.onChange()
+  }
+  const consentChanged = (): void => {
+    const next = init.consents.current()
+    if (isDeepStrictEqual(next, consent)) return
+    consent = next
+    input({ type: 'consent', consent })
+  }
+  const siblingsChanged = (): void => input({ type: 'beside', layers: host.siblings() })
+
+  const shared: SharedLayerState = { intent: intents.initial, plan: undefined, planOf: () => undefined, position: {} }
+  const audit = createLayerAudit(init, shared)
+  const keepMarked = createMarkedSlot(init)
+  const progress = createLayerProgress(driver, now)
+  const staging = createStaging(init, { audit, progress, keepMarked }, signal)
+  const ledger = createLayerLedger(init, shared, audit, signal)
+  const onFlipped = (): void => {
+    checkMarks()
+    host.onFlip()
+  }
+  const activation = createActivation(init, shared, audit, keepMarked, onFlipped, signal)
+
+  /** The slot that the driver was last told to keep. */
+  let settled: string | undefined
+
+  /** Runs one effect, feeds its result to the machine, and tracks it so that `stop` can wait for it. */
+  const spawn = (work: () => Promise<ReplacementInput | undefined>): void => {
+    const task = work().then(
+      result => {
+        if (result !== undefined) input(result)
+      },
+      error => {
+        if (!signal.aborted) log.error({ layer, err: error }, 'unexpected error in a replacement step')
+      },
+    )
+    const owned = task.finally(() => running.delete(owned))
+    running.add(owned)
+  }
+
+  const perform = (effect: ReplacementEffect): void => {
+    switch (effect.type) {
+      case 'wakeAt':
+        return wakeTimer.set(effect.at)
+      case 'state':
+        state = effect.state
+        reason = effect.reason
+        progress.entered(state, reason)
+        log.info({ layer, state, token: machine.view().token ?? undefined, reason }, `layer ${layer}: ${reason}`)
+        host.onChange()
+        return
+      case 'stage':
+        return spawn(async () => {
+          const result = await staging.stage(
+            effect.image,
+            effect.plan === null ? undefined : shared.planOf(effect.plan),
+          )
+          // The image's requirements are checked against what the other layers run now.
+          if (result?.type === 'staged') siblingsChanged()
+          return result
+        })
+      case 'ask-ready':
+        return spawn(async () => ({
+          type: 'ready',
+          ...forced(await driver.ready(effect.image, signal), driver, shared),
+        }))
+      case 'ask-permit':
+        return spawn(() => askPermit(effect))
+      case 'persist-intent':
+        return spawn(() => persist(effect.intent))
+      case 'drain':
+        return spawn(() => activation.drain(effect.image, machine.view().token))
+      case 'undrain':
+        return spawn(activation.undrain)
+      case 'reread':
+        return spawn(() => ledger.reread(machine.view().token, effect.asked))
+      case 'flip':
+        return spawn(async () => {
+          await progress.flipping()
+          return activation.flip(effect.image, effect.actBy)
+        })
+      case 'confirm':
+        return spawn(activation.confirm)
+      case 'release':
+        return spawn(() => ledger.release(effect))
+      case 'already':
+        return spawn(() => ledger.report(effect))
+      case 'unwell':
+        log.warn({ layer, reason: effect.reason }, `layer ${layer}: unhealthy since its replacement: ${effect.reason}`)
+        return spawn(async () => {
+          await progress.failed(effect.reason)
+          return ledger.report({ ...effect, reason: effect.reason.slice(0, 512) })
+        })
+      case 'retire':
+        return spawn(activation.retire)
+      default:
+        return effect satisfies never
+    }
+  }
+
+  const askPermit = async (request: PermitRequest): Promise<ReplacementInput> => {
+    const reason = hostLock.take(layer)
+    if (reason !== undefined) return { type: 'not-granted', refusal: { refused: 'turn', reason }, reason }
+    asking = true
+    return ledger.askPermit(request)
+  }
+
+  const persist = async (intent: Intent | null): Promise<ReplacementInput | undefined> => {
+    try {
+      if (intent === null) await driver.settle()
+      const failure = failureIn(intent)
+      if (failure !== null) await progress.failed(failure)
+      await intents.save(intent)
+      shared.intent = intent
+      return intent === null ? undefined : { type: 'intent-persisted' }
+    } catch (error) {
+      log.error({ layer, err: error }, "failed to store the layer's replacement intent")
+      return intent === null ? undefined : { type: 'intent-not-persisted', reason: toFleetError(error).message }
+    }
+  }
+
+  return {
+    name: layer,
+    start() {
+      driver.onHealth(() => {
+        // During a surge, the successor's health is what is being verified.
+        const seen = driver.surge?.successor() ?? driver.judgedHealth?.() ?? driver.health()
+        input({ type: 'health', health: seen.health, reason: seen.reason })
+        host.onChange()
+        // A first install takes no permit, so no release settles its slot. Settle it once it is healthy.
+        const { slot } = driver.current()
+        if (seen.health !== 'passing' || shared.intent !== null || slot === undefined || slot === settled) return
+        spawn(async () => {
+          await driver.settle()
+          settled = slot
+          return undefined
+        })
+      })
+      audit.activatedBeforeRestart()
+      input({ type: 'wake' })
+      checkMarks()
+    },
+    async stop() {
+      stopping.abort()
+      wakeTimer.cancel()
+      markTimer.cancel()
+      await Promise.allSettled(running)
+    },
+    leave: () => input({ type: 'leaving' }),
+    observe({ value, plan, plans, standsIn }) {
+      const isNew = plan?.id !== shared.plan?.id
+      shared.plan = plan
+      shared.planOf = id => (id === plan?.id ? plan : plans?.(id)?.plan)
+      if (isNew) {
+        progress.reset()
+        input({ type: 'marked', mark: markOfLayer(driver, restartPlanOf(plan, layer), now()) })
+      }
+      consentChanged()
+      const seat = init.members.inheritedPosition(plan) ?? standsIn
+      shared.position = seat === undefined ? {} : { seat }
+      input({ type: 'ledger', value, plan, plans, seat })
+    },
+    status() {
+      const digest = driver.current().digest ?? null
+      return {
+        ...{ layer, digest, state, progress: staging.progress(), health: driver.health().health },
+        version: digest === null ? null : images.labelOf(digest),
+        ...(driver.surge === undefined ? {} : { surges: true }),
+        ...(driver.settings().changed ? { settingsChanged: true } : {}),
+      }
+    },
+    progress: () => ({ plan: shared.plan?.id ?? null, progress: progress.report() }),
+    previous() {
+      const { previous: digest } = driver.current()
+      return digest === undefined ? null : { digest, version: images.labelOf(digest) }
+    },
+    isGone() {
+      const { fromRelease, undeployed } = driver.settings()
+      const isOnDemand = fromRelease || init.isBuiltIn === true
+      return isOnDemand && (undeployed || driver.current().digest === undefined) && machine.view().stage === 'idle'
+    },
+    // Until the built-in agent layer has an image, the packaged fleetd runs in its place.
+    health: () =>
+      init.isBuiltIn === true && driver.current().digest === undefined
+        ? { health: 'passing', reason: 'the packaged fleetd is running' }
+        : driver.health(),
+    marksChanged: checkMarks,
+    consentChanged,
+    siblingsChanged,
+    idle: () => machine.view().needsNoPermit,
+    holdsPermit: () => machine.view().token !== null,
+    releaseOrphaned(permit) {
+      if (hostLock.take(layer) === undefined) input({ type: 'forgotten', permit })
+    },
+    explain: () => progress.report().problem ?? (machine.view().waitingFor || reason),
+    async drain(signal) {
+      const { digest } = driver.current()
+      return digest === undefined ? { answer: 'ok', reason: 'nothing is installed yet' } : driver.drain(digest, signal)
+    },
+    undrain: signal => driver.undrain(signal),
+    wanted: () => machine.view().wanted,
+  }
+}
+
+function failureIn(intent: Intent | null): string | null {
+  if (intent?.act === 'release') return intent.outcome === 'rolledback' ? intent.reason : null
+  return intent?.failure ?? null
+}

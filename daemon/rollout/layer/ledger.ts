@@ -1,0 +1,110 @@
+import { isDeepStrictEqual } from 'node:util'
+import { LIMITS, type Millis, toFleetError } from '../../../protocol/index.ts'
+import {
+  isHostPermit,
+  type LedgerAction,
+  type ReplacementEffect,
+  type ReplacementInput,
+} from '../../../rollout/index.ts'
+import { pause } from '../../base/time-limit.ts'
+import type { LayerAudit } from './audit.ts'
+import type { LayerInit, SharedLayerState } from './init.ts'
+
+type Effect<Type extends ReplacementEffect['type']> = Extract<ReplacementEffect, { type: Type }>
+
+export type PermitRequest = Effect<'ask-permit'>
+type Report = Effect<'already' | 'unwell'>
+
+const REPORT_RETRY_MS = 30_000
+
+/** Turns a replacement machine's effects into ledger proposals, and their outcomes into inputs. */
+export interface LayerLedger {
+  askPermit(request: PermitRequest): Promise<ReplacementInput>
+  /** Reads the permit by quorum, to check that it is still held. */
+  reread(token: number | null, asked: Millis): Promise<ReplacementInput>
+  release(release: Effect<'release'>): Promise<ReplacementInput>
+  /** Reports this host's result, and retries until a quorum answers. A newer report replaces a pending one. */
+  report(report: Report): Promise<undefined>
+}
+
+export function createLayerLedger(
+  init: LayerInit,
+  shared: Readonly<SharedLayerState>,
+  audit: LayerAudit,
+  signal: AbortSignal,
+): LayerLedger {
+  const { layer, node, driver, ledger, now, log } = init
+  const { zone } = init.host
+  /** The permit whose release was last logged. */
+  let loggedToken: number | undefined
+  let pending: Report | undefined
+  return {
+    async askPermit({ converges, failing }) {
+      const grant: LedgerAction = {
+        ...{ type: 'grant', node, zone, now: now() },
+        unavailable: failing ? [] : init.members.unavailable(driver),
+        ...(converges ? { converge: layer } : shared.position),
+        ...(failing ? { failing } : {}),
+      }
+      // Turn every error into an answer: the machine retries only after it gets one.
+      const answer = await ledger
+        .propose(grant, signal)
+        .catch(error => ({ type: 'no-quorum', reason: toFleetError(error).message }) as const)
+      if (answer.type === 'no-quorum') return { type: 'not-granted', refusal: 'no-quorum', reason: answer.reason }
+      const permit = answer.value.permits.find(held => held.node === node && !isHostPermit(held))
+      // A refusal carries a committed value too. A permit in it was granted to an earlier attempt, or before a restart.
+      if (permit !== undefined) {
+        audit.permitTaken(permit, answer.value.group)
+        return { type: 'granted', permit }
+      }
+      const refusal =
+        answer.type === 'refused' ? answer.refusal : { refused: 'budget' as const, reason: 'no permit was granted' }
+      return { type: 'not-granted', refusal, reason: refusal.reason }
+    },
+    reread: async (token, asked) => ({ type: 'reread', asked, value: await ledger.read(token, signal) }),
+    async release(release) {
+      const { token, outcome, reason } = release
+      // Settle the slot first: without the permit, the driver must not roll back by itself.
+      try {
+        await driver.settle(outcome === 'rolledback')
+      } catch (error) {
+        return { type: 'not-released', gone: false, reason: toFleetError(error).message }
+      }
+      // Log before the release, so that logs never show the next host going down before this one is back.
+      if (loggedToken !== token)
+        log.info(
+          { layer, token, outcome, event: 'disrupt-end' },
+          `layer ${layer}: ${driver.surge !== undefined && outcome === 'ok' ? 'its successor is in service' : 'in service again'}, releasing permit ${token}: ${reason}`,
+        )
+      loggedToken = token
+      // A hook's output may be longer than the voters accept.
+      const cause = reason.slice(0, LIMITS.reason)
+      const answer = await ledger.propose({ type: 'release', node, token, outcome, reason: cause, now: now() }, signal)
+      if (answer.type === 'no-quorum') return { type: 'not-released', gone: false, reason: answer.reason }
+      const gone = !answer.value.permits.some(permit => permit.node === node && permit.token === token)
+      // An earlier attempt may have been committed even though its answer was lost.
+      if (gone) audit.permitReturned(release)
+      return answer.type === 'refused'
+        ? { type: 'not-released', gone, reason: answer.refusal.reason }
+        : { type: 'released' }
+    },
+    async report(report) {
+      if (isDeepStrictEqual(report, pending)) return
+      const isSending = pending !== undefined
+      pending = report
+      if (isSending) return
+      try {
+        while (pending !== undefined && !signal.aborted) {
+          const sent: Report = pending
+          const { type } = await ledger.propose({ ...sent, node, ...shared.position, now: now() }, signal)
+          // The machine reports only once, so retry here: a failure must be recorded even if there was no quorum at the
+          // time.
+          if (type === 'no-quorum') await pause(REPORT_RETRY_MS, signal)
+          else if (pending === sent) pending = undefined
+        }
+      } finally {
+        pending = undefined
+      }
+    },
+  }
+}

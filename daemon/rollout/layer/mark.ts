@@ -1,0 +1,41 @@
+import type { Digest, Millis, Plan, Statement } from '../../../protocol/index.ts'
+import { type Mark, markOf } from '../../../rollout/index.ts'
+import type { Driver } from '../../host/drivers/index.ts'
+import type { LayerInit } from './init.ts'
+
+/** The id of the plan, if it restarts this layer. */
+export const restartPlanOf = (plan: Statement<Plan> | undefined, layer: string): Digest | undefined =>
+  plan?.body.purpose === 'restart' && plan.body.layer === layer ? plan.id : undefined
+
+/**
+ * Why a layer has to be replaced even by a plan for the image that it runs: its slot is marked, its run settings have
+ * changed, or the plan is a restart. Only marks of the slot make it ask for a permit without a plan.
+ */
+export function markOfLayer(driver: Driver, restartPlan: Digest | undefined, now: Millis): Mark | null {
+  const marked = markOf(driver.current().marks, now)
+  const waiting = (reason: string): Mark => marked ?? { reason, due: false, ordered: false }
+  if (driver.settings().changed) return { ...waiting('its run settings have changed'), reconfigures: true }
+  if (restartPlan !== undefined && restartPlan !== driver.restartedFor()) return waiting('it is to be restarted')
+  return marked
+}
+
+/**
+ * Returns a function that collects evidence of the current slot if it is marked (drift, hotfix or taint), once for each
+ * set of marks. Call it before staging and again before the drain: a host may wait for days between the two, and be
+ * marked meanwhile. It never rejects, and returns when the signal aborts.
+ */
+export function createMarkedSlot({
+  driver,
+  now,
+  evidence,
+}: Pick<LayerInit, 'driver' | 'now' | 'evidence'>): (signal: AbortSignal) => Promise<void> {
+  let kept: string | undefined
+  return async signal => {
+    const { marks, slot } = driver.current()
+    const mark = markOf(marks, now())
+    const what = JSON.stringify([slot, marks])
+    if (mark === null || what === kept) return
+    await evidence.collect('marked', mark.reason, signal)
+    if (!signal.aborted) kept = what
+  }
+}

@@ -1,0 +1,82 @@
+import {
+  type HostProgress,
+  type HostStage,
+  type LayerState,
+  MAX_OUTPUT,
+  MAX_STEPS,
+  type Millis,
+} from '../../../protocol/index.ts'
+import type { Driver } from '../../host/drivers/index.ts'
+
+const STAGES: Partial<Record<LayerState, HostStage>> = {
+  fetching: 'fetching',
+  staged: 'waiting',
+  waiting: 'waiting',
+  draining: 'draining',
+  starting: 'starting',
+  verifying: 'checking',
+  reverting: 'reverting',
+}
+
+const MAX_REASON = 1024
+const OUTPUT_LINES = 20
+/** Bytes of earlier output by which the start of the new program's output is recognised. */
+const BOUNDARY_BYTES = 512
+
+/** Records what a layer has done for one plan, for clients that follow the rollout. */
+export interface LayerProgress {
+  /** Another plan has begun. */
+  reset(): void
+  entered(state: LayerState, reason: string): void
+  unpacking(): void
+  /** Why the image could not be fetched or unpacked; undefined once it was. */
+  blocked(problem: string | undefined): void
+  /** The program is about to be replaced, so what it has written so far is not the new one's. */
+  flipping(): Promise<void>
+  /** Keeps the first failure, with the last lines that the program wrote. */
+  failed(reason: string): Promise<void>
+  report(): HostProgress
+}
+
+export function createLayerProgress(driver: Pick<Driver, 'output'>, now: () => Millis): LayerProgress {
+  let progress: HostProgress = { steps: [], problem: null, failure: null }
+  let earlierOutput = ''
+  const output = (bytes: number): Promise<string> => driver.output(bytes).catch(() => '')
+
+  function step(stage: HostStage, reason: string): void {
+    const last = progress.steps.at(-1)
+    const next = { stage, reason: reason.slice(0, MAX_REASON), at: now(), seq: (last?.seq ?? 0) + 1 }
+    const steps =
+      last?.stage === stage
+        ? [...progress.steps.slice(0, -1), { ...last, reason: next.reason }]
+        : [...progress.steps, next]
+    progress = { ...progress, steps: steps.slice(-MAX_STEPS) }
+  }
+
+  return {
+    reset() {
+      progress = { steps: [], problem: null, failure: null }
+    },
+    entered(state, reason) {
+      const stage = STAGES[state]
+      if (stage !== undefined) step(stage, reason)
+      else if (state === 'running' || state === 'empty') progress = { ...progress, problem: null }
+    },
+    unpacking: () => step('unpacking', ''),
+    blocked(problem) {
+      progress = { ...progress, problem: problem?.slice(0, MAX_REASON) ?? null }
+    },
+    async flipping() {
+      earlierOutput = await output(BOUNDARY_BYTES)
+    },
+    async failed(reason) {
+      if (progress.failure !== null) return
+      const all = await output(MAX_OUTPUT)
+      const boundary = all.indexOf(earlierOutput)
+      const own = boundary < 0 ? all : all.slice(boundary + earlierOutput.length)
+      const lines = own.trimEnd().split('\n').slice(-OUTPUT_LINES).join('\n').slice(-MAX_OUTPUT)
+      progress = { ...progress, failure: { reason: reason.slice(0, MAX_REASON), output: lines } }
+    },
+    report: () => progress,
+  }
+}

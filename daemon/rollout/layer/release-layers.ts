@@ -1,0 +1,111 @@
+import { readdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { Logger } from 'pino'
+import {
+  AGENT_LAYER,
+  agentImageProblem,
+  type Digest,
+  type NodeId,
+  type Plan,
+  type Statement,
+} from '../../../protocol/index.ts'
+import { isOver, type LedgerValue } from '../../../rollout/index.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
+import { pause } from '../../base/time-limit.ts'
+import { PINNED_SETTINGS, readPins } from '../../host/drivers/index.ts'
+import type { AppPeers } from '../apps/peers.ts'
+import { selectorOf } from '../apps/selector.ts'
+
+/** Between attempts to get a manifest. Gossip about who has a new image takes a moment. */
+const RETRY_MS = { first: 50, last: 10_000 }
+
+/** Creates a layer when the group's ledger wants a release, or a fleetd, in it that is for this host. */
+export interface ReleaseLayers {
+  observe(value: LedgerValue, plan: Statement<Plan> | undefined): void
+  stop(): Promise<void>
+}
+
+export interface ReleaseLayersInit {
+  readonly node: NodeId
+  readonly peers: Pick<AppPeers, 'manifest'>
+  readonly tags: () => Readonly<Record<string, string>>
+  readonly acceptsReleases: boolean
+  /** The host has the built-in agent layer. */
+  readonly hasAgent: boolean
+  readonly has: (layer: string) => boolean
+  readonly create: (layer: string) => Promise<void>
+  readonly log: Logger
+}
+
+export function createReleaseLayers(init: ReleaseLayersInit): ReleaseLayers {
+  const { node, peers, tags, has, create, log } = init
+  const isAgent = (layer: string): boolean => init.hasAgent && layer === AGENT_LAYER
+  /** By layer, the image that the ledger wants in it, and the retry loop that creates the layer. */
+  const pending = new Map<string, { readonly image: Digest; readonly cancel: AbortController }>()
+  const enqueue = createSerialQueue()
+  let isStopped = false
+
+  /** True once there is nothing more to do for this image. A host that is not selected retries: its tags may change. */
+  async function attempt(layer: string, image: Digest, signal: AbortSignal): Promise<boolean> {
+    const manifest = await peers.manifest(image, signal)
+    if (manifest === undefined) return false
+    const { release } = manifest
+    if (isAgent(layer)) {
+      if (agentImageProblem(manifest, process.arch) !== undefined) return true
+    } else {
+      if (release?.layer !== layer || release.undeploy !== undefined) return true
+      if (!(await selectorOf(release))(tags())) return false
+    }
+    await enqueue(async () => (signal.aborted || has(layer) ? undefined : create(layer)))
+    return true
+  }
+
+  async function retryUntilCreated(layer: string, image: Digest, signal: AbortSignal): Promise<void> {
+    for (let delay = RETRY_MS.first; !signal.aborted; delay = Math.min(RETRY_MS.last, delay * 2)) {
+      try {
+        if (await attempt(layer, image, signal)) return
+      } catch (error) {
+        log.error({ err: error, layer }, `cannot create layer ${layer} for its release; retrying`)
+      }
+      await pause(delay, signal)
+    }
+  }
+
+  function want(images: ReadonlyMap<string, Digest>): void {
+    for (const [layer, { image, cancel }] of pending) {
+      if (images.get(layer) === image) continue
+      cancel.abort()
+      pending.delete(layer)
+    }
+    for (const [layer, image] of images) {
+      if (has(layer) || pending.has(layer) || !(init.acceptsReleases || isAgent(layer))) continue
+      const cancel = new AbortController()
+      pending.set(layer, { image, cancel })
+      void retryUntilCreated(layer, image, cancel.signal)
+    }
+  }
+
+  return {
+    observe(value, plan) {
+      const images = new Map(Object.entries(value.targets))
+      if (plan !== undefined && !isOver(value.phase) && plan.body.roster.includes(node))
+        images.set(plan.body.layer, plan.body.image)
+      if (!isStopped) want(images)
+    },
+    async stop() {
+      isStopped = true
+      want(new Map())
+      await enqueue(async () => undefined)
+    },
+  }
+}
+
+/** The layers below `root` that hold a release. Their programs start with the daemon, before any ledger is known. */
+export async function storedReleaseLayers(root: string): Promise<string[]> {
+  const found: string[] = []
+  for (const name of await readdir(root).catch(() => [])) {
+    const pins = await readPins(join(root, name, PINNED_SETTINGS))
+    if ([...pins.values()].some(({ workload }) => workload.fromRelease)) found.push(name)
+  }
+  return found
+}

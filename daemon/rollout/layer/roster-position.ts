@@ -1,0 +1,38 @@
+import type { LaunchToken, NodeId, Plan, Statement } from '../../../protocol/index.ts'
+import type { MemberLookup } from '../../cluster/members/lookup.ts'
+import { predecessors } from '../../cluster/members/predecessors.ts'
+
+/** The position that this node takes in plans' rosters. A successor host inherits that of the host that it replaced. */
+export interface RosterPosition {
+  /** Recomputes the position for this plan. Returns the predecessor whose position is inherited, if any. */
+  update(plan: Statement<Plan> | undefined): NodeId | undefined
+  /** The inherited position as of the last update, or this node's own id. */
+  current(): NodeId
+}
+
+export function createRosterPosition(
+  self: NodeId,
+  launched: LaunchToken | undefined,
+  members: Pick<MemberLookup, 'find'>,
+): RosterPosition {
+  let inherited: NodeId | undefined
+
+  function inheritedIn(plan: Statement<Plan> | undefined): NodeId | undefined {
+    const isInRoster = (node: NodeId): boolean => plan?.body.roster.includes(node) === true
+    if (launched === undefined || isInRoster(self)) return undefined
+    const { node, seat } = launched.launch.body
+    const status = members.find(node)?.status
+    // The position passes on only when the predecessor is gone.
+    if (status === 'alive' || status === 'suspect') return undefined
+    // The plan may be older than the predecessor, and name an earlier one.
+    return [node, seat, ...predecessors(node, members)].find(isInRoster)
+  }
+
+  return {
+    update(plan) {
+      inherited = inheritedIn(plan)
+      return inherited
+    },
+    current: () => inherited ?? self,
+  }
+}

@@ -1,0 +1,68 @@
+import { type Digest, type Plan, type Statement, toFleetError } from '../../../protocol/index.ts'
+import type { ReplacementInput } from '../../../rollout/index.ts'
+import type { LayerAudit } from './audit.ts'
+import type { LayerInit } from './init.ts'
+import type { LayerProgress } from './progress.ts'
+
+/** Fetches an image and unpacks it into a spare slot. A request for another image cancels the one in progress. */
+export interface LayerStaging {
+  /** Undefined if the image is already being staged, or staging was cancelled. */
+  stage(image: Digest, plan: Statement<Plan> | undefined): Promise<ReplacementInput | undefined>
+  /** The fraction of the image that has been fetched; 1 when idle. */
+  progress(): number
+}
+
+export function createStaging(
+  init: LayerInit,
+  parts: { audit: LayerAudit; progress: LayerProgress; keepMarked: (signal: AbortSignal) => Promise<void> },
+  signal: AbortSignal,
+): LayerStaging {
+  const { driver } = init
+  const { audit, keepMarked } = parts
+  let progress = 1
+  let staging: { image: Digest; abort: AbortController } | undefined
+  return {
+    async stage(image, plan) {
+      if (staging !== undefined) {
+        if (staging.image === image) return undefined
+        staging.abort.abort()
+      }
+      const abort = new AbortController()
+      const mine = { image, abort }
+      staging = mine
+      const either = AbortSignal.any([signal, abort.signal])
+      let step = 'fetch'
+      try {
+        progress = 0
+        // Fetch first, so that the spare slot is overwritten only once the whole image is here.
+        const onProgress = (fraction: number): void => {
+          progress = fraction
+          init.host.onChange()
+        }
+        await init.images.fetch(image, either, onProgress, parts.progress.blocked)
+        step = 'unpack'
+        init.images.authorize(image, plan)
+        parts.progress.unpacking()
+        await keepMarked(either)
+        await init.evidence.replicated()
+        await driver.stage({ digest: image }, (...where) => init.images.unpack(image, ...where), either)
+        audit.staged(image)
+        parts.progress.blocked(undefined)
+        const conditions = init.images.conditionsOf(image)
+        return { type: 'staged', image, ...(conditions === undefined ? {} : { conditions }) }
+      } catch (error) {
+        if (either.aborted) return undefined
+        const reason = `cannot ${step} ${init.images.labelOf(image) ?? image.slice(0, 12)}: ${toFleetError(error).message}`
+        parts.progress.blocked(reason)
+        return { type: 'stage-failed', image, reason }
+      } finally {
+        if (staging === mine) {
+          staging = undefined
+          progress = 1
+        }
+        init.host.onChange()
+      }
+    },
+    progress: () => progress,
+  }
+}

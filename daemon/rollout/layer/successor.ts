@@ -1,0 +1,62 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { formatLaunchToken, generateKeyPair, LAUNCH, type LaunchToken, type NodeId } from '../../../protocol/index.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
+import type { Succession } from '../../host/drivers/index.ts'
+import type { LayerImages } from './images.ts'
+import type { RosterPosition } from './roster-position.ts'
+
+/** How often, and for how long, to poll for a terminated successor to be marked failed or left. */
+const GONE_POLL_MS = 1_000
+const GONE_TIMEOUT_MS = 300_000
+/** How many entries of this host's audit log go into its evidence. */
+const AUDIT_TAIL_ENTRIES = 100
+
+/** Gives the instance driver, which replaces the whole host, access to this host's predecessor and successors. */
+export function createSuccession(
+  node: NodeContext,
+  init: {
+    readonly hostName: string
+    readonly launched: LaunchToken | undefined
+    readonly layer: string
+    readonly position: RosterPosition
+    readonly images: Pick<LayerImages, 'fetch'>
+  },
+): Succession {
+  const { trust, network, directory, audit } = node
+  const { layer, position, images } = init
+  const own = init.launched?.launch.body
+  const find: Succession['find'] = host =>
+    directory.all().find(({ replaces }) => replaces?.node === network.self && replaces.host === host)
+  return {
+    name: own?.host ?? init.hostName,
+    launched: own?.layer === layer ? own : undefined,
+    createToken(launch) {
+      const key = generateKeyPair()
+      const body = { ...launch, node: network.self, key: key.publicKey, layer, seat: position.current() }
+      return formatLaunchToken({ launch: trust.sign(LAUNCH, body), key })
+    },
+    find,
+    forget(host) {
+      const id = find(host)?.id
+      if (id !== undefined) void dismissOnceGone(node, id)
+    },
+    fetch: (image, signal) => images.fetch(image, signal),
+    async auditTail() {
+      const lines: string[] = []
+      for await (const { line } of audit.read({ entry: Math.max(1, audit.tail().seq - AUDIT_TAIL_ENTRIES), line: 0 }))
+        lines.push(line)
+      return `${lines.join('\n')}\n`
+    },
+  }
+}
+
+/** Removes a successor that never took over from the member list, so that it is not reported as a failed host. */
+async function dismissOnceGone({ directory, now }: NodeContext, id: NodeId): Promise<void> {
+  const end = now() + GONE_TIMEOUT_MS
+  while (now() < end) {
+    const status = directory.find(id)?.status
+    if (status === undefined) return
+    if (status === 'failed' || status === 'left') return directory.members()?.dismiss(id, true)
+    await sleep(GONE_POLL_MS, undefined, { ref: false })
+  }
+}

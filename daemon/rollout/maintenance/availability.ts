@@ -1,0 +1,37 @@
+import type { Health, LayerState } from '../../../protocol/index.ts'
+import type { LayerView } from '../layer/layer.ts'
+
+/** The states from the drain until the new image is verified. The host is out of service, and the rollout judges it. */
+const REPLACING: readonly LayerState[] = ['draining', 'starting', 'verifying', 'reverting']
+
+/** Tells service discovery and host promises whether this host is in service. */
+export interface HostAvailability {
+  /** Undefined if the host has no such layer. */
+  layer(name: string): { health: Health; state: LayerState } | undefined
+  /** Whether the whole host is out of service: drained by an operator, or handing over to a successor. */
+  isOutOfService(): boolean
+  /** Why the host promises of this layer, or of no layer, are suspended. Null if they apply. */
+  promisesSuspended(layer: string | undefined): string | null
+}
+
+export function createHostAvailability(layers: readonly LayerView[], isDrained: () => boolean): HostAvailability {
+  const isReplacing = (layer: LayerView): boolean => {
+    const { state, surges } = layer.status()
+    // While its successor starts, a host stays in service until it is drained.
+    return surges === true ? state === 'draining' : REPLACING.includes(state)
+  }
+  return {
+    layer(name) {
+      const layer = layers.find(each => each.name === name)
+      return layer && { health: layer.health().health, state: layer.status().state }
+    },
+    isOutOfService: () => isDrained() || layers.some(layer => layer.status().surges === true && isReplacing(layer)),
+    promisesSuspended(name) {
+      if (isDrained()) return 'the host is drained'
+      const replacing = layers.find(isReplacing)
+      if (replacing !== undefined) return `layer ${replacing.name} is being replaced`
+      const own = layers.find(layer => layer.name === name)
+      return own?.status().digest === null ? `nothing is installed in layer ${name} yet` : null
+    },
+  }
+}

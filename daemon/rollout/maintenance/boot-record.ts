@@ -1,0 +1,53 @@
+import { readFile } from 'node:fs/promises'
+import type { Logger } from 'pino'
+import * as z from 'zod'
+import { decode, encode, LIMITS } from '../../../protocol/index.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
+import type { DataDir } from '../../base/state/index.ts'
+
+const FILE = 'boot'
+/** Without one of these, nobody knows whether the drain hooks have run. */
+const OUT_OF_SERVICE_FILES = ['state/boot', 'state/reboot', 'state/intent/']
+const BOOT_ID = '/proc/sys/kernel/random/boot_id'
+
+/** `drained`: the drain hooks may have run. `halted`: the programs were stopped too. */
+const stageSchema = z.enum(['serving', 'drained', 'halted'])
+export type BootStage = z.infer<typeof stageSchema>
+const recordSchema = z.object({ boot: z.string(), stage: stageSchema })
+
+/** How far the host has come in shutting down, kept on disk for the next daemon. */
+export interface BootRecord {
+  /** The host has booted or its programs were halted since the last daemon ran, so all programs start anew. */
+  readonly hasBooted: boolean
+  /** The last daemon drained the host for a shutdown. */
+  readonly wasDrained: boolean
+  /** Never rejects: a full disk must not keep a host from shutting down. */
+  save(stage: BootStage): Promise<void>
+}
+
+export async function openBootRecord(
+  store: Pick<DataDir, 'readFile' | 'writeDurably'> & Partial<Pick<DataDir, 'damage'>>,
+  log: Logger,
+): Promise<BootRecord> {
+  const boot = (await readFile(BOOT_ID, 'utf8').catch(() => '')).trim()
+  const bytes = await store.readFile(FILE)
+  const isLost = OUT_OF_SERVICE_FILES.some(file => store.damage?.hasLost(file))
+  const before = isLost ? { boot, stage: 'halted' } : bytes && parse(bytes, boot)
+  const enqueue = createSerialQueue()
+  const save = (stage: BootStage): Promise<void> =>
+    enqueue(() => store.writeDurably(FILE, encode({ boot, stage }))).catch(error =>
+      log.error({ err: error, stage }, "failed to store the host's shutdown state"),
+    )
+  const wasDrained = before !== undefined && before.stage !== 'serving'
+  if (before?.boot !== boot) await save(wasDrained ? 'halted' : 'serving')
+  return { hasBooted: before !== undefined && (before.boot !== boot || before.stage === 'halted'), wasDrained, save }
+}
+
+/** A damaged record counts as `halted`: undraining once too often is harmless, and once too seldom is an outage. */
+function parse(bytes: Uint8Array, boot: string): z.infer<typeof recordSchema> {
+  try {
+    return recordSchema.parse(decode(bytes, LIMITS.record))
+  } catch {
+    return { boot, stage: 'halted' }
+  }
+}

@@ -1,0 +1,211 @@
+import type { Logger } from 'pino'
+import { toFleetError } from '../../../protocol/index.ts'
+import { pause } from '../../base/time-limit.ts'
+import type { Driver, HookAnswer } from '../../host/drivers/index.ts'
+import type { LayerView } from '../layer/layer.ts'
+import { type BootingDriver, withBootHealth } from './boot-health.ts'
+import type { BootRecord } from './boot-record.ts'
+
+const BUSY_RETRY_MS = 2_000
+const UNDRAIN_RETRY_MS = { first: 500, last: 15_000 }
+/** How long the undrain hook waits for the checks after a boot. Not for ever: they may fail until it has run. */
+const STARTUP_WAIT_MS = 10_000
+const STARTUP_POLL_MS = 100
+
+/**
+ * Takes the host out of service for a reboot or a halt, and returns it afterwards. Unlike an operator's drain it needs
+ * no permit, because the host goes down whatever the ledger says.
+ */
+export interface Downtime {
+  /** Adds a layer's driver, and returns the driver that the layer must use. */
+  add(name: string, driver: Driver): Driver
+  /** Returns a host that was drained to service, unless it has yet to reboot and `isRebootDue`. */
+  start(isRebootDue: boolean): void
+  /**
+   * Withdraws the services, waits for their clients to leave and runs the drain hooks, busy ones repeatedly. Resolves
+   * with the reasons of those that failed. Calls share one drain, until `resume`.
+   */
+  drain(): Promise<readonly string[]>
+  /** The host is going down: from now on `resume` does nothing. */
+  commit(): void
+  /** Stops the programs until the next daemon starts. Resolves with the reasons of those that could not be stopped. */
+  halt(): Promise<readonly string[]>
+  /** Undoes `drain`, retrying until it has succeeded. */
+  resume(): Promise<void>
+  /** Whether the host's services are withdrawn from discovery. */
+  isQuiet(): boolean
+  /** What a drain or a return to service is waiting for. */
+  waitingFor(): string
+  stop(): void
+}
+
+export interface DowntimeInit {
+  readonly record: BootRecord
+  readonly layers: readonly Pick<LayerView, 'name' | 'status'>[]
+  /** Whether an operator's drain keeps the host out of service. That drain then runs the undrain hooks. */
+  readonly isDrainedByOperator: () => boolean
+  /** Resolves when no client is directed to the host's services any more. */
+  readonly quiesce: (signal: AbortSignal) => Promise<void>
+  /** Called when the result of `isQuiet` has changed. */
+  readonly onChange: () => void
+  readonly log: Logger
+}
+
+export const createDowntime = (init: DowntimeInit): Downtime => new HostDowntime(init)
+
+class HostDowntime implements Downtime {
+  private readonly drivers = new Map<string, BootingDriver>()
+  private readonly waits = new Map<string, string>()
+  private quiet: boolean
+  /** The programs were started after the last drain, so they need no restart to undo it. */
+  private isRestarted: boolean
+  private isCommitted = false
+  private draining: Promise<readonly string[]> | undefined
+  private resuming: Promise<void> | undefined
+  /** Cancels the drain or the return that is in progress. */
+  private current = new AbortController()
+
+  constructor(private readonly init: DowntimeInit) {
+    this.quiet = init.record.wasDrained
+    this.isRestarted = init.record.hasBooted
+  }
+
+  add(name: string, driver: Driver): Driver {
+    const booting = withBootHealth(driver, this.isRestarted)
+    this.drivers.set(name, booting)
+    return booting
+  }
+
+  start(isRebootDue: boolean): void {
+    if (this.init.record.hasBooted || !isRebootDue) void this.resume()
+  }
+
+  drain(): Promise<readonly string[]> {
+    this.draining ??= this.supersede(this.resuming, signal => this.leaveService(signal))
+    this.resuming = undefined
+    return this.draining
+  }
+
+  commit(): void {
+    this.isCommitted = true
+  }
+
+  resume(): Promise<void> {
+    if (this.isCommitted) return Promise.resolve()
+    this.resuming ??= this.supersede(this.draining, signal => this.returnToService(signal))
+    this.draining = undefined
+    return this.resuming
+  }
+
+  async halt(): Promise<readonly string[]> {
+    this.stop()
+    const failures = await this.forEachLayer((_, driver) =>
+      driver.halt().then(
+        () => undefined,
+        error => toFleetError(error).message,
+      ),
+    )
+    await this.init.record.save('halted')
+    return failures
+  }
+
+  isQuiet(): boolean {
+    return this.quiet
+  }
+
+  waitingFor(): string {
+    return [...this.waits].map(([name, reason]) => `layer ${name}: ${reason}`).join('; ') || 'clients are moving away'
+  }
+
+  stop(): void {
+    this.current.abort()
+  }
+
+  /** Cancels the opposite operation and waits for it, so that drain and undrain hooks never overlap. */
+  private async supersede<T>(other: Promise<unknown> | undefined, work: (signal: AbortSignal) => Promise<T>) {
+    this.current.abort()
+    this.current = new AbortController()
+    const { signal } = this.current
+    await other
+    this.waits.clear()
+    return work(signal)
+  }
+
+  /** Runs a step on all layers at once, and collects the reasons that it returns. */
+  private async forEachLayer(step: (name: string, driver: BootingDriver) => Promise<string | undefined>) {
+    const reasons = [...this.drivers].map(async ([name, driver]) => {
+      const reason = await step(name, driver)
+      this.waits.delete(name)
+      return reason === undefined ? [] : [`layer ${name}: ${reason}`]
+    })
+    return (await Promise.all(reasons)).flat()
+  }
+
+  private setQuiet(quiet: boolean): void {
+    this.quiet = quiet
+    this.init.onChange()
+  }
+
+  private async leaveService(signal: AbortSignal): Promise<readonly string[]> {
+    this.init.log.info({ event: 'shutdown-drain' }, 'draining the host before it shuts down')
+    this.isRestarted = false
+    this.setQuiet(true)
+    await Promise.all([this.init.record.save('drained'), this.init.quiesce(signal).catch(() => undefined)])
+    return this.forEachLayer(async (name, driver) => {
+      // A program that is down has no clients, and its hook may well need it.
+      const isDown = driver.health().health === 'failing'
+      const { answer, reason } = await this.runDrainHook(name, driver, signal)
+      return answer === 'ok' || (isDown && !signal.aborted) ? undefined : reason
+    })
+  }
+
+  private async runDrainHook(name: string, driver: Driver, signal: AbortSignal): Promise<HookAnswer> {
+    this.waits.set(name, 'its drain hook is running')
+    while (!signal.aborted) {
+      const result = await driver.drainHost(signal)
+      if (result.answer !== 'busy') return result
+      this.waits.set(name, result.reason)
+      await pause(BUSY_RETRY_MS, signal)
+    }
+    return { answer: 'failed', reason: 'the drain was cancelled' }
+  }
+
+  private async returnToService(signal: AbortSignal): Promise<void> {
+    if (!this.quiet) return
+    await this.forEachLayer(async (name, driver) => void (await this.undrain(name, driver, signal)))
+    if (signal.aborted) return
+    await this.init.record.save('serving')
+    if (signal.aborted) return
+    this.setQuiet(false)
+    this.init.log.info({ event: 'shutdown-undrain' }, 'the drain for the shutdown is over')
+  }
+
+  private async undrain(name: string, driver: BootingDriver, signal: AbortSignal): Promise<void> {
+    this.waits.set(name, 'it is being undrained')
+    if (this.isRestarted) await untilStarted(driver, signal)
+    for (let wait = UNDRAIN_RETRY_MS.first; !signal.aborted; wait = Math.min(UNDRAIN_RETRY_MS.last, 2 * wait)) {
+      try {
+        if (!this.isDrainedOtherwise(name)) await driver.undrainHost({ isRestarted: this.isRestarted }, signal)
+        return driver.setUndrainFailure(undefined)
+      } catch (error) {
+        if (signal.aborted) return
+        const reason = `cannot return to service after the shutdown: ${toFleetError(error).message}`
+        this.waits.set(name, reason)
+        driver.setUndrainFailure(reason)
+        await pause(wait, signal)
+      }
+    }
+  }
+
+  private isDrainedOtherwise(name: string): boolean {
+    const layer = this.init.layers.find(each => each.name === name)
+    return this.init.isDrainedByOperator() || layer?.status().state === 'draining'
+  }
+}
+
+async function untilStarted(driver: Driver, signal: AbortSignal): Promise<void> {
+  if (driver.current().digest === undefined) return
+  const until = performance.now() + STARTUP_WAIT_MS
+  while (driver.health().health !== 'passing' && performance.now() < until && !signal.aborted)
+    await pause(STARTUP_POLL_MS, signal)
+}

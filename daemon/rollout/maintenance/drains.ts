@@ -1,0 +1,295 @@
+import type { Logger } from 'pino'
+import * as z from 'zod'
+import {
+  type DrainView,
+  decode,
+  encode,
+  FleetError,
+  fields,
+  LIMITS,
+  type Millis,
+  type NodeId,
+  type Random,
+  toFleetError,
+} from '../../../protocol/index.ts'
+import {
+  createDrain,
+  type DrainEffect,
+  type DrainInput,
+  type DrainIntent,
+  isFenced,
+  type LedgerValue,
+} from '../../../rollout/index.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
+import type { DataDir } from '../../base/state/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import { createWakeTimer } from '../../base/wake-timer.ts'
+import type { AuditWriter } from '../../cluster/audit/index.ts'
+import type { HookAnswer } from '../../host/drivers/index.ts'
+import { refusalError } from '../../ledger/refusal-error.ts'
+import { HOST, type HostLock } from '../host-lock.ts'
+import type { Layer } from '../layer/layer.ts'
+import { type HostPermits, unhealthyLayer } from './host-permits.ts'
+
+const FILE = 'drain'
+/** How long an operator's request waits for the ledger. */
+const LEDGER_TIMEOUT_MS = 8_000
+
+const intentSchema: z.ZodType<DrainIntent | null> = z
+  .object({
+    act: z.enum(['leave', 'stay', 'return', 'release']),
+    token: fields.counter,
+    since: fields.time,
+    reason: z.string(),
+    by: z.string(),
+    failure: z.string(),
+  })
+  .nullable()
+
+/** Takes the whole host out of service on an operator's order (`fleetctl node drain`). */
+export interface Drains {
+  /** Continues a drain that was in progress before the daemon restarted. */
+  start(): void
+  /** Resolves once the host holds a permit and starts to drain. Throws `refused`, `conflict` or `no-quorum`. */
+  drain(reason: string, by: string, signal: AbortSignal): Promise<void>
+  /** Starts to return the host to service. Throws `conflict` if it is not drained. */
+  undrain(by: string): void
+  /** Null while the host is in service. */
+  report(): DrainView | null
+  /** Why the last drain failed; '' if it did not. */
+  failure(): string
+  /** Whether the host's services are withdrawn from discovery. */
+  isQuiet(): boolean
+  /** Takes a cached value of the group's ledger. */
+  observe(value: LedgerValue): void
+  /** Gives up the permit of a host that leaves the fleet. Should it return, it is still drained and takes a new one. */
+  leave(signal: AbortSignal): Promise<void>
+  stop(): Promise<void>
+}
+
+export interface DrainsInit {
+  readonly node: NodeId
+  readonly store: Pick<DataDir, 'readFile' | 'writeDurably'> & Partial<Pick<DataDir, 'damage'>>
+  readonly permits: HostPermits
+  readonly hostLock: HostLock
+  readonly layers: readonly Layer[]
+  /** Resolves when no client is directed to the host's services any more. */
+  readonly quiesce: (signal: AbortSignal) => Promise<void>
+  /** Called when the result of `report` or `isQuiet` has changed. */
+  readonly onChange: () => void
+  readonly note: AuditWriter
+  readonly now: () => Millis
+  readonly random: Random
+  readonly log: Logger
+}
+
+/** Throws `corrupt` if the stored drain state cannot be read. */
+export async function createDrains(init: DrainsInit): Promise<Drains> {
+  const { node, store, permits, hostLock, layers, note, now, log } = init
+  const bytes = await store.readFile(FILE)
+  const before = bytes === undefined ? null : intentSchema.parse(decode(bytes, LIMITS.record))
+  const machine = createDrain({ node, intent: before, random: init.random })
+  const stopping = new AbortController()
+  const running = new Set<Promise<void>>()
+  const wakeTimer = createWakeTimer(now, () => input({ type: 'wake' }))
+  const enqueueWrite = createSerialQueue()
+  let reported = 'false undefined'
+  let failure = ''
+  let renewing = false
+  let isLeaving = false
+  let isForgotten = store.damage?.hasLost(`state/${FILE}`) === true
+  if (before !== null) hostLock.resume(HOST)
+
+  const input = (next: DrainInput): void => {
+    if (stopping.signal.aborted) return
+    for (const effect of machine.step(now(), next)) perform(effect)
+    const { intent, asking, quiet } = machine.view()
+    if (intent === null && !asking) hostLock.end(HOST)
+    if (intent !== null) failure = intent.failure
+    // Each change is gossiped to the whole fleet, so report only real ones.
+    const summary = `${quiet} ${intent?.reason}`
+    if (summary !== reported) init.onChange()
+    reported = summary
+  }
+  /** Runs one effect, feeds its result to the machine, and tracks it so that `stop` can wait for it. */
+  const spawn = (work: () => Promise<DrainInput | undefined>): void => {
+    const task = work().then(
+      result => {
+        if (result !== undefined) input(result)
+      },
+      error => {
+        if (!stopping.signal.aborted) log.error({ err: error }, 'unexpected error in a drain step')
+      },
+    )
+    const owned = task.finally(() => running.delete(owned))
+    running.add(owned)
+  }
+
+  const perform = (effect: DrainEffect): void => {
+    switch (effect.type) {
+      case 'wakeAt':
+        return wakeTimer.set(effect.at)
+      case 'ask-permit':
+        // `drain` requests the permit itself, so that it can return the outcome to the operator.
+        return
+      case 'persist':
+        return spawn(() => persist(effect.intent))
+      case 'leave':
+        return spawn(async () => ({ type: 'left', ...(await leave()) }))
+      case 'return':
+        return spawn(comeBack)
+      case 'look': {
+        const unhealthy = unhealthyLayer(layers)
+        const reason = unhealthy === undefined ? '' : `layer ${unhealthy.name}: ${unhealthy.health().reason}`
+        return spawn(async () => ({ type: 'looked', well: unhealthy === undefined, reason }))
+      }
+      case 'release':
+        return spawn(() => release(effect.token))
+      default:
+        return effect satisfies never
+    }
+  }
+
+  const persist = async (intent: DrainIntent | null): Promise<DrainInput | undefined> => {
+    try {
+      await enqueueWrite(() => store.writeDurably(FILE, encode(intent)))
+      return intent === null ? undefined : { type: 'persisted' }
+    } catch (error) {
+      log.error({ err: error }, 'failed to store the drain state')
+      return intent === null ? undefined : { type: 'not-persisted', reason: toFleetError(error).message }
+    }
+  }
+
+  /** Layers that are already back in service, so that a retry for the others does not restart their programs. */
+  const back = new Set<Layer>()
+  const leave = async (): Promise<HookAnswer> => {
+    back.clear()
+    const { token, reason } = machine.view().intent!
+    log.info({ token, event: 'disrupt-begin' }, `the host is drained: ${reason}`)
+    await init.quiesce(stopping.signal)
+    const answers = await Promise.all(layers.map(layer => layer.drain(stopping.signal)))
+    const bad = answers.findIndex(({ answer }) => answer === 'failed')
+    const at = bad >= 0 ? bad : answers.findIndex(({ answer }) => answer === 'busy')
+    if (at < 0) return { answer: 'ok', reason: '' }
+    return { answer: answers[at]!.answer, reason: `layer ${layers[at]!.name}: ${answers[at]!.reason}` }
+  }
+
+  const comeBack = async (): Promise<DrainInput> => {
+    try {
+      const returning = layers.map(async layer => {
+        if (back.has(layer)) return
+        await layer.undrain(stopping.signal)
+        back.add(layer)
+      })
+      await Promise.all(returning)
+      return { type: 'returned' }
+    } catch (error) {
+      return { type: 'return-failed', reason: toFleetError(error).message }
+    }
+  }
+
+  const release = async (token: number): Promise<DrainInput> => {
+    log.info({ token, event: 'disrupt-end' }, `the host is in service again, releasing permit ${token}`)
+    const { gone, answer } = await permits.release(token, 'the host is in service again', stopping.signal)
+    const reason = answer.type === 'no-quorum' ? answer.reason : answer.type === 'refused' ? answer.refusal.reason : ''
+    return { type: 'released', gone, reason }
+  }
+
+  const logAndAudit = (by: string, text: string, state: 'on' | 'over'): void => {
+    log.warn({ state }, text)
+    note({ kind: 'drain', subject: 'host', by, text, detail: { state } })
+  }
+
+  return {
+    start: () => input({ type: 'wake' }),
+    async drain(reason, by, signal) {
+      const { intent, asking } = machine.view()
+      if (intent?.act === 'release')
+        throw new FleetError(
+          'conflict',
+          `the host is returning to service and is releasing permit ${intent.token}; try again`,
+        )
+      if (intent !== null) return input({ type: 'drain', reason, by })
+      const other = asking ? 'it is being drained already' : hostLock.take(HOST)
+      if (other !== undefined) throw new FleetError('conflict', `the host cannot be drained now: ${other}; try again`)
+      input({ type: 'drain', reason, by })
+      try {
+        const limit = timeLimit(LEDGER_TIMEOUT_MS, signal, stopping.signal)
+        const { permit, answer } = await permits.take({ drain: true }, limit)
+        if (permit !== undefined) {
+          input({ type: 'granted', permit })
+          return logAndAudit(by, `the host is drained: ${reason}`, 'on')
+        }
+        if (answer.type === 'no-quorum')
+          throw new FleetError('no-quorum', `the host cannot be drained: ${answer.reason}`)
+        if (answer.type === 'refused') throw refusalError('the host cannot be drained', answer.refusal, answer.value)
+        throw new FleetError('conflict', 'the host cannot be drained: no permit was granted; try again')
+      } finally {
+        input({ type: 'not-granted' })
+      }
+    },
+    undrain(by) {
+      const { intent } = machine.view()
+      if (intent === null) throw new FleetError('conflict', 'the host is not drained')
+      if (intent.act !== 'leave' && intent.act !== 'stay') return
+      input({ type: 'undrain' })
+      logAndAudit(by, 'the host is returning to service', 'over')
+    },
+    report() {
+      const { intent, waitingFor } = machine.view()
+      return intent === null ? null : { ...intent, waitingFor }
+    },
+    failure: () => failure,
+    isQuiet: () => machine.view().quiet,
+    observe(value) {
+      const held = value.permits.find(permit => permit.node === node)
+      // The permit is all that is left of a lost drain. Releasing it would count a drained host as serving.
+      if (isForgotten && held?.kind === 'drain' && machine.view().intent === null) {
+        hostLock.resume(HOST)
+        input({ type: 'drain', reason: 'the record of this drain was lost', by: '' })
+        input({ type: 'granted', permit: held })
+      }
+      isForgotten = false
+      input({ type: 'ledger', value })
+      const { intent } = machine.view()
+      const stays = intent?.act === 'leave' || intent?.act === 'stay'
+      const isUnrecorded = held === undefined ? !isFenced(value, node) : held.kind === 'recover'
+      if (!isUnrecorded || !stays || renewing || isLeaving) return
+      // The ledger was recovered, or this host had left. Have the drain recorded again, or rollouts would wait for it.
+      renewing = true
+      spawn(async () => {
+        await permits.take({ drain: true, renew: true }, timeLimit(LEDGER_TIMEOUT_MS, stopping.signal)).finally(() => {
+          renewing = false
+        })
+        return undefined
+      })
+    },
+    async leave(signal) {
+      isLeaving = true
+      const { intent } = machine.view()
+      if (intent !== null) await permits.release(intent.token, 'the host leaves the fleet', signal)
+    },
+    async stop() {
+      stopping.abort()
+      wakeTimer.cancel()
+      await Promise.allSettled(running)
+    },
+  }
+}
+
+/** Describes a drain for `fleetctl explain`. */
+export function drainText({ act, token, since, reason, failure, waitingFor }: DrainView): string {
+  const why = `${reason} (permit ${token}, since ${new Date(since).toISOString()})`
+  const waits = waitingFor === '' ? '' : `; ${waitingFor}`
+  switch (act) {
+    case 'leave':
+      return `the host is being drained: ${why}${waits}`
+    case 'stay':
+      return `the host is drained: ${why}; rollouts skip it, and it catches up after "fleetctl node undrain"${waits}`
+    case 'return':
+    case 'release':
+      return `the host is returning to service after being drained: ${why}${failure === '' ? '' : `; ${failure}`}${waits}`
+    default:
+      return act satisfies never
+  }
+}

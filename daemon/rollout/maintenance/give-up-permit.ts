@@ -1,0 +1,47 @@
+import type { Logger } from 'pino'
+import type { Millis, NodeId } from '../../../protocol/index.ts'
+import { isHostPermit } from '../../../rollout/index.ts'
+import { pause, timeLimit } from '../../base/time-limit.ts'
+import type { HostLedger } from '../../ledger/index.ts'
+import type { HostLock } from '../host-lock.ts'
+import type { Layer } from '../layer/layer.ts'
+import type { Drains } from './drains.ts'
+
+const TIMEOUT_MS = 4_000
+const POLL_MS = 50
+
+export interface GiveUpInit {
+  readonly node: NodeId
+  readonly layers: readonly Layer[]
+  readonly drains: Pick<Drains, 'leave'>
+  readonly hostLock: HostLock
+  readonly ledger: Pick<HostLedger, 'read' | 'propose'>
+  readonly now: () => Millis
+  readonly log: Logger
+}
+
+/**
+ * Releases the permit of a host that is about to leave the fleet, since a permit never expires. That of a reboot is
+ * kept: the host will be back, and counts as down meanwhile. Never throws, because the host leaves in any case.
+ */
+export async function giveUpPermit(init: GiveUpInit): Promise<void> {
+  const { layers, drains, hostLock, log } = init
+  const signal = timeLimit(TIMEOUT_MS)
+  await drains.leave(signal).catch(error => log.debug({ err: error }, 'failed to release the permit of the drain'))
+  // Repeated, because a request that is in flight may still be granted.
+  for (; !signal.aborted; await pause(POLL_MS, signal)) {
+    for (const layer of layers) layer.leave()
+    if (layers.every(layer => !hostLock.isHeldBy(layer.name) || layer.status().surges === true))
+      return releaseUnknown(init, signal).catch(error => log.debug({ err: error }, 'failed to look for a permit'))
+  }
+  log.warn('leaving with a permit that could not be released; if this host does not return, write it off')
+}
+
+/** A request that timed out may have been granted all the same. */
+async function releaseUnknown({ node, layers, ledger, now }: GiveUpInit, signal: AbortSignal): Promise<void> {
+  if (layers.every(layer => layer.idle()) || layers.some(layer => layer.holdsPermit())) return
+  const permit = (await ledger.read(null, signal))?.permits.find(held => held.node === node && !isHostPermit(held))
+  if (permit === undefined) return
+  const reason = 'the host leaves the fleet'
+  await ledger.propose({ type: 'release', node, token: permit.token, outcome: 'skipped', reason, now: now() }, signal)
+}

@@ -1,0 +1,73 @@
+import type { Logger } from 'pino'
+import type { Millis, NodeId } from '../../../protocol/index.ts'
+import type { LedgerValue, Permit, ProposerOutcome, UnavailableMember } from '../../../rollout/index.ts'
+import type { AuditWriter } from '../../cluster/audit/index.ts'
+import type { GroupLedgers } from '../../ledger/cache.ts'
+import type { LayerView } from '../layer/layer.ts'
+
+/** Why the whole host goes out of service: a reboot, or a drain. `renew`: the drain began before a ledger recovery. */
+export type HostPermitPurpose = { readonly reboot: string } | { readonly drain: true; readonly renew?: true }
+
+/** Permits for the whole host. They share the group's ledger and budget with rollouts, and outlive the daemon. */
+export interface HostPermits {
+  /** Idempotent. If no permit was granted, `answer` says why. */
+  take(
+    purpose: HostPermitPurpose,
+    signal: AbortSignal,
+  ): Promise<{ permit: Permit | undefined; answer: ProposerOutcome }>
+  /** `gone`: a quorum confirms that the ledger no longer has the permit. */
+  release(token: number, reason: string, signal: AbortSignal): Promise<{ gone: boolean; answer: ProposerOutcome }>
+}
+
+export interface HostPermitsInit {
+  readonly node: NodeId
+  readonly zone: string
+  readonly group: () => string
+  readonly groups: Pick<GroupLedgers, 'propose'>
+  /** The members that count against the group's budget. */
+  readonly down: () => readonly UnavailableMember[]
+  readonly note: AuditWriter
+  readonly now: () => Millis
+  readonly log: Logger
+}
+
+/** The first layer that runs an image and does not pass its checks. While there is one, the host is not in service. */
+export const unhealthyLayer = <One extends Pick<LayerView, 'health' | 'status'>>(
+  layers: readonly One[],
+): One | undefined => layers.find(layer => layer.status().digest !== null && layer.health().health !== 'passing')
+
+export const permitFor = (value: LedgerValue, node: NodeId, purpose: HostPermitPurpose): Permit | undefined =>
+  value.permits.find(
+    held =>
+      held.node === node &&
+      ('reboot' in purpose ? held.kind === 'reboot' && held.holder === purpose.reboot : held.kind === 'drain'),
+  )
+
+export function createHostPermits({ node, zone, group, groups, down, note, now, log }: HostPermitsInit): HostPermits {
+  const logAndAudit = (kind: 'permit-taken' | 'permit-returned', token: number, text: string): void => {
+    log.info({ token, event: kind }, text)
+    note({ kind, subject: 'host', text, detail: { token: `${token}` } })
+  }
+  return {
+    async take(purpose, signal) {
+      const asked = { type: 'grant', node, zone, unavailable: down(), ...purpose, now: now() } as const
+      const answer = await groups.propose(group(), asked, signal)
+      const permit = answer.type === 'no-quorum' ? undefined : permitFor(answer.value, node, purpose)
+      if (permit !== undefined && answer.type === 'committed')
+        logAndAudit(
+          'permit-taken',
+          permit.token,
+          `the host may ${'reboot' in purpose ? 'restart' : 'be drained'} under permit ${permit.token} of group ${group()}`,
+        )
+      return { permit, answer }
+    },
+    async release(token, reason, signal) {
+      const action = { type: 'release', node, token, outcome: 'ok', reason, now: now() } as const
+      const answer = await groups.propose(group(), action, signal)
+      const gone =
+        answer.type !== 'no-quorum' && !answer.value.permits.some(held => held.node === node && held.token === token)
+      if (gone) logAndAudit('permit-returned', token, `released permit ${token}: ${reason}`)
+      return { gone, answer }
+    },
+  }
+}

@@ -1,0 +1,127 @@
+import * as z from 'zod'
+import { decode, encode, FleetError, LIMITS, type Millis, type NodeId } from '../../../protocol/index.ts'
+import { UNHEALTHY_HOLD_MS } from '../../../rollout/index.ts'
+import type { DataDir } from '../../base/state/index.ts'
+import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
+import type { GroupLedgers } from '../../ledger/cache.ts'
+import { type HostLock, RESTART } from '../host-lock.ts'
+import type { LayerView } from '../layer/layer.ts'
+import type { Downtime } from './downtime.ts'
+import { type HostPermits, permitFor, unhealthyLayer } from './host-permits.ts'
+
+const FILE = 'reboot'
+/** How long `unlock` waits for the undrain hooks, so that the request has time left to release the permit. */
+const UNDRAIN_WAIT_MS = 5_000
+const holderSchema = z.string().nullable()
+
+/** Permits for rebooting this host. One is held until its holder reports the host up, or an operator writes it off. */
+export interface Reboots {
+  /**
+   * Resolves once a quorum confirms the holder's permit and the host is drained. Idempotent. Throws `conflict` (retry
+   * later) or `no-quorum`. A drain that outlasts the signal continues. One that fails is undone.
+   */
+  lock(holder: string, signal: AbortSignal): Promise<void>
+  /**
+   * Returns the host to service and releases the holder's permit. Throws `no-quorum`, or `unavailable` for up to two
+   * minutes while a layer is unhealthy or still drained.
+   */
+  unlock(holder: string, signal: AbortSignal): Promise<void>
+  isLocked(): boolean
+}
+
+export interface RebootsInit {
+  readonly node: NodeId
+  readonly group: () => string
+  readonly groups: Pick<GroupLedgers, 'read'>
+  readonly permits: HostPermits
+  readonly store: Pick<DataDir, 'readFile' | 'writeDurably'>
+  readonly hostLock: HostLock
+  readonly downtime: Pick<Downtime, 'drain' | 'resume' | 'isQuiet' | 'waitingFor'>
+  readonly layers: readonly Pick<LayerView, 'name' | 'health' | 'status'>[]
+  readonly now: () => Millis
+}
+
+/**
+ * The holder is also stored on disk, and the layers are blocked until it unlocks. If the ledger is recovered meanwhile,
+ * this host's `recover` permit covers the reboot and must not be released before it. Throws `corrupt` if the stored
+ * holder cannot be read.
+ */
+export async function createReboots(init: RebootsInit): Promise<Reboots> {
+  const { node, group, groups, permits, store, hostLock, layers, downtime } = init
+  const bytes = await store.readFile(FILE)
+  let storedHolder = bytes === undefined ? null : holderSchema.parse(decode(bytes, LIMITS.record))
+  if (storedHolder !== null) hostLock.resume(RESTART)
+  /** When an unlock was first refused because the host was unhealthy. */
+  let unhealthySince: Millis | undefined
+
+  const remember = async (holder: string | null): Promise<void> => {
+    if (holder === storedHolder) return
+    await store.writeDurably(FILE, encode(holder))
+    storedHolder = holder
+    if (holder === null) hostLock.end(RESTART)
+    else hostLock.resume(RESTART)
+  }
+
+  /**
+   * Releasing the permit lets another host go down, so this one should be healthy first. If it stays unhealthy the
+   * permit is released anyway, because the rollout that could repair it needs the budget.
+   */
+  const assertHealthy = (): void => {
+    const unhealthy = unhealthyLayer(layers)
+    if (unhealthy === undefined && !downtime.isQuiet()) return
+    unhealthySince ??= init.now()
+    if (init.now() - unhealthySince >= UNHEALTHY_HOLD_MS) return
+    const why =
+      unhealthy === undefined
+        ? `this host is not back in service yet: ${downtime.waitingFor()}`
+        : `layer ${unhealthy.name} of this host is not healthy yet: ${unhealthy.health().reason}`
+    throw new FleetError('unavailable', `${why}; try again`)
+  }
+
+  const drain = async (holder: string, signal: AbortSignal): Promise<void> => {
+    const failures = await unlessAborted(downtime.drain(), signal)
+    if (failures === undefined)
+      throw new FleetError('conflict', `this host is still being drained: ${downtime.waitingFor()}; try again`)
+    if (failures.length === 0) return
+    // If the host is not healthy at once, it keeps the permit until the client's next request.
+    void downtime.resume()
+    await reboots.unlock(holder, signal).catch(() => undefined)
+    throw new FleetError('conflict', `this host cannot be drained: ${failures.join('; ')}; fix the hook`)
+  }
+
+  const reboots: Reboots = {
+    isLocked: () => storedHolder !== null,
+    async lock(holder, signal) {
+      const { permit, answer } = await permits.take({ reboot: holder }, signal)
+      if (answer.type === 'no-quorum') throw new FleetError('no-quorum', answer.reason)
+      const recovered = answer.value.permits.some(held => held.node === node && held.kind === 'recover')
+      if (permit === undefined && !(recovered && holder === storedHolder))
+        throw new FleetError(
+          'conflict',
+          answer.type === 'refused' ? answer.refusal.reason : 'no reboot permit was granted; try again',
+        )
+      await remember(holder)
+      await drain(holder, signal)
+    },
+    async unlock(holder, signal) {
+      const value = await groups.read(group(), signal)
+      if (value === null) throw new FleetError('no-quorum', 'too few voters of the ledger answer')
+      const permit = permitFor(value, node, { reboot: holder })
+      if (permit === undefined && holder !== storedHolder) return
+      await unlessAborted(downtime.resume(), timeLimit(UNDRAIN_WAIT_MS, signal))
+      assertHealthy()
+      if (permit !== undefined) {
+        const { gone, answer } = await permits.release(permit.token, 'the host is up again', signal)
+        if (answer.type === 'no-quorum') throw new FleetError('no-quorum', answer.reason)
+        if (!gone)
+          throw new FleetError(
+            'conflict',
+            answer.type === 'refused' ? answer.refusal.reason : 'the permit is still held',
+          )
+      }
+      await remember(null)
+      unhealthySince = undefined
+    },
+  }
+  return reboots
+}

@@ -1,0 +1,133 @@
+import type { Blocked, LayerState, NodeId, Plan } from '../../../protocol/index.ts'
+import {
+  activePhase,
+  awaited,
+  budgetOutsideRollout,
+  isFenced,
+  isHostPermit,
+  isOver,
+  type LedgerValue,
+  overBudget,
+  type Permit,
+  type UnavailableMember,
+} from '../../../rollout/index.ts'
+import { failingLayers, type MemberDirectory } from '../../cluster/members/directory.ts'
+
+/** How many hosts a message names, and how many the API lists. */
+const MAX_NAMED = 3
+const MAX_LISTED = 64
+
+export type BlockerLookup = Pick<MemberDirectory, 'all' | 'find' | 'down' | 'notServing'>
+type Blocker = Blocked['hosts'][number]
+
+export interface BlockerScope {
+  readonly value: LedgerValue
+  readonly plan: Plan
+  readonly members: BlockerLookup
+  /** Whether hosts that fail the checks of other layers count too. If that is unknown here, none is blamed. */
+  readonly countsAllLayers?: (layer: string) => boolean
+}
+
+/** The states of a layer on its way to a permit. */
+const PREPARING: readonly LayerState[] = ['fetching', 'staged', 'waiting']
+
+function isLive(members: BlockerLookup, node: NodeId): boolean {
+  const status = members.find(node)?.status
+  return status === 'alive' || status === 'suspect'
+}
+
+/** Whether a permit will be released without an operator's help. */
+const isBusy = (members: BlockerLookup, permit: Permit): boolean =>
+  !isHostPermit(permit) && isLive(members, permit.node)
+
+/** The hosts that keep an active or paused rollout from moving. Undefined if it has a host that can move. */
+export function rolloutBlockers(scope: BlockerScope): Blocked | undefined {
+  const { value, plan, members } = scope
+  if (isOver(value.phase) || activePhase(value) === 'soaking' || value.local) return undefined
+  if (value.permits.some(permit => isBusy(members, permit))) return undefined
+  const waiting = awaited(value, plan)
+  const live = waiting.filter(node => isLive(members, node) && !value.permits.some(permit => permit.node === node))
+  if (live.length > 0) return budgetBlockers(scope, live, plan.layer, plan.maxUnavailable)
+  // The budget is not the obstacle: the remaining hosts are down, or are drained and may not be skipped.
+  const drained = value.permits.filter(({ node }) => plan.roster.includes(node)).map(({ node }) => node)
+  return describe('it waits for hosts that do not serve', waiting.length > 0 ? waiting : drained, value, members)
+}
+
+/** The hosts that keep one member from getting a permit for a layer, during a rollout or between rollouts. */
+export function memberBlockers(scope: BlockerScope, node: NodeId, layer: string): Blocked | undefined {
+  const { value, plan, members } = scope
+  if (!isOver(value.phase) && layer === plan.layer) return rolloutBlockers(scope)
+  if (value.permits.some(permit => permit.node === node || isBusy(members, permit))) return undefined
+  return budgetBlockers(scope, [node], layer, budgetOutsideRollout(plan))
+}
+
+/** Undefined if the ledger would give a permit to one of `candidates`, or to a failing host that goes before them. */
+function budgetBlockers(
+  { value, plan, members, countsAllLayers }: BlockerScope,
+  candidates: readonly NodeId[],
+  layer: string,
+  budget: number,
+): Blocked | undefined {
+  const zoneOf = (node: NodeId): string => members.find(node)?.zone ?? ''
+  const refusalOf = (node: NodeId, unavailable: readonly UnavailableMember[]) =>
+    overBudget(value, plan, { node, zone: zoneOf(node), unavailable }, budget)
+  const unavailableFor = (node: NodeId): readonly UnavailableMember[] =>
+    (plan.strategy === 'surge'
+      ? members.down(value.group)
+      : members.notServing(value.group, node, countsAllLayers?.(layer) === true ? undefined : layer)
+    ).filter(other => !isFenced(value, other.node))
+  const goesFirst = (node: NodeId): boolean => {
+    const member = members.find(node)
+    if (member === undefined || !isLive(members, node) || !failingLayers(member).includes(layer)) return false
+    if (value.permits.some(permit => permit.node === node) || refusalOf(node, []) !== undefined) return false
+    return (
+      candidates.includes(node) || member.layers.some(each => each.layer === layer && PREPARING.includes(each.state))
+    )
+  }
+  if (candidates.some(goesFirst)) return undefined
+  // The hosts of a zone get the same answer.
+  const askers = [...new Map(candidates.map(node => [zoneOf(node), node])).values()]
+  const refusals = askers.map(node => refusalOf(node, unavailableFor(node)))
+  if (refusals.includes(undefined)) return undefined
+  const unavailable = unavailableFor(askers[0]!).map(({ node }) => node)
+  if (unavailable.some(goesFirst)) return undefined
+  const limit = refusals[0]?.refused === 'zone' ? `the limit of ${plan.zones?.cap} per zone` : `the budget of ${budget}`
+  const blockers = new Set([...value.permits.map(({ node }) => node), ...unavailable])
+  return describe(`${limit} is used up`, [...blockers], value, members)
+}
+
+function describe(lead: string, nodes: readonly NodeId[], value: LedgerValue, members: BlockerLookup) {
+  if (nodes.length === 0) return undefined
+  const hosts = nodes.slice(0, MAX_LISTED).map(node => blockerOf(node, value, members))
+  const named = hosts.slice(0, MAX_NAMED).map(({ name, problem, remedy }) => `${name} ${problem} (${remedy})`)
+  const more = nodes.length > MAX_NAMED ? ` and ${nodes.length - MAX_NAMED} more` : ''
+  return { hosts, message: `${lead}: ${named.join(', ')}${more}` }
+}
+
+function blockerOf(node: NodeId, { permits }: LedgerValue, members: BlockerLookup): Blocker {
+  const member = members.find(node)
+  const name = member?.name ?? node
+  // A rebuilt host may bear the name of the one that is gone.
+  const reference = members.all().some(other => other.name === name && other.id !== node) ? node : name
+  const permit = permits.find(held => held.node === node)
+  const writeOff = `fleetctl node write-off ${reference} --reason gone`
+  if (!isLive(members, node)) {
+    const state = member === undefined ? 'is no longer a member' : member.status === 'left' ? 'has left' : 'is down'
+    const problem = permit === undefined ? state : `${state} and holds permit ${permit.token}`
+    return {
+      node,
+      name,
+      cause: 'down',
+      problem,
+      remedy: `bring it back or, if it is permanently gone, run: ${writeOff}`,
+    }
+  }
+  if (permit?.kind === 'drain')
+    return { node, name, cause: 'drained', problem: 'is drained', remedy: `run: fleetctl node undrain ${reference}` }
+  if (permit !== undefined) {
+    const problem = `holds permit ${permit.token} for a reboot`
+    return { node, name, cause: 'rebooting', problem, remedy: 'let its update agent finish and release the permit' }
+  }
+  const remedy = 'repair it; to see which check fails, run: fleetctl status'
+  return { node, name, cause: 'unhealthy', problem: 'fails its checks', remedy }
+}

@@ -1,0 +1,163 @@
+import {
+  AGENT_LAYER,
+  agentArchitectureOf,
+  type Coordination,
+  type Digest,
+  type LayerStatus,
+  type NodeId,
+} from '../../../protocol/index.ts'
+import { compileFilter, filterInTurns, tagConditions } from '../../../protocol/patterns/index.ts'
+import { isDenied, isFenced, type LedgerValue, settled } from '../../../rollout/index.ts'
+import { failingLayers } from '../../cluster/members/directory.ts'
+import type { MemberLookup } from '../../cluster/members/lookup.ts'
+
+export type Member = ReturnType<MemberLookup['all']>[number]
+
+export interface Draft {
+  readonly group: string
+  readonly layer: string
+  readonly generation: number
+  readonly previous: Digest | null
+  readonly phase: LedgerValue['phase']
+  readonly denied: readonly Digest[]
+  /** What the layer has run in this group, oldest first. */
+  readonly past: readonly { image: Digest; version: string }[]
+  readonly roster: readonly {
+    node: NodeId
+    name: string
+    zone: string
+    digest: Digest | null
+    version: string | null
+    taint: readonly string[]
+    failing: boolean
+    drained: boolean
+    /** The host is replaced by launching a successor first. */
+    surges: boolean
+    /** The image that each of its layers runs. */
+    layers: Readonly<Record<string, Digest | null>>
+  }[]
+  /** Members of the group that the plan leaves out, and why. */
+  readonly excluded: readonly { node: NodeId; name: string; reason: string }[]
+  /** How many members have the layer but do not match the selector. */
+  readonly unselected: number
+  /** Members of the group that are down, and so count against the budget of any plan. */
+  readonly down: readonly { node: NodeId; name: string }[]
+}
+
+/** The statuses that a roster may include. A host that is away can run a local plan when it receives it. */
+const ELIGIBLE_STATUSES: Readonly<Record<Coordination, readonly string[]>> = {
+  group: ['alive', 'suspect'],
+  local: ['alive', 'suspect', 'away', 'overdue'],
+}
+
+export interface DraftScope {
+  readonly layer: string
+  /** Tags that a member must have, as regular expressions. */
+  readonly select: Readonly<Record<string, string>>
+  readonly coordination: Coordination
+  /** The image of the plan. The draft lists it if it is denied, however long ago. */
+  readonly image?: Digest
+  /** Set for a release, for which a selected host creates the layer if it lacks it. */
+  readonly release?: { selects(tags: Member['tags']): boolean } | undefined
+}
+
+const EMPTY_LAYER: Pick<LayerStatus, 'digest' | 'version' | 'surges'> = { digest: null, version: null }
+
+/** Computes the roster and generation that a plan for this layer would have if it were signed now. */
+export function draftOf(
+  ledger: LedgerValue,
+  { layer, coordination, image, release }: DraftScope,
+  members: readonly Member[],
+  selected: ReadonlySet<NodeId>,
+): Draft {
+  const value = settled(ledger)
+  const { group } = value
+  const isDrained = (id: NodeId): boolean => value.permits.some(({ node, kind }) => node === id && kind === 'drain')
+  const roster: Draft['roster'][number][] = []
+  const excluded: Draft['excluded'][number][] = []
+  let unselected = 0
+  for (const member of members) {
+    if (member.group !== group || member.status === 'left') continue
+    const hasAgent = layer === AGENT_LAYER && agentArchitectureOf(member.features) !== undefined
+    const canCreate = release === undefined ? hasAgent : member.features.includes('releases')
+    const running = member.layers.find(status => status.layer === layer) ?? (canCreate ? EMPTY_LAYER : undefined)
+    if (!selected.has(member.id)) {
+      if (running !== undefined && !isFenced(value, member.id)) unselected += 1
+      continue
+    }
+    // A drained host is included even if it is switched off. It catches up when it returns.
+    const drained = isDrained(member.id)
+    const reason =
+      running === undefined
+        ? `it has no layer ${layer}`
+        : isFenced(value, member.id)
+          ? 'it was written off; it has to join again as a new node'
+          : drained || ELIGIBLE_STATUSES[coordination].includes(member.status)
+            ? surgeExclusion(member, members)
+            : `it is ${member.status}`
+    if (reason !== undefined) excluded.push({ node: member.id, name: member.name, reason })
+    else
+      roster.push({
+        node: member.id,
+        name: member.name,
+        zone: member.zone,
+        digest: running!.digest,
+        version: running!.version,
+        taint: member.taint,
+        failing: failingLayers(member).includes(layer),
+        drained,
+        surges: running!.surges === true,
+        layers: Object.fromEntries(member.layers.map(status => [status.layer, status.digest])),
+      })
+  }
+  return {
+    group,
+    layer,
+    generation: value.generation + 1,
+    previous: value.targets[layer] ?? null,
+    phase: value.phase,
+    denied: image !== undefined && isDenied(value, image) ? [...new Set([image, ...value.denied])] : value.denied,
+    past: pastOf(value, layer),
+    roster,
+    excluded,
+    unselected,
+    down: members
+      .filter(({ id, group: of, status }) => of === group && (status === 'failed' || isDrained(id)))
+      .filter(({ id }) => !isFenced(value, id))
+      .map(({ id, name }) => ({ node: id, name })),
+  }
+}
+
+/** Why a host is excluded during a surge. A plan names the old host until it hands over, and its successor after. */
+function surgeExclusion(member: Member, members: readonly Member[]): string | undefined {
+  const isLeaving = ({ layers }: Member): boolean => layers.some(({ surges, state }) => surges && state === 'draining')
+  if (isLeaving(member)) return 'a successor host is replacing it'
+  const replaced = members.find(({ id }) => id === member.replaces?.node)
+  const stays = replaced !== undefined && (replaced.status === 'alive' || replaced.status === 'suspect')
+  return stays && !isLeaving(replaced)
+    ? `it was launched to replace ${replaced.name}, which is still in service`
+    : undefined
+}
+
+/** The images of the layer's completed generations. An image that was rolled out twice has its later position. */
+function pastOf({ history, phase }: LedgerValue, layer: string): Draft['past'] {
+  const kept = history.filter(past => past.layer === layer && (past.end?.phase ?? phase) === 'done')
+  return kept
+    .filter(({ image }, at) => kept.findLastIndex(other => other.image === image) === at)
+    .map(({ image, version }) => ({ image, version }))
+}
+
+/** The members that match a draft's selector and its release's. Throws `bad-input` for an unusable pattern. */
+export async function selectedAmong(
+  members: readonly Member[],
+  { select, release }: Pick<DraftScope, 'select' | 'release'>,
+  signal: AbortSignal,
+): Promise<ReadonlySet<NodeId>> {
+  const filter = await compileFilter(tagConditions<Member>(select))
+  const selected = await filterInTurns(
+    await filter(members, signal),
+    ({ tags }) => release?.selects(tags) ?? true,
+    signal,
+  )
+  return new Set(selected.map(({ id }) => id))
+}

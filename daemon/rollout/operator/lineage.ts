@@ -1,0 +1,55 @@
+import { type Digest, fields, type Manifest, type RolloutDraft } from '../../../protocol/index.ts'
+import type { StoredImage } from '../../../rollout/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import type { Images } from '../../images/index.ts'
+import type { Draft } from './draft.ts'
+
+/** How long to wait for peers to send a manifest. */
+const MANIFEST_TIMEOUT_MS = 3_000
+
+/** The barrier and reversible flags of a layer's past images. Without a manifest, they are false and null. */
+export const lineageOf = (
+  images: Pick<Images, 'get' | 'learn'>,
+  past: Draft['past'],
+  signal: AbortSignal,
+): Promise<RolloutDraft['lineage']> =>
+  Promise.all(
+    past.map(async ({ image, version }) => {
+      const manifest = await manifestOf(images, image, signal)
+      return { image, version, barrier: manifest?.barrier ?? false, reversible: manifest?.reversible ?? null }
+    }),
+  )
+
+/** An image of this host, or one that a peer has if `reference` is a whole digest. Throws `not-found` or `conflict`. */
+export async function findImage(
+  images: Pick<Images, 'get' | 'learn' | 'resolve'>,
+  reference: string,
+  signal: AbortSignal,
+): Promise<StoredImage> {
+  const digest = fields.digest.safeParse(reference).data
+  if (digest !== undefined) await manifestOf(images, digest, signal)
+  return images.resolve(reference)
+}
+
+async function manifestOf(
+  images: Pick<Images, 'get' | 'learn'>,
+  image: Digest,
+  signal: AbortSignal,
+): Promise<Manifest | undefined> {
+  const known = images.get(image)
+  if (known !== undefined) return known.manifest
+  try {
+    return (await images.learn(image, timeLimit(MANIFEST_TIMEOUT_MS, signal))).manifest
+  } catch {
+    return undefined
+  }
+}
+
+/** The hosts whose other layers do not run the images that the new image requires. */
+export const lackingOf = (roster: Draft['roster'], requires: Manifest['requires']): RolloutDraft['lacking'] =>
+  roster.flatMap(({ node, name, layers }) =>
+    Object.entries(requires).flatMap(([layer, image]) => {
+      const runs = layers[layer] ?? null
+      return runs === image ? [] : [{ node, name, layer, requires: image, runs }]
+    }),
+  )

@@ -1,0 +1,163 @@
+import * as z from 'zod'
+import {
+  type DriftReport,
+  decode,
+  encode,
+  FleetError,
+  fields,
+  LIMITS,
+  type MarkOrder,
+  type Millis,
+  type NodeId,
+  openMarkOrder,
+  parseDriftReport,
+  type Statement,
+  toFleetError,
+} from '../../../protocol/index.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
+import type { DataDir } from '../../base/state/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import type { AuditWriter } from '../../cluster/audit/index.ts'
+import type { Trust } from '../../cluster/trust/index.ts'
+import type { DriftMonitor } from '../../host/drift/monitor.ts'
+import type { Network } from '../../network/index.ts'
+import type { Consents } from '../layer/consents.ts'
+import type { Drains } from '../maintenance/drains.ts'
+
+const FILE = 'mark-orders'
+const SERVICE = { order: 'mark', report: 'kept', scan: 'compare' } as const
+/** How long an order is valid after it was signed. It is delivered at once or not at all. */
+const ORDER_TTL_MS = 10 * 60_000
+/** How many executed orders are remembered against replay. More than are signed within ORDER_TTL_MS. */
+const MAX_REMEMBERED = 256
+const REQUEST_TIMEOUT_MS = 10_000
+/** A drift scan reads whole slots, which may be large. */
+const SCAN_TIMEOUT_MS = 30 * 60_000
+
+const doneSchema = z.array(fields.digest)
+
+/** Operators' orders for one node (drain, consent, marks) and requests for its drift status, through any member. */
+export interface NodeOrders {
+  /**
+   * Delivers an order to the node that it names, which may be this one. Throws that node's refusal, or `unavailable`.
+   */
+  give(statement: Uint8Array, signal: AbortSignal): Promise<{ node: NodeId; kept: DriftReport }>
+  report(node: NodeId, signal: AbortSignal): Promise<DriftReport>
+  scan(node: NodeId, signal: AbortSignal): Promise<DriftReport>
+}
+
+/** Throws `corrupt` if the stored list of executed orders cannot be read. */
+export async function createNodeOrders(init: {
+  readonly network: Network
+  readonly trust: Pick<Trust, 'demand'>
+  readonly store: Pick<DataDir, 'readFile' | 'writeDurably'> & Partial<Pick<DataDir, 'damage'>>
+  readonly drift: DriftMonitor
+  readonly drains: Drains
+  readonly consents: Consents
+  readonly note: AuditWriter
+  readonly now: () => Millis
+}): Promise<NodeOrders> {
+  const { network, trust, store, drift, drains, consents, note, now } = init
+  const bytes = await store.readFile(FILE)
+  let done: readonly string[] = bytes === undefined ? [] : doneSchema.parse(decode(bytes, LIMITS.rpcMessage))
+  const forgottenUntil = store.damage?.hasLost(`state/${FILE}`) === true ? now() : 0
+  const enqueue = createSerialQueue()
+
+  const report = (): DriftReport => ({
+    ...drift.report(),
+    drain: drains.report(),
+    drainFailure: drains.failure(),
+    consent: consents.report(),
+  })
+
+  const execute = async (order: Statement<MarkOrder>): Promise<void> => {
+    const by = order.signers.join(' ')
+    if (order.body.act === 'drain') await drains.drain(order.body.reason, by, timeLimit(REQUEST_TIMEOUT_MS))
+    else if (order.body.act === 'undrain') drains.undrain(by)
+    else if (order.body.act === 'consent') await consents.give(order.body.until, order.body.reason, by)
+    else await drift.order(order)
+  }
+
+  /** Stores the order's id before executing it, so that it cannot be replayed. */
+  const executeOnce = async (order: Statement<MarkOrder>): Promise<DriftReport> => {
+    if (done.includes(order.id)) throw new FleetError('refused', 'this order has already been executed')
+    if (order.clock < forgottenUntil)
+      throw new FleetError(
+        'refused',
+        'this node has lost its list of executed orders since this one was signed; sign it again',
+      )
+    if (now() - order.clock > ORDER_TTL_MS)
+      throw new FleetError(
+        'refused',
+        `this order has expired: it was signed at ${new Date(order.clock).toISOString()} and was valid for ten minutes; check the clocks, or sign it again`,
+      )
+    const next = [...done, order.id].slice(-MAX_REMEMBERED)
+    await store.writeDurably(FILE, encode(next))
+    done = next
+    await execute(order)
+    return report()
+  }
+  const take = (statement: Uint8Array): Promise<DriftReport> =>
+    enqueue(async () => {
+      try {
+        const order = openMarkOrder(trust.demand(), statement, now())
+        if (order.body.node !== network.self) throw new FleetError('refused', 'this order is for another node')
+        return await executeOnce(order)
+      } catch (error) {
+        const { code, message } = toFleetError(error)
+        note({
+          kind: 'order-refused',
+          subject: 'mark',
+          text: `an order for this node was refused: ${message}`,
+          detail: { code },
+          outsider: true,
+        })
+        throw error
+      }
+    })
+
+  network.serve(SERVICE.order, async (_from, body) => encode(await take(body)))
+  network.serve(SERVICE.report, () => encode(report()))
+  let scanning: Promise<DriftReport> | undefined
+  /** Concurrent requests share one scan. */
+  const scan = (): Promise<DriftReport> => {
+    scanning ??= drift
+      .scan(timeLimit(SCAN_TIMEOUT_MS))
+      .then(report)
+      .finally(() => {
+        scanning = undefined
+      })
+    return scanning
+  }
+  network.serve(SERVICE.scan, async () => encode(await scan()))
+
+  const ask = async (
+    node: NodeId,
+    service: string,
+    body: Uint8Array,
+    signal: AbortSignal,
+    timeoutMs = REQUEST_TIMEOUT_MS,
+  ) =>
+    parseDriftReport(
+      decode(
+        await network.request(node, service, body, {
+          signal: timeLimit(timeoutMs, signal),
+        }),
+        LIMITS.rpcMessage,
+      ),
+    )
+  const nothing = new Uint8Array()
+
+  return {
+    async give(statement, signal) {
+      const { node } = openMarkOrder(trust.demand(), statement, now()).body
+      return {
+        node,
+        kept: node === network.self ? await take(statement) : await ask(node, SERVICE.order, statement, signal),
+      }
+    },
+    report: async (node, signal) => (node === network.self ? report() : ask(node, SERVICE.report, nothing, signal)),
+    scan: (node, signal) =>
+      node === network.self ? scan() : ask(node, SERVICE.scan, nothing, signal, SCAN_TIMEOUT_MS),
+  }
+}

@@ -1,0 +1,31 @@
+import { expect, test } from 'vitest'
+import { createAppPeers } from '../../../../daemon/rollout/apps/index.ts'
+import { encode, FleetError } from '../../../../protocol/index.ts'
+import { NODES } from '../../../rollout/ledger/fixtures.ts'
+
+const [self, peer] = NODES
+const VERDICT = { problem: null, hasLayer: true, notes: [] }
+
+/** Asks a peer whose first requests fail with `failures`, and whose later ones are answered. */
+function preflightAfter(...failures: FleetError[]) {
+  const request = async () => {
+    if (failures.length > 0) throw failures.shift()
+    return encode(VERDICT)
+  }
+  const peers = createAppPeers({ network: { self, serve() {}, request } } as never)
+  return peers.preflight(peer!, { layer: 'shop' } as never, new AbortController().signal)
+}
+
+const closed = () => new FleetError('unavailable', 'the peer closed the connection before it answered')
+
+test('a preflight is repeated when the peer closes the connection', async () => {
+  expect(await preflightAfter(closed())).toEqual(VERDICT)
+})
+
+test('a preflight is repeated only once', async () => {
+  await expect(preflightAfter(closed(), closed())).rejects.toMatchObject({ code: 'unavailable' })
+})
+
+test('a preflight that the peer refuses is not repeated', async () => {
+  await expect(preflightAfter(new FleetError('corrupt', 'invalid message'))).rejects.toMatchObject({ code: 'corrupt' })
+})

@@ -1,0 +1,63 @@
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { pino } from 'pino'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { layerSchema } from '../../../../daemon/host/drivers/index.ts'
+import { agentFeatures, builtInAgent } from '../../../../daemon/rollout/layer/agent-layer.ts'
+import { createReleaseLayers } from '../../../../daemon/rollout/layer/release-layers.ts'
+import { agentArchitectureOf, type Manifest } from '../../../../protocol/index.ts'
+import type { LedgerValue } from '../../../../rollout/index.ts'
+import { image, NODES } from '../../../rollout/ledger/fixtures.ts'
+import { manifestOf } from '../../../support/manifest.ts'
+
+const HOST = { dataDir: '/nonexistent/fleetd', layers: {} }
+const LAUNCHER = '/nonexistent/fleetd/layers/agent'
+const agent = layerSchema.parse({ driver: 'agent', patience: '5s' })
+const app = layerSchema.parse({ driver: 'process', command: ['true'] })
+
+test('a daemon under the launcher announces the layer, and starts with it only once it has slots', () => {
+  const dataDir = mkdtempSync(join(tmpdir(), 'fleetd-agent-'))
+  onTestFinished(() => rmSync(dataDir, { recursive: true }))
+  const find = () => builtInAgent({ ...HOST, dataDir }, `${dataDir}/layers/agent/`, [])
+  mkdirSync(join(dataDir, 'layers/agent/launch'), { recursive: true })
+  expect(find()).toMatchObject({ config: { driver: 'agent' }, isInUse: false })
+  expect(agentArchitectureOf(agentFeatures(HOST, find()))).toBe(process.arch)
+  mkdirSync(join(dataDir, 'layers/agent/slots'))
+  expect(find()).toMatchObject({ isInUse: true })
+})
+
+test('there is no built-in layer without the launcher, with agentLayer off, or beside a configured one', () => {
+  expect(builtInAgent(HOST, undefined, [])).toEqual({})
+  expect(builtInAgent({ ...HOST, agentLayer: false }, LAUNCHER, [])).toEqual({})
+  expect(builtInAgent({ ...HOST, layers: { self: agent } }, LAUNCHER, [])).toEqual({})
+  expect(agentFeatures(HOST, {})).toEqual([])
+  expect(agentFeatures({ ...HOST, layers: { agent } }, {})).toHaveLength(1)
+  expect(agentFeatures({ ...HOST, layers: { agent: app } }, {})).toEqual([])
+})
+
+test('the daemon warns if an app has the name, or the launcher has another directory', () => {
+  const taken = { warning: expect.stringMatching(/another layer is named agent/) }
+  expect(builtInAgent({ ...HOST, layers: { agent: app } }, LAUNCHER, [])).toEqual(taken)
+  expect(builtInAgent(HOST, LAUNCHER, ['agent'])).toEqual(taken)
+  expect(builtInAgent(HOST, '/elsewhere', [])).toEqual({ warning: expect.stringContaining(`give it ${LAUNCHER}`) })
+})
+
+test.each<[string, Partial<Manifest>, boolean]>([
+  ['created for a fleetd of this architecture', { labels: { architecture: process.arch } }, true],
+  ['not created for another architecture', { labels: { architecture: 'other' } }, false],
+  ['not created for a release', { format: 2, release: { layer: 'agent', run: {}, select: {}, secrets: {} } }, false],
+])('on a host that refuses releases, the layer is %s', async (_, change, isCreated) => {
+  const create = vi.fn(async () => undefined)
+  const manifest = vi.fn(async () => manifestOf([], change))
+  const layers = createReleaseLayers({
+    ...{ node: NODES[0]!, peers: { manifest }, tags: () => ({}), has: () => false, create },
+    ...{ acceptsReleases: false, hasAgent: true, log: pino({ enabled: false }) },
+  })
+  layers.observe({ targets: { agent: image('fleetd'), shop: image('shop') } } as unknown as LedgerValue, undefined)
+  // Nothing here does I/O, so one turn of the event loop settles it.
+  await new Promise(setImmediate)
+  await layers.stop()
+  expect(manifest).toHaveBeenCalledTimes(1)
+  expect(create.mock.calls).toEqual(isCreated ? [['agent']] : [])
+})

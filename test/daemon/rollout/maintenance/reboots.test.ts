@@ -1,0 +1,117 @@
+import { expect, test } from 'vitest'
+import { createHostLock } from '../../../../daemon/rollout/host-lock.ts'
+import { createReboots } from '../../../../daemon/rollout/maintenance/reboots.ts'
+import type { Health, Millis, NodeId } from '../../../../protocol/index.ts'
+import { genesis, type LedgerValue, type Permit } from '../../../../rollout/index.ts'
+
+const node = '12D3KooWhost' as NodeId
+const signal = new AbortController().signal
+
+/** A host with one layer, whose disk outlives its daemon, and the ledger of its group. */
+function world() {
+  const files = new Map<string, Uint8Array>()
+  let permits: Permit[] = []
+  let health: Health = 'passing'
+  let now = 0
+  const value = (): LedgerValue => ({ ...genesis('web', [node]), permits })
+  const permit = (kind: Permit['kind'], holder?: string): Permit => ({
+    ...{ token: 7, node, zone: 'a', generation: 1, since: 0 as Millis, kind },
+    ...(holder === undefined ? {} : { holder }),
+  })
+  return {
+    holds: () => permits.map(({ kind }) => kind),
+    lose: () => {
+      permits = [permit('recover')]
+    },
+    ail: (next: Health) => {
+      health = next
+    },
+    later(milliseconds: number) {
+      now += milliseconds
+    },
+    async start() {
+      const turns = createHostLock()
+      const reboots = await createReboots({
+        node,
+        group: () => 'web',
+        groups: { read: async () => value() },
+        permits: {
+          async take(purpose) {
+            if (permits.length === 0 && 'reboot' in purpose) permits = [permit('reboot', purpose.reboot)]
+            const held = permits.find(({ holder }) => 'reboot' in purpose && holder === purpose.reboot)
+            return { permit: held, answer: { type: 'committed', value: value() } }
+          },
+          async release() {
+            permits = []
+            return { gone: true, answer: { type: 'committed', value: value() } }
+          },
+        },
+        store: {
+          readFile: async name => files.get(name),
+          writeDurably: async (name, bytes) => void files.set(name, bytes),
+        },
+        hostLock: turns,
+        downtime: { drain: async () => [], resume: async () => undefined, isQuiet: () => false, waitingFor: () => '' },
+        layers: [
+          {
+            name: 'app',
+            health: () => ({ health, reason: 'check http: refused' }),
+            status: () => ({ layer: 'app', digest: 'x' as never, version: null, state: 'running', progress: 1 }),
+          },
+        ],
+        now: () => now as Millis,
+      })
+      return { turns, reboots }
+    },
+  }
+}
+
+test('no layer gives back the permit of a recovered ledger, or does anything else, before the host has restarted and is well', async () => {
+  const host = world()
+  const before = await host.start()
+  await before.reboots.lock('zincati', signal)
+  expect(host.holds()).toEqual(['reboot'])
+  host.lose()
+  expect(before.turns.take('app')).toBe('the host restarts')
+
+  const after = await host.start()
+  expect(after.turns.take('app')).toBe('the host restarts')
+  await after.reboots.unlock('another', signal)
+  expect(after.turns.take('app')).toBe('the host restarts')
+  // It was let before the voters were lost, and has not restarted yet.
+  await after.reboots.lock('zincati', signal)
+  await expect(after.reboots.lock('another', signal)).rejects.toThrow(/try again/)
+  for (const health of ['unknown', 'failing'] as const) {
+    host.ail(health)
+    await expect(after.reboots.unlock('zincati', signal)).rejects.toThrow(/layer app of this host is not healthy yet/)
+  }
+  host.ail('passing')
+  await after.reboots.unlock('zincati', signal)
+  // It is the layer's to give back from here on, like that of any host in service.
+  expect(host.holds()).toEqual(['recover'])
+  expect(after.turns.take('app')).toBeUndefined()
+})
+
+test('layers go on when a host is up again, also in the life of the daemon after', async () => {
+  const host = world()
+  const { reboots, turns } = await host.start()
+  await reboots.lock('zincati', signal)
+  await reboots.unlock('zincati', signal)
+  expect(host.holds()).toEqual([])
+  expect(turns.take('app')).toBeUndefined()
+  expect((await host.start()).turns.take('app')).toBeUndefined()
+})
+
+test('a host that stays ill gives its permit back after two minutes: it could not have the image that mends it before', async () => {
+  const host = world()
+  const { reboots, turns } = await host.start()
+  await reboots.lock('zincati', signal)
+  host.ail('failing')
+  await expect(reboots.unlock('zincati', signal)).rejects.toThrow(/not healthy yet/)
+  host.later(119_999)
+  await expect(reboots.unlock('zincati', signal)).rejects.toThrow(/not healthy yet/)
+  host.later(1)
+  await reboots.unlock('zincati', signal)
+  expect(host.holds()).toEqual([])
+  expect(turns.take('app')).toBeUndefined()
+})

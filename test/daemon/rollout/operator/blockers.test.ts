@@ -1,0 +1,65 @@
+import { expect, test } from 'vitest'
+import { createMemberDirectory } from '../../../../daemon/cluster/members/directory.ts'
+import { rolloutBlockers } from '../../../../daemon/rollout/operator/blockers.ts'
+import { statusOf } from '../../../../daemon/rollout/operator/status.ts'
+import { type Plan, seededRandom } from '../../../../protocol/index.ts'
+import { apply, genesis, type LedgerAction, type LedgerValue } from '../../../../rollout/index.ts'
+import { NODES, NOW, plan } from '../../../rollout/ledger/fixtures.ts'
+
+const FAILED = { status: 'failed' }
+const FAILING = { layers: [{ layer: 'app', health: 'failing', state: 'running' }] }
+const grant = (at: number): LedgerAction => ({ type: 'grant', node: NODES[at]!, zone: 'a', unavailable: [], now: NOW })
+
+/** A rollout to n0, n1 and n2 of four members, with a budget of one. `changes` are by member. */
+function rollout(changes: Record<number, object>, actions: LedgerAction[] = [], body: Partial<Plan> = {}) {
+  const signed = plan({ roster: NODES.slice(0, 3), maxUnavailable: 1, ...body })
+  const value = [{ type: 'start', plan: signed, now: NOW } as const, ...actions].reduce(
+    (before, action) => apply(before, action, signed.body) as LedgerValue,
+    genesis('web', NODES.slice(0, 1)),
+  )
+  const all = NODES.slice(0, 4).map((id, at) => ({
+    ...{ id, name: `n${at}`, group: 'web', zone: 'a', status: 'alive', health: 'passing', layers: [], replaces: null },
+    drained: null,
+    ...changes[at],
+  }))
+  const members = createMemberDirectory(seededRandom(1))
+  members.entered({ members: () => all, find: (node: string) => all.find(({ id }) => id === node) } as never)
+  return {
+    message: rolloutBlockers({ value, plan: signed.body, members })?.message,
+    status: statusOf(value, signed, node => node),
+  }
+}
+
+test('nobody is blamed while a host can move', () => {
+  expect(rollout({}).message).toBeUndefined()
+  expect(rollout({ 3: FAILED }, [], { maxUnavailable: 2 }).message).toBeUndefined()
+  expect(rollout({ 3: FAILED }, [grant(0)], { maxUnavailable: 2 }).message).toBeUndefined()
+  expect(rollout({ 0: FAILING, 3: FAILED }).message).toBeUndefined()
+})
+
+test('a failing host that the rollout will not repair is named', () => {
+  expect(rollout({ 3: FAILING }).message).toContain('the budget of 1 is used up: n3 fails its checks')
+})
+
+test('a dead permit holder is named, even with budget to spare once the others are done', () => {
+  expect(rollout({ 0: FAILED }, [grant(0)]).message).toContain('n0 is down and holds permit 1')
+  expect(rollout({ 0: FAILED }, [grant(0)], { roster: [NODES[0]!], maxUnavailable: 2 }).message).toContain(
+    'it waits for hosts that do not serve: n0 is down and holds permit 1',
+  )
+})
+
+test('a dead host that fills its zone is named', () => {
+  const zones = { cap: 1, names: ['a'], of: [0, 0, 0] }
+  expect(rollout({ 3: FAILED }, [], { maxUnavailable: 2, zones }).message).toContain('1 per zone is used up: n3')
+})
+
+test('the remedy gives the id of a dead permit holder whose name a living host bears', () => {
+  expect(rollout({ 0: FAILED, 3: { name: 'n0' } }, [grant(0)]).message).toContain(`write-off ${NODES[0]} `)
+})
+
+test('every host of the roster is counted once, also one that is written off after its update', () => {
+  const updated: LedgerAction = { type: 'release', node: NODES[0]!, token: 1, outcome: 'ok', reason: '', now: NOW }
+  const writeOff = (at: number): LedgerAction => ({ type: 'write-off', node: NODES[at]!, reason: '', now: NOW })
+  const { status } = rollout({}, [grant(0), updated, writeOff(0), writeOff(1)])
+  expect(status).toMatchObject({ total: 3, ok: 1, failed: 0, pending: 1, writtenOff: 1 })
+})
