@@ -94,7 +94,7 @@ export function createLayer(init: LayerInit): Layer {
     const by = steady() - performance.now() - ahead
     if (by > CLOCK_JUMP_MS) {
       ahead += by
-      input({ type: 'leapt', by })
+      input({ type: 'clock-jumped', by })
     }
     if (next.type === 'granted' || next.type === 'not-granted') asking = false
     for (const effect of machine.step(steady(), next)) perform(effect)
