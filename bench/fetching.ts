@@ -1,4 +1,4 @@
-import { createClient } from '../cli/client.ts'
+import { createClient } from '../cli/connection/client.ts'
 import type { Daemon } from '../test/support/daemons.ts'
 
 /** Milliseconds. */

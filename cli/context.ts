@@ -1,10 +1,10 @@
 import { FleetError } from '../protocol/errors.ts'
-import { type ApiClient, createClient, type Prover } from './client.ts'
-import { type Selection, type SelectOptions, select } from './contexts/select.ts'
-import { fitted } from './fit.ts'
-import { keyFileOf } from './key-source.ts'
-import { createPaint, type Paint } from './paint.ts'
-import { showElapsed } from './progress.ts'
+import { type ApiClient, createClient, type Prover } from './connection/client.ts'
+import { type Selection, type SelectOptions, select } from './connection/contexts/select.ts'
+import { fitted } from './output/fit.ts'
+import { createPaint, type Paint } from './output/paint.ts'
+import { showElapsed } from './output/progress.ts'
+import { keyFileOf } from './trust/keys/source.ts'
 
 /** The options that every command accepts. */
 export interface GlobalOptions extends SelectOptions {

@@ -1,13 +1,13 @@
 import type { Command } from 'commander'
 import { CommanderError } from 'commander'
 import { EXIT_CODE, FleetError, toFleetError } from '../protocol/errors.ts'
-import { printWarnings } from './build/warnings.ts'
+import { LOCAL } from './connection/contexts/store.ts'
 import { type Context, createContext, type Terminal } from './context.ts'
-import { LOCAL } from './contexts/store.ts'
-import { combinationWarnings, flagWarnings } from './flag-warnings.ts'
-import { withoutKeys } from './key-source.ts'
+import { combinationWarnings, flagWarnings } from './input/flag-warnings.ts'
+import { plain } from './output/text.ts'
+import { printWarnings } from './output/warnings.ts'
 import { createProgram, pathOf, recordFlags } from './program.ts'
-import { plain } from './text.ts'
+import { withoutKeys } from './trust/keys/source.ts'
 import { VERSION } from './version.ts'
 
 /** Exit code 128 + SIGINT, by shell convention. */

@@ -5,7 +5,7 @@ import { readdirSync } from 'node:fs'
 const PARTS: Readonly<Record<string, RegExp>> = {
   docs: /^test\/docs\//,
   compat: /^test\/compat\//,
-  packages: /^test\/(packaging\/|cli\/ssh\/|process\/(drivers\/agent|rebuild|upgrade))/,
+  packages: /^test\/(packaging\/|cli\/connection\/ssh\/|process\/(drivers\/agent|rebuild|upgrade))/,
   deploy: /^test\/process\/(deploy|isolation)\//,
   images: /^test\/process\/(image|bundles|corrupting-peer|oci|swarm)/,
   ledger: /^test\/(netns\/rollouts\/|process\/(no-quorum|recovery|rollouts-voters|voters-|write-off))/,

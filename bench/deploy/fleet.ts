@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type ApiClient, createClient } from '../../cli/client.ts'
+import { type ApiClient, createClient } from '../../cli/connection/client.ts'
 import { type Daemon, FLEETCTL, type Sandbox } from '../../test/support/daemons.ts'
 
 const POLL_MS = 250

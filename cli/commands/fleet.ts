@@ -1,8 +1,8 @@
-import { event, events } from '../actions/events.ts'
-import { promises, report, services } from '../actions/health.ts'
-import { info, join, leave, members, rtt, tags, version } from '../actions/members.ts'
+import { event, events } from '../events/events.ts'
+import { collect, cursor, duration, oneOf, pair, reason, someOf } from '../input/values.ts'
+import { promises, report, services } from '../nodes/health.ts'
+import { info, join, leave, members, rtt, tags, version } from '../nodes/members.ts'
 import type { Flag, Spec } from '../spec.ts'
-import { collect, cursor, duration, oneOf, pair, reason, someOf } from '../values.ts'
 
 export const GROUP_FLAG: Flag = { flags: '--group <group>', help: "the group (default: this daemon's)" }
 
@@ -128,7 +128,7 @@ export const FLEET: readonly Spec[] = [
     summary: 'Drain this host, then stop its programs and this daemon, before a reboot',
     example: `fleetctl shutdown && reboot
     needs no key and takes no permit; the host stays a member, and serves again when fleetd starts`,
-    load: async () => (await import('../actions/shutdown.ts')).shutdown,
+    load: async () => (await import('../nodes/shutdown.ts')).shutdown,
   },
   {
     usage: 'revoke <node>',

@@ -1,5 +1,5 @@
+import { reason } from '../input/values.ts'
 import type { Group } from '../spec.ts'
-import { reason } from '../values.ts'
 
 export const INVITES: Group = {
   name: 'invites',
@@ -10,7 +10,7 @@ export const INVITES: Group = {
       summary: 'List invites, with their state and the hosts that each admitted',
       example: `fleetctl invites list
     only an invite whose state is "open" admits new hosts`,
-      load: async () => (await import('../invites.ts')).list,
+      load: async () => (await import('../trust/invites/list.ts')).list,
     },
     {
       usage: 'revoke <invite>',

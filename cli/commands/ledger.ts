@@ -1,6 +1,6 @@
-import { ledgerShow } from '../actions/rollout.ts'
+import { collect, reason } from '../input/values.ts'
+import { ledgerShow } from '../rollouts/status.ts'
 import type { Group } from '../spec.ts'
-import { collect, reason } from '../values.ts'
 
 export const LEDGER: Group = {
   name: 'ledger',

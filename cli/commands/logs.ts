@@ -1,4 +1,4 @@
-import { lineCount, sinceTime } from '../logs/values.ts'
+import { lineCount, sinceTime } from '../apps/logs/values.ts'
 import { forApp, type Spec } from '../spec.ts'
 
 export const LOGS: readonly Spec[] = [
@@ -14,6 +14,6 @@ export const LOGS: readonly Spec[] = [
       { flags: '-t, --timestamps', help: 'show when each line was written' },
     ],
     example: 'fleetctl logs shop --follow --tail 20',
-    load: async () => forApp((await import('../logs/logs.ts')).run),
+    load: async () => forApp((await import('../apps/logs/logs.ts')).run),
   },
 ]

@@ -1,5 +1,5 @@
+import { countOrShare, duration, reason } from '../input/values.ts'
 import type { Spec } from '../spec.ts'
-import { countOrShare, duration, reason } from '../values.ts'
 
 export const UPGRADE: Spec = {
   usage: 'upgrade [package]',
@@ -21,5 +21,5 @@ export const UPGRADE: Spec = {
   ],
   example: `fleetctl upgrade fleetd_0.2.1_amd64.deb
     takes a Debian package, a tarball or a directory (default: this fleetctl's own); exits with 3 after a rollback`,
-  load: async () => (await import('../upgrade/index.ts')).upgrade,
+  load: async () => (await import('../hosts/upgrade/index.ts')).upgrade,
 }

@@ -1,9 +1,9 @@
 // Shell completion: the scripts for each shell, and the hidden `__complete` command that they call.
-import { createClient } from '../client.ts'
+import { createClient } from '../connection/client.ts'
+import { select } from '../connection/contexts/select.ts'
 import type { Terminal } from '../context.ts'
-import { select } from '../contexts/select.ts'
+import { plain } from '../output/text.ts'
 import { createProgram } from '../program.ts'
-import { plain } from '../text.ts'
 import { VERSION } from '../version.ts'
 import { liveNames } from './live.ts'
 import { beginning, type Completion, type Live, wantedBy } from './wanted.ts'

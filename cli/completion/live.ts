@@ -1,6 +1,6 @@
 import type { MemberView } from '../../protocol/api/index.ts'
-import type { ApiClient } from '../client.ts'
-import { short, size } from '../text.ts'
+import type { ApiClient } from '../connection/client.ts'
+import { short, size } from '../output/text.ts'
 import type { Completion, Live } from './wanted.ts'
 
 /** Fetches completion candidates from the daemon. `group` is the --group already on the command line. */

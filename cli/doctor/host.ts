@@ -1,4 +1,4 @@
-import { span as inWords, plural, size } from '../text.ts'
+import { span as inWords, plural, size } from '../output/text.ts'
 import { type Check, type Facts, type Finding, names } from './types.ts'
 
 /**

@@ -2,9 +2,9 @@
 // any I/O, and this file prints them.
 import { EXIT_CODE, FleetError, toFleetError } from '../../protocol/errors.ts'
 import type { Context } from '../context.ts'
-import { block, unbroken } from '../fit.ts'
-import type { Tint } from '../paint.ts'
-import { plain, plural } from '../text.ts'
+import { block, unbroken } from '../output/fit.ts'
+import type { Tint } from '../output/paint.ts'
+import { plain, plural } from '../output/text.ts'
 import { bySeverity, type CheckResult, diagnose } from './diagnose.ts'
 import { gather } from './facts.ts'
 import type { Finding } from './types.ts'

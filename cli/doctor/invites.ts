@@ -2,8 +2,8 @@ import type { InviteView } from '../../protocol/api/index.ts'
 import { toFleetError } from '../../protocol/errors.ts'
 import { LIMITS } from '../../protocol/limits.ts'
 import type { Context } from '../context.ts'
-import { hostLabel, ignoringInviteLimits } from '../invites.ts'
-import { plural, short } from '../text.ts'
+import { plural, short } from '../output/text.ts'
+import { hostLabel, ignoringInviteLimits } from '../trust/invites/list.ts'
 import { type Check, type Facts, type Finding, names } from './types.ts'
 
 /** A daemon of version 0.1 lacks the route. */

@@ -1,7 +1,7 @@
 import type { MemberView } from '../../protocol/api/index.ts'
 import { describeRejection } from '../../protocol/authority/refusals.ts'
 import { isLiving, withoutSuperseded } from '../../protocol/namesakes.ts'
-import { hostPort } from '../text.ts'
+import { hostPort } from '../output/text.ts'
 import { type Check, type Facts, type Finding, names } from './types.ts'
 
 /** Daemons that share a key notice each other every few seconds, so a duplicate this long silent has stopped. */

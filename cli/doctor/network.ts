@@ -1,6 +1,6 @@
 import type { PeerCheck } from '../../protocol/api/index.ts'
 import { withoutSuperseded } from '../../protocol/namesakes.ts'
-import { hostPort, plural } from '../text.ts'
+import { hostPort, plural } from '../output/text.ts'
 import { IDENTITY, lockedOut } from './members.ts'
 import { type Check, type Facts, type Finding, isAre, names } from './types.ts'
 

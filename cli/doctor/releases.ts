@@ -1,5 +1,5 @@
 import type { MemberView } from '../../protocol/api/index.ts'
-import { plural } from '../text.ts'
+import { plural } from '../output/text.ts'
 import { type Check, type Facts, type Finding, isReachable, names, type ReleaseFact } from './types.ts'
 
 /** One finding for each reason, however many hosts give it. */

@@ -1,5 +1,5 @@
 import type { NodeId } from '../../protocol/index.ts'
-import { plural } from '../text.ts'
+import { plural } from '../output/text.ts'
 import { type Check, type Finding, isAre, names } from './types.ts'
 import { fleetctlMismatch, upgradesNeeded } from './upgrades.ts'
 import { QUORUM } from './voters.ts'

@@ -1,11 +1,11 @@
 import { resolve } from 'node:path'
 import type { Info } from '../../protocol/api/index.ts'
 import { FleetError, toFleetError } from '../../protocol/errors.ts'
-import type { ApiClient } from '../client.ts'
+import type { ApiClient } from '../connection/client.ts'
+import { changeContexts, findContext, type NamedContext, readContexts } from '../connection/contexts/store.ts'
 import type { Context } from '../context.ts'
-import { changeContexts, findContext, type NamedContext, readContexts } from '../contexts/store.ts'
-import { KEY_IN_VARIABLE } from '../key-source.ts'
-import { short } from '../text.ts'
+import { short } from '../output/text.ts'
+import { KEY_IN_VARIABLE } from '../trust/keys/source.ts'
 
 /** A fleet, and a daemon of it. */
 export interface Fleet {

@@ -1,5 +1,5 @@
 // The shell scripts that `host add` runs on a host. They need only systemd, dpkg and coreutils.
-import { AS_ROOT, READY } from '../ssh/index.ts'
+import { AS_ROOT, READY } from '../connection/ssh/index.ts'
 
 /**
  * Prints the architecture, whether the host has joined a fleet, and the installed version. Then keeps the SSH

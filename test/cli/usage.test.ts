@@ -137,6 +137,6 @@ test('the variable names the daemon, and the flag wins over it', async () => {
 
 test('nothing that signs or checks is loaded before it is needed', async () => {
   const { inputs } = await bundle(join(ctl.dir, 'inspect'))
-  expect(inputs).toContain('cli/actions/members.ts')
+  expect(inputs).toContain('cli/nodes/members.ts')
   expect(inputs.filter(input => /zod|yaml|msgpackr|multiformats|cli\/signing/.test(input))).toEqual([])
 })

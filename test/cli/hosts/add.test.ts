@@ -1,10 +1,10 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
-import { readContexts } from '../../../cli/contexts/store.ts'
+import { readContexts } from '../../../cli/connection/contexts/store.ts'
 import { findPackages, packageFor } from '../../../cli/hosts/packages.ts'
 import { member } from '../../daemon/api/http/fake/index.ts'
-import { isRunning, type StandInHost, standInWorld, type World } from '../ssh/stand-in.ts'
+import { isRunning, type StandInHost, standInWorld, type World } from '../connection/ssh/stand-in.ts'
 
 let world: World
 let alpha: StandInHost

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { createClient } from '../../../cli/client.ts'
+import { createClient } from '../../../cli/connection/client.ts'
 import { type Millis, ORDER, parseKeyFile, sign, toDocument } from '../../../protocol/index.ts'
 import { type Sandbox, sandbox } from '../../support/daemons.ts'
 import { expectExit } from '../deploy/fleet.ts'

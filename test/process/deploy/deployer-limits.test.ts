@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { connect } from 'node:tls'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type ApiClient, createClient, type Prover } from '../../../cli/client.ts'
+import { type ApiClient, createClient, type Prover } from '../../../cli/connection/client.ts'
 import {
   type Digest,
   ENDORSEMENT,

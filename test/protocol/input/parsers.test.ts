@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { duration, oneOf, version } from '../../../cli/values.ts'
+import { duration, oneOf, version } from '../../../cli/input/values.ts'
 import {
   createFleetGenesis,
   decodeText,

@@ -1,0 +1,98 @@
+import { storedVersion } from '../../protocol/input/names.ts'
+import { countOrShare, duration, reason, version } from '../input/values.ts'
+import { type Flag, forApp, type Spec } from '../spec.ts'
+import { status } from './status.ts'
+
+const load = () => import('./index.ts')
+
+const GROUP: Flag = {
+  flags: '--group <group>',
+  help: 'the group (default: the one that runs the app, or that deploy.yaml names)',
+}
+const ROLLOUT: readonly Flag[] = [
+  { flags: '--detach', help: 'start the rollout and do not follow it' },
+  { flags: '--no-copy', help: 'do not wait until a second member has the image' },
+  { flags: '--reason <text>', help: 'a note for the history and the audit log', parse: reason },
+  { flags: '--sign <file>', help: 'save the signed plan for other operators to approve, instead of starting it' },
+]
+const PACE: readonly Flag[] = [
+  {
+    flags: '--max-unavailable <n>',
+    help: 'hosts that may be down at once, or a share (default: as last deployed)',
+    parse: countOrShare,
+  },
+  {
+    flags: '--min-healthy <time>',
+    help: 'how long each host must stay healthy (default: as last deployed)',
+    parse: duration,
+  },
+  {
+    flags: '--deadline <time>',
+    help: 'how long each host may take to get there (default: as last deployed)',
+    parse: duration,
+  },
+]
+const FORCE: Flag = {
+  flags: '--force',
+  help: "roll out a release that failed before, and ignore the old release's failing hooks",
+}
+
+export const APPS: readonly Spec[] = [
+  {
+    usage: 'deploy [path]',
+    summary: 'Build a release from deploy.yaml, sign it and roll it out',
+    flags: [
+      GROUP,
+      {
+        flags: '--version <version>',
+        help: "the release's version (default: a hash of its files and settings)",
+        parse: version,
+      },
+      { flags: '--dry-run', help: 'show what would change, and change nothing' },
+      { flags: '--init', help: 'write a commented deploy.yaml for the directory' },
+      FORCE,
+      ...ROLLOUT,
+    ],
+    example: `fleetctl deploy ./shop --version v2
+    uploads what changed and replaces the app host by host; exits with 3 if it failed and was rolled back`,
+    load: async () => (await load()).deploy,
+  },
+  {
+    usage: 'status [app]',
+    summary: "Show each app's target, and the hosts that are not healthy on it",
+    flags: [{ flags: '--group <group>', help: 'only this group' }],
+    example: `fleetctl status shop
+    how many hosts run the target and are healthy, and why the others are not`,
+    load: async () => forApp(status),
+  },
+  {
+    usage: 'restart <app>',
+    summary: "Restart an app host by host, within the group's budget",
+    flags: [GROUP, { flags: '--node <node>', help: 'only on this host' }, ...PACE, FORCE, ...ROLLOUT],
+    example: `fleetctl restart shop
+    also applies run settings that changed in a host's own configuration`,
+    load: async () => forApp((await load()).restart),
+  },
+  {
+    usage: 'rollback <app>',
+    summary: 'Go back to the previous release, with its settings and secrets',
+    flags: [
+      GROUP,
+      { flags: '--to <version>', help: 'go back to this release instead', parse: storedVersion },
+      ...PACE,
+      FORCE,
+      ...ROLLOUT,
+    ],
+    example: `fleetctl rollback shop --to v1
+    without --to, a rollout that is in progress is undone`,
+    load: async () => forApp((await load()).rollback),
+  },
+  {
+    usage: 'undeploy <app>',
+    summary: 'Stop an app and remove it from its hosts',
+    flags: [GROUP, { flags: '--purge', help: 'delete its data (FLEET_DATA) too' }, FORCE, ...ROLLOUT],
+    example: `fleetctl undeploy shop
+    its data stays, and is there again for the next deploy`,
+    load: async () => forApp((await load()).undeploy),
+  },
+]

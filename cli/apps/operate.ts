@@ -1,0 +1,184 @@
+import { type AppView, type Digest, FleetError, type Manifest, UNDEPLOY_VERSIONS } from '../../protocol/index.ts'
+import { openTree, Warnings } from '../../protocol/tree/index.ts'
+import type { Context } from '../context.ts'
+import { measure } from '../images/build/index.ts'
+import { warnOfIgnored } from '../input/flag-warnings.ts'
+import { findNode } from '../nodes/find.ts'
+import { plural, short } from '../output/text.ts'
+import { follow } from '../rollouts/follow.ts'
+import { saveOrder } from '../rollouts/order.ts'
+import type { RolloutStartOptions } from '../rollouts/start.ts'
+import { abortRepeat, assertReversible, findRepeat } from '../rollouts/undo-repeat.ts'
+import { assertMayDeploy } from '../trust/authority.ts'
+import { demandApp, findApp } from './group.ts'
+import { preflight } from './preflight.ts'
+import { labelOf, manifestOf, publish, releaseManifest } from './release.ts'
+import { giveOrder, isUnderWay, paceOf, rollOut, type Signer, signerOf } from './roll-out.ts'
+
+// restart, rollback and undeploy. Each is a rollout, so each keeps the group's budget.
+
+async function signerFor(context: Context, { app, group }: Pick<AppView, 'app' | 'group'>): Promise<Signer> {
+  const signer = await signerOf(context)
+  assertMayDeploy(signer.authority, signer.key.publicKey, { app, layer: app, group, secrets: [] }, context.keyFile)
+  return signer
+}
+
+async function demandManifest(
+  context: Context,
+  { digest, version }: { digest: Digest; version: string | null },
+): Promise<Manifest> {
+  const manifest = await manifestOf(context, digest)
+  if (manifest !== undefined) return manifest
+  throw new FleetError(
+    'not-found',
+    `no reachable host has ${version ?? short(digest)} any more; deploy it again from its source`,
+  )
+}
+
+const announce = (context: Context, text: string): void => (context.json ? undefined : context.say(text))
+
+export async function restart(
+  context: Context,
+  name: string,
+  { node, ...flags }: RolloutStartOptions & { readonly node?: string },
+): Promise<number> {
+  const app = await demandApp(context, name, flags.group)
+  const { group, target } = app
+  if (target === null)
+    throw new FleetError('refused', `no rollout of ${name} has completed in group ${group}; deploy it instead`)
+  const only = node === undefined ? undefined : await findNode(context, node)
+  const running = app.hosts.filter(host => host.digest === target.digest && host.node === (only?.id ?? host.node))
+  if (running.length === 0)
+    throw new FleetError(
+      'refused',
+      `${only?.name ?? 'no host'} ${only ? 'does not run' : 'runs'} ${target.version}; see "fleetctl status ${name}"`,
+    )
+  const signer = await signerFor(context, app)
+  const manifest = await demandManifest(context, target)
+  await preflight(context, { group, layer: name, restart: true, only: only?.id }, manifest)
+  announce(
+    context,
+    `restarting ${labelOf(manifest)} on ${only?.name ?? `${plural(running.length, 'host')} of group ${group}`}`,
+  )
+  const hosts = running.map(host => host.node)
+  return rollOut(context, signer, {
+    group,
+    layer: name,
+    image: target.digest,
+    purpose: 'restart',
+    hosts,
+    options: paceOf(app, flags),
+  })
+}
+
+export async function rollback(
+  context: Context,
+  name: string,
+  { to, ...flags }: RolloutStartOptions & { readonly to?: string },
+): Promise<number> {
+  const app = await demandApp(context, name, flags.group)
+  const { group, rollout, target } = app
+  const signer = await signerFor(context, app)
+  const isUndo = to === undefined && isUnderWay(rollout) && target !== null
+  const repeat = isUndo ? await findRepeat(context, group) : undefined
+  if (isUndo && repeat === undefined) {
+    const { generation } = rollout
+    const order = { group, generation, verb: 'undo', reason: flags.reason ?? '' } as const
+    const planFlags = ['maxUnavailable', 'minHealthy', 'deadline', 'force'] as const
+    warnOfIgnored(context, flags, planFlags, 'when a rollout in progress is undone')
+    if (flags.sign !== undefined) return (await saveOrder(context, order, flags.sign)) ?? 0
+    const back = rollout.image.digest === target.digest ? '' : `, back to ${target.version}`
+    announce(context, `undoing the rollout of ${rollout.image.version}${back}`)
+    await giveOrder(context, signer, order)
+    return flags.detach === true ? 0 : follow(context, { group, generation, untilPaused: true, wanted: 'rolled-back' })
+  }
+  const image = to === undefined ? previousOf(app) : releaseNamed(app, to)
+  if (image.digest === target?.digest && app.hosts.every(host => !host.reachable || host.digest === image.digest)) {
+    context.show(
+      { app: name, group, image, changed: false },
+      () => `${image.version} already runs in group ${group}; nothing to do`,
+    )
+    return 0
+  }
+  const manifest = await demandManifest(context, image)
+  if (target !== null && image.digest !== target.digest && flags.force !== true)
+    await assertReversible(context, target, image)
+  const hosts = await preflight(context, { group, layer: name }, manifest)
+  if (repeat !== undefined && flags.sign === undefined) await abortRepeat(context, repeat, flags.reason ?? '')
+  announce(context, `rolling back to ${labelOf(manifest)} on ${plural(hosts.length, 'host')} of group ${group}`)
+  return rollOut(context, signer, {
+    group,
+    layer: name,
+    image: image.digest,
+    purpose: 'rollback',
+    options: paceOf(app, flags),
+  })
+}
+
+type Image = AppView['earlier'][number]
+
+/**
+ * After an aborted rollout, the hosts that took part go back to the target. Otherwise all go to the release before it.
+ */
+function previousOf({ app, group, target, rollout, hosts, earlier }: AppView): Image {
+  const isMixed =
+    rollout?.phase === 'aborted' &&
+    hosts.some(({ digest }) => digest === rollout.image.digest && digest !== target?.digest)
+  const image = isMixed && target !== null ? target : earlier[0]
+  if (image !== undefined) return image
+  throw new FleetError(
+    'not-found',
+    `${app} has had no earlier release in group ${group}; to remove it, run "fleetctl undeploy ${app}"`,
+  )
+}
+
+/** `text` is a version, `name:version`, or the start of a digest. */
+function releaseNamed({ app, group, target, earlier }: AppView, text: string): Image {
+  const known = [...(target === null ? [] : [target]), ...earlier]
+  const image =
+    known.find(({ version }) => version === text || version?.endsWith(`:${text}`)) ??
+    known.find(({ digest }) => text.length >= 6 && digest.startsWith(text))
+  if (image !== undefined) return image
+  const versions = known.map(({ version, digest }) => version?.replace(/^.*:/, '') ?? short(digest))
+  throw new FleetError(
+    'not-found',
+    `no rollout of ${app} ${text} has completed in group ${group}; choose one of: ${versions.join(', ') || 'none'}`,
+  )
+}
+
+export async function undeploy(
+  context: Context,
+  name: string,
+  { purge, ...flags }: RolloutStartOptions & { readonly purge?: true },
+): Promise<number> {
+  // The data of an app that was undeployed earlier can still be purged.
+  const app =
+    (await findApp(context, name, flags.group, purge === true)) ?? (await demandApp(context, name, flags.group))
+  const { group } = app
+  const signer = await signerFor(context, app)
+  const empty = openTree([], new Warnings())
+  const measured = await measure(context, { kind: 'tree', ...empty, close: async () => undefined })
+  const release = {
+    layer: name,
+    run: {},
+    secrets: {},
+    select: {},
+    undeploy: purge === true ? 'purge' : 'keep-data',
+  } as const
+  const manifest = releaseManifest(name, UNDEPLOY_VERSIONS[release.undeploy], measured.fields, release)
+  const hosts = (await preflight(context, { group, layer: name }, manifest))
+    .filter(({ hasLayer }) => hasLayer)
+    .map(({ node }) => node)
+  const image = await publish(context, signer, measured, manifest)
+  announce(
+    context,
+    `removing ${name} from ${plural(hosts.length, 'host')} of group ${group}; its data ${purge === true ? 'is deleted' : 'stays'}`,
+  )
+  return rollOut(context, signer, {
+    group,
+    layer: name,
+    image,
+    hosts,
+    options: { ...paceOf(app, flags), minHealthy: 0 },
+  })
+}

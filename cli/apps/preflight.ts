@@ -1,0 +1,61 @@
+import { FleetError, type Manifest, type NodeId } from '../../protocol/index.ts'
+import type { Context } from '../context.ts'
+import { printWarnings } from '../images/build/index.ts'
+import { plain } from '../output/text.ts'
+
+const MAX_NAMES = 20
+
+export interface Host {
+  readonly node: NodeId
+  readonly name: string
+  /** It has the layer, if only as what an undeploy left behind. */
+  readonly hasLayer: boolean
+}
+
+/**
+ * Asks the target hosts whether they can run an image. Prints their notes, and throws `refused` naming those that
+ * cannot.
+ */
+export async function preflight(
+  context: Context,
+  {
+    group,
+    layer,
+    restart = false,
+    only,
+  }: { group: string; layer: string; restart?: boolean; only?: NodeId | undefined },
+  { kind, release }: Pick<Manifest, 'kind' | 'release'>,
+): Promise<readonly Host[]> {
+  const body = { layer, kind, restart, ...(release === undefined ? {} : { release }) }
+  const answer = await context.client.stream(
+    'POST /v1/rollouts/:group/preflight',
+    { params: { group }, body },
+    () => undefined,
+  )
+  const hosts = answer.hosts.filter(({ node }) => node === (only ?? node))
+  for (const note of byText(hosts.flatMap(({ name, notes }) => notes.map(text => ({ name, text })))))
+    warn(context, note)
+  const [first, ...more] = byText(
+    hosts.flatMap(({ name, problem }) => (problem === null ? [] : [{ name, text: problem }])),
+  )
+  if (first !== undefined) throw new FleetError('refused', first, more.length > 0 ? { detail: { more } } : {})
+  return hosts
+}
+
+/** One line for each distinct text, after the hosts that it is about. */
+function byText(entries: readonly { readonly name: string; readonly text: string }[]): string[] {
+  const names = new Map<string, string[]>()
+  for (const { name, text } of entries) names.set(text, [...(names.get(text) ?? []), name])
+  return [...names].map(([text, hosts]) => `${listed(hosts)}: ${text}`)
+}
+
+export function listed(names: readonly string[]): string {
+  const shown = names
+    .toSorted((a, b) => a.localeCompare(b, 'en', { numeric: true }))
+    .slice(0, MAX_NAMES)
+    .join(', ')
+  return names.length > MAX_NAMES ? `${shown} and ${names.length - MAX_NAMES} more` : shown
+}
+
+/** Unlike a hint, a warning also reaches the log of a pipeline. */
+export const warn = (context: Context, text: string): void => printWarnings(context, [plain(text)])

@@ -1,0 +1,51 @@
+import { collect } from '../../input/values.ts'
+import type { Flag, Group } from '../../spec.ts'
+
+const GROUP: Flag = {
+  flags: '--group <group>',
+  help: 'the group (default: the one in ./deploy.yaml, or the only one in the fleet)',
+}
+
+export const SECRET: Group = {
+  name: 'secret',
+  summary: 'Manage the secrets of a group',
+  commands: [
+    {
+      usage: 'set <name>',
+      summary: 'Set a secret from standard input or a file. The next deploy rolls it out',
+      flags: [
+        GROUP,
+        { flags: '--from-file <file>', help: 'read the value from this file' },
+        { flags: '--raw', help: 'keep a byte order mark and a trailing newline, and allow an empty value' },
+        {
+          flags: '--allow-host <node>',
+          help: 'also give it to this host, whose invite names no group (repeatable)',
+          parse: collect,
+        },
+        {
+          flags: '--drop-host <node>',
+          help: 'undo --allow-host for this and later versions (repeatable)',
+          parse: collect,
+        },
+      ],
+      example: `fleetctl secret set DATABASE_URL --group web
+    asks for the value without showing it
+  fleetctl secret set TLS_KEY --from-file key.pem`,
+      load: async () => (await import('./index.ts')).set,
+    },
+    {
+      usage: 'list',
+      summary: 'List the names and versions of secrets, without their values',
+      flags: [GROUP],
+      example: 'fleetctl secret list --group web',
+      load: async () => (await import('./index.ts')).list,
+    },
+    {
+      usage: 'rm <name>',
+      summary: 'Delete every version of a secret that no current release uses',
+      flags: [GROUP],
+      example: 'fleetctl secret rm OLD_TOKEN --group web',
+      load: async () => (await import('./index.ts')).remove,
+    },
+  ],
+}

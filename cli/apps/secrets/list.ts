@@ -1,0 +1,24 @@
+import type { SecretView } from '../../../protocol/index.ts'
+import type { Context } from '../../context.ts'
+import { type TableColumn, table } from '../../output/table.ts'
+import { plain, short, stamp } from '../../output/text.ts'
+import { findGroup, type GroupOption } from './target.ts'
+
+const COLUMNS: readonly TableColumn<SecretView>[] = [
+  { head: 'NAME', cell: ({ name }) => name },
+  { head: 'VERSION', cell: ({ version }) => short(version) },
+  { head: 'SET', cell: ({ setAt }) => stamp(setAt) },
+  { head: 'BY', cell: ({ setBy, trusted }) => `${setBy.map(short).join(', ')}${trusted ? '' : ' (former operator)'}` },
+  { head: 'EXTRA HOSTS', cell: ({ hosts }) => hosts.map(({ name }) => name).join(', ') },
+]
+
+export async function list(context: Context, options: GroupOption): Promise<undefined> {
+  const { group } = await findGroup(context, options)
+  const { secrets, unreachable } = await context.client.call('GET /v1/secrets/:group', { params: { group } })
+  if (context.json) return void context.emit({ group, secrets, unreachable })
+  if (secrets.length === 0) context.say(`group ${group} has no secrets; add one with: fleetctl secret set NAME`)
+  else context.print(table(COLUMNS, secrets, context.paint, context.width))
+  if (unreachable.length > 0)
+    context.terminal.stderr.write(`The list may be out of date: ${plain(unreachable.join(', '))} did not answer.\n`)
+  return
+}

@@ -1,0 +1,95 @@
+import { randomBytes } from 'node:crypto'
+import {
+  type Authority,
+  FleetError,
+  LIMITS,
+  type MemberView,
+  MIN_REDACTED_LENGTH,
+  millis,
+  type NodeId,
+  SECRET,
+  SECRET_SALT_BYTES,
+  type SecretDelivery,
+  sha256,
+  sign,
+  toDocument,
+} from '../../../protocol/index.ts'
+import type { Context } from '../../context.ts'
+import { short } from '../../output/text.ts'
+import { printWarnings } from '../../output/warnings.ts'
+import { assertOperator, readAuthority } from '../../trust/authority.ts'
+import { loadKey } from '../../trust/keys/store.ts'
+import { deliveryLines } from './deliveries.ts'
+import { assertSecretName, findGroup, type GroupOption } from './target.ts'
+import { readValue, type ValueOptions } from './value.ts'
+
+interface Options extends GroupOption, ValueOptions {
+  readonly allowHost?: readonly string[]
+  readonly dropHost?: readonly string[]
+}
+
+export async function set(context: Context, name: string, options: Options): Promise<undefined> {
+  assertSecretName(name)
+  const { client } = context
+  const authority = await readAuthority(context)
+  const { group, members } = await findGroup(context, options)
+  const allowed = (options.allowHost ?? []).map(host => findHost(host, group, members))
+  const dropped = (options.dropHost ?? []).map(host => findHost(host, group, members))
+  if (allowed.some(node => dropped.includes(node)))
+    printWarnings(context, ['--allow-host is ignored for a host that --drop-host names too'])
+  const operator = await loadKey(context)
+  assertOperator(authority, operator.publicKey, context.keyFile)
+  const value = await readValue(context, name, options)
+
+  const draft = await client.call('GET /v1/secrets/:group/:name/draft', { params: { group, name } })
+  const candidates = new Set([...foundersAmong(members, authority), ...draft.hosts, ...allowed])
+  const hosts = [...candidates].filter(node => !dropped.includes(node))
+  if (hosts.length > LIMITS.secretHosts)
+    throw new FleetError(
+      'too-large',
+      `a secret names at most ${LIMITS.secretHosts} extra hosts; let the others join with "fleetctl invite --group ${group}"`,
+    )
+  const payload = Buffer.concat([randomBytes(SECRET_SALT_BYTES), Buffer.from(value)])
+  // The newest version wins, so date this one after the previous one even if that signer's clock was ahead.
+  const clock = millis(Math.max(Date.now(), draft.after + 1))
+  const secret = { group, name, payload: sha256(payload), hosts, keep: [...draft.keep] }
+  const statement = sign(SECRET, authority.fleet, clock, secret, [operator])
+  const body = { statement: toDocument(statement.bytes), payload: toDocument(payload) }
+  const result = await client.call('POST /v1/secrets/:group', { params: { group }, body })
+
+  const title = `set secret ${name} in group ${group}, version ${short(result.version)}`
+  context.show({ group, ...result }, () => [title, ...describe(result.hosts, group)].join('\n'))
+  if (value.length < MIN_REDACTED_LENGTH)
+    context.terminal.stderr.write(`A value of under ${MIN_REDACTED_LENGTH} characters is not redacted in logs.\n`)
+  context.hint(`An app gets this value with its next "fleetctl deploy", if its run.secrets lists ${name}.`)
+  return
+}
+
+const describe = (deliveries: readonly SecretDelivery[], group: string): string[] =>
+  deliveryLines(deliveries, {
+    stored: names => `stored on ${names}`,
+    unreachable: names => `not yet on ${names}: unreachable; an admitted host fetches it when it is back`,
+    'too-old': names => `not on ${names}: fleetd is too old for secrets; upgrade it`,
+    'not-admitted': (names, hosts) =>
+      `not on ${names}: not invited to group ${group}; to admit, set it again with ${hosts.map(host => `--allow-host ${host}`).join(' ')}`,
+  })
+
+/** The founder's own invite names no group. */
+function foundersAmong(members: readonly MemberView[], { chain }: Authority): NodeId[] {
+  const founders = Object.values(chain[0]!.body.groups).flatMap(({ genesisVoters }) => genesisVoters)
+  return members.map(({ id }) => id).filter(id => founders.includes(id))
+}
+
+/** By its whole name or id. A prefix is not enough, because a member chooses its own name. */
+function findHost(host: string, group: string, members: readonly MemberView[]): NodeId {
+  const byId = members.filter(({ id }) => id === host)
+  const [found, ...others] = byId.length > 0 ? byId : members.filter(({ name }) => name === host)
+  if (found === undefined)
+    throw new FleetError('not-found', `group ${group} has no member ${JSON.stringify(host)}; see: fleetctl members`)
+  if (others.length > 0)
+    throw new FleetError(
+      'conflict',
+      `several members are named ${host}; give the id: ${[found, ...others].map(({ id }) => id).join(', ')}`,
+    )
+  return found.id
+}

@@ -1,0 +1,33 @@
+import { FleetError, type MemberView, secretName } from '../../../protocol/index.ts'
+import type { Context } from '../../context.ts'
+import { deployFileGroup } from '../file.ts'
+
+export interface GroupOption {
+  readonly group?: string
+}
+
+/** The error does not repeat the argument: it may be `NAME=value`, or the value alone. */
+export function assertSecretName(name: string): void {
+  if (secretName.safeParse(name).success) return
+  throw new FleetError(
+    'bad-input',
+    name.includes('=')
+      ? 'give the name alone, and the value on standard input or with --from-file; an argument shows in the process list and the shell history'
+      : 'a secret is named like an environment variable, such as DATABASE_URL: at most 128 letters, digits and underscores, with no digit first',
+  )
+}
+
+/** The group that was named, that of ./deploy.yaml, or the only one; and its members. */
+export async function findGroup(
+  { client }: Context,
+  options: GroupOption,
+): Promise<{ readonly group: string; readonly members: readonly MemberView[] }> {
+  const present = (await client.call('GET /v1/members')).members.filter(({ status }) => status !== 'left')
+  const groups = [...new Set(present.map(member => member.group))].sort()
+  const group = options.group ?? (await deployFileGroup()) ?? (groups.length === 1 ? groups[0] : undefined)
+  if (group === undefined)
+    throw new FleetError('bad-input', `the fleet has the groups ${groups.join(', ')}; choose one with --group`)
+  if (!groups.includes(group))
+    throw new FleetError('not-found', `no member is in group ${group}; the fleet has: ${groups.join(', ')}`)
+  return { group, members: present.filter(member => member.group === group) }
+}

@@ -1,0 +1,72 @@
+import { FleetError, LIMITS } from '../../../protocol/index.ts'
+import type { Context } from '../../context.ts'
+import { readUpTo } from '../../input/read-input.ts'
+import { promptHidden } from './prompt.ts'
+
+export interface ValueOptions {
+  readonly fromFile?: string
+  readonly raw?: true
+}
+
+/** The largest value in UTF-16, with a byte order mark and a line ending. */
+const MAX_INPUT_BYTES = 2 * LIMITS.secretValue + 6
+
+const FILE_PROBLEMS: Readonly<Record<string, string>> = {
+  ENOENT: 'there is no such file',
+  EACCES: 'permission denied',
+  EISDIR: 'it is a directory',
+  ENAMETOOLONG: 'its name is too long',
+}
+
+const tooLarge = (): FleetError =>
+  new FleetError('bad-input', `the value is larger than ${LIMITS.secretValue / 1024} KiB, the limit for a secret`)
+const notText = (): FleetError =>
+  new FleetError('bad-input', 'the value is not UTF-8 text without NUL; encode binary data first, as with base64')
+
+/** From the file, from a hidden prompt at a terminal, or from standard input. */
+export async function readValue(context: Context, name: string, { fromFile, raw }: ValueOptions): Promise<string> {
+  const { terminal, signal } = context
+  const bytes =
+    fromFile !== undefined && fromFile !== '-'
+      ? await readFile(fromFile, signal)
+      : terminal.stdin.isTTY === true
+        ? Buffer.from(await promptHidden(`Value of ${name} (hidden): `, terminal, signal))
+        : await readUpTo(terminal.stdin, MAX_INPUT_BYTES, signal)
+  if (bytes === undefined) throw tooLarge()
+  return parseValue(bytes, raw === true)
+}
+
+/**
+ * Unless `isRaw`, takes off what editors and `echo` add: a byte order mark, and the line ending of a single line. Text
+ * of several lines keeps its last one, which an OpenSSH key needs.
+ */
+export function parseValue(bytes: Uint8Array, isRaw: boolean): string {
+  const text = decodeText(bytes, isRaw)
+  const value = isRaw ? text : text.replace(/^([^\r\n]*)\r?\n$/, '$1')
+  if (value.includes('\0')) throw notText()
+  if (Buffer.byteLength(value) > LIMITS.secretValue) throw tooLarge()
+  if (value === '' && !isRaw)
+    throw new FleetError('bad-input', 'the value is empty; give it on standard input or with --from-file')
+  return value
+}
+
+function decodeText(bytes: Uint8Array, isRaw: boolean): string {
+  // Windows PowerShell writes UTF-16 when output is redirected.
+  const mark = isRaw ? '' : Buffer.from(bytes.subarray(0, 2)).toString('hex')
+  const encoding = mark === 'fffe' ? 'utf-16le' : mark === 'feff' ? 'utf-16be' : 'utf-8'
+  try {
+    return new TextDecoder(encoding, { fatal: true, ignoreBOM: isRaw }).decode(bytes)
+  } catch {
+    throw notText()
+  }
+}
+
+/** The error does not name the file: `--from-file "$(cat key)"` would print the value. */
+async function readFile(path: string, signal: AbortSignal): Promise<Buffer | undefined> {
+  try {
+    return await readUpTo(path, MAX_INPUT_BYTES, signal)
+  } catch (error) {
+    const { code = 'unknown error' } = error as NodeJS.ErrnoException
+    throw new FleetError('bad-input', `cannot read the file given to --from-file: ${FILE_PROBLEMS[code] ?? code}`)
+  }
+}

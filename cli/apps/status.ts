@@ -1,0 +1,69 @@
+import type { AppHost, AppView } from '../../protocol/api/index.ts'
+import type { Context } from '../context.ts'
+import { type TableColumn, table } from '../output/table.ts'
+import { plain, plural } from '../output/text.ts'
+import { reasonsOf } from '../rollouts/follow.ts'
+import { lostQuorums, quorumError, showAfterQuorumLoss } from '../rollouts/quorum.ts'
+import { demandApp, readApps } from './group.ts'
+
+/** Hosts with a problem that are listed for each app, unless one app was asked for. */
+const MAX_LISTED = 10
+
+/** How many hosts should run the target. */
+const selected = ({ hosts }: AppView): number => hosts.filter(({ standing }) => standing?.state !== 'unselected').length
+
+const isHealthy = (app: AppView): boolean => app.healthy > 0 && app.healthy === selected(app)
+
+const COLUMNS: readonly TableColumn<AppView>[] = [
+  { head: 'APP', cell: ({ app }) => app },
+  { head: 'GROUP', cell: ({ group }) => group },
+  { head: 'TARGET', cell: ({ target }) => (target === null ? '' : (target.version ?? target.digest.slice(0, 12))) },
+  { head: 'ON TARGET', cell: app => `${app.onTarget}/${selected(app)}`, align: 'right' },
+  {
+    head: 'HEALTHY',
+    cell: app => ({ text: `${app.healthy}/${selected(app)}`, tint: isHealthy(app) ? 'green' : 'red' }),
+    align: 'right',
+  },
+  { head: 'ROLLOUT', cell: ({ rollout }) => (rollout === null ? '' : `${rollout.image.version} ${rollout.phase}`) },
+]
+
+export async function status(
+  context: Context,
+  app: string | undefined,
+  { group }: { readonly group?: string },
+): Promise<undefined> {
+  const [answer, lost] = await Promise.all([readApps(context, { app, group }), lostQuorums(context, group)])
+  if (app !== undefined && answer.apps.length === 0) {
+    const unreadable = lost.find(each => answer.unknown.includes(each.group))
+    if (unreadable !== undefined) throw quorumError(unreadable)
+    await demandApp(context, app, group)
+  }
+  showAfterQuorumLoss(context, lost, answer, () => {
+    const { apps, unknown } = answer
+    const unreadable = unknown.map(name => `group ${name}: its ledger cannot be read; see "fleetctl doctor"`)
+    if (apps.length === 0) return unreadable.join('\n') || 'nothing is deployed; start with "fleetctl deploy --init"'
+    const details = [
+      ...apps.flatMap(each => detailsOf(each, app === undefined ? MAX_LISTED : Number.POSITIVE_INFINITY)),
+      ...unreadable,
+    ]
+    return [
+      table(COLUMNS, apps, context.paint, context.width),
+      ...(details.length === 0 ? [] : ['', ...details.map(plain)]),
+    ].join('\n')
+  })
+  return
+}
+
+function detailsOf({ app, group, rollout, hosts }: AppView, most: number): string[] {
+  const troubled = hosts.filter(({ problem }) => problem !== null)
+  const others = hosts.filter(({ standing }) => standing?.state === 'unselected').length
+  const line = ({ name, problem }: AppHost): string => `${app} on ${name}: ${problem}`
+  return [
+    ...(rollout === null || reasonsOf(rollout) === ''
+      ? []
+      : [`${app} in ${group}: ${rollout.image.version} ${rollout.phase}: ${reasonsOf(rollout)}`]),
+    ...(others === 0 ? [] : [`${app} in ${group}: the target does not select ${plural(others, 'other host')}`]),
+    ...troubled.slice(0, most).map(line),
+    ...(troubled.length > most ? [`${app}: ${troubled.length - most} more hosts; see "fleetctl status ${app}"`] : []),
+  ]
+}

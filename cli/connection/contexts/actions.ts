@@ -1,0 +1,94 @@
+import { existsSync } from 'node:fs'
+import { resolve } from 'node:path'
+import { FleetError } from '../../../protocol/errors.ts'
+import { mayBeToken, notAFile } from '../../../protocol/key-material.ts'
+import type { Context } from '../../context.ts'
+import { type TableColumn, table } from '../../output/table.ts'
+import { assertEndpoint } from '../client.ts'
+import { localAddress } from './select.ts'
+import {
+  assertContextName,
+  changeContexts,
+  findContext,
+  LOCAL,
+  type NamedContext,
+  readContexts,
+  requireContext,
+} from './store.ts'
+
+type Row = NamedContext & { readonly name: string; readonly current: boolean }
+
+const COLUMNS: readonly TableColumn<Row>[] = [
+  { head: 'NAME', cell: ({ name }) => name },
+  { head: 'CURRENT', cell: ({ current }) => (current ? { text: 'yes', tint: 'green' } : '') },
+  { head: 'API', cell: ({ api }) => api },
+  { head: 'KEY', cell: ({ key }) => key ?? '', spare: true },
+]
+
+export async function list(context: Context): Promise<undefined> {
+  const { env } = context.terminal
+  const { current = LOCAL, contexts } = readContexts(env)
+  const rows = Object.entries({ [LOCAL]: { api: localAddress(env) }, ...contexts }).map(
+    ([name, each]): Row => ({ name, current: name === current, ...each }),
+  )
+  if (context.json) context.emit({ contexts: rows })
+  else context.print(table(COLUMNS, rows, context.paint, context.width))
+  return
+}
+
+export async function use(context: Context, name: string): Promise<undefined> {
+  changeContexts(context.terminal.env, all => {
+    if (name !== LOCAL) requireContext(all, name)
+    return { current: name === LOCAL ? undefined : name }
+  })
+  context.show({ current: name }, () => `the current context is ${name}`)
+  warnIfOverridden(context)
+  return
+}
+
+export function warnIfOverridden({ terminal, json }: Context): void {
+  const variable = ['FLEETCTL_API', 'FLEETCTL_CONTEXT', 'FLEETD_DATA_DIR'].find(name => terminal.env[name])
+  if (variable !== undefined && !json)
+    terminal.stderr.write(`warning: ${variable} is set and overrides the current context; unset it\n`)
+}
+
+/** Saves the flags only. The variables may belong to another fleet. */
+export async function add(context: Context, name: string): Promise<undefined> {
+  const { api, key, apiTokenFile, apiFingerprint } = context.options
+  assertContextName(name)
+  if (api === undefined)
+    throw new FleetError('bad-input', `context ${name} needs an address; give one, as in --api ssh://root@alpha`)
+  await assertEndpoint({ address: api, fingerprint: apiFingerprint })
+  if (apiTokenFile !== undefined && mayBeToken(apiTokenFile) && !existsSync(apiTokenFile))
+    throw new FleetError('bad-input', notAFile('--api-token-file', 'token'))
+  const saved: NamedContext = {
+    api: api.startsWith('unix:') ? `unix:${resolve(api.slice('unix:'.length))}` : api,
+    key: key && resolve(key),
+    tokenFile: apiTokenFile && resolve(apiTokenFile),
+    fingerprint: apiFingerprint,
+  }
+  changeContexts(context.terminal.env, all => {
+    const before = findContext(all, name)
+    if (before !== undefined)
+      throw new FleetError(
+        'conflict',
+        `context ${name} exists already, for ${before.api}; remove it first: fleetctl context rm ${name}`,
+      )
+    return { contexts: { ...all.contexts, [name]: saved } }
+  })
+  context.show({ name, ...saved }, () => `added context ${name}; to make it current: fleetctl context use ${name}`)
+  return
+}
+
+export async function rm(context: Context, name: string): Promise<undefined> {
+  if (name === LOCAL) throw new FleetError('bad-input', `the context ${LOCAL} is built in and cannot be removed`)
+  let wasCurrent = false
+  changeContexts(context.terminal.env, all => {
+    requireContext(all, name)
+    wasCurrent = all.current === name
+    const { [name]: _, ...contexts } = all.contexts
+    return { contexts, current: wasCurrent ? undefined : all.current }
+  })
+  context.show({ removed: name }, () => `removed context ${name}${wasCurrent ? `; the current one is ${LOCAL}` : ''}`)
+  return
+}

@@ -1,0 +1,69 @@
+import { AGENT_LAYER, agentArchitectureOf, type Digest, type MemberView } from '../../../protocol/index.ts'
+import { listed } from '../../apps/preflight.ts'
+import { isReachable } from '../../doctor/types.ts'
+import { isOlder } from '../../version-order.ts'
+
+export type Host = Pick<MemberView, 'id' | 'name' | 'group' | 'status' | 'version' | 'features' | 'layers'>
+
+/** The fleetd to roll out. */
+export interface Target {
+  readonly digest: Digest
+  readonly version: string
+  /** Undefined if the package brings no Node. */
+  readonly architecture: string | undefined
+}
+
+/** What an upgrade means for a host. Only an `outdated` host changes. */
+export type Verdict = 'current' | 'outdated' | 'newer' | 'unreachable' | 'no-layer' | 'other-architecture'
+
+export const agentLayerOf = ({ layers }: Pick<Host, 'layers'>): Host['layers'][number] | undefined =>
+  layers.find(({ layer }) => layer === AGENT_LAYER)
+
+export function hasOtherArchitecture({ features }: Host, { architecture }: Target): boolean {
+  const own = agentArchitectureOf(features)
+  return own !== undefined && architecture !== undefined && own !== architecture
+}
+
+/** Version 0.1 announces nothing, and its layer of that name counts only if it runs an image of fleetd. */
+const hasAgentLayer = (host: Host): boolean =>
+  host.features?.includes('releases') === true
+    ? agentArchitectureOf(host.features) !== undefined
+    : agentLayerOf(host)?.version?.startsWith('fleetd:') === true
+
+export function verdictOf(host: Host, target: Target, force: boolean): Verdict {
+  if (!isReachable(host)) return 'unreachable'
+  const digest = agentLayerOf(host)?.digest ?? null
+  if (digest === target.digest) return 'current'
+  const isSameVersion = host.version === target.version
+  if (!hasAgentLayer(host)) return isSameVersion ? 'current' : 'no-layer'
+  if (hasOtherArchitecture(host, target)) return isSameVersion ? 'current' : 'other-architecture'
+  if (force) return 'outdated'
+  // A packaged fleetd has no digest, so only its version can be compared.
+  if (digest === null && isSameVersion) return 'current'
+  return isOlder(target.version, host.version) ? 'newer' : 'outdated'
+}
+
+export const isUnfit = (verdict: Verdict): boolean => verdict === 'no-layer' || verdict === 'other-architecture'
+
+function obstacleOf(host: Host, verdict: Verdict, { version, architecture }: Target): string {
+  switch (verdict) {
+    case 'no-layer':
+      return 'no agent layer; install the package there, or have fleetd-launcher start fleetd without "agentLayer: false"'
+    case 'other-architecture':
+      return `the host is ${agentArchitectureOf(host.features)} and the package is for ${architecture}; upgrade group ${host.group} with its own package and --group, or install that package there`
+    case 'newer':
+      return `fleetd ${host.version} is newer than ${version}; give a newer package, or --force to downgrade`
+    default:
+      return `the host is ${host.status}, and is not upgraded now; run this again when it returns`
+  }
+}
+
+/** One line for each cause, after the hosts that it keeps from being upgraded. */
+export function describeObstacles(hosts: readonly Host[], target: Target, force: boolean): string[] {
+  const names = new Map<string, string[]>()
+  for (const host of hosts) {
+    const text = obstacleOf(host, verdictOf(host, target, force), target)
+    names.set(text, [...(names.get(text) ?? []), host.name])
+  }
+  return [...names].map(([text, each]) => `${listed(each)}: ${text}`)
+}

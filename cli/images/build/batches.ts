@@ -1,0 +1,72 @@
+import { CHUNK, POSITION_BYTES, UPLOAD_LIMITS } from '../../../protocol/index.ts'
+
+/** How long one request should take. Batches grow and shrink to match, so a slow link hits no server timeout. */
+const TARGET_MS = 2_000
+const MIN_BATCH_BYTES = CHUNK.target
+const KEEP_ALIVE_MS = UPLOAD_LIMITS.idleMs / 10
+/** The daemon receives one batch while it writes another and syncs a third. */
+const MAX_IN_FLIGHT = 3
+
+/** Packs chunks into requests. Several are under way while the next is being filled. */
+export class Batches {
+  readonly #send: (batch: Uint8Array) => Promise<unknown>
+  readonly #onSent: (bytes: number) => void
+  /** Oldest first. Each resolves to its memory, for reuse. */
+  readonly #sending: Promise<Buffer>[] = []
+  #memory: Buffer = Buffer.allocUnsafeSlow(UPLOAD_LIMITS.batchBytes)
+  #filledBytes = 0
+  #chunkBytes = 0
+  #limitBytes: number = CHUNK.max
+  #sentBytes = 0
+  #sentAt = performance.now()
+
+  /** `onSent` gets the total size of the chunks that the daemon has stored. */
+  constructor(send: (batch: Uint8Array) => Promise<unknown>, onSent: (bytes: number) => void) {
+    this.#send = send
+    this.#onSent = onSent
+  }
+
+  /** Adds the chunk at a position of the index. `fill` writes its bytes. */
+  async add(position: number, length: number, fill: (into: Uint8Array) => void): Promise<void> {
+    if (this.#filledBytes > 0 && this.#filledBytes + POSITION_BYTES + length > this.#limitBytes) await this.#flush()
+    const start = this.#memory.writeUInt32BE(position, this.#filledBytes)
+    fill(this.#memory.subarray(start, start + length))
+    this.#filledBytes = start + length
+    this.#chunkBytes += length
+  }
+
+  /** Keeps the upload from expiring while a long stretch of the content has nothing to send. */
+  async keepAlive(): Promise<void> {
+    if (performance.now() - this.#sentAt > KEEP_ALIVE_MS) await this.#flush()
+  }
+
+  async finish(): Promise<void> {
+    if (this.#filledBytes > 0) await this.#flush()
+    await Promise.all(this.#sending)
+  }
+
+  async #flush(): Promise<void> {
+    const [memory, chunkBytes, sentAt] = [this.#memory, this.#chunkBytes, performance.now()]
+    const sending = this.#send(memory.subarray(0, this.#filledBytes)).then(() => {
+      this.#record(chunkBytes, performance.now() - sentAt)
+      return memory
+    })
+    // A failure surfaces at a later flush, or at the end.
+    sending.catch(() => undefined)
+    this.#sending.push(sending)
+    this.#filledBytes = 0
+    this.#chunkBytes = 0
+    this.#sentAt = sentAt
+    this.#memory =
+      this.#sending.length < MAX_IN_FLIGHT
+        ? Buffer.allocUnsafeSlow(UPLOAD_LIMITS.batchBytes)
+        : await this.#sending.shift()!
+  }
+
+  #record(bytes: number, tookMs: number): void {
+    const fitting = Math.min(4 * this.#limitBytes, (bytes * TARGET_MS) / Math.max(1, tookMs))
+    this.#limitBytes = Math.max(MIN_BATCH_BYTES, Math.min(UPLOAD_LIMITS.batchBytes, fitting))
+    this.#sentBytes += bytes
+    this.#onSent(this.#sentBytes)
+  }
+}

@@ -1,0 +1,65 @@
+import { createHash } from 'node:crypto'
+import { createReadStream, createWriteStream } from 'node:fs'
+import { mkdtemp, readFile, rename, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { pipeline } from 'node:stream/promises'
+import { type Digest, FleetError } from '../../../../protocol/index.ts'
+import type { ContentBlob } from '../content.ts'
+
+/** The largest manifest, index or image configuration. Registries accept manifests of this size. */
+export const MAX_DOCUMENT_BYTES = 4 * 1024 * 1024
+
+/** Temporary files, each named by the digest of the bytes that were written to it. */
+export interface BlobStore {
+  add(bytes: AsyncIterable<Uint8Array> | Iterable<Uint8Array>, maxBytes?: number): Promise<ContentBlob>
+  get(digest: string): ContentBlob | undefined
+  pathOf(blob: ContentBlob): string
+  /** Parses a blob. `what` names it in errors. */
+  json(blob: ContentBlob, what: string): Promise<unknown>
+  close(): Promise<void>
+}
+
+export async function createBlobStore(signal: AbortSignal): Promise<BlobStore> {
+  const directory = await mkdtemp(join(tmpdir(), 'fleetctl-image-'))
+  const blobs = new Map<string, ContentBlob>()
+  let files = 0
+  return {
+    async add(bytes, maxBytes = Number.POSITIVE_INFINITY) {
+      const partial = join(directory, `partial-${files++}`)
+      const hash = createHash('sha256')
+      let size = 0
+      async function* measured(): AsyncIterable<Uint8Array> {
+        for await (const piece of bytes) {
+          size += piece.byteLength
+          if (size > maxBytes)
+            throw new FleetError('too-large', `an object is larger than the expected ${maxBytes} bytes`)
+          hash.update(piece)
+          yield piece
+        }
+      }
+      await pipeline(measured(), createWriteStream(partial), { signal }).catch((error: NodeJS.ErrnoException) => {
+        if (error.code !== 'ENOSPC') throw error
+        throw new FleetError('no-space', `${tmpdir()} is full; free some space, or set TMPDIR`)
+      })
+      const digest = hash.digest('hex') as Digest
+      const path = join(directory, digest)
+      await rename(partial, path)
+      const blob = { digest, size, bytes: () => createReadStream(path) }
+      blobs.set(`sha256:${digest}`, blob)
+      return blob
+    },
+    get: digest => blobs.get(digest),
+    pathOf: ({ digest }) => join(directory, digest),
+    async json({ digest, size }, what) {
+      if (size > MAX_DOCUMENT_BYTES) throw new FleetError('too-large', `${what} is over ${MAX_DOCUMENT_BYTES} bytes`)
+      const text = await readFile(join(directory, digest), 'utf8')
+      try {
+        return JSON.parse(text)
+      } catch {
+        throw new FleetError('corrupt', `${what} is not JSON`)
+      }
+    },
+    close: () => rm(directory, { recursive: true, force: true }),
+  }
+}

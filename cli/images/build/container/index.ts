@@ -1,0 +1,42 @@
+import { FleetError } from '../../../../protocol/errors.ts'
+import type { Context } from '../../../context.ts'
+import type { Content } from '../content.ts'
+import { createMeter } from '../meter.ts'
+
+const SOURCE = /^(oci-archive:|docker-archive:|docker:\/\/)(.*?)(?:\?platform=([^?]*))?$/s
+
+export const isContainerSource = (source: string): boolean => SOURCE.test(source)
+
+/** Reads an image from an archive or a registry into temporary files. Paths are relative to `directory`. */
+export async function openContainer(context: Context, source: string, directory: string): Promise<Content> {
+  const [, transport, location = '', platforms] = SOURCE.exec(source) ?? []
+  if (transport === undefined)
+    throw new FleetError(
+      'bad-input',
+      `${source} is not a container image; write oci-archive:FILE, docker-archive:FILE or docker://REGISTRY/NAME:TAG`,
+    )
+  const { createBlobStore } = await import('./blobs.ts')
+  const { collectImage, parsePlatforms } = await import('./image.ts')
+  const { PlainLayers } = await import('./layers.ts')
+  const { signal, terminal } = context
+  const store = await createBlobStore(signal)
+  const meter = createMeter(context, 'decompressing')
+  const plain = new PlainLayers(store, { signal, onProgress: bytes => meter.update(bytes, null) })
+  try {
+    const wanted = platforms === undefined ? undefined : parsePlatforms(platforms)
+    const origin =
+      transport === 'docker://'
+        ? await (await import('./registry.ts')).openRegistry(location, store, terminal.env, signal)
+        : await (await import('./archive.ts')).openArchive(location, directory, store)
+    return { kind: 'oci', ...(await collectImage(origin, store, plain, wanted)), close: store.close }
+  } catch (error) {
+    await store.close()
+    signal.throwIfAborted()
+    const code = error instanceof FleetError ? error.code : 'internal'
+    // A reference with a password in it is refused, and the password must not reach a CI log.
+    const shown = source.replace(/^docker:\/\/[^/]*@(?!sha256:)/, 'docker://')
+    throw new FleetError(code, `cannot read ${shown}: ${(error as Error).message}`, { cause: error })
+  } finally {
+    meter.clear()
+  }
+}

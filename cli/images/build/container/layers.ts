@@ -1,0 +1,74 @@
+import { createHash } from 'node:crypto'
+import { type Digest, FleetError } from '../../../../protocol/index.ts'
+import { MAX_IMAGE_BYTES } from '../../../../protocol/tree/index.ts'
+import type { ContentBlob } from '../content.ts'
+import { compressionOfFile, decompress } from '../decompress.ts'
+import type { BlobStore } from './blobs.ts'
+
+export interface UnpackOptions {
+  readonly signal: AbortSignal
+  /** Called with the bytes that all layers have expanded to so far. */
+  readonly onProgress?: (bytes: number) => void
+  readonly maxBytes?: number
+}
+
+/**
+ * Gives the plain tars of an image's layers. One changed file alters the rest of a compressed layer, whereas versions
+ * of a tar share chunks. A tar is decompressed each time it is read, so its size costs neither memory nor disk.
+ */
+export class PlainLayers {
+  private readonly tars = new Map<Digest, ContentBlob>()
+  private unpackedBytes = 0
+
+  constructor(
+    private readonly store: Pick<BlobStore, 'pathOf'>,
+    private readonly options: UnpackOptions,
+  ) {}
+
+  /** Throws `corrupt` unless the tar has the digest `diffId`, which the image configuration states. */
+  async tarOf(layer: ContentBlob, diffId: string): Promise<ContentBlob> {
+    if (diffId === `sha256:${layer.digest}`) return layer
+    const tar = this.tars.get(layer.digest) ?? (await this.unpack(layer))
+    this.tars.set(layer.digest, tar)
+    if (diffId === `sha256:${tar.digest}`) return tar
+    throw new FleetError(
+      'corrupt',
+      `layer sha256:${layer.digest} does not match its diff_id in the image configuration; ` +
+        'build the image again, without encryption and with gzip, zstd or no compression',
+    )
+  }
+
+  /** Media types are often wrong, so the content decides, as it does for the engines. */
+  private async unpack(layer: ContentBlob): Promise<ContentBlob> {
+    const path = this.store.pathOf(layer)
+    const compression = await compressionOfFile(path)
+    if (compression === undefined) return layer
+    const bytes = (): AsyncIterable<Uint8Array> => decompress(path, compression)
+    try {
+      return { ...(await this.measure(bytes())), bytes }
+    } catch (cause) {
+      if (cause instanceof FleetError) throw cause
+      const problem = `layer sha256:${layer.digest} cannot be decompressed (${(cause as Error).message})`
+      throw new FleetError('corrupt', `${problem}; build the image again`, { cause })
+    }
+  }
+
+  private async measure(content: AsyncIterable<Uint8Array>): Promise<Omit<ContentBlob, 'bytes'>> {
+    const { signal, onProgress, maxBytes = MAX_IMAGE_BYTES } = this.options
+    const hash = createHash('sha256')
+    let size = 0
+    for await (const piece of content) {
+      signal.throwIfAborted()
+      size += piece.byteLength
+      this.unpackedBytes += piece.byteLength
+      if (this.unpackedBytes > maxBytes)
+        throw new FleetError(
+          'too-large',
+          `its layers expand to over ${maxBytes} bytes; make it smaller, or choose fewer platforms with ?platform=`,
+        )
+      hash.update(piece)
+      onProgress?.(this.unpackedBytes)
+    }
+    return { digest: hash.digest('hex') as Digest, size }
+  }
+}

@@ -1,0 +1,33 @@
+import type { Built, Manifest } from '../../../../protocol/index.ts'
+import { findEarlierImage } from '../../../../protocol/index.ts'
+import type { Context } from '../../../context.ts'
+import type { Content, ContentFields } from '../content.ts'
+import { measure } from '../measure.ts'
+import { openSource } from '../source.ts'
+
+/** The image that an earlier release built from `path` under the manifest's name and version, if the daemon has it. */
+export async function builtEarlier(context: Context, path: string, manifest: Manifest): Promise<Built | undefined> {
+  const { client, signal } = context
+  const { images } = await client.call('GET /v1/images')
+  const namesakes = images.filter(({ name, version }) => name === manifest.name && version === manifest.version)
+  if (namesakes.length === 0) return undefined
+  const daemon = await client.call('GET /v1/info')
+  const earlier = await findEarlierImage({
+    manifest,
+    namesakes: namesakes.map(({ digest }) => digest),
+    wasUpgradedFromFirst: daemon.upgradedFrom === '0.1' || daemon.version.startsWith('0.1.'),
+    measure: async packing => measureOnce(context, await openSource(path, { kind: 'tree', ...packing }, signal)),
+  })
+  if (earlier === undefined) return undefined
+  const { name, version, size, chunks } = earlier.manifest
+  return { digest: earlier.digest, name, version, size, chunks, newChunks: 0, warnings: [earlier.warning] }
+}
+
+/** Measures content that is not to be uploaded, and closes it. It stays out of the build cache. */
+export async function measureOnce(context: Context, content: Content): Promise<ContentFields> {
+  try {
+    return (await measure(context, content.kind === 'oci' ? content : { ...content, location: undefined })).fields
+  } finally {
+    await content.close()
+  }
+}

@@ -1,0 +1,52 @@
+import { stat } from 'node:fs/promises'
+import {
+  type Built,
+  encodeManifest,
+  FleetError,
+  type Manifest,
+  PACKING_0_1,
+  sha256,
+} from '../../../../protocol/index.ts'
+import { quote, readDirectory } from '../../../../protocol/tree/index.ts'
+import type { Context } from '../../../context.ts'
+import { createMeter } from '../meter.ts'
+import { openSource } from '../source.ts'
+import { measureOnce } from './earlier-image.ts'
+
+const LOSSY =
+  'the daemon is too old to keep private modes and the mtimes of Python sources: in this image every file is ' +
+  'readable by all users, and bytecode is stale; upgrade fleetd on this host and build again'
+
+/**
+ * Has a daemon that accepts no uploads read the path itself. Throws `refused` unless it is on this host and arrives at
+ * the caller's content: even a unix socket may lead out of a container, to other files.
+ */
+export async function buildOnOldDaemon(context: Context, path: string, manifest: Manifest): Promise<Built> {
+  const { client } = context
+  const { name, version, kind, labels, provenance, requires, barrier, reversible } = manifest
+  const refused = (why: string, remedy: string): FleetError =>
+    new FleetError('refused', `the daemon at ${client.address} is too old ${why}; upgrade fleetd there, or ${remedy}`)
+  if (!client.address.startsWith('unix:'))
+    throw refused('to accept uploads', 'copy the files to its host and run "fleetctl image build" over its unix socket')
+  if (kind === 'oci' || (kind === 'tree' && !(await stat(path)).isDirectory()))
+    throw refused(`to make a tree of the file ${quote(path)}`, 'unpack or copy it into a directory and build that')
+  if (kind === 'tree' && (await readDirectory(path, context.signal, PACKING_0_1)).size > manifest.size)
+    throw refused(`to leave a fleet's private key out of ${quote(path)}`, 'move the key out of that directory')
+  const meter = createMeter(context, 'building')
+  const body = { path, name, version, kind, labels, provenance, requires, barrier, reversible }
+  const built = await client
+    .stream('POST /v1/images/build', { body }, ({ done }) => meter.update(done, manifest.size))
+    .finally(meter.clear)
+  if (built.digest === sha256(encodeManifest(manifest))) return built
+  if (kind === 'tree' && built.digest === (await digestWithoutMetadata(context, path, manifest)))
+    return { ...built, warnings: [LOSSY] }
+  throw refused(
+    `to accept uploads, and it found other content at ${quote(path)}, so nothing was signed`,
+    'build where it sees the same files',
+  )
+}
+
+async function digestWithoutMetadata(context: Context, path: string, manifest: Manifest): Promise<string> {
+  const fields = await measureOnce(context, await openSource(path, PACKING_0_1, context.signal))
+  return sha256(encodeManifest({ ...manifest, ...fields }))
+}

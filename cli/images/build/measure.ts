@@ -1,0 +1,115 @@
+import { createHash } from 'node:crypto'
+import {
+  type ChunkRef,
+  chunks,
+  type Digest,
+  encodeIndex,
+  FleetError,
+  type Manifest,
+  sha256,
+} from '../../../protocol/index.ts'
+import { cutTree, type Tree } from '../../../protocol/tree/index.ts'
+import type { Context } from '../../context.ts'
+import { type BuildCache, openBuildCache } from './cache.ts'
+import type { Content, ContentBlob, ContentFields } from './content.ts'
+import { knownChunks, recordOf } from './known-chunks.ts'
+import { createMeter } from './meter.ts'
+import { isUnknownRoute } from './unsupported.ts'
+
+const MIN_CACHED_BYTES = 512 * 1024
+
+/** Bytes that are cut into chunks by themselves: a tar, a file, or one blob of a container image. */
+export type MeasuredPart = { readonly refs: readonly ChunkRef[] } & (
+  | { readonly tree: Tree; readonly cache: BuildCache | undefined }
+  | { readonly blob: ContentBlob }
+)
+
+/** Content whose chunks are known: either read on this machine, or that of an image in the fleet. */
+export type Measured = { readonly fields: ContentFields & Partial<Pick<Manifest, 'labels'>> } & (
+  | { readonly parts: readonly MeasuredPart[] }
+  | { readonly stored: Digest }
+)
+
+const sizeOf = (refs: readonly ChunkRef[]): number => refs.reduce((sum, { length }) => sum + length, 0)
+
+/** Finds the chunks of the content, reading only what has changed since its last build. Needs no daemon. */
+export async function measure(context: Context, content: Content): Promise<Measured> {
+  const meter = createMeter(context, 'reading')
+  const total = content.kind === 'oci' ? content.blobs.reduce((sum, { size }) => sum + size, 0) : content.size
+  let done = 0
+  const onChunk = ({ length }: ChunkRef): void => {
+    done += length
+    meter.update(done, total)
+  }
+  const parts: MeasuredPart[] = []
+  try {
+    if (content.kind !== 'oci') parts.push(await measureTree(context, content, onChunk))
+    else for (const blob of content.blobs) parts.push(await measureBlob(context, blob, onChunk))
+  } finally {
+    meter.clear()
+  }
+  return { fields: fieldsOf(content, parts), parts }
+}
+
+async function measureTree(
+  { signal, terminal }: Context,
+  tree: Extract<Content, Tree>,
+  onChunk: (ref: ChunkRef) => void,
+): Promise<MeasuredPart> {
+  const cache = tree.location === undefined ? undefined : openBuildCache(terminal.env, tree.kind, tree.location)
+  const previous = await cache?.load()
+  const refs: ChunkRef[] = []
+  for await (const { ref } of cutTree(tree, signal, previous && knownChunks(previous, tree.parts))) {
+    refs.push(ref)
+    onChunk(ref)
+  }
+  // A small source is read faster than its record, which would only displace others.
+  if (tree.size >= MIN_CACHED_BYTES) await cache?.save(recordOf(tree.parts, refs))
+  return { refs, tree, cache }
+}
+
+async function measureBlob(
+  { signal }: Context,
+  blob: ContentBlob,
+  onChunk: (ref: ChunkRef) => void,
+): Promise<MeasuredPart> {
+  const refs: ChunkRef[] = []
+  const hash = createHash('sha256')
+  for await (const chunk of chunks(blob.bytes())) {
+    signal.throwIfAborted()
+    const ref = { digest: sha256(chunk), length: chunk.byteLength }
+    refs.push(ref)
+    hash.update(chunk)
+    onChunk(ref)
+  }
+  if (hash.digest('hex') !== blob.digest)
+    throw new FleetError('corrupt', `blob sha256:${blob.digest} of the container image does not match its digest`)
+  return { refs, blob }
+}
+
+function fieldsOf(content: Content, parts: readonly MeasuredPart[]): ContentFields {
+  const refs = parts.flatMap(part => part.refs)
+  const fields = { kind: content.kind, size: sizeOf(refs), chunks: refs.length, index: sha256(encodeIndex(refs)) }
+  if (content.kind !== 'oci') return fields
+  return { ...fields, blobs: content.blobs.map(({ digest }, at) => [digest, sizeOf(parts[at]!.refs)]) }
+}
+
+/** The content of an image that the fleet has already, such as one that was pushed to any member's registry. */
+export async function measureStored(context: Context, reference: string): Promise<Measured> {
+  const found = await findImage(context, reference)
+  const { kind, size, chunks, index, blobs, labels } = found.manifest
+  // A label that is named after a blob holds its sha512 digest, which is part of the content's layout.
+  const aliases = Object.entries(labels).filter(([key]) => blobs?.some(([digest]) => digest === key))
+  const oci = blobs === undefined ? {} : { blobs, labels: Object.fromEntries(aliases) }
+  return { fields: { kind, size, chunks, index, ...oci }, stored: found.digest }
+}
+
+/** An image that is on the daemon, or was pushed to any member. A daemon without uploads finds only its own. */
+export function findImage({ client }: Context, image: string): Promise<{ digest: Digest; manifest: Manifest }> {
+  return client
+    .stream('GET /v1/uploads/source', { query: { image } }, () => undefined)
+    .catch(error => {
+      if (!isUnknownRoute(error)) throw error
+      return client.call('GET /v1/images/:ref', { params: { ref: image } })
+    })
+}

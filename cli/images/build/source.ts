@@ -1,0 +1,51 @@
+import { realpath, stat } from 'node:fs/promises'
+import { basename, resolve } from 'node:path'
+import { FleetError } from '../../../protocol/index.ts'
+import {
+  type CredentialRules,
+  cannotRead,
+  isExecutable,
+  type PathSelection,
+  quote,
+  readDirectory,
+  readExecutable,
+  readFileEntry,
+  readPlainFile,
+} from '../../../protocol/tree/index.ts'
+import { openArchive } from './archive.ts'
+import type { Content } from './content.ts'
+
+export interface SourceOptions extends CredentialRules {
+  /** By default a directory is a tree, and anything else a file. */
+  readonly kind?: 'tree' | 'file' | undefined
+  /** What to take of a directory or an archive. By default, everything. */
+  readonly select?: PathSelection | undefined
+}
+
+/** Opens a directory, an archive or a file as the content of an image. The caller closes it. */
+export async function openSource(path: string, options: SourceOptions, signal: AbortSignal): Promise<Content> {
+  const location = resolve(path)
+  const info = await stat(location, { bigint: true }).catch((error: NodeJS.ErrnoException) => {
+    throw error.code === 'ENOENT' ? new FleetError('bad-input', `there is no ${location}`) : cannotRead(location, error)
+  })
+  const kind = options.kind ?? (info.isDirectory() ? 'tree' : 'file')
+  const rules = { ...options, select: options.select ?? keepAll }
+  if (info.isDirectory()) {
+    if (kind === 'file') throw new FleetError('bad-input', `${quote(location)} is a directory; use --kind tree`)
+    return { kind, location, close, ...(await readDirectory(location, signal, rules)) }
+  }
+  if (!info.isFile()) throw new FleetError('bad-input', `${quote(location)} is neither a regular file nor a directory`)
+  if (kind === 'file') return { kind, location, close, ...(await readPlainFile(location, info, signal, rules)) }
+  const file = readFileEntry(await realpath(location), basename(location), info)
+  const archive = await openArchive(location, file, rules, signal)
+  if (archive !== undefined) return archive
+  if (isExecutable(file)) return { kind, location, close, ...(await readExecutable(location, info, signal, rules)) }
+  throw new FleetError(
+    'bad-input',
+    `${quote(location)} is neither an archive (tar, tar.gz, tar.zst, tar.xz, zip) nor an executable; ` +
+      'use the directory that holds it, or make it executable with "chmod +x" if it is a program',
+  )
+}
+
+const keepAll: PathSelection = () => 'keep'
+const close = async (): Promise<void> => undefined

@@ -1,0 +1,166 @@
+import {
+  type Built,
+  type ChunkRef,
+  chunks,
+  type Digest,
+  encodeIndex,
+  encodeManifest,
+  FleetError,
+  LIMITS,
+  type Manifest,
+  sha256,
+  toDocument,
+  UPLOAD_LIMITS,
+} from '../../../protocol/index.ts'
+import type { Context } from '../../context.ts'
+import { Batches } from './batches.ts'
+import type { Measured, MeasuredPart } from './measure.ts'
+import { createMeter } from './meter.ts'
+import { explainUnknownRoute } from './unsupported.ts'
+
+type Local = Extract<Measured, { parts: unknown }>
+/** Chunks that the daemon lacks, with their lengths. */
+type Missing = Map<Digest, number>
+
+const ignore = (): void => undefined
+const totalOf = (missing: Missing): number => [...missing.values()].reduce((sum, length) => sum + length, 0)
+
+/** How many bytes `upload` would send. */
+export async function missingBytes({ client }: Context, measured: Measured): Promise<number> {
+  if ('stored' in measured) return 0
+  return totalOf(
+    await findMissing(measured.parts, body =>
+      client.stream('POST /v1/uploads/missing', { body }, ignore).catch(explainUnknownRoute),
+    ),
+  )
+}
+
+/** Adds an image to the daemon, unsigned. Throws `conflict` if the content is no longer what was measured. */
+export async function upload(context: Context, measured: Measured, manifest: Manifest): Promise<Built> {
+  const bytes = encodeBounded(manifest)
+  const built = await ('stored' in measured
+    ? reuse(context, measured.stored, toDocument(bytes))
+    : send(context, measured, toDocument(bytes)))
+  // The caller signs this digest, so it is not taken on the daemon's word.
+  if (built.digest !== sha256(bytes))
+    throw new FleetError('corrupt', `the daemon at ${context.client.address} stored another image than was sent`)
+  return built
+}
+
+async function send(context: Context, measured: Local, manifest: string): Promise<Built> {
+  const { client } = context
+  const params = await client
+    .call('POST /v1/uploads/open', { body: { chunks: measured.fields.chunks } })
+    .catch(explainUnknownRoute)
+  try {
+    const missing = await findMissing(measured.parts, body =>
+      client.stream('POST /v1/uploads/:id/index', { params, body }, ignore),
+    )
+    await sendChunks(context, params.id, measured, missing)
+    const meter = createMeter(context, 'verifying')
+    return await client
+      .stream('POST /v1/uploads/:id/commit', { params, body: { manifest } }, ({ done, total }) =>
+        meter.update(done, total),
+      )
+      .finally(meter.clear)
+  } catch (error) {
+    // If this fails too, the upload expires by itself.
+    await client.call('POST /v1/uploads/:id/cancel', { params }).catch(ignore)
+    throw error
+  }
+}
+
+function encodeBounded(manifest: Manifest): Uint8Array {
+  const bytes = encodeManifest(manifest)
+  if (bytes.byteLength > LIMITS.manifest)
+    throw new FleetError(
+      'too-large',
+      `the manifest of ${manifest.name}:${manifest.version} has ${bytes.byteLength} bytes, and the limit is ` +
+        `${LIMITS.manifest}; shorten its labels, provenance or run settings`,
+    )
+  return bytes
+}
+
+function reuse(context: Context, source: Digest, manifest: string): Promise<Built> {
+  const meter = createMeter(context, 'fetching')
+  return context.client
+    .stream('POST /v1/uploads/reuse', { body: { source, manifest } }, ({ done, total }) => meter.update(done, total))
+    .catch(explainUnknownRoute)
+    .finally(meter.clear)
+}
+
+async function findMissing(
+  parts: readonly MeasuredPart[],
+  ask: (index: Uint8Array) => Promise<{ missing: readonly number[] }>,
+): Promise<Missing> {
+  const refs = parts.flatMap(part => part.refs)
+  const missing: Missing = new Map()
+  for (let at = 0; at < refs.length; at += UPLOAD_LIMITS.indexEntries) {
+    const some = refs.slice(at, at + UPLOAD_LIMITS.indexEntries)
+    for (const position of (await ask(encodeIndex(some))).missing) {
+      const ref = some[position]
+      if (ref !== undefined) missing.set(ref.digest, ref.length)
+    }
+  }
+  return missing
+}
+
+async function sendChunks(context: Context, id: string, { parts }: Local, missing: Missing): Promise<void> {
+  const meter = createMeter(context, 'uploading')
+  const total = totalOf(missing)
+  const batches = new Batches(
+    body => context.client.stream('POST /v1/uploads/:id/chunks', { params: { id }, body }, ignore),
+    sent => meter.update(sent, total),
+  )
+  try {
+    let position = 0
+    for (const part of parts) {
+      if (!part.refs.some(({ digest }) => missing.has(digest))) position += part.refs.length
+      else
+        for await (const [{ digest, length }, fill] of 'tree' in part ? rangesOf(part) : reread(part)) {
+          context.signal.throwIfAborted()
+          if (missing.delete(digest)) await batches.add(position, length, fill)
+          await batches.keepAlive()
+          position += 1
+        }
+    }
+    await batches.finish()
+  } catch (error) {
+    // The daemon checks each chunk against its digest. A file can change and keep its times, as through mmap(2).
+    const [part] = parts
+    if (!(error instanceof FleetError && error.code === 'corrupt' && part !== undefined && 'tree' in part)) throw error
+    await part.cache?.forget()
+    throw sourceChanged()
+  } finally {
+    meter.clear()
+  }
+}
+
+/** A chunk, and a function that writes its bytes. */
+type ChunkSource = [ChunkRef, (into: Uint8Array) => void]
+
+function* rangesOf({ refs, tree }: Extract<MeasuredPart, { tree: unknown }>): Generator<ChunkSource> {
+  let end = 0
+  for (const ref of refs) {
+    const start = end
+    end += ref.length
+    yield [ref, into => tree.read(into, start)]
+  }
+}
+
+/** The chunks of a blob. Throws `conflict` unless they are those that were measured. */
+async function* reread({ refs, blob }: Extract<MeasuredPart, { blob: unknown }>): AsyncGenerator<ChunkSource> {
+  let count = 0
+  for await (const chunk of chunks(blob.bytes())) {
+    const ref = refs[count++]
+    if (ref?.digest !== sha256(chunk)) throw sourceChanged()
+    yield [ref, into => into.set(chunk)]
+  }
+  if (count !== refs.length) throw sourceChanged()
+}
+
+const sourceChanged = (): FleetError =>
+  new FleetError(
+    'conflict',
+    'the source changed while the image was being built; wait until nothing writes to it, then try again',
+  )

@@ -1,0 +1,163 @@
+import { count, oneOf, pair } from '../input/values.ts'
+import type { Group } from '../spec.ts'
+import {
+  imageDiff,
+  imageExport,
+  imageFetch,
+  imageGc,
+  imageImport,
+  imageInspect,
+  imageList,
+  imagePeers,
+  imagePin,
+  imageRemove,
+  imageVerify,
+} from './store.ts'
+
+export const IMAGE: Group = {
+  name: 'image',
+  summary: 'Build and manage images; IMAGE is name:version, a digest or a digest prefix',
+  commands: [
+    {
+      usage: 'build <path>',
+      summary: 'Build an image from a directory, archive or file, then upload and sign it',
+      flags: [
+        { flags: '--name <name>', help: 'name of the image', required: true },
+        { flags: '--version <version>', help: 'version of the image', required: true },
+        {
+          flags: '--kind <kind>',
+          help: 'tree (default for a directory) or file; tree also unpacks a tar or zip, or takes one executable',
+          parse: oneOf('tree', 'file'),
+        },
+        { flags: '--label <key=value>', help: 'store this label in the image (repeatable)', parse: pair },
+        { flags: '--provenance <file>', help: 'JSON: configRevision, appRevision, dependencies, builder, source' },
+        {
+          flags: '--requires <layer=image>',
+          help: 'an image that another layer of the host must run first (repeatable)',
+          parse: pair,
+        },
+        { flags: '--barrier', help: 'hosts may not skip this image when they upgrade past it' },
+        { flags: '--irreversible', help: 'hosts cannot go back from this image, so its rollout is never undone' },
+      ],
+      example: `fleetctl image build ./shop --name shop --version v1
+    prints the digest; the same directory gives the same digest on any host`,
+      load: async () => (await import('../signing/index.ts')).imageBuild,
+    },
+    {
+      usage: 'sign <image>',
+      summary: "Sign an image that was pushed to a member's registry or built through the API",
+      example: `fleetctl image sign shop:v1
+    needs a publisher's key, and prints the digest that it signed`,
+      load: async () => (await import('../signing/index.ts')).imageSign,
+    },
+    {
+      usage: 'list',
+      summary: 'List the images that this daemon has or is fetching',
+      example: 'fleetctl image list',
+      load: async () => imageList,
+    },
+    {
+      usage: 'inspect <image>',
+      summary: "Show an image's manifest, provenance and signatures",
+      example: 'fleetctl image inspect shop:v1',
+      load: async () => imageInspect,
+    },
+    {
+      usage: 'diff <image> <newer>',
+      summary: 'List the files that differ between two local images, and the size of the upgrade',
+      example: `fleetctl image diff shop:v1 shop:v2
+    reads both images in full`,
+      load: async () => imageDiff,
+    },
+    {
+      usage: 'fetch <image>',
+      summary: 'Download an image from the peers that have it',
+      example: `fleetctl image fetch shop:v1
+    an interrupted download resumes; give the full digest for an image that this host does not know yet`,
+      load: async () => imageFetch,
+    },
+    {
+      usage: 'verify <image>',
+      summary: 'Check every chunk of an image against its digest',
+      flags: [{ flags: '--repair', help: 'download damaged or missing chunks from other members' }],
+      example: `fleetctl image verify --repair shop:v1
+    exits with 1 if a chunk is damaged or missing and was not repaired`,
+      load: async () => imageVerify,
+    },
+    {
+      usage: 'export <image>',
+      summary: 'Write an image and its signatures to a bundle file, for an offline host',
+      flags: [
+        { flags: '-o, --output <file>', help: 'the file to write, or - for standard output', required: true },
+        { flags: '--since <image>', help: 'write only the changes from this image, which the importing host has' },
+        { flags: '--with-plan', help: 'include the newest signed plans that roll out the image' },
+        {
+          flags: '--bundle-format <1|2>',
+          help: '2 is compressed; fleetd 0.1 imports only 1 (default: 2, or 1 in a fleet that has run 0.1)',
+          parse: oneOf('1', '2'),
+        },
+      ],
+      example: `fleetctl image export shop:v2 --since shop:v1 --with-plan -o /media/usb/shop-v2.bundle
+    the bundle includes the fleet's policies; the importing host needs a certificate of the same fleet`,
+      load: async () => imageExport,
+    },
+    {
+      usage: 'import <file>',
+      summary: "Import a bundle from a path on the daemon's host, and share its image with peers",
+      example: `fleetctl image import /media/usb/shop-v2.bundle
+    an interrupted import resumes; an included plan is started if it is for this host's group`,
+      load: async () => imageImport,
+    },
+    {
+      usage: 'replicate <image>',
+      summary: 'Keep replicas of an image on several members, and wait until they are complete',
+      flags: [
+        {
+          flags: '--copies <n>',
+          help: 'the number of replicas, or 0 to stop replicating (default: 3)',
+          parse: count,
+        },
+        { flags: '--detach', help: 'do not wait for the copies' },
+      ],
+      example: `fleetctl image replicate shop:v1 --copies 3
+    replicas are spread across zones; one on a failed member is replaced within a minute`,
+      load: async () => (await import('../signing/index.ts')).imageReplicate,
+    },
+    {
+      usage: 'pin <image>',
+      summary: 'Protect an image on this host from removal until it is unpinned',
+      example: 'fleetctl image pin shop:v1',
+      load: async () => imagePin(true),
+    },
+    {
+      usage: 'unpin <image>',
+      summary: 'Allow an image to be removed when its space is needed',
+      example: 'fleetctl image unpin shop:v1',
+      load: async () => imagePin(false),
+    },
+    {
+      usage: 'rm <image>',
+      summary: 'Remove an image from this host, unless it is running, previous, staged, pinned or being fetched',
+      example: `fleetctl image rm shop:v1
+    other hosts keep their copies, and chunks shared with other images stay`,
+      load: async () => imageRemove,
+    },
+    {
+      usage: 'gc',
+      summary: 'Remove unreferenced chunks and, if space is short, the least used images',
+      flags: [
+        { flags: '--all', help: 'remove every image that this host does not need, even if space is not short' },
+        { flags: '--dry-run', help: 'show what would be removed, and remove nothing' },
+      ],
+      example: `fleetctl image gc --all --dry-run
+    also runs automatically every ten minutes, and when --quota or --min-free is reached`,
+      load: async () => imageGc,
+    },
+    {
+      usage: 'peers <image>',
+      summary: 'Show which peers have an image, and the bytes exchanged with each',
+      example: 'fleetctl image peers shop:v1',
+      load: async () => imagePeers,
+    },
+  ],
+}

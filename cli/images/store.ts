@@ -1,0 +1,314 @@
+// The `image` commands that need no key.
+
+import { createWriteStream } from 'node:fs'
+import { open, rename, rm } from 'node:fs/promises'
+import { dirname, resolve } from 'node:path'
+import { pipeline } from 'node:stream/promises'
+import type { FetchProgress, ImagePeers, ImageView } from '../../protocol/api/index.ts'
+import { FleetError } from '../../protocol/errors.ts'
+import type { Context } from '../context.ts'
+import { bar, progressLine } from '../output/progress.ts'
+import { fields, type TableColumn, table } from '../output/table.ts'
+import { plain, plural, short, size } from '../output/text.ts'
+
+const IMAGE_LIST_COLUMNS: readonly TableColumn<ImageView>[] = [
+  { head: 'IMAGE', cell: image => `${image.name}:${image.version}` },
+  { head: 'DIGEST', cell: image => short(image.digest) },
+  { head: 'KIND', cell: image => image.kind, spare: true },
+  { head: 'SIZE', cell: image => size(image.size), align: 'right' },
+  { head: 'CHUNKS', cell: image => String(image.chunks), align: 'right', spare: true },
+  {
+    head: 'HERE',
+    cell: image =>
+      image.held >= image.chunks
+        ? { text: 'whole', tint: 'green' }
+        : { text: `${Math.floor((100 * image.held) / image.chunks)}%`, tint: 'yellow' },
+  },
+  {
+    head: 'COPIES',
+    cell({ copies }) {
+      if (copies === null) return ''
+      const whole = copies.keepers.filter(keeper => keeper.whole).length
+      return { text: `${whole} of ${copies.wanted}`, tint: whole < copies.wanted ? 'yellow' : 'green' }
+    },
+  },
+  { head: 'KEPT', cell: image => image.kept.join(' ') },
+  {
+    head: 'SIGNED',
+    cell: image => (image.endorsed ? { text: 'yes', tint: 'green' } : { text: 'no', tint: 'red' }),
+  },
+]
+
+export async function imageList(context: Context): Promise<undefined> {
+  const answer = await context.client.call('GET /v1/images')
+  const sorted = [...answer.images].sort((a, b) => (`${a.name}:${a.version}` < `${b.name}:${b.version}` ? -1 : 1))
+  context.show(answer, () =>
+    sorted.length === 0
+      ? 'no images yet; make one with: fleetctl image build DIR --name NAME --version VERSION'
+      : table(IMAGE_LIST_COLUMNS, sorted, context.paint, context.width),
+  )
+  return
+}
+
+export async function imageInspect(context: Context, ref: string): Promise<undefined> {
+  const image = await context.client.call('GET /v1/images/:ref', { params: { ref } })
+  const { manifest } = image
+  context.show(image, () =>
+    fields(
+      [
+        ['image', `${image.name}:${image.version}`],
+        ['digest', image.digest],
+        ['kind', image.kind],
+        ['size', `${size(image.size)} in ${plural(image.chunks, 'chunk')}, ${image.held} of them here`],
+        ['signed by', image.endorsers.join(' ') || 'none'],
+        ['trusted', image.endorsed ? 'yes' : 'no: not signed by a publisher in the policy'],
+        ['labels', pairs(manifest.labels)],
+        ...Object.entries(manifest.provenance).map(
+          ([name, value]) => [name, typeof value === 'string' ? value : pairs(value ?? {})] as const,
+        ),
+        ['requires', pairs(manifest.requires)],
+        ['barrier', manifest.barrier ? 'yes: may not be skipped' : 'no'],
+        ['reversible', manifest.reversible ? 'yes' : 'no'],
+      ],
+      context.paint,
+      context.width,
+    ),
+  )
+  return
+}
+
+const pairs = (record: Readonly<Record<string, string>>): string =>
+  Object.entries(record)
+    .map(([key, value]) => `${key}=${value}`)
+    .join(' ')
+
+export async function imageDiff(context: Context, from: string, to: string): Promise<undefined> {
+  const diff = await context.client.call('GET /v1/images/:ref/diff', { params: { ref: to }, query: { since: from } })
+  const { changes, total, lacking } = diff
+  context.show(diff, () =>
+    [
+      `${imageTitle(diff.from)} to ${imageTitle(diff.to)}: ${total === 0 ? 'the same content' : `${plural(total, 'path')} changed`}`,
+      ...changes.map(({ path, what }) => `  ${what.padEnd(9)}${plain(path)}`),
+      ...(total > changes.length ? [`  and ${total - changes.length} more`] : []),
+      lacking.chunks === 0
+        ? 'A host that has the first image downloads nothing.'
+        : `A host that has the first image downloads ${size(lacking.bytes)} in ${plural(lacking.chunks, 'chunk')}.`,
+    ].join('\n'),
+  )
+  return
+}
+
+const imageTitle = ({ name, version, digest }: { name: string; version: string; digest: string }): string =>
+  `${name}:${version} (${short(digest)})`
+
+export async function imageFetch(context: Context, ref: string): Promise<undefined> {
+  const line = progressLine(context)
+  const began = performance.now()
+  const result = await context.client
+    .stream('POST /v1/images/:ref/fetch', { params: { ref } }, progress => {
+      if (context.json) context.emit(progress)
+      else line.draw(fetchProgressText(progress))
+    })
+    .finally(line.clear)
+  const seconds = (performance.now() - began) / 1000
+  context.show(
+    result,
+    () =>
+      `${ref}: ${size(result.total)} here and verified, ${size(result.reused)} of it reused, ${seconds.toFixed(1)} s`,
+  )
+  return
+}
+
+function fetchProgressText({ done, total, rate, etaSeconds, peers }: FetchProgress): string {
+  const eta = etaSeconds === null ? '' : `, ${Math.ceil(etaSeconds)} s to go`
+  return `${bar(done / Math.max(1, total))} ${size(done)} of ${size(total)}, ${size(rate)}/s from ${plural(peers, 'peer')}${eta}`
+}
+
+/** The error message lists this many damaged chunks. The JSON output has all of them. */
+const MAX_LISTED_CHUNKS = 3
+
+export async function imageVerify(context: Context, ref: string, options: { repair?: true }): Promise<number> {
+  const line = progressLine(context)
+  const result = await context.client
+    .stream(
+      'POST /v1/images/:ref/verify',
+      { params: { ref }, query: { repair: options.repair === true ? 'true' : 'false' } },
+      ({ done, total }) =>
+        line.draw(
+          total === null ? `verifying: ${size(done)}` : `verifying ${bar(done / Math.max(1, total))} ${size(done)}`,
+        ),
+    )
+    .finally(line.clear)
+  const { chunks, missing, repaired } = result
+  const good = result.damaged.length + missing === repaired
+  const repairNote = repaired === 0 ? '' : `; repaired ${repaired} from peers`
+  if (context.json || good) context.show(result, () => `${ref}: all ${chunks} chunks match their digests${repairNote}`)
+  if (good) return 0
+  const which = result.damaged.slice(0, MAX_LISTED_CHUNKS).map(digest => digest.slice(0, 12))
+  const damaged =
+    which.length === 0 ? '' : ` (${which.join(', ')}${result.damaged.length > MAX_LISTED_CHUNKS ? ', ...' : ''})`
+  throw new FleetError(
+    'corrupt',
+    `${ref}: of ${chunks} chunks ${result.damaged.length} are damaged${damaged} and ${missing} are missing; ${options.repair === true ? `repaired ${repaired}, but no reachable member has the rest` : `get them from other members with: fleetctl image verify --repair ${ref}`}`,
+    { detail: { damaged: result.damaged, missing: result.missing } },
+  )
+}
+
+interface ImageExportOptions {
+  readonly output: string
+  readonly since?: string
+  readonly withPlan?: true
+  readonly bundleFormat?: '1' | '2'
+}
+
+async function requestBundle({ client }: Context, ref: string, options: ImageExportOptions) {
+  const { since, withPlan, bundleFormat: format } = options
+  const query = { since, plan: withPlan === true ? 'true' : 'false' } as const
+  const request = (more: { format?: '2' | 'auto' }) =>
+    client.download('GET /v1/images/:ref/bundle', { params: { ref }, query: { ...query, ...more } })
+  // A 0.1 daemon writes only format 1, which is the route's default, and rejects the parameter.
+  if (format === '1') return request({})
+  return request({ format: format ?? 'auto' }).catch(error => {
+    if (!(error instanceof FleetError && error.code === 'bad-input' && error.message.includes('format'))) throw error
+    if (format === undefined) return request({})
+    throw new FleetError(
+      'refused',
+      'cannot export in format 2: the daemon runs fleetd 0.1; upgrade it, or omit --bundle-format',
+    )
+  })
+}
+
+/** Writes to a temporary file and renames it once it is complete and synced. `-` is standard output. */
+export async function imageExport(context: Context, ref: string, options: ImageExportOptions): Promise<undefined> {
+  const { output } = options
+  const { size: total, bytes } = await requestBundle(context, ref, options)
+  let done = 0
+  const line = progressLine(context)
+  async function* withProgress(): AsyncGenerator<Uint8Array> {
+    for await (const piece of bytes) {
+      yield piece
+      done += piece.byteLength
+      const written = total === undefined ? size(done) : `${bar(done / total)} ${size(done)} of ${size(total)}`
+      line.draw(`exporting ${written}`)
+    }
+  }
+  if (output === '-') {
+    await pipeline(withProgress, context.terminal.stdout, { end: false, signal: context.signal }).finally(line.clear)
+    return
+  }
+  const unfinished = `${output}.part`
+  try {
+    await pipeline(withProgress, createWriteStream(unfinished, { flush: true }), { signal: context.signal })
+    await rename(unfinished, output)
+    await syncDirectory(output)
+  } catch (error) {
+    await rm(unfinished, { force: true })
+    throw context.signal.aborted || error instanceof FleetError
+      ? error
+      : new FleetError('bad-input', `cannot write ${output}: ${(error as Error).message}`)
+  } finally {
+    line.clear()
+  }
+  context.show({ file: output, size: done }, () => `${output}: ${size(done)}`)
+  if (total !== undefined && options.bundleFormat === undefined)
+    context.hint('It is not compressed, so that fleetd 0.1 can import it. For a newer host, add --bundle-format 2.')
+  context.hint(`Next, on the offline host: fleetctl image import ${output}`)
+  return
+}
+
+/** Syncs the directory entry, because the user may unplug the USB drive as soon as the command returns. */
+async function syncDirectory(file: string): Promise<void> {
+  const folder = await open(dirname(file))
+  // Some file systems on USB drives cannot sync a directory. The file itself is already synced.
+  await folder.sync().catch(() => undefined)
+  await folder.close()
+}
+
+export async function imageImport(context: Context, path: string): Promise<undefined> {
+  const line = progressLine(context)
+  const result = await context.client
+    .stream('POST /v1/images/import', { body: { path: resolve(path) } }, ({ done, total }) =>
+      line.draw(`importing ${bar(done / Math.max(1, total ?? 0))} ${size(done)} of ${size(total ?? 0)}`),
+    )
+    .finally(line.clear)
+  const { name, version, newChunks, chunks, policies, plans } = result
+  context.show(result, () =>
+    [
+      `${name}:${version} is here and verified: ${size(result.size)} in ${plural(chunks, 'chunk')}, ${newChunks} of them new`,
+      ...(policies > 0 ? [`imported ${plural(policies, 'newer policy version')}`] : []),
+      ...plans.map(
+        ({ group, generation, started, reason }) =>
+          `generation ${generation} of group ${group} ${started ? 'was started' : `was not started: ${reason}`}`,
+      ),
+    ].join('\n'),
+  )
+  return
+}
+
+/** Returns the action of `image pin` (true) or `image unpin` (false). */
+export const imagePin =
+  (wanted: boolean) =>
+  async (context: Context, ref: string): Promise<undefined> => {
+    const { client } = context
+    const result = wanted
+      ? await client.call('POST /v1/images/:ref/pin', { params: { ref } })
+      : await client.call('POST /v1/images/:ref/unpin', { params: { ref } })
+    context.show(
+      result,
+      () =>
+        `${result.name}:${result.version} ${wanted ? 'is pinned on this host' : 'is unpinned, and may be removed when space is needed'}`,
+    )
+    return undefined
+  }
+
+export async function imageRemove(context: Context, ref: string): Promise<undefined> {
+  const result = await context.client.call('POST /v1/images/:ref/remove', { params: { ref } })
+  context.show(result, () => `${result.name}:${result.version} is removed from this host; ${size(result.bytes)} freed`)
+  return
+}
+
+export async function imageGc(context: Context, options: { all?: true; dryRun?: true }): Promise<undefined> {
+  const result = await context.client.call('POST /v1/images/gc', {
+    body: { all: options.all === true, dryRun: options.dryRun === true },
+  })
+  context.show(result, () => {
+    const { images, chunks, bytes, dryRun, used, quota, free, minFree } = result
+    const lines = images.map(({ name, version }) => `${dryRun ? 'would remove' : 'removed'} ${name}:${version}`)
+    return [
+      ...lines,
+      `${plural(chunks, 'chunk')}, ${size(bytes)} ${dryRun ? 'would be freed' : 'freed'}`,
+      `the store uses ${size(used)} of ${size(quota)}; the disk has ${size(free)} free, of which ${size(minFree)} is reserved`,
+    ].join('\n')
+  })
+  return
+}
+
+type Peer = ImagePeers['peers'][number]
+
+const peerColumns = (copies: ImagePeers['copies']): readonly TableColumn<Peer>[] => [
+  { head: 'NAME', cell: peer => peer.name },
+  { head: 'RECEIVED', cell: peer => size(peer.bytes), align: 'right' },
+  { head: 'SENT', cell: peer => size(peer.sent), align: 'right' },
+  { head: 'OFFERS', cell: peer => (peer.offers ? 'yes' : 'no') },
+  { head: 'KEEPS', cell: peer => (copies?.keepers.some(({ node }) => node === peer.node) === true ? 'yes' : '') },
+  { head: 'BANNED', cell: peer => (peer.banned ? { text: 'sent bad bytes', tint: 'red' } : '') },
+]
+
+/** Summarizes which members hold a replica, this one included, and whether each is complete. */
+function replicaSummary({ wanted, keepers }: NonNullable<ImagePeers['copies']>): string {
+  const named = keepers.map(({ name, zone, whole }) => `${name} (zone ${zone}${whole ? '' : ', incomplete'})`)
+  const whole = keepers.filter(keeper => keeper.whole).length
+  return `${whole} of ${wanted} copies: ${named.join(', ') || 'no member can hold a replica now'}`
+}
+
+export async function imagePeers(context: Context, ref: string): Promise<undefined> {
+  const answer = await context.client.call('GET /v1/images/:ref/peers', { params: { ref } })
+  const { peers, copies } = answer
+  context.show(answer, () =>
+    [
+      peers.length === 0 ? 'no peer has this image' : table(peerColumns(copies), peers, context.paint, context.width),
+      ...(copies === null ? [] : [replicaSummary(copies)]),
+    ].join('\n'),
+  )
+  return
+}

@@ -1,0 +1,59 @@
+// Warnings about values on the command line that are not used as they were written. Refusing them would break scripts.
+import { durationRounding } from '../../protocol/input/duration.ts'
+import type { Context } from '../context.ts'
+import { plain } from '../output/text.ts'
+import { printWarnings } from '../output/warnings.ts'
+import type { Flag } from '../spec.ts'
+import { duration, isRepeatable, pair } from './values.ts'
+
+/** One use of a flag that takes a value. */
+export interface FlagUse {
+  readonly name: string
+  readonly text: string
+  readonly parse: Flag['parse']
+}
+
+/** Of the values, it quotes only durations and the keys of pairs: others may be secrets. */
+export function flagWarnings(uses: readonly FlagUse[], argv: readonly string[]): string[] {
+  const found = new Set<string>()
+  const earlier = new Map<string, string>()
+  for (const { name, text, parse } of uses) {
+    const rounding = parse === duration ? durationRounding(text) : undefined
+    if (rounding !== undefined) found.add(`${name} ${rounding}`)
+    if (parse !== pair && isRepeatable(parse)) continue
+    const subject = parse === pair ? `${name} ${text.split('=', 1)[0]}` : name
+    if ((earlier.get(subject) ?? text) !== text)
+      found.add(`${subject} is given more than once; only the last value is used`)
+    earlier.set(subject, text)
+  }
+  // Node has replaced such bytes before fleetctl sees them.
+  for (const [at, word] of argv.entries())
+    if (word.includes('\ufffd')) found.add(`argument ${at + 1} is not valid UTF-8; U+FFFD replaces its invalid bytes`)
+  return [...found].map(plain)
+}
+
+/** A warning for each of the `names` that `flags` has. `when` ends the sentence, as in "with --init". */
+export function ignoredFlags<T extends object>(flags: T, names: readonly (keyof T & string)[], when: string): string[] {
+  return names
+    .filter(name => flags[name] !== undefined)
+    .map(name => `--${name.replaceAll(/[A-Z]/g, letter => `-${letter.toLowerCase()}`)} is ignored ${when}`)
+}
+
+export const warnOfIgnored = <T extends object>(
+  context: Context,
+  flags: T,
+  names: readonly (keyof T & string)[],
+  when: string,
+): void => printWarnings(context, ignoredFlags(flags, names, when))
+
+/** The flags that another makes ineffective, in whichever command they meet. */
+export function combinationWarnings(
+  { options, selection }: Context,
+  flags: { readonly dryRun?: true; readonly sign?: string },
+): string[] {
+  const isTls = selection.endpoint.address.startsWith('https://')
+  return [
+    ...ignoredFlags(options, isTls ? [] : ['apiTokenFile', 'apiFingerprint'], 'without an https:// address'),
+    ...ignoredFlags(flags, flags.dryRun === true ? ['sign'] : [], 'with --dry-run'),
+  ]
+}

@@ -1,0 +1,129 @@
+import type * as z from 'zod'
+import { FleetError } from '../../protocol/errors.ts'
+import { durationRounding } from '../../protocol/input/duration.ts'
+import { characterHint } from '../../protocol/input/text.ts'
+import { parseYaml } from '../../protocol/input/yaml.ts'
+import { nearest } from '../../protocol/nearest.ts'
+import { coerce, isRecord } from '../../protocol/settings/coerce.ts'
+import type { Context } from '../context.ts'
+import { plain } from '../output/text.ts'
+import { printWarnings } from '../output/warnings.ts'
+import { readUpTo } from './read-input.ts'
+
+const MAX_PROBLEMS = 20
+/** Finding a line or a similar key is slow, so the first problems are chosen from this many. */
+const MAX_PLACED = 200
+/** What these files describe is limited to 64 KiB. The rest is room for comments. */
+const MAX_FILE_BYTES = 1024 * 1024
+
+/** A YAML file that has been parsed but not validated. */
+export interface YamlFile {
+  /** The content, converted to the types that `schema` expects. */
+  valueFor(schema: z.ZodType): unknown
+  /** `FILE:LINE` of a key. */
+  placeOf(path: readonly PropertyKey[]): string
+  /** Throws `bad-input` with the file, line and remedy of every problem. `value` defaults to the document's. */
+  check<S extends z.ZodType>(schema: S, value?: unknown): z.output<S>
+  /** Where `result`, which `check` returned, lacks something that the file says. */
+  warningsFor(result: unknown): string[]
+}
+
+/** `named` prefixes the file's name in a read error. Throws `bad-input`. */
+export async function openYaml(file: string, named = ''): Promise<YamlFile> {
+  const bytes = await readUpTo(file, MAX_FILE_BYTES).catch((error: NodeJS.ErrnoException) => {
+    throw new FleetError(
+      'bad-input',
+      `${named}${file}: ${error.code === 'ENOENT' ? 'there is no such file' : error.message}`,
+    )
+  })
+  if (bytes === undefined)
+    throw new FleetError('bad-input', `${named}${file}: it is larger than 1 MiB, the limit for a settings file`)
+  const { content, warnings, lineOf } = parseYaml(file, bytes)
+  return {
+    warningsFor(result) {
+      const losses = lossesIn(content, result, []).map(({ path, text }) => `${file}:${lineOf(path)}: ${text}`)
+      const all = [...warnings, ...losses].map(plain)
+      const rest = all.length - MAX_PROBLEMS
+      return rest > 0 ? [...all.slice(0, MAX_PROBLEMS), `${file}: ${rest} more warnings`] : all
+    },
+    valueFor: schema => coerce(schema, content),
+    placeOf: path => `${file}:${lineOf(path)}`,
+    check(schema, value = coerce(schema, content)) {
+      const checked = schema.safeParse(value, { error: describe, reportInput: true })
+      if (checked.success) return checked.data
+      const problems = checked.error.issues
+        .slice(0, MAX_PLACED)
+        .flatMap(problemsOf)
+        .map(({ path, text }) => ({ line: lineOf(path), text }))
+        .sort((a, b) => a.line - b.line)
+        .slice(0, MAX_PROBLEMS)
+        .map(({ line, text }) => `${file}:${line}: ${text}`)
+      throw new FleetError(
+        'bad-input',
+        problems[0]!,
+        problems.length > 1 ? { detail: { more: problems.slice(1) } } : {},
+      )
+    },
+  }
+}
+
+/** Reads and validates a file, and prints its warnings. */
+export async function readYaml<S extends z.ZodType>(
+  context: Context,
+  file: string,
+  schema: S,
+  named = '',
+): Promise<z.output<S>> {
+  const yaml = await openYaml(file, named)
+  const result = yaml.check(schema)
+  printWarnings(context, yaml.warningsFor(result))
+  return result
+}
+
+interface Finding {
+  readonly path: PropertyKey[]
+  readonly text: string
+}
+
+/** Finds the durations that were rounded, and the items of `[KEY=VALUE]` lists that a later one replaced. */
+function lossesIn(given: unknown, result: unknown, path: PropertyKey[]): Finding[] {
+  const rounding = typeof given === 'string' && typeof result === 'number' ? durationRounding(given) : undefined
+  if (rounding !== undefined) return [{ path, text: rounding }]
+  if (Array.isArray(given) && isRecord(result))
+    return given.flatMap((item, at) => {
+      const [key = ''] = String(item).split('=', 1)
+      const text = `${key} is given more than once; only the last value is used`
+      return item === `${key}=${result[key]}` ? [] : [{ path: [...path, at], text }]
+    })
+  // One item needs no brackets.
+  if (isRecord(given) && Array.isArray(result)) return lossesIn(given, result[0], path)
+  if (!(isRecord(given) || Array.isArray(given)) || typeof result !== 'object' || result === null) return []
+  return Object.entries(given).flatMap(([key, item]) =>
+    lossesIn(item, Reflect.get(result, key), [...path, Array.isArray(given) ? Number(key) : key]),
+  )
+}
+
+/** For an unknown key, the message is the list of known ones, which only the error map can see. */
+const describe: z.core.$ZodErrorMap = issue => {
+  if (issue.code === 'unrecognized_keys') return Object.keys((issue.inst as z.ZodObject).shape).join(', ')
+  if (issue.code !== 'invalid_type') return undefined
+  if (issue.input === null) return 'it is empty; give it a value, or remove the key'
+  return issue.input === undefined ? 'it is required' : undefined
+}
+
+function problemsOf(issue: z.core.$ZodIssue): Finding[] {
+  if (issue.code !== 'unrecognized_keys') {
+    const cause = issue.code === 'invalid_key' ? (issue.issues[0]?.message ?? issue.message) : issue.message
+    const message = cause + (issue.code === 'custom' ? '' : characterHint(issue.input))
+    return [{ path: issue.path, text: issue.path.length === 0 ? message : `${issue.path.join('.')}: ${message}` }]
+  }
+  return issue.keys.slice(0, MAX_PLACED).map(key => {
+    const path = [...issue.path, key]
+    const meant = nearest(key, issue.message.split(', '))
+    const hint = meant === undefined ? `known are ${issue.message}` : `did you mean ${meant}?`
+    return {
+      path,
+      text: `unknown key ${path.join('.')}${characterHint(key) || `; ${hint}`}`,
+    }
+  })
+}

@@ -1,0 +1,112 @@
+import { duration, reason } from '../../input/values.ts'
+import type { Flag, Group, Spec } from '../../spec.ts'
+import { why } from '../../trust/audit/log.ts'
+import { divergence, drift, evidenceGet, evidenceList, hotfixList } from './show.ts'
+
+const ttlFlag = (what: string, required: boolean): Flag => ({
+  flags: '--ttl <time>',
+  help: what,
+  parse: duration,
+  ...(required ? { required: true as const } : {}),
+})
+const LAYER: Flag = { flags: '--layer <layer>', help: 'the layer to change', required: true }
+const REASON: Flag = {
+  flags: '--reason <text>',
+  help: 'the reason, visible to all members',
+  parse: reason,
+  required: true,
+}
+
+export const EVIDENCE: Group = {
+  name: 'evidence',
+  summary: 'Inspect what was saved of slots before they were replaced',
+  commands: [
+    {
+      usage: 'list [node]',
+      summary: 'List saved evidence, newest first (default: all nodes)',
+      example: `fleetctl evidence list gamma
+    each bundle is stored on its own node and on two others`,
+      load: async () => evidenceList,
+    },
+    {
+      usage: 'get <digest>',
+      summary: "Show a replaced slot's drift, and its program's exit state and last output",
+      example: `fleetctl evidence get 1f0c9a
+  fleetctl evidence get 1f0c9a --format json | jq -r '.evidence.drift.differences[0].content' | base64 -d`,
+      load: async () => evidenceGet,
+    },
+  ],
+}
+
+export const HOTFIX: Group = {
+  name: 'hotfix',
+  summary: 'Allow temporary manual changes to a host',
+  commands: [
+    {
+      usage: 'start <node>',
+      summary: "Allow manual changes to a node's layer for a limited time",
+      flags: [LAYER, ttlFlag('how long until the clean image is reinstalled (at most 7d)', true), REASON],
+      example: `fleetctl hotfix start gamma --layer app --ttl 4h --reason "price table, ticket 812"
+    gamma is tainted at once; to see its state, run: fleetctl drift gamma`,
+      load: async () => (await import('../../signing/index.ts')).hotfix('hotfix'),
+    },
+    {
+      usage: 'extend <node>',
+      summary: 'Extend a hotfix',
+      flags: [
+        LAYER,
+        ttlFlag('the new time limit, counted from now', true),
+        { flags: REASON.flags, help: REASON.help, parse: reason },
+      ],
+      example: 'fleetctl hotfix extend gamma --layer app --ttl 2h',
+      load: async () => (await import('../../signing/index.ts')).hotfix('extend'),
+    },
+    {
+      usage: 'clear <node>',
+      summary: "End a hotfix now and reinstall the clean image, within the group's budget",
+      flags: [LAYER],
+      example: 'fleetctl hotfix clear gamma --layer app',
+      load: async () => (await import('../../signing/index.ts')).hotfix('clear'),
+    },
+    {
+      usage: 'list',
+      summary: 'List the hotfixes in the fleet and when they expire',
+      example: 'fleetctl hotfix list',
+      load: async () => hotfixList,
+    },
+  ],
+}
+
+export const DRIFT: readonly Spec[] = [
+  {
+    usage: 'taint <node>',
+    summary: 'Mark a node as untrusted, so that its images are reinstalled',
+    flags: [{ flags: '--layer <layer>', help: 'only this layer (default: all)' }, REASON],
+    example: `fleetctl taint gamma --reason "logged in during the incident"
+    gamma is reinstalled as soon as its group's budget allows; nothing else clears a taint`,
+    load: async () => (await import('../../signing/index.ts')).taint,
+  },
+  {
+    usage: 'divergence',
+    summary: "List the hosts that do not run their group's target image, since when and why",
+    example: `fleetctl divergence
+    exits with 1 if there are any; a rollout in progress does not count`,
+    load: async () => divergence,
+  },
+  {
+    usage: 'drift [node]',
+    summary: "Show how a node's files differ from its images (default: this node)",
+    flags: [{ flags: '--scan', help: 'scan now, instead of showing the last scan' }],
+    example: `fleetctl drift gamma --scan
+    exits with 1 if a layer differs, is tainted or could not be scanned`,
+    load: async () => drift,
+  },
+  {
+    usage: 'why <node>',
+    summary: 'Trace why a node runs its images and has its taints, from effect to cause',
+    example: `fleetctl why beta
+    ... because permit 7 of group web (replace) - entry 41
+    ... because plan 3 brings layer app of 5 nodes to shop:v2: new prices (by 1f0c...) - entry 38`,
+    load: async () => why,
+  },
+]

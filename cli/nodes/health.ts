@@ -1,0 +1,73 @@
+// Commands that show services and host promises.
+import type { HostPromiseView, ServiceInstance } from '../../protocol/api/index.ts'
+import type { Context } from '../context.ts'
+import type { Tint } from '../output/paint.ts'
+import { type TableColumn, table } from '../output/table.ts'
+import { stamp } from '../output/text.ts'
+
+const SERVICES_COLUMNS: readonly TableColumn<ServiceInstance>[] = [
+  { head: 'SERVICE', cell: instance => instance.service },
+  { head: 'NODE', cell: instance => instance.nodeName },
+  { head: 'ADDRESS', cell: ({ addresses, port }) => addresses.map(host => hostPort(host, port)).join(' ') },
+  { head: 'PROTOCOL', cell: instance => instance.protocol, spare: true },
+  { head: 'ZONE', cell: instance => instance.zone, spare: true },
+  { head: 'STATUS', cell: instance => instance.status },
+  {
+    head: 'HEALTH',
+    cell: ({ health, available }) => ({
+      text: health,
+      tint: available ? 'green' : health === 'failing' ? 'red' : 'dim',
+    }),
+  },
+  { head: 'WEIGHT', cell: instance => String(instance.weight) },
+]
+
+const hostPort = (host: string, port: number): string => `${host.includes(':') ? `[${host}]` : host}:${port}`
+
+export async function services(context: Context, name: string | undefined): Promise<undefined> {
+  const query = name === undefined ? {} : { service: name }
+  const { services } = await context.client.call('GET /v1/services', { query })
+  context.show({ services }, () =>
+    services.length > 0
+      ? table(SERVICES_COLUMNS, services, context.paint, context.width)
+      : `no member offers ${name === undefined ? 'a service' : name}`,
+  )
+  return
+}
+
+const PROMISE_TINTS: Readonly<Record<HostPromiseView['state'], Tint>> = {
+  kept: 'green',
+  broken: 'red',
+  repairing: 'yellow',
+  suspended: 'dim',
+  unknown: 'dim',
+}
+
+const PROMISES_COLUMNS: readonly TableColumn<HostPromiseView>[] = [
+  { head: 'PROMISE', cell: ({ promise }) => promise },
+  { head: 'NODE', cell: ({ nodeName }) => nodeName },
+  { head: 'STATE', cell: ({ state }) => ({ text: state, tint: PROMISE_TINTS[state] }) },
+  // The daemon rounds down to a tenth of a percent, so 100 % means that the promise was never broken.
+  { head: 'KEPT', cell: ({ kept }) => (kept === null ? '' : `${(kept * 100).toFixed(1)} %`), align: 'right' },
+  { head: 'LAST BROKEN', cell: ({ brokenAt }) => (brokenAt === null ? '' : stamp(brokenAt)), spare: true },
+  { head: 'LAST REPAIR', cell: ({ repairedAt }) => (repairedAt === null ? '' : stamp(repairedAt)), spare: true },
+  { head: 'WHY', cell: ({ reason }) => reason },
+]
+
+/** Exits with 1 if a promise is broken or being repaired. */
+export async function promises(context: Context, node: string | undefined): Promise<number | undefined> {
+  const { promises } = await context.client.call('GET /v1/promises', { query: node === undefined ? {} : { node } })
+  context.show({ promises }, () =>
+    promises.length === 0
+      ? `no promises; define them under "promises" in a host's configuration`
+      : table(PROMISES_COLUMNS, promises, context.paint, context.width),
+  )
+  return promises.some(({ state }) => state === 'broken' || state === 'repairing') ? 1 : undefined
+}
+
+export async function report(context: Context, name: string, { problem }: { problem?: string }): Promise<undefined> {
+  const body = problem === undefined ? {} : { problem }
+  await context.client.call('POST /v1/promises/:name/report', { params: { name }, body })
+  context.show({}, () => `promise ${name} is ${problem === undefined ? 'kept' : 'broken'}, as reported`)
+  return
+}

@@ -1,0 +1,125 @@
+import { setTimeout as wait } from 'node:timers/promises'
+import { type DriftReportView, FleetError, type MarkOrder, type MemberView } from '../../protocol/index.ts'
+import type { Context } from '../context.ts'
+import { plain, stamp } from '../output/text.ts'
+import { findNode } from './find.ts'
+import { sendNodeOrder } from './orders.ts'
+
+/** How often to poll the node, and how long to tolerate no answer, since it may restart along the way. */
+const POLL_MS = 500
+const MAX_UNREACHABLE_MS = 60_000
+
+/** A consent expires after this long unless a rollout uses it first. */
+const DEFAULT_CONSENT_TTL_MS = 24 * 60 * 60_000
+
+interface Options {
+  readonly reason?: string
+  readonly detach?: true
+}
+
+/** A node order, how to detect its completion, and what to print. */
+interface Verb {
+  readonly act: MarkOrder['act']
+  /** Throws if the order has failed. */
+  isOver(context: Context, kept: DriftReportView, member: MemberView): boolean | Promise<boolean>
+  /** Messages printed after the node's name, with --detach and on completion. */
+  readonly begun: string
+  readonly over: string
+}
+
+/** Builds an action that sends the order and follows it until it completes. */
+const command =
+  (verb: Verb) =>
+  async (context: Context, node: string, { reason = '', detach }: Options): Promise<undefined> => {
+    const member = await findNode(context, node)
+    let kept = await sendNodeOrder(context, member, { act: verb.act, layer: null, reason })
+    if (detach === true) return context.show(kept, () => `${member.name} ${verb.begun}`) as undefined
+    const say = progressReporter(context, member)
+    let seen = performance.now()
+    try {
+      while (!(await verb.isOver(context, kept, member))) {
+        await say(kept)
+        await wait(POLL_MS, undefined, { signal: context.signal })
+        const now = await context.client
+          .call('GET /v1/drift', { query: { node: member.id } })
+          .catch((error: unknown) => {
+            const away = error instanceof FleetError && (error.code === 'unavailable' || error.code === 'timeout')
+            if (!away || context.signal.aborted || performance.now() - seen > MAX_UNREACHABLE_MS) throw error
+            return undefined
+          })
+        if (now === undefined) continue
+        seen = performance.now()
+        kept = now
+      }
+    } catch (error) {
+      if (context.signal.aborted)
+        context.hint(`The operation continues; check it with: fleetctl rollout explain ${member.name}`)
+      throw error
+    }
+    context.show(kept, () => `${member.name} ${verb.over}`)
+    return
+  }
+
+/** Returns a function that prints what the node is waiting for, whenever that changes. */
+function progressReporter(context: Context, { id, name, group }: MemberView): (kept: DriftReportView) => Promise<void> {
+  let last = ''
+  return async kept => {
+    const { reason } = await context.client
+      .call('GET /v1/rollouts/:group/explain/:node', { params: { group, node: id } })
+      .catch(() => ({ reason: last }))
+    if (reason === last) return
+    last = reason
+    if (context.json) context.emit(kept)
+    else context.say(plain(`${name}: ${reason}`))
+  }
+}
+
+export const drain = command({
+  act: 'drain',
+  isOver(_context, { name, drain, drainFailure }) {
+    if (drain !== null && drain.failure === '' && drain.act !== 'return' && drain.act !== 'release')
+      return drain.act === 'stay'
+    // The node may have returned to service between two polls.
+    const why = drainFailure === '' ? 'it was undrained in the meantime' : drainFailure
+    throw new FleetError('conflict', `${name} stays in service: ${why}`)
+  },
+  begun: 'holds a permit and is being drained',
+  over: 'is drained; put it back into service with: fleetctl node undrain',
+})
+
+export const undrain = command({
+  act: 'undrain',
+  isOver(_context, { name, drain, drainFailure }) {
+    if (drain === null && drainFailure !== '')
+      throw new FleetError('timeout', `${name} is in service again, but ${drainFailure}`)
+    return drain === null
+  },
+  begun: 'is returning to service, and releases its permit once it is healthy',
+  over: 'is in service again',
+})
+
+export const replace = command({
+  act: 'taint',
+  async isOver({ client }, { layers }, { id, group }) {
+    if (layers.some(({ marks }) => marks.some(({ why }) => why === 'manual'))) return false
+    const { permits } = await client.call('GET /v1/rollouts/:group', { params: { group } })
+    return permits.every(({ node }) => node !== id)
+  },
+  begun: "will be reinstalled when its group's budget allows",
+  over: 'was reinstalled and is healthy',
+})
+
+export async function consent(
+  context: Context,
+  node: string,
+  { reason = '', ttl = DEFAULT_CONSENT_TTL_MS }: { readonly reason?: string; readonly ttl?: number },
+): Promise<undefined> {
+  const member = await findNode(context, node)
+  const kept = await sendNodeOrder(context, member, { act: 'consent', layer: null, reason, ttl })
+  context.show(
+    kept,
+    () =>
+      `a rollout may replace ${member.name} until ${stamp(kept.consent?.until ?? 0)}; the consent is valid for one rollout`,
+  )
+  return
+}

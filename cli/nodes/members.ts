@@ -1,0 +1,279 @@
+// Commands that list members or change this node's membership.
+
+import { readFileSync } from 'node:fs'
+import { setTimeout as wait } from 'node:timers/promises'
+import type { MembersResult, MemberView } from '../../protocol/api/index.ts'
+import { FleetError } from '../../protocol/errors.ts'
+import { completeAddress, PEER_PORT } from '../../protocol/input/address.ts'
+import type { Condition, PatternFilter } from '../../protocol/patterns/index.ts'
+import type { Context } from '../context.ts'
+import type { Tint } from '../output/paint.ts'
+import { fields, type TableCell, type TableColumn, table } from '../output/table.ts'
+import { hostPort, layer, plain, short, stamp } from '../output/text.ts'
+import { printWarnings } from '../output/warnings.ts'
+import { voteWarnings } from '../rollouts/quorum.ts'
+import { VERSION } from '../version.ts'
+
+interface MembersOptions {
+  readonly status?: readonly string[]
+  readonly name?: string
+  readonly tag?: Readonly<Record<string, string>>
+  readonly group?: string
+  readonly zone?: string
+  readonly watch?: true
+  readonly sort?: 'name' | 'rtt'
+}
+
+const WATCH_INTERVAL_MS = 1_000
+
+export async function members(context: Context, options: MembersOptions): Promise<undefined> {
+  const filter = await filterOf(options)
+  const read = async (): Promise<MembersResult> => {
+    const { members } = await context.client.call('GET /v1/members')
+    return { members: (await filter(members, context.signal)).toSorted(ORDER[options.sort ?? 'name']) }
+  }
+  if (options.watch !== true) {
+    const members = await read()
+    context.show(members, () => membersTable(members, context))
+    return
+  }
+  let shown = ''
+  while (!context.signal.aborted) {
+    const members = await read()
+    const now = context.json ? JSON.stringify(members) : membersTable(members, context)
+    if (now !== shown) {
+      if (context.live) context.terminal.stdout.write('\x1b[H\x1b[2J')
+      context.print(now + (context.json || context.live ? '' : '\n'))
+    }
+    shown = now
+    await wait(WATCH_INTERVAL_MS, undefined, { signal: context.signal })
+  }
+}
+
+const byName = (a: MemberView, b: MemberView): number => (a.name < b.name ? -1 : a.name > b.name ? 1 : 0)
+/** The measured round-trip time, or else the estimate. Undefined if neither is known. */
+const distance = (member: MemberView): number | undefined => member.rttMs ?? member.estimatedRttMs ?? undefined
+const ORDER = {
+  name: byName,
+  /** Nearest first. Members with no known round-trip time, including this node, come last. */
+  rtt: (a: MemberView, b: MemberView): number => {
+    const [near, far] = [distance(a) ?? Number.MAX_VALUE, distance(b) ?? Number.MAX_VALUE]
+    return near - far || byName(a, b)
+  },
+} as const
+
+async function filterOf({ status, name, tag, group, zone }: MembersOptions): Promise<PatternFilter<MemberView>> {
+  const passes = (member: MemberView): boolean =>
+    (status === undefined || status.includes(member.status)) &&
+    (group === undefined || member.group === group) &&
+    (zone === undefined || member.zone === zone)
+  if (name === undefined && tag === undefined) return async members => members.filter(passes)
+  const { compileFilter, tagConditions } = await import('../../protocol/patterns/index.ts')
+  const byName: Condition<MemberView>[] = name === undefined ? [] : [[name, member => member.name]]
+  const filter = await compileFilter([...byName, ...tagConditions<MemberView>(tag ?? {})])
+  return (members, signal) => filter(members.filter(passes), signal)
+}
+
+const STATUS_TINTS: Readonly<Record<MemberView['status'], Tint>> = {
+  alive: 'green',
+  suspect: 'yellow',
+  failed: 'red',
+  left: 'dim',
+  away: 'dim',
+  overdue: 'red',
+}
+const HEALTH_TINTS: Readonly<Record<MemberView['health'], Tint>> = { passing: 'green', failing: 'red', unknown: 'dim' }
+
+/** Draining does not change a member's status, so both are shown. */
+const status = ({ status, drained }: MemberView): TableCell =>
+  drained === null ? { text: status, tint: STATUS_TINTS[status] } : { text: `${status}, drained`, tint: 'yellow' }
+
+/** A layer whose program is down or fails its checks is not shown as running. */
+function layersOf({ layers, health }: MemberView): TableCell {
+  // An older daemon reports only the host's health, which identifies the layer if there is just one.
+  const assumed = layers.length === 1 ? health : undefined
+  const shown = layers.map(each => {
+    if ((each.health ?? assumed) !== 'failing' || each.digest === null) return { text: layer(each), isFailing: false }
+    const text = each.state === 'running' ? layer({ ...each, state: 'failing' }) : `${layer(each)} (failing)`
+    return { text, isFailing: true }
+  })
+  const text = shown.map(each => each.text).join(', ')
+  return shown.some(({ isFailing }) => isFailing) ? { text, tint: 'red' } : { text }
+}
+
+const MEMBERS_COLUMNS: readonly TableColumn<MemberView>[] = [
+  { head: 'NAME', cell: member => member.name },
+  { head: 'STATUS', cell: status },
+  { head: 'ADDR', cell: member => (member.addrs[0] === undefined ? '' : hostPort(member.addrs[0])), spare: true },
+  { head: 'CLASS', cell: member => member.class, spare: true },
+  { head: 'ZONE', cell: member => member.zone, spare: true },
+  { head: 'GROUP', cell: member => member.group, spare: true },
+  { head: 'HEALTH', cell: member => ({ text: member.health, tint: HEALTH_TINTS[member.health] }) },
+  { head: 'LAYERS', cell: layersOf },
+  { head: 'RTT', cell: rttCell, spare: true },
+]
+
+/** A leading `~` marks an estimate. */
+function rttCell(member: MemberView): string {
+  const known = distance(member)
+  return known === undefined ? '' : `${member.rttMs === null ? '~' : ''}${known.toFixed(1)} ms`
+}
+
+const TAINT_COLUMN: TableColumn<MemberView> = {
+  head: 'TAINT',
+  cell: member => ({ text: member.taint.join(' '), tint: 'yellow' }),
+}
+
+/** The TAINT column appears only if a member is tainted. */
+function membersTable({ members }: MembersResult, { paint, width }: Context): string {
+  const tainted = members.some(member => member.taint.length > 0)
+  const columns = tainted ? MEMBERS_COLUMNS.toSpliced(MEMBERS_COLUMNS.length - 2, 0, TAINT_COLUMN) : MEMBERS_COLUMNS
+  return table(columns, members, paint, width)
+}
+
+export async function rtt(context: Context, from: string, to: string | undefined): Promise<undefined> {
+  const rtt = await context.client.call('GET /v1/rtt', { query: { from, to } })
+  context.show(
+    rtt,
+    () =>
+      `${plain(rtt.from.name)} <-> ${plain(rtt.to.name)}: ${rtt.rttMs.toFixed(1)} ms (${rtt.measured ? 'measured' : 'estimated'})`,
+  )
+}
+
+export async function info(context: Context): Promise<undefined> {
+  const info = await context.client.call('GET /v1/info')
+  context.show(info, () =>
+    fields(
+      [
+        ['id', info.id],
+        ['name', info.name],
+        ['fleet', info.fleet ?? 'none yet; make one with "fleetctl init" or join one with "fleetctl join TOKEN"'],
+        ['class', info.class],
+        ['zone', info.zone],
+        ['group', info.group],
+        [
+          'tags',
+          Object.entries(info.tags)
+            .map(([key, value]) => `${key}=${value}`)
+            .join(' '),
+        ],
+        ['taint', info.taint.join(' ') || 'none'],
+        ['services', info.services.map(({ name, port, health }) => `${name}:${port} (${health})`).join(' ')],
+        ['addresses', info.addresses.join(' ')],
+        ['api', info.api.join(' ')],
+        ...(info.apiFingerprint === undefined ? [] : [['fingerprint', info.apiFingerprint] as const]),
+        ['data', info.dataDir],
+        ['version', info.version],
+        ['pid', String(info.pid)],
+        ['started', `${stamp(info.startedAt)}, epoch ${info.epoch}`],
+      ],
+      context.paint,
+      context.width,
+    ),
+  )
+  return
+}
+
+interface TagsOptions {
+  readonly set?: Readonly<Record<string, string>>
+  readonly delete?: readonly string[]
+}
+
+export async function tags(context: Context, options: TagsOptions): Promise<undefined> {
+  const { client } = context
+  const contested = (options.delete ?? []).filter(key => Object.hasOwn(options.set ?? {}, key))
+  printWarnings(
+    context,
+    contested.map(key => plain(`tag ${key} is both set and deleted; it is deleted`)),
+  )
+  const { tags } =
+    options.set === undefined && options.delete === undefined
+      ? await client.call('GET /v1/info')
+      : await client.call('POST /v1/tags', { body: { set: { ...options.set }, delete: [...(options.delete ?? [])] } })
+  context.show(
+    { tags },
+    () =>
+      Object.entries(tags)
+        .map(([key, value]) => plain(`${key}=${value}`))
+        .join('\n') || 'no tags',
+  )
+  return
+}
+
+export async function join(context: Context, targets: readonly string[]): Promise<number> {
+  const tokens = targets.map(target => target.trim()).filter(target => target.startsWith('fleet1.'))
+  if (tokens.length > 0 && targets.length > 1)
+    throw new FleetError('bad-input', 'give one token, or addresses, not both')
+  const [token] = tokens
+  const body =
+    token === undefined ? { addresses: targets.map(text => completeAddress(text, { port: PEER_PORT })) } : { token }
+  const joined = await context.client.call('POST /v1/join', { body })
+  context.show(joined, () =>
+    [
+      `member of fleet ${short(joined.fleet)}; reached: ${joined.reached.join(', ') || 'none yet'}`,
+      ...joined.failed.map(({ address, reason }) => `  ${address}: ${reason}; retrying`),
+    ].join('\n'),
+  )
+  return joined.reached.length === 0 && joined.failed.length > 0 ? 1 : 0
+}
+
+/** How often to check whether the daemon has exited, and the longest that its shutdown can take. */
+const EXIT_POLL_MS = 100
+const MAX_SHUTDOWN_MS = 185_000
+
+export async function leave(context: Context): Promise<undefined> {
+  const { client, signal } = context
+  const { pid } = await client.call('GET /v1/info')
+  const votes = await client.call('POST /v1/leave')
+  context.show({ left: true, ...votes }, () =>
+    ['this node has left the fleet; its daemon is stopping', ...voteWarnings(votes)].join('\n'),
+  )
+  if (!client.address.startsWith('unix:') || !canWaitFor(pid)) return
+  context.hint('waiting for the daemon and its programs to exit')
+  // Wait, because a script's next step may delete the data directory.
+  for (const until = Date.now() + MAX_SHUTDOWN_MS; isFleetd(pid) && Date.now() < until; )
+    await wait(EXIT_POLL_MS, undefined, { signal })
+  return
+}
+
+const readProc = (pid: number, file: string): string => {
+  try {
+    return readFileSync(`/proc/${pid}/${file}`, 'utf8')
+  } catch {
+    return ''
+  }
+}
+/** The daemon's pid names another process here if the socket leads to another host or into a container. */
+const isFleetd = (pid: number): boolean => readProc(pid, 'cmdline').includes('fleetd')
+/** False if the daemon is a container's main process: its exit would kill this command too. */
+function canWaitFor(pid: number): boolean {
+  const parent = /\) \S (\d+) /.exec(readProc(pid, 'stat'))?.[1]
+  const isOfInit = pid === 1 || parent === '1'
+  return isFleetd(pid) && (!isOfInit || /^(systemd|init)\n$/.test(readProc(1, 'comm')))
+}
+
+export async function forceLeave(
+  context: Context,
+  node: string,
+  { prune = false }: { prune?: boolean },
+): Promise<undefined> {
+  await context.client.call('POST /v1/force-leave', { body: { node, prune } })
+  context.show({ node, prune }, () =>
+    plain(prune ? `removed ${node} from the member list; it will rejoin if it is alive` : `marked ${node} as left`),
+  )
+  return
+}
+
+export async function version(context: Context): Promise<undefined> {
+  try {
+    const fleetd = await context.client.call('GET /v1/version')
+    context.show({ fleetctl: VERSION, fleetd: fleetd.version, api: fleetd.api, node: fleetd.node }, () =>
+      [`fleetctl ${VERSION}`, `fleetd   ${fleetd.version} (API v${fleetd.api}, Node ${fleetd.node})`].join('\n'),
+    )
+    return
+  } catch (error) {
+    // Print fleetctl's own version even if no daemon answers.
+    context.show({ fleetctl: VERSION, fleetd: null }, () => `fleetctl ${VERSION}`)
+    throw error
+  }
+}

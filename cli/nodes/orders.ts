@@ -1,0 +1,74 @@
+import {
+  type DriftReportView,
+  MARK_ORDER,
+  type MarkOrder,
+  type MemberView,
+  type Millis,
+  markOrderSchema,
+  sign,
+  toDocument,
+} from '../../protocol/index.ts'
+import type { Context } from '../context.ts'
+import { checked } from '../input/checked.ts'
+import { stamp } from '../output/text.ts'
+import { assertOperator, readAuthority } from '../trust/authority.ts'
+import { loadKey } from '../trust/keys/store.ts'
+import { findNode } from './find.ts'
+
+type Request = Pick<MarkOrder, 'act' | 'layer' | 'reason'> & { readonly ttl?: number }
+
+/** Signs an order for one node and sends it there through the daemon. */
+export async function sendNodeOrder(
+  context: Context,
+  member: Pick<MemberView, 'id'>,
+  { act, layer, reason, ttl = 0 }: Request,
+): Promise<DriftReportView> {
+  const operator = await loadKey(context)
+  const authority = await readAuthority(context)
+  assertOperator(authority, operator.publicKey, context.keyFile)
+  const now = Date.now() as Millis
+  const until = ttl === 0 ? 0 : now + ttl
+  const body = checked(markOrderSchema, { node: member.id, layer, act, until, reason })
+  const order = sign(MARK_ORDER, authority.fleet, now, body, [operator])
+  return context.client.call('POST /v1/marks', { body: { statement: toDocument(order.bytes) } })
+}
+
+interface TaintOptions {
+  readonly reason: string
+  readonly layer?: string
+}
+
+export async function taint(context: Context, node: string, { reason, layer }: TaintOptions): Promise<undefined> {
+  const kept = await sendNodeOrder(context, await findNode(context, node), {
+    act: 'taint',
+    layer: layer ?? null,
+    reason,
+  })
+  context.show(
+    kept,
+    () =>
+      `${kept.name} is tainted; it will be reinstalled when its group's budget allows, and goes first in the next rollout`,
+  )
+  return
+}
+
+interface HotfixOptions {
+  readonly layer: string
+  readonly ttl: number
+  readonly reason?: string
+}
+
+/** Returns the action of `hotfix start`, `hotfix extend` or `hotfix clear`. */
+export const hotfix = (act: 'hotfix' | 'extend' | 'clear') =>
+  async function run(context: Context, node: string, options: HotfixOptions): Promise<undefined> {
+    const { layer, ttl, reason = '' } = options
+    const member = await findNode(context, node)
+    const kept = await sendNodeOrder(context, member, { act, layer, reason, ...(ttl === undefined ? {} : { ttl }) })
+    const mark = kept.layers.find(each => each.layer === layer)?.marks.find(({ why }) => why === 'hotfix')
+    context.show(kept, () =>
+      act === 'clear'
+        ? `the hotfix of ${kept.name} is over; the clean image will be reinstalled when the group's budget allows`
+        : `layer ${layer} of ${kept.name} is open for changes until ${stamp(mark?.due ?? 0)}; then the clean image is reinstalled`,
+    )
+    return
+  }

@@ -1,0 +1,192 @@
+import { GROUP_FLAG } from '../commands/fleet.ts'
+import {
+  collect,
+  coordination,
+  countOrShare,
+  duration,
+  pair,
+  positive,
+  reason,
+  strategy,
+  waves,
+} from '../input/values.ts'
+import type { Flag, Group, Spec } from '../spec.ts'
+import { rolloutExplain, rolloutHistory, rolloutList, rolloutStatus } from './status.ts'
+
+const REASON: Flag = {
+  flags: '--reason <text>',
+  help: 'a note to store with the rollout and show in its status',
+  parse: reason,
+}
+
+const SIGN_ORDER: Flag = {
+  flags: '--sign <file>',
+  help: 'save the signed order to submit on the web page, instead of sending it',
+}
+
+const order = (verb: 'pause' | 'resume' | 'promote' | 'abort', summary: string, more: string): Spec => ({
+  usage: verb,
+  summary,
+  flags: [GROUP_FLAG, REASON, SIGN_ORDER],
+  example: `fleetctl rollout ${verb} --group web\n    ${more}`,
+  load: async () => (await import('../signing/index.ts')).orders(verb),
+})
+
+export const ROLLOUT: Group = {
+  name: 'rollout',
+  summary: 'Roll out an image to a group, a few hosts at a time',
+  commands: [
+    {
+      usage: 'start',
+      summary: 'Sign a plan, submit it and follow the rollout until it ends',
+      flags: [
+        { flags: '--layer <layer>', help: "the layer to replace, as named in the hosts' configuration" },
+        { flags: '--image <image>', help: 'name:version, a digest or a digest prefix' },
+        GROUP_FLAG,
+        { flags: '--select <key=regexp>', help: 'only hosts with this tag (repeatable)', parse: pair },
+        {
+          flags: '--strategy <strategy>',
+          help: 'rolling (default), canary, waves, surge (start new hosts before removing old ones) or at-once (all down together)',
+          parse: strategy,
+        },
+        {
+          flags: '--coordination <group|local>',
+          help: 'with local, each host upgrades as soon as it has the plan and needs no voter (default: group)',
+          parse: coordination,
+        },
+        {
+          flags: '--max-unavailable <n|p%>',
+          help: 'hosts that may be down at once (default: 1; capped by the policy)',
+          parse: countOrShare,
+        },
+        { flags: '--canary <n>', help: 'hosts to upgrade first, with strategy canary (default: 1)', parse: positive },
+        {
+          flags: '--waves <n|p%,...>',
+          help: 'total hosts upgraded by the end of each wave, with strategy waves (default: 1%,10%,50%,100%)',
+          parse: waves,
+        },
+        {
+          flags: '--soak <time>',
+          help: 'how long canaries or a wave must stay healthy before the rollout continues (default: 5m with waves, otherwise 0s)',
+          parse: duration,
+        },
+        {
+          flags: '--analysis <time>',
+          help: 'how long all hosts must stay healthy after the last upgrade (default: 0s)',
+          parse: duration,
+        },
+        { flags: '--max-per-zone <n>', help: 'hosts in one zone that may be down at once', parse: positive },
+        { flags: '--order-by <tag>', help: 'order hosts by the value of this tag, lowest first' },
+        {
+          flags: '--window <cron/duration/zone>',
+          help: 'only upgrade hosts in this maintenance window (repeatable): "0 2 * * SAT/3h/Europe/Berlin"',
+          parse: collect,
+        },
+        { flags: '--min-healthy <time>', help: 'how long a host must stay healthy (default: 30s)', parse: duration },
+        {
+          flags: '--deadline <time>',
+          help: 'how long a host may take to pass --min-healthy (default: 5m, or twice --min-healthy if that is longer)',
+          parse: duration,
+        },
+        {
+          flags: '--max-failed <n>',
+          help: 'roll back once this many hosts have failed (default: 3 with rolling, but at most half of the hosts; otherwise 1)',
+          parse: positive,
+        },
+        {
+          flags: '--progress-deadline <time>',
+          help: 'pause if there is no progress for this long beyond --deadline (default: 10m)',
+          parse: duration,
+        },
+        {
+          flags: '--expires <time>',
+          help: 'how long the plan is valid after it is signed (default: 7d)',
+          parse: duration,
+        },
+        REASON,
+        { flags: '--file <plan.yaml>', help: 'read these settings from a file; flags take precedence' },
+        { flags: '--force', help: 'roll out an image that failed before' },
+        { flags: '--dry-run', help: 'show what would happen, and change nothing' },
+        { flags: '--detach', help: 'start the rollout and do not follow it' },
+        { flags: '--no-copy', help: 'do not wait until a second member has the image' },
+        { flags: '--sign <file>', help: 'save the signed plan for other operators to approve, instead of starting it' },
+      ],
+      example: `fleetctl rollout start --layer app --image shop:v2 --group web --max-unavailable 25% --strategy canary
+    exits with 0 when it is done, 3 when it was rolled back, 4 when it is paused`,
+      load: async () => (await import('../signing/index.ts')).rolloutStart,
+    },
+    {
+      usage: 'approve <file>',
+      summary: 'Sign a plan that another operator saved with start --sign',
+      flags: [
+        { flags: '--dry-run', help: 'show the plan, and sign nothing' },
+        { flags: '--detach', help: 'start the rollout and do not follow it' },
+        { flags: '--no-copy', help: 'do not wait until a second member has the image' },
+      ],
+      example: `fleetctl rollout approve plan.signed --key ./second.key
+    the last required signature starts the rollout; until then, pass the file to the next operator`,
+      load: async () => (await import('../signing/index.ts')).approve,
+    },
+    {
+      usage: 'status',
+      summary: "Show the progress of a group's rollout",
+      flags: [GROUP_FLAG, { flags: '--watch', help: 'follow the rollout until it ends' }],
+      example: 'fleetctl rollout status --group web --watch',
+      load: async () => rolloutStatus,
+    },
+    {
+      usage: 'list',
+      summary: 'List the newest rollout of every group',
+      example: 'fleetctl rollout list',
+      load: async () => rolloutList,
+    },
+    {
+      usage: 'history',
+      summary: "List a group's rollouts, newest first",
+      flags: [GROUP_FLAG],
+      example: 'fleetctl rollout history --group web',
+      load: async () => rolloutHistory,
+    },
+    order('pause', 'Pause a rollout', 'upgrades in progress finish; no new ones start until the rollout is resumed'),
+    order('resume', 'Resume a paused rollout', 'continues in the phase in which it was paused'),
+    order(
+      'promote',
+      'Skip the wait for canaries, a wave or a soak',
+      'the next wave, or all remaining hosts, may start now, within the budget',
+    ),
+    order(
+      'abort',
+      'Stop a rollout without rolling back',
+      'upgraded hosts stay on the new image, and a new plan may start',
+    ),
+    {
+      usage: 'undo',
+      summary: 'Roll a group back to its previous image',
+      flags: [
+        GROUP_FLAG,
+        {
+          flags: '--to <generation>',
+          help: "go back to this generation's image (default: the previous one)",
+          parse: positive,
+        },
+        REASON,
+        { flags: '--detach', help: 'with --to: do not follow the rollout' },
+        {
+          flags: '--force',
+          help: 'with --to, or after a repeat: go back past an irreversible image, or to one that failed in this group',
+        },
+        SIGN_ORDER,
+      ],
+      example: `fleetctl rollout undo --group web
+    rolls back every upgraded host within the budget, without canaries or maintenance windows`,
+      load: async () => (await import('../signing/index.ts')).undo,
+    },
+    {
+      usage: 'explain <node>',
+      summary: 'Explain what a host is doing or waiting for in a rollout',
+      flags: [{ flags: '--group <group>', help: "the group (default: the host's own)" }],
+      example: 'fleetctl rollout explain gamma',
+      load: async () => rolloutExplain,
+    },
+  ],
+}

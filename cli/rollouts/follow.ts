@@ -1,0 +1,213 @@
+import { setTimeout as wait } from 'node:timers/promises'
+import type { RolloutStatusView } from '../../protocol/api/index.ts'
+import { FleetError } from '../../protocol/errors.ts'
+import type { RolloutPhase } from '../../protocol/phase.ts'
+import type { Context } from '../context.ts'
+import { fitted } from '../output/fit.ts'
+import type { Tint } from '../output/paint.ts'
+import { bar } from '../output/progress.ts'
+import { plain, stamp } from '../output/text.ts'
+import { describeFailure, type Failure, watchHostStages } from './host-stages.ts'
+
+/** The exit code for each final phase of a followed rollout. */
+const EXIT_CODE_BY_PHASE: Partial<Record<RolloutPhase, number>> = { done: 0, aborted: 1, 'rolled-back': 3 }
+const PAUSED = 4
+
+/** How long to keep reconnecting. A daemon that upgrades itself is down for seconds while its rollout continues. */
+const RECONNECT_FOR_MS = 60_000
+const RETRY_MS = 500
+
+export const phaseTint = (phase: RolloutPhase): Tint => {
+  switch (phase) {
+    case 'done':
+      return 'green'
+    case 'canary':
+    case 'rolling':
+    case 'soaking':
+      return 'cyan'
+    case 'paused':
+    case 'reversing':
+      return 'yellow'
+    case 'rolled-back':
+    case 'aborted':
+      return 'red'
+    case 'idle':
+      return 'dim'
+  }
+}
+
+export interface Followed {
+  readonly group: string
+  /** Undefined follows the newest generation. */
+  readonly generation: number | undefined
+  /** Stop following with exit code 4 if the rollout is paused. */
+  readonly untilPaused: boolean
+  /** A final phase other than `done` that the caller expects, and that is not reported as a failure. */
+  readonly wanted?: RolloutPhase
+}
+
+/** Shows a rollout until it ends, and returns the exit code: 0 done, 1 aborted, 3 rolled back, 4 paused. */
+export async function follow(context: Context, followed: Followed): Promise<number> {
+  const view = createView(context)
+  const stages = watchHostStages(context, followed.group, view.note)
+  let { generation } = followed
+  /** When the stream was lost. Undefined while it is connected, even if it is quiet. */
+  let lostAt: number | undefined
+
+  /** Undefined when the stream ended before the rollout did. */
+  const watch = async (): Promise<Outcome | undefined> => {
+    const params = { group: followed.group }
+    try {
+      for await (const status of context.client.updates('GET /v1/rollouts/:group/watch', { params })) {
+        lostAt = undefined
+        // If the group had no rollout yet, follow the first one that starts.
+        if (status.phase !== 'idle') generation ??= status.generation
+        if (status.generation < (generation ?? 0)) continue // the daemon has not seen the submitted plan yet
+        const outcome = outcomeOf(status, generation ?? status.generation, followed.untilPaused)
+        await (outcome === undefined ? stages.pollUnlessPaused : stages.poll)(status.generation)
+        view.show(status)
+        if (outcome !== undefined) return outcome
+      }
+      return undefined
+    } finally {
+      lostAt ??= performance.now()
+    }
+  }
+
+  try {
+    for (;;) {
+      const outcome = await watch().catch((error: unknown) => {
+        const away = error instanceof FleetError && error.code === 'unavailable'
+        if (!away || context.signal.aborted || performance.now() - lostAt! > RECONNECT_FOR_MS) throw error
+        return undefined
+      })
+      if (outcome?.status.phase === followed.wanted && outcome?.superseded === false) return 0
+      if (outcome !== undefined) return conclude(context, outcome, stages.failures())
+      await wait(RETRY_MS, undefined, { signal: context.signal })
+    }
+  } catch (error) {
+    if (context.signal.aborted)
+      context.hint(`The rollout continues; follow it with: fleetctl rollout status --group ${followed.group} --watch`)
+    throw error
+  } finally {
+    stages.stop()
+  }
+}
+
+interface Outcome {
+  readonly code: number
+  readonly status: RolloutStatusView
+  readonly superseded: boolean
+}
+
+function outcomeOf(status: RolloutStatusView, generation: number, untilPaused: boolean): Outcome | undefined {
+  if (status.generation > generation) return { code: 1, status, superseded: true }
+  if (status.phase === 'paused' && untilPaused) return { code: PAUSED, status, superseded: false }
+  const code = EXIT_CODE_BY_PHASE[status.phase]
+  return code === undefined ? undefined : { code, status, superseded: false }
+}
+
+interface View {
+  show(status: RolloutStatusView): void
+  /** Prints a permanent line above the status. */
+  note(line: string): void
+}
+
+/** A terminal redraws the status in place. A file or pipe gets one line per change. */
+function createView(context: Context): View {
+  if (context.json) return { show: context.emit, note: () => undefined }
+  if (!context.live) {
+    let last = ''
+    const show = (status: RolloutStatusView): void => {
+      if (oneLine(status) !== last) context.print(oneLine(status))
+      last = oneLine(status)
+    }
+    return { show, note: context.print }
+  }
+  let drawn: string[] = []
+  const redraw = (above: string[], lines: string[]): void => {
+    const up = drawn.length === 0 ? '' : `\x1b[${drawn.length}A\x1b[J`
+    context.terminal.stdout.write(`${up}${[...above, ...lines].join('\n')}\n`)
+    drawn = lines
+  }
+  return {
+    show: status => redraw([], draw(status, context)),
+    note: line => redraw([fitted(line, context.width)], drawn),
+  }
+}
+
+/** The label for the hosts that hold a permit. */
+const permitLabel = (strategy: RolloutStatusView['strategy']): string =>
+  strategy === 'surge' ? 'being replaced now' : 'down now'
+
+/** The hosts that a rollout went on without, as a continuation of its other counts. */
+const skippedText = ({ passedOver = 0, writtenOff = 0 }: RolloutStatusView): string =>
+  `${passedOver === 0 ? '' : `, ${passedOver} passed over`}${writtenOff === 0 ? '' : `, ${writtenOff} written off`}`
+
+/** The reason for a rollout's phase, and the hosts that hold it up. A stall's reason already names them. */
+export function reasonsOf({ reason, blocked }: Pick<RolloutStatusView, 'reason' | 'blocked'>): string {
+  if (blocked === undefined || reason.includes(blocked.message)) return reason
+  return reason === '' ? blocked.message : `${reason}; ${blocked.message}`
+}
+
+export function oneLine(status: RolloutStatusView): string {
+  const { group, generation, phase, image, total, ok, failed, pending, permits, strategy } = status
+  const reason = reasonsOf(status)
+  const down =
+    permits.length === 0 ? '' : `; ${permitLabel(strategy)}: ${permits.map(permit => permit.name).join(', ')}`
+  const why = reason === '' ? '' : `; ${reason}`
+  return plain(
+    `${group} generation ${generation} ${phase}: ${image?.version ?? '-'} on ${ok} of ${total}, ${failed} failed, ${pending} pending${skippedText(status)}${down}${why}`,
+  )
+}
+
+/** A rollout's status as lines that fit the terminal. The live view counts them to move the cursor back up. */
+export function draw(status: RolloutStatusView, { paint, width }: Context): string[] {
+  const { group, generation, phase, image, total, ok, failed, pending, permits, waves } = status
+  const reason = reasonsOf(status)
+  const head = plain(`${group}  generation ${generation}  ${image?.version ?? '-'}`)
+  const down = permits.map(permit => `${permit.name} (permit ${permit.token})`).join(', ')
+  const lines = [
+    `${head}  ${paint(phaseTint(phase), phase)}`,
+    `${paint(failed > 0 ? 'yellow' : 'green', bar(total === 0 ? 0 : ok / total))} ${ok} of ${total} ok, ${failed} failed, ${pending} pending${skippedText(status)}`,
+    ...waves.map((wave, at) =>
+      plain(`wave ${at + 1}: ${wave.ok} of ${wave.nodes} ok, ${wave.state}${untilText(wave.until)}`),
+    ),
+    plain(`${permitLabel(status.strategy)}: ${down || 'none'}`),
+    ...(reason === '' ? [] : [plain(`reason: ${reason}`)]),
+  ]
+  return fitted(lines.join('\n'), width, 'hard').split('\n')
+}
+
+const untilText = (until: number | null): string => (until === null ? '' : ` until ${stamp(until)}`)
+
+function conclude(
+  { json, terminal, print, live, hint }: Context,
+  { code, status, superseded }: Outcome,
+  failures: readonly Failure[],
+): number {
+  const { group, generation, phase, image, ok, total } = status
+  if (superseded) {
+    throw new FleetError(
+      'conflict',
+      `the rollout was superseded by generation ${generation} of group ${group}; see: fleetctl rollout list`,
+      {
+        detail: { generation },
+      },
+    )
+  }
+  for (const line of failures.flatMap(describeFailure)) terminal.stderr.write(`${line}\n`)
+  if (json) return code
+  if (code === 0) {
+    if (live) print(`done: ${image?.version ?? 'the image'} runs on ${ok} of ${total}${skippedText(status)}`)
+    return code
+  }
+  const reason = reasonsOf(status)
+  const why = reason === '' ? '' : `: ${reason}`
+  terminal.stderr.write(plain(`fleetctl: rollout: generation ${generation} of group ${group} is ${phase}${why}`) + '\n')
+  if (code === PAUSED)
+    hint(
+      `Resume it with: fleetctl rollout resume --group ${group}\nRoll it back with: fleetctl rollout undo --group ${group}\nIf neither is allowed, abort it with: fleetctl rollout abort --group ${group}`,
+    )
+  return code
+}

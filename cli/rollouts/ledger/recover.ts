@@ -1,0 +1,133 @@
+import { setTimeout as wait } from 'node:timers/promises'
+import {
+  FleetError,
+  type Millis,
+  NO_NODE,
+  type NodeId,
+  RECOVERY,
+  type RecoveryDraft,
+  recoverySchema,
+  sign,
+  toDocument,
+} from '../../../protocol/index.ts'
+import type { Context } from '../../context.ts'
+import { checked } from '../../input/checked.ts'
+import { groupOr } from '../../nodes/find.ts'
+import { plain, plural, short } from '../../output/text.ts'
+import { assertOperator, readAuthority } from '../../trust/authority.ts'
+import { loadKey } from '../../trust/keys/store.ts'
+
+interface Options {
+  readonly lost?: readonly string[]
+  readonly reason: string
+  readonly dryRun?: true
+}
+
+/** How long to wait for the new voters to receive the recovery before reporting an error. */
+const RECOVERY_TIMEOUT_MS = 30_000
+
+/**
+ * Signs a recovery that drops a ledger's unreachable voters. The operator must name each one, because fleetctl can see
+ * that a voter is unreachable but not that it is gone permanently.
+ */
+export async function run(
+  context: Context,
+  group: string | undefined,
+  { lost = [], reason, dryRun }: Options,
+): Promise<undefined> {
+  const { client } = context
+  const params = { group: await groupOr(context, group) }
+  const [draft, { members }, authority] = await Promise.all([
+    client.call('GET /v1/ledger/:group/recovery', { params }),
+    client.call('GET /v1/members'),
+    readAuthority(context),
+  ])
+  const nameOf = (node: NodeId): string => members.find(member => member.id === node)?.name ?? node
+  const { recovery, silent } = draft
+  assertAsAsked(draft, params.group)
+  if (dryRun === true) {
+    context.show(draft, () => describe(draft, nameOf))
+    return
+  }
+  assertNamed(silent, lost, nameOf, params.group)
+  if (!context.json) context.say(describe(draft, nameOf))
+  const operator = await loadKey(context)
+  assertOperator(authority, operator.publicKey, context.keyFile)
+  const body = checked(recoverySchema, { ...recovery, reason })
+  const signed = sign(RECOVERY, authority.fleet, Date.now() as Millis, body, [operator])
+  await client.call('POST /v1/recoveries', { body: { statement: toDocument(signed.bytes) } })
+  const ledger = await waitForLedger(context, params)
+  const voters = ledger.voters.map(({ name }) => name).join(', ')
+  context.show(
+    { ...ledger, rebuilt: draft.rebuilt },
+    () =>
+      `recovered the ledger of group ${params.group} with voters ${voters} (epoch ${ledger.epoch}); ${ledger.permits.length} of ${recovery.members.length} permits are held until their hosts confirm that they are in service`,
+  )
+  if (ledger.permits.length > 0)
+    context.hint(`Write off hosts that are gone. List the permits with: fleetctl ledger show ${params.group}`)
+  return
+}
+
+/** Throws `refused` if the draft is for another group, or declares a voter lost that the operator need not name. */
+function assertAsAsked({ recovery, silent }: RecoveryDraft, group: string): void {
+  const hidden = recovery.lost.find(node => node !== NO_NODE && !silent.some(each => each.node === node))
+  if (recovery.group === group && hidden === undefined) return
+  const fault = hidden === undefined ? `is for group ${recovery.group}` : `writes off ${hidden}, which answers`
+  throw new FleetError(
+    'refused',
+    `cannot recover the ledger of group ${group}: the daemon's draft ${fault}; nothing was signed, use another host`,
+  )
+}
+
+/** Everything that the signature vouches for. */
+function describe({ recovery, rebuilt }: RecoveryDraft, nameOf: (node: NodeId) => string): string {
+  const { group, voters, members, fenced, targets, denied } = recovery
+  const listOf = (items: readonly string[]): string => (items.length === 0 ? 'none' : items.toSorted().join(', '))
+  const lines = [
+    `recovery of the ledger of group ${group}:`,
+    `  new voters:     ${listOf(voters.map(nameOf))}`,
+    `  written off:    ${listOf(fenced.filter(node => node !== NO_NODE).map(nameOf))}`,
+    `  hold a permit:  ${listOf(members.map(({ node }) => nameOf(node)))} (${plural(members.length, 'host')})`,
+    `  targets:        ${listOf(Object.entries(targets).map(([layer, image]) => `${layer} ${short(image)}`))}`,
+    `  denied images:  ${listOf(denied.map(short))}`,
+  ]
+  if (rebuilt === true)
+    lines.push(
+      'Warning: no current copy of the ledger survives. The targets are what most members run. Denials and write-offs that are not listed were lost, so an image that failed can be rolled out again.',
+    )
+  return lines.map(plain).join('\n')
+}
+
+function assertNamed(
+  silent: RecoveryDraft['silent'],
+  named: readonly string[],
+  nameOf: (node: NodeId) => string,
+  group: string,
+): void {
+  const isNamed = (node: NodeId): boolean => named.includes(node) || named.includes(nameOf(node))
+  const stranger = named.find(name => !silent.some(({ node }) => node === name || nameOf(node) === name))
+  if (stranger !== undefined)
+    throw new FleetError(
+      'refused',
+      `${stranger} is not an unreachable voter of group ${group}; ${silent.length === 0 ? 'every voter is running, so leave out --lost' : `the unreachable voters are ${silent.map(({ node }) => nameOf(node)).join(', ')}`}`,
+    )
+  if (silent.every(({ node }) => isNamed(node))) return
+  const flags = silent.map(({ node }) => `--lost ${nameOf(node)}`).join(' ')
+  throw new FleetError(
+    'refused',
+    `${silent.map(({ node, reason }) => `${nameOf(node)} (${reason})`).join(', ')} do not answer; confirm that each is powered off and will never come back, then run: fleetctl ledger recover ${group} ${flags} --reason ...`,
+  )
+}
+
+/** Reads the ledger, retrying until the new voters have received the recovery. */
+async function waitForLedger({ client, signal }: Context, params: { group: string }) {
+  const end = Date.now() + RECOVERY_TIMEOUT_MS
+  for (;;) {
+    try {
+      return await client.call('GET /v1/ledger/:group', { params })
+    } catch (error) {
+      if (signal.aborted || Date.now() > end) throw error
+      await wait(500, undefined, { signal })
+    }
+  }
+}

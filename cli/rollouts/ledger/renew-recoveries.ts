@@ -1,0 +1,31 @@
+import { toFleetError } from '../../../protocol/errors.ts'
+import { type KeyPair, type Millis, openStoredRecovery, RECOVERY, sign, toDocument } from '../../../protocol/index.ts'
+import type { Context } from '../../context.ts'
+import { plain, stamp } from '../../output/text.ts'
+import { readAuthority } from '../../trust/authority.ts'
+import { RENEW_RECOVERIES } from '../quorum.ts'
+
+/** Re-signs ledger recoveries whose signers were all removed, because hosts that join later would not accept them. */
+export async function renewRecoveries(context: Context, key: () => Promise<KeyPair>): Promise<void> {
+  const { statements } = await context.client.call('GET /v1/recoveries/orphaned').catch((error: unknown) => {
+    // fleetd 0.1 lacks the route.
+    if (toFleetError(error).code === 'not-found') return { statements: [] }
+    throw error
+  })
+  if (statements.length === 0) return
+  const [authority, operator] = [await readAuthority(context), await key()]
+  if (!authority.policy.operators.includes(operator.publicKey)) {
+    context.hint(
+      `Warning: new hosts cannot follow a ledger that a removed operator recovered. A remaining operator must run: ${RENEW_RECOVERIES}`,
+    )
+    return
+  }
+  for (const statement of statements) {
+    const { body } = openStoredRecovery(authority, Buffer.from(statement, 'base64url'))
+    const again = sign(RECOVERY, authority.fleet, Date.now() as Millis, body, [operator])
+    await context.client.call('POST /v1/recoveries', { body: { statement: toDocument(again.bytes) } })
+    context.hint(
+      `re-signed the ledger recovery of group ${body.group} of ${stamp(body.at)} (${plain(body.reason)}), so that new hosts accept it`,
+    )
+  }
+}

@@ -1,0 +1,289 @@
+import {
+  amountOf,
+  budgetOf,
+  type Coordination,
+  FleetError,
+  isProtected,
+  type MaintenanceWindow,
+  type Millis,
+  NO_GATES,
+  type NodeId,
+  type Plan,
+  type Policy,
+  planSchema,
+  type RolloutDraft,
+  type Strategy,
+  sha256,
+} from '../../../protocol/index.ts'
+import { checked } from '../../input/checked.ts'
+
+/** The operator's settings for a plan. Missing ones get defaults. Times are in milliseconds. */
+export interface PlanRequest {
+  readonly strategy?: Strategy
+  readonly coordination?: Coordination
+  /** How long the plan is valid after it is signed. */
+  readonly expires?: number
+  readonly maxUnavailable?: number | string
+  readonly canary?: number
+  /** Total hosts upgraded by the end of each wave, as counts or percentages. */
+  readonly waves?: readonly (number | string)[]
+  readonly soak?: number
+  readonly analysis?: number
+  readonly maxPerZone?: number
+  readonly window?: readonly MaintenanceWindow[]
+  /** Order the hosts by this tag's value, lowest first. */
+  readonly orderBy?: string
+  readonly progressDeadline?: number
+  readonly minHealthy?: number
+  readonly deadline?: number
+  readonly maxFailed?: number
+  readonly reason?: string
+  readonly force?: boolean
+}
+
+const DEFAULTS = {
+  minHealthy: 30_000,
+  /** Raised to twice `minHealthy` if that is longer. */
+  deadline: 5 * 60_000,
+  maxFailed: { canary: 1, rolling: 3, waves: 1, surge: 1, 'at-once': 1 },
+  soak: { canary: 0, rolling: 0, waves: 5 * 60_000, surge: 0, 'at-once': 0 },
+  waves: ['1%', '10%', '50%', '100%'],
+} as const
+/** A plan that is unfinished after a week was probably forgotten, and must not resume by surprise. */
+const DEFAULT_EXPIRY_MS = 7 * 24 * 60 * 60_000
+
+export interface PlanContext {
+  readonly policy: Policy
+  /** The group's member count, to which a percentage budget in the policy applies. */
+  readonly groupSize: number
+  readonly now: Millis
+  /** A member's value of a tag. */
+  readonly tagOf: (tag: string) => (node: NodeId) => string | undefined
+  readonly classOf: (node: NodeId) => string | undefined
+}
+
+/**
+ * Builds the plan for a request. Throws `conflict` while another generation is active, `refused` for a plan that
+ * daemons would reject, and `bad-input`.
+ */
+export function composePlan(draft: RolloutDraft, request: PlanRequest, context: PlanContext): Plan {
+  assertPossible(draft, request)
+  if (request.coordination === 'local') assertLocalAllowed(draft, request, context)
+  const size = draft.roster.length
+  const strategy = strategyOf(request)
+  if (strategy === 'surge') assertSurges(draft)
+  const roster = orderRoster(draft, request.orderBy === undefined ? undefined : context.tagOf(request.orderBy))
+  return checked(planSchema, {
+    group: draft.group,
+    generation: draft.generation,
+    layer: draft.layer,
+    image: draft.image.digest,
+    version: draft.image.version,
+    previous: draft.previous,
+    lineage: draft.lineage.map(({ image, version, barrier }) => ({ image, version, barrier })),
+    reversible: draft.image.reversible,
+    roster: roster.map(({ node }) => node),
+    ...(draft.select === undefined ? {} : { select: draft.select }),
+    strategy,
+    coordination: request.coordination ?? NO_GATES.coordination,
+    canary: strategy === 'canary' ? Math.min(request.canary ?? 1, size) : 0,
+    waves: strategy === 'waves' ? wavesOf(request.waves ?? DEFAULTS.waves, size) : [],
+    soak: request.soak ?? DEFAULTS.soak[strategy],
+    analysis: request.analysis ?? NO_GATES.analysis,
+    maxUnavailable: budgetFor(draft, request, strategy, context),
+    zones: request.maxPerZone === undefined ? null : zonesOf(roster, request.maxPerZone),
+    windows: request.window ?? NO_GATES.windows,
+    ...healthTimes(request),
+    // A protected group waits for operators' consent, which can take days.
+    progressDeadline:
+      request.progressDeadline ??
+      (isProtected(context.policy, draft.group) ? (request.expires ?? DEFAULT_EXPIRY_MS) : NO_GATES.progressDeadline),
+    // Capped at half of the hosts, so that a small group still rolls back.
+    maxFailed: request.maxFailed ?? Math.min(DEFAULTS.maxFailed[strategy], Math.ceil(size / 2)),
+    notAfter: context.now + (request.expires ?? DEFAULT_EXPIRY_MS),
+    force: request.force ?? false,
+    reason: request.reason ?? '',
+  })
+}
+
+/** Resolves `minHealthy` and `deadline`. Throws `bad-input` if no host could meet them. */
+function healthTimes(request: PlanRequest): Pick<Plan, 'minHealthy' | 'deadline'> {
+  const minHealthy = request.minHealthy ?? DEFAULTS.minHealthy
+  const deadline = request.deadline ?? Math.max(DEFAULTS.deadline, 2 * minHealthy)
+  if (minHealthy < deadline) return { minHealthy, deadline }
+  throw new FleetError(
+    'bad-input',
+    `--min-healthy ${minHealthy / 1000}s leaves a host no time to start within --deadline ${deadline / 1000}s, so every host would fail; raise --deadline`,
+  )
+}
+
+/** The requested strategy, or the one that the other settings imply. Throws `bad-input` if they conflict. */
+function strategyOf(request: PlanRequest): Strategy {
+  const { canary, waves } = request
+  if (request.coordination === 'local') return 'at-once'
+  const strategy = request.strategy ?? (waves !== undefined ? 'waves' : canary !== undefined ? 'canary' : 'rolling')
+  if (strategy !== 'canary' && canary !== undefined)
+    throw new FleetError('bad-input', '--canary needs --strategy canary')
+  if (strategy !== 'waves' && waves !== undefined) throw new FleetError('bad-input', '--waves needs --strategy waves')
+  if (strategy !== 'waves' && strategy !== 'canary' && request.soak !== undefined)
+    throw new FleetError(
+      'bad-input',
+      '--soak needs --strategy waves or canary; to wait after the last host, use --analysis',
+    )
+  if (strategy === 'at-once' && request.maxUnavailable !== undefined)
+    throw new FleetError(
+      'bad-input',
+      '--strategy at-once takes all hosts down together and cannot be used with --max-unavailable',
+    )
+  return strategy
+}
+
+/**
+ * Local coordination enforces no budget, so it is only for intermittent hosts and single-host groups. Throws
+ * `bad-input` or `refused`.
+ */
+function assertLocalAllowed(
+  { group, roster }: RolloutDraft,
+  { strategy, canary, waves, soak, maxUnavailable, maxPerZone, orderBy }: PlanRequest,
+  { groupSize, classOf }: PlanContext,
+): void {
+  const given = { strategy, canary, waves, soak, maxUnavailable, maxPerZone, orderBy }
+  const flags = { maxUnavailable: 'max-unavailable', maxPerZone: 'max-per-zone', orderBy: 'order-by' }
+  for (const [name, value] of Object.entries(given)) {
+    if (value === undefined || value === 'at-once') continue
+    throw new FleetError(
+      'bad-input',
+      `--${flags[name as keyof typeof flags] ?? name} cannot be used with --coordination local, where each host upgrades independently`,
+    )
+  }
+  const steady = roster.filter(({ node }) => classOf(node) !== 'intermittent')
+  if (groupSize === 1 || steady.length === 0) return
+  throw new FleetError(
+    'refused',
+    `${steady
+      .slice(0, 3)
+      .map(({ name }) => name)
+      .join(
+        ', ',
+      )}${steady.length > 3 ? ', ...' : ''} of group ${group} share a budget with others, which --coordination local does not enforce; use it only for intermittent hosts or a host that is alone in its group`,
+  )
+}
+
+/** Throws `refused` if a host's driver cannot create a replacement before the host goes down. */
+function assertSurges({ layer, roster }: RolloutDraft): void {
+  const fixed = roster.filter(({ surges }) => !surges).map(({ name }) => name)
+  if (fixed.length === 0) return
+  const who = `${fixed.slice(0, 3).join(', ')}${fixed.length > 3 ? ` and ${fixed.length - 3} more` : ''}`
+  throw new FleetError(
+    'refused',
+    `--strategy surge needs the instance driver to create new hosts, but layer ${layer} of ${who} uses another driver; use --strategy rolling, which takes down at most --max-unavailable hosts`,
+  )
+}
+
+/** The plan's budget (K). Throws `refused` if all hosts would go down without at-once, or against the policy. */
+function budgetFor(draft: RolloutDraft, request: PlanRequest, strategy: Strategy, context: PlanContext): number {
+  const size = draft.roster.length
+  const allowed = budgetOf(context.policy, draft.group, context.groupSize) ?? size
+  if (strategy === 'at-once') {
+    if (allowed >= size) return size
+    throw new FleetError(
+      'refused',
+      `the policy allows ${allowed} of group ${draft.group} to be down at once, and --strategy at-once takes down ${size}`,
+    )
+  }
+  const wanted = amountOf(request.maxUnavailable ?? 1, size)
+  if (strategy !== 'surge' && size > 1 && size >= context.groupSize && wanted >= size && allowed >= size) {
+    throw new FleetError(
+      'refused',
+      `--max-unavailable ${request.maxUnavailable} would take all ${size} hosts of the group down at once; if you intend that, use --strategy at-once`,
+    )
+  }
+  return Math.min(wanted, allowed, size)
+}
+
+/** The cumulative host count of each wave. Percentages round up. */
+export const waveEnds = (wanted: readonly (number | string)[], size: number): number[] =>
+  wanted.map(wave => (typeof wave === 'number' ? wave : Math.ceil((Number.parseInt(wave, 10) * size) / 100)))
+
+/** The plan's waves, which end with all hosts. Empty ones are dropped. */
+function wavesOf(wanted: readonly (number | string)[], size: number): number[] {
+  const ends = waveEnds(wanted, size)
+  const growing = ends.filter((end, at) => end > Math.max(0, ...ends.slice(0, at)) && end < size)
+  return [...growing, size]
+}
+
+function zonesOf(roster: RolloutDraft['roster'], cap: number): Plan['zones'] {
+  const names = [...new Set(roster.map(({ zone }) => zone))].sort()
+  return { cap, names, of: roster.map(({ zone }) => names.indexOf(zone)) }
+}
+
+function assertPossible(draft: RolloutDraft, request: PlanRequest): void {
+  const { group, phase, generation } = draft
+  if (phase !== 'idle' && phase !== 'done' && phase !== 'rolled-back' && phase !== 'aborted') {
+    throw new FleetError(
+      'conflict',
+      `generation ${generation - 1} of group ${group} is ${phase}; wait for it, or end it with: fleetctl rollout abort --group ${group}`,
+      { detail: { generation: generation - 1, phase } },
+    )
+  }
+  if (draft.roster.length === 0) {
+    const why = draft.excluded.slice(0, 3).map(({ name, reason }) => `${name}: ${reason}`)
+    throw new FleetError(
+      'refused',
+      `the plan matches no host in group ${group}${why.length === 0 ? '' : ` (${why.join('; ')})`}; see: fleetctl members --group ${group}`,
+    )
+  }
+  const oneWay = draft.lineage.find(({ image, reversible }) => image === draft.previous && reversible === false)
+  const earlier =
+    draft.lineage.some(({ image }) => image === draft.image.digest) && draft.image.digest !== draft.previous
+  if (oneWay !== undefined && earlier && request.force !== true) {
+    throw new FleetError(
+      'refused',
+      `${oneWay.version}, which group ${group} runs, is irreversible, and ${draft.image.version} is older; use --force to go back anyway`,
+    )
+  }
+  if (draft.lacking.length > 0 && draft.roster.every(({ node }) => draft.lacking.some(lack => lack.node === node))) {
+    const { layer, requires } = draft.lacking[0]!
+    throw new FleetError(
+      'refused',
+      `${draft.image.version} requires that layer ${layer} runs ${requires.slice(0, 12)}, which no host of group ${group} does; roll that out first`,
+    )
+  }
+  if (draft.denied.includes(draft.image.digest) && request.force !== true) {
+    throw new FleetError(
+      'refused',
+      `${draft.image.version} failed in group ${group} before; use --force to try it again`,
+    )
+  }
+}
+
+/**
+ * Orders the roster. Drained hosts go last, since a drained canary proves nothing, and failing hosts first, since they
+ * cost no capacity. The rest are sorted by the --order-by tag (numerically, untagged last), then tainted first. Zones
+ * alternate, so that canaries and waves span zones. Ties go by sha256(image|generation|node), so that each plan starts
+ * with different hosts.
+ */
+function orderRoster(
+  { image, generation, roster }: RolloutDraft,
+  tagOf: ((node: NodeId) => string | undefined) | undefined,
+): RolloutDraft['roster'] {
+  const place = new Map(roster.map(({ node }) => [node, sha256(Buffer.from(`${image.digest}|${generation}|${node}`))]))
+  const byPlace = [...roster].sort((a, b) => (place.get(a.node)! < place.get(b.node)! ? -1 : 1))
+  const turns = new Map<string, number>()
+  return byPlace
+    .map((entry, at) => {
+      const tag = tagOf?.(entry.node)
+      const key = JSON.stringify([tag, entry.zone])
+      const turn = turns.get(key) ?? 0
+      turns.set(key, turn + 1)
+      const rank = entry.drained ? 2 : entry.failing === true ? 0 : 1
+      return { entry, tag, turn, at, rank, clean: Number(entry.taint.length === 0) }
+    })
+    .sort((a, b) => a.rank - b.rank || byTag(a.tag, b.tag) || a.clean - b.clean || a.turn - b.turn || a.at - b.at)
+    .map(({ entry }) => entry)
+}
+
+function byTag(a: string | undefined, b: string | undefined): number {
+  if (a === undefined || b === undefined) return Number(a === undefined) - Number(b === undefined)
+  return a.localeCompare(b, 'en', { numeric: true })
+}

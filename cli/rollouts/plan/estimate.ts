@@ -1,0 +1,41 @@
+import { type Millis, type Plan, windowsAt } from '../../../protocol/index.ts'
+
+/** The assumed time from stopping a program to its successor's first passing check. Printed with the estimate. */
+export const ASSUMED_START_MS = 10_000
+
+export interface Estimate {
+  /** Milliseconds if every host starts in `ASSUMED_START_MS` and then stays healthy for `minHealthy`. */
+  readonly likely: number
+  /** Milliseconds if every host uses its whole deadline. */
+  readonly atMost: number
+  /** Now, or when the next window opens; null if none ever does. Windows that close mid-rollout are ignored. */
+  readonly begins: Millis | null
+}
+
+/** Estimates how long a plan takes if nothing fails, with as many hosts at once as the budget and zone cap allow. */
+export function estimate(plan: Plan, now: Millis): Estimate {
+  const stages =
+    plan.canary > 0 ? [plan.canary, plan.roster.length] : plan.waves.length > 0 ? plan.waves : [plan.roster.length]
+  let rounds = 0
+  let begin = 0
+  for (const end of stages) {
+    rounds += roundsOf(plan, begin, end)
+    begin = end
+  }
+  const waits = (stages.length - 1) * plan.soak + plan.analysis
+  const window = windowsAt(plan.windows, now)
+  return {
+    likely: rounds * (ASSUMED_START_MS + plan.minHealthy) + waits,
+    atMost: rounds * Math.max(plan.deadline, plan.minHealthy) + waits,
+    begins: window.open ? now : window.opens,
+  }
+}
+
+/** The number of sequential batches in a stage, limited by the budget and by the zone cap in the largest zone. */
+function roundsOf({ maxUnavailable, zones }: Plan, begin: number, end: number): number {
+  const byBudget = Math.ceil((end - begin) / maxUnavailable)
+  if (zones === null) return byBudget
+  const counts = new Map<number, number>()
+  for (const zone of zones.of.slice(begin, end)) counts.set(zone, (counts.get(zone) ?? 0) + 1)
+  return Math.max(byBudget, ...[...counts.values()].map(count => Math.ceil(count / zones.cap)))
+}

@@ -1,0 +1,76 @@
+import type { Plan, RolloutDraft } from '../../../protocol/index.ts'
+
+/** Warnings about a plan that is valid but risky, shown before it is signed. */
+export function warnings(plan: Plan, draft: RolloutDraft): string[] {
+  const size = plan.roster.length
+  const found: string[] = []
+  if (plan.coordination === 'local' && size > 1)
+    found.push(`each of the ${size} hosts upgrades as soon as it has the plan: all may be down at the same time`)
+  else if (plan.strategy === 'at-once' && size > 1) found.push(`all ${size} hosts go down at the same time`)
+  else if (plan.strategy !== 'surge' && size > 2 && plan.maxUnavailable * 2 >= size)
+    found.push(`${plan.maxUnavailable} of ${size} hosts may be down at once, which is half of them or more`)
+  if (draft.unselected > 0)
+    found.push(
+      `${draft.unselected} ${draft.unselected === 1 ? 'host' : 'hosts'} of group ${plan.group} not selected: the image still becomes the whole group's target, so a host that joins later starts with it`,
+    )
+  if (draft.down.length > 0) found.push(alreadyDown(plan, draft.down))
+  for (const [zone, count] of plan.strategy === 'surge' ? [] : zonesAtRisk(plan, draft))
+    found.push(`all ${count} hosts of zone ${zone} may be down at once; --max-per-zone limits that`)
+  if (plan.minHealthy === 0)
+    found.push('hosts need not stay healthy (--min-healthy 0s): a program that crashes after a second still passes')
+  if (!plan.reversible)
+    found.push(
+      'this image is irreversible: a host that fails stays on it, and the rollout is paused instead of rolled back',
+    )
+  else if (plan.previous === null)
+    found.push('there is no image to go back to: a rollout that fails is paused instead of rolled back')
+  const others = plan.previous === null ? [] : draft.roster.filter(({ digest }) => runsOtherImage(plan, digest))
+  if (plan.reversible && others.length > 0) {
+    const back = draft.roster.find(({ digest }) => digest === plan.previous)?.version ?? plan.previous!.slice(0, 12)
+    found.push(
+      `an undo brings every host to ${back}, and ${others.length === 1 ? `${others[0]!.name} runs` : `${others.length} of them run`} something else now`,
+    )
+  }
+  if (plan.maxFailed > size)
+    found.push(
+      `the rollout can never roll back automatically: --max-failed is ${plan.maxFailed}, but there are only ${size} hosts`,
+    )
+  if (draft.lacking.length > 0) {
+    const [{ layer, requires }] = draft.lacking as [RolloutDraft['lacking'][number]]
+    const names = draft.lacking.slice(0, 3).map(({ name }) => name)
+    found.push(
+      `${draft.lacking.length} of ${size} hosts (${names.join(', ')}${draft.lacking.length > names.length ? ', ...' : ''}) wait until their layer ${layer} runs ${requires.slice(0, 12)}, which the image requires`,
+    )
+  }
+  const unsure = draft.lineage.filter(({ reversible }) => reversible === null)
+  if (unsure.length > 0)
+    found.push(
+      `no reachable member knows whether ${unsure.map(({ version }) => version).join(', ')} may be skipped; hosts that are behind skip it`,
+    )
+  if (plan.force) found.push('the image is activated even on hosts where it failed before (--force)')
+  return found
+}
+
+/** Whether a host runs neither the plan's image nor the one that an undo would restore. */
+const runsOtherImage = ({ image, previous }: Plan, digest: RolloutDraft['roster'][number]['digest']): boolean =>
+  digest !== null && digest !== image && digest !== previous
+
+export function alreadyDown({ maxUnavailable }: Plan, down: RolloutDraft['down']): string {
+  const names = down.slice(0, 3).map(({ name }) => name)
+  const who = `${names.join(', ')}${down.length > names.length ? ', ...' : ''}`
+  const left = maxUnavailable - down.length
+  return `${down.length} of the group ${down.length === 1 ? 'is' : 'are'} down (${who}) and ${down.length === 1 ? 'counts' : 'count'} against the budget of ${maxUnavailable}: ${
+    left > 0
+      ? `only ${left} can upgrade at a time`
+      : 'no host can upgrade until enough of them are back, or written off with "fleetctl node write-off"'
+  }`
+}
+
+/** Zones of several hosts that could be down entirely within the budget. Empty if there is only one zone. */
+function zonesAtRisk({ maxUnavailable, zones }: Plan, { roster }: RolloutDraft): [string, number][] {
+  const counts = new Map<string, number>()
+  for (const { zone } of roster) counts.set(zone, (counts.get(zone) ?? 0) + 1)
+  if (counts.size < 2) return []
+  const most = Math.min(maxUnavailable, zones?.cap ?? maxUnavailable)
+  return [...counts].filter(([, count]) => count > 1 && count <= most)
+}

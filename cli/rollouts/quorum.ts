@@ -1,0 +1,79 @@
+// How commands report a group that has lost the majority of its voters, or may lose it.
+import type { GroupVoters, Result } from '../../protocol/api/index.ts'
+import { FleetError } from '../../protocol/errors.ts'
+import type { Context } from '../context.ts'
+import { plain } from '../output/text.ts'
+
+/**
+ * The groups without a majority, of all or of one. Empty if the daemon cannot tell, because it is too old or the caller
+ * is a deployer: the command's own request then reports what it can.
+ */
+export const lostQuorums = ({ client }: Context, group: string | undefined): Promise<readonly GroupVoters[]> =>
+  client.call('GET /v1/voters', { query: { group, lost: 'true' } }).then(
+    ({ groups }) => groups,
+    () => [],
+  )
+
+/** The voters that cannot vote, each with the cause. */
+export const silentVoters = ({ voters }: GroupVoters): string[] =>
+  voters.flatMap(({ name, problem }) => (problem === null ? [] : [`${name} (${problem})`]))
+
+export function quorumLoss(lost: GroupVoters): string {
+  if (lost.cutOff === true)
+    return `this host has reached no other member of the fleet, so it cannot read the ledger of group ${lost.group}`
+  const silent = silentVoters(lost)
+  const count = lost.voters.length === 1 ? 'its only voter' : `${silent.length} of its ${lost.voters.length} voters`
+  return `group ${lost.group} has lost its quorum, so none of its hosts can be updated: ${count} cannot vote: ${silent.join(', ')}`
+}
+
+/** What to do about it, and the command that the advice leads to. */
+export function quorumRemedy({ recover }: GroupVoters): { advice: string; command: string } {
+  if (recover === null)
+    return {
+      advice: 'Check that the other hosts run and that this one can reach them. See what another member lists:',
+      command: 'fleetctl members',
+    }
+  const advice = recover.includes(' --lost ')
+    ? 'Start those voters again with their data directories. Only if they are permanently gone, recover the ledger:'
+    : 'Those voters are running, so no host will be written off. Recover the ledger:'
+  return { advice, command: recover }
+}
+
+/** Applying the policy unchanged re-signs what removed operators signed. */
+export const RENEW_RECOVERIES = 'fleetctl policy show --yaml > policy.yaml && fleetctl policy apply policy.yaml'
+
+/** The loss and its remedy, with the command on a line of its own. */
+function quorumLines(lost: GroupVoters): string[] {
+  const { advice, command } = quorumRemedy(lost)
+  return [quorumLoss(lost), advice, `  ${command}`].map(plain)
+}
+
+/** Like `context.show`, but begins with the groups that have lost their quorum. In JSON they are `lostQuorums`. */
+export function showAfterQuorumLoss(
+  context: Context,
+  lost: readonly GroupVoters[],
+  value: object,
+  text: () => string,
+): void {
+  if (lost.length === 0) context.show(value, text)
+  else context.show({ lostQuorums: lost, ...value }, () => [...lost.flatMap(quorumLines), '', text()].join('\n'))
+}
+
+export function quorumError(lost: GroupVoters): FleetError {
+  const { advice, command } = quorumRemedy(lost)
+  return new FleetError('no-quorum', `${quorumLoss(lost)}. ${advice} ${command}`)
+}
+
+/** Throws `no-quorum` with the remedy, unless this host has a local ledger to show instead. */
+export async function assertQuorum(context: Context, group: string): Promise<void> {
+  const [lost] = await lostQuorums(context, group)
+  if (lost !== undefined && !lost.local) throw quorumError(lost)
+}
+
+/** What `leave` adds if the node did not hand on all its votes. */
+export function voteWarnings({ keptVotes = [], handingOff }: Result<'POST /v1/leave'>): string[] {
+  const warnings = keptVotes.map(({ reason }) => `warning: its vote was not handed on: ${plain(reason)}`)
+  if (handingOff === true) warnings.push('warning: its votes are not handed on yet; the daemon logs the outcome')
+  if (warnings.length === 0) return []
+  return [...warnings, 'Keep its data directory until "fleetctl doctor" on another member reports a quorum.']
+}

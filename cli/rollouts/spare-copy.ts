@@ -1,0 +1,50 @@
+import { MAX_PREFERRED_HOLDERS, type Plan, type SpareCopyProgress, toFleetError } from '../../protocol/index.ts'
+import type { Context } from '../context.ts'
+import { progressLine } from '../output/progress.ts'
+import { plain } from '../output/text.ts'
+import { printWarnings } from '../output/warnings.ts'
+
+/** How long a command that is not to wait for the rollout waits for the copy. */
+const DETACHED_WAIT_MS = 5_000
+/** After this long, the user is told how to skip the copy. */
+const MENTION_AFTER_MS = 2_000
+
+export interface SpareCopyOptions {
+  readonly detach?: true
+  /** False with --no-copy. */
+  readonly copy?: boolean
+}
+
+/** Has a second member fetch the plan's image. If that fails, it warns: a rollout from one holder usually works. */
+export async function ensureSpareCopy(context: Context, plan: Plan, options: SpareCopyOptions): Promise<void> {
+  if (options.copy === false) return
+  const warn = (why: string): void =>
+    printWarnings(context, [plain(`only one member has ${plan.version}, and the rollout stalls if it fails: ${why}`)])
+  const line = progressLine(context)
+  const began = performance.now()
+  let isMentioned = false
+  let isOverdue = false
+  const onProgress = ({ name, done, total }: SpareCopyProgress): void => {
+    const waited = performance.now() - began
+    isOverdue = options.detach === true && waited > DETACHED_WAIT_MS
+    if (isOverdue) throw new Error(`the copy to ${name} is not complete, and --detach does not wait for it`)
+    if (waited > MENTION_AFTER_MS && !isMentioned) {
+      isMentioned = true
+      line.clear()
+      context.hint(plain(`Copying ${plan.version} to ${name} before the rollout starts; --no-copy skips this.`))
+    }
+    line.draw(plain(`copying to ${name}: ${total === 0 ? 0 : Math.floor((100 * done) / total)}%`))
+  }
+  const request = { params: { ref: plan.image }, body: { prefer: plan.roster.slice(0, MAX_PREFERRED_HOLDERS) } }
+  try {
+    const { problems } = await context.client
+      .stream('POST /v1/images/:ref/spare', request, onProgress)
+      .finally(line.clear)
+    if (problems.length > 0) warn(`no copy could be made (${problems.join('; ')})`)
+  } catch (error) {
+    if (context.signal.aborted) throw error
+    // An older daemon lacks the route, and refuses it to deployers.
+    if (isOverdue) warn((error as Error).message)
+    else if (!['not-found', 'unauthorized', 'refused'].includes(toFleetError(error).code)) throw error
+  }
+}

@@ -1,0 +1,152 @@
+// Read-only commands for rollouts, ledgers and the policy.
+
+import type { RolloutHistory, RolloutStatusView } from '../../protocol/api/index.ts'
+import type { Context } from '../context.ts'
+import { findNode, groupOr, hintAtGroups } from '../nodes/find.ts'
+import { fields, type TableColumn, table } from '../output/table.ts'
+import { plain, short, stamp } from '../output/text.ts'
+import { grantText } from '../trust/policy/show.ts'
+import { draw, follow, oneLine, phaseTint, reasonsOf } from './follow.ts'
+import { assertQuorum, lostQuorums, showAfterQuorumLoss } from './quorum.ts'
+
+interface RolloutStatusOptions {
+  readonly group?: string
+  readonly watch?: true
+}
+
+export async function rolloutStatus(context: Context, options: RolloutStatusOptions): Promise<number> {
+  const group = await groupOr(context, options.group)
+  await assertQuorum(context, group)
+  // Read it even with --watch, so that a lost quorum is reported as an error instead of an empty view.
+  const status = await context.client.call('GET /v1/rollouts/:group', { params: { group } })
+  if (options.watch === true) {
+    if (status.phase === 'idle') await hintAtGroups(context, group)
+    return follow(context, { group, generation: undefined, untilPaused: false })
+  }
+  context.show(status, () => {
+    if (status.phase === 'idle') return `group ${group} has had no rollout yet`
+    return context.live ? draw(status, context).join('\n') : oneLine(status)
+  })
+  if (status.phase === 'idle') await hintAtGroups(context, group)
+  return 0
+}
+
+const ROLLOUT_LIST_COLUMNS: readonly TableColumn<RolloutStatusView>[] = [
+  { head: 'GROUP', cell: status => status.group },
+  { head: 'GENERATION', cell: status => String(status.generation), align: 'right' },
+  { head: 'PHASE', cell: status => ({ text: status.phase, tint: phaseTint(status.phase) }) },
+  { head: 'IMAGE', cell: status => status.image?.version ?? '' },
+  { head: 'OK', cell: status => `${status.ok}/${status.total}`, align: 'right' },
+  { head: 'FAILED', cell: status => String(status.failed), align: 'right' },
+  { head: 'DOWN', cell: status => status.permits.map(permit => permit.name).join(' ') },
+  { head: 'REASON', cell: reasonsOf },
+]
+
+export async function rolloutList(context: Context): Promise<undefined> {
+  const answer = await context.client.call('GET /v1/rollouts')
+  context.show(answer, () =>
+    answer.rollouts.length === 0
+      ? 'no rollouts yet; start one with: fleetctl rollout start --layer LAYER --image IMAGE'
+      : table(ROLLOUT_LIST_COLUMNS, answer.rollouts, context.paint, context.width),
+  )
+  return
+}
+
+const ROLLOUT_HISTORY_COLUMNS: readonly TableColumn<RolloutHistory['generations'][number]>[] = [
+  { head: 'GENERATION', cell: past => String(past.generation), align: 'right' },
+  { head: 'PHASE', cell: past => ({ text: past.phase, tint: phaseTint(past.phase) }) },
+  { head: 'LAYER', cell: past => past.layer },
+  { head: 'IMAGE', cell: past => past.image.version },
+  { head: 'OK', cell: past => String(past.ok), align: 'right' },
+  { head: 'FAILED', cell: past => String(past.failed), align: 'right' },
+  { head: 'BEGAN', cell: past => stamp(past.since) },
+  { head: 'LAST MOVED', cell: past => stamp(past.at) },
+  { head: 'REASON', cell: past => past.reason },
+]
+
+export async function rolloutHistory(context: Context, options: { readonly group?: string }): Promise<undefined> {
+  const group = await groupOr(context, options.group)
+  const history = await context.client.call('GET /v1/rollouts/:group/history', { params: { group } })
+  context.show(history, () =>
+    history.generations.length === 0
+      ? `group ${group} has had no rollout yet`
+      : table(ROLLOUT_HISTORY_COLUMNS, history.generations, context.paint, context.width),
+  )
+  return
+}
+
+export async function rolloutExplain(
+  context: Context,
+  node: string,
+  options: { readonly group?: string },
+): Promise<undefined> {
+  const member = await findNode(context, node)
+  const lost = lostQuorums(context, member.group)
+  const explanation = await context.client.call('GET /v1/rollouts/:group/explain/:node', {
+    params: { group: options.group ?? member.group, node: member.id },
+  })
+  showAfterQuorumLoss(context, await lost, explanation, () => plain(`${member.name}: ${explanation.reason}`))
+  return
+}
+
+export async function ledgerShow(context: Context, group: string | undefined): Promise<undefined> {
+  const params = { group: await groupOr(context, group) }
+  const ledger = await context.client.call('GET /v1/ledger/:group', { params })
+  const { permits, voters } = ledger
+  if (ledger.version === 0) await hintAtGroups(context, ledger.group)
+  context.show(ledger, () =>
+    fields(
+      [
+        ['group', ledger.group],
+        ['voters', `${voters.map(voter => voter.name).join(', ')} (epoch ${ledger.epoch})`],
+        ['phase', `${ledger.phase}${ledger.reason === '' ? '' : `: ${ledger.reason}`}`],
+        ['generation', `${ledger.generation}${ledger.plan === null ? '' : `, plan ${short(ledger.plan)}`}`],
+        ['permits', permits.length === 0 ? 'none' : `${permits.length} held`],
+        ...permits.map(
+          permit => [`  ${permit.token}`, `${permit.name}, ${permit.kind}, since ${stamp(permit.since)}`] as const,
+        ),
+        ['next token', String(ledger.nextToken)],
+        ...Object.entries(ledger.targets).map(([layer, digest]) => [`target ${layer}`, short(digest)] as const),
+        ['denied', listed(ledger.denied.map(short), ledger.unlisted?.denied)],
+        ['written off', listed(ledger.fenced, ledger.unlisted?.fenced)],
+        ['writes', ledger.version === 0 ? 'none yet' : `${ledger.version}, the last at ${stamp(ledger.progressAt)}`],
+      ],
+      context.paint,
+      context.width,
+    ),
+  )
+  return
+}
+
+export async function policyShow(context: Context, { yaml }: { readonly yaml?: true }): Promise<undefined> {
+  if (yaml === true) return (await import('../signing/index.ts')).policyShowYaml(context)
+  const view = await context.client.call('GET /v1/policy')
+  const { policy, fleet } = view
+  context.show(view, () =>
+    fields(
+      [
+        ['fleet', fleet],
+        ['policy', `version ${policy.version}, signed by ${policy.threshold} of ${policy.operators.length} operators`],
+        ...policy.operators.map(key => ['operator', key] as const),
+        ...policy.publishers.map(key => ['publisher', key] as const),
+        ...(policy.deployers ?? []).map(grant => ['deployer', grantText(grant)] as const),
+        ...(policy.signedOrders === true ? [['orders', 'voters accept only signed ones'] as const] : []),
+        ...Object.entries(policy.groups).map(([name, group]) => {
+          const budget =
+            group.maxUnavailable === undefined ? 'budget set by each plan' : `at most ${group.maxUnavailable} down`
+          return [
+            `group ${name}`,
+            `${budget}; ${group.protected === true ? 'protected; ' : ''}first voters ${group.genesisVoters.join(' ')}`,
+          ] as const
+        }),
+      ],
+      context.paint,
+      context.width,
+    ),
+  )
+  return
+}
+
+function listed(entries: readonly string[], older = 0): string {
+  return `${entries.join(' ') || 'none'}${older === 0 ? '' : `, and ${older} older`}`
+}

@@ -1,0 +1,176 @@
+import {
+  type Authority,
+  assertPolicyUnderstood,
+  type Digest,
+  FleetError,
+  type KeyPair,
+  type Millis,
+  POLICY,
+  type Policy,
+  type PolicyView,
+  policyApprovalsMissing,
+  REVOCATION,
+  type Statement,
+  sign,
+  toDocument,
+} from '../../../protocol/index.ts'
+import type { Context } from '../../context.ts'
+import { plural } from '../../output/text.ts'
+import { renewRecoveries } from '../../rollouts/ledger/renew-recoveries.ts'
+import { readAuthority } from '../authority.ts'
+import { loadKey } from '../keys/store.ts'
+import { saveStatement } from '../statement-file.ts'
+import { changes, nextPolicy, policyWarnings } from './change.ts'
+import { type PolicyFile, readPolicyFile } from './file.ts'
+
+export interface PolicyApplyOptions {
+  readonly dryRun?: true
+  /** Save the signed policy to this file instead of submitting it. */
+  readonly sign?: string
+  /** The digest of the policy that the edited file was based on. */
+  readonly after?: Digest
+}
+
+/** Builds the next policy from a file, signs it, and submits it or saves it for others to sign. */
+export async function run(context: Context, file: string, options: PolicyApplyOptions): Promise<undefined> {
+  const { after } = options
+  const authority = await readAuthority(context)
+  // Applying a stale edit would revert the other change, such as the removal of a stolen key.
+  if (after !== undefined && authority.chain.at(-1)!.id !== after)
+    throw new FleetError(
+      'conflict',
+      `the policy was changed while you were editing it: it is now version ${authority.policy.version}`,
+    )
+  const wanted = await readPolicyFile(context, file)
+  // The editor was shown these settings, so there a missing one was deleted on purpose.
+  return applyPolicy(
+    context,
+    authority,
+    after === undefined ? wanted : { deployers: [], signedOrders: false, ...wanted },
+    options,
+  )
+}
+
+export async function applyPolicy(
+  context: Context,
+  authority: Authority,
+  wanted: PolicyFile,
+  { dryRun, sign: saveTo }: PolicyApplyOptions,
+): Promise<undefined> {
+  const next = nextPolicy(authority, wanted)
+  const changed = changes(authority.policy, next)
+  if (changed.length === 0) {
+    const { version } = authority.policy
+    // An earlier run may have been interrupted after applying the policy but before renewing revocations.
+    if (dryRun !== true) {
+      await renewRevocations(context, authority, () => loadKey(context))
+      await renewRecoveries(context, () => loadKey(context))
+    }
+    context.show({ version, changes: [] }, () => `no changes: policy ${version} already has these settings`)
+    return
+  }
+  await assertMembersUnderstand(context, authority, next)
+  if (dryRun === true) {
+    showChange(context, authority, next)
+    return
+  }
+  const operator = await signer(context, authority, next)
+  context.hint(describe(authority, next, operator))
+  const signed = sign(POLICY, authority.fleet, Date.now() as Millis, next, [operator])
+  if (saveTo !== undefined) {
+    await saveStatement(saveTo, signed, { fresh: true })
+    showSaved(context, authority, signed, saveTo)
+    return
+  }
+  const lacking = stillMissing(authority, signed)
+  if (lacking !== undefined)
+    throw new FleetError(
+      'refused',
+      `the policy needs ${lacking}; save your signature with --sign FILE, and have others run: fleetctl policy approve FILE`,
+    )
+  await submitPolicy(context, signed, operator)
+  return
+}
+
+/** Throws `refused`, naming the members that are too old for the next policy. An old daemon would not check it. */
+export async function assertMembersUnderstand({ client }: Context, { policy }: Authority, next: Policy): Promise<void> {
+  if ([policy, next].some(({ deployers, signedOrders }) => deployers !== undefined || signedOrders === true))
+    assertPolicyUnderstood(policy, next, (await client.call('GET /v1/members')).members)
+}
+
+/** Loads the signing key. Throws `refused` unless it is an operator in the current or the next policy. */
+export async function signer(context: Context, { policy }: Authority, next: Policy): Promise<KeyPair> {
+  const key = await loadKey(context)
+  if (![...policy.operators, ...next.operators].includes(key.publicKey))
+    throw new FleetError(
+      'refused',
+      `the key ${context.keyFile} is an operator neither of policy ${policy.version} nor of the next; choose another with --key`,
+    )
+  return key
+}
+
+/** Describes the signatures that a policy still needs. Undefined if it has them all. */
+export function stillMissing(authority: Authority, next: Statement<Policy>): string | undefined {
+  const { current, own } = policyApprovalsMissing(authority, next)
+  const of = (count: number, version: number): string[] =>
+    count === 0 ? [] : [`${plural(count, 'more signature')} of the operators of policy ${version}`]
+  const parts = [...of(current, authority.policy.version), ...of(own, next.body.version)]
+  return parts.length === 0 ? undefined : parts.join(' and ')
+}
+
+/** Summarizes a policy change for the operator who is about to sign it. */
+export function describe(authority: Authority, next: Policy, operator?: KeyPair): string {
+  return [
+    `policy ${next.version}:`,
+    ...changes(authority.policy, next).map(change => `  ${change}`),
+    ...policyWarnings(authority.policy, next, operator?.publicKey).map(warning => `Warning: ${warning}.`),
+  ].join('\n')
+}
+
+export function showChange(context: Context, authority: Authority, next: Policy): void {
+  const { policy } = authority
+  context.show(
+    { policy: next, changes: changes(policy, next), warnings: policyWarnings(policy, next, undefined) },
+    () => describe(authority, next),
+  )
+}
+
+export function showSaved(context: Context, authority: Authority, signed: Statement<Policy>, file: string): void {
+  const lacking = stillMissing(authority, signed)
+  context.show(
+    { file, version: signed.body.version, missing: policyApprovalsMissing(authority, signed) },
+    () =>
+      `${file} ${lacking === undefined ? 'has all signatures' : `needs ${lacking}`}; next: fleetctl policy approve ${file}`,
+  )
+}
+
+export async function submitPolicy(context: Context, signed: Statement<Policy>, operator: KeyPair): Promise<void> {
+  const view = await context.client.call('POST /v1/policy', { body: { statement: toDocument(signed.bytes) } })
+  await renewRevocations(context, view, async () => operator)
+  await renewRecoveries(context, async () => operator)
+  context.show(view, () => `policy ${view.policy.version} is in force here, and is spreading to the other members`)
+}
+
+/** Re-signs revocations whose signers were all removed, because hosts that join later would not accept them. */
+async function renewRevocations(
+  context: Context,
+  { fleet, policy }: Pick<PolicyView, 'fleet' | 'policy'>,
+  key: () => Promise<KeyPair>,
+): Promise<void> {
+  const { revocations } = await context.client.call('GET /v1/revocations')
+  const orphaned = revocations.filter(({ by }) => !by.some(key => policy.operators.includes(key)))
+  if (orphaned.length === 0) return
+  const which = plural(orphaned.length, 'revocation')
+  const operator = await key()
+  if (!policy.operators.includes(operator.publicKey)) {
+    context.hint(
+      `Warning: new hosts will ignore the ${which} signed by removed operators. A remaining operator must run: ${orphaned.map(({ node, reason }) => `fleetctl revoke ${node} --reason ${JSON.stringify(reason)}`).join('; ')}`,
+    )
+    return
+  }
+  for (const { node, reason } of orphaned) {
+    const again = sign(REVOCATION, fleet, Date.now() as Millis, { node, reason }, [operator])
+    await context.client.call('POST /v1/revocations', { body: { statement: toDocument(again.bytes) } })
+  }
+  context.hint(`re-signed ${which} of removed operators, so that new hosts accept them`)
+}

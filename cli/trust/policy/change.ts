@@ -1,0 +1,130 @@
+import { isDeepStrictEqual } from 'node:util'
+import {
+  type Authority,
+  FleetError,
+  genesisVotersOf,
+  mayHaveDroppedDeployers,
+  type Policy,
+  type PublicKey,
+  policySchema,
+} from '../../../protocol/index.ts'
+import { checked } from '../../input/checked.ts'
+import { plural } from '../../output/text.ts'
+import type { PolicyFile } from './file.ts'
+import { grantText } from './show.ts'
+import { unknownSettings, withUnknownFields } from './unknown-fields.ts'
+
+/** Builds the next policy from a file. Throws `bad-input` or `refused` for one that daemons would reject. */
+export function nextPolicy(authority: Authority, file: PolicyFile): Policy {
+  const { groups, pushes, signedOrders, deployers: listed, ...wanted } = file
+  const { chain, policy } = authority
+  // A file from before deployers existed does not remove them. An empty `deployers:` does.
+  const deployers = (listed === undefined ? policy.deployers : listed) ?? []
+  if (wanted.threshold > wanted.operators.length)
+    throw new FleetError(
+      'bad-input',
+      `threshold: ${wanted.threshold} signatures cannot come from ${plural(wanted.operators.length, 'operator')}`,
+    )
+  for (const field of ['operators', 'publishers'] as const)
+    if (new Set(wanted[field]).size < wanted[field].length)
+      throw new FleetError('bad-input', `${field}: a key is named twice`)
+  const next = checked(policySchema, {
+    ...wanted,
+    version: policy.version + 1,
+    previous: chain.at(-1)!.id,
+    nonce: policy.nonce,
+    ...(deployers.length === 0 ? {} : { deployers }),
+    // Omit the default, so that an unchanged file does not count as a policy change.
+    ...(pushes === 'publishers' || policy.pushes !== undefined ? { pushes: pushes ?? 'members' } : {}),
+    // Once set, it stays in the policy, so that daemons can tell turning it off from dropping it.
+    ...(signedOrders === true || policy.signedOrders !== undefined
+      ? { signedOrders: signedOrders ?? policy.signedOrders }
+      : {}),
+    groups: Object.fromEntries(
+      Object.entries(groups).map(([name, group]) => [name, { ...group, genesisVoters: firstVoters(name, group) }]),
+    ),
+  })
+  // An empty list tells daemons that the deployers were removed on purpose.
+  return withUnknownFields(policy, mayHaveDroppedDeployers(policy, next) ? { ...next, deployers } : next)
+
+  function firstVoters(name: string, { genesisVoters: wanted }: PolicyFile['groups'][string]): readonly string[] {
+    const existing = genesisVotersOf(authority, name)
+    if (existing === undefined && wanted === undefined)
+      throw new FleetError('bad-input', `groups.${name}: no policy has named its first voters yet; add genesisVoters`)
+    if (existing !== undefined && wanted !== undefined && !isDeepStrictEqual(existing, wanted))
+      throw new FleetError(
+        'refused',
+        `groups.${name}: its first voters were set by an earlier policy and cannot be changed; remove genesisVoters`,
+      )
+    return wanted ?? existing!
+  }
+}
+
+/** Describes each difference between two policies. */
+export function changes(before: Policy, after: Policy): string[] {
+  return [
+    ...keys('operator', before.operators, after.operators),
+    ...(before.threshold === after.threshold
+      ? []
+      : [`threshold: ${after.threshold} instead of ${before.threshold} operators must sign a plan or the next policy`]),
+    ...keys('publisher', before.publishers, after.publishers),
+    ...keys('deployer', grantsIn(before), grantsIn(after)),
+    ...((before.pushes ?? 'members') === (after.pushes ?? 'members')
+      ? []
+      : [`registries accept pushes on ${after.pushes === 'publishers' ? 'publishers only' : 'all members'}`]),
+    ...((before.signedOrders ?? false) === (after.signedOrders ?? false)
+      ? []
+      : [`voters ${after.signedOrders === true ? 'refuse' : 'accept'} the unsigned orders of fleetd 0.1`]),
+    ...[...new Set([...Object.keys(before.groups), ...Object.keys(after.groups)])].flatMap(name => {
+      const [was, is] = [before.groups[name], after.groups[name]]
+      if (is === undefined) return [`group ${name} no longer has its own budget`]
+      const kept = (was?.protected ?? false) === (is.protected ?? false)
+      return [
+        ...(was !== undefined && was.maxUnavailable === is.maxUnavailable
+          ? []
+          : [`group ${name}: ${budget(is)}${was === undefined ? '' : ` instead of ${budget(was)}`}`]),
+        ...(kept
+          ? []
+          : [
+              `group ${name}: hosts are replaced ${is.protected === true ? 'only with the consent of an operator' : 'without consent'}`,
+            ]),
+      ]
+    }),
+    ...keys('setting of a newer release,', unknownSettings(before), unknownSettings(after)),
+  ]
+}
+
+const budget = ({ maxUnavailable }: Policy['groups'][string]): string =>
+  maxUnavailable === undefined ? 'budget set by each plan' : `at most ${maxUnavailable} down at once`
+
+const grantsIn = ({ deployers = [] }: Policy): string[] => deployers.map(grantText)
+
+const keys = (what: string, before: readonly string[], after: readonly string[]): string[] => [
+  ...after.filter(key => !before.includes(key)).map(key => `+ ${what} ${key}`),
+  ...before.filter(key => !after.includes(key)).map(key => `- ${what} ${key}`),
+]
+
+/** Warnings about a policy change that is valid but risky, shown before it is signed. */
+export function policyWarnings(before: Policy, after: Policy, own: PublicKey | undefined): string[] {
+  const found: string[] = []
+  if (own !== undefined && before.operators.includes(own) && !after.operators.includes(own))
+    found.push('your own key will no longer be an operator')
+  if (after.operators.length > 1 && after.threshold === after.operators.length)
+    found.push(
+      `all ${after.operators.length} operators have to sign everything: losing one key blocks all further rollouts and policy changes`,
+    )
+  if (before.operators.some(key => !after.operators.includes(key)))
+    found.push(
+      "a removed operator's invites stop working, and rollouts in progress need the signatures of the remaining operators",
+    )
+  if (before.publishers.some(key => !after.publishers.includes(key)))
+    found.push('images signed only by a removed publisher are no longer trusted')
+  const deployers = (after.deployers ?? []).map(({ key }) => key)
+  if (before.deployers?.some(({ key }) => !deployers.includes(key)) === true)
+    found.push(
+      "a removed deployer's releases keep running and its rollouts go on; if its key leaked, abort them and deploy again",
+    )
+  if (deployers.some(key => after.publishers.includes(key) || after.operators.includes(key)))
+    found.push('a deployer key that is also an operator or a publisher is not limited to its apps and secrets')
+  return found
+}

@@ -1,0 +1,47 @@
+import { type Deployer, deployerSchema, FleetError, type Policy } from '../../../protocol/index.ts'
+import { checked } from '../../input/checked.ts'
+
+/** The flags of `policy edit` that change deployers without an editor. */
+export interface DeployerFlags {
+  readonly addDeployer?: string
+  readonly removeDeployer?: string
+  readonly apps?: readonly string[]
+  readonly groups?: readonly string[]
+  readonly secrets?: readonly string[]
+}
+
+export const hasDeployerFlags = ({ addDeployer, removeDeployer, apps, groups, secrets }: DeployerFlags): boolean =>
+  (addDeployer ?? removeDeployer ?? apps ?? groups ?? secrets) !== undefined
+
+/** The policy's deployers after these flags. Throws `bad-input` or `not-found`. */
+export function editedDeployers({ deployers = [] }: Policy, flags: DeployerFlags): Deployer[] {
+  const kept = flags.removeDeployer === undefined ? deployers : without(deployers, flags.removeDeployer)
+  const added = addedBy(flags)
+  if (added === undefined) return kept
+  const placeOf = ({ key, apps, groups }: Deployer): string => JSON.stringify([key, apps.toSorted(), groups.toSorted()])
+  return [...kept.filter(grant => placeOf(grant) !== placeOf(added)), added]
+}
+
+function without(deployers: readonly Deployer[], key: string): Deployer[] {
+  const removed = publicKeyIn('--remove-deployer', key)
+  const kept = deployers.filter(grant => grant.key !== removed)
+  if (kept.length < deployers.length) return kept
+  throw new FleetError('not-found', `key ${removed.slice(0, 12)} is not a deployer; see "fleetctl policy show"`)
+}
+
+function addedBy({ addDeployer, apps, groups, secrets }: DeployerFlags): Deployer | undefined {
+  if (addDeployer === undefined) {
+    if ((apps ?? groups ?? secrets) === undefined) return undefined
+    throw new FleetError('bad-input', '--apps, --groups and --secrets need --add-deployer KEY')
+  }
+  if (apps === undefined || groups === undefined)
+    throw new FleetError('bad-input', '--add-deployer needs --apps and --groups, such as: --apps shop --groups web')
+  return checked(deployerSchema, { key: publicKeyIn('--add-deployer', addDeployer), apps, groups, secrets })
+}
+
+/** The value is not shown, since it may be a private key. */
+function publicKeyIn(flag: string, value: string): string {
+  const key = value.trim().toLowerCase()
+  if (/^[0-9a-f]{64}$/.test(key)) return key
+  throw new FleetError('bad-input', `${flag} takes a public key; print it with: fleetctl key show --key FILE`)
+}

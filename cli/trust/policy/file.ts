@@ -1,0 +1,63 @@
+import { stringify } from 'yaml'
+import * as z from 'zod'
+import { deployerSchema, type Policy, policyGroupSchema, policySchema } from '../../../protocol/index.ts'
+import type { Context } from '../../context.ts'
+import { readYaml } from '../../input/yaml-file.ts'
+import { unknownSettings } from './unknown-fields.ts'
+
+const group = policyGroupSchema.partial({ genesisVoters: true }).strict()
+const policyFileSchema = policySchema
+  .pick({ operators: true, threshold: true, publishers: true, pushes: true, signedOrders: true })
+  .extend({
+    deployers: z.array(deployerSchema.strict()).nullish(),
+    groups: z.record(
+      z.string(),
+      group.nullable().transform(said => said ?? {}),
+    ),
+  })
+  .strict()
+/** The editable part of a policy. */
+export type PolicyFile = z.output<typeof policyFileSchema>
+
+/** Throws `bad-input` with file, line and what was expected. */
+export const readPolicyFile = (context: Context, file: string): Promise<PolicyFile> =>
+  readYaml(context, file, policyFileSchema)
+
+/** Formats a policy for editing and `readPolicyFile`. First voters are omitted, because they cannot be changed. */
+export function formatPolicyFile(policy: Policy): string {
+  const { version, operators, threshold, publishers, deployers = [], pushes, signedOrders, groups } = policy
+  const budgets = Object.fromEntries(
+    Object.entries(groups).map(([name, { maxUnavailable, protected: guarded }]) => [
+      name,
+      {
+        ...(maxUnavailable === undefined ? {} : { maxUnavailable }),
+        ...(guarded === true ? { protected: true } : {}),
+      },
+    ]),
+  )
+  const unknown = unknownSettings(policy).map(setting => `#   ${setting}`)
+  return [
+    `# Policy ${version}. Edit this file, then run: fleetctl policy apply FILE`,
+    '',
+    '# The operators: public keys, as "fleetctl key show" prints them.',
+    stringify({ operators }),
+    '# How many operators must sign a plan or the next policy.',
+    stringify({ threshold }),
+    '# The keys that may sign images.',
+    stringify({ publishers }),
+    '# Keys that may deploy some apps to some groups, and nothing else. They can read the secrets that are listed.',
+    deployers.length === 0
+      ? '# deployers: [{ key: PUBLIC-KEY, apps: [shop], groups: [web], secrets: [DATABASE_URL] }]\n'
+      : `# To remove them all, write "deployers: []".\n${stringify({ deployers: deployers.map(({ key, apps, groups, secrets }) => ({ key, apps, groups, secrets })) })}`,
+    '# Which registries (--oci) accept pushes: those of all members, or of publishers only.',
+    stringify({ pushes: pushes ?? 'members' }),
+    '# Voters refuse orders, such as abort and undo, that come without a signature. Set it once no host runs fleetd 0.1.',
+    signedOrders === true ? stringify({ signedOrders }) : '# signedOrders: true\n',
+    '# How many hosts of a group may be down at once, whatever a plan asks: a count or a share such as 25%. "*" covers all other groups.',
+    '# With protected: true, a host is replaced only after "fleetctl node consent" for that host.',
+    stringify({ groups: budgets }),
+    ...(unknown.length === 0
+      ? []
+      : ['# Settings of a newer release are kept. Upgrade fleetctl to change them.', ...unknown, '']),
+  ].join('\n')
+}

@@ -1,0 +1,70 @@
+// Fields that a newer release added to the policy. A policy file cannot name them, so every edit carries them over.
+import { isDeepStrictEqual } from 'node:util'
+import {
+  type Deployer,
+  deployerSchema,
+  FleetError,
+  type Policy,
+  policyGroupSchema,
+  policySchema,
+  unknownFields,
+} from '../../../protocol/index.ts'
+
+/** `next` with the unknown fields of `current`. A new group gets those of `*`, which covered it so far. */
+export function withUnknownFields(current: Policy, next: Policy): Policy {
+  const groupOf = (name: string) => current.groups[Object.hasOwn(current.groups, name) ? name : '*']
+  const groups = Object.entries(next.groups).map(([name, group]) => [
+    name,
+    { ...unknownFields(policyGroupSchema, groupOf(name)), ...group },
+  ])
+  return {
+    ...unknownFields(policySchema, current),
+    ...next,
+    groups: Object.fromEntries(groups),
+    ...(next.deployers === undefined ? {} : { deployers: grantsWithUnknown(current.deployers ?? [], next.deployers) }),
+  }
+}
+
+const isSameScope = (a: Deployer, b: Deployer): boolean =>
+  isDeepStrictEqual([a.apps.toSorted(), a.groups.toSorted()], [b.apps.toSorted(), b.groups.toSorted()])
+const isSameGrant = (a: Deployer, b: Deployer): boolean => a.key === b.key && isSameScope(a, b)
+const isUnchanged = (a: Deployer, b: Deployer): boolean => isSameGrant(a, b) && isDeepStrictEqual(a.secrets, b.secrets)
+
+/** Grants have no names, so an edited one is recognized by its key, or by its apps and groups if the key was replaced. */
+function grantsWithUnknown(before: readonly Deployer[], after: readonly Deployer[]): Deployer[] {
+  const edited = before.filter(old => !after.some(grant => isSameGrant(old, grant)))
+  return after.map(grant => {
+    const origins = [
+      before.filter(old => isUnchanged(old, grant)),
+      before.filter(old => isSameGrant(old, grant)),
+      edited.filter(old => old.key === grant.key),
+      edited.filter(old => isSameScope(old, grant)),
+    ].find(found => found.length > 0)
+    const [fields, ...others] = (origins ?? []).map(old => unknownFields(deployerSchema, old))
+    if (others.every(other => isDeepStrictEqual(other, fields))) return { ...fields, ...grant }
+    throw new FleetError(
+      'refused',
+      `cannot tell which grant of deployer ${grant.key.slice(0, 12)} to keep the fields of a newer release from; change one grant at a time, or upgrade fleetctl`,
+    )
+  })
+}
+
+/** Each unknown field of a policy as `PLACE: VALUE`, in ASCII. */
+export function unknownSettings(policy: Policy): string[] {
+  const listed = (prefix: string, fields: Record<string, unknown>): string[] =>
+    Object.entries(fields).map(([key, value]) =>
+      `${prefix}${key}: ${JSON.stringify(value)}`.replace(
+        /[^ -~]/g,
+        char => `\\u${char.charCodeAt(0).toString(16).padStart(4, '0')}`,
+      ),
+    )
+  return [
+    ...listed('', unknownFields(policySchema, policy)),
+    ...Object.entries(policy.groups).flatMap(([name, group]) =>
+      listed(`groups.${name}.`, unknownFields(policyGroupSchema, group)),
+    ),
+    ...(policy.deployers ?? []).flatMap(grant =>
+      listed(`deployers.${grant.key.slice(0, 12)}.`, unknownFields(deployerSchema, grant)),
+    ),
+  ]
+}

@@ -1,0 +1,159 @@
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { readDeployFile } from '../../../cli/apps/file.ts'
+import { fleetctl } from '../../support/daemons.ts'
+
+let directory: string
+beforeEach(() => {
+  directory = mkdtempSync(join(tmpdir(), 'My Shop-'))
+})
+afterEach(() => rmSync(directory, { recursive: true }))
+
+function read(content: string | Buffer) {
+  writeFileSync(join(directory, 'deploy.yaml'), content)
+  return readDeployFile(directory)
+}
+
+/** Every problem that is reported, without the directory. */
+const problemsIn = (content: string | Buffer): Promise<string[]> =>
+  read(content)
+    .then(file => file.assertRunnable(false))
+    .then(
+      () => [],
+      error => [error.message, ...(error.detail.more ?? [])].map(line => line.replace(`${directory}/`, '')),
+    )
+
+const CLEAN = 'name: shop\nsource: .\nrun:\n  command: |\n    echo café\n    ./serve\n  env: { PORT: 8080 }\n'
+
+test.each([
+  ['CRLF', CLEAN.replaceAll('\n', '\r\n')],
+  ['a byte order mark', `\ufeff${CLEAN}`],
+  ['UTF-16', Buffer.from(`\ufeff${CLEAN}`, 'utf16le')],
+  ['env as a list', CLEAN.replace('{ PORT: 8080 }', '[PORT=8080]')],
+  ['keys with nothing after them', `${CLEAN}  checks:\nrollout:\n`],
+])('a file with %s gives the same release', async (_, content) => {
+  expect((await read(content)).written).toEqual({ command: 'echo café\n./serve\n', env: { PORT: '8080' } })
+})
+
+test('numbers and booleans stay as they were typed where text is meant', async () => {
+  const file = await read(
+    'name: 2048\nsource: .\nrun:\n  user: 1000\n  command: [sleep, 1.50]\n  env: { V: 1.10, ID: 007, ON: true, NONE: }\n',
+  )
+  expect(file).toMatchObject({
+    name: '2048',
+    run: { user: '1000', command: ['sleep', '1.50'], env: { V: '1.10', ID: '007', ON: 'true', NONE: '' } },
+  })
+})
+
+const withEnv = (...lines: string[]): string =>
+  `name: shop\nsource: .\nrun:\n  command: x\n  env:\n${lines.map(line => `    ${line}\n`).join('')}`
+
+test('keeps keys as they were typed', async () => {
+  const keys = ['010', '1.1', '1.10', '0x1F', 'TRUE', 'NULL']
+  const file = await read(withEnv(...keys.map(key => `${key}: x`)))
+  expect(Object.keys(file.run.env)).toEqual(keys)
+  expect(file.warnings).toEqual([])
+})
+
+test.each([
+  [withEnv('A: !secret x'), ':6: !secret is a YAML tag'],
+  [withEnv('A: &x y'), ':6: &x is a YAML anchor'],
+  [withEnv('COLOR: #fff'), ':6: the value is empty, because # starts a comment'],
+  [withEnv('- A=1', '- A=2'), ':6: A is given more than once'],
+  [withEnv('1: a', '"1": b'), ':7: 1 is given more than once'],
+  [`${withEnv('A: 1')}  stopTimeout: 10.4ms\n`, ':7: 10.4ms is rounded to 10ms'],
+])('warns of a value that is not used as written: %j', async (content, warning) => {
+  expect((await read(content)).warnings).toEqual([expect.stringContaining(warning)])
+})
+
+test('does not warn of ordinary YAML', async () => {
+  const env = withEnv('A: &a !!str 1 # one', 'B: *a', 'C: # empty', 'D: "!#&"', '<<: { E: 1 }', '<<: { F: 1 }')
+  const content = `${env}  stopTimeout: 1.1s\n  hooks: { drain: env A=1 A=2 true }\nrollout: { select: [a=1, b=2] }\n`
+  expect((await read(content)).warnings).toEqual([])
+})
+
+const nestedAliases = Array.from({ length: 30 }, (_, at) => `a${at + 1}: &a${at + 1} [*a${at}, *a${at}]\n`).join('')
+
+test.each([
+  ['aliases of an empty list', `a0: &a0 []\n${nestedAliases}`, 'too large with its aliases expanded'],
+  ['an alias inside its own anchor', 'run: &a { env: *a }', 'inside its own anchor'],
+  ['deep nesting', '['.repeat(500_000), 'levels of brackets'],
+  ['a huge list', `exclude: [${'a,'.repeat(400_000)}]`, 'YAML tokens'],
+  ['settings that no manifest can hold', withEnv(`A: ${'x'.repeat(70_000)}`), ':3: run is larger than 64 KiB'],
+  ['a reason that no plan can hold', `${CLEAN}rollout: { reason: ${'x'.repeat(1_025)} }`, 'rollout.reason'],
+  ['the key __proto__', withEnv('__proto__: x'), ':6: __proto__ cannot be a key'],
+])('refuses %s', async (_, content, problem) => {
+  expect(await problemsIn(content)).toEqual([expect.stringContaining(problem)])
+})
+
+test('a name with a slash becomes one that a path can hold', async () => {
+  expect(await read(CLEAN.replace('shop', 'acme/shop'))).toMatchObject({ name: 'acme_shop', layer: 'acme_shop' })
+})
+
+test('an unknown variable is reported along with other mistakes', async () => {
+  expect(await problemsIn(`${CLEAN.replace('8080', '"${FLEET_ADRESS}"')}  stopTimeout: 30\n`)).toHaveLength(2)
+})
+
+test('one item may stand for a list, and checks are named after their kind', async () => {
+  const file = await read(`${CLEAN}  secrets: TOKEN\n  checks: [{ tcp: "a:1" }, { tcp: "a:2" }]\nexclude: "*.map"\n`)
+  expect(file).toMatchObject({
+    exclude: ['*.map'],
+    run: { secrets: ['TOKEN'], checks: [{ name: 'tcp' }, { name: 'tcp-2' }] },
+  })
+})
+
+test('all mistakes are reported at once, each with its line', async () => {
+  expect(
+    await problemsIn('name: shop\nrun:\n  comand: x\n  writable: [../up]\nrollout:\n  minHealthy: soon\n'),
+  ).toEqual([
+    'deploy.yaml:1: source: it is required',
+    'deploy.yaml:3: unknown key run.comand; did you mean command?',
+    'deploy.yaml:4: run.writable.0: expected a path within the slot, such as var/cache',
+    expect.stringMatching(/^deploy.yaml:6: rollout.minHealthy: expected a length of time/),
+  ])
+})
+
+test.each([
+  ['name: shop\nsource: .\n', 'deploy.yaml:1: run.command: it is required for a program'],
+  [`${CLEAN}  ports: ["80:80"]\n`, 'deploy.yaml:8: run.ports: only a container has them'],
+  [`${CLEAN}  secrets: [PORT]\n`, 'deploy.yaml:8: run.secrets.0: PORT is in run.env too'],
+  [
+    CLEAN.replace('8080', '"${FLEET_ADRESS}"'),
+    'deploy.yaml:7: run.env.PORT: there is no variable ${FLEET_ADRESS}; did you mean ${FLEET_ADDRESS}?',
+  ],
+  [
+    CLEAN.replace('8080', '${FLEET_TAG_PORT}'),
+    'deploy.yaml:7: not valid YAML: inside { } or [ ], put a value with ${...} in quotes',
+  ],
+  [
+    `${CLEAN}  stopTimeout: 30\n`,
+    'deploy.yaml:8: run.stopTimeout: expected a length of time with its unit, such as 30s',
+  ],
+  [`${CLEAN}exclude: [*.map]\n`, 'put a value that starts with * in quotes'],
+  ['name: shop\nrun:\n\tcommand: x\n', 'deploy.yaml:3: not valid YAML: indent with spaces, not tabs'],
+  [`\`\`\`yaml\n${CLEAN}\`\`\`\n`, 'deploy.yaml:1: not valid YAML: remove the Markdown code fence'],
+  ['name:\u00a0shop\nsource: .\n', 'deploy.yaml:1: not valid YAML: replace the no-break space'],
+  [CLEAN.replace('shop', 'café'), 'é (U+00E9) is not an ASCII character'],
+  [Buffer.from(CLEAN, 'latin1'), 'it is not UTF-8'],
+])('%j is refused with its cause', async (content, message) => {
+  expect((await problemsIn(content))[0]).toContain(message)
+})
+
+test('deploy --init writes a file that deploy accepts, and never overwrites one', async () => {
+  writeFileSync(join(directory, 'package.json'), '{ "scripts": { "start": "node src/main.js" } }')
+  expect((await fleetctl(['deploy', '--init', directory])).code).toBe(0)
+  expect(await readDeployFile(directory)).toMatchObject({
+    name: expect.stringMatching(/^My-Shop-/),
+    run: { command: 'node src/main.js' },
+  })
+
+  writeFileSync(join(directory, 'deploy.yaml'), 'mine')
+  expect((await fleetctl(['deploy', '--init', directory])).code).toBe(6)
+  expect(readFileSync(join(directory, 'deploy.yaml'), 'utf8')).toBe('mine')
+})
+
+test.each(['select', 'window'])('an empty rollout.%s is refused, since it would lift a restriction', async key => {
+  expect(await problemsIn(`${CLEAN}rollout:\n  ${key}:\n`)).toEqual([expect.stringContaining(`${key}: it is empty`)])
+})

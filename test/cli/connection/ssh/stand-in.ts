@@ -1,0 +1,151 @@
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import pino from 'pino'
+import type { Terminal } from '../../../../cli/context.ts'
+import { run } from '../../../../cli/run.ts'
+import { type ApiHandlers, createApi } from '../../../../daemon/api/http/index.ts'
+import { FleetError, type InviteToken, type Millis, parseToken } from '../../../../protocol/index.ts'
+import { type Fake, fakeService, member } from '../../../daemon/api/http/fake/index.ts'
+
+/** Runs the remote command here, with the host's system paths moved into its directory and only its programs at hand. */
+const SSH = `
+printf %s "$*" >"$WORLD/logins/$$"
+while [ "$1" != -- ]; do shift; done
+export ROOT="$WORLD/hosts/$2"
+[ -d "$ROOT" ] || { echo "ssh: connect to host $2 port 22: Connection refused" >&2; exit 255; }
+echo "a greeting from the login shell"
+export HOME="$ROOT" TMPDIR="$ROOT"
+exec sh -c "$(printf %s "$3" | sed -E "s#/(var/lib|usr/lib|etc)/(fleetd|systemd)#$ROOT&#g")"`
+
+/** The daemon of version 0.0.1 does not start. */
+const PROGRAMS = {
+  ssh: SSH,
+  id: 'if [ "$1" = -un ]; then echo admin; else cat "$ROOT/uid"; fi',
+  sudo: `echo "sudo $1" >>"$ROOT/log"
+    [ ! -e "$ROOT/needs-password" ] || { echo "sudo: a password is required" >&2; exit 1; }; shift; exec "$@"`,
+  systemctl: `echo "systemctl $1" >>"$ROOT/log"
+    [ "$(cat "$ROOT/version")" != 0.0.1 ] || { echo "Job for fleetd.service failed" >&2; exit 1; }`,
+  journalctl: 'true',
+  'dpkg-query': '[ -e "$ROOT/version" ] && echo "installed $(cat "$ROOT/version")"',
+  'dpkg-deb': 'sed -n "s/^$3: //p" "$2"',
+  dpkg: `[ "$1" != --print-architecture ] || exec echo amd64
+    [ ! -e "$ROOT/full" ] || { echo "dpkg: error: No space left on device" >&2; exit 1; }
+    for file; do :; done; echo "dpkg install" >>"$ROOT/log"; dpkg-deb --field "$file" Version >"$ROOT/version"`,
+}
+
+export interface StandInHost {
+  readonly root: string
+  readonly fake: Fake
+  /** The invites that its daemon was given. */
+  readonly tokens: InviteToken[]
+  /** The privileged commands that ran on it. */
+  log(): string[]
+}
+
+const linesOf = (file: string): string[] => (existsSync(file) ? readFileSync(file, 'utf8').trim().split('\n') : [])
+
+/** A laptop whose ssh leads to directories with fake daemons. fleetctl runs in this process. */
+export function standInWorld() {
+  const dir = mkdtempSync(join(tmpdir(), 'fleetctl-ssh-'))
+  const apis: ReturnType<typeof createApi>[] = []
+  const fakes: Fake[] = []
+  for (const name of ['bin', 'logins']) mkdirSync(join(dir, name))
+  /** Each ssh writes a file of its own, since concurrent appends to one would interleave. */
+  const pids = (): number[] =>
+    readdirSync(join(dir, 'logins'))
+      .map(Number)
+      .sort((a, b) => a - b)
+  symlinkSync(process.execPath, join(dir, 'bin/node'))
+  for (const [name, script] of Object.entries(PROGRAMS))
+    writeFileSync(join(dir, 'bin', name), `#!/bin/sh\n${script}\n`, { mode: 0o755 })
+
+  /** Without a current context, fleetctl would turn to this machine's real socket. */
+  const ownDaemon = (): NodeJS.ProcessEnv =>
+    linesOf(join(dir, '.config/fleetctl/contexts.json')).some(line => line.includes('"current"'))
+      ? {}
+      : { FLEETD_DATA_DIR: dir }
+  const cutOff = new Set<Fake>()
+  const reaches = (a: Fake, b: Fake): boolean => a === b || !(cutOff.has(a) || cutOff.has(b))
+  const membersWith = (own: Fake) =>
+    fakes
+      .filter(each => each.authority?.fleet === own.authority?.fleet && reaches(own, each))
+      .map(({ id }) => member('node', { id, features: ['invites'] }))
+
+  return {
+    dir,
+    /** Daemons that SSH reaches and their peers do not. */
+    cutOff,
+    /** The command lines of ssh so far. */
+    logins: (): string[] => pids().map(pid => readFileSync(join(dir, 'logins', String(pid)), 'utf8')),
+    pids,
+    async host(name: string, overrides: Partial<ApiHandlers> = {}): Promise<StandInHost> {
+      const root = join(dir, 'hosts', name)
+      const socket = join(root, 'var/lib/fleetd/fleetd.sock')
+      mkdirSync(dirname(socket), { recursive: true })
+      writeFileSync(join(root, 'uid'), '0')
+      const fake = fakeService()
+      const tokens: InviteToken[] = []
+      const keep = (body: object) => 'token' in body && tokens.push(parseToken(`${body.token}`, Date.now() as Millis))
+      const handlers: ApiHandlers = {
+        ...fake.handlers,
+        'GET /v1/members': () => ({ members: membersWith(fake) }),
+        'POST /v1/claim': (request, signal) => {
+          keep(request.body)
+          return fake.handlers['POST /v1/claim'](request, signal)
+        },
+        'POST /v1/join': async (request, signal) => {
+          keep(request.body)
+          const joined = await fake.handlers['POST /v1/join'](request, signal)
+          if (cutOff.has(fake)) throw new FleetError('unavailable', 'no member answered')
+          return joined
+        },
+        ...overrides,
+      }
+      const api = createApi({ handlers, log: pino({ level: 'silent' }) })
+      apis.push(api)
+      fakes.push(fake)
+      await api.listen(`unix:${socket}`)
+      return { root, fake, tokens, log: () => linesOf(join(root, 'log')) }
+    },
+    deb(version: string, name = `fleetd_${version}_amd64.deb`): string {
+      writeFileSync(join(dir, name), `!<arch>\ndebian-binary\nPackage: fleetd\nVersion: ${version}\n`)
+      return join(dir, name)
+    },
+    async ctl(args: readonly string[], env: NodeJS.ProcessEnv = {}, signal = new AbortController().signal) {
+      const out = { stdout: '', stderr: '' }
+      const stream = (name: keyof typeof out) => ({ write: (text: string) => (out[name] += text) })
+      const terminal = {
+        stdout: stream('stdout'),
+        stderr: stream('stderr'),
+        stdin: {},
+        env: { PATH: `${join(dir, 'bin')}:/usr/bin:/bin`, HOME: dir, WORLD: dir, ...ownDaemon(), ...env },
+      }
+      const code = await run(args, terminal as unknown as Terminal, signal)
+      return { code, ...out }
+    },
+    async close(): Promise<void> {
+      await Promise.all(apis.map(api => api.close()))
+      rmSync(dir, { recursive: true, force: true })
+    },
+  }
+}
+
+export type World = ReturnType<typeof standInWorld>
+
+export function isRunning(pid: number): boolean {
+  try {
+    return process.kill(pid, 0)
+  } catch {
+    return false
+  }
+}

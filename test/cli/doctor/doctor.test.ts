@@ -1,0 +1,567 @@
+import { describe, expect, test } from 'vitest'
+import { bySeverity, diagnose } from '../../../cli/doctor/diagnose.ts'
+import type { Facts, LedgerFact, ReleaseFact } from '../../../cli/doctor/types.ts'
+import { createProgram } from '../../../cli/program.ts'
+import type {
+  Address,
+  CheckupResult,
+  GroupVoters,
+  HostSharedUser,
+  Info,
+  LedgerView,
+  MemberView,
+  Millis,
+  NodeId,
+  PeerCheck,
+  RolloutStatusView,
+} from '../../../protocol/index.ts'
+import { fakeService, keptPromise, member } from '../../daemon/api/http/fake/index.ts'
+
+const fake = fakeService()
+const ALPHA = member('alpha', { id: fake.id })
+const [BETA, GAMMA, DELTA] = [member('beta'), member('gamma'), member('delta')]
+const INFO: Info = {
+  ...((await fake.handlers['GET /v1/info']({}, AbortSignal.timeout(1_000))) as Info),
+  fleet: 'ab'.repeat(32) as Info['fleet'],
+}
+const LEDGER = await fake.handlers['GET /v1/ledger/:group']({ params: { group: 'web' } }, AbortSignal.timeout(1_000))
+const VOTERS = [ALPHA, BETA, GAMMA].map(({ id: node, name }) => ({ node, name }))
+
+const peer = ({ id: node, name, status, addrs }: MemberView, change: Partial<PeerCheck> = {}): PeerCheck => ({
+  ...{ node, name, status, addresses: addrs, port: 'open', silence: null, back: 'open' },
+  clock: { aheadMs: 3, errorMs: 1 },
+  ...change,
+})
+const ledger = (change: Partial<LedgerView> = {}): LedgerFact => ({
+  group: 'web',
+  ledger: { ...LEDGER, permits: [], voters: VOTERS, ...change },
+})
+
+const sharedOn = ({ id: node, name, group }: MemberView, unprivileged = false): HostSharedUser => ({
+  ...{ node, name, group, unprivileged, apps: ['blog', 'shop'], exposed: ['shop'], uid: 65_534 },
+  ...{ message: 'they share', remedy: 'set run.user' },
+})
+
+/** A fleet with which all is well, but for what is changed. */
+const UPGRADED: MemberView = {
+  ...ALPHA,
+  layers: [{ layer: 'agent', digest: 'a'.repeat(64) as never, version: 'fleetd:0.1.0', state: 'running', progress: 1 }],
+}
+
+function facts(change: Partial<Omit<Facts, 'checkup'>> & { checkup?: Partial<CheckupResult> } = {}): Facts {
+  const { checkup, ...rest } = change
+  return {
+    fleetctl: INFO.version,
+    info: INFO,
+    members: [ALPHA, BETA, GAMMA, DELTA],
+    rollouts: [],
+    ledgers: [ledger()],
+    promises: [],
+    releases: [],
+    sharedUsers: [],
+    targets: { layers: [], unknown: [] },
+    ...rest,
+    checkup: {
+      ...fake.checkup,
+      user: { uid: 0, name: 'root' },
+      peers: [BETA, GAMMA, DELTA].map(each => peer(each)),
+      ...checkup,
+    },
+  }
+}
+
+/** `check severity: what`, and then what is said to mend it, of everything that is found. */
+const found = (given: Facts): string[] =>
+  bySeverity(diagnose(given)).map(
+    ({ check, severity, what, mend, on, run }) => `${check} ${severity}: ${what} | ${mend} | on ${on}: ${run}`,
+  )
+const apart = (...ahead: readonly number[]): PeerCheck[] =>
+  [BETA, GAMMA, DELTA]
+    .slice(0, ahead.length)
+    .map((each, at) => peer(each, { clock: { aheadMs: ahead[at]!, errorMs: 10 } }))
+const rollout = (change: Partial<RolloutStatusView>): RolloutStatusView => ({
+  ...{ ...fake.status, generation: 7, phase: 'rolling' },
+  ...change,
+})
+
+test('a fleet with which all is well has no findings, and every check says what it looked at', () => {
+  const checked = diagnose(facts())
+  expect(checked.flatMap(({ findings }) => findings)).toEqual([])
+  expect(checked.map(({ check, good }) => `${check}: ${good}`)).toEqual([
+    `fleet: one of 4 members of abababababab, with 2 open links`,
+    'identity: no two live members share a name or a key',
+    'members: 4 alive, none failed',
+    'ports: 3 other members reachable from this node',
+    'reachable: 3 other members can connect to this node',
+    'answers: 3 other members answered',
+    'clock: within a second of 3 other members',
+    'disk: 16.0 GiB free, 1.0 GiB reserved; images use 1.0 GiB of 8.0 GiB',
+    'images: no damaged chunk',
+    'load: the daemon answers its neighbours in time',
+    'health: checks pass on 4 members',
+    'damage: no damaged or missing file was found in the data directory',
+    'quorum: every voter of 1 group can vote',
+    'rollouts: none yet',
+    'versions: 0.1.0 everywhere',
+    'taints: no member is tainted',
+    'promises: none configured',
+    'targets: no rollout has completed yet',
+    'holders: no host waits for an image that no live member has',
+    'releases: none is deployed',
+    'settings: no host reports run settings that wait for a restart',
+    'isolation: fleetd is root, so releases run as another user; no app with secrets shares its user',
+    'invites: this daemon is too old to list them',
+  ])
+})
+
+test('does not vouch for the users of apps if the daemon is too old to check them', () => {
+  const { good } = diagnose(facts({ sharedUsers: undefined })).find(({ check }) => check === 'isolation')!
+  expect(good).toContain('too old to check whether apps share a user')
+})
+
+test('members that refused a document of a newer release are named together, with the remedy', () => {
+  const needsUpgrade = { kind: 'policy', reason: 'refused policy 4, which uses the field "freeze"' }
+  const members = [ALPHA, { ...BETA, needsUpgrade }, { ...GAMMA, needsUpgrade }, DELTA]
+  expect(found(facts({ members }))).toEqual([
+    expect.stringMatching(
+      /^versions problem: fleetd on beta, gamma is too old: it refused policy 4, .* \| Upgrade fleetd/,
+    ),
+  ])
+})
+
+test('a node that is alone is well too', () => {
+  const alone = facts({
+    members: [ALPHA],
+    ledgers: [ledger({ voters: VOTERS.slice(0, 1) })],
+    checkup: { peers: [], links: 0 },
+  })
+  expect(found(alone)).toEqual([])
+})
+
+const dead = (of: MemberView): MemberView => ({ ...of, status: 'failed' })
+
+const SHOP: ReleaseFact = { app: 'shop', group: 'web', isContainer: false, runsOn: [ALPHA.id], refusals: [] }
+const UNPRIVILEGED = { user: { uid: 998, name: 'fleetd' } }
+const reconfigured = (of: MemberView): MemberView => ({
+  ...of,
+  layers: of.layers.map(layer => ({ ...layer, settingsChanged: true })),
+})
+
+const asked = (problems: readonly (string | null)[], recover: string | null): GroupVoters => ({
+  ...{ group: 'web', epoch: 2, recover, local: false },
+  voters: VOTERS.map((voter, at) => ({ ...voter, problem: problems[at]! })),
+})
+
+const CASES: readonly (readonly [name: string, given: Facts, expected: readonly (string | RegExp)[]])[] = [
+  [
+    'a daemon of no fleet',
+    facts({ info: { ...INFO, fleet: null }, members: [], ledgers: [] }),
+    [/^fleet problem: this daemon belongs to no fleet \| .*fleetctl join TOKEN.* \| on alpha: fleetctl init$/],
+  ],
+  [
+    'no connection to anybody',
+    facts({ checkup: { links: 0 } }),
+    [
+      /^fleet problem: this daemon has no connection to any of 3 other members \|.*\| on alpha: fleetctl join 192.0.2.10:7946$/,
+    ],
+  ],
+  [
+    'a copied data directory',
+    facts({ checkup: { twin: { at: fake.checkup.at, addresses: ['/ip4/192.0.2.77/tcp/7946' as Address] } } }),
+    [
+      /^identity problem: another daemon at 192\.0\.2\.77:7946 uses this node's key: the data directory .* was copied.*\| Stop the copy/,
+    ],
+  ],
+  [
+    'a copy that was stopped a while ago',
+    facts({ checkup: { twin: { at: (fake.checkup.at - 11 * 60_000) as Millis, addresses: [] } } }),
+    [],
+  ],
+  [
+    'a clock that all others contradict',
+    facts({ checkup: { peers: apart(90_000, 91_000, 89_000) } }),
+    [
+      /^clock problem: the clock of this host is 1m 30s behind, according to 3 of 3 members \|.*\| on alpha: timedatectl/,
+    ],
+  ],
+  [
+    'the clock of one other',
+    facts({ checkup: { peers: apart(2, -20_000, 7) } }),
+    [/^clock warning: the clock of gamma is 20s behind \|.*\| on gamma: timedatectl/],
+  ],
+  [
+    'two clocks of two hosts',
+    facts({ checkup: { peers: apart(-600_000) } }),
+    [/^clock problem: the clocks of this host and of beta are 10m apart \|.*\| on alpha and beta: timedatectl/],
+  ],
+  [
+    'a clock that may be right for all that is known',
+    facts({ checkup: { peers: [peer(BETA, { clock: { aheadMs: 6_000, errorMs: 2_000 } })] } }),
+    [],
+  ],
+  [
+    'a daemon that has recovered from a clock that was ahead',
+    facts({ checkup: { at: (fake.checkup.wall + 7_200_000) as Info['startedAt'], trusted: fake.checkup.wall } }),
+    [],
+  ],
+  [
+    'a trusted time that is ahead of the host',
+    facts({ checkup: { trusted: (fake.checkup.wall + 7_200_000) as Info['startedAt'] } }),
+    [/^clock problem: plans expire 2h early on this host: .*\| on alpha: timedatectl status$/],
+  ],
+  [
+    'a daemon that is ahead of its own host',
+    facts({ checkup: { at: (fake.checkup.wall + 30_000) as Info['startedAt'] } }),
+    [/^clock warning: the daemon's clock is 30s ahead of the host's.*\| on alpha: systemctl restart fleetd$/],
+  ],
+  [
+    'a disk below its floor',
+    facts({ checkup: { disk: { ...fake.checkup.disk, free: 2 ** 29 } } }),
+    [
+      /^disk problem: the disk of \/var\/lib\/fleetd has 512 MiB left, below the minimum of 1.0 GiB .*\| on alpha: fleetctl image gc --all$/,
+    ],
+  ],
+  [
+    'a disk near its floor',
+    facts({ checkup: { disk: { ...fake.checkup.disk, free: 1.5 * 2 ** 30 } } }),
+    [/^disk warning: .* has 1.5 GiB left; fetching images stops at 1.0 GiB/],
+  ],
+  [
+    'a store at its quota',
+    facts({ checkup: { disk: { ...fake.checkup.disk, used: 2 ** 33 } } }),
+    [/^disk problem: images use 8.0 GiB, which fills the quota \(--quota\).*\| on alpha: fleetctl image gc --all$/],
+  ],
+  [
+    'damaged chunks that nobody can mend',
+    facts({ checkup: { damagedChunks: 1 } }),
+    [/^images problem: 1 stored chunk no longer matches its digest.*\| on alpha: fleetctl image list$/],
+  ],
+  ['a busy host', facts({ checkup: { healthScore: 4 } }), [/^load warning: .*health score 4 of 8/]],
+  [
+    'failing checks, here and elsewhere',
+    facts({
+      members: [
+        { ...ALPHA, health: 'failing', reason: 'http 500' },
+        { ...BETA, health: 'failing', reason: 'no answer' },
+        GAMMA,
+        DELTA,
+      ],
+    }),
+    [
+      /^health problem: a check of this host fails: http 500 \|.*\| on alpha: fleetctl why alpha$/,
+      /^health problem: checks fail on beta: no answer \|.*\| on alpha: fleetctl why beta$/,
+    ],
+  ],
+  [
+    'a port that is closed on the way',
+    facts({
+      checkup: { peers: [peer(BETA, { port: 'none', silence: 'no route', back: null, clock: null }), peer(GAMMA)] },
+    }),
+    [
+      /^ports problem: nothing answers at the advertised address of beta \(192.0.2.10:7946\), though it is alive \| Open that TCP port.*\| on beta: ss -ltn$/,
+    ],
+  ],
+  [
+    'members that listen elsewhere than they say',
+    facts({ checkup: { peers: [BETA, GAMMA].map(each => peer(each, { port: 'refused' })) } }),
+    [/^ports problem: nothing listens at the advertised address of beta, gamma .*--advertise/],
+  ],
+  [
+    'a port of this host that nobody can reach',
+    facts({ checkup: { peers: [BETA, GAMMA].map(each => peer(each, { back: 'none' })) } }),
+    [/^reachable problem: no tested member can connect to this node at 192.0.2.10:7946 \|.*\| on alpha: ss -ltn$/],
+  ],
+  [
+    'a port of this host that one cannot reach',
+    facts({ checkup: { peers: [peer(BETA, { back: 'refused' }), peer(GAMMA)] } }),
+    [/^reachable warning: beta \(1 of 2\) cannot connect to this node/],
+  ],
+  [
+    'a member whose daemon stands still',
+    facts({ checkup: { peers: [peer(BETA, { silence: 'not within 4 s', clock: null, back: null })] } }),
+    [
+      /^answers warning: beta does not answer, though the port is open: not within 4 s \|.*\| on beta: journalctl -u fleetd/,
+    ],
+  ],
+  [
+    'a member behind a relay',
+    facts({
+      checkup: {
+        peers: [
+          peer(BETA, { port: 'none', addresses: [`/p2p/${GAMMA.id}/p2p-circuit` as PeerCheck['addresses'][number]] }),
+        ],
+      },
+    }),
+    [],
+  ],
+  [
+    'a failed member whose address this daemon has taken over',
+    facts({
+      members: [ALPHA, dead(BETA)],
+      ledgers: [],
+      checkup: { peers: [peer(dead(BETA), { port: 'none', silence: 'gone', clock: null, back: null })] },
+    }),
+    [
+      /^members problem: beta has failed, and this daemon now has that address \|.*on alpha: fleetctl force-leave beta$/,
+    ],
+  ],
+  [
+    'members that failed, and what their hosts say',
+    facts({
+      info: { ...INFO, addresses: [] },
+      members: [ALPHA, dead(BETA), dead(GAMMA), dead({ ...DELTA, group: 'db' })],
+      ledgers: [],
+      checkup: {
+        peers: [
+          peer(dead(BETA), { port: 'refused', silence: 'gone', clock: null, back: null }),
+          peer(dead(GAMMA), { port: 'none', silence: 'gone', clock: null, back: null }),
+        ],
+      },
+    }),
+    [
+      /^members problem: beta has failed: the host is up, but fleetd is not running \|.*force-leave beta \| on beta: systemctl start fleetd$/,
+      /^members problem: gamma has failed: the host does not answer \|.*\| on gamma: systemctl start fleetd$/,
+      /^members problem: delta has failed \|/,
+    ],
+  ],
+  [
+    'devices that are overdue',
+    facts({ members: [ALPHA, { ...BETA, status: 'overdue' }, GAMMA, DELTA], ledgers: [] }),
+    [/^members problem: beta is overdue.*\| on alpha: fleetctl force-leave beta$/],
+  ],
+  [
+    'somebody who is suspected',
+    facts({
+      members: [ALPHA, { ...BETA, status: 'suspect' }, GAMMA, DELTA],
+      checkup: { peers: [peer({ ...BETA, status: 'suspect' }, { port: 'refused', silence: 'gone', back: null })] },
+    }),
+    [/^members warning: beta is suspected.*fleetctl members --watch$/],
+  ],
+  [
+    'a quorum that is lost',
+    facts({
+      members: [ALPHA, dead(BETA), dead(GAMMA)],
+      ledgers: [{ group: 'web', ledger: null, error: 'too few voters answer' }],
+      checkup: { peers: [] },
+    }),
+    [
+      /^quorum problem: the ledger of group web cannot be read from a majority .*: too few voters answer \| .*\(beta, gamma\).*\| on beta: systemctl start fleetd$/,
+      /^members problem: beta, gamma have failed/,
+    ],
+  ],
+  [
+    'a voter that is alive and cannot vote',
+    facts({ voters: [asked([null, 'disk full', null], null)] }),
+    [/^quorum warning: beta \(disk full\), of the 3 voters .* cannot vote.*on beta: systemctl restart fleetd$/],
+  ],
+  [
+    'a majority that does not answer, with the command that recovers',
+    facts({ voters: [asked([null, 'failed', 'left'], 'fleetctl ledger recover web --lost beta --reason "lost"')] }),
+    [/^quorum problem: group web has lost its quorum.*beta \(failed\), gamma \(left\).*on alpha: fleetctl ledger rec/],
+  ],
+  [
+    'a host that has reached nobody, without advice to recover',
+    facts({ voters: [{ ...asked(['failed'], null), cutOff: true }] }),
+    [/^quorum problem: this host has reached no other member(?!.*(recover|lost))/],
+  ],
+  [
+    'a recovery whose signer was removed',
+    facts({ voters: [{ ...asked([null, null, null], null), orphanedRecovery: true }] }),
+    [/^quorum problem: .*hosts that join cannot follow it.*fleetctl policy apply/],
+  ],
+  ['voters that could not be asked', facts({ votersError: 'timed out' }), [/^quorum warning: .*asked.*timed out/]],
+  [
+    'a quorum that hangs on one more',
+    facts({ members: [ALPHA, BETA, dead(GAMMA), DELTA], checkup: { peers: [] } }),
+    [
+      /^members problem: gamma has failed/,
+      /^quorum warning: gamma \(failed\), of the 3 voters of group web, cannot vote; one more failure loses the quorum/,
+    ],
+  ],
+  [
+    'a rollout that is paused',
+    facts({ rollouts: [rollout({ phase: 'paused', reason: 'nothing moved for 10m' })] }),
+    [
+      /^rollouts problem: generation 7 of group web is paused: nothing moved for 10m \|.*fleetctl rollout undo --group web.* \| on alpha: fleetctl rollout resume --group web$/,
+    ],
+  ],
+  [
+    'a permit in dead hands',
+    facts({
+      members: [ALPHA, BETA, GAMMA, dead(DELTA)],
+      rollouts: [
+        rollout({
+          permits: [{ token: 3, node: DELTA.id, name: 'delta', kind: 'replace', since: 0 as Info['startedAt'] }],
+        }),
+      ],
+      checkup: { peers: [] },
+    }),
+    [
+      /^members problem: delta has failed/,
+      /^rollouts problem: delta failed while it held permit 3 of group web.*\| on alpha: fleetctl node write-off delta/,
+    ],
+  ],
+  [
+    'several versions in one fleet',
+    facts({ members: [ALPHA, BETA, { ...GAMMA, version: '0.0.9' }, DELTA] }),
+    [
+      /^versions warning: the fleet runs 2 versions of fleetd: 0.1.0 on 3 members, 0.0.9 on gamma \|.*\| on gamma: fleetctl version$/,
+    ],
+  ],
+  [
+    'a fleetctl of another version',
+    facts({ fleetctl: '0.2.0' }),
+    [/^versions warning: this fleetctl is 0.2.0, but the daemon is 0.1.0/],
+  ],
+  [
+    'a newer package on a host that runs fleetd from its agent layer',
+    facts({ fleetctl: '0.2.0', members: [UPGRADED, BETA, GAMMA, DELTA] }),
+    [/^versions warning: .*installing a package does not change \|.*\| on alpha: fleetctl upgrade$/],
+  ],
+  [
+    'a fleetctl that an upgrade left behind',
+    facts({ fleetctl: '0.0.9', members: [UPGRADED, BETA, GAMMA, DELTA] }),
+    [/^versions warning: .*Install the package of 0.1.0 where you run fleetctl/],
+  ],
+  [
+    'a promise that is broken, and none that is being repaired',
+    facts({
+      promises: [
+        keptPromise('orders', { state: 'broken', reason: 'check http: it answered 503' }),
+        keptPromise('archive', { state: 'repairing' }),
+      ],
+    }),
+    [
+      /^promises problem: promise orders is broken on beta: check http: it answered 503 \|.*\| on alpha: fleetctl why beta$/,
+    ],
+  ],
+  [
+    'a daemon that is not root and runs a release',
+    facts({ releases: [SHOP], checkup: UNPRIVILEGED }),
+    [
+      /^isolation warning: .*\(shop\) run as its own user, fleetd: they can read \/var\/lib\/fleetd\/node.key, use its API socket/,
+    ],
+  ],
+  ['nothing about a root daemon that runs a release', facts({ releases: [SHOP] }), []],
+  [
+    'nothing about an unprivileged daemon whose releases are containers or run elsewhere',
+    facts({
+      releases: [
+        { ...SHOP, isContainer: true },
+        { ...SHOP, runsOn: [BETA.id] },
+      ],
+      checkup: UNPRIVILEGED,
+    }),
+    [],
+  ],
+  [
+    'apps that share a user, once for all hosts',
+    facts({ sharedUsers: [sharedOn(BETA), sharedOn(GAMMA)] }),
+    [
+      /^isolation warning: on beta, gamma, they share \| To keep them apart, set run.user\. \| on alpha: fleetctl deploy/,
+    ],
+  ],
+  [
+    'apps that share the user of an unprivileged daemon, once for this host',
+    facts({ releases: [SHOP], checkup: UNPRIVILEGED, sharedUsers: [sharedOn(ALPHA, true), sharedOn(BETA, true)] }),
+    [/^isolation warning: fleetd is not root/, /^isolation warning: on beta, they .* on beta: systemctl edit fleetd$/],
+  ],
+  [
+    'users that could not be read',
+    facts({ sharedUsersError: 'timed out' }),
+    [/^isolation warning: .*could not be checked: timed out/],
+  ],
+  [
+    'hosts that refuse a release, once for each reason',
+    facts({
+      releases: [
+        {
+          ...SHOP,
+          refusals: [
+            { name: 'beta', reason: 'off' },
+            { name: 'gamma', reason: 'too old' },
+            { name: 'delta', reason: 'off' },
+          ],
+        },
+      ],
+    }),
+    [
+      /^releases problem: beta, delta do not run app shop of group web: off \|.*fleetctl status shop --group web$/,
+      /^releases problem: gamma does not run app shop of group web: too old/,
+    ],
+  ],
+  [
+    'apps that could not be read',
+    facts({ releasesError: 'timed out' }),
+    [/^releases warning: .*could not be checked: timed out/],
+  ],
+  [
+    'run settings that have changed',
+    facts({ members: [ALPHA, reconfigured(BETA), reconfigured(GAMMA), DELTA] }),
+    [
+      /^settings warning: .* layer app have changed in the configuration of beta, gamma,.*fleetctl restart app --group web$/,
+    ],
+  ],
+  [
+    'slots that are tainted',
+    facts({ members: [ALPHA, { ...BETA, taint: ['hotfix', 'age'] }, GAMMA, DELTA] }),
+    [/^taints warning: beta \(hotfix, age\) is tainted \|.*\| on alpha: fleetctl drift beta$/],
+  ],
+]
+
+describe('what is found', () => {
+  test.each(CASES)('%s', (_, given, expected) => {
+    expect(found(given)).toEqual(expected.map(each => expect.stringMatching(each)))
+  })
+})
+
+test('every command of fleetctl that is told to be run is one that it has', async () => {
+  const commands = CASES.flatMap(([, given]) =>
+    bySeverity(diagnose(given)).flatMap(({ run }) => run.replace(/ > \S+/, '').split(' && ')),
+  ).filter(run => run.startsWith('fleetctl '))
+  expect(commands.length).toBeGreaterThan(10)
+  for (const command of commands) {
+    const words = [...command.matchAll(/"([^"]*)"|\S+/g)].map(([word, quoted]) => quoted ?? word).slice(1)
+    let named: string | undefined
+    await createProgram('1', words, async what => {
+      named = what
+    }).parseAsync(words, { from: 'user' })
+    expect(named, command).toBeTypeOf('string')
+  }
+})
+
+test('names that are too many for a sentence are counted', () => {
+  const many = Array.from({ length: 12 }, (_, at) => member(`web-${at}`, { status: 'failed' }))
+  const [finding] = found(facts({ members: [ALPHA, ...many], ledgers: [], checkup: { peers: [] } }))
+  expect(finding).toContain('web-0, web-1, web-2, web-3, web-4 and 7 more have failed')
+})
+
+test('a name of another node is an id to nobody: findings go by id', () => {
+  const twin: MemberView = { ...member('beta'), status: 'failed' }
+  const given = facts({
+    members: [ALPHA, BETA, GAMMA, DELTA, twin],
+    rollouts: [
+      rollout({
+        permits: [{ token: 3, node: BETA.id as NodeId, name: 'beta', kind: 'replace', since: 0 as Info['startedAt'] }],
+      }),
+    ],
+  })
+  const { id } = given.members.find(({ status }) => status === 'failed')!
+  expect(found(given)).toEqual([
+    expect.stringMatching(`^identity problem: beta runs under a new key.*force-leave ${id}$`),
+  ])
+})
+
+test('damaged files are reported with their consequence, and with the command that clears the warning', () => {
+  const file = (name: string, consequence: string) =>
+    ({ file: name, at: 0 as Millis, problem: 'damaged', restored: false, consequence }) as const
+  const damagedFiles = [
+    file('db/CURRENT', 'fetched again'),
+    file('packs/1', 'fetched again'),
+    file('state/pins', 'gone'),
+  ]
+  expect(found(facts({ checkup: { damagedFiles } }))).toEqual([
+    expect.stringMatching(/^damage warning: .*db\/CURRENT \(damaged\), packs\/1 .*fetched again.*rm -r \S+\/damaged$/),
+    expect.stringMatching(/^damage warning: .*state\/pins .*gone/),
+  ])
+})

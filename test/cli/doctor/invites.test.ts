@@ -1,0 +1,36 @@
+import { expect, test } from 'vitest'
+import { INVITES } from '../../../cli/doctor/invites.ts'
+import type { Facts } from '../../../cli/doctor/types.ts'
+import { LIMITS } from '../../../protocol/index.ts'
+
+const host = (name: string, joinedAt = 0, revoked = false) => ({ id: `id-${name}`, name, joinedAt, revoked })
+
+function findings(invite: object, features = ['invites'], at = 0): string {
+  const facts = {
+    ...{ info: { name: 'a' }, checkup: { at }, members: [{ name: 'm', status: 'alive', features }] },
+    invites: [{ id: 'abcd', once: false, expires: 100, revocation: null, hosts: [], ...invite }],
+  } as unknown as Facts
+  return INVITES.inspect(facts)
+    .map(({ severity, what, run }) => `${severity}: ${what}; ${run}`)
+    .join('\n')
+}
+
+test('a one-use invite with two hosts is a problem until one is revoked, or long after it expired', () => {
+  const hosts = [host('x'), host('y')]
+  expect(findings({ once: true, hosts })).toMatch(/^problem: .* admitted 2: x, y; fleetctl revoke id-y/)
+  expect(findings({ hosts })).toBe('')
+  expect(findings({ once: true, hosts: [host('x'), host('y', 0, true)] })).toBe('')
+  expect(findings({ once: true, hosts }, ['invites'], LIMITS.inviteHistory + 101)).toBe('')
+})
+
+test('a host that joined after its invite was revoked is named, and an earlier one is not', () => {
+  expect(findings({ revocation: { at: 5 }, hosts: [host('x', 4), host('y', 6)] })).toMatch(/^warning: y joined with/)
+})
+
+test('members that run 0.1 are named while an invite has a limit that they ignore', () => {
+  for (const limit of [{ once: true }, { revocation: { at: 0 } }]) {
+    expect(findings(limit, [])).toMatch(/^warning: fleetd 0.1 on m admits/)
+    expect(findings(limit, [], 101)).toBe('')
+  }
+  expect(findings({}, [])).toBe('')
+})

@@ -1,0 +1,66 @@
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { installationOf, openPackage } from '../../../../cli/hosts/upgrade/package.ts'
+import { hashOf, type Opened, sh, signal, workspace } from '../../images/build/support.ts'
+
+const PROGRAMS = 'root/usr/lib/fleetd'
+
+/** The same programs as a directory, a tarball and a Debian package. */
+function packages(): string {
+  const dir = workspace(`mkdir -p ${PROGRAMS}/page root/usr/bin; ln -s ../lib/fleetd/fleetctl.js root/usr/bin/fleetctl
+    cd ${PROGRAMS}; echo '{"version":"1.2.3"}' > package.json; touch fleetd.js fleetctl.js page/a; chmod +x fleetd.js`)
+  writeFileSync(join(dir, PROGRAMS, 'node'), Buffer.from('7f454c460201010000000000000000000200b700', 'hex'))
+  sh(dir, 'tar -czf fleetd.tar.gz -C root/usr/lib fleetd; tar -czf data.tar.gz -C root .')
+  const member = (name: string, bytes: Buffer): Buffer[] => [
+    Buffer.from(`${name.padEnd(48)}${String(bytes.length).padEnd(10)}\`\n`),
+    bytes,
+    Buffer.alloc(bytes.length % 2),
+  ]
+  const deb = Buffer.concat([
+    Buffer.from('!<arch>\n'),
+    ...member('debian-binary', Buffer.from('2.0\n')),
+    ...member('control.tar', Buffer.from('odd')),
+    ...member('data.tar.gz', readFileSync(join(dir, 'data.tar.gz'))),
+  ])
+  writeFileSync(join(dir, 'fleetd.deb'), deb)
+  return dir
+}
+
+test('a directory, a tarball and a Debian package give the same image, version and architecture', async () => {
+  const dir = packages()
+  const hashes = new Set<string>()
+  for (const name of [PROGRAMS, 'fleetd.tar.gz', 'fleetd.deb']) {
+    const { content, ...described } = await openPackage(join(dir, name), signal)
+    expect(described).toEqual({ version: '1.2.3', architecture: 'arm64' })
+    hashes.add(await hashOf(content as unknown as Opened))
+    await content.close()
+  }
+  expect(hashes.size).toBe(1)
+})
+
+test.each([
+  ['true', 'missing.deb', /does not exist/],
+  ['true', 'root', /holds no fleetd.js/],
+  ['echo text > notes', 'notes', /neither a Debian package nor a tar archive/],
+  ['tar -cf other.tar root/usr/bin', 'other.tar', /holds no fleetd.js/],
+  ['head -c 300 fleetd.deb > cut.deb', 'cut.deb', /no complete data archive; download or build it again/],
+  ['head -c 100 fleetd.tar.gz > cut.tgz', 'cut.tgz', /download or build it again/],
+  [`echo {} > ${PROGRAMS}/package.json`, PROGRAMS, /no package.json .* gives the version/],
+  [`chmod -x ${PROGRAMS}/fleetd.js`, PROGRAMS, /is not executable/],
+])('after "%s", %s is refused with the cause', async (script, name, message) => {
+  const dir = packages()
+  sh(dir, script)
+  await expect(openPackage(join(dir, name), signal)).rejects.toMatchObject({
+    code: 'bad-input',
+    message: expect.stringMatching(message),
+  })
+})
+
+test('the default package is the installation behind the link to fleetctl, if it has its own Node', () => {
+  const dir = packages()
+  const program = join(dir, 'root/usr/bin/fleetctl')
+  expect(installationOf(program)).toBe(join(dir, PROGRAMS))
+  sh(dir, `rm ${PROGRAMS}/node`)
+  expect(() => installationOf(program)).toThrow(/not a self-contained installation; name/)
+})

@@ -1,0 +1,171 @@
+import {
+  chmodSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  truncateSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs'
+import { join } from 'node:path'
+import fc from 'fast-check'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { createContext } from '../../../../cli/context.ts'
+import { openBuildCache } from '../../../../cli/images/build/cache.ts'
+import { measure, openSource } from '../../../../cli/images/build/index.ts'
+import { CHUNK, type ChunkRef, chunks, encodeIndex, sha256 } from '../../../../protocol/index.ts'
+import { noise } from '../../../rollout/images/support.ts'
+import { sh, signal, workspace } from './support.ts'
+
+const NOISE = noise(3_000_000, 31)
+
+// Files that were written just now are never trusted, so the clock is ahead unless a test says otherwise.
+beforeEach(() => void vi.useFakeTimers({ toFake: ['Date'], now: Date.now() + 60_000 }))
+afterEach(() => void vi.useRealTimers())
+
+/** Builds with the cache, checks the result against a plain cut of the bytes, and returns how many were read. */
+async function build(path: string, env: NodeJS.ProcessEnv): Promise<number> {
+  const context = createContext({ api: 'unix:/none', format: 'json', color: false }, { ...process, env }, signal)
+  const content = await openSource(path, {}, signal)
+  if (content.kind === 'oci') throw new Error('expected files')
+  let readBytes = 0
+  const read = (into: Uint8Array, position: number): void => {
+    readBytes += into.byteLength
+    content.read(into, position)
+  }
+  const { fields } = await measure(context, { ...content, read })
+  const refs: ChunkRef[] = []
+  for await (const chunk of chunks(content.bytes())) refs.push({ digest: sha256(chunk), length: chunk.byteLength })
+  expect(fields.index).toBe(sha256(encodeIndex(refs)))
+  return readBytes
+}
+
+function fixture(files = 30): { dir: string; env: NodeJS.ProcessEnv; records: string; size: number } {
+  const root = workspace('mkdir app')
+  const dir = join(root, 'app')
+  for (let at = 0; at < files; at++) writeFileSync(join(dir, `f${at}`), NOISE.subarray(at * 90_000, (at + 1) * 90_000))
+  const env = { XDG_CACHE_HOME: join(root, 'cache') }
+  return { dir, env, records: join(root, 'cache/fleetctl/builds'), size: files * 90_000 }
+}
+
+/** Waits for the file system's next tick, which the real clock would have left far behind. */
+function tick(dir: string): void {
+  const stamp = (): bigint => {
+    writeFileSync(`${dir}.tick`, 'x')
+    return statSync(`${dir}.tick`, { bigint: true }).ctimeNs
+  }
+  for (const first = stamp(); stamp() === first; );
+}
+
+test('a second build reads nothing, and after a change only the chunks around it', async () => {
+  const { dir, env, size } = fixture()
+  expect(await build(dir, env)).toBeGreaterThan(size)
+  expect(await build(dir, env)).toBe(0)
+  writeFileSync(join(dir, 'f15'), 'shorter')
+  expect(await build(dir, env)).toSatisfy(bytes => bytes > 0 && bytes < size / 2)
+})
+
+const name = fc.integer({ min: 0, max: 11 }).map(at => `f${at}`)
+const change = fc.record({
+  kind: fc.constantFrom('write', 'same size and mtime', 'remove', 'swap', 'chmod', 'link', 'directory', 'hole'),
+  name,
+  other: name,
+  size: fc.constantFrom(0, 1, 511, 512, 20_000, 90_000, CHUNK.max + 1),
+})
+
+function apply(
+  dir: string,
+  { kind, name, other, size }: typeof change extends fc.Arbitrary<infer T> ? T : never,
+): void {
+  const path = join(dir, name)
+  const info = statSync(path, { throwIfNoEntry: false })
+  if (kind === 'same size and mtime' && info?.isFile()) {
+    writeFileSync(path, readFileSync(path).reverse())
+    utimesSync(path, 1_000, 1_000)
+  } else if (kind === 'chmod' && info !== undefined) chmodSync(path, info.mode ^ 0o004)
+  else if (kind === 'swap' && info?.isFile() && name !== other) {
+    rmSync(join(dir, other), { recursive: true, force: true })
+    renameSync(path, join(dir, other))
+  } else {
+    rmSync(path, { recursive: true, force: true })
+    if (kind === 'link') symlinkSync(`nowhere-${other}`, path)
+    if (kind === 'directory') mkdirSync(path)
+    if (kind === 'write' || kind === 'hole') writeFileSync(path, NOISE.subarray(size, 2 * size))
+    if (kind === 'hole') truncateSync(path, 2 * CHUNK.max + size)
+  }
+}
+
+test('a build with the cache equals one without, after any changes', async () => {
+  await fc.assert(
+    fc.asyncProperty(fc.array(fc.array(change, { maxLength: 3 }), { minLength: 3, maxLength: 4 }), async rounds => {
+      const { dir, env } = fixture(10)
+      for (const file of readdirSync(dir)) utimesSync(join(dir, file), 1_000, 1_000)
+      for (const changes of [[], ...rounds]) {
+        tick(dir)
+        for (const each of changes) apply(dir, each)
+        await build(dir, env)
+      }
+    }),
+    { seed: 31, numRuns: 6 },
+  )
+})
+
+test('a file that was rewritten with its old size and mtime is read again', async () => {
+  const { dir, env } = fixture(8)
+  utimesSync(join(dir, 'f3'), 1_000, 1_000)
+  await build(dir, env)
+  tick(dir)
+  apply(dir, { kind: 'same size and mtime', name: 'f3', other: '', size: 0 })
+  expect(await build(dir, env)).toBeGreaterThan(0)
+})
+
+test('files that were written just before a build are read again by the next', async () => {
+  const { dir, env, size } = fixture(8)
+  vi.setSystemTime(statSync(join(dir, 'f0')).ctimeMs + 1_000)
+  await build(dir, env)
+  vi.setSystemTime(Date.now() + 60_000)
+  expect(await build(dir, env)).toBeGreaterThan(size)
+  expect(await build(dir, env)).toBe(0)
+})
+
+test('a single file is cached too', async () => {
+  const { dir, env } = fixture(0)
+  writeFileSync(join(dir, 'disk'), NOISE)
+  await build(join(dir, 'disk'), env)
+  expect(await build(join(dir, 'disk'), env)).toBe(0)
+})
+
+test.each([
+  ['damaged', `sed -i 's/"digest":"./"digest":"x/' *`],
+  ['cut short', 'truncate -s 300 *'],
+  ['writable by others', 'chmod 666 *'],
+  ['a named pipe', 'for f in *; do rm $f; mkfifo $f; done'],
+])('a record that is %s is ignored and replaced', async (_, script) => {
+  const { dir, env, records, size } = fixture(8)
+  await build(dir, env)
+  sh(records, script)
+  expect(await build(dir, env)).toBeGreaterThan(size)
+  expect(await build(dir, env)).toBe(0)
+})
+
+test('builds work without a usable cache directory, with the cache off, and side by side', async () => {
+  const { dir, env, records, size } = fixture(8)
+  await build(dir, { XDG_CACHE_HOME: join(dir, 'f0') })
+  await Promise.all([build(dir, env), build(dir, env), build(dir, env)])
+  expect(readdirSync(records)).toHaveLength(1)
+  expect(await build(dir, env)).toBe(0)
+  expect(await build(dir, { ...env, FLEETCTL_BUILD_CACHE: 'off' })).toBeGreaterThan(size)
+})
+
+test('the oldest records make way for new ones', async () => {
+  const { env, records } = fixture(0)
+  sh('/', `mkdir -p ${records}; cd ${records}; touch -d 2020-01-01 notes $(seq -f %064g 80)`)
+  const cache = openBuildCache(env, 'tree', '/app')!
+  await cache.save({ identities: [], sizes: [], refs: [] })
+  expect(readdirSync(records)).toSatisfy(names => names.length === 65 && names.includes('notes'))
+  expect(await cache.load()).toBeDefined()
+})

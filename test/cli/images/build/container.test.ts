@@ -1,0 +1,324 @@
+import { execFileSync } from 'node:child_process'
+import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { buffer, text } from 'node:stream/consumers'
+import { gunzipSync, gzipSync } from 'node:zlib'
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import type { Context } from '../../../../cli/context.ts'
+import { createBlobStore } from '../../../../cli/images/build/container/blobs.ts'
+import { assertAllowed } from '../../../../cli/images/build/container/http.ts'
+import { isContainerSource, openContainer } from '../../../../cli/images/build/container/index.ts'
+import { PlainLayers } from '../../../../cli/images/build/container/layers.ts'
+import { parseReference } from '../../../../cli/images/build/container/reference.ts'
+import { sha256 } from '../../../../protocol/index.ts'
+import { type Descriptor, type Files, Layout, run, tarOf, writeFiles } from '../../../support/containers.ts'
+import { lacks } from '../../../support/needs.ts'
+
+let dir: string
+let layout: Layout
+let image: Descriptor
+const servers: Server[] = []
+
+beforeEach(async () => {
+  dir = await mkdtemp(join(tmpdir(), 'fleetd-container-'))
+  await mkdir(join(dir, 'tmp'))
+  vi.stubEnv('TMPDIR', join(dir, 'tmp'))
+  layout = new Layout()
+  image = await layout.image([{ a: '1' }, { b: '2' }, { a: '1' }])
+})
+
+afterEach(async () => {
+  vi.unstubAllEnvs()
+  for (const server of servers.splice(0)) server.close()
+  const left = await readdir(join(dir, 'tmp'))
+  await rm(dir, { recursive: true })
+  expect(left, 'temporary files').toEqual([])
+})
+
+async function open(source: string) {
+  const env = { HOME: dir, XDG_RUNTIME_DIR: join(dir, 'run'), PATH: join(dir, 'bin') }
+  const context = {
+    signal: new AbortController().signal,
+    json: true,
+    terminal: { env, stderr: {} },
+  } as unknown as Context
+  const content = await openContainer(context, source, dir)
+  if (content.kind !== 'oci') throw new Error(`got a ${content.kind}`)
+  const bytes = await Promise.all(content.blobs.map(blob => buffer(blob.bytes())))
+  await content.close()
+  expect(content.blobs.map(({ digest, size }) => [digest, size])).toEqual(
+    bytes.map(each => [sha256(each), each.length]),
+  )
+  const digests = content.blobs.map(({ digest }) => `sha256:${digest}`)
+  return { digests, root: JSON.parse(bytes[0]!.toString()), warnings: content.warnings }
+}
+
+async function openFiles(files: Files, suffix = '') {
+  await writeFile(join(dir, 'image.tar'), await tarOf(files))
+  return open(`oci-archive:image.tar${suffix}`)
+}
+
+const manifestOf = ({ digest }: Descriptor) => JSON.parse(String(layout.blobs.get(digest)))
+const layerOf = (manifest: Descriptor): string => manifestOf(manifest).layers[0].digest
+
+/** The same image, with each tar encoded by `encode`. */
+function recoded(of: Descriptor, suffix: string, encode: (tar: Buffer) => Buffer): Descriptor {
+  const manifest = manifestOf(of)
+  const layers = manifest.layers.map(({ digest }: Descriptor) =>
+    layout.add(`application/vnd.oci.image.layer.v1.tar${suffix}`, encode(gunzipSync(layout.blobs.get(digest)!))),
+  )
+  return { ...of, ...layout.add(of.mediaType, { ...manifest, layers }) }
+}
+const plain = (of: Descriptor): Descriptor => recoded(of, '', tar => tar)
+
+it('tells container sources from paths', () => {
+  const sources = ['oci-archive:a.tar', 'docker-archive:a.tar', 'docker://nginx', './docker', 'fleet://a:1']
+  expect(sources.map(isContainerSource)).toEqual([true, true, true, false, false])
+})
+
+describe('an archive', () => {
+  it('gives the manifest first and each object once, the same when gzipped', async () => {
+    const { digests } = await openFiles(layout.files(image))
+    const { config, layers } = manifestOf(plain(image))
+    expect(digests).toEqual([plain(image), config, layers[0], layers[1]].map(({ digest }) => digest))
+    await writeFile(join(dir, 'a:b.tgz'), gzipSync(await tarOf(layout.files(image))))
+    expect((await open('docker-archive:a:b.tgz')).digests).toEqual(digests)
+  })
+
+  it.skipIf(lacks('skopeo'))('may be a docker-archive that skopeo wrote', async () => {
+    await writeFiles(join(dir, 'layout'), layout.files(image))
+    await run('skopeo', 'copy', `oci:${dir}/layout`, `docker-archive:${dir}/saved.tar:shop:1`)
+    const { root, digests } = await open('docker-archive:saved.tar')
+    expect(root.layers[0].digest).toBe(`sha256:${sha256(await tarOf({ a: '1' }))}`)
+    expect(root.layers).toHaveLength(3)
+    expect((await open('docker-archive:saved.tar:shop:1')).digests).toEqual(digests)
+  })
+
+  it('may link a repeated layer as old versions of docker save do, and its layers are verified', async () => {
+    const layer = await tarOf({ a: '1' })
+    const diff_ids = Array(2).fill(`sha256:${sha256(layer)}`)
+    const files = {
+      './c.json': JSON.stringify({ os: 'linux', architecture: 'amd64', rootfs: { diff_ids } }),
+      'x/layer.tar': layer,
+      'y/layer.tar': { link: '../x/layer.tar' },
+      'manifest.json': JSON.stringify([{ Config: 'c.json', RepoTags: null, Layers: ['x/layer.tar', 'y/layer.tar'] }]),
+    }
+    expect((await openFiles(files)).digests).toHaveLength(3)
+    await expect(openFiles({ ...files, 'x/layer.tar': 'other' })).rejects.toThrow(/does not match its diff_id/)
+    await expect(openFiles({ ...files, 'y/layer.tar': { link: 'layer.tar' } })).rejects.toThrow(
+      /y\/layer.tar.* missing/,
+    )
+  })
+
+  it('with several images needs a name', async () => {
+    const named = (entry: Descriptor, name: string) => ({ ...entry, annotations: { 'io.containerd.image.name': name } })
+    const other = await layout.image([{ c: '3' }])
+    const files = layout.files(named(image, 'docker.io/library/a:1'), named(other, 'docker.io/library/b:latest'))
+    await expect(openFiles(files)).rejects.toThrow(/holds 2 images; write FILE:NAME .*a:1/)
+    expect((await openFiles(files, ':b')).digests[0]).toBe(plain(other).digest)
+  })
+
+  it('is refused when it is missing, cut off, damaged or no image', async () => {
+    await expect(open('oci-archive:none.tar')).rejects.toThrow(`there is no file ${dir}/none.tar`)
+    await expect(openFiles({ 'etc/passwd': '' })).rejects.toThrow(/not an image/)
+    const whole = await tarOf(layout.files(image))
+    for (const bytes of [whole.subarray(0, 1600), gzipSync(whole).subarray(0, 300), Buffer.from('text')]) {
+      await writeFile(join(dir, 'cut.tar'), bytes)
+      await expect(open('oci-archive:cut.tar')).rejects.toThrow(/not a complete tar archive/)
+    }
+    layout.blobs.set(layerOf(image), Buffer.from('other'))
+    await expect(openFiles(layout.files(image))).rejects.toThrow(
+      `${layerOf(image)} is missing from the archive or damaged`,
+    )
+  })
+})
+
+describe('the layers of an image', () => {
+  const zstd = (input: Buffer): Buffer => execFileSync('zstd', ['-c'], { input })
+  const halves = (encode: (part: Buffer) => Buffer) => (tar: Buffer) =>
+    Buffer.concat([encode(tar.subarray(0, 700)), encode(tar.subarray(700))])
+  const digestsOf = async (of: Descriptor): Promise<string[]> => (await openFiles(layout.files(of))).digests
+  const edited = (changes: object): Descriptor => layout.add(image.mediaType, { ...manifestOf(image), ...changes })
+
+  it('are stored uncompressed under the same image ID, and annotations are kept', async () => {
+    const { root } = await openFiles(layout.files(edited({ annotations: { a: 'b' } })))
+    expect(root).toEqual({ ...manifestOf(plain(image)), config: manifestOf(image).config, annotations: { a: 'b' } })
+  })
+
+  it('give the same image when they are plain, in several gzip members or mislabelled', async () => {
+    const expected = await digestsOf(image)
+    expect(await digestsOf(plain(image))).toEqual(expected)
+    expect(await digestsOf(recoded(image, '+gzip', halves(gzipSync)))).toEqual(expected)
+    expect(await digestsOf(recoded(image, '', gzipSync))).toEqual(expected)
+  })
+
+  it.skipIf(lacks('zstd'))('give the same image with zstd, as does the archive', async () => {
+    const expected = await digestsOf(image)
+    expect(await digestsOf(recoded(image, '+zstd', halves(zstd)))).toEqual(expected)
+    await writeFile(join(dir, 'image.zst'), zstd(await tarOf(layout.files(image))))
+    expect((await open('oci-archive:image.zst')).digests).toEqual(expected)
+    await expect(digestsOf(recoded(image, '+zstd', tar => zstd(tar).subarray(0, 40)))).rejects.toThrow(/decompressed/)
+  })
+
+  it('are refused when they are cut off or differ from the configuration', async () => {
+    const cut = recoded(image, '+gzip', tar => gzipSync(tar).subarray(0, 40))
+    await expect(digestsOf(cut)).rejects.toThrow(`layer ${layerOf(cut)} cannot be decompressed`)
+    const [a, b] = manifestOf(image).layers
+    await expect(digestsOf(edited({ layers: [a, b, b] }))).rejects.toThrow(`${b.digest} does not match its diff_id`)
+    await expect(digestsOf(edited({ layers: [a, b] }))).rejects.toThrow(/has 2 layers and its configuration 3/)
+  })
+
+  it('are refused when together they expand beyond the limit', async () => {
+    const { signal } = new AbortController()
+    const store = await createBlobStore(signal)
+    const layers = new PlainLayers(store, { signal, maxBytes: 150_000 })
+    const unpack = async (tar: Buffer) => layers.tarOf(await store.add([gzipSync(tar)]), `sha256:${sha256(tar)}`)
+    expect((await unpack(Buffer.alloc(100_000))).size).toBe(100_000)
+    await expect(unpack(Buffer.alloc(100_000, 1)).finally(store.close)).rejects.toThrow(/expand to over 150000/)
+  })
+})
+
+describe('a multi-platform image', () => {
+  const indexOf = async (...names: string[]): Promise<Descriptor[]> =>
+    Promise.all(names.map(name => layout.image([{ name }], {}, name)))
+
+  it('keeps amd64 and arm64 unless others are asked for', async () => {
+    const all = await indexOf('linux/amd64', 'linux/arm/v7', 'linux/arm64/v8', 'windows/amd64', 'unknown/unknown')
+    const files = layout.files(layout.index(all))
+    const { root, digests, warnings } = await openFiles(files)
+    expect(root.manifests).toEqual(JSON.parse(JSON.stringify([plain(all[0]!), plain(all[2]!)])))
+    expect(digests).toHaveLength(7)
+    expect(warnings).toEqual([expect.stringMatching(/kept only linux\/amd64 and linux\/arm64/)])
+    expect((await openFiles(files, '?platform=linux/arm/v7')).digests[0]).toBe(plain(all[1]!).digest)
+    await expect(openFiles(files, '?platform=s390x')).rejects.toThrow(/no image for linux\/s390x; .* linux\/amd64/)
+  })
+
+  it('skips the platforms that docker save lists and leaves out', async () => {
+    const all = await indexOf('linux/amd64', 'linux/arm64')
+    layout.blobs.delete(all[0]!.digest)
+    expect((await openFiles(layout.files(layout.index(all)))).digests[0]).toBe(plain(all[1]!).digest)
+  })
+
+  it('is refused without a Linux platform', async () => {
+    const index = layout.index(await indexOf('windows/amd64'))
+    await expect(openFiles(layout.files(index))).rejects.toThrow(/no image for Linux; .* windows\/amd64/)
+  })
+})
+
+describe('a registry', () => {
+  type Handler = (request: IncomingMessage, response: ServerResponse) => unknown
+  const LOGIN = Buffer.from('ann:s3cret').toString('base64')
+
+  async function serve(handler: Handler): Promise<string> {
+    const server = createServer(handler)
+    servers.push(server)
+    await new Promise<void>(resolve => server.listen(0, '127.0.0.1', resolve))
+    return `127.0.0.1:${(server.address() as AddressInfo).port}`
+  }
+
+  const objects: Handler = (request, response) => {
+    const version = request.url!.split('/').at(-1)!
+    const bytes = layout.blobs.get(version === '1' ? image.digest : version)
+    response.writeHead(bytes === undefined ? 404 : 200).end(bytes ?? '{"errors":[{"message":"unknown\\u001b[2J"}]}')
+  }
+
+  const behind =
+    (authorization: string, challenge: string, handler: Handler): Handler =>
+    (request, response) =>
+      request.headers.authorization === authorization
+        ? handler(request, response)
+        : response.writeHead(401, { 'www-authenticate': challenge }).end()
+
+  async function withTokens(accepts: (request: IncomingMessage) => Promise<boolean> | boolean, handler = objects) {
+    const realm = await serve(async (request, response) =>
+      (await accepts(request)) ? response.end('{"token":"t"}') : response.writeHead(401).end(),
+    )
+    return serve(behind('Bearer t', `Bearer realm="http://${realm}/token",service="reg"`, handler))
+  }
+
+  it('is read by tag or digest, with an anonymous token', async () => {
+    const host = await withTokens(({ url }) => url === '/token?service=reg&scope=repository%3Ateam%2Fshop%3Apull')
+    const { digests } = await openFiles(layout.files(image))
+    expect((await open(`docker://${host}/team/shop:1`)).digests).toEqual(digests)
+    expect((await open(`docker://${host}/team/shop:old@${image.digest}`)).digests).toEqual(digests)
+    await expect(open(`docker://${host}/team/shop:2`)).rejects.toThrow(/404 \(unknown \[2J\).*check the image's name/)
+  })
+
+  it.each(['.docker/config.json', '.config/containers/auth.json', 'run/containers/auth.json'])(
+    'gets the credentials in %s',
+    async file => {
+      const host = await withTokens(({ headers }) => headers.authorization === `Basic ${LOGIN}`)
+      await writeFiles(dir, { [file]: JSON.stringify({ auths: { [`${host}/other`]: { auth: LOGIN } } }) })
+      await expect(open(`docker://${host}/shop:1`)).rejects.toThrow(/no credentials are stored.*docker login/)
+      await writeFiles(dir, { [file]: JSON.stringify({ auths: { [`https://${host}/v1/`]: { auth: LOGIN } } }) })
+      expect((await open(`docker://${host}/shop:1`)).digests[0]).toBe(plain(image).digest)
+    },
+  )
+
+  it("gets a credential helper's refresh token", async () => {
+    const host = await withTokens(async request => (await text(request)).includes('refresh_token=r'))
+    await writeFiles(dir, { '.docker/config.json': '{"credsStore":"fake"}', 'bin/.keep': '' })
+    const script = `#!/bin/sh\nread host; [ "$1 $host" = "get ${host}" ] && echo '{"Username":"<token>","Secret":"r"}'`
+    await writeFile(join(dir, 'bin/docker-credential-fake'), script, { mode: 0o755 })
+    expect((await open(`docker://${host}/shop:1`)).digests[0]).toBe(plain(image).digest)
+  })
+
+  it('may redirect to a server that never sees the credentials', async () => {
+    const seen = new Set<string | undefined>()
+    const storage = await serve((request, response) => {
+      seen.add(request.headers.authorization)
+      objects(request, response)
+    })
+    const redirect: Handler = ({ url }, response) =>
+      response.writeHead(307, { location: `http://${storage}${url}` }).end()
+    const host = await serve(behind(`Basic ${LOGIN}`, 'Basic realm="r"', redirect))
+    await writeFiles(dir, { '.docker/config.json': JSON.stringify({ auths: { [host]: { auth: LOGIN } } }) })
+    expect((await open(`docker://${host}/shop:1`)).digests[0]).toBe(plain(image).digest)
+    expect([...seen]).toEqual([undefined])
+  })
+
+  it('is refused when it sends other bytes or redirects for ever', async () => {
+    const host = await serve(objects)
+    const layer = layerOf(image)
+    layout.blobs.set(layer, Buffer.alloc(layout.blobs.get(layer)!.length))
+    await expect(open(`docker://${host}/shop:1`)).rejects.toThrow(`${layer} does not match its digest`)
+    layout.blobs.set(layer, Buffer.alloc(100_000))
+    await expect(open(`docker://${host}/shop:1`)).rejects.toThrow(/larger than the expected/)
+    layout.blobs.set(image.digest, Buffer.from('{}'))
+    await expect(open(`docker://${host}/shop@${image.digest}`)).rejects.toThrow(/does not match its digest/)
+    const loop = await serve(({ url }, response) => response.writeHead(302, { location: url }).end())
+    await expect(open(`docker://${loop}/shop:1`)).rejects.toThrow(/redirects more than/)
+  })
+
+  it('is never quoted with a password', async () => {
+    const host = await withTokens(() => false)
+    await writeFiles(dir, { '.docker/config.json': '{"auths": s3cret' })
+    for (const source of [`docker://ann:s3cret@${host}/shop:1`, `docker://${host}/shop:1`]) {
+      const error = await open(source).catch((error: Error) => error.message)
+      expect(error).toMatch(/credentials/)
+      expect(error).not.toContain('s3cret')
+    }
+  })
+
+  it('may use plain HTTP on loopback only', () => {
+    const [local, remote] = [new URL('http://127.0.0.1:1'), new URL('https://registry.invalid')]
+    expect(() => assertAllowed(new URL('http://registry.invalid'), local)).toThrow(/not HTTPS/)
+    expect(() => assertAllowed(local, remote)).toThrow(/on this machine/)
+    expect(() => assertAllowed(remote, local)).not.toThrow()
+  })
+
+  it.each([
+    ['nginx', 'docker.io library/nginx latest'],
+    ['team/shop:1.2', 'docker.io team/shop 1.2'],
+    ['index.docker.io/nginx:1', 'docker.io library/nginx 1'],
+    ['localhost/shop', 'localhost shop latest'],
+    ['[::1]:5000/a/b:c', '[::1]:5000 a/b c'],
+  ])('is named by %s', (name, parts) => expect(Object.values(parseReference(name)).join(' ')).toBe(parts))
+
+  it.each(['', 'Shop', 'a.b/../c', 'shop@sha256:12', 'a.b:99999/c'])('is not named by "%s"', name =>
+    expect(() => parseReference(name)).toThrow(/expected docker:/),
+  )
+})

@@ -1,0 +1,53 @@
+import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
+import { FleetError } from '../../../protocol/index.ts'
+import type { Fake } from '../../daemon/api/http/fake/index.ts'
+import { type Bench, bench } from '../support.ts'
+
+let ctl: Bench
+let fake: Fake
+beforeAll(async () => {
+  ctl = await bench()
+})
+beforeEach(async () => {
+  fake = await ctl.claimed()
+})
+afterAll(() => ctl.close())
+
+test('drain names its node by id, is followed until it is out, and shown among the members', async () => {
+  expect(await ctl.run(['node', 'drain', 'beta', '--reason', 'new disk'])).toMatchObject({
+    code: 0,
+    stdout: expect.stringMatching(/beta is drained; put it back into service with: fleetctl node undrain/),
+  })
+  const node = fake.members[1]!.id
+  expect(fake.marks).toMatchObject([{ act: 'drain', node, layer: null, reason: 'new disk' }])
+  fake.members = fake.members.map(member => (member.id === node ? { ...member, drained: 'new disk' } : member))
+  expect((await ctl.run(['members'])).stdout).toMatch(/beta +alive, drained /)
+  expect((await ctl.run(['node', 'undrain', 'beta'])).stdout).toMatch(/beta is in service again/)
+  expect(fake.marks.at(-1)).toMatchObject({ act: 'undrain', node })
+  expect((await ctl.run(['node', 'drain', 'beta'])).code).toBe(2)
+})
+
+test.each([
+  ['refused', 5, 'the budget is 1'],
+  ['conflict', 6, 'layer app of this host is replaced first'],
+  ['no-quorum', 7, 'too few voters answer'],
+] as const)('where the host may not go out of service it says why: %s is exit code %i', async (code, exit, why) => {
+  fake.refuseMark = new FleetError(code, why)
+  expect(await ctl.run(['node', 'drain', 'beta', '--reason', 'new disk'])).toMatchObject({
+    code: exit,
+    stderr: expect.stringContaining(why),
+  })
+})
+
+test('replace is the order that taint gives', async () => {
+  expect((await ctl.run(['node', 'replace', 'beta', '--reason', 'late', '--detach'])).code).toBe(0)
+  expect((await ctl.run(['taint', 'beta', '--reason', 'late'])).code).toBe(0)
+  expect(fake.marks[0]).toEqual(fake.marks[1])
+})
+
+test('consent is for one host and a time', async () => {
+  expect((await ctl.run(['node', 'consent', 'beta', '--ttl', '2h', '--reason', 'asked the ward'])).code).toBe(0)
+  const [order] = fake.marks
+  expect(order).toMatchObject({ act: 'consent', node: fake.members[1]!.id, reason: 'asked the ward' })
+  expect(order!.until - Date.now()).toBeGreaterThan(3_600_000)
+})

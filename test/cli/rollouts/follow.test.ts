@@ -1,0 +1,83 @@
+import { afterEach, expect, test, vi } from 'vitest'
+import type { Context } from '../../../cli/context.ts'
+import { draw, follow } from '../../../cli/rollouts/follow.ts'
+import { FleetError, type RolloutStatusView } from '../../../protocol/index.ts'
+
+afterEach(() => vi.restoreAllMocks())
+
+/** A daemon that says these things of a rollout: each item is one connection. */
+function contextOf(connections: readonly (() => AsyncGenerator<unknown>)[]): Context {
+  let next = 0
+  return {
+    client: { updates: () => connections[next++]!(), call: async () => undefined },
+    json: true,
+    emit: () => undefined,
+    show: () => undefined,
+    hint: () => undefined,
+    print: () => undefined,
+    signal: AbortSignal.timeout(20_000),
+  } as unknown as Context
+}
+const status = (phase: string) => ({ group: 'web', generation: 1, phase, image: null, permits: [], reason: '' })
+async function* refused(): AsyncGenerator<unknown> {
+  yield* []
+  throw new FleetError('unavailable', 'no daemon answers')
+}
+
+test('a daemon that restarts in a long soak is waited for: only how long it is away counts', async () => {
+  let clock = 0
+  vi.spyOn(performance, 'now').mockImplementation(() => clock)
+  const soaking = async function* () {
+    yield status('soaking')
+    clock += 600_000
+  }
+  const done = async function* () {
+    yield status('done')
+  }
+  const followed = { group: 'web', generation: 1, untilPaused: false }
+  expect(await follow(contextOf([soaking, refused, refused, done]), followed)).toBe(0)
+
+  const late = async function* () {
+    clock += 61_000
+    yield* refused()
+  }
+  await expect(follow(contextOf([soaking, refused, late]), followed)).rejects.toThrow('no daemon answers')
+})
+
+test.for([
+  { hosts: 'quick', pollMs: 20, polls: 101 },
+  { hosts: 'slow', pollMs: 2_000, polls: 2 },
+])('100 updates with $hosts hosts take $polls polls, and the last shows how they ended', async ({ pollMs, polls }) => {
+  let clock = 0
+  vi.spyOn(performance, 'now').mockImplementation(() => clock)
+  let outcome = 'pending'
+  const context = contextOf([
+    async function* () {
+      for (let update = 0; update < 100; update++) yield status('rolling')
+      outcome = 'ok'
+      yield status('done')
+    },
+  ])
+  const call = vi.fn(async () => {
+    clock += pollMs
+    return { generation: 1, hosts: [{ node: 'a', name: 'web-1', outcome, steps: [], problem: null, failure: null }] }
+  })
+  const print = vi.fn()
+  const watching = { ...context, client: { ...context.client, call }, json: false, print } as unknown as Context
+  expect(await follow(watching, { group: 'web', generation: 1, untilPaused: false })).toBe(0)
+  expect(call).toHaveBeenCalledTimes(polls)
+  expect(print).toHaveBeenCalledWith('web-1: done')
+})
+
+test('the terminal view counts passed-over hosts, and names the blocking ones once', () => {
+  const blocked = { hosts: [], message: 'the budget of 1 is used up: c is down' }
+  const counts = { total: 3, ok: 1, failed: 0, pending: 1, passedOver: 1, permits: [], waves: [] }
+  const drawn = (reason: string): string[] =>
+    draw(
+      { ...status('rolling'), ...counts, blocked, reason } as unknown as RolloutStatusView,
+      { paint: (_tint: string, text: string) => text } as Context,
+    )
+  expect(drawn('')[1]).toContain('1 of 3 ok, 0 failed, 1 pending, 1 passed over')
+  expect(drawn('new prices').at(-1)).toBe(`reason: new prices; ${blocked.message}`)
+  expect(drawn(`stalled; ${blocked.message}`).at(-1)).toBe(`reason: stalled; ${blocked.message}`)
+})

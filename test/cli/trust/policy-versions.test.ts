@@ -1,0 +1,126 @@
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { parse, stringify } from 'yaml'
+import {
+  assertPolicyUnderstood,
+  type Millis,
+  POLICY,
+  type Policy,
+  parseKeyFile,
+  sign,
+  withPolicy,
+} from '../../../protocol/index.ts'
+import { type Bench, bench } from '../support.ts'
+
+let ctl: Bench
+beforeAll(async () => {
+  ctl = await bench()
+})
+beforeEach(async () => {
+  await ctl.claimed()
+  announce('releases', 'signed-orders')
+})
+afterAll(() => ctl.close())
+
+const policy = (): Policy => ctl.fake.authority!.policy
+const edit = (script: string) => ctl.run(['policy', 'edit'], { env: { EDITOR: `sed -i '${script}'` } })
+
+function announce(...features: string[]): void {
+  ctl.fake.members = ctl.fake.members.map(member => ({ ...member, features }))
+}
+
+async function apply(change: object, ...flags: string[]) {
+  const file = join(ctl.dir, 'policy.yaml')
+  writeFileSync(file, stringify({ ...parse((await ctl.run(['policy', 'show', '--yaml'])).stdout), ...change }))
+  return ctl.run(['policy', 'apply', file, ...flags])
+}
+
+describe('fields of a newer release', () => {
+  const [KEY, OTHER] = ['ab'.repeat(32), 'cd'.repeat(32)]
+  const grant = (app: string, key = KEY) => ({ key, apps: [app], groups: ['web'], secrets: [] })
+  const ADDED = {
+    retention: { days: 30, note: 'a\nthreshold: 9' },
+    critical: ['pushes'],
+    deployers: [
+      { ...grant('shop'), expires: 2031 },
+      { ...grant('cart'), expires: 2032 },
+    ],
+  }
+  const KEPT = { ...ADDED, version: 3, groups: { '*': { spread: 'racks' } } }
+
+  beforeEach(() => {
+    const authority = ctl.fake.authority!
+    const groups = { '*': { ...policy().groups['*'], spread: 'racks' } }
+    const body = { ...policy(), ...ADDED, groups, version: 2, previous: authority.chain[0]!.id } as unknown as Policy
+    const key = parseKeyFile(readFileSync(ctl.keyFile, 'utf8'))
+    ctl.fake.authority = withPolicy(authority, sign(POLICY, authority.fleet, Date.now() as Millis, body, [key]).bytes)
+  })
+
+  test('are shown in the policy file, and are no change when it is applied', async () => {
+    expect((await ctl.run(['policy', 'show', '--yaml'])).stdout).toContain('#   groups.*.spread: "racks"')
+    expect((await apply({})).stdout).toMatch(/^no changes/)
+  })
+
+  test('survive the editor', async () => {
+    await edit('s/^pushes: .*/pushes: publishers/')
+    expect(policy()).toMatchObject({ ...KEPT, pushes: 'publishers' })
+  })
+
+  test('survive a file, and a new group gets those of "*"', async () => {
+    await apply({ groups: { '*': {}, db: { maxUnavailable: 1 } } })
+    expect(policy()).toMatchObject({ ...KEPT, groups: { ...KEPT.groups, db: { spread: 'racks' } } })
+  })
+
+  test('survive --add-deployer, in the grant that it replaces too', async () => {
+    await ctl.json('policy', 'edit', '--add-deployer', KEY, '--apps', 'cart', '--groups', 'web', '--secrets', 'TOKEN')
+    expect(policy()).toMatchObject({ ...KEPT, deployers: [{ expires: 2031 }, { expires: 2032, secrets: ['TOKEN'] }] })
+  })
+
+  test('follow a grant whose apps or key are edited, and do not spread to a new one', async () => {
+    await apply({ deployers: [grant('store'), grant('cart')] })
+    await apply({ deployers: [grant('store'), grant('cart', OTHER), grant('blog', 'ef'.repeat(32))] })
+    expect(policy().deployers).toEqual([
+      { ...grant('store'), expires: 2031 },
+      { ...grant('cart', OTHER), expires: 2032 },
+      grant('blog', 'ef'.repeat(32)),
+    ])
+  })
+
+  test('stop an edit that leaves unclear which grant they belong to', async () => {
+    expect(await apply({ deployers: [grant('store')] })).toMatchObject({
+      code: 5,
+      stderr: expect.stringContaining('change one grant at a time'),
+    })
+  })
+
+  test('are listed as removed with their grant', async () => {
+    const { stdout } = await apply({ deployers: [grant('cart')] }, '--dry-run')
+    expect(stdout).toContain('- setting of a newer release, deployers.abababababab.expires: 2031')
+  })
+})
+
+describe('signedOrders', () => {
+  test('is refused while a member runs 0.1', async () => {
+    announce()
+    expect(await apply({ signedOrders: true })).toMatchObject({
+      code: 5,
+      stderr: expect.stringMatching(/cannot set signedOrders: fleetd on \w.* is too old/),
+    })
+    expect(policy().version).toBe(1)
+  })
+
+  test('is set, shown, kept by a file without it, and turned off in the editor', async () => {
+    await edit('s/^# signedOrders/signedOrders/')
+    expect((await ctl.run(['policy', 'show'])).stdout).toMatch(/orders +voters accept only signed ones/)
+    announce()
+    await apply({ signedOrders: undefined, pushes: 'publishers' })
+    expect(policy()).toMatchObject({ version: 3, signedOrders: true })
+    await edit('/^signedOrders/d')
+    expect(policy()).toMatchObject({ version: 4, signedOrders: false })
+  })
+
+  test('cannot be dropped by a fleetctl that does not know it', () => {
+    expect(() => assertPolicyUnderstood({ ...policy(), signedOrders: true }, policy(), [])).toThrow(/upgrade fleetctl/)
+  })
+})
