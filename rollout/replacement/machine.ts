@@ -265,7 +265,7 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
       return
     case 'forgotten':
       if (input.permit.kind === 'recover') return releaseRecoveryPermit(m, input.permit)
-      if (needsNoPermit(m)) release(m, input.permit, 'skipped', 'the daemon restarted before it used the permit')
+      if (needsNoPermit(m)) release(m, input.permit, 'skipped', 'the host was not ready to use the permit')
       return
     case 'drained':
       if (m.stage.at === 'handing-over') return drained(m, now, input.answer, input.reason)

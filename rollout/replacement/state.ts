@@ -173,11 +173,15 @@ export function save(m: ReplacementState, intent: Intent): void {
 export const holdsNothing = (at: Stage['at']): boolean =>
   at === 'idle' || at === 'staging' || at === 'readying' || at === 'asking' || at === 'installing'
 
-/** Whether the layer neither holds a permit nor is about to ask for one, so that none in the ledger can be its own. */
-export function needsNoPermit({ stage, isLeaving }: ReplacementState): boolean {
-  if (stage.at === 'asking' && stage.asked !== null) return false
-  if (isLeaving) return holdsNothing(stage.at)
-  return 'wanted' in stage ? !stage.wanted.open : stage.at === 'idle'
+/**
+ * Whether the layer neither holds a permit nor is about to ask for one, so that it can release one that was granted
+ * late. A fetch, a ready hook, a gate or a setback can last for hours, and must not use up the budget meanwhile.
+ */
+export function needsNoPermit({ stage, isLeaving, setback }: ReplacementState): boolean {
+  if (stage.at === 'installing') return isLeaving || stage.flips !== true
+  if (stage.at !== 'asking') return holdsNothing(stage.at)
+  const isHeldBack = !stage.wanted.open || stage.again === null || stage.again === setback?.until
+  return stage.asked === null && (isLeaving || isHeldBack)
 }
 
 /** The intent's permit, if the ledger still holds it. */

@@ -112,7 +112,7 @@ export type ReplacementInput =
   | { readonly type: 'intent-persisted' }
   /** The write failed, and the previous intent is still on disk. */
   | { readonly type: 'intent-not-persisted'; readonly reason: string }
-  /** The ledger holds a permit for this node that no layer knows about, granted just before a daemon restart. */
+  /** The ledger holds a permit for this node that no layer knows about: granted late, or just before a restart. */
   | { readonly type: 'forgotten'; readonly permit: Permit }
   | { readonly type: 'drained'; readonly answer: 'ok' | 'busy' | 'failed'; readonly reason: string }
   /** The layer is back in service. */

@@ -55,7 +55,7 @@ const CAUGHT: readonly [Broken, string, number][] = [
   ['unsigned-path', 'I3: ', 60],
   ['denied-forgotten', 'I6: ', 10],
   ['limit-ignored', 'I7: ', 7],
-  ['expiry-ignored', 'I3: a host is drained for a plan that has expired', 153],
+  ['expiry-ignored', 'I3: a host is drained for a plan that has expired', 36],
   ['expiry-ignored', 'I3: a host goes down for a plan that has expired', 315],
   ['recovery-of-the-known', 'I2: ', 1163],
   ['recovery-of-the-living', 'I2: ', 18],

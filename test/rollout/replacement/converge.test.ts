@@ -8,9 +8,10 @@ const node = NODES[6]!
 const MINUTE = 60_000
 
 /** A host on v1 that no roster names, in a group whose target is v2. It is unhealthy with v2. */
-function straggler() {
+function straggler(version: string | null = 'v1') {
+  const current = version === null ? null : image(version)
   const ledger = group().roll('v1').roll('v2')
-  const machine = createReplacement({ node, layer: 'app', current: image('v1'), intent: null, random: seededRandom(1) })
+  const machine = createReplacement({ node, layer: 'app', current, intent: null, random: seededRandom(1) })
   const pending: ReplacementEffect[] = []
   const done: (ReplacementEffect & { now: number })[] = []
   let now = NOW
@@ -115,5 +116,59 @@ describe('a host that leaves', () => {
     host.input({ type: 'forgotten', permit: host.ledger.value.permits[0]! })
     host.run(MINUTE)
     expect(host.ledger.value.permits).toEqual([])
+  })
+})
+
+describe('a permit that is granted after its request timed out', () => {
+  type Host = ReturnType<typeof straggler>
+  function grantLate(host: Host): void {
+    host.ledger.act({ type: 'grant', node, zone: 'z', unavailable: [], converge: 'app' })
+    host.input({ type: 'forgotten', permit: host.ledger.value.permits[0]! })
+  }
+  /** Gives the next effect of this type another answer, or none. */
+  const answer = (type: ReplacementEffect['type'], input?: ReplacementInput) => (host: Host) => {
+    host.run(MINUTE, type)
+    host.pending.shift()
+    if (input !== undefined) host.input(input)
+    host.run(0)
+  }
+  const conditions = { requires: { base: image('v3') }, reversible: true }
+  const needsBase = answer('stage', { type: 'staged', image: image('v2'), conditions })
+  const failsToFetch = answer('stage', { type: 'stage-failed', image: image('v2'), reason: 'no peer has it' })
+
+  test.each([
+    ['backs off after a failed attempt', 'v1', (host: Host) => host.run(5 * MINUTE)],
+    ['is fetching', 'v1', answer('stage')],
+    ['cannot fetch', 'v1', failsToFetch],
+    ['waits for its ready hook', 'v1', answer('ask-ready', { type: 'ready', answer: 'busy', reason: '' })],
+    ['waits for another layer', 'v1', needsBase],
+    ['is empty and cannot fetch', null, failsToFetch],
+    ['is empty and waits for another layer', null, needsBase],
+  ])('is released by a layer that %s', (_, current, holdUp) => {
+    const host = straggler(current)
+    holdUp(host)
+    grantLate(host)
+    host.run(0, 'stage')
+    expect(host.ledger.value.permits).toEqual([])
+    expect(host.pending[0]?.type).toBe('stage')
+  })
+
+  test('does not end the backoff', () => {
+    const host = straggler()
+    host.run(5 * MINUTE)
+    grantLate(host)
+    host.run(MINUTE)
+    expect(host.all('drain')).toHaveLength(1)
+  })
+
+  test.each([
+    ['is about to ask again', 'v1', answer('ask-permit', { type: 'not-granted', refusal: 'no-quorum', reason: '' })],
+    ['has asked again', 'v1', answer('ask-permit')],
+    ['is starting its first image', null, answer('flip')],
+  ])('does not interrupt a layer that %s', (_, current, advance) => {
+    const host = straggler(current)
+    advance(host)
+    grantLate(host)
+    expect(host.pending).toEqual([])
   })
 })
