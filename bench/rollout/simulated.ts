@@ -6,7 +6,7 @@ import { createWorld } from '../../test/sim/ledger/world.ts'
 import type { Figure } from '../report.ts'
 import { boundOf, mean, type Setting } from './setting.ts'
 
-/** What daemons do in a fleet of this size (daemon/ledger/cache.ts): 5 s for fifty of them, and all together no more often. Milliseconds. */
+/** What daemons do in a fleet of this size (daemon/ledger/group-ledger.ts): 5 s for fifty of them, and all together no more often. Milliseconds. */
 const readEvery = (hosts: number): number => 5_000 * Math.max(1, hosts / 50)
 const VOTERS = 5
 

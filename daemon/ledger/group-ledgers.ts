@@ -1,32 +1,115 @@
-import { createLedgerCache, type LedgerCache, type LedgerCacheInit } from './cache.ts'
-import { createLedgerNews, type LedgerNews, type LedgerNewsInit } from './news.ts'
-import type { Plans } from './plans.ts'
-import { createRegisters, type Registers, type RegistersInit } from './registers.ts'
+import { type Millis, type NodeId, open, PLAN, type Plan, type Statement } from '../../protocol/index.ts'
+import {
+  createVoter,
+  type LedgerAction,
+  type LedgerValue,
+  type ProposerOutcome,
+  refersTo,
+} from '../../rollout/index.ts'
+import type { DataDir } from '../base/state/index.ts'
+import type { GossipVerdict } from '../network/index.ts'
+import { createForwarder } from './forwarder.ts'
+import { GroupLedger, type GroupLedgerDeps } from './group-ledger.ts'
+import { genesisVoters } from './group-view.ts'
+import { type NewsDeps, serveNews } from './news.ts'
+import { openNotice } from './notices.ts'
+import type { PlanValidator } from './plan-validator.ts'
+import { createVoterStore } from './voter-store.ts'
 
-export interface GroupLedgerParts {
-  readonly registers: Registers
-  readonly news: LedgerNews
-  readonly cache: LedgerCache
+/** Reads and writes the ledger of any group, and remembers the last value of each. */
+export interface GroupLedgers {
+  propose(group: string, action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome>
+  /** A quorum read; null if no majority answers within a minute. Asks neighbours for the voters if they are unknown. */
+  read(group: string, signal: AbortSignal): Promise<LedgerValue | null>
+  /** The last known value, which may be stale. Undefined until one is known. */
+  known(group: string): LedgerValue | undefined
+  /** Whether the last known value of the plan's group refers to this plan, now or in its history. */
+  isCurrent(plan: Statement<Plan>): boolean
+  /** Starts to poll this group's ledger. False if it is polled already. */
+  follow(group: string): boolean
 }
 
-export type GroupLedgerPartsInit = Omit<RegistersInit, 'cache' | 'plans'> &
-  Pick<LedgerNewsInit, 'hasHadPeers'> &
-  Pick<LedgerCacheInit, 'onValue'> & { readonly plans: Pick<Plans, 'get'> }
+/** Holds the `GroupLedger` of each group. */
+export interface LedgerTable extends GroupLedgers {
+  of(group: string): GroupLedger
+  /** The groups whose voters this node has needed. */
+  used(): readonly string[]
+  /** Handles a gossiped notice of a new value. */
+  gossip(message: Uint8Array): GossipVerdict
+  /** Loads this node's stored voter state, and returns the groups that it votes or voted for. */
+  restore(): Promise<readonly string[]>
+  stop(): void
+}
 
-/** Connects the three parts that reach the ledgers of all groups. Each calls the others. */
-export function createGroupLedgerParts(init: GroupLedgerPartsInit): GroupLedgerParts {
-  const registers: Registers = createRegisters({
+export interface LedgerTableInit extends NewsDeps, Pick<GroupLedgerDeps, 'plans' | 'onValue' | 'log'> {
+  readonly dataDir: Pick<DataDir, 'ledger' | 'readFile' | 'writeDurably'>
+  readonly validator: Pick<PlanValidator, 'checkStart'>
+  /** The trusted clock, by which the voter decides whether a plan has expired. */
+  readonly latest: () => Millis
+}
+
+/** Registers an RPC service, so call it before the network starts. */
+export function createLedgerTable(init: LedgerTableInit): LedgerTable {
+  const { network, trust, members, plans, validator, now, log } = init
+  const { self } = network
+  const ledgers = new Map<string, GroupLedger>()
+  const stopping = new AbortController()
+  /** In fleetd 0.1 every member is a proposer, and its voters do not propose everything for others. */
+  const mayWrite = (voters: readonly NodeId[]): boolean => voters.includes(self) || voters.some(members.isOldRelease)
+  // A stored plan's signers were authorized when it was accepted. The operators may have changed since.
+  const openStoredPlan = (bytes: Uint8Array): Statement<Plan> => open(PLAN, trust.demand().fleet, bytes)
+  const store = createVoterStore(init.dataDir, openStoredPlan, log)
+  const context = {
+    self,
+    plan: plans.get,
+    genesisVoters: (group: string) => genesisVoters(trust, group),
+    planRejection: (plan: Statement<Plan>) => validator.checkStart(plan)?.reason,
+    now: init.latest,
+    recovered: (group: string) => ledgers.get(group)?.view.recovery?.first,
+  }
+  const deps: GroupLedgerDeps = {
     ...init,
-    plans: { get: init.plans.get, isCurrent: plan => cache.isCurrent(plan) },
-    cache: {
-      read: (group, signal) => cache.read(group, signal),
-      witness: (state, signal) => news.witness(state, signal),
-      known: group => cache.known(group),
-      announce: value => cache.announce(value),
-      verifySoon: group => cache.verifySoon(group),
+    store,
+    mayWrite,
+    voter: createVoter(context, store, openStoredPlan),
+    forward: createForwarder({ network, members, mayWrite, now }),
+    startedAt: performance.now(),
+    stopping: stopping.signal,
+  }
+
+  function of(group: string): GroupLedger {
+    if (!ledgers.has(group)) ledgers.set(group, new GroupLedger(group, deps))
+    return ledgers.get(group)!
+  }
+  const known = (group: string): LedgerValue | undefined => ledgers.get(group)?.view.value
+
+  serveNews(network, group => ledgers.get(group)?.news)
+
+  return {
+    of,
+    known,
+    propose: (group, action, signal) => of(group).propose(action, signal),
+    read: (group, signal) => of(group).read(signal),
+    follow: group => of(group).follow(),
+    used: () => [...ledgers.keys()].filter(group => of(group).view.isUsed),
+    isCurrent({ id, body }) {
+      const value = known(body.group)
+      return value !== undefined && refersTo(value, id)
     },
-  })
-  const news: LedgerNews = createLedgerNews({ ...init, registers, known: group => cache.known(group) })
-  const cache: LedgerCache = createLedgerCache({ ...init, registers, news })
-  return { registers, news, cache }
+    gossip(message) {
+      const notice = openNotice(deps, message)
+      if (typeof notice === 'string') return notice
+      const { group } = notice.value
+      return members.isGroup(group) && of(group).receive(notice) ? 'accept' : 'ignore'
+    },
+    async restore() {
+      const groups = await store.groups()
+      for (const group of groups) await of(group).restore()
+      return groups
+    },
+    stop() {
+      stopping.abort()
+      for (const ledger of ledgers.values()) ledger.stop()
+    },
+  }
 }

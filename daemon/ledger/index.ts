@@ -1,9 +1,9 @@
-// Each group's ledger on this node: the voter, the quorum client, the cache of last known values, and the local ledger
-// of a host that cannot reach its voters. ledger.ts puts them behind one object. This folder stores and orders
-// decisions; daemon/rollout acts on them. The rules for granting a permit are in the top-level rollout/ledger.
+// Each group's ledger on this node (group-ledger.ts), and the local ledger of a host that cannot reach its voters.
+// ledger.ts puts them behind one object. This folder stores and orders decisions; daemon/rollout acts on them. The rules
+// for granting a permit are in the top-level rollout/ledger.
 
 export { planRefused } from './audit-entries.ts'
-export type { GroupLedgers } from './cache.ts'
+export type { GroupLedgers } from './group-ledgers.ts'
 export { createLedger, type Ledger } from './ledger.ts'
 export type { EffectiveLedger, HostLedger } from './local.ts'
 export { createPlans, type Plans } from './plans.ts'

@@ -3,14 +3,15 @@ import type { LedgerValue } from '../../rollout/index.ts'
 import { createListeners } from '../base/listeners.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { createAskerCheck } from './askers.ts'
-import type { GroupLedgers } from './cache.ts'
-import { createGroupLedgerParts, type GroupLedgerParts } from './group-ledgers.ts'
+import { createLedgerTable, type GroupLedgers, type LedgerTable } from './group-ledgers.ts'
 import { createHostLedger, type HostLedger } from './local.ts'
 import { ledgerMembersOf } from './members.ts'
 import { createPlanValidator, type PlanValidator } from './plan-validator.ts'
 import { createPlans, type Plans } from './plans.ts'
 import { createRecoveries, type Recoveries } from './recovery.ts'
+import { registersOf } from './registers.ts'
 import { createVoterReport, type VoterReport } from './voter-report.ts'
+import { serveVoter } from './voter-server.ts'
 import { createVoterUpkeep, type VoterUpkeep } from './voters.ts'
 
 /** This node's access to the ledgers of all groups. */
@@ -38,50 +39,51 @@ export function createLedger(node: NodeContext, holdsPermit: () => boolean, vote
   const validator = createPlanValidator(node)
   const plans: Plans = createPlans({
     onAdded(plan) {
-      const value = cache.known(plan.body.group)
-      if (value !== undefined && cache.isCurrent(plan)) values.emit(value)
+      const value = groups.known(plan.body.group)
+      if (value !== undefined && groups.isCurrent(plan)) values.emit(value)
       if (value?.plan !== plan.id) host.reconcile()
     },
     onEvicted: plan => directory.members()?.dropDocument(encodeDocument('plan', plan.bytes)),
     // At startup no ledger is known and no document can be dropped, so keep all. The next new plan evicts the excess.
-    isNeeded: plan => directory.members() === undefined || cache.isCurrent(plan),
+    isNeeded: plan => directory.members() === undefined || groups.isCurrent(plan),
   })
   const members = ledgerMembersOf(node, plans)
-  const { registers, news, cache }: GroupLedgerParts = createGroupLedgerParts({
+  const groups: LedgerTable = createLedgerTable({
     ...{ network, trust, members, plans, validator, now, latest, random, log },
     dataDir: node.dataDir,
-    checkAsker: createAskerCheck(node, plans),
     hasHadPeers: async () => (await node.dataDir.peers.load().catch(() => [])).length > 0,
     onValue: values.emit,
   })
-  const host: HostLedger = createHostLedger(node, { groups: cache, plans, validator, holdsPermit })
-  const recoveries = createRecoveries(node, { registers, news, cache }, plans)
+  serveVoter(groups, { network, trust, members, plans, validator, checkAsker: createAskerCheck(node, plans), now, log })
+  const registers = registersOf(groups, network.self)
+  const host: HostLedger = createHostLedger(node, { groups, plans, validator, holdsPermit })
+  const recoveries = createRecoveries(node, groups, plans)
   const isLocal = (): boolean => host.local() !== undefined
 
-  subscriptions.topic('rollouts', cache.gossip)
+  subscriptions.topic('rollouts', groups.gossip)
   // A host that was disconnected has results to report, or has missed decisions.
   subscriptions.links({ linkUp: () => host.reconcile() })
 
   return {
-    propose: cache.propose,
-    read: cache.read,
+    propose: groups.propose,
+    read: groups.read,
     subscribe: values.subscribe,
-    known: cache.known,
-    isCurrent: cache.isCurrent,
-    follow: cache.follow,
+    known: groups.known,
+    isCurrent: groups.isCurrent,
+    follow: groups.follow,
     host,
     plans,
     validator,
-    voters: createVoterUpkeep(node, { registers, groups: cache, members, replaceAfterMs: voterTimeoutMs }),
-    reportVoters: createVoterReport(node, { registers, cache, news, recoveries, isLocal }),
+    voters: createVoterUpkeep(node, { registers, groups, members, replaceAfterMs: voterTimeoutMs }),
+    reportVoters: createVoterReport(node, { groups, recoveries, isLocal }),
     recoveries,
     async start(group) {
       await host.start()
-      cache.follow(group)
-      for (const votedFor of await registers.restore()) cache.follow(votedFor)
+      groups.follow(group)
+      for (const votedFor of await groups.restore()) groups.follow(votedFor)
     },
     stop() {
-      cache.stop()
+      groups.stop()
       host.stop()
     },
   }

@@ -2,7 +2,7 @@ import type { Address, NodeId } from '../../protocol/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { Plans } from './plans.ts'
 
-/** What the voter, the quorum client and the cache need to know about members. */
+/** What a group's ledger needs to know about members. */
 export interface LedgerMembers {
   addresses(node: NodeId): readonly Address[]
   isAlive(node: NodeId): boolean

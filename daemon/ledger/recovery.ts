@@ -10,7 +10,7 @@ import {
 } from '../../protocol/index.ts'
 import { isNewer, type LedgerValue, objectionTo } from '../../rollout/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
-import type { GroupLedgerParts } from './group-ledgers.ts'
+import type { LedgerTable } from './group-ledgers.ts'
 import type { Plans } from './plans.ts'
 import { assertLost, recoveryOf } from './recovery-draft.ts'
 import { createMemberCensus, mayBeOut, unreachedPeers } from './recovery-members.ts'
@@ -35,24 +35,22 @@ interface InForce {
   readonly before: LedgerValue | undefined
 }
 
-export function createRecoveries(
-  node: NodeContext,
-  { registers, news, cache }: GroupLedgerParts,
-  plans: Plans,
-): Recoveries {
+export function createRecoveries(node: NodeContext, groups: LedgerTable, plans: Plans): Recoveries {
   const { trust, directory, documents, audit, now, random, log } = node
   const startedAt = now()
   const census = createMemberCensus(node)
   const inForce = new Map<string, InForce>()
-  const survey = async (group: string, signal: AbortSignal): Promise<VoterSurvey> =>
-    registers.survey(group, await news.gather(group, signal), signal)
+  const survey = async (group: string, signal: AbortSignal): Promise<VoterSurvey> => {
+    const { quorum, news } = groups.of(group)
+    return quorum.survey(await news.gather(signal), signal)
+  }
   const isInForce = (body: Recovery): boolean => isDeepStrictEqual(inForce.get(body.group)?.copies[0]?.body, body)
 
   /** Checks the recovery in force against what this node knows, until its voters have committed something. */
   function dispute(group: string, stored: LedgerValue | undefined) {
     const { copies, before } = inForce.get(group) ?? {}
     const recovery = copies?.[0]?.body
-    if (recovery === undefined || [stored, cache.known(group)].some(each => each && isNewer(each, recovery))) return
+    if (recovery === undefined || [stored, groups.known(group)].some(each => each && isNewer(each, recovery))) return
     const known = stored !== undefined && (before === undefined || isNewer(stored, before)) ? stored : before
     const reason = objectionTo(recovery, known, mayBeOut(directory.all(), group))
     return reason === undefined ? undefined : { reason, known }
@@ -62,9 +60,10 @@ export function createRecoveries(
     const { id, body, signers } = statement
     const { group } = body
     if (isInForce(body)) inForce.get(group)!.copies.push(statement)
-    const before = cache.known(group)
+    const { view } = groups.of(group)
+    const before = view.value
     const isNew = !fromDisk && body.at >= startedAt - LIMITS.clockSkew
-    if (!registers.acceptRecovery(body, { isNew, objection: stored => dispute(group, stored)?.reason })) return
+    if (!view.acceptRecovery(body, { isNew, findDefect: stored => dispute(group, stored)?.reason })) return
     inForce.set(group, { copies: [statement], before })
     const objection = before && dispute(group, undefined)?.reason
     if (objection !== undefined) log.warn({ group }, `the recovery of the ledger of group ${group} ${objection}`)

@@ -2,7 +2,7 @@ import type { Logger } from 'pino'
 import { FleetError, type NodeId } from '../../protocol/index.ts'
 import { type Electorate, type LedgerValue, votersAfterLeave } from '../../rollout/index.ts'
 import { pause, timeLimit } from '../base/time-limit.ts'
-import type { GroupLedgers } from './cache.ts'
+import type { GroupLedgers } from './group-ledgers.ts'
 import type { Registers } from './registers.ts'
 import { CHANGE_TIMEOUT_MS, type Declined, type VoterOffers } from './voter-offers.ts'
 

@@ -2,7 +2,7 @@ import pLimit from 'p-limit'
 import { type GroupVoters, genesisVotersOf, type NodeId } from '../../protocol/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
-import type { GroupLedgerParts } from './group-ledgers.ts'
+import type { LedgerTable } from './group-ledgers.ts'
 import type { Recoveries } from './recovery.ts'
 import { unreachedPeers } from './recovery-members.ts'
 import { decidingVoters, isLost, lostVoters } from './survey.ts'
@@ -21,22 +21,24 @@ export interface VoterQuery {
 /** Asks each voter whether it can vote. */
 export type VoterReport = (query: VoterQuery, signal: AbortSignal) => Promise<GroupVoters[]>
 
-interface VoterReportInit extends GroupLedgerParts {
+interface VoterReportInit {
+  readonly groups: Pick<LedgerTable, 'of'>
   readonly recoveries: Pick<Recoveries, 'orphaned'>
   readonly isLocal: () => boolean
 }
 
 export function createVoterReport(context: NodeContext, init: VoterReportInit): VoterReport {
   const { directory, trust, labels } = context
-  const { registers, cache, news, recoveries, isLocal } = init
+  const { recoveries, isLocal } = init
   const nameOf = (node: NodeId): string => directory.find(node)?.name ?? node
 
   async function reportOn(group: string, onlyLost: boolean, signal: AbortSignal): Promise<GroupVoters[]> {
-    const read = await cache.read(group, timeLimit(STEP_TIMEOUT_MS, signal))
+    const ledger = init.groups.of(group)
+    const read = await ledger.read(timeLimit(STEP_TIMEOUT_MS, signal))
     if (read !== null && onlyLost) return []
-    const heard = read ?? (await news.gather(group, timeLimit(STEP_TIMEOUT_MS, signal)))
-    if (heard !== undefined) registers.useVotersOf(heard, 'hearsay')
-    const survey = await registers.survey(group, heard, signal)
+    const heard = read ?? (await ledger.news.gather(timeLimit(STEP_TIMEOUT_MS, signal)))
+    if (heard !== undefined) ledger.view.useVotersOf(heard, 'unverified')
+    const survey = await ledger.quorum.survey(heard, signal)
     const hasMajority = read !== null || !isLost(survey)
     if (hasMajority && onlyLost) return []
     const problemOf = (node: NodeId): string | null => {

@@ -1,5 +1,14 @@
 import type { Logger } from 'pino'
-import { FleetError, LIMITS, type Millis, type NodeId, type Plan, type Statement } from '../../protocol/index.ts'
+import {
+  FleetError,
+  LIMITS,
+  type Millis,
+  type NodeId,
+  openSentPlan,
+  type Plan,
+  type Statement,
+  toFleetError,
+} from '../../protocol/index.ts'
 import {
   admit,
   agreesWith,
@@ -8,41 +17,61 @@ import {
   encodeOutcome,
   encodeReply,
   type LedgerAction,
-  type LedgerValue,
   type VoterReply,
   type VoterRequest,
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
+import type { Trust } from '../cluster/trust/index.ts'
 import type { Network } from '../network/index.ts'
+import type { CheckAsker } from './askers.ts'
 import { PROPOSE_SERVICE } from './forwarder.ts'
+import type { LedgerTable } from './group-ledgers.ts'
 import type { LedgerMembers } from './members.ts'
-import type { OwnVoter } from './own-voter.ts'
-import type { ProposeFor } from './proposal-server.ts'
+import type { PlanValidator } from './plan-validator.ts'
+import type { Plans } from './plans.ts'
+import { createProposalServer } from './proposal-server.ts'
+import { VOTER_SERVICE } from './voter-rpc.ts'
 
-export const VOTER_SERVICE = 'ledger'
 /** How long a node looks for an epoch that a peer has told it of. The peer asks again. */
 const VERIFY_TIMEOUT_MS = 5_000
 
 export interface VoterServerInit {
-  readonly network: Pick<Network, 'serve'>
-  readonly voter: OwnVoter
+  readonly network: Pick<Network, 'self' | 'serve'>
+  readonly trust: Trust
   readonly members: Pick<LedgerMembers, 'isGroup' | 'isOldRelease'>
-  readonly proposeFor: ProposeFor
-  /** Verifies a plan that a peer proposes. */
-  readonly openPlan: (bytes: Uint8Array) => Statement<Plan>
-  /** The voters of the newest epoch that this node has verified. */
-  readonly verifiedVoters: (group: string) => readonly NodeId[]
-  /** Finds the group's voters and reads from them, which installs this node if it is one. */
-  readonly read: (group: string, signal: AbortSignal) => Promise<unknown>
-  readonly onInstalled: (first: LedgerValue) => void
+  readonly plans: Pick<Plans, 'get'>
+  readonly validator: Pick<PlanValidator, 'auditForged'>
+  readonly checkAsker: CheckAsker
   readonly now: () => Millis
   readonly log: Logger
 }
 
 /** Serves what peers ask of this node as a voter, as far as they may ask it (rollout/ledger/authorize.ts). */
-export function serveVoter(init: VoterServerInit): void {
-  const { network, voter, members, proposeFor, openPlan, now, log } = init
+export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
+  const { network, trust, members, plans, validator, checkAsker, now, log } = init
   const verifying = new Map<string, Promise<unknown>>()
+  const proposeFor = createProposalServer({
+    self: network.self,
+    now,
+    checkAsker,
+    async votersOf(group) {
+      const { voter, view } = groups.of(group)
+      return (await voter.recall())?.first.voters ?? view.lastVoters().voters
+    },
+    run: ({ group, action }, signal) => groups.of(group).runForwarded(action, signal),
+    cached: groups.known,
+    planOf: ({ plan: id }) => (id === null ? undefined : plans.get(id)?.body),
+  })
+
+  /** Verifies a plan that a peer proposes. One that a ledger has started is not checked against later policies. */
+  function openPlan(bytes: Uint8Array): Statement<Plan> {
+    try {
+      return openSentPlan(trust.demand(), bytes, groups.isCurrent)
+    } catch (error) {
+      validator.auditForged(bytes, toFleetError(error))
+      throw error
+    }
+  }
 
   /** A member's clock must not move a soak or a deadline. Those two actions carry a time from the ledger instead. */
   function stamped(action: LedgerAction, toleranceMs: number): LedgerAction {
@@ -53,24 +82,26 @@ export function serveVoter(init: VoterServerInit): void {
   async function admission(from: NodeId, request: VoterRequest): Promise<ReturnType<typeof admit>> {
     const { group } = request
     if (request.type === 'read') return 'vote'
+    const { voter, view } = groups.of(group)
     // This applies a recovery that the voter has received, and throws if it must not vote.
     const own =
       request.type === 'install' ? undefined : await voter.answer({ type: 'read', group, epoch: request.epoch })
     if (own?.type === 'moved') return own
-    const state = await voter.recall(group)
+    const state = await voter.recall()
     return admit(state, request, {
       node: from,
-      isKnownVoter: init.verifiedVoters(group).includes(from),
+      isKnownVoter: members.isGroup(group) && view.epoch().verified.voters.includes(from),
       mayPropose: [from, ...(state?.first.voters ?? [])].some(members.isOldRelease),
     })
   }
 
+  /** Finds the group's voters and reads from them, which installs this node if it is one. */
   async function verify(from: NodeId, request: VoterRequest): Promise<VoterReply> {
     const { group } = request
     if (!verifying.has(group))
       verifying.set(
         group,
-        init.read(group, timeLimit(VERIFY_TIMEOUT_MS)).finally(() => verifying.delete(group)),
+        groups.read(group, timeLimit(VERIFY_TIMEOUT_MS)).finally(() => verifying.delete(group)),
       )
     await verifying.get(group)
     if ((await admission(from, request)) === 'vote') return vote(request)
@@ -90,11 +121,15 @@ export function serveVoter(init: VoterServerInit): void {
   }
 
   async function vote(request: VoterRequest): Promise<VoterReply> {
-    const before = request.type === 'install' ? await voter.recall(request.group) : undefined
-    const reply = await voter.answer(request)
+    const ledger = groups.of(request.group)
+    const before = request.type === 'install' ? await ledger.voter.recall() : undefined
+    const reply = await ledger.voter.answer(request)
     const isNew =
       request.type === 'install' && reply.type === 'installed' && before?.first.epoch !== request.first.epoch
-    if (isNew) init.onInstalled(request.first)
+    if (isNew) {
+      ledger.view.epoch().advance(request.first)
+      ledger.verifySoon()
+    }
     return reply
   }
 

@@ -9,7 +9,7 @@ import {
   type Statement,
 } from '../../protocol/index.ts'
 import { awaited, isOver, type LedgerAction, type LedgerValue, soakOf, stalled } from '../../rollout/index.ts'
-import type { GroupLedgers } from '../ledger/cache.ts'
+import type { GroupLedgers } from '../ledger/index.ts'
 import { type BlockerLookup, rolloutBlockers } from './operator/blockers.ts'
 
 /** The longest delay of one timer. setTimeout overflows after 24 days. */

@@ -1,6 +1,5 @@
 import {
   type Digest,
-  eraOf,
   type Millis,
   type NodeId,
   type Plan,
@@ -8,9 +7,10 @@ import {
   type Statement,
   toFleetError,
 } from '../../protocol/index.ts'
+import type { KnownEpoch } from './known-epoch.ts'
 import type { ProposerOutcome, VoterReply, VoterRequest } from './messages.ts'
 import { createProposer, type ProposerEffect, type ProposerInput } from './proposer.ts'
-import type { LedgerAction, LedgerValue } from './value.ts'
+import type { LedgerAction } from './value.ts'
 
 export interface LedgerClient {
   /**
@@ -20,17 +20,12 @@ export interface LedgerClient {
   propose(action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome>
   /** A quorum read: returns a committed value at least as new as the start of the call. */
   read(signal: AbortSignal): Promise<ProposerOutcome>
-  /** Points the client at the voters of `value`, if it is from a later epoch. Hearsay may not be a committed value. */
-  believe(value: LedgerValue, source?: 'hearsay'): void
-  /** The first value of the newest epoch that is known from a voter, a quorum or a signed document. */
-  verified(): LedgerValue
-  /** The value whose voters the client contacts first. */
-  believed(): LedgerValue
 }
 
 export interface LedgerClientInit {
   readonly self: NodeId
-  readonly genesis: LedgerValue
+  /** Where requests go. The client advances it when the ledger has moved. */
+  readonly epoch: KnownEpoch
   readonly plan: (id: Digest) => Statement<Plan> | undefined
   /** One request to one voter. Rejects when it cannot be reached. */
   readonly send: (voter: NodeId, request: VoterRequest, signal: AbortSignal) => Promise<VoterReply>
@@ -42,32 +37,14 @@ export interface LedgerClientInit {
 
 /** Runs `createProposer` with real timers and promises. */
 export function createLedgerClient(init: LedgerClientInit): LedgerClient {
-  let first = init.genesis
-  let verified = init.genesis
-  let round = 0
+  const { epoch } = init
   let queueTail: Promise<void> = Promise.resolve()
-  /** Aborted on a recovery, to cancel requests to the voters that it replaced. */
-  let eraAbort = new AbortController()
-
-  function believe(value: LedgerValue, source?: 'hearsay'): void {
-    if (value.successors !== null) return
-    if (source === undefined && value.epoch > verified.epoch) verified = value
-    if (value.epoch === first.epoch && value === verified) first = value
-    if (value.epoch <= first.epoch) return
-    const isRecovery = eraOf(value.epoch) > eraOf(first.epoch)
-    first = value
-    round = 0
-    if (!isRecovery) return
-    const ended = eraAbort
-    eraAbort = new AbortController()
-    ended.abort()
-  }
 
   const run = (action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> =>
     new Promise(resolve => {
+      const { first, verified, round, eraSignal: era } = epoch
       const proposer = createProposer({ ...init, first, isHearsay: first !== verified, round, action })
       const over = new AbortController()
-      const { signal: era } = eraAbort
       let timer: NodeJS.Timeout | undefined
       const end = (outcome: ProposerOutcome): void => {
         clearTimeout(timer)
@@ -76,7 +53,7 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
         over.abort()
         // Also after a timeout: the voters that it moved on to may be gone, and the next attempt must not start over.
         const reached = proposer.reached()
-        believe(reached.first, reached.isHearsay ? 'hearsay' : undefined)
+        epoch.advance(reached.first, reached.isHearsay ? 'unverified' : undefined)
         resolve(outcome)
       }
       const voterErrors = new Map<NodeId, string>()
@@ -107,7 +84,7 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
           case 'done': {
             const { outcome } = effect
             end(outcome.type === 'no-quorum' ? { ...outcome, reason: withVoterErrors(outcome.reason) } : outcome)
-            if (effect.first.epoch === first.epoch) round = Math.max(round, effect.round)
+            epoch.recordRound(effect.first.epoch, effect.round)
             return
           }
           default:
@@ -130,9 +107,6 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
       return mine
     },
     read: signal => run(null, signal),
-    believe,
-    verified: () => verified,
-    believed: () => first,
   }
 }
 

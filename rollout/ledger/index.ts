@@ -14,6 +14,7 @@ export { countOverflow, isDenied, isFenced, withExclusionsOf } from './exclusion
 export { fastReject } from './fast-reject.ts'
 export { endOf, generationsOf, refersTo } from './history.ts'
 export { invariants } from './invariants.ts'
+export { KnownEpoch } from './known-epoch.ts'
 export {
   type Ballot,
   compareBallots,

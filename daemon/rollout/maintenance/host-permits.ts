@@ -2,7 +2,7 @@ import type { Logger } from 'pino'
 import type { Millis, NodeId } from '../../../protocol/index.ts'
 import type { LedgerValue, Permit, ProposerOutcome, UnavailableMember } from '../../../rollout/index.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'
-import type { GroupLedgers } from '../../ledger/cache.ts'
+import type { GroupLedgers } from '../../ledger/index.ts'
 import type { LayerView } from '../layer/layer.ts'
 
 /** Why the whole host goes out of service: a reboot, or a drain. `renew`: the drain began before a ledger recovery. */

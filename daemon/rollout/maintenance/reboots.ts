@@ -3,7 +3,7 @@ import { decode, encode, FleetError, LIMITS, type Millis, type NodeId } from '..
 import { UNHEALTHY_HOLD_MS } from '../../../rollout/index.ts'
 import type { DataDir } from '../../base/state/index.ts'
 import { timeLimit, unlessAborted } from '../../base/time-limit.ts'
-import type { GroupLedgers } from '../../ledger/cache.ts'
+import type { GroupLedgers } from '../../ledger/index.ts'
 import { type HostLock, RESTART } from '../host-lock.ts'
 import type { LayerView } from '../layer/layer.ts'
 import type { Downtime } from './downtime.ts'

@@ -1,7 +1,7 @@
 import { type Blocked, decode, encode, FleetError, LIMITS, type NodeId } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { MemberLookup } from '../../cluster/members/lookup.ts'
-import type { GroupLedgers } from '../../ledger/cache.ts'
+import type { GroupLedgers } from '../../ledger/index.ts'
 import type { Network } from '../../network/index.ts'
 import type { LayerView } from '../layer/layer.ts'
 import { type Drains, drainText } from '../maintenance/drains.ts'

@@ -42,9 +42,7 @@ test.each(LOSSES)('a voter whose file %s does not vote until the one that knows 
   await a.stop()
   const [b, c] = [await peers.start(2, disk), await peers.start(3, diskWith(first))]
   expect(await c.groups.propose('web', drain(c), briefly())).toMatchObject({ type: 'no-quorum' })
-  expect((await c.ledgers.survey('web', first, soon())).silent.get(b.id)).toMatch(
-    /votes again once enough other voters/,
-  )
+  expect((await c.quorum.survey(first, soon())).silent.get(b.id)).toMatch(/votes again once enough other voters/)
 
   await peers.start(1, a.disk)
   expect(await c.groups.propose('web', drain(c), soon())).toMatchObject({ refusal: { refused: 'budget' } })
@@ -54,7 +52,7 @@ test.each(LOSSES)('a voter whose file %s gets its state back from the others', a
   const { a, disk } = await loseState(lose)
   const [c, b] = [await peers.start(3, diskWith(first)), await peers.start(2, disk)]
   await b.groups.read('web', soon())
-  await expect.poll(async () => (await b.ledgers.survey('web', first, soon())).silent.size).toBe(0)
+  await expect.poll(async () => (await b.quorum.survey(first, soon())).silent.size).toBe(0)
   await a.stop()
   expect(await c.groups.propose('web', drain(c), soon())).toMatchObject({ refusal: { refused: 'budget' } })
 })
@@ -65,8 +63,8 @@ test('the only voter does not start the ledger again after it has lost its file'
   await founder.stop()
   founder.disk.delete('ledger/web')
   const again = await peers.start(0, founder.disk)
-  expect(await again.ledgers.read('web', briefly())).toBeNull()
-  expect((await again.ledgers.survey('web', undefined, soon())).silent.get(again.id)).toMatch(/the only voter/)
+  expect(await again.quorum.read(briefly())).toBeNull()
+  expect((await again.quorum.survey(undefined, soon())).silent.get(again.id)).toMatch(/the only voter/)
 })
 
 test('voters that restart with their files vote although the third is dead', async () => {

@@ -16,7 +16,7 @@ const second = successor(closed)
 let peers: ReturnType<typeof ledgerPeers>
 const start: typeof peers.start = (at, disk) => peers.start(at, disk)
 
-const survey = async ({ ledgers, news }: Peer) => ledgers.survey('web', await news.gather('web', soon()), soon())
+const survey = async ({ quorum, news }: Peer) => quorum.survey(await news.gather(soon()), soon())
 const draft = (found: Awaited<ReturnType<typeof survey>>, plans = createPlans()): Recovery =>
   recoveryOf(found, {
     all: [1, 2, 3, 4, 5].map(at => ({
@@ -34,7 +34,7 @@ afterEach(() => peers.stop())
 
 test('voters that start again find one another by what is on their disks', async () => {
   const [one] = [await start(1, diskWith(second)), await start(2, diskWith(second))]
-  expect(await one.ledgers.read('web', soon())).toMatchObject({ epoch: 2, version: 8 })
+  expect(await one.quorum.read(soon())).toMatchObject({ epoch: 2, version: 8 })
 })
 
 test('a host that knows nothing asks its neighbours where the voters are', async () => {
@@ -97,14 +97,14 @@ test('a recovery goes on from what a single voter that is left has on its disk',
 
 test('successors are asked where those who made way for them are gone', async () => {
   const [one] = [await start(1), await start(2, diskWith(second)), await start(3, diskWith(second))]
-  const found = await one.ledgers.survey('web', closed, soon())
+  const found = await one.quorum.survey(closed, soon())
   expect(found.newest.epoch).toBe(2)
   expect(() => draft(found)).toThrow(/is not lost/)
 })
 
 test('successors that do not answer are lost too', async () => {
   const one = await start(1)
-  const found = await one.ledgers.survey('web', closed, soon())
+  const found = await one.quorum.survey(closed, soon())
   expect([...found.silent.keys()].sort()).toEqual([FOUNDER, ids[2], ids[3]].sort())
   expect(draft(found).lost.toSorted()).toEqual([FOUNDER, ids[2], ids[3]].sort())
 })
@@ -123,13 +123,13 @@ test('a voter that goes by a recovery already is not counted among the silent on
     ...{ voters: [ids[1]!], lost: [ids[2]!, ids[3]!], members: [], planned: 3, now: now(), chance: 1 },
   })
   const [one, stranger] = [await start(1, diskWith(second)), await start(5)]
-  one.ledgers.acceptRecovery(recovery)
+  one.view.acceptRecovery(recovery)
   await expect(survey(stranger)).rejects.toThrow(
     /a recovery .* is signed already.*wait until this host has received it/,
   )
   // The same said by the voter itself, to a host that knows where it is.
-  await expect(stranger.ledgers.survey('web', second, soon())).rejects.toThrow(/is signed already/)
-  stranger.ledgers.acceptRecovery(recovery)
+  await expect(stranger.quorum.survey(second, soon())).rejects.toThrow(/is signed already/)
+  stranger.view.acceptRecovery(recovery)
   expect((await survey(stranger)).newest.epoch).toBe(recovery.epoch)
 })
 

@@ -46,7 +46,7 @@ async function startFleet(policy = {}) {
     )
   return {
     ...{ voters, holder, rogue, send },
-    ledger: () => voters[0]!.ledgers.read('web', soon()),
+    ledger: () => voters[0]!.quorum.read(soon()),
     propose: (action: object) => rogue.groups.propose('web', action as LedgerAction, soon()),
   }
 }
@@ -158,14 +158,14 @@ test('a host that is cut off with one member does not take it for the voter', as
   rogue.network.serve('ledger-news', () => bytes)
   for (const voter of voters.slice(1)) await voter.stop()
   for (const peer of [holder, voters[0]!]) {
-    await peer.news.discover('web', soon())
-    expect(peer.ledgers.lastVoters('web')).toMatchObject({ epoch: 2 })
+    await peer.news.discover(soon())
+    expect(peer.view.lastVoters()).toMatchObject({ epoch: 2 })
   }
 })
 
 test('a host does not sign a value that it has only from a claim', async () => {
   const { rogue, holder } = await startFleet()
-  holder.ledgers.useVotersOf({ ...running, epoch: 9, voters: [ROGUE] }, 'hearsay')
+  holder.view.useVotersOf({ ...running, epoch: 9, voters: [ROGUE] }, 'unverified')
   const question = encode(['web', running.epoch, running.version])
   expect(await rogue.network.request(HOLDER, 'ledger-news', question, { signal: soon() })).toHaveLength(0)
 })

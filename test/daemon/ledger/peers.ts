@@ -1,6 +1,7 @@
 import { createAskerCheck } from '../../../daemon/ledger/askers.ts'
-import { createGroupLedgerParts } from '../../../daemon/ledger/group-ledgers.ts'
+import { createLedgerTable, type LedgerTableInit } from '../../../daemon/ledger/group-ledgers.ts'
 import { createPlans } from '../../../daemon/ledger/index.ts'
+import { serveVoter, type VoterServerInit } from '../../../daemon/ledger/voter-server.ts'
 import type { Network } from '../../../daemon/network/index.ts'
 import {
   CERTIFICATE,
@@ -59,7 +60,7 @@ export function ledgerPeers(policy = {}) {
     const others = () => up.map(({ self }) => self).filter(node => node !== network.self)
     const readFile = async (name: string) => disk.get(name)
     const writeDurably = async (name: string, bytes: Uint8Array) => void disk.set(name, bytes)
-    const { registers, news, cache } = createGroupLedgerParts({
+    const init: LedgerTableInit & VoterServerInit = {
       ...{ network, trust, plans, now, latest: now, random: seededRandom(at), log: quiet },
       members: {
         ...{ isGroup: () => true, addresses: () => [], neighbours: others, alive: others, isAlive: isUp },
@@ -82,22 +83,25 @@ export function ledgerPeers(policy = {}) {
       validator: { checkStart: () => undefined, auditForged: () => undefined },
       hasHadPeers: async () => false,
       onValue: () => undefined,
-    })
+    }
+    const groups = createLedgerTable(init)
+    serveVoter(groups, init)
     const ignore = () => undefined
     await network.start({
       ...{ linkUp: ignore, linkDown: ignore, frame: ignore, heard: ignore, discovered: ignore },
-      gossip: (_topic, message) => cache.gossip(message),
+      gossip: (_topic, message) => groups.gossip(message),
     })
     for (const other of up) await network.connect(other.self, other.addresses(), soon())
     up.push(network)
-    await registers.restore()
+    await groups.restore()
     async function stop() {
       if (up.includes(network)) up.splice(up.indexOf(network), 1)
-      cache.stop()
+      groups.stop()
       await network.stop()
     }
     stops.push(stop)
-    return { id: network.self, key, network, ledgers: registers, news, groups: cache, disk, stop }
+    const { quorum, news, view } = groups.of('web')
+    return { id: network.self, key, network, groups, quorum, news, view, disk, stop }
   }
   return { start, up, old, plans, fleet: of, stop: () => Promise.all(stops.map(stop => stop())) }
 }

@@ -56,9 +56,8 @@ async function host(
     audit: { note: () => undefined },
     dataDir: { peers: { load: async () => knew.map(id => [id, []]) } },
   } as never
-  const parts = { registers: peer.ledgers, news: peer.news, cache: peer.groups }
-  const recoveries = createRecoveries(node, parts, peers.plans)
-  const report = createVoterReport(node, { ...parts, recoveries, isLocal: () => false })
+  const recoveries = createRecoveries(node, peer.groups, peers.plans)
+  const report = createVoterReport(node, { groups: peer.groups, recoveries, isLocal: () => false })
   return {
     ...{ ...peer, recoveries },
     draft: () => recoveries.draft('web', soon()),
@@ -73,7 +72,7 @@ test('a host uses nothing of a rival recovery until it has the document, and the
   const [lower, higher] = drafts.sort((x, y) => x.epoch - y.epoch) as [Recovery, Recovery]
   a.recoveries.accept(signed(lower))
   expect(eraOf(lower.epoch)).toBeGreaterThan(1)
-  expect(a.ledgers.isKnownEra(recovered(higher))).toBe(false)
+  expect(a.view.isKnownEra(recovered(higher))).toBe(false)
   expect(higher.nextToken - lower.nextToken).toBeGreaterThanOrEqual(1_000_000)
 })
 
@@ -130,11 +129,11 @@ test.each<[string, (recovery: Recovery) => Partial<Recovery>]>([
   const a = await host(1, diskWith({ ...last, nextToken: 7 }, first), { failed: [ids[2]!] })
   const { recovery } = await a.draft()
   a.recoveries.accept(signed({ ...recovery, ...change(recovery) }))
-  expect(await a.ledgers.read('web', briefly())).toBeNull()
-  expect((await a.ledgers.survey('web', undefined, soon())).silent.get(a.id)).toContain(fault)
+  expect(await a.quorum.read(briefly())).toBeNull()
+  expect((await a.quorum.survey(undefined, soon())).silent.get(a.id)).toContain(fault)
 
   a.recoveries.accept(signed((await a.draft()).recovery))
-  expect(await a.ledgers.read('web', soon())).toMatchObject({
+  expect(await a.quorum.read(soon())).toMatchObject({
     ...{ denied: last.denied, permits: [{ node: a.id }] },
     fenced: expect.arrayContaining([ids[0], ids[2], ids[3]]),
   })
@@ -159,7 +158,7 @@ test.each(['deleted', 'damaged'])('the only voter is recovered, not written off,
   const { recovery, silent, rebuilt } = await founder.draft()
   expect({ silent, rebuilt, lost: recovery.lost }).toEqual({ silent: [], rebuilt: true, lost: [NO_NODE] })
   founder.recoveries.accept(signed(recovery))
-  expect(await founder.ledgers.read('web', soon())).toMatchObject({
+  expect(await founder.quorum.read(soon())).toMatchObject({
     ...{ voters: [founder.id], fenced: [NO_NODE], targets: { app: image('v1') } },
   })
 })
@@ -167,7 +166,7 @@ test.each(['deleted', 'damaged'])('the only voter is recovered, not written off,
 test('a voter that does not know what it has lost does not begin an old recovery again', async () => {
   const founder = await forgetfulFounder('damaged')
   founder.recoveries.accept(signed({ ...(await founder.draft()).recovery, at: millis(now() - 86_400_000) }))
-  expect(await founder.ledgers.read('web', briefly())).toBeNull()
+  expect(await founder.quorum.read(briefly())).toBeNull()
 })
 
 test('of a dead voter and one that has lost its state, only the dead one is written off', async () => {

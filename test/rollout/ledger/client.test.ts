@@ -1,7 +1,7 @@
 import { getEventListeners } from 'node:events'
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../../protocol/index.ts'
-import { createLedgerClient, genesis, type VoterRequest } from '../../../rollout/index.ts'
+import { createLedgerClient, genesis, KnownEpoch, type VoterRequest } from '../../../rollout/index.ts'
 import { NODES, NOW } from './fixtures.ts'
 
 const pause = { type: 'pause', reason: '', now: NOW, meant: { generation: 1, wave: 0 } } as const
@@ -10,7 +10,7 @@ test('a proposal whose caller gives up waits no longer for the one before it, an
   const asked: VoterRequest[] = []
   const client = createLedgerClient({
     self: NODES[0]!,
-    genesis: genesis('web', NODES.slice(0, 3)),
+    epoch: new KnownEpoch(genesis('web', NODES.slice(0, 3))),
     plan: () => undefined,
     send: (_voter, request) => {
       asked.push(request)

@@ -4,7 +4,7 @@ import { forge } from './forgeries.ts'
 import type { Host, World } from './types.ts'
 import { believedBy, seesAlive, useVotersOf } from './world.ts'
 
-// How hosts learn who the voters are when one member lies, as in daemon/ledger/{cache,news}.ts.
+// How hosts learn who the voters are when one member lies, as in daemon/ledger/{group-ledger,news}.ts.
 
 /** A host takes a value for committed. */
 export function adopt(world: World, host: Host, value: LedgerValue): void {

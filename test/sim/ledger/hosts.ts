@@ -110,7 +110,7 @@ function beat(world: World, host: Host): void {
   world.at(host, every / 2 + world.random.int(1.5 * every), () => {
     if (world.schedule.churn !== undefined) findVoters(world, host)
     if (world.rogue !== undefined) discover(world, host)
-    // Only voters and hosts that know nothing read by quorum. The others ask a neighbour (daemon/ledger/cache.ts).
+    // Only voters and hosts that know nothing read by quorum. The others ask a neighbour (daemon/ledger/group-ledger.ts).
     const asks = world.schedule.delegates && host.heard !== undefined && !host.first.voters.includes(host.node)
     if (asks) askNeighbour(world, host)
     else

@@ -28,7 +28,7 @@ const MAX_MOVES = 3
 type Done = (outcome: ProposerOutcome) => void
 
 /**
- * One proposal, or one read if `action` is null, as daemon/ledger/registers.ts makes it: a voter is asked to propose, and
+ * One proposal, or one read if `action` is null, as daemon/ledger/quorum.ts makes it: a voter is asked to propose, and
  * a read goes to one only if it fails here. Without `inTurn` it does not queue behind the host's other proposals.
  */
 export function propose(

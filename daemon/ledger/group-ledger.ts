@@ -1,0 +1,237 @@
+import {
+  isOver,
+  isTrustedNotice,
+  type LedgerAction,
+  type LedgerValue,
+  type ProposerOutcome,
+} from '../../rollout/index.ts'
+import { timeLimit } from '../base/time-limit.ts'
+import { GroupView } from './group-view.ts'
+import { GroupNews, type NewsDeps } from './news.ts'
+import type { SignedValue } from './notices.ts'
+import { OwnVoter, type OwnVoterDeps } from './own-voter.ts'
+import { Quorum, type QuorumDeps } from './quorum.ts'
+
+/**
+ * How often a followed ledger is polled, during a rollout and otherwise. During a rollout voters read by quorum. All
+ * other polls ask a neighbour, which repairs lost gossip without a connection to a voter.
+ */
+const ACTIVE_POLL_MS = 5_000
+const IDLE_POLL_MS = 60_000
+/** Timeouts of successive reads from voters that may have been replaced. Neighbours are asked again before each. */
+const DISCOVERY_TIMEOUTS_MS = [3_000, 6_000, 12_000, 24_000]
+/** How long a proposal waits for neighbours to name the voters. */
+const PROPOSAL_DISCOVERY_MS = 1_000
+/** A doubtful notice may reach every node, so the quorum reads that check it are spread over this time. */
+const VERIFY_JITTER_MS = 10_000
+
+export interface GroupLedgerDeps extends NewsDeps, OwnVoterDeps, QuorumDeps {
+  /** Called with each newer value, and with the last value after each poll. */
+  readonly onValue: (value: LedgerValue) => void
+  readonly stopping: AbortSignal
+}
+
+/** A local plan grants no permits and may wait months for absent hosts, so it is polled as idle. */
+const isIdle = (value: LedgerValue): boolean => value.local || isOver(value.phase)
+
+/**
+ * One group's ledger on this node. Only this object changes the last known value, from its own reads and writes and from
+ * voters' notices. Each of its four parts calls only those that are listed after it.
+ */
+export class GroupLedger {
+  readonly quorum: Quorum
+  readonly voter: OwnVoter
+  readonly news: GroupNews
+  readonly view: GroupView
+  readonly #deps: GroupLedgerDeps
+  /** Set once the ledger is followed. */
+  #pollTimer: NodeJS.Timeout | undefined
+  #needsQuorumRead = false
+
+  constructor(group: string, deps: GroupLedgerDeps) {
+    this.view = new GroupView(group, deps.trust)
+    this.news = new GroupNews(this.view, deps)
+    this.voter = new OwnVoter(this.view, this.news, deps)
+    this.quorum = new Quorum(this.view, this.voter, deps)
+    this.#deps = deps
+  }
+
+  async read(signal: AbortSignal): Promise<LedgerValue | null> {
+    const { network, stopping } = this.#deps
+    const needsDiscovery = this.#needsQuorumRead || this.view.value === undefined || !this.quorum.isMajorityAlive()
+    this.#needsQuorumRead = false
+    const value = await (needsDiscovery ? this.#readWithDiscovery(signal) : this.quorum.read(signal))
+    // The voters may have been replaced. Find out for the next read.
+    if (value === null) void this.news.discover(stopping)
+    // A voter gossips what is new to it, since the writer may have crashed before doing so.
+    else if (value.voters.includes(network.self) && this.view.value !== undefined) this.#announce(value)
+    else this.#learn(value)
+    return value
+  }
+
+  async propose(action: LedgerAction, signal: AbortSignal): Promise<ProposerOutcome> {
+    const { network, members, stopping, now, log } = this.#deps
+    const began = now()
+    if (this.view.value === undefined) await this.news.discover(timeLimit(PROPOSAL_DISCOVERY_MS, signal))
+    const mayHaveWritten = this.view.lastVoters().voters.includes(network.self)
+    const answer = await this.quorum.run(action, signal)
+    log.debug(
+      {
+        group: this.view.group,
+        action: action.type,
+        outcome: answer.type,
+        reason: answer.type === 'no-quorum' ? answer.reason : '',
+        took: now() - began,
+      },
+      'ledger proposal finished',
+    )
+    if (answer.type === 'no-quorum') {
+      void this.news.discover(stopping)
+      return answer
+    }
+    // A newer voter gossips what it commits for others. Anything else may have been written from here.
+    const wasWrittenHere =
+      answer.type === 'committed' && (mayHaveWritten || answer.value.voters.some(members.isOldRelease))
+    if (wasWrittenHere) this.#announce(answer.value)
+    else this.#learn(answer.value)
+    if (this.#isFollowed) this.#schedulePoll()
+    return answer
+  }
+
+  /** Proposes or reads for another member, and gossips the result. */
+  async runForwarded(action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> {
+    const outcome = await this.quorum.runHere(action, signal)
+    if (outcome.type !== 'no-quorum') this.#announce(outcome.value)
+    return outcome
+  }
+
+  /** Returns whether to pass the notice on. */
+  receive(notice: SignedValue): boolean {
+    const { view } = this
+    const { value, signer } = notice
+    if (!view.isKnownEra(value)) return false
+    const { voters, epoch } = view.lastVoters()
+    const context = { voters, epoch, cached: view.value, isOldRelease: this.#deps.members.isOldRelease }
+    if (isTrustedNotice({ from: signer, value }, context)) {
+      this.news.keep(notice)
+      return view.isBehind(value) && this.#learn(value)
+    }
+    if (!view.isBehind(value)) return false
+    // A node that does not follow the group has lost track of its voters. It leaves the judgement to those that do.
+    if (this.#isFollowed) this.verifySoon()
+    else view.forgetValue()
+    return !this.#isFollowed
+  }
+
+  /** Directs requests to the voters of a committed value, and brings this node's voter state in line with it. */
+  useVotersOf(value: LedgerValue): void {
+    if (!this.view.isKnownEra(value)) return
+    const { log } = this.#deps
+    const { group } = this.view
+    this.view.useVotersOf(value)
+    this.voter.reconcile(value).catch(error => log.debug({ group, err: error }, 'failed to update the voter state'))
+  }
+
+  /** Loads this node's stored voter state. A failure is only logged. */
+  async restore(): Promise<void> {
+    const { log } = this.#deps
+    const { group } = this.view
+    try {
+      // Use only the epoch. The stored value may not have been committed, which only a quorum can tell.
+      const first = (await this.voter.recall())?.first
+      if (first !== undefined) this.view.useVotersOf(first)
+    } catch (error) {
+      log.error({ group, err: error }, `failed to load the voter state; this node cannot vote for group ${group}`)
+    }
+  }
+
+  /** Starts to poll. False if it polls already. */
+  follow(): boolean {
+    if (this.#isFollowed) return false
+    this.#schedulePoll()
+    return true
+  }
+
+  /** Follows the ledger, and has its next poll soon and by quorum. */
+  verifySoon(): void {
+    if (this.#needsQuorumRead) return
+    this.#needsQuorumRead = true
+    this.#schedulePoll()
+  }
+
+  stop(): void {
+    clearTimeout(this.#pollTimer)
+  }
+
+  get #isFollowed(): boolean {
+    return this.#pollTimer !== undefined
+  }
+
+  #emit(value: LedgerValue): void {
+    this.useVotersOf(value)
+    this.#deps.onValue(value)
+  }
+
+  #learn(value: LedgerValue): boolean {
+    const isNew = this.view.update(value)
+    if (isNew) this.#emit(value)
+    return isNew
+  }
+
+  #announce(value: LedgerValue): void {
+    if (this.#learn(value)) this.news.publish(value)
+  }
+
+  /**
+   * Reads from the last known voters, which may all have been replaced, and restarts the read if neighbours name newer
+   * ones. Both run concurrently, because busy neighbours could use up the whole timeout. After a restart of the whole
+   * fleet only the voters know, so later attempts also ask members that are not neighbours.
+   */
+  async #readWithDiscovery(signal: AbortSignal): Promise<LedgerValue | null> {
+    for (const [attempt, timeoutMs] of DISCOVERY_TIMEOUTS_MS.entries()) {
+      if (signal.aborted) break
+      const found = new AbortController()
+      const discovery = this.news.discover(signal, { widely: attempt > 0, onFound: () => found.abort() })
+      const value = await this.quorum.read(timeLimit(timeoutMs, signal, found.signal))
+      if (value !== null) return value
+      if (!found.signal.aborted) await discovery
+    }
+    return null
+  }
+
+  #pollDelayMs(): number {
+    const { random } = this.#deps
+    const { value } = this.view
+    if (value === undefined) return random.int(1_000)
+    if (this.#needsQuorumRead) return random.int(VERIFY_JITTER_MS)
+    const intervalMs = isIdle(value) ? IDLE_POLL_MS : ACTIVE_POLL_MS
+    return intervalMs / 2 + random.int(intervalMs)
+  }
+
+  #schedulePoll(): void {
+    const { stopping, log } = this.#deps
+    if (stopping.aborted) return
+    const { group, value } = this.view
+    clearTimeout(this.#pollTimer)
+    this.#pollTimer = setTimeout(() => {
+      this.#poll(value)
+        .catch(error => log.debug({ group, err: error }, 'failed to poll the ledger'))
+        .finally(() => {
+          // Repeat the value: a permit holder may have been busy last time, or a successor host may have taken over.
+          if (this.view.value !== undefined) this.#emit(this.view.value)
+          this.#schedulePoll()
+        })
+    }, this.#pollDelayMs())
+  }
+
+  async #poll(known: LedgerValue | undefined): Promise<void> {
+    const { network, members, stopping } = this.#deps
+    // While no value is known, use a short timeout so that discovery is repeated soon.
+    if (known === undefined) await this.read(timeLimit(IDLE_POLL_MS / 4, stopping))
+    else if (this.#needsQuorumRead || (!isIdle(known) && known.voters.includes(network.self))) await this.read(stopping)
+    else {
+      const notice = await this.news.askNeighbour(known, stopping)
+      if (notice !== undefined && members.isGroup(known.group)) this.receive(notice)
+    }
+  }
+}

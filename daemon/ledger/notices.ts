@@ -1,0 +1,57 @@
+import {
+  LIMITS,
+  type Millis,
+  NeedsUpgradeError,
+  NOTICE,
+  type NodeId,
+  type Notice,
+  nodeIdOf,
+  open,
+  type Statement,
+} from '../../protocol/index.ts'
+import { decodeValue, encodeValue, type LedgerValue } from '../../rollout/index.ts'
+import type { Trust } from '../cluster/trust/index.ts'
+import type { GossipVerdict } from '../network/index.ts'
+import type { Peers } from './voter-rpc.ts'
+
+/** A ledger value that a member has signed as committed. */
+export interface SignedValue {
+  readonly value: LedgerValue
+  readonly signer: NodeId
+  readonly bytes: Uint8Array
+}
+
+export interface NoticeDeps extends Peers {
+  readonly trust: Trust
+  readonly now: () => Millis
+}
+
+export function signNotice({ trust, network }: NoticeDeps, value: LedgerValue): SignedValue {
+  const { group, epoch, version } = value
+  const { bytes } = trust.sign(NOTICE, { group, epoch, version, value: encodeValue(value) })
+  return { value, signer: network.self, bytes }
+}
+
+/** Verifies a notice. Returns a verdict if it is unusable. */
+export function openNotice({ trust, members, now }: NoticeDeps, message: Uint8Array): SignedValue | GossipVerdict {
+  let notice: Statement<Notice>
+  let value: LedgerValue
+  try {
+    notice = open(NOTICE, trust.demand().fleet, message)
+  } catch (error) {
+    return error instanceof NeedsUpgradeError ? 'ignore' : 'reject'
+  }
+  try {
+    value = decodeValue(notice.body.value)
+  } catch {
+    // A newer release may have written it, so do not penalize the sender.
+    return 'ignore'
+  }
+  const signer = nodeIdOf(notice.signers[0]!)
+  // An unknown signer may be a new member, so do not penalize the sender. Nodes that know it will relay the notice.
+  if (!members.isMember(signer)) return 'ignore'
+  if (value.group !== notice.body.group || value.epoch !== notice.body.epoch || value.version !== notice.body.version)
+    return 'reject'
+  // Do not penalize the sender for a future timestamp: this host's clock may be the wrong one.
+  return notice.clock > now() + LIMITS.clockSkew ? 'ignore' : { value, signer, bytes: notice.bytes }
+}

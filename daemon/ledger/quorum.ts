@@ -1,0 +1,137 @@
+import type { Logger } from 'pino'
+import type { Millis, NodeId, Random } from '../../protocol/index.ts'
+import {
+  createLedgerClient,
+  isNewer,
+  type LedgerAction,
+  type LedgerClient,
+  type LedgerValue,
+  majorityOf,
+  type ProposerOutcome,
+  type VoterReply,
+  type VoterRequest,
+} from '../../rollout/index.ts'
+import type { Forward } from './forwarder.ts'
+import type { GroupView } from './group-view.ts'
+import type { OwnVoter } from './own-voter.ts'
+import type { Plans } from './plans.ts'
+import { surveyVoters, type VoterSurvey } from './survey.ts'
+import { askRemoteVoter, type Peers, requireKnownEra } from './voter-rpc.ts'
+
+/** How often a proposal follows the ledger to other voters. */
+const MAX_MOVES = 3
+
+export interface QuorumDeps extends Peers {
+  readonly plans: Pick<Plans, 'get'>
+  readonly forward: Forward
+  /** Whether this node may write to the epoch of these voters. */
+  readonly mayWrite: (voters: readonly NodeId[]) => boolean
+  readonly now: () => Millis
+  readonly random: Random
+  readonly log: Logger
+}
+
+/** Sends requests to the last known voters of one group, which may include this node. */
+export class Quorum {
+  readonly #view: GroupView
+  readonly #voter: OwnVoter
+  readonly #deps: QuorumDeps
+  #client: LedgerClient | undefined
+
+  constructor(view: GroupView, voter: OwnVoter, deps: QuorumDeps) {
+    this.#view = view
+    this.#voter = voter
+    this.#deps = deps
+  }
+
+  /** Null if too few voters answer. */
+  async read(signal: AbortSignal): Promise<LedgerValue | null> {
+    const outcome = await this.run(null, signal)
+    return outcome.type === 'committed' ? outcome.value : null
+  }
+
+  /**
+   * Proposes, or reads if `action` is null. A read is forwarded to a voter only if the voters differ. A proposal that no
+   * voter takes is made here, which at least finds where the ledger moved.
+   */
+  async run(action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> {
+    const { forward, mayWrite } = this.#deps
+    const known = this.#view.epoch()
+    for (let moves = 0; ; moves++) {
+      const { epoch } = known.first
+      const read = action === null ? await this.runHere(action, signal) : undefined
+      const { first } = known
+      if (read !== undefined && (read.type !== 'no-quorum' || signal.aborted)) return read
+      const { outcome, error } = await forward(first, action, signal)
+      if (outcome !== undefined && (outcome.type === 'no-quorum' || this.#view.isKnownEra(outcome.value)))
+        return outcome
+      const own = read ?? (await this.runHere(action, signal))
+      if (own.type !== 'no-quorum') return own
+      if (known.first.epoch === epoch || moves === MAX_MOVES || signal.aborted)
+        return error === undefined || read !== undefined || mayWrite(first.voters) ? own : { ...own, reason: error }
+    }
+  }
+
+  /** Like `run`, without forwarding. */
+  runHere(action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> {
+    const { network, plans, mayWrite, random, now } = this.#deps
+    this.#client ??= createLedgerClient({
+      self: network.self,
+      epoch: this.#view.epoch(),
+      plan: plans.get,
+      send: this.#ask.bind(this),
+      mayWrite,
+      random,
+      now,
+    })
+    return action === null ? this.#client.read(signal) : this.#client.propose(action, signal)
+  }
+
+  /** Whether a majority of the voters is alive according to the member list. */
+  isMajorityAlive(): boolean {
+    const { voters } = this.#view.lastVoters()
+    return voters.filter(this.#deps.members.isAlive).length >= majorityOf(voters.length)
+  }
+
+  /** Throws unless the node answers and is able to vote, whether or not it is a voter now. */
+  async probe(node: NodeId, signal: AbortSignal): Promise<void> {
+    await this.#ask(node, { type: 'read', group: this.#view.group, epoch: 1, peek: true }, signal)
+  }
+
+  /** Gives a committed value to each live voter that it names and that lacks its epoch. Failures are only logged. */
+  async install(first: LedgerValue, signal: AbortSignal): Promise<void> {
+    const { members, log } = this.#deps
+    const { group } = first
+    const install = (to: NodeId) =>
+      this.#ask(to, { type: 'install', group, first }, signal).catch(error =>
+        log.debug({ group, voter: to, err: error }, 'failed to give the ledger to a new voter'),
+      )
+    await Promise.all(first.voters.filter(members.isAlive).map(install))
+  }
+
+  /**
+   * Asks each voter separately for its state, starting from the newest of `heard` and what this node knows. Throws
+   * `refused` if a voter has applied a recovery that this node lacks.
+   */
+  async survey(heard: LedgerValue | undefined, signal: AbortSignal): Promise<VoterSurvey> {
+    const view = this.#view
+    const isKnownEra = (value: LedgerValue): boolean => view.isKnownEra(value)
+    const stored = (await this.#voter.recall().catch(() => null))?.value
+    const newest = [heard, view.isUsed ? view.epoch().first : undefined, stored, view.recovery?.first]
+      .filter(value => value !== undefined)
+      .filter(isKnownEra)
+      .reduce((a, b) => (isNewer(b, a) ? b : a), view.genesis())
+    const found = await surveyVoters(newest, { ask: this.#askAnyEra.bind(this), isKnownEra }, signal)
+    return { ...found, hasLostState: found.hasLostState || (await this.#voter.hasLostState()), stored }
+  }
+
+  #askAnyEra(to: NodeId, request: VoterRequest, signal: AbortSignal): Promise<VoterReply> {
+    return to === this.#deps.network.self
+      ? this.#voter.answer(request)
+      : askRemoteVoter(this.#deps, to, request, signal)
+  }
+
+  async #ask(to: NodeId, request: VoterRequest, signal: AbortSignal): Promise<VoterReply> {
+    return requireKnownEra(this.#view, await this.#askAnyEra(to, request, signal))
+  }
+}

@@ -1,0 +1,31 @@
+import { FleetError, type NodeId } from '../../protocol/index.ts'
+import { decodeReply, encodeRequest, type VoterReply, type VoterRequest } from '../../rollout/index.ts'
+import { timeLimit } from '../base/time-limit.ts'
+import type { Network } from '../network/index.ts'
+import type { GroupView } from './group-view.ts'
+import type { LedgerMembers } from './members.ts'
+
+export const VOTER_SERVICE = 'ledger'
+const REQUEST_TIMEOUT_MS = 2_000
+
+export interface Peers {
+  readonly network: Network
+  readonly members: LedgerMembers
+}
+
+export async function askRemoteVoter(
+  { network, members }: Peers,
+  to: NodeId,
+  request: VoterRequest,
+  signal: AbortSignal,
+): Promise<VoterReply> {
+  const options = { signal: timeLimit(REQUEST_TIMEOUT_MS, signal), addresses: members.addresses(to) }
+  return decodeReply(await network.request(to, VOTER_SERVICE, encodeRequest(request), options))
+}
+
+/** Throws `unavailable` if the reply points to an era that this node may not use yet. */
+export function requireKnownEra(view: GroupView, reply: VoterReply): VoterReply {
+  if (reply.type === 'moved' && !view.isKnownEra(reply.first))
+    throw new FleetError('unavailable', 'the voter has applied a ledger recovery that this node has not received yet')
+  return reply
+}

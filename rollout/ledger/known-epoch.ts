@@ -1,0 +1,54 @@
+import { eraOf } from '../../protocol/index.ts'
+import type { LedgerValue } from './value.ts'
+
+/** The newest epoch of a ledger that a node knows of, which decides where its requests go. */
+export class KnownEpoch {
+  #first: LedgerValue
+  #verified: LedgerValue
+  #round = 0
+  #era = new AbortController()
+
+  constructor(genesis: LedgerValue) {
+    this.#first = genesis
+    this.#verified = genesis
+  }
+
+  /** The value whose voters are asked first. */
+  get first(): LedgerValue {
+    return this.#first
+  }
+
+  /** The first value of the newest epoch that is known from a voter, a quorum or a signed document. */
+  get verified(): LedgerValue {
+    return this.#verified
+  }
+
+  /** The highest round seen in the epoch. */
+  get round(): number {
+    return this.#round
+  }
+
+  /** Aborted by a recovery, to cancel requests to the voters that it replaced. */
+  get eraSignal(): AbortSignal {
+    return this.#era.signal
+  }
+
+  /** Moves to the epoch of `value`, if that is later. An unverified value may never have been committed. */
+  advance(value: LedgerValue, source?: 'unverified'): void {
+    if (value.successors !== null) return
+    if (source === undefined && value.epoch > this.#verified.epoch) this.#verified = value
+    if (value.epoch === this.#first.epoch && value === this.#verified) this.#first = value
+    if (value.epoch <= this.#first.epoch) return
+    const isRecovery = eraOf(value.epoch) > eraOf(this.#first.epoch)
+    this.#first = value
+    this.#round = 0
+    if (!isRecovery) return
+    const ended = this.#era
+    this.#era = new AbortController()
+    ended.abort()
+  }
+
+  recordRound(epoch: number, round: number): void {
+    if (epoch === this.#first.epoch) this.#round = Math.max(this.#round, round)
+  }
+}
