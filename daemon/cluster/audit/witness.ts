@@ -2,10 +2,7 @@ import type { Logger } from 'pino'
 import * as z from 'zod'
 import {
   AUDIT_HEAD,
-  check,
-  decode,
   encode,
-  FleetError,
   fields,
   LIMITS,
   type Millis,
@@ -19,6 +16,7 @@ import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { Database } from '../../base/state/index.ts'
 import { encodeEvents } from '../../network/events-topic.ts'
 import type { GossipVerdict, Network } from '../../network/index.ts'
+import { messageParser, verdictOf } from '../incoming.ts'
 import type { Trust } from '../trust/index.ts'
 import type { Audit } from './audit.ts'
 import { decodeNode, encodeHeads, SERVICE } from './wire.ts'
@@ -134,9 +132,7 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
   if (trust.authority() !== undefined)
     for (const [name, bytes] of await db.list(PREFIX)) {
       try {
-        const stored = check(storedSchema, decode(bytes, LIMITS.rpcMessage))
-        if (!stored.success) throw new FleetError('corrupt', 'malformed list of audit log heads')
-        const [heads, conflicts] = stored.data
+        const [heads, conflicts] = messageParser('list of audit log heads')(storedSchema, bytes)
         known.set(name as NodeId, { heads: heads.map(opened), conflicts: conflicts.map(opened) })
       } catch (error) {
         log.warn({ node: name, reason: toFleetError(error).message }, 'failed to load stored audit log heads')
@@ -188,8 +184,7 @@ export async function createWitness(init: WitnessInit): Promise<Witness> {
         if (!init.knows(head.node) || (!known.has(head.node) && !hasRoom())) return 'ignore'
         return take(head.node, head) === 'known' ? 'ignore' : 'accept'
       } catch (error) {
-        const { code } = toFleetError(error)
-        return code === 'corrupt' || code === 'too-large' || code === 'unauthorized' ? 'reject' : 'ignore'
+        return verdictOf(error)
       }
     },
     heads: node => known.get(node) ?? NO_HEADS,

@@ -31,6 +31,7 @@ import { createWakeTimer } from '../../base/wake-timer.ts'
 import { encodeEvents } from '../../network/events-topic.ts'
 import type { GossipVerdict, Network, NetworkEvents } from '../../network/index.ts'
 import type { EventBus, UserEvent } from '../event-bus.ts'
+import { verdictOf } from '../incoming.ts'
 import type { Trust } from '../trust/index.ts'
 import { openJournal } from './journal.ts'
 import { history, type ReplayOptions, type ReplaySource, replay } from './replay.ts'
@@ -352,8 +353,7 @@ export async function createEvents(init: EventsInit): Promise<Events> {
         else if (verdict === 'excess') input({ type: 'wake' })
         return verdict === 'news' ? 'accept' : 'ignore'
       } catch (error) {
-        const { code } = toFleetError(error)
-        return code === 'corrupt' || code === 'too-large' || code === 'unauthorized' ? 'reject' : 'ignore'
+        return verdictOf(error)
       }
     },
   }

@@ -1,17 +1,10 @@
 import type { Logger } from 'pino'
 import * as z from 'zod'
-import {
-  check,
-  decode,
-  encode,
-  FleetError,
-  type InviteFact,
-  type Millis,
-  type NodeId,
-  toFleetError,
-} from '../../../protocol/index.ts'
+import { encode, type FleetError, type InviteFact, type Millis, type NodeId } from '../../../protocol/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
+import { AntiEntropy } from '../anti-entropy.ts'
+import { messageParser } from '../incoming.ts'
 import { type InviteRegistry, SUMMARY_LENGTH } from './registry.ts'
 import { type Item, itemSchema, toItem } from './wire.ts'
 
@@ -32,6 +25,7 @@ const RETRY_MS = 5_000
  */
 const USE_INTERVAL_MS = 30_000
 
+const parse = messageParser('message about invites', MAX_MESSAGE_BYTES)
 const cursor = z.string().max(64)
 const itemsSchema = z.array(itemSchema).max(ITEMS_PER_MESSAGE)
 const pullSchema = z.tuple([z.array(z.number().int().min(0)).length(SUMMARY_LENGTH), cursor])
@@ -75,33 +69,37 @@ export function createInviteSync(init: InviteSyncInit): InviteSync {
     }
   }
 
-  async function drain(peer: NodeId): Promise<void> {
+  async function exchange(peer: NodeId): Promise<void> {
     const due = work.get(peer)!
-    try {
-      while (due.outbox.length > 0 || due.pulls > 0) {
-        const { pulls } = due
-        const batch = due.outbox.slice(0, ITEMS_PER_MESSAGE)
-        if (batch.length > 0) {
-          await request(peer, PUSH, batch.map(toItem))
-          due.outbox.splice(0, batch.length)
-        } else {
-          await pullPages(peer)
-          due.pulls -= pulls
-        }
+    while (due.outbox.length > 0 || due.pulls > 0) {
+      const { pulls } = due
+      const batch = due.outbox.slice(0, ITEMS_PER_MESSAGE)
+      if (batch.length > 0) {
+        await request(peer, PUSH, batch.map(toItem))
+        due.outbox.splice(0, batch.length)
+      } else {
+        await pullPages(peer)
+        due.pulls -= pulls
       }
-    } catch (error) {
-      const { code, message } = toFleetError(error)
-      log.debug({ peer }, `failed to exchange the list of invites: ${message}`)
-      // A peer that is gone pulls when its link returns. `not-found` is the answer of fleetd 0.1.
-      if (code !== 'not-found' && peers().includes(peer)) return void setTimeout(drain, RETRY_MS, peer).unref()
     }
     work.delete(peer)
+  }
+
+  /** Each peer has rounds of its own, so that a slow one does not keep a revocation from the others. */
+  function startRounds(peer: NodeId): void {
+    const retryMs = (_failures: number, { code }: FleetError): number | undefined => {
+      // A peer that is gone pulls when its link returns. `not-found` is the answer of fleetd 0.1.
+      if (code !== 'not-found' && peers().includes(peer)) return RETRY_MS
+      work.delete(peer)
+      return undefined
+    }
+    new AntiEntropy({ name: 'invites', exchange, retryMs }, log).start().request(peer)
   }
 
   function schedule(peer: NodeId, pulls: number, facts: readonly InviteFact[]): void {
     const due = work.get(peer)
     work.set(peer, due ?? { pulls, outbox: [...facts] })
-    if (due === undefined) return void drain(peer)
+    if (due === undefined) return void startRounds(peer)
     due.pulls += pulls
     if (due.outbox.length < MAX_PAGES * ITEMS_PER_MESSAGE) due.outbox.push(...facts)
   }
@@ -143,10 +141,4 @@ function serve({ registry, network, receive, now }: InviteSyncInit): void {
     const page = rest.slice(0, ITEMS_PER_MESSAGE)
     return encode([page.map(toItem), rest.length > page.length ? page.at(-1)!.statement.id : null])
   })
-}
-
-function parse<T>(schema: z.ZodType<T>, message: Uint8Array): T {
-  const parsed = check(schema, decode(message, MAX_MESSAGE_BYTES))
-  if (!parsed.success) throw new FleetError('corrupt', 'malformed message about invites')
-  return parsed.data
 }

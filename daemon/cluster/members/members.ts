@@ -16,7 +16,6 @@ import {
   type Profile,
   type SelfRecord,
   type SelfVitals,
-  type TokenBucket,
   type VerifiedStatement,
 } from '../../../membership/index.ts'
 import {
@@ -42,6 +41,7 @@ import { leadMs } from '../../base/clock.ts'
 import type { Stores } from '../../base/state/index.ts'
 import { pause } from '../../base/time-limit.ts'
 import { DialError, type GossipVerdict, type Network, type NetworkEvents } from '../../network/index.ts'
+import { createAuthorRateLimiter, verdictOf } from '../incoming.ts'
 import type { Trust } from '../trust/index.ts'
 import { checkDocument } from './documents.ts'
 import { fittingSigner } from './fitting-signer.ts'
@@ -129,7 +129,7 @@ export interface MembersInit {
  * Rate limit on one member's gossiped records and health reports, which reach every node. Of the excess, anti-entropy
  * fetches only the newest.
  */
-const GOSSIP_RATE = { perSecond: 5, burst: 50, members: 4_096 }
+const GOSSIP_RATE = { perSecond: 5, burst: 50, authors: 4_096 }
 /** Rate limit on log lines about refused documents. */
 const REFUSAL_LOG_RATE = { rate: 1, burst: 10 }
 
@@ -188,14 +188,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     }
   }
 
-  const gossipLimits = new Map<NodeId, TokenBucket>()
-  const withinRateLimit = (author: NodeId): boolean => {
-    const bucket = gossipLimits.get(author) ?? createTokenBucket(GOSSIP_RATE.perSecond, GOSSIP_RATE.burst)
-    gossipLimits.delete(author)
-    if (gossipLimits.size >= GOSSIP_RATE.members) gossipLimits.delete(gossipLimits.keys().next().value!)
-    gossipLimits.set(author, bucket)
-    return bucket.take(now(), 1)
-  }
+  const withinRateLimit = createAuthorRateLimiter(GOSSIP_RATE)
   /** Unauthorized documents are worth logging, but their sender must not be able to flood the log. */
   const refusals = createTokenBucket(REFUSAL_LOG_RATE.rate, REFUSAL_LOG_RATE.burst)
   const logRefused = (error: FleetError): void => {
@@ -407,15 +400,13 @@ export async function createMembers(init: MembersInit): Promise<Members> {
       try {
         item = verified(...decodeGossip(message))
       } catch (error) {
-        const { code } = error as FleetError
-        // Penalize the sender for a malformed or badly signed message, but not for one that needs a newer policy.
-        return code === 'corrupt' || code === 'too-large' || code === 'unauthorized' ? 'reject' : 'ignore'
+        return verdictOf(error)
       }
       const author =
         item.kind === 'document' ? undefined : 'node' in item.statement.body ? item.statement.body.node : undefined
       const news = machine.news(item)
       // Charge only new statements, so that replaying a member's old ones cannot use up its rate limit.
-      if (news && author !== undefined && !withinRateLimit(author)) return 'ignore'
+      if (news && author !== undefined && !withinRateLimit(author, now())) return 'ignore'
       input({ type: 'gossip', heard: item })
       return news ? 'accept' : 'ignore'
     },

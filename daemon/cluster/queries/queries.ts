@@ -21,6 +21,7 @@ import { filterInTurns, type Matcher, matcherOf } from '../../../protocol/patter
 import { encodeEvents } from '../../network/events-topic.ts'
 import type { GossipVerdict, Network } from '../../network/index.ts'
 import type { IncomingQuery } from '../event-bus.ts'
+import { verdictOf } from '../incoming.ts'
 import type { LocalMember, MemberReader } from '../members/index.ts'
 import type { Trust } from '../trust/index.ts'
 import { createReplies } from './replies.ts'
@@ -285,10 +286,4 @@ export function createQueries(init: QueriesInit): Queries {
     },
     stop: () => stopping.abort(),
   }
-}
-
-/** Penalizes the sender only for a malformed or badly signed message. */
-function verdictOf(error: unknown): GossipVerdict {
-  const { code } = toFleetError(error)
-  return code === 'corrupt' || code === 'too-large' || code === 'unauthorized' ? 'reject' : 'ignore'
 }

@@ -43,6 +43,10 @@ export class SecretPeers {
     return this.random.shuffle(others)
   }
 
+  groupOf(node: NodeId): string | undefined {
+    return this.init.roster.find(node)?.group
+  }
+
   certificate(): Uint8Array {
     this.init.trust.demand()
     return this.init.trust.credentials()!.certificate
@@ -50,8 +54,8 @@ export class SecretPeers {
 
   /** Throws `unavailable` for a peer whose member record has not arrived yet. */
   admission(node: NodeId, certificate: Uint8Array): MayHold {
-    const { trust, roster, group, now } = this.init
-    const claims = node === this.self ? group() : roster.find(node)?.group
+    const { trust, group, now } = this.init
+    const claims = node === this.self ? group() : this.groupOf(node)
     if (claims === undefined) throw new FleetError('unavailable', `node ${node} is not known as a member yet`)
     return admissionOf(trust.demand(), { node, certificate, claims }, now())
   }

@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
 import { type Digest, LIMITS, type NodeId, type Secret, type Statement, sha256 } from '../../../protocol/index.ts'
-import { pause } from '../../base/time-limit.ts'
+import { AntiEntropy, type ReplicatedSet } from '../../cluster/anti-entropy.ts'
 import type { Holder } from './holder.ts'
 import type { SecretPeers } from './peers.ts'
 import type { SecretStore } from './store.ts'
@@ -26,89 +26,56 @@ export interface SyncInit {
 const fingerprintOf = (versions: readonly Digest[]): Digest => sha256(Buffer.from(versions.toSorted().join('')))
 
 /** Anti-entropy among a group's hosts. A host only pulls; one that is asked and finds a difference pulls in return. */
-export class Sync {
-  private readonly stopping = new AbortController()
-  /** Peers that the next round asks, and whether that is in return for their request. */
-  private due = new Map<NodeId, { readonly isReply: boolean }>()
-  private asksRandom = false
-  private running: Promise<void> | undefined
+export class Sync implements ReplicatedSet {
+  readonly name = 'secrets'
+  readonly gatherMs = GATHER_MS
+  readonly retryMs = (failures: number): number | undefined => RETRY_MS[failures]
+  private readonly rounds: AntiEntropy
   private idle: NodeJS.Timeout | undefined
 
   constructor(private readonly init: SyncInit) {
+    this.rounds = new AntiEntropy(this, init.log)
     init.peers.serve('secret-offer', (from, request) => this.offer(from, request))
   }
 
   start(): void {
     this.idle = setInterval(() => this.spread(), IDLE_MS).unref()
-    this.asksRandom = true
-    this.wake()
+    this.rounds.start().request()
   }
 
   linkUp(peer: NodeId): void {
-    this.due.set(peer, { isReply: false })
+    this.rounds.request(peer)
     // The link may be to another group and still end a partition of this one.
     this.spread()
-    this.wake()
   }
 
   /** Compares what this host holds with some random members. */
   spread(): void {
-    if (this.init.store.all().length === 0) return
-    this.asksRandom = true
-    this.wake()
+    if (this.init.store.all().length > 0) this.rounds.request()
   }
 
   async stop(): Promise<void> {
     clearInterval(this.idle)
-    this.stopping.abort()
-    await this.running
+    await this.rounds.stop()
   }
 
-  private wake(): void {
-    if (this.idle !== undefined) this.running ??= this.run()
-  }
-
-  private async run(): Promise<void> {
-    const { signal } = this.stopping
-    let failures = 0
-    do {
-      await pause(GATHER_MS, signal)
-      const { due, asksRandom } = this
-      this.due = new Map()
-      this.asksRandom = false
-      if (signal.aborted || (await this.round(due, asksRandom))) continue
-      const delay = RETRY_MS[failures++]
-      if (delay === undefined) continue
-      for (const [peer, how] of due) if (!this.due.has(peer)) this.due.set(peer, how)
-      this.asksRandom = true
-      await pause(delay, signal)
-    } while (!signal.aborted && (this.asksRandom || this.due.size > 0))
-    this.running = undefined
-  }
-
-  /** False if a peer failed to answer. A host that has changed its group still learns of removals in the old one. */
-  private async round(due: Sync['due'], asksRandom: boolean): Promise<boolean> {
-    const { store, peers, log } = this.init
+  /** A host that has changed its group still learns of removals in the old one. */
+  *choose(due: readonly NodeId[], isSampling: boolean): Iterable<NodeId> {
+    const { store, peers } = this.init
     const statements = store.all().map(({ statement }) => statement)
     const named = new Set(statements.flatMap(({ body }) => body.hosts))
-    let isComplete = true
     for (const group of new Set([this.init.group(), ...statements.map(({ body }) => body.group)])) {
       const askable = peers.askable(group).map(({ id }) => id)
       // Where few members are admitted, a random choice would seldom hit one.
-      const random = asksRandom ? [...askable.slice(0, FANOUT), askable.find(id => named.has(id))] : []
-      for (const peer of askable.filter(id => due.has(id) || random.includes(id)))
-        await this.pull(peer, group, due.get(peer)?.isReply ?? false).catch(error => {
-          log.debug({ err: error, peer }, 'cannot sync secrets with a peer')
-          isComplete = false
-        })
+      const random = isSampling ? [...askable.slice(0, FANOUT), askable.find(id => named.has(id))] : []
+      yield* askable.filter(id => due.includes(id) || random.includes(id))
     }
-    return isComplete
   }
 
-  private async pull(peer: NodeId, group: string, isReply: boolean): Promise<void> {
+  async exchange(peer: NodeId, signal: AbortSignal, isReply: boolean): Promise<void> {
     const { store, peers, holder } = this.init
-    const { signal } = this.stopping
-    signal.throwIfAborted()
+    const group = peers.groupOf(peer)
+    if (group === undefined) return
     const fingerprint = fingerprintOf(this.kept(group).map(({ id }) => id))
     const request = { group, certificate: peers.certificate(), fingerprint, isReply }
     const offered = await peers.ask(peer, 'secret-offer', request, signal)
@@ -126,10 +93,7 @@ export class Sync {
     const mayHold = this.init.peers.admission(from, certificate)
     const versions = kept.filter(mayHold).map(({ id }) => id)
     if (fingerprintOf(versions) === fingerprint) return []
-    if (!isReply && !this.due.has(from)) {
-      this.due.set(from, { isReply: true })
-      this.wake()
-    }
+    if (!isReply) this.rounds.request(from, { isReply: true })
     return versions.slice(0, LIMITS.storedSecrets)
   }
 

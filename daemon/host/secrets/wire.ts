@@ -1,5 +1,6 @@
 import * as z from 'zod'
-import { check, decode, FleetError, fields, LIMITS, MAX_SECRET_PAYLOAD, secretName } from '../../../protocol/index.ts'
+import { fields, LIMITS, MAX_SECRET_PAYLOAD, secretName } from '../../../protocol/index.ts'
+import { messageParser } from '../../cluster/incoming.ts'
 
 /** The most statements or entries in one response. Verifying their signatures blocks the event loop. */
 export const PAGE_ITEMS = 64
@@ -41,12 +42,7 @@ export type SecretRpc = keyof typeof SERVICES
 export type RequestOf<S extends SecretRpc> = z.infer<(typeof SERVICES)[S]['request']>
 export type ResponseOf<S extends SecretRpc> = z.infer<(typeof SERVICES)[S]['response']>
 
-/** The error quotes nothing of the message, which may hold a value. */
-export function parse<T>(schema: z.ZodType<T>, bytes: Uint8Array): T {
-  const parsed = check(schema, decode(bytes, LIMITS.rpcMessage, 2 * LIMITS.storedSecrets))
-  if (!parsed.success) throw new FleetError('corrupt', 'malformed data about secrets')
-  return parsed.data
-}
+export const parse = messageParser('data about secrets', LIMITS.rpcMessage, 2 * LIMITS.storedSecrets)
 
 /** The first items, as many as fit in one answer. */
 export function pageOf<T>(items: readonly T[], bytesOf: (item: T) => number): T[] {

@@ -19,10 +19,11 @@ import {
 import { createTagRegister } from '../../../rollout/index.ts'
 import type { Database } from '../../base/state/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
+import { AntiEntropy } from '../../cluster/anti-entropy.ts'
+import { createAuthorRateLimiter, verdictOf } from '../../cluster/incoming.ts'
 import type { Trust } from '../../cluster/trust/index.ts'
 import { encodeEvents } from '../../network/events-topic.ts'
 import type { GossipVerdict, Network } from '../../network/index.ts'
-import { createPushRateLimiter } from './rate-limit.ts'
 import {
   decodeIds,
   decodeStatements,
@@ -39,6 +40,8 @@ export const PUSH_REPLICAS = 3
 /** Interval of anti-entropy with a random neighbour, which catches pushes that gossip missed. */
 const SYNC_INTERVAL_MS = 30_000
 const REQUEST_TIMEOUT_MS = 10_000
+/** One node must not keep the whole fleet writing to disk. An index for ten platforms takes twelve pushes. */
+const GOSSIP_RATE = { perSecond: 4, burst: 256, authors: 1_024 }
 const PREFIX = 'push/'
 const END_OF_TIME = millis(Number.MAX_SAFE_INTEGER)
 /**
@@ -88,11 +91,9 @@ export interface PushesInit {
 export async function createPushes(init: PushesInit): Promise<Pushes> {
   const { network, trust, db, now, latest, log } = init
   const register = createTagRegister({ pushes: LIMITS.pushes, ofNode: LIMITS.pushesOfNode })
-  const withinRateLimit = createPushRateLimiter()
-  const stopping = new AbortController()
+  const withinRateLimit = createAuthorRateLimiter(GOSSIP_RATE)
   const writing = new Set<Promise<void>>()
   let summary: { readonly of: Authority | undefined; readonly digest: Digest } | undefined
-  let comparing: Promise<void> | undefined
 
   /** A push is ignored once its node is revoked or no longer allowed to push. */
   const isAllowed = ({ body }: Statement<Push>): boolean => {
@@ -167,11 +168,9 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
   })
 
   /** Fetches the pushes that a neighbour has and this node lacks. */
-  const compare = async (peer: NodeId): Promise<void> => {
+  const exchange = async (peer: NodeId, signal: AbortSignal): Promise<void> => {
     const ask = (body: Uint8Array): Promise<Uint8Array> =>
-      network.request(peer, SERVICE, body, {
-        signal: timeLimit(REQUEST_TIMEOUT_MS, stopping.signal),
-      })
+      network.request(peer, SERVICE, body, { signal: timeLimit(REQUEST_TIMEOUT_MS, signal) })
     const theirs = decodeIds(await ask(encodeSyncRequest({ type: 'differ', summary: summarise() })))
     const lacking = theirs.filter(id => register.get(id) === undefined)
     for (let at = 0; at < lacking.length; at += MAX_STATEMENTS) {
@@ -182,17 +181,11 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
       }
     }
   }
-  const compareSoon = (peer: NodeId | undefined): void => {
-    if (peer === undefined || comparing !== undefined || trust.authority() === undefined) return
-    comparing = compare(peer)
-      .catch(error =>
-        log.debug({ peer, reason: toFleetError(error).message }, 'failed to sync registry pushes with peer'),
-      )
-      .finally(() => {
-        comparing = undefined
-      })
+  const rounds = new AntiEntropy({ name: 'registry pushes', exchange }, log).start()
+  const syncWith = (peer: NodeId | undefined): void => {
+    if (peer !== undefined && !rounds.isBusy && trust.authority() !== undefined) rounds.request(peer)
   }
-  const timer = setInterval(() => compareSoon(init.random.shuffle([...network.links()])[0]), SYNC_INTERVAL_MS)
+  const timer = setInterval(() => syncWith(init.random.shuffle([...network.links()])[0]), SYNC_INTERVAL_MS)
 
   return {
     async publish({ repository, reference, pushed }) {
@@ -232,18 +225,16 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
         written?.catch(lateFailure)
         return written === undefined ? 'ignore' : 'accept'
       } catch (error) {
-        const { code } = toFleetError(error)
-        return code === 'corrupt' || code === 'too-large' || code === 'unauthorized' ? 'reject' : 'ignore'
+        return verdictOf(error)
       }
     },
     async bring(statement) {
       await take(openPush(trust.demand(), statement, millis(latest() + IMPORT_CLOCK_SKEW_MS)))
     },
-    linkUp: compareSoon,
+    linkUp: syncWith,
     async stop() {
-      stopping.abort()
       clearInterval(timer)
-      await comparing
+      await rounds.stop()
       await Promise.allSettled(writing)
     },
   }

@@ -1,5 +1,6 @@
 import * as z from 'zod'
-import { check, type Digest, decode, encode, FleetError, LIMITS } from '../../../protocol/index.ts'
+import { type Digest, encode, LIMITS } from '../../../protocol/index.ts'
+import { messageParser } from '../../cluster/incoming.ts'
 
 /** RPC service for anti-entropy of pushes. */
 export const SERVICE = 'pushes'
@@ -12,6 +13,7 @@ export type PushSyncRequest =
   | { readonly type: 'differ'; readonly summary: Digest }
   | { readonly type: 'get'; readonly ids: readonly Digest[] }
 
+const parse = messageParser('push sync message')
 const hex = z
   .string()
   .regex(/^[0-9a-f]{64}$/)
@@ -29,18 +31,11 @@ export const encodeSyncRequest = (question: PushSyncRequest): Uint8Array =>
   encode(question.type === 'differ' ? [question.type, question.summary] : [question.type, question.ids])
 
 export function decodeSyncRequest(body: Uint8Array): PushSyncRequest {
-  const [type, what] = decodeAs(questionSchema, body)
+  const [type, what] = parse(questionSchema, body)
   return type === 'differ' ? { type, summary: what } : { type, ids: what }
 }
 
 export const encodeIds = (ids: readonly Digest[]): Uint8Array => encode(ids)
-export const decodeIds = (body: Uint8Array): readonly Digest[] => decodeAs(idsSchema, body)
+export const decodeIds = (body: Uint8Array): readonly Digest[] => parse(idsSchema, body)
 export const encodeStatements = (statements: readonly Uint8Array[]): Uint8Array => encode(statements)
-export const decodeStatements = (body: Uint8Array): readonly Uint8Array[] => decodeAs(statementsSchema, body)
-
-/** Throws `corrupt` or `too-large`. */
-function decodeAs<T>(schema: z.ZodType<T>, body: Uint8Array): T {
-  const found = check(schema, decode(body, LIMITS.rpcMessage))
-  if (!found.success) throw new FleetError('corrupt', 'malformed push sync message')
-  return found.data
-}
+export const decodeStatements = (body: Uint8Array): readonly Uint8Array[] => parse(statementsSchema, body)

@@ -1,0 +1,74 @@
+import pino from 'pino'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { AntiEntropy, type ReplicatedSet } from '../../../daemon/cluster/anti-entropy.ts'
+import type { NodeId } from '../../../protocol/index.ts'
+
+const [a, b, c, down] = ['a', 'b', 'c', 'down'] as [NodeId, NodeId, NodeId, NodeId]
+
+beforeEach(() => void vi.useFakeTimers({ now: 0 }))
+afterEach(() => void vi.useRealTimers())
+
+/** Each exchange takes 10 ms. `finish` runs until no timer is left, and lists the exchanges with their start times. */
+function setUp(options: Partial<ReplicatedSet> = {}) {
+  const seen: string[] = []
+  const exchange: ReplicatedSet['exchange'] = async (peer, signal, isReply) => {
+    const start = `${peer} at ${Date.now()}${isReply ? ' in reply' : ''}`
+    await new Promise(resolve => setTimeout(resolve, 10))
+    seen.push(signal.aborted ? `${start} aborted` : start)
+    if (peer === down) throw new Error('unreachable')
+  }
+  const rounds = new AntiEntropy({ name: 'things', exchange, ...options }, pino({ level: 'silent' }))
+  return { rounds, finish: () => vi.runAllTimersAsync().then(() => seen) }
+}
+
+test('requests that arrive during a round share the next one, after the pause', async () => {
+  const { rounds, finish } = setUp({ pauseMs: 100 })
+  rounds.start()
+  for (const peer of [a, b, a, b]) rounds.request(peer)
+  expect(rounds.isBusy).toBe(true)
+  expect(await finish()).toEqual(['a at 0', 'b at 110', 'a at 120'])
+  expect(rounds.isBusy).toBe(false)
+})
+
+test('holds requests until it is started, and gathers more before the round', async () => {
+  const { rounds, finish } = setUp({ gatherMs: 50 })
+  rounds.request(a)
+  expect(await finish()).toEqual([])
+  rounds.start().request(b)
+  expect(await finish()).toEqual(['a at 50', 'b at 60'])
+})
+
+test('a round passes over a failing peer, and ends once enough have answered', async () => {
+  const { rounds, finish } = setUp({ choose: () => [a, down, b, c], maxAnswers: 2 })
+  rounds.start().request()
+  expect(await finish()).toEqual(['a at 0', 'down at 10', 'b at 20'])
+})
+
+test('retries with random peers added, gives up, and counts from zero for a later request', async () => {
+  const { rounds, finish } = setUp({
+    choose: (due, isSampling) => (isSampling ? [...due, a] : due),
+    retryMs: failures => [100, 200][failures],
+  })
+  rounds.start().request(down)
+  expect(await finish()).toEqual(['down at 0', 'down at 110', 'a at 120', 'down at 330', 'a at 340'])
+  rounds.request(down)
+  expect(await finish()).toHaveLength(10)
+})
+
+test('an exchange is a reply only if nothing else requested it', async () => {
+  const { rounds, finish } = setUp()
+  rounds.request(a)
+  for (const peer of [a, b, c]) rounds.request(peer, { isReply: true })
+  rounds.request(b)
+  rounds.start()
+  expect(await finish()).toEqual(['a at 0', 'b at 10', 'c at 20 in reply'])
+})
+
+test('stopping aborts the exchange, waits for it and starts no other', async () => {
+  const { rounds, finish } = setUp({ choose: () => [down, a], retryMs: () => 100 })
+  rounds.start().request()
+  const stoppedAt = rounds.stop().then(() => Date.now())
+  rounds.request(b)
+  expect(await finish()).toEqual(['down at 0 aborted'])
+  expect(await stoppedAt).toBe(10)
+})
