@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import { FleetError, type NodeId } from '../../protocol/index.ts'
+import type { NodeId } from '../../protocol/index.ts'
 import {
   catchUp,
   installedIn,
@@ -13,7 +13,7 @@ import {
 import { pause, timeLimit } from '../base/time-limit.ts'
 import type { GroupView } from './group-view.ts'
 import type { GroupNews } from './news.ts'
-import { askRemoteVoter, type Peers, requireKnownEra } from './voter-rpc.ts'
+import { abstentionError, askRemoteVoter, type Peers, requireKnownEra } from './voter-rpc.ts'
 import type { CheckedVoterStore } from './voter-store.ts'
 
 const PEEK_TIMEOUT_MS = 1_000
@@ -52,7 +52,7 @@ export class OwnVoter {
     const epoch = request.type === 'install' ? request.first.epoch : request.epoch
     await this.#enterRecovery(epoch)
     if (epoch <= (await store.lostUpTo(group)))
-      throw new FleetError('unavailable', lossText(true, this.#view.lastVoters().voters.join() === network.self))
+      throw abstentionError('lost-state', lossText(true, this.#view.lastVoters().voters.join() === network.self))
     const needsNoCatchUp = request.type === 'install' || (request.type === 'read' && request.peek === true)
     if (needsNoCatchUp || this.#caughtUpIn === epoch) return voter.answer(request)
     // A read also applies a recovery that this voter has received.
@@ -120,7 +120,7 @@ export class OwnVoter {
       const hasWaited =
         performance.now() - began > PATIENCE_MS || (!voters.some(isExpected) && (witnessed.isComplete || !isStarting))
       const result = catchUp({ self, state, hasForgotten, answers, witnessed: witnessed.position, hasWaited })
-      if (result.type === 'abstain') throw new FleetError('unavailable', result.reason)
+      if (result.type === 'abstain') throw abstentionError('lost-state', result.reason)
       if (result.type === 'wait') continue
       // Nothing else changes the state of an epoch before this, but a later epoch may have been installed.
       await voter.update(group, now => (now !== null && now.first.epoch > epoch ? now : result.state))
@@ -162,7 +162,10 @@ export class OwnVoter {
     if (mayHaveVoted) return
     const reason = review.findDefect(state?.value)
     if (reason !== undefined)
-      throw new FleetError('unavailable', `it disputes the last recovery, which ${reason}; recover again on that host`)
+      throw abstentionError(
+        'disputed-recovery',
+        `it disputes the last recovery, which ${reason}; recover again on that host`,
+      )
     if (isUnknown) await voter.update(group, now => now ?? installedIn(first, null))
   }
 }

@@ -1,6 +1,7 @@
 import { type NodeId, toFleetError } from '../../protocol/index.ts'
 import { isNewer, type LedgerValue, majorityOf, type VoterReply, type VoterRequest } from '../../rollout/index.ts'
 import { alreadyRecoveredError } from './refusal-error.ts'
+import { abstentionOf } from './voter-rpc.ts'
 
 /** What the surviving nodes know of a group's ledger. */
 export interface VoterSurvey {
@@ -15,10 +16,6 @@ export interface VoterSurvey {
   /** The value on this node's disk. */
   readonly stored?: LedgerValue | undefined
 }
-
-// The errors of own-voter.ts. A peer's error arrives as a code and a text, and the code is that of a dead peer too.
-const LOST_STATE = /it has lost its ledger state|its ledger state is older/
-const DISPUTE = /it disputes the last recovery/
 
 /** Asks each voter separately for its state. Throws `refused` if one has applied a recovery that this node lacks. */
 export async function surveyVoters(
@@ -40,10 +37,14 @@ export async function surveyVoters(
       ...voters.map(to => [to, epoch] as const),
     ])
     const silent = new Map<NodeId, string>()
+    const abstentions = new Map<NodeId, string>()
     await Promise.all(
       [...asked].map(async ([to, of]) => {
         const reply = await ask(to, { type: 'read', group, epoch: of }, signal).catch(error => {
-          silent.set(to, toFleetError(error).message)
+          const failure = toFleetError(error)
+          const cause = abstentionOf(failure)
+          silent.set(to, failure.message)
+          if (cause !== undefined) abstentions.set(to, cause)
         })
         const value = reply?.type === 'state' ? reply.value : reply?.type === 'moved' ? reply.first : newest
         if (!isKnownEra(value)) throw alreadyRecoveredError(group, to)
@@ -51,10 +52,8 @@ export async function surveyVoters(
       }),
     )
     if (newest.epoch !== epoch || (newest.successors !== null && successors === null)) continue
-    const saying = (text: RegExp): NodeId[] => [...silent.keys()].filter(node => text.test(silent.get(node)!))
-    const forgetful = saying(LOST_STATE)
-    const abstaining = new Set([...forgetful, ...saying(DISPUTE)])
-    return { newest, silent, abstaining, hasLostState: forgetful.length > 0 }
+    const hasLostState = [...abstentions.values()].includes('lost-state')
+    return { newest, silent, abstaining: new Set(abstentions.keys()), hasLostState }
   }
 }
 

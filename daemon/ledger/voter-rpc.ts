@@ -3,6 +3,7 @@ import { decodeReply, encodeRequest, type VoterReply, type VoterRequest } from '
 import { timeLimit } from '../base/time-limit.ts'
 import type { Network } from '../network/index.ts'
 import type { GroupView } from './group-view.ts'
+import { abstentionInText } from './legacy/abstention-texts.ts'
 import type { LedgerMembers } from './members.ts'
 
 export const VOTER_SERVICE = 'ledger'
@@ -29,3 +30,14 @@ export function requireKnownEra(view: GroupView, reply: VoterReply): VoterReply 
     throw new FleetError('unavailable', 'the voter has applied a ledger recovery that this node has not received yet')
   return reply
 }
+
+/**
+ * The error of a voter that is alive but must not vote. The cause travels in `detail`, which every release accepts.
+ * `message` must keep its phrase in legacy/abstention-texts.ts, or a recovery on fleetd 0.2 would write the voter off.
+ */
+export const abstentionError = (abstains: 'lost-state' | 'disputed-recovery', message: string): FleetError =>
+  new FleetError('unavailable', message, { detail: { abstains } })
+
+/** Why the voter abstains, which may be a cause that only a newer release knows. Undefined for any other error. */
+export const abstentionOf = ({ detail, message }: FleetError): string | undefined =>
+  typeof detail.abstains === 'string' ? detail.abstains : abstentionInText(message)

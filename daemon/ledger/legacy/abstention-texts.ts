@@ -1,0 +1,8 @@
+// fleetd 0.2 sends no code when a voter abstains, and looks for these phrases in other voters' errors.
+const LOST_STATE = /it has lost its ledger state|its ledger state is older/
+const DISPUTED_RECOVERY = /it disputes the last recovery/
+
+export function abstentionInText(message: string): 'lost-state' | 'disputed-recovery' | undefined {
+  if (LOST_STATE.test(message)) return 'lost-state'
+  return DISPUTED_RECOVERY.test(message) ? 'disputed-recovery' : undefined
+}

@@ -1,0 +1,74 @@
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { lostVoters, surveyVoters } from '../../../daemon/ledger/survey.ts'
+import { decodeResponse, encodeFailure } from '../../../daemon/network/rpc-messages.ts'
+import { FleetError } from '../../../protocol/index.ts'
+import { decodeReply, draftRecovery, genesis } from '../../../rollout/index.ts'
+import { soon } from '../network/support.ts'
+import { diskWith, ids, ledgerPeers, now, type Peer } from './peers.ts'
+
+const first = genesis('web', [ids[0]!])
+
+let peers: ReturnType<typeof ledgerPeers>
+beforeEach(() => {
+  peers = ledgerPeers()
+})
+afterEach(() => peers.stop())
+
+async function surveyOf(message: string, detail = {}) {
+  const failure = encodeFailure(new FleetError('unavailable', message, { detail }))
+  const ask = async () => decodeReply(decodeResponse(failure))
+  const survey = await surveyVoters(first, { ask, isKnownEra: () => true }, soon())
+  return { lost: lostVoters(survey), hasLostState: survey.hasLostState }
+}
+
+test.each([
+  ['lost-state', 'reworded', true],
+  ['disputed-recovery', 'it has lost its ledger state', false],
+  ['a-newer-cause', 'reworded', false],
+])('a voter that abstains with the code %s is not lost, whatever its message', async (abstains, text, hasLostState) => {
+  expect(await surveyOf(text, { abstains })).toEqual({ lost: [], hasLostState })
+})
+
+test.each([
+  ['it has lost its ledger state, and is the only voter', true],
+  ['its ledger state is older than one that other members have, and is the only voter', true],
+  ['it disputes the last recovery, which would repeat tokens or generations; recover again on that host', false],
+])('a voter of fleetd 0.2 that says "%s" is not lost', async (text, hasLostState) => {
+  expect(await surveyOf(text)).toEqual({ lost: [], hasLostState })
+})
+
+test('an unreachable voter is lost', async () => {
+  expect(await surveyOf('connection refused')).toEqual({ lost: [ids[0]], hasLostState: false })
+})
+
+const expectAbstention = ({ groups }: Peer, abstains: string, phrase: string) =>
+  expect(groups.of('web').voter.answer({ type: 'read', group: 'web', epoch: 1 })).rejects.toMatchObject({
+    code: 'unavailable',
+    detail: { abstains },
+    message: expect.stringContaining(phrase),
+  })
+
+test('a voter with a damaged file sends a code, and the phrase that fleetd 0.2 matches', async () => {
+  const voter = await peers.start(0, new Map([['ledger/web', Uint8Array.of(1)]]))
+  await expectAbstention(voter, 'lost-state', 'it has lost its ledger state')
+})
+
+test('a voter with an outdated file sends a code, and the phrase that fleetd 0.2 matches', async () => {
+  const voter = await peers.start(0, diskWith(first))
+  voter.view.update({ ...first, version: 5 })
+  await expectAbstention(voter, 'lost-state', 'its ledger state is older')
+})
+
+test('a voter that disputes a recovery sends a code, and the phrase that fleetd 0.2 matches', async () => {
+  const voter = await peers.start(0)
+  const recovery = draftRecovery(first, {
+    voters: [voter.id],
+    lost: [],
+    members: [],
+    planned: 0,
+    now: now(),
+    chance: 0,
+  })
+  voter.view.acceptRecovery(recovery, { isNew: true, findDefect: () => 'omits a member' })
+  await expectAbstention(voter, 'disputed-recovery', 'it disputes the last recovery')
+})
