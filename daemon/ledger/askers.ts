@@ -1,15 +1,8 @@
-import {
-  assertMayOrder,
-  CERTIFICATE,
-  type NodeId,
-  open,
-  openOrder,
-  type Plan,
-  toFleetError,
-} from '../../protocol/index.ts'
+import { assertMayOrder, type NodeId, openOrder, type Plan, toFleetError } from '../../protocol/index.ts'
 import { type Asker, forbidden, type LedgerAction, type LedgerValue } from '../../rollout/index.ts'
 import { positionVacatedBy } from '../cluster/members/predecessors.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
+import { mayOmitSignature } from './legacy/unsigned-orders.ts'
 import type { Plans } from './plans.ts'
 
 /** Why this voter will not propose an action for a member. `read` gives the ledger's value, which only orders need. */
@@ -24,21 +17,13 @@ export function createAskerCheck(
   { trust, directory, log }: Pick<NodeContext, 'trust' | 'directory' | 'log'>,
   plans: Pick<Plans, 'get'>,
 ): CheckAsker {
-  /** A node says itself which release it runs. Its certificate is fixed when it joins, and shows whether that can be so. */
-  function mayOmitSignature(node: NodeId): boolean {
-    const { fleet, policy } = trust.demand()
-    const member = directory.find(node)
-    if (policy.signedOrders === true || member === undefined || member.features.includes('signed-orders')) return false
-    return open(CERTIFICATE, fleet, member.certificate).body.signsOrders !== true
-  }
-
   function askerOf(node: NodeId, group: string, value: LedgerValue | null): Asker {
     const roster = (): Plan['roster'] => (value?.plan ? plans.get(value.plan)?.body.roster : undefined) ?? []
     return {
       node,
       isInGroup: directory.find(node)?.group === group,
       get mayOmitSignature() {
-        return mayOmitSignature(node)
+        return mayOmitSignature({ trust, directory }, node)
       },
       openOrder(bytes) {
         try {

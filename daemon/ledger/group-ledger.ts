@@ -7,6 +7,7 @@ import {
 } from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import { GroupView } from './group-view.ts'
+import { needsMemberProposers } from './legacy/member-proposers.ts'
 import { GroupNews, type NewsDeps } from './news.ts'
 import type { SignedValue } from './notices.ts'
 import { OwnVoter, type OwnVoterDeps } from './own-voter.ts'
@@ -91,7 +92,7 @@ export class GroupLedger {
     }
     // A newer voter gossips what it commits for others. Anything else may have been written from here.
     const wasWrittenHere =
-      answer.type === 'committed' && (mayHaveWritten || answer.value.voters.some(members.isOldRelease))
+      answer.type === 'committed' && (mayHaveWritten || needsMemberProposers(members, answer.value.voters))
     if (wasWrittenHere) this.#announce(answer.value)
     else this.#learn(answer.value)
     if (this.#isFollowed) this.#schedulePoll()

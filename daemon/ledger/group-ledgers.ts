@@ -11,6 +11,7 @@ import type { GossipVerdict } from '../network/index.ts'
 import { createForwarder } from './forwarder.ts'
 import { GroupLedger, type GroupLedgerDeps } from './group-ledger.ts'
 import { genesisVoters } from './group-view.ts'
+import { needsMemberProposers } from './legacy/member-proposers.ts'
 import { type NewsDeps, serveNews } from './news.ts'
 import { openNotice } from './notices.ts'
 import type { PlanValidator } from './plan-validator.ts'
@@ -54,8 +55,8 @@ export function createLedgerTable(init: LedgerTableInit): LedgerTable {
   const { self } = network
   const ledgers = new Map<string, GroupLedger>()
   const stopping = new AbortController()
-  /** In fleetd 0.1 every member is a proposer, and its voters do not propose everything for others. */
-  const mayWrite = (voters: readonly NodeId[]): boolean => voters.includes(self) || voters.some(members.isOldRelease)
+  const mayWrite = (voters: readonly NodeId[]): boolean =>
+    voters.includes(self) || needsMemberProposers(members, voters)
   // A stored plan's signers were authorized when it was accepted. The operators may have changed since.
   const openStoredPlan = (bytes: Uint8Array): Statement<Plan> => open(PLAN, trust.demand().fleet, bytes)
   const store = createVoterStore(init.dataDir, openStoredPlan, log)

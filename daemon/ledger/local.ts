@@ -85,13 +85,13 @@ export function createHostLedger(
   let started = false
   let reconciling = false
   let again = false
-  let tries = 0
+  let attempts = 0
 
-  const situation = (ledger: LocalLedger, group: LedgerValue | undefined, certain: boolean): ReconcileInput => ({
+  const inputOf = (ledger: LocalLedger, group: LedgerValue | undefined, hasQuorum: boolean): ReconcileInput => ({
     node,
     own: ledger,
     group,
-    certain,
+    hasQuorum,
     plans: plans.of(ownGroup()).filter(({ id }) => !refused.has(id)),
     now: latest(),
   })
@@ -116,7 +116,7 @@ export function createHostLedger(
   const begin = async (plan: Statement<Plan>): Promise<ProposerOutcome> => {
     const ledger = await own.load()
     const refusal =
-      refusalOf(plan, situation(ledger, groups.known(ownGroup()), false)) ??
+      refusalOf(plan, inputOf(ledger, groups.known(ownGroup()), false)) ??
       (init.holdsPermit()
         ? refuse('turn', 'a layer of this host holds a permit; this plan starts after it is released')
         : undefined)
@@ -131,44 +131,43 @@ export function createHostLedger(
   }
 
   /** Takes one step to reconcile the two ledgers. Returns whether it made progress. */
-  const performStep = async (course: ReconcileStep): Promise<boolean> => {
-    switch (course.type) {
+  const performStep = async (step: ReconcileStep): Promise<boolean> => {
+    switch (step.type) {
       case 'begin': {
-        const refusal = init.validator.checkStart(course.plan)
-        const answer = refusal === undefined ? await begin(course.plan) : undefined
+        const refusal = init.validator.checkStart(step.plan)
+        const answer = refusal === undefined ? await begin(step.plan) : undefined
         if (answer?.type === 'committed') return true
         const reason = refusal?.reason ?? (answer?.type === 'refused' ? answer.refusal.reason : answer?.reason)
         // A plan that is only blocked for now is retried later.
         const waits = answer?.type === 'no-quorum' || (answer?.type === 'refused' && answer.refusal.refused === 'turn')
         if (waits) return false
-        refused.add(course.plan.id)
-        log.warn({ event: 'plan-refused', plan: course.plan.id, reason }, `refused to run the plan locally: ${reason}`)
+        refused.add(step.plan.id)
+        log.warn({ event: 'plan-refused', plan: step.plan.id, reason }, `refused to run the plan locally: ${reason}`)
         return answer?.type === 'refused'
       }
       case 'announce': {
-        const { plan } = course
+        const { plan } = step
         const started = await groups.propose(ownGroup(), { type: 'start', plan, now: wallClock() }, stopping.signal)
         return started.type === 'committed'
       }
-      case 'obey':
-        return (await own.propose({ type: course.action, reason: course.reason, now: latest() })).type === 'committed'
+      case 'apply-order':
+        return (await own.propose({ type: step.action, reason: step.reason, now: latest() })).type === 'committed'
       case 'report': {
-        const action = { ...course.action, now: wallClock() }
+        const action = { ...step.action, now: wallClock() }
         return (await groups.propose(ownGroup(), action, stopping.signal)).type === 'committed'
       }
       default:
-        return course satisfies never
+        return step satisfies never
     }
   }
 
   const reconcileOnce = async (): Promise<void> => {
     const ledger = await own.load()
-    const heard = groups.known(ownGroup())
-    const wanted =
-      nextReconcileStep(situation(ledger, heard, true)) ?? nextReconcileStep(situation(ledger, heard, false))
+    const cached = groups.known(ownGroup())
+    const wanted = nextReconcileStep(inputOf(ledger, cached, true)) ?? nextReconcileStep(inputOf(ledger, cached, false))
     // The voters have not learned of the local plan, or this node's copy of their value is stale.
-    const ahead = ledger.plan !== null && (heard?.generation ?? 0) < ledger.value.generation
-    const known = situation(ledger, heard, false)
+    const ahead = ledger.plan !== null && (cached?.generation ?? 0) < ledger.value.generation
+    const known = inputOf(ledger, cached, false)
     if (wanted === undefined && !ahead) {
       // Poll a blocked plan: no event comes if the rollout that blocks it stalls.
       if (known.plans.some(plan => refusalOf(plan, known)?.refused === 'turn')) retryLater()
@@ -177,14 +176,14 @@ export function createHostLedger(
     if (wanted?.type === 'begin' && init.holdsPermit()) return retryLater()
     const read = await groups.read(ownGroup(), timeLimit(VOTER_TIMEOUT_MS, stopping.signal)).catch(() => null)
     if (stopping.signal.aborted) return
-    const course = nextReconcileStep(situation(await own.load(), read ?? groups.known(ownGroup()), read !== null))
-    if (course !== undefined && (await performStep(course))) again = true
+    const step = nextReconcileStep(inputOf(await own.load(), read ?? groups.known(ownGroup()), read !== null))
+    if (step !== undefined && (await performStep(step))) again = true
     else retryLater()
   }
 
   const retryLater = (): void => {
-    const wait = Math.min(RETRY_MS.last, RETRY_MS.first * 2 ** Math.min(tries, 10))
-    tries += 1
+    const wait = Math.min(RETRY_MS.last, RETRY_MS.first * 2 ** Math.min(attempts, 10))
+    attempts += 1
     clearTimeout(timer)
     if (!stopping.signal.aborted) timer = setTimeout(() => void run(), wait / 2 + random.int(wait)).unref()
   }
@@ -206,7 +205,7 @@ export function createHostLedger(
   }
 
   const reconcile = (): void => {
-    tries = 0
+    attempts = 0
     void run()
   }
 

@@ -9,9 +9,9 @@ export interface PlanValidator {
   check(plan: Statement<Plan>, value: LedgerValue | undefined, isFresh?: boolean): PlanRejection | undefined
   /** `check` without a ledger value, for a plan that is about to start. A refusal is logged and audited. */
   checkStart(plan: Statement<Plan>): PlanRejection | undefined
-  logRefusal(plan: Statement<Plan>, objection: PlanRejection): void
+  logRefusal(plan: Statement<Plan>, rejection: PlanRejection): void
   /** Audits the refusal of a plan that came from a peer, once for each plan and reason. */
-  auditRefusal(plan: Statement<Plan>, objection: PlanRejection): void
+  auditRefusal(plan: Statement<Plan>, rejection: PlanRejection): void
   /** Audits bytes that a peer sent or proposed as a plan, and that too few operators have signed. */
   auditForged(plan: Uint8Array, reason: FleetError): void
   /** Whether this node is to run the plan by itself (`coordination: local`). */
@@ -24,7 +24,7 @@ export function createPlanValidator(node: NodeContext): PlanValidator {
   const validator: PlanValidator = {
     check(plan, value, isFresh = false) {
       latest.signed(plan.clock, plan.body.notAfter)
-      const objection = validatePlan(plan, {
+      const rejection = validatePlan(plan, {
         now: latest(),
         policy: trust.demand().policy,
         members: directory.all().filter(({ status }) => status !== 'left'),
@@ -32,16 +32,16 @@ export function createPlanValidator(node: NodeContext): PlanValidator {
         isCurrent: isFresh,
       })
       // Store the time, so that the plan stays expired if this host is killed now and its clock is set back.
-      if (objection?.refused === 'expired' && validator.runsLocally(plan)) void latest.keep()
-      return objection
+      if (rejection?.refused === 'expired' && validator.runsLocally(plan)) void latest.keep()
+      return rejection
     },
     checkStart(plan) {
-      const objection = validator.check(plan, undefined)
-      if (objection !== undefined) {
-        validator.logRefusal(plan, objection)
-        validator.auditRefusal(plan, objection)
+      const rejection = validator.check(plan, undefined)
+      if (rejection !== undefined) {
+        validator.logRefusal(plan, rejection)
+        validator.auditRefusal(plan, rejection)
       }
-      return objection
+      return rejection
     },
     logRefusal: (plan, { refused, reason }) =>
       log.warn(

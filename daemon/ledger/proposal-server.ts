@@ -1,6 +1,13 @@
 import pLimit from 'p-limit'
 import { FleetError, type Millis, type NodeId, type Plan } from '../../protocol/index.ts'
-import { fastReject, isNewer, type LedgerValue, type Proposal, type ProposerOutcome } from '../../rollout/index.ts'
+import {
+  fastReject,
+  isNewer,
+  type LedgerAction,
+  type LedgerValue,
+  type Proposal,
+  type ProposerOutcome,
+} from '../../rollout/index.ts'
 import { timeLimit } from '../base/time-limit.ts'
 import type { CheckAsker } from './askers.ts'
 
@@ -31,6 +38,12 @@ export interface ProposalServerInit {
   /** The value's current plan, if this node has it. */
   readonly planOf: (value: LedgerValue) => Plan | undefined
   readonly now: () => Millis
+}
+
+/** A member's clock must not move a soak or a deadline. Those two actions carry a time from the ledger instead. */
+export function withVoterTime(action: LedgerAction, now: Millis, toleranceMs: number): LedgerAction {
+  if (!('now' in action) || action.type === 'soaked' || action.type === 'stall') return action
+  return Math.abs(action.now - now) > toleranceMs ? { ...action, now } : action
 }
 
 export function createProposalServer(init: ProposalServerInit): ProposeFor {

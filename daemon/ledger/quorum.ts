@@ -110,14 +110,14 @@ export class Quorum {
   }
 
   /**
-   * Asks each voter separately for its state, starting from the newest of `heard` and what this node knows. Throws
+   * Asks each voter separately for its state, starting from the newest of `reported` and what this node knows. Throws
    * `refused` if a voter has applied a recovery that this node lacks.
    */
-  async survey(heard: LedgerValue | undefined, signal: AbortSignal): Promise<VoterSurvey> {
+  async survey(reported: LedgerValue | undefined, signal: AbortSignal): Promise<VoterSurvey> {
     const view = this.#view
     const isKnownEra = (value: LedgerValue): boolean => view.isKnownEra(value)
     const stored = (await this.#voter.recall().catch(() => null))?.value
-    const newest = [heard, view.isUsed ? view.epoch().first : undefined, stored, view.recovery?.first]
+    const newest = [reported, view.isUsed ? view.epoch().first : undefined, stored, view.recovery?.first]
       .filter(value => value !== undefined)
       .filter(isKnownEra)
       .reduce((a, b) => (isNewer(b, a) ? b : a), view.genesis())

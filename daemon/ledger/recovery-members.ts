@@ -49,8 +49,8 @@ export function createMemberCensus({
       const member = directory.find(node)
       return member !== undefined && (member.status === 'left' || member.group !== group)
     }
-    const heard = lists.map(list => list.filter(({ node }) => !hasGone(node)))
-    return unionOf(mayBeOut(directory.all(), group), heard)
+    const reported = lists.map(list => list.filter(({ node }) => !hasGone(node)))
+    return unionOf(mayBeOut(directory.all(), group), reported)
   }
 }
 

@@ -8,7 +8,7 @@ import {
   type RecoveryDraft,
   type Statement,
 } from '../../protocol/index.ts'
-import { isNewer, type LedgerValue, objectionTo } from '../../rollout/index.ts'
+import { findRecoveryDefect, isNewer, type LedgerValue } from '../../rollout/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { LedgerTable } from './group-ledgers.ts'
 import type { Plans } from './plans.ts'
@@ -52,7 +52,7 @@ export function createRecoveries(node: NodeContext, groups: LedgerTable, plans: 
     const recovery = copies?.[0]?.body
     if (recovery === undefined || [stored, groups.known(group)].some(each => each && isNewer(each, recovery))) return
     const known = stored !== undefined && (before === undefined || isNewer(stored, before)) ? stored : before
-    const reason = objectionTo(recovery, known, mayBeOut(directory.all(), group))
+    const reason = findRecoveryDefect(recovery, known, mayBeOut(directory.all(), group))
     return reason === undefined ? undefined : { reason, known }
   }
 
@@ -65,8 +65,8 @@ export function createRecoveries(node: NodeContext, groups: LedgerTable, plans: 
     const isNew = !fromDisk && body.at >= startedAt - LIMITS.clockSkew
     if (!view.acceptRecovery(body, { isNew, findDefect: stored => dispute(group, stored)?.reason })) return
     inForce.set(group, { copies: [statement], before })
-    const objection = before && dispute(group, undefined)?.reason
-    if (objection !== undefined) log.warn({ group }, `the recovery of the ledger of group ${group} ${objection}`)
+    const defect = before && dispute(group, undefined)?.reason
+    if (defect !== undefined) log.warn({ group }, `the recovery of the ledger of group ${group} ${defect}`)
     const lost = body.lost.filter(voter => voter !== NO_NODE).length
     audit.note({
       kind: 'recovery',

@@ -36,9 +36,9 @@ export function createVoterReport(context: NodeContext, init: VoterReportInit): 
     const ledger = init.groups.of(group)
     const read = await ledger.read(timeLimit(STEP_TIMEOUT_MS, signal))
     if (read !== null && onlyLost) return []
-    const heard = read ?? (await ledger.news.gather(timeLimit(STEP_TIMEOUT_MS, signal)))
-    if (heard !== undefined) ledger.view.useVotersOf(heard, 'unverified')
-    const survey = await ledger.quorum.survey(heard, signal)
+    const reported = read ?? (await ledger.news.gather(timeLimit(STEP_TIMEOUT_MS, signal)))
+    if (reported !== undefined) ledger.view.useVotersOf(reported, 'unverified')
+    const survey = await ledger.quorum.survey(reported, signal)
     const hasMajority = read !== null || !isLost(survey)
     if (hasMajority && onlyLost) return []
     const problemOf = (node: NodeId): string | null => {

@@ -1,7 +1,6 @@
 import type { Logger } from 'pino'
 import {
   FleetError,
-  LIMITS,
   type Millis,
   type NodeId,
   openSentPlan,
@@ -11,12 +10,10 @@ import {
 } from '../../protocol/index.ts'
 import {
   admit,
-  agreesWith,
   decodeProposal,
   decodeRequest,
   encodeOutcome,
   encodeReply,
-  type LedgerAction,
   type VoterReply,
   type VoterRequest,
 } from '../../rollout/index.ts'
@@ -26,10 +23,11 @@ import type { Network } from '../network/index.ts'
 import type { CheckAsker } from './askers.ts'
 import { PROPOSE_SERVICE } from './forwarder.ts'
 import type { LedgerTable } from './group-ledgers.ts'
+import { needsMemberProposers, proxyAccept } from './legacy/member-proposers.ts'
 import type { LedgerMembers } from './members.ts'
 import type { PlanValidator } from './plan-validator.ts'
 import type { Plans } from './plans.ts'
-import { createProposalServer } from './proposal-server.ts'
+import { createProposalServer, withVoterTime } from './proposal-server.ts'
 import { VOTER_SERVICE } from './voter-rpc.ts'
 
 /** How long a node looks for an epoch that a peer has told it of. The peer asks again. */
@@ -73,12 +71,6 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
     }
   }
 
-  /** A member's clock must not move a soak or a deadline. Those two actions carry a time from the ledger instead. */
-  function stamped(action: LedgerAction, toleranceMs: number): LedgerAction {
-    if (!('now' in action) || action.type === 'soaked' || action.type === 'stall') return action
-    return Math.abs(action.now - now()) > toleranceMs ? { ...action, now: now() } : action
-  }
-
   async function admission(from: NodeId, request: VoterRequest): Promise<ReturnType<typeof admit>> {
     const { group } = request
     if (request.type === 'read') return 'vote'
@@ -91,7 +83,7 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
     return admit(state, request, {
       node: from,
       isKnownVoter: members.isGroup(group) && view.epoch().verified.voters.includes(from),
-      mayPropose: [from, ...(state?.first.voters ?? [])].some(members.isOldRelease),
+      mayPropose: needsMemberProposers(members, [from, ...(state?.first.voters ?? [])]),
     })
   }
 
@@ -106,18 +98,6 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
     await verifying.get(group)
     if ((await admission(from, request)) === 'vote') return vote(request)
     return { type: 'illegal', reason: 'this node cannot confirm that epoch with the voters that it knows' }
-  }
-
-  async function proxy(from: NodeId, request: Extract<VoterRequest, { type: 'accept' }>, signal: AbortSignal) {
-    const { group, change, value, ballot } = request
-    // The proposer expects the value that its own time gives, so that is kept if it is plausible.
-    const action = change === null ? null : stamped(change.action, LIMITS.clockSkew)
-    const outcome = await proposeFor(from, { group, action }, signal)
-    if (outcome.type === 'no-quorum') return { type: 'illegal', reason: outcome.reason } as const
-    // After a rejection the proposer reads again, and finds whether its action has taken effect.
-    return agreesWith(outcome.value, value)
-      ? ({ type: 'accepted' } as const)
-      : ({ type: 'rejected', promised: ballot } as const)
   }
 
   async function vote(request: VoterRequest): Promise<VoterReply> {
@@ -143,11 +123,13 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
     const verdict = await admission(from, request)
     if (verdict === 'vote') return encodeReply(await vote(request))
     if (verdict === 'verify') return encodeReply(await verify(from, request))
-    return encodeReply(verdict === 'proxy' ? await proxy(from, request as never, signal) : verdict)
+    return encodeReply(
+      verdict === 'proxy' ? await proxyAccept({ proposeFor, now }, from, request as never, signal) : verdict,
+    )
   })
 
   network.serve(PROPOSE_SERVICE, async (from, body, signal) => {
     const { group, action } = decodeProposal(body, openPlan)
-    return encodeOutcome(await proposeFor(from, { group, action: action && stamped(action, 0) }, signal))
+    return encodeOutcome(await proposeFor(from, { group, action: action && withVoterTime(action, now(), 0) }, signal))
   })
 }

@@ -43,7 +43,7 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
   const run = (action: LedgerAction | null, signal: AbortSignal): Promise<ProposerOutcome> =>
     new Promise(resolve => {
       const { first, verified, round, eraSignal: era } = epoch
-      const proposer = createProposer({ ...init, first, isHearsay: first !== verified, round, action })
+      const proposer = createProposer({ ...init, first, isUnverified: first !== verified, round, action })
       const over = new AbortController()
       let timer: NodeJS.Timeout | undefined
       const end = (outcome: ProposerOutcome): void => {
@@ -53,7 +53,7 @@ export function createLedgerClient(init: LedgerClientInit): LedgerClient {
         over.abort()
         // Also after a timeout: the voters that it moved on to may be gone, and the next attempt must not start over.
         const reached = proposer.reached()
-        epoch.advance(reached.first, reached.isHearsay ? 'unverified' : undefined)
+        epoch.advance(reached.first, reached.isUnverified ? 'unverified' : undefined)
         resolve(outcome)
       }
       const voterErrors = new Map<NodeId, string>()

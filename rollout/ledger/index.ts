@@ -41,7 +41,7 @@ export {
   type ProposerEffect,
   type ProposerInput,
 } from './proposer.ts'
-export { draftRecovery, objectionTo, RECOVERY_CHANCES, recovered } from './recovery.ts'
+export { draftRecovery, findRecoveryDefect, RECOVERY_CHANCES, recovered } from './recovery.ts'
 export { isRefusal, refuse } from './refusal.ts'
 export {
   activePhase,

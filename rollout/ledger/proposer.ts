@@ -17,7 +17,7 @@ export interface ProposerInit {
   /** The first value of the newest known epoch, which names its voters. Initially the genesis value. */
   readonly first: LedgerValue
   /** `first` is only what other members say: its voters are asked, but it is never installed. */
-  readonly isHearsay?: boolean
+  readonly isUnverified?: boolean
   /** Whether this node may write to the epoch of these voters. If not, it gives up where it would have to. */
   readonly mayWrite?: (voters: readonly NodeId[]) => boolean
   /** The highest round seen so far in that epoch; 0 when none. A good guess saves a round trip. */
@@ -42,7 +42,7 @@ export type ProposerEffect =
       readonly type: 'done'
       readonly outcome: ProposerOutcome
       readonly first: LedgerValue
-      readonly isHearsay: boolean
+      readonly isUnverified: boolean
       readonly round: number
     }
 
@@ -85,7 +85,7 @@ type Round =
 export interface Proposer {
   step(now: Millis, input: ProposerInput): ProposerEffect[]
   /** The newest epoch that it has reached, for a caller that gives up before `done`. */
-  reached(): { readonly first: LedgerValue; readonly isHearsay: boolean }
+  reached(): { readonly first: LedgerValue; readonly isUnverified: boolean }
 }
 
 /**
@@ -102,7 +102,7 @@ export interface Proposer {
 export function createProposer(init: ProposerInit): Proposer {
   const { self, action, random, mayWrite = () => true } = init
   let first = init.first
-  let isHearsay = init.isHearsay === true
+  let isUnverified = init.isUnverified === true
   /** The epoch after a closed one, while its voters do not answer. They may be gone, and the ledger further on. */
   let unopened: LedgerValue | undefined
   let highest = init.round
@@ -154,11 +154,11 @@ export function createProposer(init: ProposerInit): Proposer {
     deadline = null
     // Any committed value of the epoch will do to install a voter that was missed.
     const proof = outcome.type !== 'no-quorum' && outcome.value.epoch === first.epoch ? outcome.value : undefined
-    if (isHearsay && proof?.successors === null) {
+    if (isUnverified && proof?.successors === null) {
       first = proof
-      isHearsay = false
+      isUnverified = false
     }
-    effects.push({ type: 'done', outcome, first, isHearsay, round: highest })
+    effects.push({ type: 'done', outcome, first, isUnverified, round: highest })
   }
   const giveUp = (): void => finish({ type: 'no-quorum', reason: lastError })
 
@@ -223,7 +223,7 @@ export function createProposer(init: ProposerInit): Proposer {
   const moveTo = (now: Millis, next: LedgerValue): void => {
     if (next.group !== group || next.epoch <= first.epoch) return
     first = next
-    isHearsay = false
+    isUnverified = false
     highest = 0
     reads = 0
     retry(now, true)
@@ -243,7 +243,7 @@ export function createProposer(init: ProposerInit): Proposer {
       lastError = 'a voter has not joined the current epoch yet'
       if (round.at === 'install') return
       // The proposer that opened the epoch did not reach this voter, so install it now. The voter verifies that.
-      if (!isHearsay) return ask(from, { type: 'install', group, first })
+      if (!isUnverified) return ask(from, { type: 'install', group, first })
       if (round.at !== 'read') return
       round.missing.add(from)
       if (first.voters.length - round.missing.size < majority(first)) giveUp()
@@ -297,7 +297,7 @@ export function createProposer(init: ProposerInit): Proposer {
           round.first.voters.length === action.voters.length
         const opened = round.first
         first = opened
-        isHearsay = false
+        isUnverified = false
         reads = 0
         highest = 0
         if (closing) return finish({ type: 'committed', value: opened })
@@ -340,8 +340,8 @@ export function createProposer(init: ProposerInit): Proposer {
   return {
     reached: () =>
       unopened !== undefined && unopened.epoch > first.epoch
-        ? { first: unopened, isHearsay: false }
-        : { first, isHearsay },
+        ? { first: unopened, isUnverified: false }
+        : { first, isUnverified },
     step(now, input) {
       effects = []
       switch (input.type) {

@@ -71,7 +71,7 @@ export function draftRecovery(
  * What is wrong with a recovery, judged by an earlier value and the members that may be out of service. The operator
  * signed what one daemon drafted, and that daemon may have known too little, or lied.
  */
-export function objectionTo(
+export function findRecoveryDefect(
   recovery: Recovery,
   known: LedgerValue | undefined,
   mayBeOut: readonly { readonly node: NodeId }[],

@@ -15,7 +15,7 @@ export interface ReconcileInput {
   /** The last known value of the group's ledger. */
   readonly group: LedgerValue | undefined
   /** True if `group` comes from a recent quorum read; false if no quorum is reachable. */
-  readonly certain: boolean
+  readonly hasQuorum: boolean
   /** The group's plans known to this node, newest first. */
   readonly plans: readonly Statement<Plan>[]
   readonly now: Millis
@@ -27,7 +27,7 @@ export type ReconcileStep =
   /** Start the plan in the group's ledger, which has not seen it yet. */
   | { readonly type: 'announce'; readonly plan: Statement<Plan> }
   /** Copy an operator command from the group's ledger to the local one. */
-  | { readonly type: 'obey'; readonly action: 'pause' | 'resume' | 'abort' | 'undo'; readonly reason: string }
+  | { readonly type: 'apply-order'; readonly action: 'pause' | 'resume' | 'abort' | 'undo'; readonly reason: string }
   /** Report this node's result to the group's ledger. */
   | { readonly type: 'report'; readonly action: Unstamped<Extract<LedgerAction, { type: 'already' | 'unwell' }>> }
 type Unstamped<T> = T extends unknown ? Omit<T, 'now'> : never
@@ -36,17 +36,17 @@ type Unstamped<T> = T extends unknown ? Omit<T, 'now'> : never
 const STALLED_AFTER_MS = 10 * 60_000
 
 /** Returns undefined while the two ledgers are in sync, as far as this node knows. */
-export function nextReconcileStep(situation: ReconcileInput): ReconcileStep | undefined {
-  const { node, own, group, certain, plans, now } = situation
+export function nextReconcileStep(input: ReconcileInput): ReconcileStep | undefined {
+  const { node, own, group, hasQuorum, plans, now } = input
   // Oldest first, so that a plan is not skipped in favour of a newer one for another layer.
-  const following = plans.findLast(plan => refusalOf(plan, situation) === undefined)
+  const following = plans.findLast(plan => refusalOf(plan, input) === undefined)
   // A plan spreads before the group's ledger accepts it, and may be refused there. With a quorum, wait for that.
-  if (following !== undefined && (!certain || phaseIn(group, following) !== undefined))
+  if (following !== undefined && (!hasQuorum || phaseIn(group, following) !== undefined))
     return { type: 'begin', plan: following }
-  if (!certain || group === undefined || own.plan === null) return undefined
+  if (!hasQuorum || group === undefined || own.plan === null) return undefined
   const phase = phaseIn(group, own.plan)
   if (phase === undefined) return now <= own.plan.body.notAfter ? { type: 'announce', plan: own.plan } : undefined
-  return commandToApply(own, phase, group) ?? report(node, own, group, own.plan.body)
+  return orderToApply(own, phase, group) ?? report(node, own, group, own.plan.body)
 }
 
 /** Why this node will not start a local plan, if there is a reason. The signatures have already been verified. */
@@ -112,13 +112,9 @@ function phaseIn(group: LedgerValue | undefined, { id, body }: Statement<Plan>):
   return group.history.find(({ plan }) => plan === id)?.end?.phase ?? 'aborted'
 }
 
-function commandToApply(
-  { value }: LocalLedger,
-  phase: RolloutPhase,
-  { reason }: LedgerValue,
-): ReconcileStep | undefined {
-  const order = (action: Extract<ReconcileStep, { type: 'obey' }>['action']): ReconcileStep => ({
-    type: 'obey',
+function orderToApply({ value }: LocalLedger, phase: RolloutPhase, { reason }: LedgerValue): ReconcileStep | undefined {
+  const order = (action: Extract<ReconcileStep, { type: 'apply-order' }>['action']): ReconcileStep => ({
+    type: 'apply-order',
     action,
     reason,
   })

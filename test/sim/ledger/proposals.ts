@@ -185,7 +185,7 @@ export function drive(
   const proposer = createProposer({
     self: host.node,
     first: believedBy(host),
-    isHearsay: believedBy(host) !== host.first && world.broken !== 'hearsay-installed',
+    isUnverified: believedBy(host) !== host.first && world.broken !== 'hearsay-installed',
     mayWrite: voters => voters.includes(host.node),
     round: host.round,
     action: action?.type === 'start' ? { ...action, plan: asJudged(world, action.plan) } : action,
@@ -210,7 +210,7 @@ export function drive(
   const end = (outcome: ProposerOutcome): void => {
     over = true
     const reached = proposer.reached()
-    if (!reached.isHearsay && isOfEra(host, reached.first)) useVotersOf(host, reached.first)
+    if (!reached.isUnverified && isOfEra(host, reached.first)) useVotersOf(host, reached.first)
     if (inTurn) {
       host.busy = false
       host.waiting.shift()?.()
@@ -239,7 +239,7 @@ export function drive(
           break
         }
         case 'done':
-          if (!effect.isHearsay) useVotersOf(host, effect.first)
+          if (!effect.isUnverified) useVotersOf(host, effect.first)
           if (effect.first.epoch === host.first.epoch) host.round = Math.max(host.round, effect.round)
           // A refusal carries a committed value too.
           if (effect.outcome.type !== 'no-quorum') world.learn(effect.outcome.value)

@@ -50,26 +50,26 @@ function fleet() {
     expect(invariants(device.own.value)).toEqual([])
     return true
   }
-  const situation = (certain: boolean): ReconcileInput => ({
-    ...{ node: DEVICE, own: device.own, group: device.heard, certain, now: later(time) },
+  const situation = (hasQuorum: boolean): ReconcileInput => ({
+    ...{ node: DEVICE, own: device.own, group: device.heard, hasQuorum, now: later(time) },
     plans: [...device.seen].sort((a, b) => b.body.generation - a.body.generation),
   })
   /** One step that brings the ledgers closer; false when there was none. */
-  const step = (certain: boolean): boolean => {
-    const course = nextReconcileStep(situation(certain))
-    switch (course?.type) {
+  const step = (hasQuorum: boolean): boolean => {
+    const next = nextReconcileStep(situation(hasQuorum))
+    switch (next?.type) {
       case undefined:
         return false
       case 'begin':
-        expect(later(time)).toBeLessThanOrEqual(course.plan.body.notAfter)
-        device.began.push(course.plan.body.generation)
-        return locally({ type: 'start', plan: course.plan, now: later(time) })
-      case 'obey':
-        return locally({ type: course.action, reason: course.reason, now: later(time) })
+        expect(later(time)).toBeLessThanOrEqual(next.plan.body.notAfter)
+        device.began.push(next.plan.body.generation)
+        return locally({ type: 'start', plan: next.plan, now: later(time) })
+      case 'apply-order':
+        return locally({ type: next.action, reason: next.reason, now: later(time) })
       case 'announce':
-        return act({ type: 'start', plan: course.plan, now: later(time) })
+        return act({ type: 'start', plan: next.plan, now: later(time) })
       case 'report':
-        return act({ ...course.action, now: later(time) })
+        return act({ ...next.action, now: later(time) })
     }
   }
   return {
