@@ -162,7 +162,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
       exactNow: init.exactNow,
       random,
       log,
-      isGoneBy: init.plans.isCurrent,
+      isCurrentPlan: init.plans.isCurrent,
       onEvent(event, member) {
         log[event === 'update' ? 'debug' : 'info'](
           { event: `member-${event}`, node: member.id, name: member.name },

@@ -44,7 +44,7 @@ export function createCluster(
     healthScore: () => directory.members()?.stats().healthScore ?? 0,
     damagedChunks: () => imageServices.scrub.stats().lacking,
     damagedFiles: dataDir.damage.list,
-    twin: () => directory.members()?.twin() ?? null,
+    twin: () => directory.members()?.duplicate() ?? null,
     now,
     refusal: context.refusals.last,
     wall: wallClock,

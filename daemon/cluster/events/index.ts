@@ -1,4 +1,5 @@
 // Connects the user event machine (membership/events) to the network and the disk.
 // Events are journaled before they are announced, so a restart neither repeats nor loses one.
 // Ordering is decided by the machine, not here.
-export { createEvents, type Events, type NewEvent } from './events.ts'
+export { createEvents, type Events } from './events.ts'
+export type { NewEvent } from './outbox.ts'

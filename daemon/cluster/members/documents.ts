@@ -10,19 +10,16 @@ import {
   withRevocation,
 } from '../../../protocol/index.ts'
 
-/**
- * Throws unless the document is validly signed by an authorized key and acceptable now. `isGoneBy`: whether a ledger is
- * known to follow this plan.
- */
+/** Throws unless the document is validly signed by an authorized key and acceptable now. */
 export function checkDocument(
   authority: Authority,
   bytes: Uint8Array,
-  isGoneBy: (plan: Statement<Plan>) => boolean,
+  isCurrentPlan: (plan: Statement<Plan>) => boolean,
 ): void {
   const { kind, statement } = decodeDocument(bytes)
   switch (kind) {
     case 'plan':
-      openSentPlan(authority, statement, isGoneBy)
+      openSentPlan(authority, statement, isCurrentPlan)
       return
     case 'policy':
       // A policy that is already in the chain is a harmless duplicate.

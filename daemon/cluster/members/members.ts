@@ -1,18 +1,10 @@
-import { setMaxListeners } from 'node:events'
 import type { Logger } from 'pino'
 import {
   createMembership,
-  createTokenBucket,
-  decodeFrame,
   decodeGossip,
-  encodeFrame,
-  type Frame,
-  type GossipKind,
   type MemberEvent,
   type MemberSnapshot,
   type Membership,
-  type MembershipEffect,
-  type MembershipInput,
   type Profile,
   type SelfRecord,
   type SelfVitals,
@@ -24,29 +16,20 @@ import {
   documentId,
   FleetError,
   type Millis,
-  NeedsUpgradeError,
   type NodeId,
-  nodeSigner,
-  openDismissal,
   openRecord,
-  openSuspicion,
-  openVitals,
-  type Plan,
   type Random,
   RECORD,
-  type Statement,
-  toFleetError,
 } from '../../../protocol/index.ts'
 import { leadMs } from '../../base/clock.ts'
 import type { Stores } from '../../base/state/index.ts'
 import { pause } from '../../base/time-limit.ts'
-import { DialError, type GossipVerdict, type Network, type NetworkEvents } from '../../network/index.ts'
+import type { GossipVerdict } from '../../network/index.ts'
 import { createAuthorRateLimiter, verdictOf } from '../incoming.ts'
-import type { Trust } from '../trust/index.ts'
-import { checkDocument } from './documents.ts'
 import { fittingSigner } from './fitting-signer.ts'
-import { watchLoopDelay } from './loop-delay.ts'
 import { createUpgradeReporter, upgradeNeededFor } from './needs-upgrade.ts'
+import { type Runner, type RunnerInit, runOnNetwork } from './runner.ts'
+import { createVerifier, type VerifierInit } from './verifier.ts'
 
 const LEAVE_GRACE_MS = 500
 
@@ -72,7 +55,7 @@ export interface LocalMember {
   changeRecord(change: Partial<SelfRecord>): void
   setVitals(vitals: SelfVitals): void
   /** Null unless a duplicate of this node's identity was detected in this run. */
-  twin(): DuplicateIdentity | null
+  duplicate(): DuplicateIdentity | null
   join(addresses: readonly Address[], peer?: NodeId): void
   /** Announces a graceful leave. Resolves once the neighbours have had time to receive it. */
   leave(): Promise<void>
@@ -89,40 +72,24 @@ export interface DocumentGossip {
 }
 
 /** The running membership. Consumers should take the narrowest of its roles. */
-export interface Members extends MemberReader, LocalMember, DocumentGossip {
+export interface Members extends MemberReader, LocalMember, DocumentGossip, Pick<Runner, 'events' | 'stop'> {
   revoked(node: NodeId): void
   /** Marks a failed, overdue or left node as left, and with `prune` unlists it. Ignored for any other node. */
   dismiss(node: NodeId, prune: boolean): void
-  stop(): void
-  /** Handlers for network events. */
-  readonly events: Pick<NetworkEvents, 'linkUp' | 'linkDown' | 'frame' | 'heard' | 'discovered'>
   gossip(message: Uint8Array): GossipVerdict
 }
 
-export interface MembersInit {
-  readonly network: Network
-  readonly trust: Trust
+export interface MembersInit extends VerifierInit, RunnerInit {
   readonly store: Pick<Stores, 'peers' | 'documents'>
   readonly profile: Profile
   readonly epoch: number
   readonly record: SelfRecord
-  readonly now: () => Millis
-  /** The same clock with sub-millisecond precision, for round-trip times. */
-  readonly exactNow: () => Millis
   readonly random: Random
-  readonly log: Logger
-  /** Whether a ledger is known to follow this plan. */
-  isGoneBy(plan: Statement<Plan>): boolean
   onEvent(event: MemberEvent, member: MemberSnapshot): void
   /**
    * Called with a verified, stored document. `before`: it was loaded from disk at startup. A rejection causes a retry.
    */
   onDocument(document: Uint8Array, before: boolean): Promise<void>
-  /**
-   * Called for a malformed or unauthorized document from a peer. It is not stored, so the same one may arrive
-   * repeatedly.
-   */
-  onRefused(document: Uint8Array, reason: FleetError): void
 }
 
 /**
@@ -130,9 +97,6 @@ export interface MembersInit {
  * fetches only the newest.
  */
 const GOSSIP_RATE = { perSecond: 5, burst: 50, authors: 4_096 }
-/** Rate limit on log lines about refused documents. */
-const REFUSAL_LOG_RATE = { rate: 1, burst: 10 }
-
 /** Minimum interval for logging a duplicate identity: the two daemons outbid each other for as long as both run. */
 const DUPLICATE_LOG_INTERVAL_MS = 60_000
 /** Delay before retrying a document that could not be stored or applied. */
@@ -141,61 +105,14 @@ const STORE_RETRY_MS = 10_000
 /** Runs the membership machine on the network: verifies its inputs and performs its effects. */
 export async function createMembers(init: MembersInit): Promise<Members> {
   const { network, trust, store, now, exactNow, log } = init
-  const stopping = new AbortController()
-  setMaxListeners(0, stopping.signal) // one listener per dial in flight
-  let timer: NodeJS.Timeout | undefined
-  let dueAt = exactNow()
-  const loop = watchLoopDelay()
   let own = init.record
-  let twin: DuplicateIdentity | null = null
-  let duplicateLoggedAt = Number.NEGATIVE_INFINITY
+  const duplicates = createDuplicateReporter(now, log)
 
-  const open = (kind: GossipKind, bytes: Uint8Array): VerifiedStatement | undefined => {
-    try {
-      return verified(kind, bytes)
-    } catch (error) {
-      log.debug({ kind, reason: toFleetError(error).message }, 'dropped a statement that failed verification')
-      return undefined
-    }
-  }
-  const verified = (kind: GossipKind, bytes: Uint8Array): VerifiedStatement => {
-    const authority = trust.demand()
-    switch (kind) {
-      case 'record':
-        return { kind, statement: openRecord(authority, bytes, now()) }
-      case 'vitals':
-        return { kind, statement: openVitals(authority, bytes) }
-      case 'suspicion': {
-        const statement = openSuspicion(authority, bytes)
-        return { kind, statement, observer: nodeSigner(statement) }
-      }
-      case 'dismissal':
-        return { kind, statement: openDismissal(authority, bytes, now()) }
-      case 'document':
-        try {
-          checkDocument(authority, bytes, init.isGoneBy)
-        } catch (error) {
-          const reason = toFleetError(error)
-          logRefused(reason)
-          const need = reason instanceof NeedsUpgradeError && upgradeNeededFor(authority, own.group, bytes, reason)
-          if (need) reportUpgrade(need)
-          if (reason.code === 'unauthorized' || reason.code === 'corrupt') init.onRefused(bytes, reason)
-          throw error
-        }
-        return { kind, bytes }
-      default:
-        return kind satisfies never
-    }
-  }
-
+  const { open, verify } = createVerifier(init, (document, reason) => {
+    const need = upgradeNeededFor(trust.demand(), own.group, document, reason)
+    if (need) reportUpgrade(need)
+  })
   const withinRateLimit = createAuthorRateLimiter(GOSSIP_RATE)
-  /** Unauthorized documents are worth logging, but their sender must not be able to flood the log. */
-  const refusals = createTokenBucket(REFUSAL_LOG_RATE.rate, REFUSAL_LOG_RATE.burst)
-  const logRefused = (error: FleetError): void => {
-    const { code, message } = error
-    if ((code === 'unauthorized' || error instanceof NeedsUpgradeError) && refusals.take(now(), 1))
-      log.warn({ event: 'document-refused', reason: message }, `refused: ${message}`)
-  }
 
   const changeRecord = (change: Partial<SelfRecord>): void => {
     const next = { ...own, ...change }
@@ -226,127 +143,30 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     peers: await store.peers.load(),
   })
 
-  let steps = 0
-  /** The step that last set the timer. */
-  let wokenBy = 0
-  const input = (next: MembershipInput): void => {
-    if (stopping.signal.aborted) return
-    steps += 1
-    const step = steps
-    for (const effect of machine.step(exactNow(), next)) perform(effect, step)
-  }
-
-  const takeFrame = (peer: NodeId, bytes: Uint8Array): void => {
-    let frame: Frame
-    try {
-      frame = decodeFrame(bytes)
-    } catch (error) {
-      log.warn({ peer }, `disconnecting peer ${peer} after an invalid frame: ${toFleetError(error).message}`)
-      return network.disconnect(peer)
-    }
-    input({ type: 'frame', peer, frame })
-  }
-
-  const perform = (effect: MembershipEffect, step: number): void => {
+  const runner: Runner = runOnNetwork(machine, init, effect => {
     switch (effect.type) {
-      case 'wakeAt':
-        // An effect can trigger a nested step, whose wake time is newer than this one.
-        if (step < wokenBy) return
-        wokenBy = step
-        if (timer !== undefined && effect.at === dueAt) return
-        clearTimeout(timer)
-        dueAt = effect.at
-        timer = setTimeout(
-          () => {
-            timer = undefined
-            input({ type: 'wake', late: loop.worst() })
-          },
-          Math.max(0, Math.ceil(effect.at - exactNow())),
-        )
-        return
-      case 'send':
-        network.send(effect.peer, encodeFrame(effect.frame))
-        return
-      case 'heartbeat':
-        network.heartbeat(effect.peer)
-        return
-      case 'publish':
-        network.publish('members', effect.message)
-        return
-      case 'connect':
-        network.connect(effect.peer, effect.addresses, stopping.signal).then(
-          peer => input({ type: 'linkUp', peer }),
-          error => {
-            if (stopping.signal.aborted) return
-            const failure = error instanceof DialError ? error.failure : 'unreachable'
-            log.debug(
-              { peer: effect.peer, addresses: effect.addresses, failure },
-              `failed to connect to peer: ${(error as Error).message}`,
-            )
-            input({
-              type: 'dialFailed',
-              peer: effect.peer,
-              addresses: effect.addresses,
-              refused: failure === 'refused',
-            })
-          },
-        )
-        return
-      case 'tcpProbe':
-        network
-          .tcpProbe(effect.addresses, effect.timeout)
-          .then(answer => input({ type: 'tcpProbed', peer: effect.peer, answer }))
-        return
-      case 'release':
-        network.release(effect.peer)
-        return
-      case 'disconnect':
-        network.disconnect(effect.peer)
-        return
       case 'peers':
         store.peers.save(effect.peers).catch(error => log.error({ err: error }, 'failed to save peer addresses'))
         return
       case 'duplicateIdentity':
-        twin = { at: now(), addresses: effect.addresses ?? twin?.addresses ?? [] }
-        if (twin.at - duplicateLoggedAt < DUPLICATE_LOG_INTERVAL_MS) return
-        duplicateLoggedAt = twin.at
-        log.error(
-          { event: 'twin', addresses: twin.addresses },
-          'duplicate node identity: another daemon uses this node key, so the data directory was copied; run "fleetctl doctor"',
-        )
+        duplicates.report(effect.addresses)
         return
       case 'event':
         trust.remember(effect.member.id)
         init.onEvent(effect.event, effect.member)
         return
       case 'document':
-        void take(effect.bytes, false)
+        void applyDocument(init, effect.bytes, false, runner.signal)
         return
       default:
         return effect satisfies never
     }
-  }
-  const keep = (document: Uint8Array): Promise<void> => store.documents.add(documentId(document), document)
-  /**
-   * Stores and applies a document, retrying until that succeeds. Peers will not offer it again, and a revocation must
-   * not be lost to a full disk.
-   */
-  const take = async (document: Uint8Array, before: boolean): Promise<void> => {
-    for (;;) {
-      try {
-        if (!before) await keep(document)
-        return await init.onDocument(document, before)
-      } catch (error) {
-        if (stopping.signal.aborted) return
-        log.error({ err: error }, 'failed to store or apply a document, so it is not in effect yet; retrying in 10s')
-        await pause(STORE_RETRY_MS, stopping.signal)
-      }
-    }
-  }
+  })
+  const { input } = runner
 
   for (const document of await store.documents.load()) {
     machine.step(exactNow(), { type: 'document', bytes: document })
-    void take(document, true)
+    void applyDocument(init, document, true, runner.signal)
   }
   input({ type: 'wake', late: 0 })
 
@@ -357,7 +177,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
     links: () => machine.links(),
     knows: node => machine.knows(node),
     stats: () => machine.stats(),
-    twin: () => twin,
+    duplicate: duplicates.last,
     join: (addresses, peer) => input({ type: 'join', addresses, peer }),
     changeRecord,
     record: () => own,
@@ -368,7 +188,7 @@ export async function createMembers(init: MembersInit): Promise<Members> {
           'refused',
           'cannot store the signed document: the fleet holds 20,000 or 64 MiB of its class, which is the limit; use a new fleet for further groups',
         )
-      await keep(document)
+      await store.documents.add(documentId(document), document)
       input({ type: 'document', bytes: document })
     },
     dropDocument(document) {
@@ -383,22 +203,12 @@ export async function createMembers(init: MembersInit): Promise<Members> {
       input({ type: 'leave' })
       await new Promise(resolve => setTimeout(resolve, LEAVE_GRACE_MS))
     },
-    stop() {
-      stopping.abort()
-      clearTimeout(timer)
-      loop.stop()
-    },
-    events: {
-      linkUp: peer => input({ type: 'linkUp', peer }),
-      linkDown: peer => input({ type: 'linkDown', peer }),
-      frame: takeFrame,
-      heard: peer => input({ type: 'heard', peer }),
-      discovered: (peer, addresses) => input({ type: 'join', addresses, peer }),
-    },
+    stop: runner.stop,
+    events: runner.events,
     gossip(message) {
       let item: VerifiedStatement
       try {
-        item = verified(...decodeGossip(message))
+        item = verify(...decodeGossip(message))
       } catch (error) {
         return verdictOf(error)
       }
@@ -409,6 +219,46 @@ export async function createMembers(init: MembersInit): Promise<Members> {
       if (news && author !== undefined && !withinRateLimit(author, now())) return 'ignore'
       input({ type: 'gossip', heard: item })
       return news ? 'accept' : 'ignore'
+    },
+  }
+}
+
+/**
+ * Stores and applies a document, retrying until that succeeds. Peers will not offer it again, and a revocation must
+ * not be lost to a full disk.
+ */
+async function applyDocument(
+  init: MembersInit,
+  document: Uint8Array,
+  before: boolean,
+  signal: AbortSignal,
+): Promise<void> {
+  const { store, log } = init
+  for (;;) {
+    try {
+      if (!before) await store.documents.add(documentId(document), document)
+      return await init.onDocument(document, before)
+    } catch (error) {
+      if (signal.aborted) return
+      log.error({ err: error }, 'failed to store or apply a document, so it is not in effect yet; retrying in 10s')
+      await pause(STORE_RETRY_MS, signal)
+    }
+  }
+}
+
+function createDuplicateReporter(now: () => Millis, log: Logger) {
+  let last: DuplicateIdentity | null = null
+  let loggedAt = Number.NEGATIVE_INFINITY
+  return {
+    last: (): DuplicateIdentity | null => last,
+    report(addresses: readonly Address[] | undefined): void {
+      last = { at: now(), addresses: addresses ?? last?.addresses ?? [] }
+      if (last.at - loggedAt < DUPLICATE_LOG_INTERVAL_MS) return
+      loggedAt = last.at
+      log.error(
+        { event: 'twin', addresses: last.addresses },
+        'duplicate node identity: another daemon uses this node key, so the data directory was copied; run "fleetctl doctor"',
+      )
     },
   }
 }

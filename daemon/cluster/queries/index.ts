@@ -1,3 +1,4 @@
 // Connects queries to the network: sends them, collects their answers, and answers other members' queries.
 // Every statement is verified here. Deduplication, deadlines and rate limits are in membership/queries.
-export { createQueries, type OutgoingQuery, type Queries, type QueryAnswer } from './queries.ts'
+export type { OutgoingQuery, QueryAnswer } from './asker.ts'
+export { createQueries, type Queries } from './queries.ts'

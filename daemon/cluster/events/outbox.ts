@@ -1,0 +1,121 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { createEventRateLimiter, type EventsInput, type EventsMachine } from '../../../membership/index.ts'
+import { eventName, FleetError, LIMITS, type Millis } from '../../../protocol/index.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
+import type { UserEvent } from '../event-bus.ts'
+import type { JournalWriter } from './journal-writer.ts'
+
+/** The fraction of the per-author rate limit that this node uses, to stay below what its peers accept. */
+const OWN_SHARE = 0.9
+/** Limit on events waiting to be fired. */
+const MAX_QUEUED = 4_096
+/** How often a pending `fire` on a new node checks whether the event history has been learned. */
+const HISTORY_POLL_MS = 20
+export interface NewEvent {
+  readonly name: string
+  readonly payload: Uint8Array
+  readonly coalesce: boolean
+}
+
+/** This node's own events, from the request to fire one until it is on disk. */
+export interface EventOutbox {
+  fire(event: NewEvent): Promise<UserEvent>
+  written(event: UserEvent): void
+  writeFailed(error: FleetError): void
+  /** Rejects the events that are still unwritten. */
+  close(): void
+}
+
+interface EventOutboxInit {
+  readonly machine: Pick<EventsMachine, 'isSettled' | 'nextSeq'>
+  readonly writer: Pick<JournalWriter, 'failure'>
+  readonly input: (input: EventsInput) => void
+  /** The journal was reset, and no peer can tell this node its last sequence number. */
+  readonly hasLostSequence: () => boolean
+  readonly now: () => Millis
+  readonly signal: AbortSignal
+}
+
+export function createEventOutbox(init: EventOutboxInit): EventOutbox {
+  const { machine, writer, input, now, signal } = init
+  const pace = createEventRateLimiter(OWN_SHARE)
+  const fired = new Map<number, { done: (event: UserEvent) => void; fail: (error: FleetError) => void }>()
+  let queued = 0
+  const inTurn = createSerialQueue()
+
+  const assertCanFire = ({ name, payload }: NewEvent): void => {
+    if (!eventName.safeParse(name).success)
+      throw new FleetError(
+        'bad-input',
+        `invalid event name ${JSON.stringify(name.slice(0, 80))}: use 1 to ${LIMITS.eventName} characters and no control characters`,
+      )
+    if (payload.byteLength > LIMITS.eventPayload)
+      throw new FleetError(
+        'too-large',
+        `the payload of event ${name} is ${payload.byteLength} bytes, over the limit of ${LIMITS.eventPayload}; publish the data as an image, or send a reference to it`,
+      )
+    // Peers would drop an event with a sequence number that they have seen.
+    if (init.hasLostSequence())
+      throw new FleetError(
+        'unavailable',
+        'cannot fire the event: this node has lost its event journal and has not reached a member yet; try again, or fire it on another host',
+      )
+    if (queued >= MAX_QUEUED)
+      throw new FleetError(
+        'unavailable',
+        `cannot fire the event: ${queued} events are already queued by this node's rate limit; fire events more slowly`,
+      )
+  }
+  /** Waits for the rate limit, then assigns a seq and fires. `written` settles with the journal write. */
+  const submit = async (event: NewEvent): Promise<{ written: Promise<UserEvent> }> => {
+    for (;;) {
+      if (signal.aborted) throw stopped()
+      const failure = writer.failure()
+      if (failure !== undefined) throw failure
+      if (!machine.isSettled()) {
+        await sleep(HISTORY_POLL_MS, undefined, { signal }).catch(() => undefined)
+        continue
+      }
+      if (pace.take(now(), event.payload.byteLength)) break
+      const wait = Math.max(1, pace.readyAt(now(), event.payload.byteLength) - now())
+      await sleep(wait, undefined, { signal }).catch(() => undefined)
+    }
+    const seq = machine.nextSeq()
+    const written = new Promise<UserEvent>((done, fail) => fired.set(seq, { done, fail }))
+    input({ type: 'fire', ...event })
+    return { written }
+  }
+
+  return {
+    async fire(event) {
+      assertCanFire(event)
+      queued += 1
+      const mine = inTurn(() => submit(event))
+      try {
+        return await (await mine).written
+      } finally {
+        queued -= 1
+      }
+    },
+    written(event) {
+      fired.get(event.seq)?.done(event)
+      fired.delete(event.seq)
+    },
+    writeFailed(error) {
+      for (const { fail } of fired.values())
+        fail(
+          new FleetError(
+            error.code,
+            `failed to write the event to disk; it is queued and will be sent once the write succeeds, so do not fire it again: ${error.message}`,
+            { cause: error },
+          ),
+        )
+      fired.clear()
+    },
+    close() {
+      for (const { fail } of fired.values()) fail(stopped())
+    },
+  }
+}
+
+const stopped = (): FleetError => new FleetError('unavailable', 'the event was not fired: the daemon is shutting down')

@@ -1,0 +1,140 @@
+import { setMaxListeners } from 'node:events'
+import type { Logger } from 'pino'
+import {
+  decodeFrame,
+  encodeFrame,
+  type Frame,
+  type Membership,
+  type MembershipEffect,
+  type MembershipInput,
+} from '../../../membership/index.ts'
+import { type Millis, type NodeId, toFleetError } from '../../../protocol/index.ts'
+import { DialError, type Network, type NetworkEvents } from '../../network/index.ts'
+import { watchLoopDelay } from './loop-delay.ts'
+
+/** The effects that concern neither the network nor the timer. */
+type LocalEffect = Extract<MembershipEffect, { type: 'peers' | 'duplicateIdentity' | 'event' | 'document' }>
+
+export interface RunnerInit {
+  readonly network: Network
+  /** The steady clock with sub-millisecond precision, for round-trip times. */
+  readonly exactNow: () => Millis
+  readonly log: Logger
+}
+
+export interface Runner {
+  input(input: MembershipInput): void
+  /** Handlers for network events. */
+  readonly events: Pick<NetworkEvents, 'linkUp' | 'linkDown' | 'frame' | 'heard' | 'discovered'>
+  /** Aborted by `stop`. */
+  readonly signal: AbortSignal
+  stop(): void
+}
+
+/** Steps the membership machine, and connects it to its timer and the network. */
+export function runOnNetwork(machine: Membership, init: RunnerInit, onLocal: (effect: LocalEffect) => void): Runner {
+  const { network, exactNow, log } = init
+  const stopping = new AbortController()
+  setMaxListeners(0, stopping.signal) // one listener per dial in flight
+  const loop = watchLoopDelay()
+  let timer: NodeJS.Timeout | undefined
+  let dueAt = exactNow()
+  let steps = 0
+  /** The step that last set the timer. */
+  let wokenBy = 0
+  const input = (next: MembershipInput): void => {
+    if (stopping.signal.aborted) return
+    steps += 1
+    const step = steps
+    for (const effect of machine.step(exactNow(), next)) perform(effect, step)
+  }
+
+  const takeFrame = (peer: NodeId, bytes: Uint8Array): void => {
+    let frame: Frame
+    try {
+      frame = decodeFrame(bytes)
+    } catch (error) {
+      log.warn({ peer }, `disconnecting peer ${peer} after an invalid frame: ${toFleetError(error).message}`)
+      return network.disconnect(peer)
+    }
+    input({ type: 'frame', peer, frame })
+  }
+
+  const perform = (effect: MembershipEffect, step: number): void => {
+    switch (effect.type) {
+      case 'wakeAt':
+        // An effect can trigger a nested step, whose wake time is newer than this one.
+        if (step < wokenBy) return
+        wokenBy = step
+        if (timer !== undefined && effect.at === dueAt) return
+        clearTimeout(timer)
+        dueAt = effect.at
+        timer = setTimeout(
+          () => {
+            timer = undefined
+            input({ type: 'wake', late: loop.worst() })
+          },
+          Math.max(0, Math.ceil(effect.at - exactNow())),
+        )
+        return
+      case 'send':
+        network.send(effect.peer, encodeFrame(effect.frame))
+        return
+      case 'heartbeat':
+        network.heartbeat(effect.peer)
+        return
+      case 'publish':
+        network.publish('members', effect.message)
+        return
+      case 'connect':
+        network.connect(effect.peer, effect.addresses, stopping.signal).then(
+          peer => input({ type: 'linkUp', peer }),
+          error => {
+            if (stopping.signal.aborted) return
+            const failure = error instanceof DialError ? error.failure : 'unreachable'
+            log.debug(
+              { peer: effect.peer, addresses: effect.addresses, failure },
+              `failed to connect to peer: ${(error as Error).message}`,
+            )
+            input({
+              type: 'dialFailed',
+              peer: effect.peer,
+              addresses: effect.addresses,
+              refused: failure === 'refused',
+            })
+          },
+        )
+        return
+      case 'tcpProbe':
+        network
+          .tcpProbe(effect.addresses, effect.timeout)
+          .then(answer => input({ type: 'tcpProbed', peer: effect.peer, answer }))
+        return
+      case 'release':
+        network.release(effect.peer)
+        return
+      case 'disconnect':
+        network.disconnect(effect.peer)
+        return
+      default:
+        onLocal(effect)
+    }
+  }
+
+  return {
+    input,
+    signal: stopping.signal,
+    stop() {
+      stopping.abort()
+      clearTimeout(timer)
+      loop.stop()
+    },
+    events: {
+      linkUp: peer => input({ type: 'linkUp', peer }),
+      linkDown: peer => input({ type: 'linkDown', peer }),
+      frame: takeFrame,
+      heard: peer => input({ type: 'heard', peer }),
+      discovered: (peer, addresses) => input({ type: 'join', addresses, peer }),
+    },
+  }
+}
