@@ -12,14 +12,15 @@ import {
 } from '../../../protocol/index.ts'
 import { type Donor, makeWritable } from '../../../rollout/index.ts'
 import type { Shell } from '../../base/command.ts'
-import { createSerialQueue } from '../../base/serial-queue.ts'
 import { type SparedFiles, writeDurably } from '../../base/state/index.ts'
 import { type Checks, createChecks } from './checks/checks.ts'
 import type { CommonConfig } from './config.ts'
 import type { ActiveSettings, Driver, FlipOptions, HookAnswer, ProgramState } from './driver.ts'
 import { fixedSettings } from './driver.ts'
 import { runLayerHook } from './hooks.ts'
-import { createSlots, type Sharing, type Slots } from './slots/slots.ts'
+import type { Sharing } from './slots/slot-writer.ts'
+import { createSlots, type Slots } from './slots/slots.ts'
+import { createStepQueues } from './step-queues.ts'
 
 export interface DriverInit {
   readonly layer: string
@@ -35,7 +36,7 @@ export interface DriverInit {
   /** Exits the daemon so that the launcher starts another. Supervised programs keep running. */
   readonly restart?: () => void
   /** Only for the `instance` driver. */
-  readonly kin?: Succession
+  readonly succession?: Succession
 }
 
 /** What the `instance` driver needs to know about this host's predecessor and successor. */
@@ -122,12 +123,8 @@ export function createBaseDriver(
 ): Driver {
   const { directory, layer, log } = init
   const slots = createSlots(directory, () => active().keep, init.files)
-  const life = new AbortController()
-  // Staging has its own queue: it may take an hour, and a rollback must not wait for it.
-  const staging = createSerialQueue()
-  const steps = createSerialQueue()
-  let listener: () => void = () => undefined
-  let checkedRun: number | undefined
+  const queues = createStepQueues(layer)
+  const { inTurn } = queues
 
   const restartFile = join(directory, 'restarted-for')
   let restartedFor: Digest | undefined
@@ -141,72 +138,21 @@ export function createBaseDriver(
   })
   const environment = (image: Digest | undefined): Record<string, string> => ({ ...config.env, ...variables(image) })
 
+  const runner: DriverRunner = createRunner({
+    slots,
+    variables,
+    environment,
+    inTurn: step => inTurn(undefined, step),
+    changed: () => monitor.changed(),
+  })
   const configured = { ...config, ...fixedSettings(config) }
   const active: PerImageSettings['active'] = () => runner.perImage?.active() ?? configured
   const shellFor = (image: Digest, cwd: string): Shell | undefined =>
     runner.perImage === undefined ? { cwd, env: environment(image) } : runner.perImage.shell(image)
 
-  const health: Driver['health'] = () => {
-    if (slots.current().digest === undefined) return { health: 'unknown', reason: 'nothing is installed' }
-    const { state, reason } = runner.state()
-    if (state !== 'running') return { health: 'failing', reason }
-    return checks?.health() ?? { health: 'unknown', reason: "its checks cannot run; see the daemon's log" }
-  }
-  const notify = (): void => {
-    runner.perImage?.healthChanged(health().health)
-    listener()
-  }
-
-  let checks: Checks | undefined
-  const runner = createRunner({
-    slots,
-    variables,
-    environment,
-    inTurn: step => inTurn(undefined, step),
-    changed() {
-      const { state, run } = runner.state()
-      const { directory: cwd, digest } = slots.current()
-      // The results of an earlier run say nothing about this one.
-      if (state !== 'running' || run !== checkedRun) {
-        checks?.stop()
-        checks = undefined
-        checkedRun = undefined
-      }
-      const shell = cwd === undefined || digest === undefined ? undefined : shellFor(digest, cwd)
-      if (state === 'running' && checks === undefined && shell !== undefined) {
-        checkedRun = run
-        checks = createChecks(active().checks, notify)
-        checks.reset(shell)
-      }
-      notify()
-    },
-  })
-
-  /** Serializes the steps that affect the running program. */
-  const inTurn = <T>(signal: AbortSignal | undefined, step: () => Promise<T>): Promise<T> =>
-    steps(async () => {
-      if (life.signal.aborted) throw new FleetError('unavailable', `layer ${layer}: the daemon is stopping`)
-      signal?.throwIfAborted()
-      return step()
-    })
-
-  const hook = async (name: 'ready' | 'drain' | 'undrain', image: Digest, signal: AbortSignal): Promise<HookAnswer> => {
-    const { directory: cwd } = slots.current()
-    if (cwd === undefined) return { answer: 'ok', reason: 'nothing is installed yet' }
-    const shell = shellFor(image, cwd)
-    if (shell === undefined) return { answer: 'ok', reason: 'the program cannot be started, so it has no hooks' }
-    return runLayerHook(name, active().hooks, { ...shell, signal }, log)
-  }
-
-  const undrain = async (isRestarted: boolean, signal: AbortSignal): Promise<void> => {
-    const { digest } = slots.current()
-    if (digest === undefined) return
-    const { hooks } = active()
-    if (hooks.undrain !== undefined) {
-      const { answer, reason } = await hook('undrain', digest, signal)
-      if (answer !== 'ok') throw new FleetError('unavailable', reason)
-    } else if (hooks.drain !== undefined && !isRestarted) await runner.restart()
-  }
+  const running: RunningLayer = { slots, runner, active, shellFor }
+  const monitor = createHealthMonitor(running)
+  const { hook, undrain } = createHooks(running, log)
 
   return {
     start: () =>
@@ -225,32 +171,20 @@ export function createBaseDriver(
           log.warn({ path }, `cannot delete unused ${path}, which belongs to another user; delete it as root`)
       }),
 
-    async stop({ leaveRunning }) {
-      life.abort()
-      await staging(async () => undefined)
-      await steps(async () => {
-        checks?.stop()
+    stop: ({ leaveRunning }) =>
+      queues.stop(async () => {
+        monitor.stop()
         await runner.stop(leaveRunning)
-      })
-    },
+      }),
 
     stage: ({ digest }, unpack, signal) =>
-      staging(async () => {
-        const either = new AbortController()
-        const abort = (): void => either.abort()
-        const ends = [signal, life.signal]
-        for (const end of ends) end.addEventListener('abort', abort, { once: true })
-        try {
-          for (const end of ends) end.throwIfAborted()
-          await runner.perImage?.verify(digest, either.signal)
-          const fill = async (target: string, donor?: Donor): Promise<void> => {
-            await unpack(target, either.signal, donor)
-            await runner.prepare?.(digest, target, either.signal)
-          }
-          await slots.fill(digest, fill, either.signal, await runner.perImage?.sharing(digest))
-        } finally {
-          for (const end of ends) end.removeEventListener('abort', abort)
+      queues.stage(signal, async either => {
+        await runner.perImage?.verify(digest, either)
+        const fill = async (target: string, donor?: Donor): Promise<void> => {
+          await unpack(target, either, donor)
+          await runner.prepare?.(digest, target, either)
         }
+        await slots.fill(digest, fill, either, await runner.perImage?.sharing(digest))
       }),
 
     ready: (image, signal) => hook('ready', image, signal),
@@ -308,10 +242,81 @@ export function createBaseDriver(
       const { state, reason, pid } = runner.state()
       return { state, reason, pid }
     },
+    health: monitor.health,
+    onHealth: monitor.onHealth,
+  }
+}
+
+/** What checks and hooks need to know about a layer. */
+interface RunningLayer extends Pick<PerImageSettings, 'active'> {
+  readonly slots: Pick<Slots, 'current'>
+  readonly runner: DriverRunner
+  shellFor(image: Digest, cwd: string): Shell | undefined
+}
+
+/** Runs the checks of the program's current run, and reports the layer's health. */
+function createHealthMonitor({ slots, runner, active, shellFor }: RunningLayer) {
+  let listener: () => void = () => undefined
+  let checks: Checks | undefined
+  let checkedRun: number | undefined
+
+  const health: Driver['health'] = () => {
+    if (slots.current().digest === undefined) return { health: 'unknown', reason: 'nothing is installed' }
+    const { state, reason } = runner.state()
+    if (state !== 'running') return { health: 'failing', reason }
+    return checks?.health() ?? { health: 'unknown', reason: "its checks cannot run; see the daemon's log" }
+  }
+  const notify = (): void => {
+    runner.perImage?.healthChanged(health().health)
+    listener()
+  }
+
+  return {
+    changed(): void {
+      const { state, run } = runner.state()
+      const { directory: cwd, digest } = slots.current()
+      // The results of an earlier run say nothing about this one.
+      if (state !== 'running' || run !== checkedRun) {
+        checks?.stop()
+        checks = undefined
+        checkedRun = undefined
+      }
+      const shell = cwd === undefined || digest === undefined ? undefined : shellFor(digest, cwd)
+      if (state === 'running' && checks === undefined && shell !== undefined) {
+        checkedRun = run
+        checks = createChecks(active().checks, notify)
+        checks.reset(shell)
+      }
+      notify()
+    },
+    stop: (): void => checks?.stop(),
     health,
-    onHealth(next) {
+    onHealth(next: () => void): void {
       listener = next
       next()
     },
   }
+}
+
+/** Runs the hooks of the current slot. */
+function createHooks({ slots, runner, active, shellFor }: RunningLayer, log: Logger) {
+  const hook = async (name: 'ready' | 'drain' | 'undrain', image: Digest, signal: AbortSignal): Promise<HookAnswer> => {
+    const { directory: cwd } = slots.current()
+    if (cwd === undefined) return { answer: 'ok', reason: 'nothing is installed yet' }
+    const shell = shellFor(image, cwd)
+    if (shell === undefined) return { answer: 'ok', reason: 'the program cannot be started, so it has no hooks' }
+    return runLayerHook(name, active().hooks, { ...shell, signal }, log)
+  }
+
+  const undrain = async (isRestarted: boolean, signal: AbortSignal): Promise<void> => {
+    const { digest } = slots.current()
+    if (digest === undefined) return
+    const { hooks } = active()
+    if (hooks.undrain !== undefined) {
+      const { answer, reason } = await hook('undrain', digest, signal)
+      if (answer !== 'ok') throw new FleetError('unavailable', reason)
+    } else if (hooks.drain !== undefined && !isRestarted) await runner.restart()
+  }
+
+  return { hook, undrain }
 }

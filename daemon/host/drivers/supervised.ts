@@ -15,7 +15,7 @@ import { createProgram, type Program, type ProgramSpec } from './process/program
 import type { ProgramHost, ProgramInstance } from './runtime.ts'
 import { createRuntimes, type Runtimes } from './runtimes.ts'
 import { createPinnedSettings, PINNED_SETTINGS, type Pin } from './slots/pinned-settings.ts'
-import type { Sharing } from './slots/slots.ts'
+import type { Sharing } from './slots/slot-writer.ts'
 import { DEFAULT_RUN, isSameWorkload, releaseWorkload, type Workload, withImmediate } from './workload.ts'
 
 /** After this long in good health, a program's settings count as proven. */

@@ -79,7 +79,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
       random,
       log: log.child({ layer: name }),
       restart: () => requestStop({ leave: false, restart: true }),
-      kin: createSuccession(node, { hostName: config.name, launched, layer: name, position, images }),
+      succession: createSuccession(node, { hostName: config.name, launched, layer: name, position, images }),
     })
     const driver = init.downtime.add(name, bare)
     const intents = await openIntentStore(node, name, driver, consents)

@@ -1,28 +1,21 @@
 import type { ChildProcess } from 'node:child_process'
-import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { millis, type Random } from '../../../../protocol/index.ts'
 import type { Shell } from '../../../base/command.ts'
-import { isOutOfDescriptors } from '../../../base/descriptors.ts'
 import { environmentWith } from '../../../base/environment.ts'
 import type { Redact } from '../../../base/redaction.ts'
 import { type Launch, prepareSpawn } from '../../../base/spawn.ts'
-import { isAlive, type ProcessIdentity, type SparedFiles } from '../../../base/state/index.ts'
-import { pause } from '../../../base/time-limit.ts'
+import type { ProcessIdentity, SparedFiles } from '../../../base/state/index.ts'
 import { createWakeTimer } from '../../../base/wake-timer.ts'
 import type { ProgramState } from '../driver.ts'
-import { createProgramLog } from '../logs/program-log.ts'
+import { createProgramLog, type ProgramLog } from '../logs/program-log.ts'
 import { processInfo } from './process-table.ts'
-import { createProgramRecord } from './program-record.ts'
 import { RUN_VARIABLE, withDescriptors } from './run-markers.ts'
-import { RunProcesses } from './run-processes.ts'
+import { createRunRecovery } from './run-recovery.ts'
+import { RunTracker } from './run-tracker.ts'
 import { createSupervisor, type SupervisorEffect, type SupervisorInput } from './supervisor.ts'
-import { findUnrecordedRun, newRunName } from './unrecorded-run.ts'
+import { newRunName } from './unrecorded-run.ts'
 
-/** How often an adopted process is polled. It is not our child, so it sends no exit event. */
-const ADOPTED_POLL_MS = 250
-/** The waits between the scans of a new run. They find unmarked children while those still have a parent. */
-const EARLY_SCANS_MS = [500, 4_500, 25_000]
 const DEFAULT_STOP_TIMEOUT_MS = 10_000
 
 export type Invocation = Pick<Shell, 'env' | 'isolated'> & Omit<Launch, 'env' | 'cwd'>
@@ -57,66 +50,51 @@ export interface Program {
   state(): ProgramState & { readonly run: number; readonly cwd: string | undefined }
 }
 
-interface Live {
-  readonly run: number
-  readonly process: ProcessIdentity
-  readonly processes: RunProcesses
-}
-
-/**
- * Performs the supervisor machine's effects. The program has a session and a log writer of its own, so it outlives
- * the daemon. Its pid is recorded on disk for the next daemon.
- */
-export function createProgram(init: {
+interface ProgramInit {
   readonly directory: string
   readonly files?: SparedFiles | undefined
   readonly random: Random
   readonly now: () => number
   readonly log: Logger
   readonly onChange: () => void
-}): Program {
+}
+
+/**
+ * Performs the supervisor machine's effects. The program has a session and a log writer of its own, so it outlives
+ * the daemon. Its pid is recorded on disk for the next daemon.
+ */
+export function createProgram(init: ProgramInit): Program {
   const { directory, log, now } = init
   const machine = createSupervisor(init.random)
-  const record = createProgramRecord(join(directory, 'program.json'), init.files)
   const output = createProgramLog(directory, log)
   const life = new AbortController()
-  const tasks = new Set<Promise<void>>()
-  const waiting = new Set<() => void>()
-  let spec: ProgramSpec | undefined
-  let live: Live | undefined
+  const recovery = createRunRecovery(directory, init.files, life.signal, log)
+  const runs = new RunTracker({
+    directory,
+    isRunning: () => machine.view().state === 'running',
+    signal: life.signal,
+    log,
+  })
+  const waiters = createWaiters()
   const timer = createWakeTimer(now, () => input({ type: 'wake' }))
-  /** Set while the current run is not on disk. */
-  let recordAgain: (() => Promise<void>) | undefined
-  let scanTimer: NodeJS.Timeout | undefined
+  let spec: ProgramSpec | undefined
   let lastGrace = DEFAULT_STOP_TIMEOUT_MS
-  /** Set while the processes that a crashed run left behind are being stopped. */
-  let sweep: { readonly processes: RunProcesses; readonly done: Promise<void> } | undefined
 
   const input = (next: SupervisorInput): void => {
     if (life.signal.aborted) return
     for (const effect of machine.step(millis(now()), next)) perform(effect)
   }
 
-  /** Tracks background work, so that `release` can wait for it. */
-  const own = (work: Promise<void>): void => {
-    const task = work
-      .catch(error => log.error({ err: error }, 'unexpected error in the program supervisor'))
-      .finally(() => tasks.delete(task))
-    tasks.add(task)
-  }
-
   const perform = (effect: SupervisorEffect): void => {
     switch (effect.type) {
       case 'spawn':
-        return own(launch(effect.run, spec!))
+        return runs.own(launch(effect.run, spec!))
       case 'terminate':
-        return own(terminate(effect.run))
+        return runs.own(runs.terminate().then(() => input({ type: 'gone', run: effect.run })))
       case 'kill':
-        if (live?.run === effect.run) live.processes.kill()
-        return
+        return runs.kill(effect.run)
       case 'sweep':
-        if (live?.run === effect.run) beginSweep(live.processes, spec?.stopTimeout ?? lastGrace)
-        return
+        return runs.beginSweep(effect.run, spec?.stopTimeout ?? lastGrace)
       case 'wakeAt':
         return timer.set(effect.at)
       case 'changed':
@@ -129,62 +107,23 @@ export function createProgram(init: {
   const changed = (): void => {
     const { state, reason } = machine.view()
     if (state === 'backoff') log.warn(reason)
-    else log.info({ pid: live?.process.pid }, reason)
+    else log.info({ pid: runs.pid }, reason)
     init.onChange()
-    for (const recheck of [...waiting]) recheck()
+    waiters.recheck()
   }
 
-  const settled = (done: () => boolean): Promise<void> =>
-    new Promise(resolve => {
-      const recheck = (): void => {
-        if (!done()) return
-        waiting.delete(recheck)
-        resolve()
-      }
-      waiting.add(recheck)
-      recheck()
-    })
-
-  /** A full disk must not keep the program down. */
-  const recorded = (work: Promise<void>): Promise<boolean> =>
-    work.then(
-      () => true,
-      error => {
-        log.error({ err: error }, "failed to record the program's pid; a restarted fleetd has to search for it")
-        return false
-      },
-    )
-  const recordRun = async (name: string, cwd: string, process: ProcessIdentity): Promise<void> => {
-    const isRecorded = await recorded(record.complete(name, cwd, process))
-    recordAgain = isRecorded ? undefined : () => recordRun(name, cwd, process)
-  }
-
-  const launch = async (run: number, { invocation, cwd }: ProgramSpec): Promise<void> => {
+  const launch = async (run: number, next: ProgramSpec): Promise<void> => {
     // Keep the previous run's record until all its processes are gone.
-    await sweep?.done
+    await runs.sweep?.done
     if (life.signal.aborted) return
     if (machine.view().state === 'stopping') return input({ type: 'ended', run, why: 'it was stopped' })
     const name = newRunName(directory)
-    await recorded(record.begin(name, cwd))
-    let child: ChildProcess
-    try {
-      const { env, isolated, ...invoked } = await invocation()
-      const environment = environmentWith({ ...env, [RUN_VARIABLE]: name }, isolated)
-      const spawn = await prepareSpawn({ ...invoked, cwd, env: environment })
-      child = withDescriptors({ name, directory, log: await output.open(invoked.account?.uid) }, spawn)
-    } catch (error) {
-      return input({ type: 'ended', run, why: (error as Error).message })
-    }
-    child.unref()
-    const ended = new Promise<string>(resolve => {
-      child.once('exit', (code, signal) => resolve(signal ?? `exit ${code}`))
-      child.once('error', error => resolve(error.message))
-    })
-    if (child.pid === undefined) return input({ type: 'ended', run, why: await ended })
-    // Even if the child has exited, it is not reaped before the event loop turns, so /proc still has it.
-    const process = { pid: child.pid, startTime: processInfo(child.pid)?.startTime ?? '' }
-    const { processes } = track(run, name, process)
-    await recordRun(name, cwd, process)
+    await recovery.begin(name, next.cwd)
+    const spawned = await spawnRun(name, next, directory, output)
+    if ('why' in spawned) return input({ type: 'ended', run, why: spawned.why })
+    const { process, ended } = spawned
+    const processes = runs.track(run, name, process)
+    await recovery.recordRun(name, next.cwd, process)
     input({ type: 'spawned', run })
     void ended.then(async why => {
       const isUnasked = why === 'exit 0' && machine.view().state === 'running'
@@ -193,83 +132,18 @@ export function createProgram(init: {
     })
   }
 
-  const track = (run: number, name: string, process: ProcessIdentity): Live => {
-    const processes = new RunProcesses({ name, directory, leader: process })
-    const scanAfter = ([wait, ...later]: readonly number[]): void => {
-      clearTimeout(scanTimer)
-      if (wait === undefined) return
-      scanTimer = setTimeout(() => {
-        if (machine.view().state === 'running') own(processes.scan().then(() => undefined))
-        scanAfter(later)
-      }, wait).unref()
-    }
-    scanAfter(EARLY_SCANS_MS)
-    live = { run, process, processes }
-    return live
-  }
-
-  const terminate = async (run: number): Promise<void> => {
-    const end = async (): Promise<void> =>
-      live?.processes.end(life.signal).catch(async error => {
-        if (!isOutOfDescriptors(error)) throw error
-        await pause(ADOPTED_POLL_MS, life.signal)
-        return end()
-      })
-    await end()
-    input({ type: 'gone', run })
-  }
-
-  const beginSweep = (processes: RunProcesses, grace: number): void => {
-    const done = processes
-      .endWithin(grace, life.signal)
-      .catch(error => log.error({ err: error }, 'cannot end the processes that the program left behind'))
-      .finally(() => {
-        sweep = undefined
-      })
-    sweep = { processes, done }
-    own(done)
-  }
-
-  /** Watches a process that is not our child. */
-  const watch = async ({ run, process }: Live): Promise<void> => {
-    while (!life.signal.aborted && live?.run === run) {
-      if (!(await isAlive(process))) return input({ type: 'ended', run, why: 'it is gone' })
-      await pause(ADOPTED_POLL_MS, life.signal)
-    }
-  }
-
   /** Makes a process that an earlier daemon started the current run. */
   const adopt = ({ run: name, process }: { run: string; process: ProcessIdentity }): void => {
-    const adopted = track(machine.view().run + 1, name, process)
+    const run = machine.view().run + 1
+    runs.track(run, name, process)
     input({ type: 'adopt' })
-    own(watch(adopted))
-  }
-
-  /** Finds the program that an earlier daemon left running. If it has exited, stops its orphaned children. */
-  const recover = async (grace: number): ReturnType<typeof record.find> => {
-    lastGrace = grace
-    const found = await record.find()
-    const last = found === undefined ? await record.last() : undefined
-    if (last === undefined) return found
-    const orphans = new RunProcesses({ name: last.run, directory, leader: last.process ?? undefined, isOrphaned: true })
-    const pids = (await orphans.scan()).map(({ pid }) => pid)
-    if (pids.length === 0) return undefined
-    log.warn({ pids }, 'the program exited and left child processes running; stopping them first')
-    await orphans.endWithin(grace, life.signal)
-    return undefined
-  }
-
-  const findRunning = async (grace: number, uid?: number): ReturnType<typeof record.find> => {
-    const known = await recover(grace)
-    if (known !== undefined) return known
-    const found = await findUnrecordedRun(directory, await record.name(), uid)
-    if (found !== undefined) await recordRun(found.run, found.cwd, found.process)
-    return found
+    runs.own(runs.watch(run, process, () => input({ type: 'ended', run, why: 'it is gone' })))
   }
 
   const program: Program = {
     async adoptOrStart(next, grace) {
-      const found = await findRunning(grace, next.uid ?? process.getuid?.())
+      lastGrace = grace
+      const found = await recovery.findRunning(grace, next.uid ?? process.getuid?.())
       if (found === undefined) return program.start(next)
       if (found.cwd !== next.cwd) {
         await program.endLeftover(grace)
@@ -281,7 +155,8 @@ export function createProgram(init: {
       adopt(found)
     },
     async endLeftover(grace) {
-      const found = await findRunning(grace)
+      lastGrace = grace
+      const found = await recovery.findRunning(grace)
       if (found === undefined) return
       await output.adopt(found.process.pid)
       adopt(found)
@@ -290,37 +165,82 @@ export function createProgram(init: {
     async start(next) {
       spec = next
       input({ type: 'start' })
-      await settled(() => life.signal.aborted || !['starting', 'stopping'].includes(machine.view().state))
+      await waiters.until(() => life.signal.aborted || !['starting', 'stopping'].includes(machine.view().state))
     },
     async stop(grace) {
       lastGrace = grace
-      const hurry = setTimeout(() => sweep?.processes.kill(), grace)
+      const hurry = setTimeout(() => runs.sweep?.processes.kill(), grace)
       input({ type: 'stop', grace })
-      await settled(() => life.signal.aborted || machine.view().state === 'stopped')
-      await sweep?.done
+      await waiters.until(() => life.signal.aborted || machine.view().state === 'stopped')
+      await runs.sweep?.done
       timer.cancel()
-      for (const each of [hurry, scanTimer]) clearTimeout(each)
-      live = undefined
-      recordAgain = undefined
-      await Promise.all([output.close(), life.signal.aborted ? undefined : record.clear()])
+      clearTimeout(hurry)
+      runs.forget()
+      await Promise.all([output.close(), recovery.clear()])
     },
     async release() {
       // Let a pending start finish, so that the next daemon finds its pid on disk.
-      await settled(() => machine.view().state !== 'starting' || sweep !== undefined)
+      await waiters.until(() => machine.view().state !== 'starting' || runs.sweep !== undefined)
       life.abort()
       timer.cancel()
-      clearTimeout(scanTimer)
-      await Promise.all(tasks)
+      await runs.release()
       await output.release()
-      await recordAgain?.()
-      for (const recheck of [...waiting]) recheck()
+      await recovery.flush()
+      waiters.recheck()
     },
     output: (bytes, redact) => output.tail(bytes, redact),
     state: () => {
       const { state, reason, run } = machine.view()
-      const pid = state === 'running' || state === 'stopping' ? live?.process.pid : undefined
+      const pid = state === 'running' || state === 'stopping' ? runs.pid : undefined
       return { state, reason, run, pid, cwd: spec?.cwd }
     },
   }
   return program
+}
+
+/** Starts one run's process. `why` is the reason that it could not start, and `ended` resolves with how it exited. */
+async function spawnRun(
+  name: string,
+  { invocation, cwd }: ProgramSpec,
+  directory: string,
+  output: ProgramLog,
+): Promise<{ why: string } | { process: ProcessIdentity; ended: Promise<string> }> {
+  let child: ChildProcess
+  try {
+    const { env, isolated, ...invoked } = await invocation()
+    const environment = environmentWith({ ...env, [RUN_VARIABLE]: name }, isolated)
+    const spawn = await prepareSpawn({ ...invoked, cwd, env: environment })
+    child = withDescriptors({ name, directory, log: await output.open(invoked.account?.uid) }, spawn)
+  } catch (error) {
+    return { why: (error as Error).message }
+  }
+  child.unref()
+  const ended = new Promise<string>(resolve => {
+    child.once('exit', (code, signal) => resolve(signal ?? `exit ${code}`))
+    child.once('error', error => resolve(error.message))
+  })
+  if (child.pid === undefined) return { why: await ended }
+  // Even if the child has exited, it is not reaped before the event loop turns, so /proc still has it.
+  const process = { pid: child.pid, startTime: processInfo(child.pid)?.startTime ?? '' }
+  return { process, ended }
+}
+
+/** Waits for conditions, which are evaluated again on each `recheck`. */
+function createWaiters() {
+  const waiting = new Set<() => void>()
+  return {
+    until: (done: () => boolean): Promise<void> =>
+      new Promise(resolve => {
+        const recheck = (): void => {
+          if (!done()) return
+          waiting.delete(recheck)
+          resolve()
+        }
+        waiting.add(recheck)
+        recheck()
+      }),
+    recheck(): void {
+      for (const recheck of [...waiting]) recheck()
+    },
+  }
 }

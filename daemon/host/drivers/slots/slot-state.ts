@@ -1,6 +1,9 @@
+import { lstat, mkdir } from 'node:fs/promises'
+import { join } from 'node:path'
 import * as z from 'zod'
-import { FleetError, parseDigest } from '../../../../protocol/index.ts'
+import { type Digest, FleetError, LIMITS, parseDigest } from '../../../../protocol/index.ts'
 import { slotMarkSchema } from '../../../../rollout/index.ts'
+import { createSerialQueue } from '../../../base/serial-queue.ts'
 import type { SparedFiles } from '../../../base/state/index.ts'
 
 export const MAX_MARKS = 16
@@ -30,6 +33,77 @@ const stateSchema = z.object({
 })
 export type SlotState = z.infer<typeof stateSchema>
 
+/** Which slot holds which image, in memory and in `slots.json`. */
+export class SlotTable {
+  readonly root: string
+  private readonly file: string
+  private readonly inTurn = createSerialQueue()
+  private committed: SlotState = { slots: {}, current: null, previous: null }
+
+  constructor(
+    directory: string,
+    private readonly keep: () => number,
+    private readonly files: SparedFiles,
+  ) {
+    this.root = join(directory, 'slots')
+    this.file = join(directory, 'slots.json')
+  }
+
+  get state(): SlotState {
+    return this.committed
+  }
+
+  readonly path = (slot: string): string => join(this.root, slot)
+
+  async load(): Promise<readonly string[]> {
+    await mkdir(this.root, { recursive: true, mode: 0o755 })
+    const read = await readState(this.file, this.root, this.files)
+    const missing: string[] = []
+    for (const slot of Object.keys(read.slots)) {
+      const info = await lstat(this.path(slot)).catch(() => undefined)
+      if (info?.isDirectory() !== true) missing.push(slot)
+    }
+    this.committed = missing.reduce(without, read)
+    return missing
+  }
+
+  /** Changes the state on disk, then in memory. `change` gets the latest state, and may throw to leave it unchanged. */
+  commit(change: (state: SlotState) => SlotState): Promise<void> {
+    return this.inTurn(async () => {
+      const next = change(this.state)
+      if (next === this.state) return
+      await this.files.write(this.file, `${JSON.stringify(next, null, 2)}\n`)
+      this.committed = next
+    })
+  }
+
+  markUnshared(slot: string): Promise<void> {
+    return this.commit(now => (slot in now.slots ? withSlot(now, slot, { sharedAt: undefined }) : now))
+  }
+
+  names(): string[] {
+    return Array.from({ length: Math.min(this.keep() + 1, LIMITS.slots) }, (_, index) =>
+      String.fromCharCode(97 + index),
+    )
+  }
+
+  holding(image: Digest): string[] {
+    return Object.keys(this.state.slots).filter(slot => this.held(slot) === image)
+  }
+
+  isClean(slot: string): boolean {
+    return this.state.slots[slot]?.marks.length === 0
+  }
+
+  find(image: Digest): string | undefined {
+    return this.holding(image).find(slot => this.isClean(slot)) ?? this.holding(image)[0]
+  }
+
+  held(slot: string | null): Digest | undefined {
+    return slot === null ? undefined : this.state.slots[slot]?.image
+  }
+}
+
 /** The slot to fill next: an empty one, else the oldest unused one, and the previous one only as a last resort. */
 export function victim(names: readonly string[], state: SlotState): string {
   const oldestFirst = names
@@ -57,7 +131,7 @@ export function without(state: SlotState, slot: string): SlotState {
   }
 }
 
-export async function readState(file: string, root: string, files: SparedFiles): Promise<SlotState> {
+async function readState(file: string, root: string, files: SparedFiles): Promise<SlotState> {
   const empty = { slots: {}, current: null, previous: null }
   const text = (await files.read(file))?.toString()
   if (text === undefined) return empty

@@ -26,7 +26,7 @@ const says = (name: string, then = 'true'): string =>
   `echo "${name} $FLEET_HOST" >> ${join(place.directory, 'said')}; ${then}`
 
 async function started(config: Record<string, unknown> = {}, launched?: Succession['launched']): Promise<void> {
-  const kin: Succession = {
+  const succession: Succession = {
     name: 'web-1',
     launched,
     createToken: ({ host }) => `for ${host}`,
@@ -42,7 +42,7 @@ async function started(config: Record<string, unknown> = {}, launched?: Successi
     terminate: says('terminate'),
     ...config,
   }
-  const setting = { layer: 'host', directory: place.directory, node, random: seededRandom(7), log: quiet, kin }
+  const setting = { layer: 'host', directory: place.directory, node, random: seededRandom(7), log: quiet, succession }
   driver = createDriver(parse(whole), { ...setting, host: hostIn(place.directory) })
   await driver.start()
 }

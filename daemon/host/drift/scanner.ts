@@ -1,0 +1,92 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Logger } from 'pino'
+import { type Digest, type LayerDrift, type Millis, millis, toFleetError } from '../../../protocol/index.ts'
+import { driftOf, type ImageStore } from '../../../rollout/index.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
+import type { MonitoredLayer, Tainter } from './tainter.ts'
+
+/** The read rate of a drift scan. It takes about 1% of a disk and of a core. */
+const SCAN_BYTES_PER_SECOND = 8 * 1024 * 1024
+/** How much is read between two sleeps. */
+const BATCH_BYTES = 1024 * 1024
+
+export interface Scanner {
+  /** How a directory differs from its image. It neither waits for other scans nor taints. */
+  diff(slot: MonitoredLayer, digest: Digest, directory: string, signal: AbortSignal): ReturnType<typeof driftOf>
+  /** Taints the layer's current slot if it differs from its image. Scans run one at a time. */
+  scan(slot: MonitoredLayer, signal: AbortSignal): Promise<void>
+  lastResult(layer: string): LayerDrift['compared']
+  idle(): Promise<void>
+}
+
+export interface ScannerInit {
+  readonly store: ImageStore
+  /** Pins an image against garbage collection while `work` runs. */
+  readonly during: <T>(image: NonNullable<LayerDrift['image']>, work: () => Promise<T>) => Promise<T>
+  readonly now: () => Millis
+  readonly log: Logger
+}
+
+export function createScanner(init: ScannerInit, tainter: Tainter): Scanner {
+  const { now, log } = init
+  const scans = createSerialQueue()
+  const compared = new Map<string, NonNullable<LayerDrift['compared']>>()
+
+  const diff: Scanner['diff'] = (slot, digest, directory, signal) =>
+    init.during(digest, () =>
+      driftOf(init.store, digest, directory, {
+        signal,
+        ignore: slot.driver.settings().drift.ignore,
+        pace: createReadPace(SCAN_BYTES_PER_SECOND, signal),
+      }),
+    )
+
+  const scan = (slot: MonitoredLayer, signal: AbortSignal): Promise<void> =>
+    scans(async () => {
+      signal.throwIfAborted()
+      const { digest, directory, slot: name, marks } = slot.driver.current()
+      if (digest === undefined || directory === undefined) return
+      // A slot under a hotfix is expected to differ.
+      if (marks.some(({ why }) => why === 'hotfix')) return
+      try {
+        const drift = await diff(slot, digest, directory, signal)
+        // The slot may have been replaced, or opened for a hotfix, during the scan.
+        const after = slot.driver.current()
+        if (after.slot !== name || after.marks.some(({ why }) => why === 'hotfix')) return
+        compared.set(slot.name, { at: now(), ...drift, differences: [...drift.differences], error: null })
+        if (drift.total === 0) return
+        const some = drift.differences.slice(0, 4).map(({ path, what }) => `${path} (${what})`)
+        const writes = drift.differences.some(({ what }) => what === 'extra')
+        const advice = writes
+          ? '; programs should write data to $FLEET_DATA, and scratch files to their "writable" paths'
+          : ''
+        const more = drift.total > some.length ? ` and ${drift.total - some.length} more` : ''
+        await tainter.mark(slot, {
+          why: 'drift',
+          reason: `slot ${name} differs from its image: ${some.join(', ')}${more}${advice}`.slice(0, 1024),
+          by: '',
+          due: millis(0),
+        })
+      } catch (error) {
+        if (signal.aborted) return
+        const { message } = toFleetError(error)
+        log.warn({ layer: slot.name, reason: message }, `failed to scan layer ${slot.name} for drift`)
+        const none = { files: 0, bytes: 0, differences: [], total: 0 }
+        compared.set(slot.name, { at: now(), ...none, error: message.slice(0, 1024) })
+      }
+    })
+
+  return { diff, scan, lastResult: layer => compared.get(layer) ?? null, idle: () => scans(async () => undefined) }
+}
+
+/** Limits reads to `rate` bytes a second. It sleeps once per batch, so that timers cost little. */
+function createReadPace(rate: number, signal: AbortSignal): (bytes: number) => Promise<void> {
+  let read = 0
+  return async bytes => {
+    read += bytes
+    if (read < BATCH_BYTES) return
+    const rest = (read / rate) * 1_000
+    read = 0
+    await sleep(rest, undefined, { signal, ref: false })
+  }
+}

@@ -1,0 +1,87 @@
+import type { Logger } from 'pino'
+import { FleetError, type MarkOrder, type Millis, millis, type Statement } from '../../../protocol/index.ts'
+import { type SlotMark, withMark } from '../../../rollout/index.ts'
+import type { AuditWriter } from '../../cluster/audit/index.ts'
+import type { DriverHealth, DriverSlots, DriverSteps } from '../drivers/index.ts'
+
+const MAX_HOTFIX_MS = 7 * 86_400_000
+
+/** A layer of this host, as the drift monitor sees it. */
+export interface MonitoredLayer {
+  readonly name: string
+  readonly driver: DriverSlots & DriverHealth & Pick<DriverSteps, 'surge'>
+  labelOf(): string | null
+  /** Called when the slot's taints change. */
+  marked(): void
+}
+
+/** Puts taints on slots, and records them in the audit log. */
+export interface Tainter {
+  mark(slot: MonitoredLayer, added: Omit<SlotMark, 'at'>): Promise<void>
+  /** Applies an operator's order to the layers that it names, of which there is at least one. */
+  apply(order: Statement<MarkOrder>, chosen: readonly MonitoredLayer[]): Promise<void>
+}
+
+export interface TainterInit {
+  readonly note: AuditWriter
+  /** The trusted clock, which decides when a hotfix expires. */
+  readonly latest: () => Millis
+  readonly log: Logger
+}
+
+export function createTainter({ note, latest, log }: TainterInit): Tainter {
+  const mark = async (slot: MonitoredLayer, added: Omit<SlotMark, 'at'>): Promise<void> => {
+    const before = slot.driver.current().marks.find(({ why }) => why === added.why)
+    if (before?.reason === added.reason && before.due === added.due) return
+    await slot.driver.mark(marks => withMark(marks, { ...added, at: latest() }))
+    log.warn({ layer: slot.name, why: added.why }, `layer ${slot.name} is tainted: ${added.reason}`)
+    note({
+      kind: added.why === 'drift' || added.why === 'hotfix' ? added.why : 'taint',
+      subject: slot.name,
+      by: added.by,
+      text: added.reason,
+      detail: { layer: slot.name, why: added.why, state: 'on', image: slot.driver.current().digest ?? '' },
+    })
+    slot.marked()
+  }
+
+  return {
+    mark,
+    async apply({ body, signers }, chosen) {
+      const by = signers.join(' ')
+      const [slot] = chosen as [MonitoredLayer]
+      switch (body.act) {
+        case 'taint':
+          for (const each of chosen) await mark(each, { why: 'manual', reason: body.reason, by, due: millis(0) })
+          break
+        case 'hotfix':
+          assertHotfixTime(body.until, latest())
+          // Taint first, so that a crash cannot leave the slot writable and untainted.
+          await mark(slot, { why: 'hotfix', reason: body.reason, by, due: body.until })
+          await slot.driver.open()
+          break
+        case 'extend':
+        case 'clear': {
+          const open = slot.driver.current().marks.find(({ why }) => why === 'hotfix')
+          if (open === undefined) throw new FleetError('not-found', `layer ${slot.name} has no hotfix`)
+          if (body.act === 'extend') assertHotfixTime(body.until, latest())
+          const due = body.act === 'clear' ? latest() : body.until
+          const why = body.reason === '' ? open.reason : body.reason
+          await mark(slot, { why: 'hotfix', reason: why, by, due })
+          break
+        }
+        default:
+          throw new FleetError('refused', `${body.act} is not a taint or hotfix order`)
+      }
+    },
+  }
+}
+
+function assertHotfixTime(until: Millis, now: Millis): void {
+  if (until <= now) throw new FleetError('refused', "the hotfix's end time is in the past")
+  if (until - now > MAX_HOTFIX_MS)
+    throw new FleetError(
+      'refused',
+      'a hotfix lasts seven days at most; build an image for changes that must last longer',
+    )
+}

@@ -1,0 +1,74 @@
+import { join } from 'node:path'
+import type { Logger } from 'pino'
+import type { ProcessIdentity, SparedFiles } from '../../../base/state/index.ts'
+import { createProgramRecord, type ProgramRecord } from './program-record.ts'
+import { RunProcesses } from './run-processes.ts'
+import { findUnrecordedRun } from './unrecorded-run.ts'
+
+/** Records each run on disk, and finds it again after the daemon has restarted. */
+export interface RunRecovery {
+  /** Call before the run is spawned. */
+  begin(name: string, cwd: string): Promise<unknown>
+  recordRun(name: string, cwd: string, process: ProcessIdentity): Promise<void>
+  /** Tries again to record the current run, if that failed. */
+  flush(): Promise<void>
+  clear(): Promise<void>
+  findRunning(grace: number, uid?: number): ReturnType<ProgramRecord['find']>
+}
+
+export function createRunRecovery(
+  directory: string,
+  files: SparedFiles | undefined,
+  signal: AbortSignal,
+  log: Logger,
+): RunRecovery {
+  const record = createProgramRecord(join(directory, 'program.json'), files)
+  /** Set while the current run is not on disk. */
+  let recordAgain: (() => Promise<void>) | undefined
+
+  /** A full disk must not keep the program down. */
+  const recorded = (work: Promise<void>): Promise<boolean> =>
+    work.then(
+      () => true,
+      error => {
+        log.error({ err: error }, "failed to record the program's pid; a restarted fleetd has to search for it")
+        return false
+      },
+    )
+  const recordRun = async (name: string, cwd: string, process: ProcessIdentity): Promise<void> => {
+    const isRecorded = await recorded(record.complete(name, cwd, process))
+    recordAgain = isRecorded ? undefined : () => recordRun(name, cwd, process)
+  }
+
+  /** Finds the program that an earlier daemon left running. If it has exited, stops its orphaned children. */
+  const recover = async (grace: number): ReturnType<typeof record.find> => {
+    const found = await record.find()
+    const last = found === undefined ? await record.last() : undefined
+    if (last === undefined) return found
+    const orphans = new RunProcesses({ name: last.run, directory, leader: last.process ?? undefined, isOrphaned: true })
+    const pids = (await orphans.scan()).map(({ pid }) => pid)
+    if (pids.length === 0) return undefined
+    log.warn({ pids }, 'the program exited and left child processes running; stopping them first')
+    await orphans.endWithin(grace, signal)
+    return undefined
+  }
+
+  const findRunning = async (grace: number, uid?: number): ReturnType<typeof record.find> => {
+    const known = await recover(grace)
+    if (known !== undefined) return known
+    const found = await findUnrecordedRun(directory, await record.name(), uid)
+    if (found !== undefined) await recordRun(found.run, found.cwd, found.process)
+    return found
+  }
+
+  return {
+    begin: (name, cwd) => recorded(record.begin(name, cwd)),
+    recordRun,
+    flush: async () => recordAgain?.(),
+    async clear() {
+      recordAgain = undefined
+      if (!signal.aborted) await record.clear()
+    },
+    findRunning,
+  }
+}

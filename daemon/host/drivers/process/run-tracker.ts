@@ -1,0 +1,99 @@
+import type { Logger } from 'pino'
+import { isOutOfDescriptors } from '../../../base/descriptors.ts'
+import { isAlive, type ProcessIdentity } from '../../../base/state/index.ts'
+import { pause } from '../../../base/time-limit.ts'
+import { RunProcesses } from './run-processes.ts'
+
+/** How often an adopted process is polled. It is not our child, so it sends no exit event. */
+const ADOPTED_POLL_MS = 250
+/** The waits between the scans of a new run. They find unmarked children while those still have a parent. */
+const EARLY_SCANS_MS = [500, 4_500, 25_000]
+
+interface RunTrackerInit {
+  readonly directory: string
+  readonly isRunning: () => boolean
+  readonly signal: AbortSignal
+  readonly log: Logger
+}
+
+/** Follows and ends the processes of the current run, and owns the background work that this takes. */
+export class RunTracker {
+  private readonly tasks = new Set<Promise<void>>()
+  private live: { readonly run: number; readonly pid: number; readonly processes: RunProcesses } | undefined
+  private scanTimer: NodeJS.Timeout | undefined
+  /** Set while the processes that a crashed run left behind are being stopped. */
+  sweep: { readonly processes: RunProcesses; readonly done: Promise<void> } | undefined
+
+  constructor(private readonly init: RunTrackerInit) {}
+
+  get pid(): number | undefined {
+    return this.live?.pid
+  }
+
+  /** Makes `release` wait for this work. */
+  own(work: Promise<void>): void {
+    const task = work
+      .catch(error => this.init.log.error({ err: error }, 'unexpected error in the program supervisor'))
+      .finally(() => this.tasks.delete(task))
+    this.tasks.add(task)
+  }
+
+  track(run: number, name: string, leader: ProcessIdentity): RunProcesses {
+    const processes = new RunProcesses({ name, directory: this.init.directory, leader })
+    this.scanAfter(processes, EARLY_SCANS_MS)
+    this.live = { run, pid: leader.pid, processes }
+    return processes
+  }
+
+  /** Watches a process that is not our child, for as long as its run is the current one. */
+  async watch(run: number, process: ProcessIdentity, onGone: () => void): Promise<void> {
+    while (!this.init.signal.aborted && this.live?.run === run) {
+      if (!(await isAlive(process))) return onGone()
+      await pause(ADOPTED_POLL_MS, this.init.signal)
+    }
+  }
+
+  async terminate(): Promise<void> {
+    await this.live?.processes.end(this.init.signal).catch(async error => {
+      if (!isOutOfDescriptors(error)) throw error
+      await pause(ADOPTED_POLL_MS, this.init.signal)
+      return this.terminate()
+    })
+  }
+
+  kill(run: number): void {
+    if (this.live?.run === run) this.live.processes.kill()
+  }
+
+  beginSweep(run: number, grace: number): void {
+    if (this.live?.run !== run) return
+    const { processes } = this.live
+    const done = processes
+      .endWithin(grace, this.init.signal)
+      .catch(error => this.init.log.error({ err: error }, 'cannot end the processes that the program left behind'))
+      .finally(() => {
+        this.sweep = undefined
+      })
+    this.sweep = { processes, done }
+    this.own(done)
+  }
+
+  forget(): void {
+    clearTimeout(this.scanTimer)
+    this.live = undefined
+  }
+
+  async release(): Promise<void> {
+    clearTimeout(this.scanTimer)
+    await Promise.all(this.tasks)
+  }
+
+  private scanAfter(processes: RunProcesses, [wait, ...later]: readonly number[]): void {
+    clearTimeout(this.scanTimer)
+    if (wait === undefined) return
+    this.scanTimer = setTimeout(() => {
+      if (this.init.isRunning()) this.own(processes.scan().then(() => undefined))
+      this.scanAfter(processes, later)
+    }, wait).unref()
+  }
+}

@@ -1,0 +1,179 @@
+import { randomUUID } from 'node:crypto'
+import { chmod, mkdir, readdir, rename } from 'node:fs/promises'
+import { basename } from 'node:path'
+import { type Digest, toFleetError } from '../../../../protocol/index.ts'
+import { type Donor, erase, isEditedSince, seal, unshare } from '../../../../rollout/index.ts'
+import { syncDirectory } from '../../../base/state/index.ts'
+import { type SlotTable, victim, without, withSlot } from './slot-state.ts'
+
+const ASIDE = 'aside-'
+
+/** Lets a new slot link the unchanged files of the current one, `except` for what a program may write to. */
+export type Sharing = Pick<Donor, 'except'>
+
+export type Unpack = (directory: string, donor?: Donor) => Promise<void>
+
+/** Changes what the slots hold. */
+export interface SlotWriter {
+  /** Removes crash leftovers and slots beyond `keep`. Returns the paths that this user may not delete. */
+  sweep(): Promise<readonly string[]>
+  /**
+   * Unpacks the image into a slot and seals it, unless a slot holds it. Without `sharing`, unchanged files are moved
+   * from what that slot held before. The caller must serialize calls.
+   */
+  fill(image: Digest, unpack: Unpack, signal: AbortSignal, sharing?: Sharing): Promise<void>
+  /**
+   * Unpacks the image again if its slot is not current and a file in it has changed. Root can write to a sealed file of
+   * the current slot, and so to every slot that shares it.
+   */
+  repair(image: Digest, unpack: Unpack, signal: AbortSignal): Promise<void>
+  /** Gives the current slot its own copy of each file that it shares. */
+  unshare(): Promise<void>
+  /** Empties every slot but the current one. */
+  clearOthers(): Promise<void>
+}
+
+export function createSlotWriter(table: SlotTable): SlotWriter {
+  const { root, path } = table
+  const { moveAside, remove, write, writeMoved } = slotDirectories(table)
+  let filling: string | undefined
+
+  /** Returns false if the current slot stopped being fit to share before the new one was complete. */
+  const writeLinked = async (slot: string, unpack: Unpack, signal: AbortSignal, sharing: Sharing): Promise<boolean> => {
+    const from = table.state.current
+    if (from === null || !table.isClean(from)) return false
+    await table.commit(now =>
+      now.slots[from]?.sharedAt === undefined && from in now.slots
+        ? withSlot(now, from, { sharedAt: Date.now() })
+        : now,
+    )
+    await write(slot, unpack, signal, { ...sharing, directory: path(from), how: 'link' })
+    return table.isClean(from) && table.state.slots[from]?.sharedAt !== undefined
+  }
+
+  return {
+    async clearOthers() {
+      let others: string[] = []
+      await table.commit(now => {
+        others = Object.keys(now.slots).filter(slot => slot !== now.current)
+        return others.reduce(without, now)
+      })
+      for (const slot of others) await remove(slot)
+    },
+
+    async sweep() {
+      await table.commit(now =>
+        Object.keys(now.slots)
+          .filter(slot => !table.names().includes(slot) && slot !== now.current && slot !== now.previous)
+          .reduce(without, now),
+      )
+      const left: string[] = []
+      for (const name of await readdir(root)) {
+        if (table.state.slots[name] !== undefined || name === filling) continue
+        if (name.startsWith(ASIDE)) await erase(path(name)).catch(() => left.push(path(name)))
+        else left.push(...([await remove(name)].filter(aside => aside !== undefined) as string[]))
+      }
+      return left
+    },
+
+    async fill(image, unpack, signal, sharing) {
+      // A tainted slot does not count, because it is the one to be replaced.
+      if (table.holding(image).some(slot => table.isClean(slot))) return
+      const isReinstall = table.holding(image).length > 0
+      let isRecyclable = false
+      // Record the slot as empty before touching it, and as full only after it is synced.
+      await table.commit(now => {
+        filling = victim(table.names(), now)
+        isRecyclable = table.isClean(filling) && !isReinstall
+        return without(now, filling)
+      })
+      const slot = filling!
+      try {
+        const isLinked = sharing !== undefined && (await writeLinked(slot, unpack, signal, sharing))
+        const isMoved = sharing === undefined && isRecyclable && (await writeMoved(slot, unpack, signal))
+        if (!isLinked && !isMoved) await write(slot, unpack, signal)
+        await table.commit(now => {
+          signal.throwIfAborted()
+          const order = 1 + Math.max(0, ...Object.values(now.slots).map(other => other.order))
+          return withSlot(now, slot, { image, order, marks: [], sharedAt: isLinked ? Date.now() : undefined })
+        })
+      } catch (error) {
+        // Free the space. If this fails too, the next fill or start does it.
+        await remove(slot).catch(() => undefined)
+        throw error
+      } finally {
+        filling = undefined
+      }
+    },
+
+    async repair(image, unpack, signal) {
+      const slot = table.find(image)
+      if (slot === undefined || slot === table.state.current || !table.isClean(slot)) return
+      const { sharedAt } = table.state.slots[slot]!
+      if (sharedAt === undefined || !(await isEditedSince(path(slot), sharedAt))) return
+      // The slot is replaced only by a complete copy, since it may be the last way back.
+      let spare = `${ASIDE}${randomUUID()}`
+      try {
+        await write(spare, unpack, signal)
+        if (table.held(slot) !== image) return
+        const copy = path(spare)
+        spare = basename(await moveAside(slot))
+        await rename(copy, path(slot))
+        await syncDirectory(root)
+        await table.markUnshared(slot)
+      } finally {
+        await remove(spare)
+      }
+    },
+
+    async unshare() {
+      const slot = table.state.current
+      if (slot === null || table.state.slots[slot]?.sharedAt === undefined) return
+      await unshare(path(slot))
+      await table.markUnshared(slot)
+    },
+  }
+}
+
+/** Operations on the directories of slots, which leave the table alone. */
+function slotDirectories({ root, path }: Pick<SlotTable, 'root' | 'path'>) {
+  const moveAside = async (slot: string): Promise<string> => {
+    const aside = path(`${ASIDE}${randomUUID()}`)
+    await rename(path(slot), aside)
+    return aside
+  }
+  /** Deletes a slot. If another user's files prevent that, it is moved aside, and each start tries again. */
+  const remove = (slot: string): Promise<string | undefined> =>
+    erase(path(slot)).then(
+      () => undefined,
+      () => moveAside(slot),
+    )
+
+  /** Unpacks and seals, in place of whatever the slot's directory holds. */
+  const write = async (slot: string, unpack: Unpack, signal: AbortSignal, donor?: Donor): Promise<void> => {
+    await remove(slot)
+    await mkdir(path(slot))
+    // Override the umask: the program may run as another user.
+    for (const each of [root, path(slot)]) await chmod(each, 0o755)
+    await unpack(path(slot), donor)
+    await seal(path(slot), signal)
+    await syncDirectory(root)
+  }
+
+  /** Returns false if the disk has no room for both the old and the new content. */
+  const writeMoved = async (slot: string, unpack: Unpack, signal: AbortSignal): Promise<boolean> => {
+    const directory = await moveAside(slot).catch(() => undefined)
+    if (directory === undefined) return false
+    try {
+      await write(slot, unpack, signal, { directory, how: 'move', except: [] })
+      return true
+    } catch (error) {
+      if (toFleetError(error).code !== 'no-space') throw error
+      return false
+    } finally {
+      await remove(basename(directory))
+    }
+  }
+
+  return { moveAside, remove, write, writeMoved }
+}

@@ -1,0 +1,47 @@
+import { FleetError } from '../../../protocol/index.ts'
+import { createSerialQueue } from '../../base/serial-queue.ts'
+
+/** Orders the steps of one driver, and refuses new ones once it stops. */
+export interface StepQueues {
+  readonly stopping: AbortSignal
+  /** Serializes the steps that affect the running program. */
+  inTurn<T>(signal: AbortSignal | undefined, step: () => Promise<T>): Promise<T>
+  /** Serializes staging. The signal of `work` also aborts when the driver stops. */
+  stage(signal: AbortSignal, work: (signal: AbortSignal) => Promise<void>): Promise<void>
+  /** Runs `last` after the steps in progress. */
+  stop(last: () => Promise<void>): Promise<void>
+}
+
+export function createStepQueues(layer: string): StepQueues {
+  const life = new AbortController()
+  // Staging has its own queue: it may take an hour, and a rollback must not wait for it.
+  const staging = createSerialQueue()
+  const steps = createSerialQueue()
+  return {
+    stopping: life.signal,
+    inTurn: (signal, step) =>
+      steps(async () => {
+        if (life.signal.aborted) throw new FleetError('unavailable', `layer ${layer}: the daemon is stopping`)
+        signal?.throwIfAborted()
+        return step()
+      }),
+    stage: (signal, work) =>
+      staging(async () => {
+        const either = new AbortController()
+        const abort = (): void => either.abort()
+        const ends = [signal, life.signal]
+        for (const end of ends) end.addEventListener('abort', abort, { once: true })
+        try {
+          for (const end of ends) end.throwIfAborted()
+          await work(either.signal)
+        } finally {
+          for (const end of ends) end.removeEventListener('abort', abort)
+        }
+      }),
+    async stop(last) {
+      life.abort()
+      await staging(async () => undefined)
+      await steps(last)
+    },
+  }
+}
