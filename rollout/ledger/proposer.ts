@@ -1,14 +1,16 @@
-import {
-  type Digest,
-  type Millis,
-  millis,
-  type NodeId,
-  type Plan,
-  type Random,
-  type Statement,
-} from '../../protocol/index.ts'
+import type { Digest, Millis, NodeId, Plan, Random, Statement } from '../../protocol/index.ts'
 import { apply, successor } from './apply.ts'
-import { type Ballot, compareBallots, type ProposerOutcome, type VoterReply, type VoterRequest } from './messages.ts'
+import type { Ballot, ProposerOutcome, VoterReply, VoterRequest } from './messages.ts'
+import {
+  acceptPhase,
+  type Decision,
+  installPhase,
+  type Phase,
+  type PhaseResult,
+  preparePhase,
+  readPhase,
+} from './proposer-phases.ts'
+import { ProposerTimer } from './proposer-timer.ts'
 import { isRefusal } from './refusal.ts'
 import type { LedgerAction, LedgerValue } from './value.ts'
 
@@ -46,41 +48,31 @@ export type ProposerEffect =
       readonly round: number
     }
 
-/** How long a round waits for a majority: several slow round trips, each with a slow disk write. */
-const ROUND_TIMEOUT_MS = 2_000
-/**
- * Exponential backoff with jitter, to separate duelling proposers. It starts at the voters' measured response time,
- * because the competing proposer needs that long to finish its round.
- */
-const BACKOFF_MS = { first: 10, last: 1_000 }
-const MAX_ROUNDS = 24
 /** How often a read retries during concurrent writes before it settles the value with a write of its own. */
 const READ_TRIES = 6
 
-type Round =
-  | { readonly at: 'waiting' }
-  | {
-      readonly at: 'read'
-      readonly states: Map<NodeId, { ballot: Ballot; value: LedgerValue }>
-      /** Voters that lack the epoch, and that this node cannot install. */
-      readonly missing: Set<NodeId>
-    }
-  | {
-      readonly at: 'prepare'
-      readonly ballot: Ballot
-      readonly promises: Map<NodeId, { accepted: Ballot; value: LedgerValue }>
-    }
-  | {
-      readonly at: 'accept'
-      readonly ballot: Ballot
-      readonly request: Extract<VoterRequest, { type: 'accept' }>
-      readonly then: ProposerOutcome
-      readonly accepted: Set<NodeId>
-      /** Voters that replied `illegal`. Retrying will not change their answer. */
-      readonly against: Set<NodeId>
-    }
-  | { readonly at: 'install'; readonly first: LedgerValue; readonly installed: Set<NodeId> }
-  | { readonly at: 'over' }
+/** What the proposer has done in one epoch. */
+interface Epoch {
+  first: LedgerValue
+  isUnverified: boolean
+  /** The highest round seen. */
+  round: number
+  reads: number
+}
+
+interface State {
+  readonly init: ProposerInit
+  readonly timer: ProposerTimer
+  epoch: Epoch
+  /** The epoch after a closed one, while its voters do not answer. They may be gone, and the ledger further on. */
+  unopened?: LedgerValue
+  /** Undefined during a backoff, and once it is done. */
+  phase: Phase | undefined
+  /** A majority has answered the current phase, which is a read. */
+  hasReadMajority: boolean
+  serial: number
+  lastError: string
+}
 
 export interface Proposer {
   step(now: Millis, input: ProposerInput): ProposerEffect[]
@@ -100,276 +92,204 @@ export interface Proposer {
  * proposal continues in their epoch. `committed` always means accepted by a majority of the value's epoch.
  */
 export function createProposer(init: ProposerInit): Proposer {
-  const { self, action, random, mayWrite = () => true } = init
-  let first = init.first
-  let isUnverified = init.isUnverified === true
-  /** The epoch after a closed one, while its voters do not answer. They may be gone, and the ledger further on. */
-  let unopened: LedgerValue | undefined
-  let highest = init.round
-  let round: Round = { at: 'waiting' }
-  let rounds = 0
-  let reads = 0
-  let serial = 0
-  let deadline: Millis | null = null
-  let roundStartedAt = 0
-  let backoffBaseMs = BACKOFF_MS.first
-  let lastError = 'no voter has answered'
-  let effects: ProposerEffect[] = []
-
-  const { group } = init.first
-  const majority = (value: LedgerValue): number => (value.voters.length >> 1) + 1
-  const ask = (voter: NodeId, request: VoterRequest): void => void effects.push({ type: 'ask', voter, serial, request })
-  const askAll = (voters: readonly NodeId[], request: VoterRequest): void => {
-    for (const voter of voters) ask(voter, request)
+  const state: State = {
+    init,
+    timer: new ProposerTimer(),
+    epoch: { first: init.first, isUnverified: init.isUnverified === true, round: init.round, reads: 0 },
+    phase: undefined,
+    hasReadMajority: false,
+    serial: 0,
+    lastError: 'no voter has answered',
   }
-
-  const begin = (now: Millis): void => {
-    if (rounds >= MAX_ROUNDS) return finish({ type: 'no-quorum', reason: lastError })
-    rounds += 1
-    serial += 1
-    deadline = millis(now + ROUND_TIMEOUT_MS)
-    roundStartedAt = now
-    if (reads < (action === null ? READ_TRIES : 1)) {
-      reads += 1
-      round = { at: 'read', states: new Map(), missing: new Set() }
-      return askAll(first.voters, { type: 'read', group, epoch: first.epoch })
-    }
-    if (!mayWrite(first.voters)) return giveUp()
-    const ballot: Ballot = { round: highest + 1, node: self }
-    highest += 1
-    round = { at: 'prepare', ballot, promises: new Map() }
-    askAll(first.voters, { type: 'prepare', group, epoch: first.epoch, ballot })
-  }
-
-  const retry = (now: Millis, soon = false): void => {
-    round = { at: 'waiting' }
-    serial += 1
-    const wait = soon ? 0 : Math.min(BACKOFF_MS.last, backoffBaseMs * 2 ** Math.min(rounds, 8))
-    deadline = millis(now + (wait === 0 ? 0 : backoffBaseMs + random.int(wait)))
-    if (soon) begin(now)
-  }
-
-  const finish = (outcome: ProposerOutcome): void => {
-    round = { at: 'over' }
-    deadline = null
-    // Any committed value of the epoch will do to install a voter that was missed.
-    const proof = outcome.type !== 'no-quorum' && outcome.value.epoch === first.epoch ? outcome.value : undefined
-    if (isUnverified && proof?.successors === null) {
-      first = proof
-      isUnverified = false
-    }
-    effects.push({ type: 'done', outcome, first, isUnverified, round: highest })
-  }
-  const giveUp = (): void => finish({ type: 'no-quorum', reason: lastError })
-
-  /** A majority has promised: apply the action to the value with the highest accepted ballot. */
-  const onPromised = (
-    now: Millis,
-    ballot: Ballot,
-    promises: ReadonlyMap<NodeId, { accepted: Ballot; value: LedgerValue }>,
-  ): void => {
-    let newest: { accepted: Ballot; value: LedgerValue } | undefined
-    for (const promise of promises.values())
-      if (newest === undefined || compareBallots(promise.accepted, newest.accepted) > 0) newest = promise
-    const { value } = newest!
-    // For a closed epoch, a read or a refusal, rewrite the value unchanged, so that the outcome rests on a committed
-    // one.
-    if (value.successors !== null || action === null)
-      return sendAccept(now, ballot, value, null, { type: 'committed', value })
-    const plan = action.type === 'start' ? action.plan : value.plan === null ? undefined : init.plan(value.plan)
-    if (value.plan !== null && plan === undefined && action.type !== 'start') {
-      lastError = `plan ${value.generation} has not reached this node yet`
-      return retry(now)
-    }
-    const result = apply(value, action, plan?.body)
-    if (isRefusal(result)) return sendAccept(now, ballot, value, null, { type: 'refused', refusal: result, value })
-    sendAccept(now, ballot, result, { from: value, action }, { type: 'committed', value: result })
-  }
-
-  const sendAccept = (
-    now: Millis,
-    ballot: Ballot,
-    value: LedgerValue,
-    change: Extract<VoterRequest, { type: 'accept' }>['change'],
-    then: ProposerOutcome,
-  ): void => {
-    serial += 1
-    deadline = millis(now + ROUND_TIMEOUT_MS)
-    const request: Extract<VoterRequest, { type: 'accept' }> = {
-      type: 'accept',
-      group,
-      epoch: first.epoch,
-      ballot,
-      value,
-      change,
-      plan: null,
-    }
-    round = { at: 'accept', ballot, request, then, accepted: new Set(), against: new Set() }
-    askAll(first.voters, request)
-  }
-
-  const committed = (now: Millis, then: ProposerOutcome): void => {
-    const value = then.type === 'no-quorum' ? undefined : then.value
-    if (value === undefined || value.successors === null) return finish(then)
-    // The epoch is closed. Open the next one before reporting an outcome.
-    const next = successor(value)
-    if (!mayWrite(value.voters) && !mayWrite(next.voters)) return moveTo(now, next)
-    serial += 1
-    deadline = millis(now + ROUND_TIMEOUT_MS)
-    round = { at: 'install', first: next, installed: new Set() }
-    askAll(next.voters, { type: 'install', group, first: next })
-  }
-
-  const moveTo = (now: Millis, next: LedgerValue): void => {
-    if (next.group !== group || next.epoch <= first.epoch) return
-    first = next
-    isUnverified = false
-    highest = 0
-    reads = 0
-    retry(now, true)
-  }
-
-  /** Records how long a majority took to answer, as the base of the backoff. */
-  const recordLatency = (now: Millis): void => {
-    backoffBaseMs = Math.min(BACKOFF_MS.last / 2, Math.max(BACKOFF_MS.first, now - roundStartedAt))
-  }
-
-  const onReply = (now: Millis, from: NodeId, reply: VoterReply): void => {
-    if (reply.type === 'moved') {
-      lastError = `the ledger has moved to epoch ${reply.first.epoch}`
-      return moveTo(now, reply.first)
-    }
-    if (reply.type === 'not-installed') {
-      lastError = 'a voter has not joined the current epoch yet'
-      if (round.at === 'install') return
-      // The proposer that opened the epoch did not reach this voter, so install it now. The voter verifies that.
-      if (!isUnverified) return ask(from, { type: 'install', group, first })
-      if (round.at !== 'read') return
-      round.missing.add(from)
-      if (first.voters.length - round.missing.size < majority(first)) giveUp()
-      return
-    }
-    if (reply.type === 'illegal') {
-      lastError = reply.reason
-      if (round.at !== 'accept') return
-      round.against.add(from)
-      if (first.voters.length - round.against.size < majority(first)) finish({ type: 'no-quorum', reason: lastError })
-      return
-    }
-    switch (round.at) {
-      case 'read': {
-        if (reply.type === 'installed') return ask(from, { type: 'read', group, epoch: first.epoch })
-        if (reply.type !== 'state') return
-        round.states.set(from, reply)
-        return checkReadQuorum(now, [...round.states.values()])
-      }
-      case 'prepare':
-        if (reply.type === 'rejected') return onPreempted(now, reply.promised)
-        if (reply.type === 'installed')
-          return ask(from, { type: 'prepare', group, epoch: first.epoch, ballot: round.ballot })
-        if (reply.type !== 'promised') return
-        round.promises.set(from, reply)
-        if (round.promises.size < majority(first)) return
-        recordLatency(now)
-        onPromised(now, round.ballot, round.promises)
-        return
-      case 'accept': {
-        if (reply.type === 'rejected') return onPreempted(now, reply.promised)
-        if (reply.type === 'need-plan') {
-          const id = round.request.value.plan
-          const plan = id === null ? undefined : init.plan(id)
-          if (plan !== undefined && round.request.plan === null) ask(from, { ...round.request, plan })
-          return
-        }
-        if (reply.type === 'installed') return ask(from, round.request)
-        if (reply.type !== 'accepted') return
-        round.accepted.add(from)
-        if (round.accepted.size >= majority(first)) committed(now, round.then)
-        return
-      }
-      case 'install': {
-        if (reply.type !== 'installed') return
-        round.installed.add(from)
-        if (round.installed.size < majority(round.first)) return
-        const closing =
-          action?.type === 'reconfigure' &&
-          round.first.voters.every(voter => action.voters.includes(voter)) &&
-          round.first.voters.length === action.voters.length
-        const opened = round.first
-        first = opened
-        isUnverified = false
-        reads = 0
-        highest = 0
-        if (closing) return finish({ type: 'committed', value: opened })
-        return retry(now, true)
-      }
-      case 'waiting':
-      case 'over':
-        return
-      default:
-        return round satisfies never
-    }
-  }
-
-  /** Checks whether a majority of all voters reports the same accepted ballot. */
-  const checkReadQuorum = (now: Millis, states: readonly { ballot: Ballot; value: LedgerValue }[]): void => {
-    if (states.length < majority(first)) return
-    recordLatency(now)
-    for (const { ballot, value } of states) {
-      highest = Math.max(highest, ballot.round)
-      if (states.filter(state => compareBallots(state.ballot, ballot) === 0).length < majority(first)) continue
-      if (action === null || value.successors !== null) return committed(now, { type: 'committed', value })
-      // Refuse without a write, so that hopeless requests do not preempt other proposers.
-      const plan = action.type === 'start' ? action.plan : value.plan === null ? undefined : init.plan(value.plan)
-      if (value.plan === null || plan !== undefined) {
-        const result = apply(value, action, plan?.body)
-        if (isRefusal(result)) return finish({ type: 'refused', refusal: result, value })
-      }
-      return retry(now, true)
-    }
-    // A write is in progress. Once every voter has answered, retry without waiting for the timeout.
-    if (states.length === first.voters.length) retry(now, action !== null)
-  }
-
-  const onPreempted = (now: Millis, promised: Ballot): void => {
-    if (promised.round > highest) highest = promised.round
-    lastError = 'repeatedly preempted by competing proposals'
-    retry(now)
-  }
-
   return {
-    reached: () =>
-      unopened !== undefined && unopened.epoch > first.epoch
+    reached() {
+      const { unopened } = state
+      const { first, isUnverified } = state.epoch
+      return unopened !== undefined && unopened.epoch > first.epoch
         ? { first: unopened, isUnverified: false }
-        : { first, isUnverified },
+        : { first, isUnverified }
+    },
     step(now, input) {
-      effects = []
-      switch (input.type) {
-        case 'begin':
-          begin(now)
-          break
-        case 'wake':
-          if (round.at === 'over' || deadline === null || now < deadline) break
-          if (round.at === 'waiting') begin(now)
-          else {
-            if (round.at === 'install') unopened = round.first
-            // The majority that answers disagrees, and the rest is silent. Reading again would not settle that.
-            if (round.at === 'read' && round.states.size >= majority(first)) reads = READ_TRIES
-            lastError =
-              round.at === 'install'
-                ? 'no quorum: too few of the new voters answered'
-                : `no quorum: too few of the ${first.voters.length} voters answered`
-            retry(now)
-          }
-          break
-        case 'reply':
-          if (input.serial === serial) onReply(now, input.from, input.reply)
-          break
-        default:
-          input satisfies never
-      }
-      if (deadline !== null) effects.push({ type: 'wakeAt', at: deadline })
-      return effects
+      const effects = onInput(state, now, input)
+      const { deadline } = state.timer
+      return deadline === null ? effects : [...effects, { type: 'wakeAt', at: deadline }]
     },
   }
 }
+
+function onInput(state: State, now: Millis, input: ProposerInput): ProposerEffect[] {
+  switch (input.type) {
+    case 'begin':
+      return startRound(state, now)
+    case 'wake':
+      if (state.timer.deadline === null || now < state.timer.deadline) return []
+      return state.phase === undefined ? startRound(state, now) : onTimeout(state, now, state.phase)
+    case 'reply':
+      return input.serial === state.serial ? onReply(state, now, input.from, input.reply) : []
+    default:
+      return input satisfies never
+  }
+}
+
+function onTimeout(state: State, now: Millis, { request, voters }: Phase): ProposerEffect[] {
+  if (request.type === 'install') state.unopened = request.first
+  // The majority that answers disagrees, and the rest is silent. Reading again would not settle that.
+  if (state.hasReadMajority) state.epoch.reads = READ_TRIES
+  state.lastError = `no quorum: too few of the ${request.type === 'install' ? 'new' : voters.length} voters answered`
+  return backOff(state, now)
+}
+
+function onReply(state: State, now: Millis, from: NodeId, reply: VoterReply): ProposerEffect[] {
+  const { phase, serial } = state
+  const { first, isUnverified } = state.epoch
+  const ask = (request: VoterRequest): ProposerEffect[] => [{ type: 'ask', voter: from, serial, request }]
+  if (reply.type === 'moved') {
+    state.lastError = `the ledger has moved to epoch ${reply.first.epoch}`
+    return moveTo(state, now, reply.first)
+  }
+  if (reply.type === 'not-installed') {
+    state.lastError = 'a voter has not joined the current epoch yet'
+    // The proposer that opened the epoch did not reach this voter, so install it now. The voter verifies that.
+    if (!isUnverified && phase?.request.type !== 'install') return ask({ type: 'install', group: first.group, first })
+  }
+  if (reply.type === 'illegal') state.lastError = reply.reason
+  const result = phase?.onReply(from, reply)
+  if (result === undefined) return []
+  return result.type === 'resend' ? ask(result.request) : onResult(state, now, result)
+}
+
+function onResult(state: State, now: Millis, result: Exclude<PhaseResult, { type: 'resend' }>): ProposerEffect[] {
+  if ('round' in result) state.epoch.round = Math.max(state.epoch.round, result.round)
+  switch (result.type) {
+    case 'agreed':
+    case 'disagreed':
+      state.timer.recordLatency(now)
+      state.hasReadMajority = true
+      if (result.type === 'agreed') return onRead(state, now, result.value)
+      // A write is in progress. Once every voter has answered, retry without waiting for the timeout.
+      if (!result.allAnswered) return []
+      return state.init.action === null ? backOff(state, now) : restart(state, now)
+    case 'promised':
+      state.timer.recordLatency(now)
+      return onPromised(state, now, result.ballot, result.value)
+    case 'accepted':
+      return onCommitted(state, now, result.decision)
+    case 'installed':
+      return onInstalled(state, now, result.first)
+    case 'preempted':
+      state.lastError = 'repeatedly preempted by competing proposals'
+      return backOff(state, now)
+    case 'failed':
+      return giveUp(state)
+    default:
+      return result satisfies never
+  }
+}
+
+function onRead(state: State, now: Millis, value: LedgerValue): ProposerEffect[] {
+  const { action } = state.init
+  if (action === null || value.successors !== null) return onCommitted(state, now, { type: 'committed', value })
+  const decision = decide(state.init, value, action)
+  // Refuse without a write, so that hopeless requests do not preempt other proposers.
+  return decision?.type === 'refused' ? finish(state, decision) : restart(state, now)
+}
+
+function onPromised(state: State, now: Millis, ballot: Ballot, value: LedgerValue): ProposerEffect[] {
+  const { init, epoch } = state
+  const action = value.successors === null ? init.action : null
+  const decision: Decision | undefined = action === null ? { type: 'committed', value } : decide(init, value, action)
+  if (decision === undefined) {
+    state.lastError = `plan ${value.generation} has not reached this node yet`
+    return backOff(state, now)
+  }
+  // A closed epoch, a read or a refusal rewrites the value unchanged, so that the outcome rests on a committed one.
+  const change = action === null || decision.type === 'refused' ? null : { from: value, action }
+  return startPhase(state, now, acceptPhase(epoch.first, { ballot, change, decision }, init.plan))
+}
+
+function onCommitted(state: State, now: Millis, decision: Decision): ProposerEffect[] {
+  const { value } = decision
+  if (value.successors === null) return finish(state, decision)
+  // The epoch is closed. Open the next one before reporting an outcome.
+  const next = successor(value)
+  if (!mayWrite(state.init, value) && !mayWrite(state.init, next)) return moveTo(state, now, next)
+  return startPhase(state, now, installPhase(next))
+}
+
+function onInstalled(state: State, now: Millis, first: LedgerValue): ProposerEffect[] {
+  const { action } = state.init
+  state.epoch = newEpoch(first)
+  const wasRequested =
+    action?.type === 'reconfigure' &&
+    first.voters.length === action.voters.length &&
+    first.voters.every(voter => action.voters.includes(voter))
+  return wasRequested ? finish(state, { type: 'committed', value: first }) : restart(state, now)
+}
+
+function moveTo(state: State, now: Millis, first: LedgerValue): ProposerEffect[] {
+  if (first.group !== state.init.first.group || first.epoch <= state.epoch.first.epoch) return []
+  state.epoch = newEpoch(first)
+  return restart(state, now)
+}
+
+function restart(state: State, now: Millis): ProposerEffect[] {
+  setPhase(state, undefined)
+  return startRound(state, now)
+}
+
+function backOff(state: State, now: Millis): ProposerEffect[] {
+  setPhase(state, undefined)
+  state.timer.backOff(now, state.init.random)
+  return []
+}
+
+function startRound(state: State, now: Millis): ProposerEffect[] {
+  const { init, epoch, timer } = state
+  if (!timer.startRound(now)) return giveUp(state)
+  if (epoch.reads < (init.action === null ? READ_TRIES : 1)) {
+    epoch.reads += 1
+    return startPhase(state, now, readPhase(epoch.first))
+  }
+  if (!mayWrite(init, epoch.first)) return giveUp(state)
+  epoch.round += 1
+  return startPhase(state, now, preparePhase(epoch.first, { round: epoch.round, node: init.self }))
+}
+
+function startPhase(state: State, now: Millis, phase: Phase): ProposerEffect[] {
+  setPhase(state, phase)
+  state.timer.startPhase(now)
+  return phase.voters.map(voter => ({ type: 'ask', voter, serial: state.serial, request: phase.request }))
+}
+
+/** Replies to the previous phase are ignored from now on. */
+function setPhase(state: State, phase: Phase | undefined): void {
+  state.phase = phase
+  state.hasReadMajority = false
+  state.serial += 1
+}
+
+const giveUp = (state: State): ProposerEffect[] => finish(state, { type: 'no-quorum', reason: state.lastError })
+
+function finish(state: State, outcome: ProposerOutcome): ProposerEffect[] {
+  const { epoch } = state
+  state.phase = undefined
+  state.timer.stop()
+  // Any committed value of the epoch will do to install a voter that was missed.
+  const proof = outcome.type !== 'no-quorum' && outcome.value.epoch === epoch.first.epoch ? outcome.value : undefined
+  if (epoch.isUnverified && proof?.successors === null) {
+    epoch.first = proof
+    epoch.isUnverified = false
+  }
+  return [{ type: 'done', outcome, first: epoch.first, isUnverified: epoch.isUnverified, round: epoch.round }]
+}
+
+/** Runs the reducer. Undefined if this node lacks the value's plan. */
+function decide(init: ProposerInit, value: LedgerValue, action: LedgerAction): Decision | undefined {
+  const plan = action.type === 'start' ? action.plan : value.plan === null ? undefined : init.plan(value.plan)
+  if (value.plan !== null && plan === undefined) return undefined
+  const result = apply(value, action, plan?.body)
+  return isRefusal(result) ? { type: 'refused', refusal: result, value } : { type: 'committed', value: result }
+}
+
+const newEpoch = (first: LedgerValue): Epoch => ({ first, isUnverified: false, round: 0, reads: 0 })
+const mayWrite = (init: ProposerInit, { voters }: LedgerValue): boolean => init.mayWrite?.(voters) ?? true

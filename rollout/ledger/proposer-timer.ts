@@ -1,0 +1,48 @@
+import { type Millis, millis, type Random } from '../../protocol/index.ts'
+
+/** How long a phase waits for a majority: several slow round trips, each with a slow disk write. */
+const PHASE_TIMEOUT_MS = 2_000
+/**
+ * Exponential backoff with jitter, to separate duelling proposers. It starts at the voters' measured response time,
+ * because the competing proposer needs that long to finish its round.
+ */
+const BACKOFF_MS = { first: 10, last: 1_000 }
+const MAX_ROUNDS = 24
+
+/** When a proposer times out, tries again and gives up. */
+export class ProposerTimer {
+  #deadline: Millis | null = null
+  #rounds = 0
+  #roundStartedAt = 0
+  #backoffBaseMs = BACKOFF_MS.first
+
+  get deadline(): Millis | null {
+    return this.#deadline
+  }
+
+  /** False if no round is left. */
+  startRound(now: Millis): boolean {
+    if (this.#rounds >= MAX_ROUNDS) return false
+    this.#rounds += 1
+    this.#roundStartedAt = now
+    return true
+  }
+
+  startPhase(now: Millis): void {
+    this.#deadline = millis(now + PHASE_TIMEOUT_MS)
+  }
+
+  /** Records how long a majority took to answer, as the base of the backoff. */
+  recordLatency(now: Millis): void {
+    this.#backoffBaseMs = Math.min(BACKOFF_MS.last / 2, Math.max(BACKOFF_MS.first, now - this.#roundStartedAt))
+  }
+
+  backOff(now: Millis, random: Random): void {
+    const jitterMs = Math.min(BACKOFF_MS.last, this.#backoffBaseMs * 2 ** Math.min(this.#rounds, 8))
+    this.#deadline = millis(now + (this.#backoffBaseMs + random.int(jitterMs)))
+  }
+
+  stop(): void {
+    this.#deadline = null
+  }
+}
