@@ -52,7 +52,7 @@ export interface ClusterDeps {
   readonly invites: Invites
   readonly queries: Queries
   readonly checkup: CheckupRunner
-  readonly happenings: EventBus
+  readonly eventBus: EventBus
   readonly audit: Audit
   readonly auditor: Auditor
   /** Undefined until the daemon has joined a fleet. */
@@ -81,7 +81,7 @@ export interface ImageDeps {
 
 export interface HostDeps {
   readonly handlers: EventHandlers
-  readonly keeping: DriftMonitor
+  readonly drift: DriftMonitor
   readonly evidence: EvidenceStore
   readonly promises: HostPromises
   readonly secrets: Secrets
@@ -93,7 +93,7 @@ export interface RolloutDeps {
   readonly plans: Plans
   readonly rollouts: Rollouts
   readonly reboots: Reboots
-  readonly keepOrders: NodeOrders
+  readonly nodeOrders: NodeOrders
   readonly appPeers: AppPeers
   readonly reportVoters: VoterReport
   readonly recoveries: Recoveries

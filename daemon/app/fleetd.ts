@@ -85,7 +85,7 @@ export async function startFleetd(
       node: nodeDeps,
       cluster,
       images: imageServices,
-      host: { handlers, keeping: drift, evidence, promises, secrets, logs: host.logs },
+      host: { handlers, drift, evidence, promises, secrets, logs: host.logs },
       rollouts: rolloutServices,
     },
     { eventHandlers: () => live.settings().eventHandler.map(({ text }) => text), random, log },

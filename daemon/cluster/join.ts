@@ -23,7 +23,7 @@ import { auditRefusals } from './audit/index.ts'
 import type { EventBus } from './event-bus.ts'
 import { createEvents, type Events } from './events/index.ts'
 import { createJoinNames, type JoinNames } from './join-names.ts'
-import { withRealAddressFirst } from './member-addresses.ts'
+import { withRealAddressFirst } from './legacy/member-addresses.ts'
 import { createMembers, type Members } from './members/index.ts'
 import { createSerfEventMapper } from './members/serf-events.ts'
 import type { NodeContext } from './node-context.ts'
@@ -173,7 +173,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
       onDocument: documents.apply,
       onRefused: auditRefusals(node.audit.note, init.plans.auditForged),
     })
-    directory.entered(withOwnUpdates(withAddressHandling(members, names)))
+    directory.attach(withOwnUpdates(withAddressHandling(members, names)))
     try {
       await startServices(members, labels.group)
     } catch (error) {
@@ -181,7 +181,7 @@ export function createJoinLifecycle(node: NodeContext, init: JoinInit): JoinLife
       members.stop()
       await events?.close()
       events = undefined
-      directory.entered(undefined)
+      directory.attach(undefined)
       throw error
     }
     for (const address of pending.splice(0)) seek(address)

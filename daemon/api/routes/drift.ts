@@ -8,12 +8,12 @@ import { isAlive, memberFinder } from './member-finder.ts'
 interface Deps {
   readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members'>
   readonly host: Pick<HostDeps, 'evidence'>
-  readonly rollouts: Pick<RolloutDeps, 'groups' | 'keepOrders' | 'plans' | 'rollouts' | 'appPeers'>
+  readonly rollouts: Pick<RolloutDeps, 'groups' | 'nodeOrders' | 'plans' | 'rollouts' | 'appPeers'>
 }
 
 /** Routes for drift, taints, hotfixes and evidence. */
 export function driftHandlers({ cluster, host, rollouts }: Deps) {
-  const orders = rollouts.keepOrders
+  const orders = rollouts.nodeOrders
   const { self } = cluster.network
   const finder = memberFinder(cluster)
   const { find, nameOf } = finder

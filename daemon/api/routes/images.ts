@@ -9,19 +9,13 @@ import {
   open,
   openCopiesOrder,
   type SpareCopyProgress,
-  toFleetError,
 } from '../../../protocol/index.ts'
 import type { StoredImage } from '../../../rollout/index.ts'
-import { pause } from '../../base/time-limit.ts'
 import type { ClusterDeps, ImageDeps, NodeDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
+import { imageFinder, nameOfImage, waitForOffer } from './image-lookup.ts'
 import { memberFinder } from './member-finder.ts'
 import { auditRefusal } from './refusals.ts'
-
-/** How long to wait for a member to offer an image. The offer of a new image takes a while to spread. */
-const OFFER_TIMEOUT_MS = 30_000
-/** The delay between polls for an offer: a share of the time waited so far, within bounds. */
-const OFFER_POLL = { share: 0.1, minMs: 10, maxMs: 250 } as const
 
 interface Deps {
   readonly node: Pick<NodeDeps, 'labels' | 'dataDir'>
@@ -29,23 +23,11 @@ interface Deps {
   readonly images: Pick<ImageDeps, 'store' | 'images' | 'retention' | 'keeper' | 'copyOrders' | 'spareCopies'>
 }
 
-/** Routes for images and their replicas. An image reference is `name:version`, a digest or a digest prefix. */
+/** Routes for the images on this host. An image reference is `name:version`, a digest or a digest prefix. */
 export function imageHandlers(deps: Deps) {
-  const { cluster } = deps
-  const { trust, network, audit } = cluster
-  const { store, images, retention, keeper, copyOrders } = deps.images
-  const { members, nameOf } = memberFinder(cluster)
-  const copiesOf = (image: StoredImage['digest']): Copies | null => {
-    const standing = keeper.standing(image)
-    if (standing === undefined) return null
-    const keepers = standing.keepers.map(({ node, whole }) => ({
-      node,
-      name: nameOf(node),
-      zone: cluster.members()?.find(node)?.zone ?? deps.node.labels().zone,
-      whole,
-    }))
-    return { wanted: standing.wanted, keepers }
-  }
+  const { trust } = deps.cluster
+  const { store, images, retention } = deps.images
+  const { members } = memberFinder(deps.cluster)
   const imageView = (image: StoredImage) => ({
     digest: image.digest,
     name: image.manifest.name,
@@ -57,50 +39,8 @@ export function imageHandlers(deps: Deps) {
     endorsed: image.endorsement !== undefined,
     pinned: retention.isPinned(image.digest),
     kept: retention.why(image.digest),
-    copies: copiesOf(image.digest),
+    copies: copiesOf(deps, image.digest),
   })
-  const nameOfImage = ({ digest, manifest: { name, version } }: StoredImage) => ({ digest, name, version })
-  /** Resolves a reference to an image that may not be on this host. Only a full digest can be looked up on peers. */
-  const digestOf = (reference: string): StoredImage['digest'] => {
-    if (/^[0-9a-f]{64}$/.test(reference)) return reference as StoredImage['digest']
-    try {
-      return known(reference).digest
-    } catch (error) {
-      if (toFleetError(error).code !== 'not-found') throw error
-      throw new FleetError(
-        'not-found',
-        `image ${JSON.stringify(reference)} is not known on this host, and fetching it from peers needs its full digest; get that on a host that has it: fleetctl image inspect ${reference}`,
-      )
-    }
-  }
-  /** Waits until the image is known here or a member offers it. Throws `unavailable` on timeout. */
-  const waitForOffer = async (image: StoredImage['digest'], signal: AbortSignal): Promise<void> => {
-    const began = performance.now()
-    while (images.get(image) === undefined && !images.isOffered(image)) {
-      const waited = performance.now() - began
-      if (waited > OFFER_TIMEOUT_MS)
-        throw new FleetError('unavailable', `no reachable member has image ${image.slice(0, 12)}`)
-      await pause(Math.min(OFFER_POLL.maxMs, OFFER_POLL.minMs + OFFER_POLL.share * waited), signal)
-      signal.throwIfAborted()
-    }
-  }
-  /** Resolves a reference to an image that is on this host or is named in a replica order. */
-  const known = (reference: string): Pick<ImageCopies, 'digest' | 'name' | 'version'> => {
-    const isMeant = ({ body: { image, name, version } }: ReturnType<typeof copyOrders.all>[number]): boolean =>
-      `${name}:${version}` === reference || image === reference
-    try {
-      return nameOfImage(images.resolve(reference))
-    } catch (error) {
-      const [order, ...others] = copyOrders.all().filter(isMeant)
-      if (order === undefined || others.length > 0 || toFleetError(error).code !== 'not-found') throw error
-      const { image: digest, name, version } = order.body
-      return { digest, name, version }
-    }
-  }
-  const imageCopies = (reference: string): ImageCopies => {
-    const image = known(reference)
-    return { ...image, copies: copiesOf(image.digest), orderedAt: copyOrders.get(image.digest)?.clock ?? 0 }
-  }
   const setPinned = async (reference: string, pinned: boolean) => {
     const image = images.resolve(reference)
     await retention.pin(image.digest, pinned)
@@ -142,25 +82,6 @@ export function imageHandlers(deps: Deps) {
       await images.endorse(images.resolve(params.ref).digest, body.statement)
       return {}
     },
-    async 'POST /v1/images/:ref/fetch'({ params }, progress, signal) {
-      trust.demand()
-      let last: FetchProgress = { done: 0, total: 0, reused: 0, rate: 0, etaSeconds: null, peers: 0 }
-      const digest = digestOf(params.ref)
-      await waitForOffer(digest, signal)
-      const image = await images.fetch(digest, {
-        signal,
-        onProgress(next) {
-          last = next
-          void progress(next)
-        },
-      })
-      return { ...last, done: image.manifest.size, total: image.manifest.size, etaSeconds: 0 }
-    },
-    async 'POST /v1/images/:ref/spare'({ params, body }, progress, signal) {
-      trust.demand()
-      const options = { signal, onProgress: (next: SpareCopyProgress) => void progress(next) }
-      return deps.images.spareCopies.ensure(digestOf(params.ref), body.prefer, options)
-    },
     async 'POST /v1/images/:ref/verify'({ params, query }, progress, signal) {
       const image = images.resolve(params.ref)
       const result = await images.verify(image.digest, {
@@ -193,6 +114,41 @@ export function imageHandlers(deps: Deps) {
         ...space,
       }
     },
+  } satisfies Partial<ApiHandlers>
+}
+
+/** Routes that copy images between members, and show where the copies are. */
+export function replicaHandlers(deps: Deps) {
+  const { cluster } = deps
+  const { trust, network, audit } = cluster
+  const { images, copyOrders } = deps.images
+  const { members, nameOf } = memberFinder(cluster)
+  const { known, digestOf } = imageFinder(deps.images)
+  const imageCopies = (reference: string): ImageCopies => {
+    const image = known(reference)
+    return { ...image, copies: copiesOf(deps, image.digest), orderedAt: copyOrders.get(image.digest)?.clock ?? 0 }
+  }
+
+  return {
+    async 'POST /v1/images/:ref/fetch'({ params }, progress, signal) {
+      trust.demand()
+      let last: FetchProgress = { done: 0, total: 0, reused: 0, rate: 0, etaSeconds: null, peers: 0 }
+      const digest = digestOf(params.ref)
+      await waitForOffer(images, digest, signal)
+      const image = await images.fetch(digest, {
+        signal,
+        onProgress(next) {
+          last = next
+          void progress(next)
+        },
+      })
+      return { ...last, done: image.manifest.size, total: image.manifest.size, etaSeconds: 0 }
+    },
+    async 'POST /v1/images/:ref/spare'({ params, body }, progress, signal) {
+      trust.demand()
+      const options = { signal, onProgress: (next: SpareCopyProgress) => void progress(next) }
+      return deps.images.spareCopies.ensure(digestOf(params.ref), body.prefer, options)
+    },
     'GET /v1/images/:ref/copies': ({ params }) => imageCopies(params.ref),
     async 'POST /v1/images/:ref/copies'({ params: { ref: reference }, body: { statement } }) {
       const { digest, name, version } = known(reference)
@@ -217,7 +173,7 @@ export function imageHandlers(deps: Deps) {
         .filter(member => member.id !== network.self && member.images.includes(digest))
         .map(member => member.id)
       return {
-        copies: copiesOf(digest),
+        copies: copiesOf(deps, digest),
         peers: [...new Set([...traffic.keys(), ...offering])].map(node => {
           const seen = traffic.get(node)
           return {
@@ -232,4 +188,18 @@ export function imageHandlers(deps: Deps) {
       }
     },
   } satisfies Partial<ApiHandlers>
+}
+
+function copiesOf(deps: Deps, image: StoredImage['digest']): Copies | null {
+  const { cluster } = deps
+  const { nameOf } = memberFinder(cluster)
+  const standing = deps.images.keeper.standing(image)
+  if (standing === undefined) return null
+  const keepers = standing.keepers.map(({ node, whole }) => ({
+    node,
+    name: nameOf(node),
+    zone: cluster.members()?.find(node)?.zone ?? deps.node.labels().zone,
+    whole,
+  }))
+  return { wanted: standing.wanted, keepers }
 }

@@ -7,7 +7,7 @@ import { auditHandlers } from './audit.ts'
 import { bundleHandlers } from './bundles.ts'
 import { driftHandlers } from './drift.ts'
 import { eventHandlers } from './events.ts'
-import { imageHandlers } from './images.ts'
+import { imageHandlers, replicaHandlers } from './images.ts'
 import { inviteHandlers } from './invites.ts'
 import { ledgerHandlers } from './ledger.ts'
 import { logHandlers } from './logs.ts'
@@ -17,20 +17,19 @@ import { nodeHandlers } from './node.ts'
 import { policyHandlers } from './policy.ts'
 import { rolloutHandlers } from './rollouts.ts'
 import { secretHandlers } from './secrets.ts'
-import { shutdownHandlers } from './shutdown.ts'
 import { uploadHandlers } from './uploads.ts'
 
 export { createDeployers } from './deployer-checks.ts'
 
 export const createApiHandlers = (deps: ServerDeps): ApiHandlers => ({
   ...nodeHandlers(deps),
-  ...shutdownHandlers(deps),
   ...memberHandlers(deps),
   ...policyHandlers(deps),
   ...inviteHandlers(deps),
   ...eventHandlers(deps),
   ...monitorHandlers(deps),
   ...imageHandlers(deps),
+  ...replicaHandlers(deps),
   ...bundleHandlers(deps),
   ...uploadHandlers(deps),
   ...rolloutHandlers(deps),

@@ -5,7 +5,7 @@ import type { ApiHandlers } from '../http/index.ts'
 
 interface Deps {
   readonly node: Pick<NodeDeps, 'logTap'>
-  readonly cluster: Pick<ClusterDeps, 'happenings'>
+  readonly cluster: Pick<ClusterDeps, 'eventBus'>
 }
 
 /** Streams log lines, member events, user events and queries until the caller disconnects. */
@@ -14,7 +14,7 @@ export const monitorHandlers = ({ node, cluster }: Deps) =>
     async 'GET /v1/monitor'({ query }, update, signal) {
       const unsubscribers = [
         node.logTap.listen(query.level, line => void update({ type: 'log', ...line })),
-        cluster.happenings.subscribe(notice => void update(toMonitored(notice))),
+        cluster.eventBus.subscribe(notice => void update(toMonitored(notice))),
       ]
       if (!signal.aborted) await new Promise(done => signal.addEventListener('abort', done, { once: true }))
       for (const unsubscribe of unsubscribers) unsubscribe()

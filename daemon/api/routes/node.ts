@@ -10,7 +10,7 @@ const HAND_OFF_WAIT_MS = 8_000
 interface Deps {
   readonly node: Omit<NodeDeps, 'logTap'>
   readonly cluster: Pick<ClusterDeps, 'trust' | 'network' | 'members' | 'checkup' | 'enter'>
-  readonly host: Pick<HostDeps, 'keeping'>
+  readonly host: Pick<HostDeps, 'drift'>
 }
 
 /** Routes about this daemon itself. */
@@ -34,7 +34,7 @@ export function nodeHandlers({ node, cluster, host }: Deps) {
       apiFingerprint: node.apiFingerprint(),
       dataDir: node.dataDir.path,
       upgradedFrom: node.dataDir.acceptsReleases ? undefined : '0.1',
-      taint: host.keeping.taints(),
+      taint: host.drift.taints(),
       pid: process.pid,
       startedAt: node.startedAt,
     }
@@ -60,5 +60,7 @@ export function nodeHandlers({ node, cluster, host }: Deps) {
       if (kept === undefined) return { handingOff: true }
       return kept.length === 0 ? {} : { keptVotes: kept }
     },
+    // A shutdown is not cancelled when its caller goes away.
+    'POST /v1/shutdown': async (_request, update) => ({ problems: await node.shutDown(step => void update({ step })) }),
   } satisfies Partial<ApiHandlers>
 }

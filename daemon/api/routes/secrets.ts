@@ -39,7 +39,7 @@ interface Usage {
   /** The apps whose current release uses one. */
   readonly apps: readonly string[]
   /** Why these may be incomplete. */
-  readonly doubt: FleetError | undefined
+  readonly lookupError: FleetError | undefined
 }
 
 function usesIn({ targets, history, phase }: LedgerValue): Use[] {
@@ -71,7 +71,7 @@ async function usageOf(
   return {
     versions: [...new Set(users.map(({ version }) => version!))],
     apps: [...new Set(users.filter(({ isCurrent }) => isCurrent).map(({ app }) => app))],
-    doubt:
+    lookupError:
       ledger === null
         ? new FleetError('no-quorum', `the ledger of group ${group} has no quorum`)
         : unknown && new FleetError('unavailable', `no reachable member has the current release of ${unknown.app}`),
@@ -79,16 +79,16 @@ async function usageOf(
 }
 
 async function assertUnused(deps: Deps, secret: Secret, signal: AbortSignal): Promise<void> {
-  const { apps, doubt } = await usageOf(deps, secret, signal)
+  const { apps, lookupError } = await usageOf(deps, secret, signal)
   if (apps.length > 0)
     throw new FleetError(
       'conflict',
       `secret ${secret.name} is used by the current release of ${apps.join(', ')}; deploy a release without it, or undeploy, first`,
     )
-  if (doubt !== undefined)
+  if (lookupError !== undefined)
     throw new FleetError(
-      doubt.code,
-      `cannot tell whether a release uses secret ${secret.name}: ${doubt.message}; try again when its hosts are back`,
+      lookupError.code,
+      `cannot tell whether a release uses secret ${secret.name}: ${lookupError.message}; try again when its hosts are back`,
     )
 }
 
@@ -121,7 +121,7 @@ export function secretHandlers(deps: Deps): Handlers<keyof typeof SECRET_ROUTES>
 
     async 'GET /v1/secrets/:group/:name/draft'({ params: { group, name } }, signal) {
       const authority = trust.demand()
-      const [{ newest }, { versions, doubt }] = await Promise.all([
+      const [{ newest }, { versions, lookupError }] = await Promise.all([
         host.secrets.catalog(group, name, signal),
         usageOf(deps, { group, name }, signal),
       ])
@@ -132,7 +132,7 @@ export function secretHandlers(deps: Deps): Handlers<keyof typeof SECRET_ROUTES>
         isSet: current !== undefined && current.body.payload !== null,
         after: current?.clock ?? millis(0),
         hosts: hosts.filter(node => isStillIn(group, node)),
-        keep: versionsToKeep(current, { versions, isComplete: doubt === undefined }),
+        keep: versionsToKeep(current, { versions, isComplete: lookupError === undefined }),
       }
     },
 

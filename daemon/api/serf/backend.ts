@@ -60,7 +60,7 @@ export interface SerfBackend {
   query(query: SerfQuery, on: (answer: SerfAnswer) => void, signal: AbortSignal): Promise<void>
   /** Looks up a node by name or id. Undefined if it is unknown or has no coordinate yet. */
   coordinate(node: string): SerfCoordinate | undefined
-  listen(listener: (happening: BusEvent) => void): () => void
+  listen(listener: (event: BusEvent) => void): () => void
   /** Subscribes to the daemon's log at this level and above. */
   logs(level: SerfLogLevel, listener: (line: SerfLogLine) => void): () => void
   /** The output of `serf info`, by section. */

@@ -1,8 +1,10 @@
 import type { Logger } from 'pino'
+import type { Millis } from '../../../protocol/index.ts'
+import type { IncomingQuery } from '../../cluster/event-bus.ts'
 import type { SerfBackend } from './backend.ts'
 import type { Seq } from './codec.ts'
 import type { Gate } from './gate.ts'
-import type { PendingQueries } from './pending.ts'
+import { SERF_LIMITS } from './limits.ts'
 
 /** The state of one RPC connection, as commands see it. */
 export interface SerfClient {
@@ -19,4 +21,29 @@ export interface SerfClient {
   readonly pending: PendingQueries
   /** Sends one stream record. A client that reads too slowly is disconnected. */
   send(seq: Seq, body: unknown): void
+}
+
+/** The incoming queries that were streamed to a client, by the id that it responds with. */
+export interface PendingQueries {
+  add(query: IncomingQuery, now: Millis): number
+  /** Undefined for an unknown query, or after its deadline. */
+  find(id: number, now: Millis): IncomingQuery | undefined
+}
+
+export function createPendingQueries(): PendingQueries {
+  let last = 0
+  const queries = new Map<number, IncomingQuery>()
+  return {
+    add(query, now) {
+      for (const [id, { deadline }] of queries) if (deadline <= now) queries.delete(id)
+      const [oldest] = queries.keys()
+      if (oldest !== undefined && queries.size >= SERF_LIMITS.pending) queries.delete(oldest)
+      queries.set(++last, query)
+      return last
+    },
+    find(id, now) {
+      const query = queries.get(id)
+      return query === undefined || query.deadline <= now ? undefined : query
+    },
+  }
 }

@@ -18,7 +18,7 @@ const SERF = 'Serf clients'
 
 export interface SerfBackendInit {
   readonly node: Pick<NodeDeps, 'config' | 'dataDir' | 'logTap' | 'labels' | 'now' | 'requestStop' | 'prepareToLeave'>
-  readonly cluster: MemberActionDeps['cluster'] & Pick<ClusterDeps, 'events' | 'queries' | 'happenings'>
+  readonly cluster: MemberActionDeps['cluster'] & Pick<ClusterDeps, 'events' | 'queries' | 'eventBus'>
   readonly handlers: Pick<EventHandlers, 'replay'>
   /** The current event handlers, each as `[type[,type][:name]=]script`. */
   eventHandlers(): readonly string[]
@@ -43,7 +43,7 @@ export async function serveSerf(init: SerfBackendInit, log: Logger): Promise<Ser
 /** Implements Serf's commands on the daemon. Those that need a fleet throw `unclaimed` until it has joined one. */
 function createSerfBackend(init: SerfBackendInit, log: Logger): SerfBackend {
   const { node: self, cluster } = init
-  const { queries, happenings } = cluster
+  const { queries, eventBus } = cluster
   const { members } = memberFinder(cluster)
   const events = (): Events => {
     cluster.trust.demand()
@@ -101,7 +101,7 @@ function createSerfBackend(init: SerfBackendInit, log: Logger): SerfBackend {
       return found?.coordinate ?? undefined
     },
     listen(listener) {
-      const ends = [happenings.subscribe(listener), replayed.subscribe(listener)]
+      const ends = [eventBus.subscribe(listener), replayed.subscribe(listener)]
       return () => {
         for (const end of ends) end()
       }

@@ -3,13 +3,13 @@ import type { Logger } from 'pino'
 import { toFleetError } from '../../../protocol/index.ts'
 import type { SerfBackend } from './backend.ts'
 import type { SerfClient } from './client.ts'
+import { createPendingQueries } from './client.ts'
 import { decodeMap, encodeResponse, headerSchema, parseMessage, type RequestHeader, type Seq } from './codec.ts'
 import { COMMANDS, type Command, type Reply } from './commands/index.ts'
 import { TEXTS } from './error-texts.ts'
 import { createFramer } from './framer.ts'
 import { createGate } from './gate.ts'
 import { SERF_LIMITS } from './limits.ts'
-import { createPendingQueries } from './pending.ts'
 
 export interface SessionInit {
   readonly socket: Socket

@@ -80,7 +80,7 @@ export function createCluster(
     invites: context.invites,
     queries,
     checkup,
-    happenings: eventBus,
+    eventBus,
     audit: node.audit,
     auditor: context.auditor,
     members: directory.members,

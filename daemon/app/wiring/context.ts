@@ -61,7 +61,7 @@ export async function createDaemonContext(
     onChange: () => network.reconsider(),
     onUnknown: () => syncRoll(),
     onRefused: refusals.note,
-    standingOf: registry.standing,
+    inviteStatus: registry.status,
     onUse: use => invites.admitted(use),
   })
   const network: Network = createLibp2pNetwork({

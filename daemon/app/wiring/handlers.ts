@@ -6,7 +6,7 @@ export async function wireHandlers({ node, config, live, eventBus }: DaemonConte
   const { dataDir, network, directory, labels, now, log } = node
   const handlers = await createHandlers({
     config,
-    happenings: eventBus,
+    eventBus,
     store: dataDir,
     self: () => ({
       id: network.self,

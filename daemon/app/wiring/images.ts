@@ -21,7 +21,7 @@ import {
 } from '../../images/index.ts'
 import { createReplicaOrders, createReplicator, type Replicator } from '../../images/replicas/index.ts'
 import { createPushes, type Pushes } from '../../images/tags/index.ts'
-import { imageTagged } from '../../images/tags/reference.ts'
+import { imageTagged } from '../../images/tags/pushes.ts'
 import type { DaemonContext } from './context.ts'
 
 /** The image store, and the parts that fill, serve, check and prune it. */

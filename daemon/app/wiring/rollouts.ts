@@ -31,7 +31,7 @@ export async function createRolloutServices(
     plans: ledger.plans,
     rollouts: withMissingImages(rollouts, holders, node.directory),
     reboots: host.reboots,
-    keepOrders: nodeOrders,
+    nodeOrders,
     appPeers: host.appPeers,
     reportVoters: ledger.reportVoters,
     recoveries: ledger.recoveries,

@@ -1,14 +1,6 @@
 import * as z from 'zod'
-import {
-  check,
-  decode,
-  encode,
-  FleetError,
-  fields,
-  LIMITS,
-  MAX_AUDIT_LINE_BYTES,
-  type NodeId,
-} from '../../../protocol/index.ts'
+import { encode, fields, LIMITS, MAX_AUDIT_LINE_BYTES, type NodeId } from '../../../protocol/index.ts'
+import { messageParser } from '../incoming.ts'
 import type { AuditPosition, AuditSegments } from './segments.ts'
 
 /**
@@ -28,21 +20,16 @@ const page = z.object({
 export type AuditLogPage = z.infer<typeof page>
 const heads = z.array(fields.bytes(LIMITS.auditHead)).max(2 * LIMITS.auditHeads)
 
-/** Throws `corrupt` or `too-large`. */
-function opened<T>(schema: z.ZodType<T>, body: Uint8Array, max: number): T {
-  const found = check(schema, decode(body, max))
-  if (!found.success) throw new FleetError('corrupt', 'malformed audit log message')
-  return found.data
-}
+const parser = (maxBytes?: number) => messageParser('audit log message', maxBytes)
 
 export const encodeFrom = ({ entry, line }: AuditPosition): Uint8Array => encode({ entry, line })
-export const decodeFrom = (body: Uint8Array): AuditPosition => opened(place, body, 64)
+export const decodeFrom = (body: Uint8Array): AuditPosition => parser(64)(place, body)
 export const encodePage = (given: AuditLogPage): Uint8Array => encode(given)
-export const decodePage = (body: Uint8Array): AuditLogPage => opened(page, body, LIMITS.rpcMessage)
+export const decodePage = (body: Uint8Array): AuditLogPage => parser()(page, body)
 export const encodeNode = (node: NodeId): Uint8Array => encode(node)
-export const decodeNode = (body: Uint8Array): NodeId => opened(fields.nodeId, body, 128)
+export const decodeNode = (body: Uint8Array): NodeId => parser(128)(fields.nodeId, body)
 export const encodeHeads = (given: readonly Uint8Array[]): Uint8Array => encode(given)
-export const decodeHeads = (body: Uint8Array): readonly Uint8Array[] => opened(heads, body, LIMITS.rpcMessage)
+export const decodeHeads = (body: Uint8Array): readonly Uint8Array[] => parser()(heads, body)
 
 /** Reads one page of lines from a log. */
 export async function pageOf(log: ReturnType<AuditSegments['read']>): Promise<AuditLogPage> {

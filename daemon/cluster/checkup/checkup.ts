@@ -1,5 +1,7 @@
 import { once } from 'node:events'
+import { readFile } from 'node:fs/promises'
 import { userInfo } from 'node:os'
+import type { CheckupResult } from '../../../protocol/index.ts'
 import {
   type Address,
   type CheckupResult as CheckupReport,
@@ -10,10 +12,10 @@ import {
   type Random,
   toFleetError,
 } from '../../../protocol/index.ts'
+import { canCloseDescriptors } from '../../base/spawn.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import type { Network } from '../../network/index.ts'
 import { answerOf, CHECKUP, clockOf, MIN_REQUEST_INTERVAL_MS, serveCheckup, TCP_PROBE_TIMEOUT_MS } from './peer.ts'
-import { hostProtections } from './protections.ts'
 
 /** How many live members, and how many failed or overdue ones, are checked. */
 const MAX_LIVE_PEERS = 24
@@ -143,4 +145,14 @@ async function unlessAborted<T>(work: () => Promise<T>, signal: AbortSignal): Pr
   } finally {
     over.abort()
   }
+}
+
+const NOBODY = { uid: 65_534, gid: 65_534 }
+
+/** What a root daemon needs from its host to keep apps away from its files. Undefined for any other daemon. */
+async function hostProtections(): Promise<CheckupResult['protections']> {
+  if (process.geteuid!() !== 0) return undefined
+  // A container may hide the setting, which distributions turn on.
+  const hardLinks = await readFile('/proc/sys/fs/protected_hardlinks', 'latin1').catch(() => '1')
+  return { descriptors: await canCloseDescriptors(NOBODY), hardLinks: hardLinks.trim() !== '0' }
 }

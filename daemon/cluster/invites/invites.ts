@@ -16,12 +16,11 @@ import type { Network } from '../../network/index.ts'
 import type { Audit } from '../audit/index.ts'
 import type { MemberDirectory } from '../members/directory.ts'
 import type { Trust } from '../trust/index.ts'
-import { invitePeers } from './peers.ts'
+import { invitePeers } from './legacy/ring.ts'
 import { type AddResult, factsOf, type InviteRegistry } from './registry.ts'
-import { createSaver, type InviteFiles, loadItems } from './store.ts'
+import { createSaver, type InviteFiles, type Item, loadItems, toItem } from './store.ts'
 import { createInviteSync } from './sync.ts'
 import { listInvites } from './view.ts'
-import { type Item, toItem } from './wire.ts'
 
 /** Member events come in bursts, so the peers are worked out again at most this often. */
 const PEER_REVIEW_MS = 2_000

@@ -15,7 +15,7 @@ export interface InviteEntry {
  * What an invite means for one node. `holder`: a member has admitted the node with it. `used`: it is for one host, and
  * that is another. Expiry is not considered.
  */
-export type InviteStanding = 'holder' | 'revoked' | 'used' | 'open'
+export type InviteStatus = 'holder' | 'revoked' | 'used' | 'open'
 
 /** `stale`: the invite expired too long ago to be kept. `full`: there is no room for another invite. */
 export type AddResult = 'added' | 'known' | 'stale' | 'full'
@@ -27,7 +27,7 @@ export type AddResult = 'added' | 'known' | 'stale' | 'full'
 export interface InviteRegistry {
   add(fact: InviteFact, now: Millis): AddResult
   has(invite: Digest): boolean
-  standing(invite: Digest, node: NodeId): InviteStanding
+  status(invite: Digest, node: NodeId): InviteStatus
   /** Drops the invites that expired long ago, and returns the others. */
   entries(now: Millis): InviteEntry[]
   /** One checksum for each bucket of invites. */
@@ -93,7 +93,7 @@ export function createInviteRegistry(): InviteRegistry {
       return 'added'
     },
     has: invite => held.has(invite),
-    standing(invite, node) {
+    status(invite, node) {
       const entry = held.get(invite)
       if (entry === undefined) return 'open'
       if (entry.uses.has(node)) return 'holder'

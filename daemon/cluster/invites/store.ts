@@ -1,12 +1,26 @@
 import type { Logger } from 'pino'
 import * as z from 'zod'
-import { check, decode, encode, toFleetError } from '../../../protocol/index.ts'
+import {
+  check,
+  decode,
+  encode,
+  fields,
+  INVITE_FACT_KINDS,
+  type InviteFact,
+  LIMITS,
+  toFleetError,
+} from '../../../protocol/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { Files } from '../../base/state/files.ts'
-import { type Item, itemSchema } from './wire.ts'
 
 const FILE = 'invites'
 const SAVE_RETRY_MS = 10_000
+
+/** A statement about an invite as it is stored and sent, not verified yet. */
+export const itemSchema = z.tuple([z.enum(INVITE_FACT_KINDS), fields.bytes(LIMITS.inviteRevocation)])
+export type Item = z.infer<typeof itemSchema>
+
+export const toItem = ({ kind, statement }: InviteFact): Item => [kind, statement.bytes]
 
 export type InviteFiles = Pick<Files, 'readFile' | 'writeDurably'>
 

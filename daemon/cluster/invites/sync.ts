@@ -6,7 +6,7 @@ import type { Network } from '../../network/index.ts'
 import { AntiEntropy } from '../anti-entropy.ts'
 import { messageParser } from '../incoming.ts'
 import { type InviteRegistry, SUMMARY_LENGTH } from './registry.ts'
-import { type Item, itemSchema, toItem } from './wire.ts'
+import { type Item, itemSchema, toItem } from './store.ts'
 
 /** The request has the caller's checksums and a cursor, and the reply the next statements in buckets that differ. */
 const PULL = 'invites-pull'

@@ -15,7 +15,7 @@ export interface MemberDirectory {
   /** Undefined while the daemon belongs to no fleet. */
   members(): Members | undefined
   /** Attaches the running membership on joining a fleet; undefined detaches it after a failed join. */
-  entered(members: Members | undefined): void
+  attach(members: Members | undefined): void
   all(): readonly MemberSnapshot[]
   find(node: NodeId): MemberSnapshot | undefined
   knows(node: NodeId): boolean
@@ -53,8 +53,8 @@ export function createMemberDirectory(random: Random): MemberDirectory {
     status === 'failed' && !roster.all().some(other => other.name === name && other.group === group && isUp(other))
   const roster: MemberDirectory = {
     members: () => members,
-    entered(entered) {
-      members = entered
+    attach(running) {
+      members = running
     },
     all: () => members?.members() ?? [],
     find: node => members?.find(node),

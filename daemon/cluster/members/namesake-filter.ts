@@ -31,7 +31,7 @@ export interface NamesakeFilterInit {
 export function createNamesakeFilter({ self, find }: NamesakeFilterInit): NamesakeFilter {
   const nameOf = new Map([[self.id, self.name]])
   /** The living members of each name. Listeners have the address of the last one. */
-  const bearers = new Map<string, readonly NodeId[]>([[self.name, [self.id]]])
+  const idsByName = new Map<string, readonly NodeId[]>([[self.name, [self.id]]])
   const held = new Map<NodeId, MemberReport>()
   let heldSince = 0
   let sightedAt = 0
@@ -40,11 +40,11 @@ export function createNamesakeFilter({ self, find }: NamesakeFilterInit): Namesa
     const name = nameOf.get(id)
     if (name === undefined) return
     nameOf.delete(id)
-    const rest = bearers.get(name)!.filter(other => other !== id)
-    if (rest.length > 0) bearers.set(name, rest)
-    else bearers.delete(name)
+    const rest = idsByName.get(name)!.filter(other => other !== id)
+    if (rest.length > 0) idsByName.set(name, rest)
+    else idsByName.delete(name)
   }
-  const isUnclaimed = ({ member }: MemberReport): boolean => !bearers.has(member.name)
+  const isUnclaimed = ({ member }: MemberReport): boolean => !idsByName.has(member.name)
 
   const present = (now: Millis, report: MemberReport): MemberReport[] => {
     const { id, name } = report.member
@@ -52,7 +52,7 @@ export function createNamesakeFilter({ self, find }: NamesakeFilterInit): Namesa
     held.delete(id)
     remove(id)
     nameOf.set(id, name)
-    bearers.set(name, [...(bearers.get(name) ?? []), id])
+    idsByName.set(name, [...(idsByName.get(name) ?? []), id])
     return [report]
   }
   const hold = (now: Millis, report: MemberReport): MemberReport[] => {
@@ -63,13 +63,13 @@ export function createNamesakeFilter({ self, find }: NamesakeFilterInit): Namesa
   }
   const absent = (report: MemberReport): MemberReport[] => {
     const { id, name } = report.member
-    const wasLast = bearers.get(name)?.at(-1) === id
+    const wasLast = idsByName.get(name)?.at(-1) === id
     const earlier = held.get(id)
     held.delete(id)
     remove(id)
     if (isUnclaimed(report)) return earlier === undefined ? [report] : [earlier, report]
     // Listeners have the address of the member that is gone, so announce the survivor again.
-    const survivor = wasLast ? find(bearers.get(name)!.at(-1)!) : undefined
+    const survivor = wasLast ? find(idsByName.get(name)!.at(-1)!) : undefined
     return survivor === undefined ? [] : [{ event: 'join', member: survivor }]
   }
   const nextAt = (): number =>

@@ -7,7 +7,7 @@ import { createTrust, type Trust, type TrustInit } from './trust.ts'
 
 /** Loads this node's membership and revocations, and advances the trusted clock to the newest stored policy. */
 export async function openTrust(
-  init: Pick<TrustInit, 'onChange' | 'onUnknown' | 'onRefused' | 'standingOf' | 'onUse'> & {
+  init: Pick<TrustInit, 'onChange' | 'onUnknown' | 'onRefused' | 'inviteStatus' | 'onUse'> & {
     readonly dataDir: DataDir
     readonly directory: MemberDirectory
     readonly now: () => Millis

@@ -87,8 +87,8 @@ export interface TrustInit {
   readonly alone: () => boolean
   /** True if this node has never met a member, in any run. */
   readonly isNewcomer?: () => boolean
-  readonly standingOf?: InviteRegistry['standing']
-  /** A node was admitted with this certificate. `standingOf` must reflect it at once. */
+  readonly inviteStatus?: InviteRegistry['status']
+  /** A node was admitted with this certificate. `inviteStatus` must reflect it at once. */
   readonly onUse?: (use: InviteFact) => void
   readonly remember?: (node: NodeId) => void
   readonly onChange: () => void
@@ -105,7 +105,7 @@ const INVITE_PROBLEMS = {
 } as const
 
 export function createTrust(init: TrustInit): Trust {
-  const { key, store, now, known, alone, onChange, standingOf = () => 'open' } = init
+  const { key, store, now, known, alone, onChange, inviteStatus = () => 'open' } = init
   const self = nodeIdOf(key.publicKey)
   let certificate: Uint8Array | undefined
   let authority: Authority | undefined
@@ -135,9 +135,9 @@ export function createTrust(init: TrustInit): Trust {
     init.onUse?.({ kind: 'use', statement, invite })
 
   function refusalOf({ node, invite, fresh }: Admitted, dialled: boolean): keyof typeof INVITE_PROBLEMS | undefined {
-    const standing = standingOf(invite.id, node)
-    if (standing === 'holder' || known(node)) return undefined
-    if (standing !== 'open') return `invite-${standing}`
+    const status = inviteStatus(invite.id, node)
+    if (status === 'holder' || known(node)) return undefined
+    if (status !== 'open') return `invite-${status}`
     // Two new hosts with the same token may find each other before either has reached the fleet.
     if (invite.body.once === true && invite.id === ownInvite().id) return 'invite-used'
     // A node that has just joined knows no members, and the older ones have expired invites, so it admits the peers
@@ -150,9 +150,9 @@ export function createTrust(init: TrustInit): Trust {
     const { fresh, invite } = own()
     const isNeeded = !fresh || wasRefused || init.isNewcomer?.() === true
     if (!isNeeded || !offered.fresh || offered.invite.id === invite.id) return false
-    const standing = standingOf(offered.invite.id, self)
-    if (standing === 'open' || standing === 'holder') return true
-    throw new FleetError('unauthorized', `${INVITE_PROBLEMS[`invite-${standing}`]}; ask for a new one: fleetctl invite`)
+    const status = inviteStatus(offered.invite.id, self)
+    if (status === 'open' || status === 'holder') return true
+    throw new FleetError('unauthorized', `${INVITE_PROBLEMS[`invite-${status}`]}; ask for a new one: fleetctl invite`)
   }
 
   return {
@@ -188,7 +188,7 @@ export function createTrust(init: TrustInit): Trust {
       // Connections also break for other reasons, so guess at a refusal only while this node is shut out.
       if (reason === 'unexplained' && !alone()) return rejection
       // A host that holds the same one-use token, and came too late, refuses the one that used it.
-      if (reason === 'invite-used' && standingOf(invite.id, self) === 'holder') return rejection
+      if (reason === 'invite-used' && inviteStatus(invite.id, self) === 'holder') return rejection
       wasRefused = true
       init.onRefused?.(peer, rejection)
       return rejection

@@ -23,7 +23,7 @@ export interface HandlersConfig {
 
 export interface HandlersInit {
   readonly config: HandlersConfig
-  readonly happenings: EventBus
+  readonly eventBus: EventBus
   readonly store: CursorStore
   readonly self: () => HandlerNode
   readonly nameOf: (node: NodeId) => string | undefined
@@ -49,7 +49,7 @@ export interface EventHandlers {
  * cursor file is damaged.
  */
 export async function createHandlers(init: HandlersInit): Promise<EventHandlers> {
-  const { happenings, now, log } = init
+  const { eventBus, now, log } = init
   const cursors = await openCursors(init.store)
   const kill = new AbortController()
   const counts: HandlerCounts = { started: 0, failed: 0, timedOut: 0, dropped: 0 }
@@ -107,7 +107,7 @@ export async function createHandlers(init: HandlersInit): Promise<EventHandlers>
     for (const handler of handlers.values()) if (matches(handler.spec, kind)) handler.enqueue(occurrence)
   }
   const memberEvents = createMemberEventBatcher(now, dispatch)
-  const unsubscribe = happenings.subscribe(occurrence => {
+  const unsubscribe = eventBus.subscribe(occurrence => {
     if (handlers.size === 0 || isInternal(kindOf(occurrence))) return
     switch (occurrence.type) {
       case 'members':

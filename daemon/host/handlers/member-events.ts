@@ -16,12 +16,12 @@ type MemberBatch = Extract<BusEvent, { type: 'members' }>
  */
 export function withoutStaleAbsences(occurrence: BusEvent, all: () => readonly MemberSnapshot[]): BusEvent | undefined {
   if (occurrence.type !== 'members' || occurrence.event === 'join' || occurrence.event === 'update') return occurrence
-  const bearers = new Map(
+  const idsByName = new Map(
     all()
       .filter(isLiving)
       .map(({ name, id }) => [name, id]),
   )
-  const members = occurrence.members.filter(({ name, id }) => (bearers.get(name) ?? id) === id)
+  const members = occurrence.members.filter(({ name, id }) => (idsByName.get(name) ?? id) === id)
   return members.length === 0 ? undefined : { ...occurrence, members }
 }
 

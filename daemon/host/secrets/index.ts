@@ -2,6 +2,6 @@
 // operator admitted to the group.
 export type { Catalog } from './catalog.ts'
 export { isByOperator, openNewEntry, type SecretEntry } from './entry.ts'
-export { withoutSecrets } from './evidence.ts'
+export { withoutSecrets } from './redact.ts'
 export { createSecrets, type Secrets } from './secrets.ts'
 export { versionsToKeep } from './versions.ts'

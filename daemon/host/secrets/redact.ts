@@ -1,3 +1,4 @@
+import type { Evidence } from '../../../protocol/index.ts'
 import { MIN_REDACTED_LENGTH } from '../../../protocol/index.ts'
 import { disguisesOf } from './encodings.ts'
 
@@ -89,4 +90,17 @@ export class Redactor {
       if (pattern.length > end && pattern.endsWith(text.slice(0, end))) return true
     return false
   }
+}
+
+/**
+ * Leaves out the content of changed files that hold a secret, such as a configuration file that the program generated.
+ * Evidence is copied to hosts of any group.
+ */
+export function withoutSecrets(evidence: Evidence, redact: (text: string) => string): Evidence {
+  if (evidence.drift === null) return evidence
+  const differences = evidence.drift.differences.map(difference => {
+    const text = Buffer.from(difference.content ?? '', 'base64').toString()
+    return redact(text) === text ? difference : { path: difference.path, what: difference.what }
+  })
+  return { ...evidence, drift: { ...evidence.drift, differences } }
 }

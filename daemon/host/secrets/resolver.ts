@@ -4,8 +4,8 @@ import type { CatalogReader } from './catalog.ts'
 import { textOf } from './entry.ts'
 import type { Holder } from './holder.ts'
 import type { SecretPeers } from './peers.ts'
-import { versionsInSlots } from './slots.ts'
 import type { SecretStore } from './store.ts'
+import { versionsInSlots } from './store.ts'
 import { isRemoval } from './versions.ts'
 
 /** How many members are queried at once. */

@@ -13,10 +13,10 @@ import {
   type Statement,
 } from '../../../protocol/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
-import { type DamageLog, diskError, syncDirectory, writeDurably } from '../../base/state/index.ts'
+import { type DamageLog, diskError, LAYERS, syncDirectory, writeDurably } from '../../base/state/index.ts'
+import { PINNED_SETTINGS, readPins } from '../drivers/index.ts'
 import { entryOf, type SecretEntry, sizeOf } from './entry.ts'
-import { versionsInSlots } from './slots.ts'
-import { fatesOf, isRemoval } from './versions.ts'
+import { isRemoval, retentionIn } from './versions.ts'
 import { packedEntry, parse } from './wire.ts'
 
 type Signed = Statement<Secret>
@@ -91,7 +91,7 @@ export class SecretStore {
     return this.inTurn(async () => {
       if (this.entries.has(statement.id)) return 'known'
       const history = [...this.history(statement.body), statement]
-      if (fatesOf(history)(statement) === 'removed') return 'removed'
+      if (retentionIn(history)(statement) === 'removed') return 'removed'
       // A full store must still take the removal that makes room in it.
       if (!isRemoval(statement) || history.length === 1) this.assertRoom(entry)
       await this.write(entry)
@@ -127,17 +127,27 @@ export class SecretStore {
 
   /** `added` stays even if it is dropped: it was fetched for a release that is about to go into a slot. */
   private async prune(history: readonly Signed[], added?: Signed): Promise<void> {
-    const fateOf = fatesOf(history)
-    const obsolete = history.filter(each => each !== added && fateOf(each) !== 'kept')
+    const retentionOf = retentionIn(history)
+    const obsolete = history.filter(each => each !== added && retentionOf(each) !== 'kept')
     if (obsolete.length === 0) return
     const inSlots = await versionsInSlots(this.init.dataDir)
-    const doomed = obsolete.filter(each => fateOf(each) === 'removed' || !inSlots.has(each.id))
-    for (const { id } of doomed) this.entries.delete(id)
+    const deletable = obsolete.filter(each => retentionOf(each) === 'removed' || !inSlots.has(each.id))
+    for (const { id } of deletable) this.entries.delete(id)
     try {
-      for (const { id } of doomed) await rm(join(this.directory, id), { force: true })
+      for (const { id } of deletable) await rm(join(this.directory, id), { force: true })
       await syncDirectory(this.directory)
     } catch (error) {
       throw diskError(error, this.directory)
     }
   }
+}
+
+/** The versions of secrets that the releases in this host's slots use. */
+export async function versionsInSlots(dataDir: string): Promise<Set<Digest>> {
+  const root = join(dataDir, LAYERS)
+  const versions = new Set<Digest>()
+  for (const layer of await readdir(root).catch(() => []))
+    for (const { workload } of (await readPins(join(root, layer, PINNED_SETTINGS))).values())
+      for (const version of Object.values(workload.secrets)) versions.add(version)
+  return versions
 }

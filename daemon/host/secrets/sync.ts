@@ -4,7 +4,7 @@ import { AntiEntropy, type ReplicatedSet } from '../../cluster/anti-entropy.ts'
 import type { Holder } from './holder.ts'
 import type { SecretPeers } from './peers.ts'
 import type { SecretStore } from './store.ts'
-import { fatesOf } from './versions.ts'
+import { retentionIn } from './versions.ts'
 import { PAGE_ITEMS, type RequestOf } from './wire.ts'
 
 /** The delay before a round, so that triggers are batched and a new neighbor's member record can arrive. */
@@ -100,8 +100,8 @@ export class Sync implements ReplicatedSet {
   /** Newest first, so that a receiver learns of a removal before it is sent anything older. */
   private kept(group: string): Statement<Secret>[] {
     const kept = this.init.store.histories(group).flatMap(history => {
-      const fateOf = fatesOf(history)
-      return history.filter(statement => fateOf(statement) === 'kept')
+      const retentionOf = retentionIn(history)
+      return history.filter(statement => retentionOf(statement) === 'kept')
     })
     return kept.sort((a, b) => b.clock - a.clock)
   }

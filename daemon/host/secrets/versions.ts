@@ -16,7 +16,7 @@ export const newestOf = (statements: readonly Signed[]): Signed | undefined =>
   statements.reduce<Signed | undefined>((best, each) => (best && isNewer(best, each) ? best : each), undefined)
 
 /** The status of each version, given all statements about its secret. `dropped`: only a slot may still need it. */
-export function fatesOf(history: readonly Signed[]): (statement: Signed) => 'kept' | 'dropped' | 'removed' {
+export function retentionIn(history: readonly Signed[]): (statement: Signed) => 'kept' | 'dropped' | 'removed' {
   const removal = newestOf(history.filter(isRemoval))
   const newest = newestOf(history)
   return statement => {

@@ -9,7 +9,7 @@ export interface BundleContext {
   readonly store: ChunkReader & ChunkWriter & ImageCatalog
   readonly trust: Pick<Trust, 'demand'>
   readonly images: Pick<ImageLookup, 'heldChunks'> & Pick<ImageIntake, 'assertTrusted' | 'admit' | 'offer'>
-  readonly pushes: Pick<Pushes, 'naming' | 'bring'>
+  readonly pushes: Pick<Pushes, 'naming' | 'importPush'>
   /** The newest plan of each group and layer that rolls out this image. */
   readonly plansFor: (image: Digest) => readonly Statement<Plan>[]
   /** Throws `refused` for a local plan that this node is not allowed to carry out. */

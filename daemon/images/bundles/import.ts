@@ -79,7 +79,7 @@ async function take(
             plans.push(plan)
           } else if (part.kind === 'push') {
             // Skip an invalid push: another may cover the image, and `assertTrusted` decides below.
-            await pushes.bring(part.bytes).catch(error => {
+            await pushes.importPush(part.bytes).catch(error => {
               if (!['unauthorized', 'refused'].includes(toFleetError(error).code)) throw error
             })
           } else part.kind satisfies never

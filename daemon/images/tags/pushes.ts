@@ -70,7 +70,7 @@ export interface Pushes {
   naming(image: Digest): readonly LivePush[]
   gossip(statement: Uint8Array): GossipVerdict
   /** Imports a push from a bundle, tolerating a slow local clock. Throws `unauthorized`, `refused` or `corrupt`. */
-  bring(statement: Uint8Array): Promise<void>
+  importPush(statement: Uint8Array): Promise<void>
   linkUp(peer: NodeId): void
   stop(): Promise<void>
 }
@@ -228,7 +228,7 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
         return verdictOf(error)
       }
     },
-    async bring(statement) {
+    async importPush(statement) {
       await take(openPush(trust.demand(), statement, millis(latest() + IMPORT_CLOCK_SKEW_MS)))
     },
     linkUp: syncWith,
@@ -238,4 +238,10 @@ export async function createPushes(init: PushesInit): Promise<Pushes> {
       await Promise.allSettled(writing)
     },
   }
+}
+
+/** The image that was pushed to the fleet's registry as `repository:tag`. */
+export function imageTagged(pushes: Pushes, reference: string): Digest | undefined {
+  const [, repository, tag] = /^(.+):([^:/]+)$/.exec(reference) ?? []
+  return repository === undefined ? undefined : pushes.resolve(repository, tag!)?.body.pushed.image
 }

@@ -11,7 +11,7 @@ import type {
   Standing,
   Statement,
 } from '../../../protocol/index.ts'
-import { generationsOf, isOver, type KnownPlans, type LedgerValue, standingOf } from '../../../rollout/index.ts'
+import { convergenceOf, generationsOf, isOver, type KnownPlans, type LedgerValue } from '../../../rollout/index.ts'
 import { type AppPeers, canBeAsked, type LayerReport } from './peers.ts'
 import { compileSelector, type Selector, selectorOf } from './selector.ts'
 
@@ -96,7 +96,7 @@ async function withStandings(hosts: readonly Observed[], layer: string, group: O
     const waits = report !== undefined && status?.state === 'waiting' && isOver(value.phase)
     const blocked = waits ? group.blockersOf(member.id, layer) : undefined
     const plans = plansFor(member.tags)
-    return { ...seen, standing: standingOf({ now, value, plans, member, layer, status, report, blocked }) }
+    return { ...seen, standing: convergenceOf({ now, value, plans, member, layer, status, report, blocked }) }
   })
 }
 

@@ -138,7 +138,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
         return spawn(async () => ({ type: 'left', ...(await leave()) }))
       case 'return':
         return spawn(comeBack)
-      case 'look': {
+      case 'check-health': {
         const unhealthy = unhealthyLayer(layers)
         const reason = unhealthy === undefined ? '' : `layer ${unhealthy.name}: ${unhealthy.health().reason}`
         return spawn(async () => ({ type: 'looked', well: unhealthy === undefined, reason }))

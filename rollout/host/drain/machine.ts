@@ -55,7 +55,7 @@ export type DrainEffect =
   /** Return to service: run the undrain hooks or restart the programs. */
   | { readonly type: 'return' }
   /** Check the host's health. */
-  | { readonly type: 'look' }
+  | { readonly type: 'check-health' }
   | { readonly type: 'release'; readonly token: number }
 
 export interface Drain {
@@ -139,7 +139,7 @@ export function createDrain(init: {
         // Drain again after a daemon restart, which may have restarted the programs undrained.
         return done ? undefined : { type: 'leave' }
       case 'return':
-        return { type: done ? 'look' : 'return' }
+        return { type: done ? 'check-health' : 'return' }
       case 'release':
         return { type: 'release', token }
       default:

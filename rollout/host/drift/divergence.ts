@@ -46,12 +46,12 @@ export interface LayerDivergence {
  */
 export function divergenceOf(value: LedgerValue, layer: string, hosts: readonly LayerHost[]): LayerDivergence {
   const wanted = value.targets[layer] ?? null
-  const brought = value.history.findLast(
+  const targetRollout = value.history.findLast(
     past => past.layer === layer && past.image === wanted && (past.end === null || past.end.phase === 'done'),
   )
   const newest = value.history.at(-1)
   const accepted = [wanted, ...(newest?.layer === layer && !isOver(value.phase) ? [newest.image] : [])]
-  const since = brought === undefined ? null : (brought.end?.at ?? value.progressAt)
+  const since = targetRollout === undefined ? null : (targetRollout.end?.at ?? value.progressAt)
   const stragglers = hosts.flatMap(({ member, layer: status, standing }): Straggler[] => {
     const host = {
       node: member.id,
@@ -66,7 +66,7 @@ export function divergenceOf(value: LedgerValue, layer: string, hosts: readonly 
   })
   return {
     ...{ group: value.group, layer },
-    wanted: wanted === null ? null : { digest: wanted, version: brought?.version ?? null },
+    wanted: wanted === null ? null : { digest: wanted, version: targetRollout?.version ?? null },
     running: runningOf(value, layer, hosts),
     stragglers,
     unselected: hosts.filter(({ standing }) => standing?.state === 'unselected').length,

@@ -61,7 +61,7 @@ function perform(world: World, host: Host, effect: DrainEffect): void {
         host.drained = false
         return { type: 'returned' }
       })
-    case 'look':
+    case 'check-health':
       return later(1, () => ({ type: 'looked', well: random.int(3) > 0, reason: '' }))
     case 'release': {
       if (faulty && random.int(5) === 0)

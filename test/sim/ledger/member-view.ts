@@ -52,7 +52,7 @@ export function createMemberView(world: World, host: Host): MemberView {
     members: () => world.all.map(other => snapshotOf(world, host, other)).filter(each => each !== undefined),
     find: (node: NodeId) => snapshotOf(world, host, world.hosts.get(node)),
   }
-  directory.entered(members as unknown as Members)
+  directory.attach(members as unknown as Members)
   const now = () => millis(world.now + host.skew)
   const init = { directory, isRevoked: () => false, startedAt: now(), replaceAfterMs: VOTER_TIMEOUT_MS, now }
   return {

@@ -61,7 +61,7 @@ export interface Filter {
   readonly group: string
 }
 
-export const EVERYBODY: Filter = { text: '', condition: '', zone: '', group: '' }
+export const NO_FILTER: Filter = { text: '', condition: '', zone: '', group: '' }
 
 export type SortOrder = 'name' | 'condition' | 'zone' | 'group' | 'since'
 

@@ -14,7 +14,7 @@ export interface Part {
 }
 
 /** Green is only for a program that runs and passes its checks. */
-export const LOOKS: Readonly<Record<LayerHealth, Omit<Part, 'count'>>> = {
+export const HEALTH_STYLES: Readonly<Record<LayerHealth, Omit<Part, 'count'>>> = {
   healthy: { kind: 'ok', word: 'healthy' },
   other: { kind: 'busy', word: 'on another image' },
   changing: { kind: 'busy', word: 'being replaced' },
@@ -42,7 +42,10 @@ export const isUnhealthy = (health: LayerHealth): boolean => health === 'failing
 /** The parts of a bar for hosts in these states, out of `total` hosts. */
 export function healthParts(healths: readonly LayerHealth[], total: number = healths.length): Part[] {
   return [
-    ...LAYER_HEALTHS.map(health => ({ ...LOOKS[health], count: healths.filter(each => each === health).length })),
+    ...LAYER_HEALTHS.map(health => ({
+      ...HEALTH_STYLES[health],
+      count: healths.filter(each => each === health).length,
+    })),
     { kind: 'rest' as const, count: total - healths.length, word: 'not running this image' },
   ].filter(({ count }) => count > 0)
 }

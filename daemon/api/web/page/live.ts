@@ -5,7 +5,7 @@ import { createFleetReader, type Fleet, NOBODY } from './fleet.ts'
 /** Milliseconds before reopening a stream that the daemon refused. */
 const RETRY = 3_000
 /** Seconds that the daemon may spend on a polled request, and on a submitted document. */
-const PATIENCE = { poll: 5, first: 120, send: 10 }
+const WAIT_SECONDS = { poll: 5, first: 120, send: 10 }
 /** Milliseconds before retrying a failed one-off request. */
 const ONCE_MORE = 30_000
 /** Extra milliseconds before a poll is abandoned, because a dead SSH tunnel gives no error. */
@@ -45,14 +45,14 @@ export function follow<U>(
       if (mine.readyState === EventSource.CLOSED && mine === source) retry = setTimeout(connect, RETRY)
     })
   }
-  const look = (): void => {
+  const onVisibilityChange = (): void => {
     if (document.hidden) close()
     else if (source === undefined) connect()
   }
-  document.addEventListener('visibilitychange', look)
-  look()
+  document.addEventListener('visibilitychange', onVisibilityChange)
+  onVisibilityChange()
   return () => {
-    document.removeEventListener('visibilitychange', look)
+    document.removeEventListener('visibilitychange', onVisibilityChange)
     close()
   }
 }
@@ -104,8 +104,8 @@ export function useAnswer<T>(
         const asked = known === undefined || grown === undefined ? path : path + grown.rest(known)
         // The first response of an append-only result may be large.
         const isFirst = grown !== undefined && known === undefined
-        const patience = everyMs === undefined ? undefined : isFirst ? PATIENCE.first : PATIENCE.poll
-        const next = await askOnce<T>(asked, gone.signal, patience)
+        const waitSeconds = everyMs === undefined ? undefined : isFirst ? WAIT_SECONDS.first : WAIT_SECONDS.poll
+        const next = await askOnce<T>(asked, gone.signal, waitSeconds)
         if (gone.signal.aborted) return
         isRefused = next.state === 'refused'
         if (next.state !== 'answered') setAnswer(next)
@@ -126,11 +126,11 @@ export function useAnswer<T>(
   return answer
 }
 
-/** `patience` is the daemon's time limit in seconds, or undefined for none. */
-async function askOnce<T>(path: string, gone: AbortSignal, patience: number | undefined): Promise<RequestState<T>> {
+/** `waitSeconds` is the daemon's time limit in seconds, or undefined for none. */
+async function askOnce<T>(path: string, gone: AbortSignal, waitSeconds: number | undefined): Promise<RequestState<T>> {
   try {
-    const limited = patience === undefined ? [] : [AbortSignal.timeout(patience * 1_000 + SILENCE)]
-    const headers: HeadersInit = patience === undefined ? {} : { prefer: `wait=${patience}` }
+    const limited = waitSeconds === undefined ? [] : [AbortSignal.timeout(waitSeconds * 1_000 + SILENCE)]
+    const headers: HeadersInit = waitSeconds === undefined ? {} : { prefer: `wait=${waitSeconds}` }
     const response = await fetch(path, { signal: AbortSignal.any([gone, ...limited]), headers })
     const body = (await response.json()) as T & { detail?: string }
     if (response.ok) return { state: 'answered', value: body }
@@ -143,7 +143,7 @@ async function askOnce<T>(path: string, gone: AbortSignal, patience: number | un
 /** Posts `body`. Returns the error message, or undefined on success. */
 export async function send(path: string, body: unknown): Promise<string | undefined> {
   try {
-    const headers = { 'content-type': 'application/json', prefer: `wait=${PATIENCE.send}` }
+    const headers = { 'content-type': 'application/json', prefer: `wait=${WAIT_SECONDS.send}` }
     const response = await fetch(path, { method: 'POST', headers, body: JSON.stringify(body) })
     if (response.ok) return undefined
     return ((await response.json()) as { detail?: string }).detail ?? `status ${response.status}`

@@ -2,7 +2,7 @@ import type { ComponentChildren } from 'preact'
 import type { RolloutPhase } from '../../../../protocol/index.ts'
 import { CONDITION_WORDS, CONDITIONS, type Condition } from './fleet.ts'
 import { numberOf } from './format.ts'
-import { type LayerHealth, LOOKS, type Part } from './health.ts'
+import { HEALTH_STYLES, type LayerHealth, type Part } from './health.ts'
 import type { RequestState } from './live.ts'
 import { membersLink } from './route.ts'
 import type { Counts } from './summary.ts'
@@ -88,7 +88,7 @@ export function Swatch({ kind }: { kind: Part['kind'] }) {
 export function HealthWord({ health }: { health: LayerHealth }) {
   return (
     <span>
-      <Swatch kind={LOOKS[health].kind} /> {LOOKS[health].word}
+      <Swatch kind={HEALTH_STYLES[health].kind} /> {HEALTH_STYLES[health].word}
     </span>
   )
 }

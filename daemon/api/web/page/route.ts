@@ -1,4 +1,4 @@
-import { EVERYBODY, type Filter } from './fleet.ts'
+import { type Filter, NO_FILTER } from './fleet.ts'
 
 /** The current view. It is kept in the URL fragment, so that links and the back button work. */
 export type PageRoute =
@@ -17,7 +17,7 @@ export function parseRoute(hash: string): PageRoute {
     case 'members': {
       if (name !== '') return { view: 'member', name }
       const given = new URLSearchParams(query)
-      const part = (key: keyof Filter): string => given.get(key) ?? EVERYBODY[key]
+      const part = (key: keyof Filter): string => given.get(key) ?? NO_FILTER[key]
       const filter = { text: part('text'), condition: part('condition'), zone: part('zone'), group: part('group') }
       return { view, filter }
     }

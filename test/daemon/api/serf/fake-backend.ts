@@ -14,7 +14,7 @@ import { memberView } from '../../../support/members.ts'
 /** A fleet in memory, for the protocol to be tried on. */
 export interface Fake {
   readonly backend: SerfBackend
-  readonly happenings: EventBus
+  readonly eventBus: EventBus
   readonly members: MemberSnapshot[]
   readonly coordinates: Map<string, SerfCoordinate>
   /** What it was asked to do, in order. */
@@ -26,13 +26,13 @@ export interface Fake {
 }
 
 export function fakeBackend(members: MemberSnapshot[] = [memberView('alpha')]): Fake {
-  const happenings = createEventBus(error => {
+  const eventBus = createEventBus(error => {
     throw error
   })
   const listeners = new Set<(line: SerfLogLine) => void>()
   const calls: unknown[][] = []
   const fake: Fake = {
-    happenings,
+    eventBus,
     members,
     coordinates: new Map(),
     calls,
@@ -73,7 +73,7 @@ export function fakeBackend(members: MemberSnapshot[] = [memberView('alpha')]): 
         return fake.answer(query, on, signal)
       },
       coordinate: node => fake.coordinates.get(node),
-      listen: listener => happenings.subscribe(listener),
+      listen: listener => eventBus.subscribe(listener),
       logs(_level, listener) {
         listeners.add(listener)
         return () => void listeners.delete(listener)

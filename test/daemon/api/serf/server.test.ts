@@ -205,7 +205,7 @@ describe('commands', () => {
 
 describe('streams', () => {
   const tell = (name: string): void =>
-    fake.happenings.publish({
+    fake.eventBus.publish({
       type: 'event',
       event: {
         ...{
@@ -256,7 +256,7 @@ describe('streams', () => {
     const one = await client()
     await one.ask('stream', 1, { Type: 'query:load' })
     const responses: string[] = []
-    fake.happenings.publish({ type: 'query', query: incoming('load', Buffer.from('now'), responses) })
+    fake.eventBus.publish({ type: 'query', query: incoming('load', Buffer.from('now'), responses) })
     expect(await one.next()).toEqual(OK(1))
     const told = (await one.next()) as { ID: number }
     expect(told).toMatchObject({ Event: 'query', LTime: 7, Name: 'load' })
@@ -273,7 +273,7 @@ describe('streams', () => {
   test('a query whose time is over cannot be responded to', async () => {
     const one = await client()
     await one.ask('stream', 1, { Type: 'query' })
-    fake.happenings.publish({ type: 'query', query: incoming('load', Buffer.from(''), [], Date.now() - 1) })
+    fake.eventBus.publish({ type: 'query', query: incoming('load', Buffer.from(''), [], Date.now() - 1) })
     await one.next()
     const { ID } = (await one.next()) as { ID: number }
     expect(await one.ask('respond', 2, { ID, Payload: null })).toMatchObject({
@@ -306,7 +306,7 @@ describe('streams', () => {
     const closed = (): boolean => {
       const before = told
       for (; told < before + 16; told++)
-        fake.happenings.publish({
+        fake.eventBus.publish({
           type: 'event',
           event: {
             ...{ cursor: 1, author: fake.members[0]!.id, seq: 1, ltime: 5, name: 'x', payload, coalesce: true },
@@ -440,8 +440,8 @@ test('an address that is taken is refused with its name', async () => {
 /** How many listen to what happens. */
 function countListeners(of: Fake): () => number {
   let count = 0
-  const { subscribe: listen } = of.happenings
-  of.happenings.subscribe = listener => {
+  const { subscribe: listen } = of.eventBus
+  of.eventBus.subscribe = listener => {
     const end = listen(listener)
     count += 1
     return () => {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { createMemberChanges, inParts } from '../../../../daemon/api/routes/member-changes.ts'
-import { conditionOf, createFleetReader, EVERYBODY, select } from '../../../../daemon/api/web/page/fleet.ts'
+import { conditionOf, createFleetReader, NO_FILTER, select } from '../../../../daemon/api/web/page/fleet.ts'
 import { addressOf, ageOf, bytesOf, numberOf, payloadOf } from '../../../../daemon/api/web/page/format.ts'
 import { appLink, membersLink, parseRoute } from '../../../../daemon/api/web/page/route.ts'
 import { countsOf, divergenceOf, fetchingOf, mapOf } from '../../../../daemon/api/web/page/summary.ts'
@@ -62,16 +62,16 @@ test('members are found by name, version, tag and beginning of an id, and ordere
     member('db-1', { status: 'failed', zone: 'z9', taint: ['hotfix'] }),
   ])
   const names = (text: string, order: 'name' | 'condition' = 'name') =>
-    select(fleet, { ...EVERYBODY, text }, order).map(({ name }) => name)
+    select(fleet, { ...NO_FILTER, text }, order).map(({ name }) => name)
   expect(names('')).toEqual(['db-1', 'web-9', 'web-10'])
   expect(names('WEB')).toEqual(['web-9', 'web-10'])
   expect(names('rack=r7')).toEqual(['web-9'])
   expect(names('shop:v1')).toHaveLength(3)
   expect(names('', 'condition')[0]).toBe('db-1')
   expect(names('tainted')).toEqual(['db-1'])
-  expect(select(fleet, { ...EVERYBODY, condition: 'trouble' }, 'name').map(({ name }) => name)).toEqual(['db-1'])
-  expect(select(fleet, { ...EVERYBODY, zone: 'z9' }, 'name')).toHaveLength(1)
-  expect(select(fleet, { ...EVERYBODY, condition: 'well' }, 'since')).toHaveLength(2)
+  expect(select(fleet, { ...NO_FILTER, condition: 'trouble' }, 'name').map(({ name }) => name)).toEqual(['db-1'])
+  expect(select(fleet, { ...NO_FILTER, zone: 'z9' }, 'name')).toHaveLength(1)
+  expect(select(fleet, { ...NO_FILTER, condition: 'well' }, 'since')).toHaveLength(2)
 })
 
 test('the map and the counts hold everybody once, and trouble comes first', () => {
@@ -122,7 +122,7 @@ test('divergence counts the images of each layer, the most frequent first, and l
 test('a link leads back to what it was made from, and nonsense to the fleet', () => {
   const filter = { text: 'a b&c', condition: 'failed', zone: 'z/1', group: '' }
   expect(parseRoute(membersLink(filter))).toEqual({ view: 'members', filter })
-  expect(parseRoute('#/members/%E0%A4%A')).toEqual({ view: 'members', filter: EVERYBODY })
+  expect(parseRoute('#/members/%E0%A4%A')).toEqual({ view: 'members', filter: NO_FILTER })
   expect(parseRoute('#/rollouts/web')).toEqual({ view: 'rollout', name: 'web' })
   expect(parseRoute(appLink('web', 'shop'))).toEqual({ view: 'app', group: 'web', name: 'shop' })
   expect(parseRoute('#/apps/web')).toEqual({ view: 'apps' })

@@ -25,7 +25,7 @@ test.each([
     expect(registry.add(fact('invite', day, expires), now)).toBe('added')
     for (let host = 0; host < 4; host++) registry.add(fact('use', day, expires, host), now)
     registry.add(fact('revocation', day, expires), now)
-    expect(registry.standing(idOf(`${day}`), 'other' as NodeId)).toBe('revoked')
+    expect(registry.status(idOf(`${day}`), 'other' as NodeId)).toBe('revoked')
     if (day % 7 === 0) registry.entries(now)
   }
   const entries = registry.entries(at((TEN_YEARS_DAYS - 1) * DAY))
@@ -44,7 +44,7 @@ test('a full registry refuses another invite, but still enforces revocations and
   expect(registry.add(fact('invite', -1, NOW), NOW)).toBe('full')
   registry.add(fact('revocation', -1, NOW), NOW)
   registry.add(fact('use', -2, NOW, 0, true), NOW)
-  expect(['-1', '-2'].map(serial => registry.standing(idOf(serial), 'other' as NodeId))).toEqual(['revoked', 'used'])
+  expect(['-1', '-2'].map(serial => registry.status(idOf(serial), 'other' as NodeId))).toEqual(['revoked', 'used'])
 })
 
 test('registries agree whatever the order of the statements, also past the limit on hosts', () => {

@@ -53,7 +53,7 @@ export async function host(joinedWith = token(), disk = new Map<string, Uint8Arr
     store: { saveMembership: async () => undefined, saveRevocations: async () => undefined },
     ...{ membership: undefined, revocations: [], now: () => state.now, onChange: () => undefined },
     ...{ known: node => state.known.has(node), alone: () => state.isAlone, isNewcomer: () => state.isNewcomer },
-    standingOf: registry.standing,
+    inviteStatus: registry.status,
     onUse: use => invites.admitted(use),
     onRefused: (_peer, rejection) => void state.rejections.push(rejection),
   })

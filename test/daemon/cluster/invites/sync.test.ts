@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { invitePeers } from '../../../../daemon/cluster/invites/peers.ts'
+import { invitePeers } from '../../../../daemon/cluster/invites/legacy/ring.ts'
 import { encode, generateKeyPair, type NodeId } from '../../../../protocol/index.ts'
 import { refusal } from '../../../protocol/fleet.ts'
 import { host, link, newcomer, revocationOf, token } from './support.ts'

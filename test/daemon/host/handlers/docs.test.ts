@@ -41,7 +41,7 @@ it('documents example scripts that work', async () => {
     '1',
   ))!
   const self = { id: 'me' as NodeId, name: 'me', class: 'cloud', group: 'web', zone: 'z1', tags: {} }
-  const happenings: BusEvent[] = [
+  const events: BusEvent[] = [
     { type: 'query', query: query('load') },
     { type: 'members', event: 'join', members: [member('a'), member('b')] },
     { type: 'event', event: userEvent(1, 'deploy', 'v2') },
@@ -50,8 +50,8 @@ it('documents example scripts that work', async () => {
   for (const [index, { script }] of config.eventHandler.entries()) {
     const { ok, stdout } = await runScript({
       script: `cd ${dir}; ${script}`,
-      variables: variablesOf(happenings[index]!, self, () => 'alpha'),
-      stdin: stdinOf(happenings[index]!),
+      variables: variablesOf(events[index]!, self, () => 'alpha'),
+      stdin: stdinOf(events[index]!),
       timeout: 20_000,
       signal: new AbortController().signal,
     })

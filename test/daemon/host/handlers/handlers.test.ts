@@ -13,7 +13,7 @@ import { eventually } from '../../../support/wait.ts'
 import { eventLog, member, query, userEvent } from './support.ts'
 
 let dir: string
-let happenings: EventBus
+let eventBus: EventBus
 let files: Map<string, Uint8Array>
 let warnings: string[]
 let listed: MemberSnapshot[]
@@ -21,7 +21,7 @@ const running: EventHandlers[] = []
 
 beforeEach(() => {
   dir = mkdtempSync(join(tmpdir(), 'fleetd-handlers-'))
-  happenings = createEventBus(error => {
+  eventBus = createEventBus(error => {
     throw error
   })
   files = new Map()
@@ -50,7 +50,7 @@ const start = async (
 ): Promise<EventHandlers> => {
   const handlers = await createHandlers({
     config: configOf(specs, more),
-    happenings,
+    eventBus,
     store: {
       readFile: async name => files.get(name),
       async writeDurably(name, bytes) {
@@ -88,7 +88,7 @@ describe('queries', () => {
       'query:mute=true',
     ])
     const queries = [query('up', 'how'), query('bad'), query('mute'), query('_up'), query('other')]
-    for (const each of queries) happenings.publish({ type: 'query', query: each })
+    for (const each of queries) eventBus.publish({ type: 'query', query: each })
     await eventually('three runs to have ended', () => handlers.stats().started === 3 && handlers.stats().running === 0)
     expect(queries.map(({ responses }) => responses.map(String))).toEqual([
       [String(Buffer.from('how\nup\n'))],
@@ -100,7 +100,7 @@ describe('queries', () => {
 
   it('whose time is over are not run', async () => {
     const handlers = await start([`query=echo ran >> ${dir}/ran`])
-    happenings.publish({ type: 'query', query: query('late', '', Date.now() - 1) })
+    eventBus.publish({ type: 'query', query: query('late', '', Date.now() - 1) })
     await eventually('it to be dropped', () => handlers.stats().dropped === 1)
     expect(linesOf('ran')).toEqual([])
   })
@@ -109,7 +109,7 @@ describe('queries', () => {
 describe('a replay', () => {
   it('runs a handler for the matching events from before the join, once, even across a restart', async () => {
     const specs = [`user:deploy=cat >> ${dir}/ran`]
-    const events = eventLog(() => happenings)
+    const events = eventLog(() => eventBus)
     events.recall(userEvent(1, 'deploy', 'v1'))
     events.recall(userEvent(2, 'other', 'x'))
     const first = await start(specs)
@@ -132,7 +132,7 @@ describe('a slow script', () => {
   it('delays no other handler, and its own runs keep their order', async () => {
     await start([`query:slow=${held()}; cat >> ${dir}/slow`, `query=cat >> ${dir}/all`])
     const names = ['1', '2', '3', '4', '5']
-    for (const name of names) happenings.publish({ type: 'query', query: query('slow', name) })
+    for (const name of names) eventBus.publish({ type: 'query', query: query('slow', name) })
     await until('all', names)
     expect(linesOf('slow')).toEqual([])
     writeFileSync(join(dir, 'go'), '')
@@ -143,16 +143,16 @@ describe('a slow script', () => {
     const handlers = await start([`query=read x; echo $x >> ${dir}/out; [ $x = 2 ] || sleep 600`], {
       handlerTimeout: 500,
     })
-    for (const name of ['1', '2']) happenings.publish({ type: 'query', query: query('q', name) })
+    for (const name of ['1', '2']) eventBus.publish({ type: 'query', query: query('q', name) })
     await until('out', ['1', '2'])
     expect(handlers.stats()).toMatchObject({ started: 2, timedOut: 1, failed: 1 })
   })
 
   it('has the oldest of what waits for it dropped, which is said once and counted', async () => {
     const handlers = await start([`query=${held()}; cat >> ${dir}/out`], { handlerConcurrency: 1 })
-    happenings.publish({ type: 'query', query: query('q', 'first') })
+    eventBus.publish({ type: 'query', query: query('q', 'first') })
     await eventually('the first to run', () => handlers.stats().running === 1)
-    for (let i = 0; i < QUEUE_LIMIT + 3; i++) happenings.publish({ type: 'query', query: query('q', `${i}`) })
+    for (let i = 0; i < QUEUE_LIMIT + 3; i++) eventBus.publish({ type: 'query', query: query('q', `${i}`) })
     expect(handlers.stats()).toMatchObject({ queued: QUEUE_LIMIT, dropped: 3 })
     expect(warnings).toEqual([expect.stringMatching(/too slow: 256 events are queued/)])
     writeFileSync(join(dir, 'go'), '')
@@ -163,7 +163,7 @@ describe('a slow script', () => {
   it('runs beside a few others at most', async () => {
     const specs = ['a', 'b', 'c', 'd'].map(name => `query=echo ${name} >> ${dir}/begun; ${held()}`)
     const handlers = await start(specs, { handlerConcurrency: 2 })
-    happenings.publish({ type: 'query', query: query('q') })
+    eventBus.publish({ type: 'query', query: query('q') })
     await eventually('two to run', () => linesOf('begun').length === 2)
     expect(handlers.stats().running).toBe(2)
     writeFileSync(join(dir, 'go'), '')
@@ -174,16 +174,16 @@ describe('a slow script', () => {
 describe('member events', () => {
   it('come for many members at once, and a join stays a join when tags follow it', async () => {
     await start([`member-join,member-failed=cat > ${dir}/x; echo "$FLEET_EVENT $FLEET_MEMBERS" >> ${dir}/out`])
-    for (const name of ['a', 'b']) happenings.publish({ type: 'members', event: 'join', members: [member(name)] })
-    happenings.publish({ type: 'members', event: 'update', members: [member('b', { tags: { k: 'v' } })] })
-    happenings.publish({ type: 'members', event: 'failed', members: [member('c')] })
+    for (const name of ['a', 'b']) eventBus.publish({ type: 'members', event: 'join', members: [member(name)] })
+    eventBus.publish({ type: 'members', event: 'update', members: [member('b', { tags: { k: 'v' } })] })
+    eventBus.publish({ type: 'members', event: 'failed', members: [member('c')] })
     await until('out', ['member-join 2', 'member-failed 1'])
   })
 
   it('leave out a failed member whose name was taken while the event waited', async () => {
     await start([`member-failed=cut -f1 >> ${dir}/out`])
     const failed = ['web', 'db'].map(name => member(name, { status: 'failed' }))
-    happenings.publish({ type: 'members', event: 'failed', members: failed })
+    eventBus.publish({ type: 'members', event: 'failed', members: failed })
     listed = [...failed, member('web', { id: 'rebuilt' as NodeId })]
     await until('out', ['db'])
   })
@@ -191,7 +191,7 @@ describe('member events', () => {
 
 describe('user events', () => {
   it('are started once each and in order, also across restarts and for a handler that was busy', async () => {
-    const events = eventLog(() => happenings)
+    const events = eventLog(() => eventBus)
     const spec = `user=cat >> ${dir}/out`
     const first = await start([spec])
     first.follow(events)
@@ -211,7 +211,7 @@ describe('user events', () => {
   })
 
   it('that were fired to be coalesced and come together are one run, with the last', async () => {
-    const events = eventLog(() => happenings)
+    const events = eventLog(() => eventBus)
     const handlers = await start([`user=cat >> ${dir}/out`])
     handlers.follow(events)
     for (let i = 1; i <= 5; i++) events.fire(userEvent(i, 'load', `${i}`, true))
@@ -220,7 +220,7 @@ describe('user events', () => {
   })
 
   it('that are kept no more are missed, which is said, and those behind them are run', async () => {
-    const events = eventLog(() => happenings)
+    const events = eventLog(() => eventBus)
     const spec = `user=cat >> ${dir}/out`
     const first = await start([spec])
     first.follow(events)
@@ -238,7 +238,7 @@ describe('user events', () => {
   })
 
   it('that are from before this node was in the fleet are not run', async () => {
-    const events = eventLog(() => happenings)
+    const events = eventLog(() => eventBus)
     const handlers = await start([`user=cat >> ${dir}/out`])
     handlers.follow(events)
     events.fire(userEvent(1, 'a', '1'))
@@ -248,7 +248,7 @@ describe('user events', () => {
   })
 
   it('that waited when the daemon ended are run by the next, be it the first that the handler ever had', async () => {
-    const events = eventLog(() => happenings)
+    const events = eventLog(() => eventBus)
     const spec = `user=cat >> ${dir}/out`
     const first = await start([spec])
     first.follow(events)
@@ -261,7 +261,7 @@ describe('user events', () => {
   })
 
   it('for others that it has read need not be kept for a handler that begins again', async () => {
-    const events = eventLog(() => happenings)
+    const events = eventLog(() => eventBus)
     const spec = `user:mine=cat >> ${dir}/out`
     const first = await start([spec, `user=cat >> ${dir}/all`])
     first.follow(events)
@@ -278,7 +278,7 @@ describe('user events', () => {
   })
 
   it('that came while a handler was taken out are not run when it is put back', async () => {
-    const events = eventLog(() => happenings)
+    const events = eventLog(() => eventBus)
     const spec = `user:mine=cat >> ${dir}/out`
     const others = `user=cat >> ${dir}/all`
     const handlers = await start([spec, others])
@@ -296,7 +296,7 @@ describe('user events', () => {
   })
 
   it('are not run while it cannot be written down that they were, and then are', async () => {
-    const events = eventLog(() => happenings)
+    const events = eventLog(() => eventBus)
     let broken = true
     const handlers = await start([`user=cat >> ${dir}/out`], {}, () => broken)
     handlers.follow(events)
@@ -311,12 +311,12 @@ describe('user events', () => {
 it('lets a handler that stays go on when others are taken away and added', async () => {
   const kept = `query=${held()}; cat >> ${dir}/kept`
   const handlers = await start([kept, `query=cat >> ${dir}/gone`])
-  happenings.publish({ type: 'query', query: query('q', '1') })
+  eventBus.publish({ type: 'query', query: query('q', '1') })
   await until('gone', ['1'])
-  happenings.publish({ type: 'query', query: query('q', '2') })
+  eventBus.publish({ type: 'query', query: query('q', '2') })
   await until('gone', ['1', '2'])
   handlers.configure(configOf([kept, `query=cat >> ${dir}/added`]))
-  happenings.publish({ type: 'query', query: query('q', '3') })
+  eventBus.publish({ type: 'query', query: query('q', '3') })
   await until('added', ['3'])
   writeFileSync(join(dir, 'go'), '')
   await until('kept', ['1', '2', '3'])

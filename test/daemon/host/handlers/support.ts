@@ -40,7 +40,7 @@ export const query = (name: string, payload = '', deadline = Date.now() + 60_000
 
 /** A log of user events in memory, which tells of each as the daemon's does. */
 export function eventLog(
-  happenings: () => EventBus,
+  eventBus: () => EventBus,
 ): EventLog & { fire(event: UserEvent): void; forget(): void; recall(event: UserEvent): void } {
   let all: UserEvent[] = []
   /** From before this node's time. */
@@ -50,7 +50,7 @@ export function eventLog(
     fire(event) {
       all.push(event)
       for (const wake of waiting) wake()
-      happenings().publish({ type: 'event', event })
+      eventBus().publish({ type: 'event', event })
     },
     recall(event) {
       recalled.add(event)

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { fatesOf, versionsToKeep } from '../../../../daemon/host/secrets/versions.ts'
+import { retentionIn, versionsToKeep } from '../../../../daemon/host/secrets/versions.ts'
 import { type Digest, LIMITS, SECRET, sha256, sign } from '../../../../protocol/index.ts'
 import { at, fleet, HOUR } from '../../../protocol/fleet.ts'
 
@@ -33,5 +33,5 @@ test('while the ledger cannot be read, as many stay as a statement can name', ()
 
 test('of two versions set at the same time, neither drops the other', () => {
   const history = [version(0), version(HOUR), version(HOUR + 1_000)]
-  expect(history.map(fatesOf(history))).toEqual(['dropped', 'kept', 'kept'])
+  expect(history.map(retentionIn(history))).toEqual(['dropped', 'kept', 'kept'])
 })

@@ -23,7 +23,7 @@ function rollout(changes: Record<number, object>, actions: LedgerAction[] = [], 
     ...changes[at],
   }))
   const members = createMemberDirectory(seededRandom(1))
-  members.entered({ members: () => all, find: (node: string) => all.find(({ id }) => id === node) } as never)
+  members.attach({ members: () => all, find: (node: string) => all.find(({ id }) => id === node) } as never)
   return {
     message: rolloutBlockers({ value, plan: signed.body, members })?.message,
     status: statusOf(value, signed, node => node),

@@ -62,13 +62,13 @@ test('it goes out under a permit that is on its disk, and gives that back once i
   expect(disk()!.act).toBe('stay')
   expect(give({ type: 'undrain' })).toEqual(['return'])
   expect(view().quiet).toBe(true)
-  expect(give({ type: 'returned' })).toEqual(['look'])
+  expect(give({ type: 'returned' })).toEqual(['check-health'])
   expect(give({ type: 'looked', well: false, reason: 'it starts' })).toEqual([])
   expect(view()).toMatchObject({
     quiet: false,
     waitingFor: expect.stringMatching(/waiting to become healthy: it starts/),
   })
-  expect(later(1_000)).toEqual(['look'])
+  expect(later(1_000)).toEqual(['check-health'])
   expect(give({ type: 'looked', well: true, reason: '' })).toEqual(['release'])
   expect(disk()!.act).toBe('release')
   expect(give({ type: 'released', gone: true, reason: '' })).toEqual([])
@@ -78,11 +78,11 @@ test('it goes out under a permit that is on its disk, and gives that back once i
 test('who is in service again and stays ill gives its permit back all the same: it could not have the image that mends it before', () => {
   const { give, later, disk } = host({ act: 'return', token: 7, since: NOW, reason: '', by: '', failure: '' })
   expect(later(0)).toEqual(['return'])
-  expect(give({ type: 'returned' })).toEqual(['look'])
+  expect(give({ type: 'returned' })).toEqual(['check-health'])
   expect(give({ type: 'looked', well: false, reason: 'layer app: refused' })).toEqual([])
-  expect(later(UNHEALTHY_HOLD_MS - 1)).toEqual(['look'])
+  expect(later(UNHEALTHY_HOLD_MS - 1)).toEqual(['check-health'])
   expect(give({ type: 'looked', well: false, reason: 'layer app: refused' })).toEqual([])
-  expect(later(1_000)).toEqual(['look'])
+  expect(later(1_000)).toEqual(['check-health'])
   expect(give({ type: 'looked', well: false, reason: 'layer app: refused' })).toEqual(['release'])
   expect(disk()).toMatchObject({ act: 'release', failure: 'back in service but still unhealthy: layer app: refused' })
 })

@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest'
 import type { Digest, Plan, Statement } from '../../../../protocol/index.ts'
 import {
+  type ConvergenceInput,
+  convergenceOf,
   divergenceOf,
   genesis,
   type LayerHost,
   type LedgerValue,
-  type StandingInput,
-  standingOf,
 } from '../../../../rollout/index.ts'
 import { image, NODES, NOW, plan } from '../../ledger/fixtures.ts'
 
@@ -35,55 +35,59 @@ const DONE = groupOf('done', to(v1), to(v2))
 const memberAt = (at: number, status = 'alive') => ({ id: NODES[at]!, name: `n${at}`, status, features: ['converge'] })
 
 /** The standing of a live host that only plans with an empty `select` match. */
-function standing({ value, plans }: Group, digest: Digest | null, more: Partial<StandingInput> = {}) {
-  const known: StandingInput['plans'] = id => {
+function convergence({ value, plans }: Group, digest: Digest | null, more: Partial<ConvergenceInput> = {}) {
+  const known: ConvergenceInput['plans'] = id => {
     const found = plans.find(each => each.id === id)
     return found && { plan: found, selects: found.body.select?.length === 0 }
   }
   const status = { digest, state: 'waiting' } as const
-  return standingOf({ now: NOW, value, plans: known, member: memberAt(0), layer: 'app', status, ...more })
+  return convergenceOf({ now: NOW, value, plans: known, member: memberAt(0), layer: 'app', status, ...more })
 }
 
-describe('standingOf', () => {
+describe('convergenceOf', () => {
   const report = (problem: string | null) => ({
     explanation: 'its word',
     progress: { steps: [], problem, failure: null },
   })
 
   test('a host that moves towards the target is converging, in its own words', () => {
-    expect(standing(DONE, v2)).toBeUndefined()
-    expect(standing(DONE, v1, { report: report(null) })).toEqual({ state: 'converging', reason: 'its word' })
-    expect(standing(DONE, null, { status: undefined })?.state).toBe('converging')
+    expect(convergence(DONE, v2)).toBeUndefined()
+    expect(convergence(DONE, v1, { report: report(null) })).toEqual({ state: 'converging', reason: 'its word' })
+    expect(convergence(DONE, null, { status: undefined })?.state).toBe('converging')
   })
 
   test('a host that cannot fetch, does nothing, or waits for a used-up budget is stuck', () => {
-    expect(standing(DONE, v1, { report: report('no holder') })?.state).toBe('stuck')
-    expect(standing(DONE, v1, { report: report(null), status: { digest: v1, state: 'running' } })?.state).toBe('stuck')
-    expect(standing(DONE, v1, { blocked: { hosts: [], message: 'n1 is down' } })).toMatchObject({
+    expect(convergence(DONE, v1, { report: report('no holder') })?.state).toBe('stuck')
+    expect(convergence(DONE, v1, { report: report(null), status: { digest: v1, state: 'running' } })?.state).toBe(
+      'stuck',
+    )
+    expect(convergence(DONE, v1, { blocked: { hosts: [], message: 'n1 is down' } })).toMatchObject({
       state: 'stuck',
       reason: expect.stringContaining('n1 is down'),
     })
   })
 
   test('a plan of fleetd 0.1, an old daemon and a write-off hold a host', () => {
-    expect(standing(groupOf('done', { image: v1 }, { image: v2 }), v1)).toMatchObject({
+    expect(convergence(groupOf('done', { image: v1 }, { image: v2 }), v1)).toMatchObject({
       state: 'held',
       remedy: `fleetctl rollout start --group web --layer app --image ${v2}`,
     })
-    expect(standing(DONE, v1, { member: { ...memberAt(0), features: [] } })?.reason).toContain('too old')
-    expect(standing({ ...DONE, value: { ...DONE.value, fenced: [NODES[0]!] } }, v1)?.reason).toContain('written off')
+    expect(convergence(DONE, v1, { member: { ...memberAt(0), features: [] } })?.reason).toContain('too old')
+    expect(convergence({ ...DONE, value: { ...DONE.value, fenced: [NODES[0]!] } }, v1)?.reason).toContain('written off')
   })
 
   test('the remedy after an abort is undo, but never leads back from an irreversible image', () => {
-    expect(standing(groupOf('aborted', to(v2), to(v3)), v3)?.remedy).toBe('fleetctl rollout undo --group web')
-    expect(standing(groupOf('aborted', to(v2), to(v3, { reversible: false })), v3)?.remedy).toContain(`--image ${v3}`)
+    expect(convergence(groupOf('aborted', to(v2), to(v3)), v3)?.remedy).toBe('fleetctl rollout undo --group web')
+    expect(convergence(groupOf('aborted', to(v2), to(v3, { reversible: false })), v3)?.remedy).toContain(
+      `--image ${v3}`,
+    )
   })
 
   test('a host stays unselected during a rollout that leaves it out too', () => {
     const others = { select: [['role', 'db']] } satisfies Partial<Plan>
-    expect(standing(groupOf('done', to(v1), to(v2, others)), v1)?.state).toBe('unselected')
-    expect(standing(groupOf('rolling', to(v1), to(v2, others), to(v3, others)), v1)?.state).toBe('unselected')
-    expect(standing(groupOf('rolling', to(v1), to(v2, others), to(v3)), v1)?.state).toBe('rollout')
+    expect(convergence(groupOf('done', to(v1), to(v2, others)), v1)?.state).toBe('unselected')
+    expect(convergence(groupOf('rolling', to(v1), to(v2, others), to(v3, others)), v1)?.state).toBe('unselected')
+    expect(convergence(groupOf('rolling', to(v1), to(v2, others), to(v3)), v1)?.state).toBe('rollout')
   })
 })
 
@@ -91,7 +95,7 @@ describe('divergenceOf', () => {
   const runs = (group: Group, at: number, digest: Digest | null, status = 'alive'): LayerHost => ({
     member: memberAt(at),
     layer: { digest, version: digest === null ? null : 'shop:x' },
-    standing: standing(group, digest, { member: memberAt(at, status) }),
+    standing: convergence(group, digest, { member: memberAt(at, status) }),
   })
   const strayIn = (group: Group, ...digests: Digest[]): string[] =>
     divergenceOf(

@@ -2,7 +2,7 @@ import type { AppHost, AppView } from '../../../../../protocol/index.ts'
 import { Private } from '../access.tsx'
 import type { Fleet } from '../fleet.ts'
 import { numberOf, plural, short } from '../format.ts'
-import { appHealthOf, healthParts, LOOKS } from '../health.ts'
+import { appHealthOf, HEALTH_STYLES, healthParts } from '../health.ts'
 import { useAnswer } from '../live.ts'
 import { Answered, Bar, HealthWord, Legend, Phase, Section } from '../parts.tsx'
 import { appLink, imageLink, memberLink, rolloutLink } from '../route.ts'
@@ -133,7 +133,7 @@ function Summary({ fleet, app }: { fleet: Fleet; app: AppView }) {
 
 function worstFirst(fleet: Fleet, app: AppView): AppHost[] {
   const rank = ({ node, problem }: AppHost): number =>
-    LOOKS[appHealthOf(fleet, app, node)].kind === 'bad' ? 0 : problem === null ? 2 : 1
+    HEALTH_STYLES[appHealthOf(fleet, app, node)].kind === 'bad' ? 0 : problem === null ? 2 : 1
   return app.hosts.toSorted((a, b) => rank(a) - rank(b))
 }
 

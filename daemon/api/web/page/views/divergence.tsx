@@ -18,7 +18,7 @@ export function DivergenceView({ fleet }: { fleet: Fleet }) {
       <Answered answer={answer}>
         {({ layers, unknown }) => (
           <>
-            {(unknown.length === 0 || astrayIn(layers) > 0) && <p>{inOneSentence(layers)}</p>}
+            {(unknown.length === 0 || countDiverged(layers) > 0) && <p>{inOneSentence(layers)}</p>}
             {unknown.map(group => (
               <p class="problem" key={group}>
                 The ledger of group {group} could not be read, so its target image is unknown.
@@ -38,15 +38,15 @@ export function DivergenceView({ fleet }: { fleet: Fleet }) {
   )
 }
 
-const astrayIn = (layers: readonly Layer[]): number =>
+const countDiverged = (layers: readonly Layer[]): number =>
   new Set(layers.flatMap(({ stragglers }) => stragglers.map(({ node }) => node))).size
 
 function inOneSentence(layers: readonly Layer[]): string {
-  const astray = astrayIn(layers)
+  const diverged = countDiverged(layers)
   if (layers.length === 0) return 'No member has a layer to replace.'
   const hasUnselected = layers.some(({ unselected = 0 }) => unselected > 0)
-  if (astray === 0) return `Every member runs its target image${hasUnselected ? ', or is not selected for it' : ''}.`
-  return `${plural(astray, 'member')} ${astray === 1 ? 'runs' : 'run'} an image other than the target.`
+  if (diverged === 0) return `Every member runs its target image${hasUnselected ? ', or is not selected for it' : ''}.`
+  return `${plural(diverged, 'member')} ${diverged === 1 ? 'runs' : 'run'} an image other than the target.`
 }
 
 function LayerDivergence({ fleet, group, layer, wanted, running, stragglers }: Layer & { fleet: Fleet }) {

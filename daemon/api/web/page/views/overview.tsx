@@ -1,6 +1,6 @@
 import { useMemo } from 'preact/hooks'
 import type { RolloutList } from '../../../../../protocol/index.ts'
-import { conditionOf, EVERYBODY, type Fleet, select, TROUBLE } from '../fleet.ts'
+import { conditionOf, type Fleet, NO_FILTER, select, TROUBLE } from '../fleet.ts'
 import { numberOf, percent, plural, short } from '../format.ts'
 import { healthParts, healthsOn } from '../health.ts'
 import { useAnswer } from '../live.ts'
@@ -51,7 +51,7 @@ export function Overview({ fleet }: { fleet: Fleet }) {
 }
 
 function Attention({ fleet }: { fleet: Fleet }) {
-  const troubled = useMemo(() => select(fleet, { ...EVERYBODY, condition: TROUBLE }, 'condition'), [fleet])
+  const troubled = useMemo(() => select(fleet, { ...NO_FILTER, condition: TROUBLE }, 'condition'), [fleet])
   if (troubled.length === 0) return null
   return (
     <Section title="Needs attention">

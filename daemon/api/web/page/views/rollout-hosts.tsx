@@ -1,6 +1,6 @@
 import type { RolloutHost } from '../../../../../protocol/index.ts'
 import { ageOf, numberOf, printable } from '../format.ts'
-import { isUnhealthy, type LayerHealth, LOOKS, type Part } from '../health.ts'
+import { HEALTH_STYLES, isUnhealthy, type LayerHealth, type Part } from '../health.ts'
 import { useNow } from '../live.ts'
 import { Section, Swatch } from '../parts.tsx'
 import { memberLink } from '../route.ts'
@@ -38,7 +38,7 @@ function stageOf(host: RolloutHost, { healths, isOver, isUndone }: Props, now: n
   if (host.passedOver === true) return { kind: 'unsure', word: 'passed over', detail: 'it left or stayed down' }
   if (host.outcome === 'written-off') return { kind: 'unsure', word: 'written off', detail: '' }
   if (health !== undefined && host.outcome === 'ok' && isUnhealthy(health))
-    return { ...LOOKS[health], detail: 'it passed its checks during the rollout' }
+    return { ...HEALTH_STYLES[health], detail: 'it passed its checks during the rollout' }
   if (isUndone) {
     if (health !== undefined) return { kind: 'busy', word: isOver ? 'still on it' : 'reverting', detail: '' }
     const wasOnIt = host.outcome === 'ok' || host.steps.some(({ stage }) => stage === 'starting')

@@ -6,7 +6,7 @@ import type {
   RolloutList,
   RolloutStatusView,
 } from '../../../../../protocol/index.ts'
-import { EVERYBODY, type Fleet, select } from '../fleet.ts'
+import { type Fleet, NO_FILTER, select } from '../fleet.ts'
 import { ageOf, numberOf, percent, plural, short, shortId } from '../format.ts'
 import { healthsOn, isUnhealthy, type LayerHealth, type Part } from '../health.ts'
 import { useAnswer, useNow } from '../live.ts'
@@ -106,7 +106,7 @@ function partsOf(status: RolloutStatusView, unhealthy: number): Part[] {
 /** A group's rollout, live. */
 export function Rollout({ fleet, group }: { fleet: Fleet; group: string }) {
   const answer = useAnswer<RolloutStatusView>(`v1/rollouts/${encodeURIComponent(group)}`, 1_000)
-  const members = useMemo(() => select(fleet, { ...EVERYBODY, group }, 'condition'), [fleet, group])
+  const members = useMemo(() => select(fleet, { ...NO_FILTER, group }, 'condition'), [fleet, group])
   const fetching = fetchingOf(members)
   return (
     <>

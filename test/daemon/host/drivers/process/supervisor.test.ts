@@ -1,8 +1,9 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { RESTART_MS, restartDelay } from '../../../../../daemon/host/drivers/process/backoff.ts'
 import {
   createSupervisor,
+  RESTART_MS,
+  restartDelay,
   type Supervisor,
   type SupervisorEffect,
   type SupervisorInput,

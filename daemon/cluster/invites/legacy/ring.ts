@@ -1,5 +1,5 @@
-import type { MemberSnapshot } from '../../../membership/index.ts'
-import type { NodeId } from '../../../protocol/index.ts'
+import type { MemberSnapshot } from '../../../../membership/index.ts'
+import type { NodeId } from '../../../../protocol/index.ts'
 
 type Member = Pick<MemberSnapshot, 'id' | 'status' | 'features'>
 

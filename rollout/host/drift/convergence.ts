@@ -7,7 +7,7 @@ import type { LedgerValue } from '../../ledger/value.ts'
 import { type Desired, desiredImage, type KnownPlans } from '../../replacement/desired.ts'
 
 /** What is known of one layer of one member. */
-export interface StandingInput {
+export interface ConvergenceInput {
   readonly now: Millis
   readonly value: LedgerValue
   /** The group's plans, matched against this member's tags. */
@@ -31,7 +31,7 @@ export interface StandingInput {
 const IDLE: readonly LayerStatus['state'][] = ['running', 'empty', 'failed']
 
 /** Why a member does not run its layer's target, and what to do about it. Undefined if it does, or there is none. */
-export function standingOf(input: StandingInput): Standing | undefined {
+export function convergenceOf(input: ConvergenceInput): Standing | undefined {
   const { value, member, layer, status } = input
   const target = settled(value).targets[layer]
   if (target === undefined || status?.digest === target) return undefined
@@ -44,23 +44,23 @@ export function standingOf(input: StandingInput): Standing | undefined {
   if (isRollingOut(input))
     return { state: 'rollout', reason: input.report?.explanation || `generation ${value.generation} is ${value.phase}` }
   if (status === undefined) return { state: 'converging', reason: 'it has not created the layer yet' }
-  return heldStanding(input, target) ?? movingStanding(input, status)
+  return whyHeld(input, target) ?? progressOf(input, status)
 }
 
-const isRollingOut = ({ value, layer }: StandingInput): boolean =>
+const isRollingOut = ({ value, layer }: ConvergenceInput): boolean =>
   value.history.at(-1)?.layer === layer && !isOver(value.phase)
 
-const desiredOf = ({ now, value, plans, layer, status }: StandingInput): Desired =>
+const desiredOf = ({ now, value, plans, layer, status }: ConvergenceInput): Desired =>
   desiredImage({ now, value, plans, layer, current: status?.digest ?? null, failing: false })
 
 /** The member's position in the newest plan's roster, or -1 if that plan does not name this layer of it. */
-function rosterIndex({ value, plans, member, layer }: StandingInput): number {
+function rosterIndex({ value, plans, member, layer }: ConvergenceInput): number {
   const plan = value.plan === null ? undefined : plans(value.plan)?.plan.body
   return plan?.layer === layer ? plan.roster.indexOf(member.id) : -1
 }
 
 /** During a rollout that leaves the member out, the generations before it decide. */
-function isUnselected(input: StandingInput): boolean {
+function isUnselected(input: ConvergenceInput): boolean {
   const { value, plans } = input
   const isRunning = isRollingOut(input)
   if (isRunning && (rosterIndex(input) >= 0 || plans(value.plan!)?.selects === true)) return false
@@ -70,14 +70,14 @@ function isUnselected(input: StandingInput): boolean {
 }
 
 /** Whether the finished plan still has a step for the member, as for one that was drained meanwhile. */
-function catchesUp(input: StandingInput): boolean {
+function catchesUp(input: ConvergenceInput): boolean {
   const { value, plans } = input
   const index = rosterIndex(input)
   return index >= 0 && isBehind(value, plans(value.plan!)!.plan.body, index)
 }
 
 /** Undefined unless the member stays on its image until an operator acts. */
-function heldStanding(input: StandingInput, target: Digest): Standing | undefined {
+function whyHeld(input: ConvergenceInput, target: Digest): Standing | undefined {
   const { value, member, status } = input
   if (status?.digest === null || catchesUp(input)) return undefined
   const held = (reason: string): Standing => ({ state: 'held', reason, remedy: remedyFor(input, target) })
@@ -91,7 +91,7 @@ function heldStanding(input: StandingInput, target: Digest): Standing | undefine
     : held('its fleetd is too old to catch up by itself; upgrade it, or start a rollout to update it')
 }
 
-function movingStanding(input: StandingInput, { state }: Pick<LayerStatus, 'state'>): Standing {
+function progressOf(input: ConvergenceInput, { state }: Pick<LayerStatus, 'state'>): Standing {
   const { member, report, blocked } = input
   const remedy = `fleetctl rollout explain ${member.name}`
   if (blocked !== undefined && state === 'waiting')
@@ -107,7 +107,7 @@ function movingStanding(input: StandingInput, { state }: Pick<LayerStatus, 'stat
 }
 
 /** The command that brings a held member and its group's target together. */
-function remedyFor({ value, plans, layer, status }: StandingInput, target: Digest): string {
+function remedyFor({ value, plans, layer, status }: ConvergenceInput, target: Digest): string {
   const last = generationsOf(value).findLast(past => past.layer === layer)
   const isOnAborted = last?.phase === 'aborted' && last.image === status?.digest
   const isReversible = last !== undefined && plans(last.plan)?.plan.body.reversible === true

@@ -1,5 +1,5 @@
-import type { MemberSnapshot } from '../../membership/index.ts'
-import { bridgesLast } from '../network/index.ts'
+import type { MemberSnapshot } from '../../../membership/index.ts'
+import { bridgesLast } from '../../network/index.ts'
 
 /**
  * Puts a member's most useful address first. Version 0.1, which does not announce `releases`, lists its addresses in

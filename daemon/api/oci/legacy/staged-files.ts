@@ -2,9 +2,9 @@ import { createHash, type Hash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { readdir, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Digest } from '../../../protocol/index.ts'
-import type { BlobWriter } from './blob-writer.ts'
-import { RETENTION_MS, type Staging } from './staging.ts'
+import type { Digest } from '../../../../protocol/index.ts'
+import type { BlobWriter } from '../blob-writer.ts'
+import { RETENTION_MS, type Staging } from '../staging.ts'
 
 /** Moves blobs that fleetd 0.1 staged as whole files into the store. After a failure, the rest stays for next time. */
 export async function importStagedFiles(
