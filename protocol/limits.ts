@@ -34,11 +34,14 @@ export const LIMITS = {
   /** A plan names its whole roster: about 60 bytes a node. */
   plan: 256 * 1024,
   order: 4 * 1024,
-  /** A ledger's value: a few permits, three bitmaps of the roster, and lists of digests. */
-  ledgerValue: 64 * 1024,
+  /** A ledger's value: its permits, and the state and history of each app. */
+  ledgerValue: 240 * 1024,
+  /** Apps of one group, and replicas of one app. */
+  apps: 256,
+  replicas: 256,
   revocation: 2 * 1024,
-  /** Names the members of a group. */
-  recovery: 64 * 1024,
+  /** Names the members of a group, and holds its apps. */
+  recovery: 240 * 1024,
   endorsement: 1024,
   auditHead: 1024,
   /** One bundle of evidence. */

@@ -26,6 +26,10 @@ export type Release = z.infer<typeof releaseSchema>
 /** The versions of the empty releases that `undeploy` rolls out. No other release may have them. */
 export const UNDEPLOY_VERSIONS = { 'keep-data': 'undeployed', purge: 'purged' } as const
 
+/** Whether `name:version` is that of a release that `undeploy` rolls out. */
+export const isUndeployment = (version: string | null): boolean =>
+  Object.values(UNDEPLOY_VERSIONS).some(each => version?.endsWith(`:${each}`))
+
 /** Throws `refused` for settings that this version cannot honour in full. */
 export function runSettingsOf({ run }: Release): RunSettings {
   const parsed = check(runSchema, run)
@@ -37,5 +41,8 @@ export function runSettingsOf({ run }: Release): RunSettings {
 }
 
 /** What a daemon announces that it can do. One that announces nothing is from before releases existed. */
-export const FEATURES = ['releases', 'converge', 'signed-orders', 'critical-fields', 'invites'] as const
+export const FEATURES = ['releases', 'converge', 'signed-orders', 'critical-fields', 'invites', 'app-ledger'] as const
 export type Feature = (typeof FEATURES)[number]
+
+/** Announced beside the features by a host whose settings let it run releases, so that it can be given replicas. */
+export const RUNS_RELEASES = 'runs-releases'

@@ -1,5 +1,5 @@
 import { assertMayOrder, type NodeId, openOrder, type Plan, toFleetError } from '../../protocol/index.ts'
-import { type Asker, forbidden, type LedgerAction, type LedgerValue } from '../../rollout/index.ts'
+import { type Asker, forbidden, type LedgerAction, type LedgerValue, layerOf, rostersOf } from '../../rollout/index.ts'
 import { positionVacatedBy } from '../cluster/members/predecessors.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import { mayOmitSignature } from './legacy/unsigned-orders.ts'
@@ -18,7 +18,7 @@ export function createAskerCheck(
   plans: Pick<Plans, 'get'>,
 ): CheckAsker {
   function askerOf(node: NodeId, group: string, value: LedgerValue | null): Asker {
-    const roster = (): Plan['roster'] => (value?.plan ? plans.get(value.plan)?.body.roster : undefined) ?? []
+    const roster = (): Plan['roster'] => (value === null ? [] : rostersOf(value, plans.get))
     return {
       node,
       isInGroup: directory.find(node)?.group === group,
@@ -28,7 +28,7 @@ export function createAskerCheck(
       openOrder(bytes) {
         try {
           const order = openOrder(trust.demand(), bytes)
-          const layer = value?.history.find(({ generation }) => generation === order.body.generation)?.layer
+          const layer = value === null ? undefined : layerOf(value, order.body.generation)
           assertMayOrder(trust.demand(), order, layer)
           return order
         } catch (error) {

@@ -8,7 +8,7 @@ import {
   sha256,
   toFleetError,
 } from '../../protocol/index.ts'
-import type { LedgerValue } from '../../rollout/index.ts'
+import type { AppState } from '../../rollout/index.ts'
 import type { AuditWriter } from '../cluster/audit/index.ts'
 
 /** Errors that mean the request was never judged, so it may be submitted again. */
@@ -98,11 +98,11 @@ export function orderRefused(
   })
 }
 
-export function phaseChanged(note: AuditWriter, value: LedgerValue): void {
+export function phaseChanged(note: AuditWriter, value: AppState, reason: string): void {
   note({
     kind: 'rollout-phase',
     subject: value.group,
-    text: `generation ${value.generation} is ${value.phase}${because(value.reason)}`,
+    text: `generation ${value.generation} is ${value.phase}${because(reason)}`,
     detail: {
       generation: `${value.generation}`,
       phase: value.phase,

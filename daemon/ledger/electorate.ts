@@ -2,6 +2,7 @@ import type { Millis, NodeId } from '../../protocol/index.ts'
 import type { Electorate, LedgerValue, VoterCandidate } from '../../rollout/index.ts'
 import { isFenced } from '../../rollout/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
+import { readsAppLedger } from './legacy/format.ts'
 
 /** How long a member must have been alive before it may become a voter. */
 const MIN_ALIVE_MS = 2_000
@@ -16,14 +17,18 @@ export interface ElectorateInit extends Pick<NodeContext, 'now'> {
 
 /**
  * A group's voters and possible voters according to the member list. A host that is being replaced may not become a
- * voter. Nor may its replacement, except `successor`, which took over.
+ * voter. Nor may its replacement, except `successor`, which took over, or a daemon that cannot read the ledger.
  */
 export function electorateOf(
   { directory, isRevoked, startedAt, replaceAfterMs, now }: ElectorateInit,
-  { group, voters, ...value }: Pick<LedgerValue, 'group' | 'voters' | 'fenced' | 'overflow'>,
+  {
+    group,
+    voters,
+    ...value
+  }: Pick<LedgerValue, 'group' | 'voters' | 'fenced' | 'overflow'> & { readonly format?: number },
   successor?: NodeId,
 ): Electorate {
-  const all = directory.all()
+  const all = directory.all().filter(member => value.format === undefined || readsAppLedger(member))
   const replaced = new Set(all.flatMap(member => (directory.isSpare(member) ? [member.replaces!.node] : [])))
   const candidates = all.map(
     (member): VoterCandidate => ({

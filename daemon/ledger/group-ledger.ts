@@ -1,5 +1,5 @@
 import {
-  isOver,
+  isActive,
   isTrustedNotice,
   type LedgerAction,
   type LedgerValue,
@@ -31,9 +31,6 @@ export interface GroupLedgerDeps extends NewsDeps, OwnVoterDeps, QuorumDeps {
   readonly onValue: (value: LedgerValue) => void
   readonly stopping: AbortSignal
 }
-
-/** A local plan grants no permits and may wait months for absent hosts, so it is polled as idle. */
-const isIdle = (value: LedgerValue): boolean => value.local || isOver(value.phase)
 
 /**
  * One group's ledger on this node. Only this object changes the last known value, from its own reads and writes and from
@@ -205,7 +202,7 @@ export class GroupLedger {
     const { value } = this.view
     if (value === undefined) return random.int(1_000)
     if (this.#needsQuorumRead) return random.int(VERIFY_JITTER_MS)
-    const intervalMs = isIdle(value) ? IDLE_POLL_MS : ACTIVE_POLL_MS
+    const intervalMs = !isActive(value) ? IDLE_POLL_MS : ACTIVE_POLL_MS
     return intervalMs / 2 + random.int(intervalMs)
   }
 
@@ -229,7 +226,8 @@ export class GroupLedger {
     const { network, members, stopping } = this.#deps
     // While no value is known, use a short timeout so that discovery is repeated soon.
     if (known === undefined) await this.read(timeLimit(IDLE_POLL_MS / 4, stopping))
-    else if (this.#needsQuorumRead || (!isIdle(known) && known.voters.includes(network.self))) await this.read(stopping)
+    else if (this.#needsQuorumRead || (isActive(known) && known.voters.includes(network.self)))
+      await this.read(stopping)
     else {
       const notice = await this.news.askNeighbour(known, stopping)
       if (notice !== undefined && members.isGroup(known.group)) this.receive(notice)

@@ -42,7 +42,7 @@ export interface LedgerTable extends GroupLedgers {
   stop(): void
 }
 
-export interface LedgerTableInit extends NewsDeps, Pick<GroupLedgerDeps, 'plans' | 'onValue' | 'log'> {
+export interface LedgerTableInit extends NewsDeps, Pick<GroupLedgerDeps, 'plans' | 'rules' | 'onValue' | 'log'> {
   readonly dataDir: Pick<DataDir, 'ledger' | 'readFile' | 'writeDurably'>
   readonly validator: Pick<PlanValidator, 'checkStart'>
   /** The trusted clock, by which the voter decides whether a plan has expired. */

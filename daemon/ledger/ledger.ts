@@ -5,7 +5,7 @@ import type { NodeContext } from '../cluster/node-context.ts'
 import { createAskerCheck } from './askers.ts'
 import { createLedgerTable, type GroupLedgers, type LedgerTable } from './group-ledgers.ts'
 import { createHostLedger, type HostLedger } from './local.ts'
-import { ledgerMembersOf } from './members.ts'
+import { groupRulesOf, ledgerMembersOf } from './members.ts'
 import { createPlanValidator, type PlanValidator } from './plan-validator.ts'
 import { createPlans, type Plans } from './plans.ts'
 import { createRecoveries, type Recoveries } from './recovery.ts'
@@ -51,6 +51,7 @@ export function createLedger(node: NodeContext, holdsPermit: () => boolean, vote
   const groups: LedgerTable = createLedgerTable({
     ...{ network, trust, members, plans, validator, now, latest, random, log },
     dataDir: node.dataDir,
+    rules: groupRulesOf(node),
     hasHadPeers: async () => (await node.dataDir.peers.load().catch(() => [])).length > 0,
     onValue: values.emit,
   })

@@ -6,6 +6,7 @@ import {
   type LedgerValue,
   type LocalLedger,
   nextReconcileStep,
+  type PlanLookup,
   type ProposerOutcome,
   type ReconcileInput,
   type ReconcileStep,
@@ -27,10 +28,10 @@ const VOTER_TIMEOUT_MS = 5_000
 /** Backoff between attempts to reach the voters while the two ledgers differ. */
 const RETRY_MS = { first: 5_000, last: 60_000 }
 
-/** A ledger value, with its current plan if this node has it. */
+/** A ledger value, with the plans that it refers to. */
 export interface EffectiveLedger {
   readonly value: LedgerValue
-  readonly plan: Statement<Plan> | undefined
+  readonly plans: PlanLookup
 }
 
 /**
@@ -104,7 +105,8 @@ export function createHostLedger(
     if (group === undefined && isSuperseded(ledger.value.generation)) return undefined
     const newest = group === undefined || group.plan === null ? undefined : plans.get(group.plan)
     if (effectiveLedger(ledger.value, group, newest?.body) === 'group') return undefined
-    return { value: ledger.value, plan: ledger.plan === null ? undefined : singleNodePlan(ledger.plan, node) }
+    const plan = ledger.plan === null ? undefined : singleNodePlan(ledger.plan, node)
+    return { value: ledger.value, plans: id => (id === plan?.id ? plan : undefined) }
   }
 
   /** Whether a later, group-coordinated plan names this node. */
@@ -223,8 +225,7 @@ export function createHostLedger(
     subscribe: changes.subscribe,
     effective() {
       const value = groups.known(ownGroup())
-      const plan = value === undefined || value.plan === null ? undefined : plans.get(value.plan)
-      return effectiveLocal() ?? (value && { value, plan })
+      return effectiveLocal() ?? (value && { value, plans: plans.get })
     },
     local: effectiveLocal,
     begin,

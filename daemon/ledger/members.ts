@@ -1,5 +1,8 @@
 import type { Address, NodeId } from '../../protocol/index.ts'
+import { budgetOf } from '../../protocol/index.ts'
+import type { GroupRules } from '../../rollout/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
+import { mayConvert } from './legacy/format.ts'
 import type { Plans } from './plans.ts'
 
 /** What a group's ledger needs to know about members. */
@@ -39,4 +42,14 @@ export const ledgerMembersOf = (
       .all()
       .filter(({ id, status, group }) => status === 'alive' && id !== network.self && group === (wanted ?? group))
       .map(({ id }) => id),
+})
+
+export const groupRulesOf = ({ directory, trust }: NodeContext): GroupRules => ({
+  cap: group =>
+    budgetOf(
+      trust.demand().policy,
+      group,
+      directory.all().filter(each => each.group === group && each.status !== 'left').length,
+    ),
+  mayConvert: (value, layer) => mayConvert(value, layer, directory.all()),
 })

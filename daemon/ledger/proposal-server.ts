@@ -1,10 +1,11 @@
 import pLimit from 'p-limit'
-import { FleetError, type Millis, type NodeId, type Plan } from '../../protocol/index.ts'
+import { FleetError, LIMITS, type Millis, type NodeId } from '../../protocol/index.ts'
 import {
   fastReject,
   isNewer,
   type LedgerAction,
   type LedgerValue,
+  type PlanLookup,
   type Proposal,
   type ProposerOutcome,
 } from '../../rollout/index.ts'
@@ -15,8 +16,8 @@ import type { CheckAsker } from './askers.ts'
 export const QUEUE_TIMEOUT_MS = 8_000
 export const PROPOSE_TIMEOUT_MS = 8_000
 const MAX_QUEUED = 256
-/** A host has only a few layers, and must not fill the queue. */
-const MAX_QUEUED_PER_NODE = 4
+/** Each layer of a host may ask at the same time, but one host must not fill the queue. */
+const MAX_QUEUED_PER_NODE = LIMITS.layers
 
 const BUSY: ProposerOutcome = { type: 'no-quorum', reason: 'the voter that proposes for the group is busy' }
 
@@ -35,8 +36,7 @@ export interface ProposalServerInit {
   readonly run: (proposal: Proposal, signal: AbortSignal) => Promise<ProposerOutcome>
   /** The newest value that this node has heard of, which includes what it committed for itself. */
   readonly cached: (group: string) => LedgerValue | undefined
-  /** The value's current plan, if this node has it. */
-  readonly planOf: (value: LedgerValue) => Plan | undefined
+  readonly plans: PlanLookup
   readonly now: () => Millis
 }
 
@@ -61,7 +61,7 @@ export function createProposalServer(init: ProposalServerInit): ProposeFor {
 
   async function propose(proposal: Proposal, since: Millis, signal: AbortSignal): Promise<ProposerOutcome> {
     const { group, action } = proposal
-    const rejection = action === null ? undefined : fastReject(lastCommitted(group), action, init.planOf, now())
+    const rejection = action === null ? undefined : fastReject(lastCommitted(group), action, init.plans, now())
     if (rejection !== undefined) return rejection
     if (now() - since > QUEUE_TIMEOUT_MS) return BUSY
     const began = now()

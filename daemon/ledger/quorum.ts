@@ -2,6 +2,7 @@ import type { Logger } from 'pino'
 import type { Millis, NodeId, Random } from '../../protocol/index.ts'
 import {
   createLedgerClient,
+  type GroupRules,
   isNewer,
   type LedgerAction,
   type LedgerClient,
@@ -23,6 +24,7 @@ const MAX_MOVES = 3
 
 export interface QuorumDeps extends Peers {
   readonly plans: Pick<Plans, 'get'>
+  readonly rules?: GroupRules
   readonly forward: Forward
   /** Whether this node may write to the epoch of these voters. */
   readonly mayWrite: (voters: readonly NodeId[]) => boolean
@@ -79,6 +81,7 @@ export class Quorum {
       self: network.self,
       epoch: this.#view.epoch(),
       plan: plans.get,
+      rules: this.#deps.rules,
       send: this.#ask.bind(this),
       mayWrite,
       random,

@@ -15,12 +15,15 @@ import {
   fillVoters,
   isFenced,
   isLocalToken,
+  isPerApp,
   type LedgerValue,
+  MAX_LEGACY_BYTES,
   RECOVERY_CHANCES,
   recovered,
   withExclusionsOf,
 } from '../../rollout/index.ts'
 import type { MemberLookup } from '../cluster/members/lookup.ts'
+import { readsAppLedger } from './legacy/format.ts'
 import type { Plans } from './plans.ts'
 import { isLost, lostVoters, type VoterSurvey } from './survey.ts'
 
@@ -38,8 +41,8 @@ export interface DraftInput {
   readonly random: Random
 }
 
-/** Leaves room for the operator's reason and the signatures. */
-const MAX_RECOVERY_BYTES = LIMITS.recovery - 4 * 1024
+/** Room for the operator's reason and the signatures. */
+const SIGNING_BYTES = 4 * 1024
 const UNREACHED = 'a known peer that this host has not reached since it started'
 
 const cannotRecover = (group: string, cause: string): FleetError =>
@@ -62,7 +65,7 @@ export function recoveryOf(survey: VoterSurvey, input: DraftInput): RecoveryDraf
   const base: LedgerValue = {
     ...known,
     fenced: [...known.fenced, ...peers],
-    targets: { ...known.targets, ...(rebuilt ? runningImages(input.all, group) : {}) },
+    ...(rebuilt && !isPerApp(known) ? { targets: { ...known.targets, ...runningImages(input.all, group) } } : {}),
   }
   const isOut = (node: NodeId): boolean => lost.includes(node) || isFenced(base, node)
   const recovery = draftRecovery(base, {
@@ -75,7 +78,8 @@ export function recoveryOf(survey: VoterSurvey, input: DraftInput): RecoveryDraf
   })
   if (isLocalToken(recovery.nextToken * 2))
     throw cannotRecover(group, 'it was recovered so often that its tokens are used up; move its hosts to a new group')
-  if (Math.max(encode(recovery).byteLength, encodeValue(recovered(recovery)).byteLength) > MAX_RECOVERY_BYTES)
+  const maxBytes = (isPerApp(base) ? LIMITS.recovery : MAX_LEGACY_BYTES) - SIGNING_BYTES
+  if (Math.max(encode(recovery).byteLength, encodeValue(recovered(recovery)).byteLength) > maxBytes)
     throw cannotRecover(group, 'it has no room for a permit for each member; move its hosts to a new group')
   const silent = [
     ...lost.map(node => ({ node, reason: survey.silent.get(node)! })),
@@ -92,11 +96,13 @@ const withDisputed = (base: LedgerValue, before: LedgerValue = base): LedgerValu
 })
 
 function newVoters(base: LedgerValue, all: DraftInput['all'], isOut: (node: NodeId) => boolean): readonly NodeId[] {
-  const candidates = all.map(({ id, zone, group, status, class: of }) => ({
-    ...{ node: id, zone, group },
-    here: status === 'alive',
-    steady: status === 'alive' && of !== 'intermittent',
-  }))
+  const candidates = all
+    .filter(member => !isPerApp(base) || readsAppLedger(member))
+    .map(({ id, zone, group, status, class: of }) => ({
+      ...{ node: id, zone, group },
+      here: status === 'alive',
+      steady: status === 'alive' && of !== 'intermittent',
+    }))
   const there = new Set(candidates.filter(({ steady }) => steady).map(({ node }) => node))
   const staying = base.voters.filter(node => there.has(node) && !isOut(node))
   const voters = fillVoters(base.group, staying, candidates, isOut)

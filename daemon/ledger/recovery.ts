@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import {
+  FleetError,
   LIMITS,
   NO_NODE,
   openRecovery,
@@ -8,7 +9,7 @@ import {
   type RecoveryDraft,
   type Statement,
 } from '../../protocol/index.ts'
-import { findRecoveryDefect, isNewer, type LedgerValue } from '../../rollout/index.ts'
+import { dropsPlacement, findRecoveryDefect, isNewer, type LedgerValue, recovered } from '../../rollout/index.ts'
 import type { NodeContext } from '../cluster/node-context.ts'
 import type { LedgerTable } from './group-ledgers.ts'
 import type { Plans } from './plans.ts'
@@ -90,7 +91,11 @@ export function createRecoveries(node: NodeContext, groups: LedgerTable, plans: 
       })
     },
     async assertNeeded(recovery, signal) {
-      if (!isInForce(recovery)) assertLost(await survey(recovery.group, signal))
+      if (isInForce(recovery)) return
+      const found = await survey(recovery.group, signal)
+      assertLost(found)
+      if (dropsPlacement(recovered(recovery), found.newest))
+        throw new FleetError('refused', "the recovery leaves out the apps' placement; sign it with a current fleetctl")
     },
     accept,
     orphaned() {

@@ -1,8 +1,12 @@
 import { FleetError, type NodeId } from '../../protocol/index.ts'
-import type { LedgerValue, Refusal } from '../../rollout/index.ts'
+import type { AppState, Refusal } from '../../rollout/index.ts'
 
 /** Turns a ledger's refusal into an error. `conflict` means that a later retry may succeed. */
-export function refusalError(what: string, refusal: Refusal, value: LedgerValue): FleetError {
+export function refusalError(
+  what: string,
+  refusal: Refusal,
+  value: Pick<AppState, 'generation' | 'phase'>,
+): FleetError {
   const detail = { generation: value.generation, phase: value.phase, refused: refusal.refused }
   switch (refusal.refused) {
     case 'conflict':

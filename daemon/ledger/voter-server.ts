@@ -58,7 +58,7 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
     },
     run: ({ group, action }, signal) => groups.of(group).runForwarded(action, signal),
     cached: groups.known,
-    planOf: ({ plan: id }) => (id === null ? undefined : plans.get(id)?.body),
+    plans: plans.get,
   })
 
   /** Verifies a plan that a peer proposes. One that a ledger has started is not checked against later policies. */

@@ -1,3 +1,6 @@
+import type { NodeId } from '../../protocol/index.ts'
+import { isHostPermit, isPerApp, type LedgerValue, type Permit } from '../../rollout/index.ts'
+
 /** The lock holder while the whole host is drained. No layer can have this name. */
 export const HOST = ''
 /** The lock holder while the host may reboot at any moment. No layer can have this name. */
@@ -8,15 +11,17 @@ const REASONS = new Map([
   [RESTART, 'the host restarts'],
 ])
 
+export type LockMode = 'shared' | 'exclusive'
+
 /**
- * A permit names a host, not a layer, so only one layer at a time may request or use it. If two shared it, the first
- * could release it while the second was still out of service.
+ * Layers that each have a permit of their own share the host. A permit for the whole host needs it exclusively: if two
+ * layers used one, the first could release it while the second was still out of service.
  */
 export interface HostLock {
-  /** Takes the lock until `end`. If another holder has it, returns a description of that holder instead. */
-  take(layer: string): string | undefined
+  /** Takes the lock until `end`. If another holder is in the way, returns a description of that holder instead. */
+  take(layer: string, mode?: LockMode): string | undefined
   /** Takes the lock unconditionally, for a holder that already has a permit, as after a restart. */
-  resume(layer: string): void
+  resume(layer: string, mode?: LockMode): void
   end(layer: string): void
   isHeldBy(layer: string): boolean
   /** Why the host may be out of service; undefined while the lock is free. */
@@ -24,17 +29,39 @@ export interface HostLock {
 }
 
 export function createHostLock(): HostLock {
-  const held = new Set<string>()
+  const held = new Map<string, LockMode>()
   const reasonOf = (holder: string): string => REASONS.get(holder) ?? `layer ${holder} of this host is replaced first`
   return {
-    take(layer) {
-      for (const other of held) if (other !== layer) return reasonOf(other)
-      held.add(layer)
+    take(layer, mode = 'exclusive') {
+      for (const [other, its] of held)
+        if (other !== layer && (mode === 'exclusive' || its === 'exclusive')) return reasonOf(other)
+      held.set(layer, mode)
       return undefined
     },
-    reason: () => [...held].map(reasonOf)[0],
+    reason: () => [...held.keys()].map(reasonOf)[0],
     isHeldBy: layer => held.has(layer),
-    resume: layer => void held.add(layer),
+    resume: (layer, mode = 'exclusive') => void held.set(layer, mode),
     end: layer => void held.delete(layer),
   }
 }
+
+/** How a layer must lock the host to ask for a permit, given the last known value. */
+export const lockModeFor = (value: LedgerValue | undefined, node: NodeId): LockMode =>
+  value !== undefined &&
+  isPerApp(value) &&
+  !value.permits.some(permit => permit.node === node && permit.app === undefined)
+    ? 'shared'
+    : 'exclusive'
+
+/** The permit in a value that a layer may take as its own, if it asked under a lock of this mode. */
+export const permitOfLayer = (
+  { permits }: LedgerValue,
+  node: NodeId,
+  layer: string,
+  mode: LockMode,
+): Permit | undefined =>
+  permits.find(
+    permit =>
+      permit.node === node &&
+      (permit.app === undefined ? mode === 'exclusive' && !isHostPermit(permit) : permit.app === layer),
+  )

@@ -8,7 +8,7 @@ import {
   type Random,
   type Statement,
 } from '../../protocol/index.ts'
-import { awaited, isOver, type LedgerAction, type LedgerValue, soakOf, stalled } from '../../rollout/index.ts'
+import { type AppState, awaited, isOver, type LedgerAction, soakOf, stalled } from '../../rollout/index.ts'
 import type { GroupLedgers } from '../ledger/index.ts'
 import { type BlockerLookup, rolloutBlockers } from './operator/blockers.ts'
 
@@ -23,7 +23,7 @@ const JITTER_PER_NODE_MS = 20
 
 /** Ends soaks and pauses stalled rollouts. Every voter runs these timers, and the first one that fires proposes. */
 export interface RolloutTimers {
-  observe(value: LedgerValue, plan: Statement<Plan> | undefined): void
+  observe(value: AppState, plan: Statement<Plan> | undefined): void
   stop(): void
 }
 
@@ -43,17 +43,22 @@ interface LastProgress {
   readonly from: Millis
 }
 
+const isSameStep = (a: AppState, b: AppState): boolean =>
+  a.progressAt === b.progressAt && a.phase === b.phase && a.soakUntil === b.soakUntil
+
 export function createRolloutTimers(init: {
   readonly groups: Pick<GroupLedgers, 'propose'>
   readonly members: BlockerLookup
   readonly now: () => Millis
   readonly random: Random
   readonly log: Logger
+  /** This node followed the ledger before the rollout began, so it sees each soak from its start. */
+  readonly isWatching?: boolean
 }): RolloutTimers {
   const { groups, members, now, random, log } = init
   const stopping = new AbortController()
   let timer: NodeJS.Timeout | undefined
-  let last: { readonly value: LedgerValue; readonly plan: Digest } | undefined
+  let last: { readonly value: AppState; readonly plan: Digest } | undefined
   let soak: Soak | undefined
   let lastProgress: LastProgress | undefined
   let proposing = false
@@ -76,11 +81,12 @@ export function createRolloutTimers(init: {
    * Uses the wall clock only for the soak that the daemon finds at startup. If all hosts are off at night, a soak must
    * not restart each morning, and the rollout must not be paused as stalled.
    */
-  const track = (value: LedgerValue, plan: Plan): { soak: Soak; lastProgress: LastProgress } => {
+  const track = (value: AppState, plan: Plan): { soak: Soak; lastProgress: LastProgress } => {
     const { soakUntil, progressAt } = value
     const at = performance.now()
     const whole = soakOf(value, plan)
-    const left = soak === undefined ? Math.min(Math.max(soakUntil - now(), 0), whole) : whole
+    const left =
+      soak === undefined && init.isWatching !== true ? Math.min(Math.max(soakUntil - now(), 0), whole) : whole
     if (soak?.until !== soakUntil) soak = { until: soakUntil, ends: at + left }
     // Maintenance windows need a wall clock: use this host's, or the writer's if that is ahead.
     if (lastProgress?.at !== progressAt)
@@ -89,13 +95,13 @@ export function createRolloutTimers(init: {
   }
 
   /** Ends the soak when it is due, and retries until the ledger changes, since there may be no quorum. */
-  const endSoak = (value: LedgerValue, nodes: number, current: Soak): void => {
+  const endSoak = (value: AppState, nodes: number, current: Soak): void => {
     const wait = Math.max(0, current.ends - performance.now()) + random.int(JITTER_PER_NODE_MS * nodes + 1)
     timer = setTimeout(
       () => {
         if (performance.now() < current.ends) return endSoak(value, nodes, current)
         // Send the ledger's own `soakUntil`, so that a node with a stale value cannot end a later soak.
-        void propose(value.group, { type: 'soaked', now: current.until })
+        void propose(value.group, { type: 'soaked', generation: value.generation, now: current.until })
         timer = setTimeout(() => endSoak(value, nodes, current), RETRY_MS)
       },
       Math.min(wait, MAX_DELAY_MS),
@@ -103,7 +109,7 @@ export function createRolloutTimers(init: {
   }
 
   /** Names the hosts that hold up the rollout, or else those that it waits for, starting with any that are down. */
-  const waitingFor = (value: LedgerValue, plan: Plan): string => {
+  const waitingFor = (value: AppState, plan: Plan): string => {
     const blocked = rolloutBlockers({ value, plan, members })
     if (blocked !== undefined) return `; ${blocked.message}`
     const all = awaited(value, plan).map(node => ({
@@ -121,7 +127,7 @@ export function createRolloutTimers(init: {
   /**
    * Pauses the rollout if it makes no progress for too long. This needs a timer, as a stalled ledger sends no updates.
    */
-  const awaitStall = (value: LedgerValue, plan: Plan, current: LastProgress): void => {
+  const awaitStall = (value: AppState, plan: Plan, current: LastProgress): void => {
     if (isOver(value.phase) || value.phase === 'paused' || value.phase === 'soaking') return
     const stalledFor = (): number => performance.now() - current.since
     const timeoutMs = plan.deadline + plan.progressDeadline
@@ -134,6 +140,7 @@ export function createRolloutTimers(init: {
         if (reason !== undefined)
           void propose(value.group, {
             type: 'stall',
+            generation: value.generation,
             reason: `${reason}${waitingFor(value, plan)}`.slice(0, LIMITS.reason),
             now: at,
           })
@@ -145,8 +152,8 @@ export function createRolloutTimers(init: {
 
   return {
     observe(value, plan) {
-      // The same value is delivered repeatedly, and must not reset the running timer.
-      if (last?.value === value && last.plan === plan?.id) return
+      // Repeats, and the writes of other apps, must not reset the running timer.
+      if (last !== undefined && last.plan === plan?.id && isSameStep(last.value, value)) return
       clearTimeout(timer)
       last = undefined
       if (plan === undefined || stopping.signal.aborted) return

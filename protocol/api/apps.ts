@@ -5,8 +5,9 @@ import { PHASES } from '../phase.ts'
 import { releaseSchema } from '../release.ts'
 import { counter, digest, label, nodeId, time } from '../statements/fields.ts'
 import { health } from '../statements/member.ts'
+import { placementSchema } from '../statements/rollout.ts'
 import { list } from './fields.ts'
-import { blockedSchema, standingSchema } from './rollouts.ts'
+import { appQuerySchema, blockedSchema, placementQuery, standingSchema } from './rollouts.ts'
 import type { Route } from './route.ts'
 
 /** Steps that a host remembers of one rollout, and characters of a failed program's output. */
@@ -19,7 +20,7 @@ const image = z.object({ digest, version: z.string().nullable() })
 const hostStage = z.enum(['fetching', 'unpacking', 'waiting', 'draining', 'starting', 'checking', 'reverting'])
 export type HostStage = z.infer<typeof hostStage>
 
-/** What one host has done for its group's newest plan. */
+/** What one host has done for an app's newest plan. */
 export const hostProgressSchema = z.object({
   /** Oldest first. `seq` grows by one with each step. */
   steps: z.array(z.object({ seq: counter, stage: hostStage, reason, at: time })).max(MAX_STEPS),
@@ -60,7 +61,7 @@ const appSchema = z.object({
   group: label,
   /** The image of the last rollout that completed; null before the first. */
   target: image.nullable(),
-  /** The group's newest rollout, if it is of this app and has not completed. */
+  /** Its newest rollout, if that has not completed. */
   rollout: z
     .object({
       generation: counter,
@@ -78,6 +79,7 @@ const appSchema = z.object({
   onTarget: counter,
   healthy: counter,
   hosts: list(appHostSchema),
+  placement: placementSchema.optional(),
 })
 export type AppView = z.infer<typeof appSchema>
 
@@ -141,6 +143,8 @@ export const APP_ROUTES = {
   'POST /v1/rollouts/:group/preflight': {
     summary: 'Check whether each host of a group could run a release, without starting or stopping anything',
     params: group,
+    /** The default is the placement that the app has. */
+    query: z.object({ placement: placementQuery.optional() }),
     body: preflightSchema,
     maxBody: 2 * LIMITS.manifest,
     events: z.object({ asked: counter, total: counter }),
@@ -149,6 +153,7 @@ export const APP_ROUTES = {
   'GET /v1/rollouts/:group/hosts': {
     summary: "Get each host's stage in a group's newest rollout, and the output of failed programs",
     params: group,
+    query: appQuerySchema,
     result: z.object({ generation: counter, hosts: list(rolloutHostSchema) }),
   },
 } as const satisfies Record<string, Route>

@@ -3,7 +3,7 @@ import { LIMITS } from '../limits.ts'
 import { PHASES } from '../phase.ts'
 import { counter, digest, label, nodeId, time } from '../statements/fields.ts'
 import { recoverySchema } from '../statements/recovery.ts'
-import { coordination, selectorSchema, strategy } from '../statements/rollout.ts'
+import { coordination, placementSchema, selectorSchema, strategy } from '../statements/rollout.ts'
 import { imageRef, list } from './fields.ts'
 
 const phase = z.enum(PHASES)
@@ -16,6 +16,8 @@ export const permitSchema = z.object({
   name: z.string(),
   kind: z.string(),
   since: time,
+  /** Absent if the permit is for the whole host. */
+  app: label.optional(),
 })
 export type PermitView = z.infer<typeof permitSchema>
 
@@ -70,6 +72,8 @@ export type Standing = z.infer<typeof standingSchema>
 
 export const rolloutStatusSchema = z.object({
   group: label,
+  /** Absent if the group has had no rollout. */
+  app: label.optional(),
   generation: counter,
   phase,
   image: z.object({ digest, version }).nullable(),
@@ -100,10 +104,38 @@ export const rolloutStatusSchema = z.object({
   repeat: repeatSchema.nullable().optional(),
   /** Set while no host can move because of hosts that do not serve. */
   blocked: blockedSchema.optional(),
+  /** What `reason` says, for programs: `operator`, `soaking`, `stalled`, or `host-failed` with the host. */
+  cause: z
+    .object({ code: z.string(), node: nodeId.optional(), name: z.string().optional(), detail: z.string() })
+    .optional(),
+  /** It failed with nothing to go back to, so its program is stopped. */
+  stopped: z.literal(true).optional(),
+  /** The group's other apps whose rollouts have not ended. Absent if there are none. */
+  otherActive: list(label).optional(),
 })
 export type RolloutStatusView = z.infer<typeof rolloutStatusSchema>
-export const rolloutsSchema = z.object({ rollouts: list(rolloutStatusSchema) })
+export const rolloutsSchema = z.object({
+  /** The newest rollout of each group. */
+  rollouts: list(rolloutStatusSchema),
+  /** The older rollouts that have not ended. Absent if there are none. */
+  concurrent: list(rolloutStatusSchema).optional(),
+})
 export type RolloutList = z.infer<typeof rolloutsSchema>
+
+/** Without `app`, a route means the group's newest rollout. */
+export const appQuerySchema = z.object({ app: label.optional() })
+
+/** A placement, or null, as JSON in a query. */
+export const placementQuery = z
+  .string()
+  .transform((text): unknown => {
+    try {
+      return JSON.parse(text)
+    } catch {
+      return text
+    }
+  })
+  .pipe(placementSchema.nullable())
 
 /** A group's generations, newest first. */
 export const historySchema = z.object({
@@ -135,8 +167,15 @@ export const draftSchema = z.object({
   generation: counter,
   /** The image that a rollback restores. */
   previous: digest.nullable(),
-  /** The phase of the newest generation. No plan can start until it has finished. */
+  /** The phase of the rollout that must end before the plan can start. */
   phase,
+  /** That rollout, if it has not ended. */
+  waitsFor: z.object({ app: label, generation: counter }).optional(),
+  /** The plan's fields of these names. They are set if the query changes the placement, or replicas must move. */
+  placement: placementSchema.nullable().optional(),
+  assignment: list(nodeId).optional(),
+  /** Hosts that run the app, and stop it once the plan is done. */
+  stopping: list(z.object({ node: nodeId, name: label })).optional(),
   /** Images that failed in this group before. */
   denied: list(digest),
   /**
@@ -185,6 +224,8 @@ export const draftQuerySchema = z.strictObject({
   image: imageRef,
   /** With `local`, the roster includes members that are away. */
   coordination: coordination.default('group'),
+  /** The default is the placement that the app has. */
+  placement: placementQuery.optional(),
   select: z
     .union([pattern, z.array(pattern).max(LIMITS.tags)])
     .default([])
@@ -204,6 +245,8 @@ const nodeAndName = z.object({ node: nodeId, name: z.string() })
 /** A group's ledger, as its voters hold it. */
 export const ledgerSchema = z.object({
   group: label,
+  /** Whether it keeps its state per app. Daemons of 0.1 and 0.2 cannot read such a ledger. */
+  perApp: z.boolean().optional(),
   /** The number of writes to this ledger. */
   version: counter,
   /** Numbers the current set of voters. */

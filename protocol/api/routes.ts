@@ -232,11 +232,13 @@ export const ROUTES = {
   'GET /v1/rollouts/:group': {
     summary: "Get the status of a group's newest rollout",
     params: group,
+    query: rollouts.appQuerySchema,
     result: rollouts.rolloutStatusSchema,
   },
   'GET /v1/rollouts/:group/history': {
     summary: "List a group's rollouts, newest first",
     params: group,
+    query: rollouts.appQuerySchema,
     result: rollouts.historySchema,
   },
   'GET /v1/rollouts/:group/draft': {
@@ -248,6 +250,7 @@ export const ROUTES = {
   'GET /v1/rollouts/:group/watch': {
     summary: "Stream the status of a group's rollout, starting with the current one",
     params: group,
+    query: rollouts.appQuerySchema,
     events: rollouts.rolloutStatusSchema,
   },
   'GET /v1/rollouts/:group/explain/:node': {
@@ -336,8 +339,10 @@ type In<R, K extends string> = Field<R, K, never> extends infer S extends z.ZodT
 
 /** What a caller sends. */
 export type Call<N extends RouteName> = {
-  [K in 'params' | 'query' | 'body' as K extends keyof Routes[N] ? K : never]: z.input<In<Routes[N], K>>
-}
+  [K in 'params' | 'body' as K extends keyof Routes[N] ? K : never]: z.input<In<Routes[N], K>>
+} & ('query' extends keyof Routes[N] ? QueryOf<z.input<In<Routes[N], 'query'>>> : unknown)
+/** A query may be left out if all its fields may. */
+type QueryOf<Q> = Record<string, never> extends Q ? { query?: Q | undefined } : { query: Q }
 /** What a handler receives: a `Call` after validation, with base64url decoded and types branded. */
 export type Received<N extends RouteName> = {
   [K in 'params' | 'query' | 'body' as K extends keyof Routes[N] ? K : never]: z.output<In<Routes[N], K>>

@@ -39,6 +39,8 @@ export const recoverySchema = z
     fenced: z.array(nodeId).max(256),
     /** Fingerprints of older denied images and written-off nodes. fleetd 0.1 ignores them. */
     overflow: z.object({ denied: z.base64(), fenced: z.base64() }).optional(),
+    /** The encoded apps of a ledger that keeps its state per app. */
+    apps: z.base64().optional(),
     at: time,
     reason,
   })

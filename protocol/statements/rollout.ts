@@ -71,6 +71,19 @@ export const selectorSchema = z
   .array(z.tuple([z.string().max(LIMITS.tagKey), z.string().max(LIMITS.tagPattern)]))
   .max(2 * LIMITS.tagPatterns)
 
+export type Selector = z.infer<typeof selectorSchema>
+
+/** Which hosts of a group run an app. A host must match all of `tags`, and be among `hosts` unless that is empty. */
+export const placementSchema = z.object({
+  /** Null: every host that matches. */
+  replicas: z.number().int().min(1).max(LIMITS.replicas).nullable(),
+  tags: selectorSchema,
+  hosts: z.array(label).max(LIMITS.replicas),
+  /** How long a host is down before its replica moves, in milliseconds. Null: a replica never moves by itself. */
+  failover: counter.nullable(),
+})
+export type Placement = z.infer<typeof placementSchema>
+
 /** A signed rollout: which layer of which nodes moves to which image, and how. */
 export const planSchema = z
   .object({
@@ -130,9 +143,19 @@ export const planSchema = z
      * settings that it had then. Absent on an ordinary rollout.
      */
     purpose: z.enum(['restart', 'rollback']).optional(),
+    /** With no image to go back to, a failed rollout ends and its program is stopped. Without this it pauses. */
+    onFailure: z.enum(['stop']).optional(),
+    /** The app's placement once the plan is done; null for none. Absent: it keeps the one that it has. Critical. */
+    placement: placementSchema.nullable().optional(),
+    /** With `placement.replicas`: the hosts that have the replicas once the plan is done. */
+    assignment: z.array(nodeId).max(LIMITS.replicas).optional(),
     reason,
   })
   .refine(plan => new Set(plan.roster).size === plan.roster.length, 'the roster names a node twice')
+  .refine(
+    ({ placement, assignment }) => (placement?.replicas == null) === (assignment === undefined),
+    'a plan has an assignment if and only if it sets a number of replicas',
+  )
   .refine(plan => plan.canary <= plan.roster.length, 'more canaries than nodes')
   .refine(
     plan => (plan.strategy === 'canary') === plan.canary > 0,

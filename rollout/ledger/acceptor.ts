@@ -9,6 +9,7 @@ import {
   type Statement,
 } from '../../protocol/index.ts'
 import { apply } from './apply.ts'
+import { MAX_LEGACY_BYTES } from './legacy/capacity.ts'
 import {
   type Ballot,
   compareBallots,
@@ -17,8 +18,10 @@ import {
   type VoterRequest,
   ZERO_BALLOT,
 } from './messages.ts'
+import { appState } from './read.ts'
 import { isRefusal } from './refusal.ts'
-import type { LedgerAction, LedgerValue } from './value.ts'
+import type { LedgerAction, LedgerValue, PlanLookup } from './value.ts'
+import { isPerApp } from './value.ts'
 
 /**
  * A voter's state for one group's ledger. It must be on disk before any reply that depends on it is sent (Rystsov,
@@ -30,7 +33,7 @@ export interface VoterState {
   readonly promised: Ballot
   readonly accepted: Ballot
   readonly value: LedgerValue
-  /** The plan that `value` names, kept so that the next transition can be checked. */
+  /** The newest plan that `value` names, which may not have reached this node's document store yet. */
   readonly plan: Statement<Plan> | null
 }
 
@@ -96,10 +99,11 @@ export const installedIn = (first: LedgerValue, plan: Statement<Plan> | null): V
 })
 
 /** A voter must not accept a value that it could not load from disk again: it could never vote after a restart. */
-const isTooLarge = (value: LedgerValue): boolean => encodeValue(value).byteLength > LIMITS.ledgerValue
+const isTooLarge = (value: LedgerValue): boolean =>
+  encodeValue(value).byteLength > (isPerApp(value) ? LIMITS.ledgerValue : MAX_LEGACY_BYTES)
 const TOO_LARGE: VoterReply = {
   type: 'illegal',
-  reason: `the ledger value exceeds the limit of ${LIMITS.ledgerValue} bytes`,
+  reason: 'the ledger value exceeds the limit on its size',
 }
 
 function accept(
@@ -117,9 +121,10 @@ function accept(
   const plan = planOf(state, request, context)
   if (value.plan !== null && plan === undefined) return { state, reply: { type: 'need-plan' } }
   if (change !== null) {
-    const result = apply(change.from, change.action, plan?.body)
+    const plans: PlanLookup = id => (id === plan?.id ? plan : context.plan(id))
+    const result = apply(change.from, change.action, plans)
     if (isRefusal(result)) return { state, reply: { type: 'illegal', reason: result.reason } }
-    const objection = localRejection(change.action, result, plan?.body, context)
+    const objection = localRejection(change.action, result, plans, context)
     if (objection !== undefined) return { state, reply: { type: 'illegal', reason: objection } }
     if (!agreesWith(result, value))
       return {
@@ -147,11 +152,13 @@ export const agreesWith = (own: LedgerValue, proposed: LedgerValue): boolean =>
 function localRejection(
   action: LedgerAction,
   result: LedgerValue,
-  plan: Plan | undefined,
+  plans: PlanLookup,
   { planRejection: objection, now }: VoterContext,
 ): string | undefined {
   if (action.type === 'start') return objection(action.plan)
-  if (action.type !== 'grant' || plan === undefined || result.permits.at(-1)?.kind !== 'replace') return undefined
+  const permit = action.type === 'grant' ? result.permits.at(-1) : undefined
+  if (permit?.kind !== 'replace') return undefined
+  const plan = plans((permit.app === undefined ? result : appState(result, permit.app)).plan!)!.body
   return now() > plan.notAfter ? `plan ${plan.generation} has expired according to this voter's clock` : undefined
 }
 

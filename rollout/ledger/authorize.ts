@@ -39,6 +39,7 @@ export function forbidden(group: string, action: LedgerAction, asker: Asker): st
     case 'soaked':
     case 'stall':
     case 'skip':
+    case 'assign':
     case 'reconfigure':
       return `only a voter may propose ${action.type}`
     case 'pause':

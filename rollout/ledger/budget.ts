@@ -1,26 +1,25 @@
 import type { NodeId, Plan } from '../../protocol/index.ts'
 import { isFenced } from './exclusions.ts'
-import type { LedgerValue, Refusal, UnavailableMember } from './value.ts'
+import type { App, AppState, Budget, Permit, Refusal, Register, UnavailableMember } from './value.ts'
+
+export interface BudgetRequest {
+  readonly node: NodeId
+  readonly zone: string
+  readonly unavailable: readonly UnavailableMember[]
+}
 
 /**
- * The most permits held at once, whatever the budget. Each takes up to 150 bytes of the value, which is gossiped on
- * every change and must fit in LIMITS.ledgerValue.
- */
-export const MAX_PERMITS = 250
-
-/**
- * Refuses a permit that would exceed the group's budget (K) or the zone cap. Both count permit holders of any
+ * Refuses a permit that would exceed a budget (K) or the zone cap. Both count permit holders of any
  * generation, plus members that the requester sees as not serving, whether or not the roster names them.
  * Written-off nodes do not count.
  */
 export function overBudget(
-  value: LedgerValue,
+  value: Pick<Register, 'permits' | 'fenced' | 'overflow'>,
   plan: Plan | undefined,
-  { node, zone: at, unavailable }: { node: NodeId; zone: string; unavailable: readonly UnavailableMember[] },
+  { node, zone: at, unavailable }: BudgetRequest,
   budget: number,
+  perZone: number | null = plan?.zones?.cap ?? null,
 ): Refusal | undefined {
-  if (value.permits.length >= MAX_PERMITS)
-    return { refused: 'budget', reason: `${MAX_PERMITS} permits are held, which is the ledger's limit` }
   const down = new Set<NodeId>([node, ...value.permits.map(permit => permit.node)])
   const zoneNow = new Map<NodeId, string>(value.permits.map(permit => [permit.node, permit.zone]))
   for (const other of unavailable) {
@@ -34,7 +33,7 @@ export function overBudget(
       reason: `disruption budget exhausted: ${down.size - 1} of the group's members unavailable, budget is ${budget}`,
     }
   }
-  if (plan === undefined || plan.zones === null) return undefined
+  if (perZone === null) return undefined
   const zone = zoneIn(plan, node) ?? at
   let beside = 0
   for (const other of down) {
@@ -42,10 +41,10 @@ export function overBudget(
     const where = zoneIn(plan, other) ?? zoneNow.get(other)
     if (other !== node && where === zone) beside += 1
   }
-  if (beside < plan.zones.cap) return undefined
+  if (beside < perZone) return undefined
   return {
     refused: 'zone',
-    reason: `zone limit reached: ${beside} unavailable in zone ${zone}, and the plan allows ${plan.zones.cap} per zone`,
+    reason: `zone limit reached: ${beside} unavailable in zone ${zone}, and the plan allows ${perZone} per zone`,
   }
 }
 
@@ -56,13 +55,39 @@ export function overBudget(
 export const budgetOutsideRollout = (plan: Plan | undefined): number =>
   plan === undefined || plan.strategy === 'at-once' || plan.strategy === 'surge' ? 1 : plan.maxUnavailable
 
+export const budgetAfter = (plan: Plan): Budget => ({
+  hosts: budgetOutsideRollout(plan),
+  perZone: plan.zones?.cap ?? null,
+})
+
+/** Whether a permit, or a member that does not serve, counts against an app's budget. */
+export function disrupts(
+  { layer, assignment }: App,
+  { node, app, apps }: Pick<Permit, 'node' | 'app' | 'apps'>,
+): boolean {
+  if (app !== undefined) return app === layer
+  return apps === undefined || (apps.includes(layer) && assignment?.includes(node) !== false)
+}
+
+/** `overBudget`, counting only what disrupts this app. */
+export function overAppBudget(
+  state: AppState,
+  plan: Plan | undefined,
+  request: BudgetRequest,
+  hosts: number,
+): Refusal | undefined {
+  const permits = state.permits.filter(permit => disrupts(state, permit))
+  const unavailable = request.unavailable.filter(member => disrupts(state, member))
+  return overBudget({ ...state, permits }, plan, { ...request, unavailable }, hosts, state.budget.perZone)
+}
+
 /** A node's zone according to the plan, if it records one. */
-export function zoneIn(plan: Plan, node: NodeId): string | undefined {
-  return plan.zones?.names[plan.zones.of[plan.roster.indexOf(node)] ?? -1]
+export function zoneIn(plan: Plan | undefined, node: NodeId): string | undefined {
+  return plan?.zones?.names[plan.zones.of[plan.roster.indexOf(node)] ?? -1]
 }
 
 /** The zones with more permits than the plan allows. Always empty if every permit was granted under this plan. */
-export function crowdedZones(value: LedgerValue, plan: Plan): string[] {
+export function crowdedZones(value: Pick<Register, 'permits'>, plan: Plan): string[] {
   const counts = new Map<string, number>()
   for (const { node, zone } of value.permits) {
     const where = zoneIn(plan, node) ?? zone

@@ -7,6 +7,7 @@ import {
   type Statement,
   toFleetError,
 } from '../../protocol/index.ts'
+import type { GroupRules } from './apply.ts'
 import type { KnownEpoch } from './known-epoch.ts'
 import type { ProposerOutcome, VoterReply, VoterRequest } from './messages.ts'
 import { createProposer, type ProposerEffect, type ProposerInput } from './proposer.ts'
@@ -27,6 +28,7 @@ export interface LedgerClientInit {
   /** Where requests go. The client advances it when the ledger has moved. */
   readonly epoch: KnownEpoch
   readonly plan: (id: Digest) => Statement<Plan> | undefined
+  readonly rules?: GroupRules | undefined
   /** One request to one voter. Rejects when it cannot be reached. */
   readonly send: (voter: NodeId, request: VoterRequest, signal: AbortSignal) => Promise<VoterReply>
   /** Whether this node may write to the epoch of these voters. */

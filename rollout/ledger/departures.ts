@@ -1,43 +1,27 @@
 import type { NodeId, Plan } from '../../protocol/index.ts'
-import { countBits, hasBit, setBit } from './bits.ts'
+import { countBits, hasBit } from './bits.ts'
 import { isFenced } from './exclusions.ts'
-import { refuse } from './refusal.ts'
 import { seatOf } from './seat.ts'
-import { activePhase, advance, isOver } from './stages.ts'
+import { activePhase, isOver } from './stages.ts'
 import { awaited } from './stall.ts'
-import type { LedgerAction, LedgerValue, Refusal } from './value.ts'
+import type { RolloutState } from './value.ts'
 
 // A roster member that is gone must not hold up a rollout. It is skipped, or, while no host has tried the image, another
 // host stands in for it: otherwise a canary that left would let an untested image through.
 
 /** The roster entries that the rollout waits for and for which no permit is held. */
-function pending(value: LedgerValue, plan: Plan): readonly NodeId[] {
+function pending(value: RolloutState, plan: Plan): readonly NodeId[] {
   if (value.local || isOver(value.phase)) return []
   const held = new Set(value.permits.flatMap(permit => [permit.node, seatOf(permit)]))
   return awaited(value, plan).filter(node => !held.has(node))
 }
 
-const isUntested = (value: LedgerValue, plan: Plan): boolean =>
+const isUntested = (value: RolloutState, plan: Plan): boolean =>
   activePhase(value) !== 'reversing' && plan.image !== plan.previous && countBits(value.ok) === 0
 
 /** The roster entries that a `skip` may name now. */
-export const skippable = (value: LedgerValue, plan: Plan): readonly NodeId[] =>
+export const skippable = (value: RolloutState, plan: Plan): readonly NodeId[] =>
   isUntested(value, plan) ? [] : pending(value, plan)
-
-/** The reducer's `skip`. */
-export function skip(
-  value: LedgerValue,
-  { nodes, generation, now }: Extract<LedgerAction, { type: 'skip' }>,
-  plan: Plan | undefined,
-): LedgerValue | Refusal {
-  if (plan === undefined || generation !== value.generation)
-    return refuse('stale', `the latest generation is ${value.generation}, not ${generation}`)
-  const named = new Set(nodes)
-  const skipped = skippable(value, plan).filter(node => named.has(node))
-  if (skipped.length === 0) return refuse('unchanged', 'the rollout does not wait for these nodes, or cannot skip them')
-  const writtenOff = skipped.reduce((bits, node) => setBit(bits, plan.roster.indexOf(node)), value.writtenOff)
-  return advance({ ...value, writtenOff, progressAt: now }, plan)
-}
 
 /** How one node sees the others. */
 export interface Presence {
@@ -51,7 +35,7 @@ export interface Presence {
  * host of the roster, or, if there is none, to any host that the plan selects. The reducer lets one at a time try.
  */
 export function vacantSeat(
-  value: LedgerValue,
+  value: RolloutState,
   plan: Plan,
   self: { readonly node: NodeId; readonly selected: boolean },
   { isGone, canStandIn }: Presence,

@@ -1,8 +1,8 @@
-import type { Millis, Plan } from '../../protocol/index.ts'
+import type { Millis } from '../../protocol/index.ts'
 import { apply } from './apply.ts'
 import type { ProposerOutcome } from './messages.ts'
 import { isRefusal } from './refusal.ts'
-import type { LedgerAction, LedgerValue } from './value.ts'
+import type { LedgerAction, LedgerValue, PlanLookup } from './value.ts'
 
 /** How long a committed value stays fresh enough to refuse a permit without a quorum. */
 const FRESH_MS = 2_000
@@ -15,7 +15,7 @@ const FRESH_MS = 2_000
 export function fastReject(
   known: { readonly value: LedgerValue; readonly at: Millis } | undefined,
   action: LedgerAction,
-  planOf: (value: LedgerValue) => Plan | undefined,
+  plans: PlanLookup,
   now: Millis,
 ): Extract<ProposerOutcome, { type: 'refused' }> | undefined {
   if (action.type !== 'grant' || known === undefined || now - known.at > FRESH_MS) return undefined
@@ -23,6 +23,6 @@ export function fastReject(
   const { value } = known
   // The host would treat its permit in the returned value as granted, though it may have been released since.
   if (value.permits.some(({ node }) => node === action.node)) return undefined
-  const result = apply(value, action, planOf(value))
+  const result = apply(value, action, plans)
   return isRefusal(result) ? { type: 'refused', refusal: result, value } : undefined
 }

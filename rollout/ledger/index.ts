@@ -1,20 +1,23 @@
-// A group's ledger: a CASPaxos register that holds the rollout state and the permits. Permits are granted in
-// grant-permit.ts, as part of the reducer (apply.ts). proposer.ts and acceptor.ts are the two Paxos roles.
+// A group's ledger: a CASPaxos register that holds the rollout state and the permits. apply.ts is its reducer,
+// with the rules in apps/, and read.ts its reader. proposer.ts and acceptor.ts are the two Paxos roles.
 
 export { agreesWith, installedIn, type VoterContext, type VoterState, vote } from './acceptor.ts'
-export { apply, genesis, successor } from './apply.ts'
+export { apply, type GroupRules, genesis, plansNeeded, successor, withRules } from './apply.ts'
+export { endOf, isGone } from './apps/history.ts'
+export { placementAfter } from './apps/progress.ts'
+export { settled } from './apps/target.ts'
 export { type Asker, admit, forbidden, type Sender } from './authorize.ts'
 export { countBits, hasBit } from './bits.ts'
-export { budgetOutsideRollout, crowdedZones, overBudget } from './budget.ts'
+export { budgetOutsideRollout, crowdedZones, disrupts, overAppBudget, overBudget } from './budget.ts'
 export { type CatchUp, type CatchUpInput, catchUp, lossText } from './catch-up.ts'
 export { type Claim, credibleClaim, isTrustedNotice, MAX_VERSION_JUMP } from './claims.ts'
 export { createLedgerClient, type LedgerClient } from './client.ts'
 export { type Presence, skippable, vacantSeat } from './departures.ts'
 export { countOverflow, isDenied, isFenced, withExclusionsOf } from './exclusions.ts'
 export { fastReject } from './fast-reject.ts'
-export { endOf, generationsOf, refersTo } from './history.ts'
 export { invariants } from './invariants.ts'
 export { KnownEpoch } from './known-epoch.ts'
+export { MAX_LEGACY_BYTES } from './legacy/capacity.ts'
 export {
   type Ballot,
   compareBallots,
@@ -41,27 +44,33 @@ export {
   type ProposerEffect,
   type ProposerInput,
 } from './proposer.ts'
-export { draftRecovery, findRecoveryDefect, RECOVERY_CHANCES, recovered } from './recovery.ts'
+export * from './read.ts'
+export { causeOf, describePhase, describeReason } from './reasons.ts'
+export { draftRecovery, dropsPlacement, findRecoveryDefect, RECOVERY_CHANCES, recovered } from './recovery.ts'
 export { isRefusal, refuse } from './refusal.ts'
 export {
   activePhase,
   countSettled,
   hasFailed,
   isBehind,
+  isForward,
   isOver,
-  settled,
   soakOf,
   stageStart,
   stagesOf,
 } from './stages.ts'
 export { awaited, stalled } from './stall.ts'
 export {
+  type App,
+  type AppState,
   type HistoryEntry,
   isHostPermit,
+  isPerApp,
   type LedgerAction,
   type LedgerValue,
   type Permit,
   type PermitKind,
+  type PlanLookup,
   type Refusal,
   type UnavailableMember,
 } from './value.ts'

@@ -1,4 +1,5 @@
 import { isFenced } from './exclusions.ts'
+import { appsOf } from './read.ts'
 import type { LedgerValue } from './value.ts'
 
 /** Describes each invariant that the value violates. Empty for a valid value. */
@@ -8,17 +9,19 @@ export function invariants(value: LedgerValue): string[] {
     broken.push('a permit has a token that was not granted yet')
   if (new Set(value.permits.map(permit => permit.token)).size !== value.permits.length)
     broken.push('a token is held twice')
-  if (new Set(value.permits.map(permit => permit.node)).size !== value.permits.length)
-    broken.push('a node holds two permits')
+  if (value.permits.some(a => value.permits.some(b => a !== b && a.node === b.node && a.app === (b.app ?? a.app))))
+    broken.push('a node holds two permits for one app')
   if (value.permits.some(permit => isFenced(value, permit.node)))
     broken.push('a node that was written off holds a permit')
-  if ((value.phase === 'paused') !== (value.resumeTo !== null))
-    broken.push('resumeTo must be set exactly when the rollout is paused')
-  if (
-    value.phase === 'rolled-back' &&
+  for (const { phase, resumeTo, generation } of appsOf(value)) {
+    if ((phase === 'paused') !== (resumeTo !== null))
+      broken.push('resumeTo must be set exactly when the rollout is paused')
     // A node that was drained may still revert late, but none may move forward.
-    value.permits.some(permit => permit.generation === value.generation && permit.kind === 'replace')
-  )
-    broken.push('a rolled-back generation still has replace permits')
+    if (
+      phase === 'rolled-back' &&
+      value.permits.some(permit => permit.generation === generation && permit.kind === 'replace')
+    )
+      broken.push('a rolled-back generation still has replace permits')
+  }
   return broken
 }

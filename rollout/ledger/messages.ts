@@ -1,11 +1,8 @@
 import * as z from 'zod'
-import type { Millis, Plan, Statement } from '../../protocol/index.ts'
-import { check, decode, encode, FleetError, fields, issueText, LIMITS, PHASES } from '../../protocol/index.ts'
-import { MAX_TARGETS } from './capacity.ts'
-import { MAX_LISTED } from './exclusions.ts'
-import { MAX_HISTORY, MAX_OLDER } from './history.ts'
-import { MAX_ORDERS } from './replay.ts'
-import { type LedgerAction, type LedgerValue, type PermitKind, REFUSALS, type Refusal } from './value.ts'
+import type { Plan, Statement } from '../../protocol/index.ts'
+import { check, decode, encode, FleetError, fields, issueText, LIMITS } from '../../protocol/index.ts'
+import { type LedgerAction, type LedgerValue, REFUSALS, type Refusal } from './value.ts'
+import { appNames, assignment, holder, planSummaries, valueSchema, voters } from './value-schema.ts'
 
 /** Orders proposals within one epoch: by round, then by proposer. Round 0 is the value that the epoch was installed with. */
 export interface Ballot {
@@ -64,91 +61,26 @@ export type ProposerOutcome =
   | { readonly type: 'no-quorum'; readonly reason: string }
 
 const { counter: count, digest, label, nodeId: node, reason: text, time } = fields
-// Copy into a plain Uint8Array: decoding yields a Buffer, which is not deeply equal to the reducer's output.
-const bits = z
-  .custom<Uint8Array>(value => value instanceof Uint8Array && value.byteLength <= LIMITS.roster / 8)
-  .transform(value => Uint8Array.from(value))
-const fingerprints = z
-  .custom<Uint8Array>(value => value instanceof Uint8Array)
-  .transform(value => Uint8Array.from(value))
-const voters = z.array(node).min(1).max(7)
-/** A permit of a kind from a newer release counts against the budget like any other. */
-const kind = z
-  .string()
-  .max(32)
-  .transform(name => name as PermitKind)
-const holder = z.string().min(1).max(LIMITS.name)
-const permit = z.looseObject({
-  token: count,
-  node,
-  zone: label,
-  kind,
-  generation: count,
-  since: time,
-  holder: holder.optional(),
-  seat: node.optional(),
-})
-
-const phase = z.enum(PHASES)
-const past = z.looseObject({
-  generation: count,
-  plan: digest,
-  layer: label,
-  image: digest,
-  version: z.string().max(2 * LIMITS.name),
-  since: time,
-  end: z.looseObject({ phase, reason: text, ok: count, failed: count, at: time }).nullable(),
-})
-
-/**
- * The defaults let values from before waves, soaks and history still decode. Fields of a newer release are kept, and the
- * reducer carries them over.
- */
-const valueSchema: z.ZodType<LedgerValue> = z.looseObject({
-  group: label,
-  version: count,
-  epoch: count,
-  voters,
-  successors: voters.nullable(),
-  generation: count,
-  plan: digest.nullable(),
-  phase,
-  resumeTo: z.enum(['canary', 'rolling', 'soaking', 'reversing']).nullable(),
-  local: z.boolean().default(false),
-  wave: count.default(0),
-  soakUntil: time.default(0 as Millis),
-  reason: text,
-  nextToken: count,
-  permits: z.array(permit).max(LIMITS.roster),
-  ok: bits,
-  failed: bits,
-  writtenOff: bits,
-  targets: fields.recordOf(label, digest, MAX_TARGETS),
-  denied: z.array(digest).max(MAX_LISTED.denied),
-  fenced: z.array(node).max(MAX_LISTED.fenced),
-  overflow: z.looseObject({ denied: fingerprints, fenced: fingerprints }).optional(),
-  history: z.array(past).max(MAX_HISTORY).default([]),
-  older: z
-    .array(z.looseObject({ generation: count, plan: digest, layer: label, image: digest, phase }))
-    .max(MAX_OLDER)
-    .optional(),
-  orders: z.array(time).max(MAX_ORDERS).optional(),
-  requires: z.array(z.string().max(32)).max(32).optional(),
-  progressAt: time,
-})
-
 const reason = { reason: text, now: time }
 const seat = node.optional()
 const meant = z.object({ generation: count, wave: count }).optional()
 const signed = { order: fields.bytes(LIMITS.order).optional(), signedAt: time.optional() }
 const ordered = <T extends string>(type: T) => z.object({ type: z.literal(type), ...reason, ...signed, meant })
 const actionSchema = z.discriminatedUnion('type', [
-  z.object({ type: z.literal('start'), plan: z.custom<Uint8Array>(value => value instanceof Uint8Array), now: time }),
+  z.object({
+    type: z.literal('start'),
+    plan: z.custom<Uint8Array>(value => value instanceof Uint8Array),
+    convert: planSummaries.optional(),
+    now: time,
+  }),
   z.object({
     type: z.literal('grant'),
     node,
     zone: label,
-    unavailable: z.array(z.object({ node, zone: label })).max(LIMITS.roster),
+    unavailable: z.array(z.object({ node, zone: label, apps: appNames.optional() })).max(LIMITS.roster),
+    app: label.optional(),
+    apps: appNames.optional(),
+    cap: count.optional(),
     converge: label.optional(),
     failing: z.literal(true).optional(),
     renew: z.literal(true).optional(),
@@ -168,8 +100,9 @@ const actionSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('already'), node, seat, generation: count, image: digest, now: time }),
   z.object({ type: z.literal('unwell'), node, seat, generation: count, ...reason }),
   z.object({ type: z.literal('skip'), nodes: z.array(node).max(LIMITS.roster), generation: count, now: time }),
-  z.object({ type: z.literal('soaked'), now: time }),
-  z.object({ type: z.literal('stall'), ...reason }),
+  z.object({ type: z.literal('soaked'), generation: count.optional(), now: time }),
+  z.object({ type: z.literal('stall'), generation: count.optional(), ...reason }),
+  z.object({ type: z.literal('assign'), app: label, generation: count, from: assignment, to: assignment }),
   ordered('pause'),
   ordered('resume'),
   ordered('promote'),

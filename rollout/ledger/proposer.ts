@@ -1,5 +1,5 @@
 import type { Digest, Millis, NodeId, Plan, Random, Statement } from '../../protocol/index.ts'
-import { apply, successor } from './apply.ts'
+import { apply, type GroupRules, plansNeeded, successor, withRules } from './apply.ts'
 import type { Ballot, ProposerOutcome, VoterReply, VoterRequest } from './messages.ts'
 import {
   acceptPhase,
@@ -27,6 +27,7 @@ export interface ProposerInit {
   /** null: a read. */
   readonly action: LedgerAction | null
   readonly plan: (id: Digest) => Statement<Plan> | undefined
+  readonly rules?: GroupRules | undefined
   readonly random: Random
 }
 
@@ -199,11 +200,14 @@ function onPromised(state: State, now: Millis, ballot: Ballot, value: LedgerValu
   const action = value.successors === null ? init.action : null
   const decision: Decision | undefined = action === null ? { type: 'committed', value } : decide(init, value, action)
   if (decision === undefined) {
-    state.lastError = `plan ${value.generation} has not reached this node yet`
+    state.lastError = 'a plan has not reached this node yet'
     return backOff(state, now)
   }
   // A closed epoch, a read or a refusal rewrites the value unchanged, so that the outcome rests on a committed one.
-  const change = action === null || decision.type === 'refused' ? null : { from: value, action }
+  const change =
+    action === null || decision.type === 'refused'
+      ? null
+      : { from: value, action: withRules(value, action, init.rules, init.plan) }
   return startPhase(state, now, acceptPhase(epoch.first, { ballot, change, decision }, init.plan))
 }
 
@@ -283,11 +287,10 @@ function finish(state: State, outcome: ProposerOutcome): ProposerEffect[] {
   return [{ type: 'done', outcome, first: epoch.first, isUnverified: epoch.isUnverified, round: epoch.round }]
 }
 
-/** Runs the reducer. Undefined if this node lacks the value's plan. */
+/** Runs the reducer. Undefined if this node lacks a plan that it needs. */
 function decide(init: ProposerInit, value: LedgerValue, action: LedgerAction): Decision | undefined {
-  const plan = action.type === 'start' ? action.plan : value.plan === null ? undefined : init.plan(value.plan)
-  if (value.plan !== null && plan === undefined) return undefined
-  const result = apply(value, action, plan?.body)
+  if (plansNeeded(value, action).some(id => init.plan(id) === undefined)) return undefined
+  const result = apply(value, withRules(value, action, init.rules, init.plan), init.plan)
   return isRefusal(result) ? { type: 'refused', refusal: result, value } : { type: 'committed', value: result }
 }
 

@@ -1,10 +1,32 @@
-import { ERA, eraOf, type Millis, NO_NODE, type NodeId, type Recovery } from '../../protocol/index.ts'
+import {
+  check,
+  decode,
+  ERA,
+  encode,
+  eraOf,
+  FleetError,
+  LIMITS,
+  type Millis,
+  NO_NODE,
+  type NodeId,
+  type Recovery,
+} from '../../protocol/index.ts'
 import { genesis } from './apply.ts'
+import { archived, isGone, MAX_APP_HISTORY } from './apps/history.ts'
+import { held } from './apps/target.ts'
 import { fence, isDenied, isFenced, packOverflow, unpackOverflow } from './exclusions.ts'
+import { convert } from './legacy/convert.ts'
+import type { LegacyValue } from './legacy/value.ts'
+import { appsOf, targetsOf } from './read.ts'
+import { isOver } from './stages.ts'
 import type { LedgerValue, Permit } from './value.ts'
+import { type AppLedger, isPerApp } from './value.ts'
+import { appsSchema } from './value-schema.ts'
 
 /** How far to skip ahead, past any tokens and generations that only the lost voters knew about. */
 const SAFETY_GAP = { tokens: 1_000_000, generations: 100 }
+/** The histories of a recovery's apps are cut until the apps take no more than this. */
+const APPS_BYTES = 96 * 1024
 /** A draft picks one of this many eras, so that a host uses neither of two rival recoveries without its document. */
 const ERA_CHOICES = 10_000
 /** The range of `chance`. It also picks the epoch within the era, which decides between rivals that picked one era. */
@@ -28,13 +50,43 @@ export function recovered(recovery: Recovery): LedgerValue {
     generation,
     since: at,
   })
-  return {
+  const value: LegacyValue = {
     ...genesis(group, voters),
     ...{ epoch, version, generation, phase: 'aborted', reason, targets, denied, fenced, progressAt: at },
     ...unpackOverflow(recovery),
     nextToken: nextToken + members.length,
     permits: members.map(permit),
   }
+  return recovery.apps === undefined ? value : { ...convert(value, []), ...unpackApps(recovery.apps) }
+}
+
+/**
+ * The apps for a recovery, whose draft travels as JSON. Their rollouts end. Their targets may be out of date, so hosts
+ * keep what they run until the next plan. Histories are cut to fit.
+ */
+function packApps({ apps, removed }: AppLedger, generation: number): string {
+  const ended = apps.map(app => {
+    const hold = app.target && {
+      generation,
+      image: app.terms?.image ?? app.target.image,
+      reversible: app.terms?.reversible ?? true,
+    }
+    const target = hold === null || isGone(app) ? app.target : held(app.target, 'recovered', hold)
+    return archived({ ...app, phase: isOver(app.phase) ? app.phase : 'aborted', target })
+  })
+  for (let kept = MAX_APP_HISTORY; ; kept >>= 1) {
+    const bytes = encode({ apps: ended.map(app => ({ ...app, history: app.history.slice(-kept) })), removed })
+    if (bytes.byteLength <= APPS_BYTES || kept === 1) return Buffer.from(bytes).toString('base64')
+  }
+}
+
+function unpackApps(packed: string): Pick<AppLedger, 'apps' | 'removed'> {
+  const parsed = check(appsSchema, decode(Buffer.from(packed, 'base64'), LIMITS.recovery))
+  if (parsed.success) return parsed.data
+  throw new FleetError(
+    'corrupt',
+    'the apps in the recovery cannot be read; if a newer fleetd drafted it, upgrade this daemon',
+  )
 }
 
 /**
@@ -48,6 +100,7 @@ export function draftRecovery(
   // fleetd 0.1 always drafts the next era, so that one is left out.
   const eras = 2 + (found.chance % ERA_CHOICES)
   const lost = found.lost.length === 0 ? [NO_NODE] : [...found.lost]
+  const generation = Math.max(base.generation, found.planned) + SAFETY_GAP.generations
   const excluded = fence(base, lost)
   return {
     group: base.group,
@@ -56,9 +109,10 @@ export function draftRecovery(
     lost,
     members: found.members.filter(({ node }) => !isFenced(excluded, node)),
     version: base.version + 1,
-    generation: Math.max(base.generation, found.planned) + SAFETY_GAP.generations,
+    generation,
     nextToken: base.nextToken + eras * SAFETY_GAP.tokens,
-    targets: { ...base.targets },
+    targets: targetsOf(base),
+    ...(isPerApp(base) ? { apps: packApps(base, generation) } : {}),
     denied: [...base.denied],
     fenced: [...excluded.fenced],
     ...packOverflow(excluded),
@@ -83,8 +137,13 @@ export function findRecoveryDefect(
   if (known === undefined) return undefined
   if (recovery.nextToken < known.nextToken || recovery.generation < known.generation)
     return 'would repeat tokens or generations'
+  if (dropsPlacement(first, known)) return "drops the apps' placement"
   const image = known.denied.find(each => !isDenied(first, each))
   if (image) return `drops the denial of image ${image.slice(0, 12)}`
   const node = known.fenced.find(each => !isFenced(first, each))
   return node ? `drops the write-off of node ${node}` : undefined
 }
+
+/** An older fleetctl signs a recovery without its apps. Every host would then install the ones that have a placement. */
+export const dropsPlacement = (first: LedgerValue, known: LedgerValue): boolean =>
+  !isPerApp(first) && appsOf(known).some(({ placement }) => placement !== null)

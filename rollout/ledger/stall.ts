@@ -1,14 +1,14 @@
 import { type Millis, type NodeId, type Plan, windowsAt } from '../../protocol/index.ts'
 import { hasBit } from './bits.ts'
 import { activePhase, stageEnd } from './stages.ts'
-import type { LedgerValue } from './value.ts'
+import type { RolloutState } from './value.ts'
 
 /**
  * Returns a reason if the rollout has made no progress for `deadline + progressDeadline`. Soaks, local rollouts and
  * closed or recently closed maintenance windows do not count, so a rollout whose windows are shorter than that never
  * stalls.
  */
-export function stalled(value: LedgerValue, plan: Plan, now: Millis): string | undefined {
+export function stalled(value: RolloutState, plan: Plan, now: Millis): string | undefined {
   if (value.phase !== 'canary' && value.phase !== 'rolling' && value.phase !== 'reversing') return undefined
   if (value.local) return undefined
   const timeoutMs = plan.deadline + plan.progressDeadline
@@ -23,7 +23,7 @@ export function stalled(value: LedgerValue, plan: Plan, now: Millis): string | u
 }
 
 /** The nodes that a rollout is waiting for: permit holders and the stage's pending nodes, except drained ones. */
-export function awaited(value: LedgerValue, plan: Plan): readonly NodeId[] {
+export function awaited(value: RolloutState, plan: Plan): readonly NodeId[] {
   const back = activePhase(value) === 'reversing'
   const holders = value.permits.filter(({ kind }) => kind !== 'drain').map(({ node }) => node)
   const drained = new Set(value.permits.filter(({ kind }) => kind === 'drain').map(({ node }) => node))

@@ -1,30 +1,8 @@
-import type { Digest, Millis, NodeId, Plan, RolloutPhase, Statement } from '../../protocol/index.ts'
+import type { Digest, Millis, NodeId, Plan, Statement } from '../../protocol/index.ts'
+import type { LegacyValue, PlanSummary } from './legacy/value.ts'
+import type { AppLedger } from './state.ts'
 
-/**
- * What a permit is for. `replace` and `revert` are steps of a rollout. `renew` is for a change outside its roster: the
- * node converges to the target or reinstalls a tainted slot. `reboot` and `drain` cover the whole host. `recover` allows
- * nothing: after a ledger recovery, each node that might be out of service holds one until it is in service.
- */
-export type PermitKind = 'replace' | 'revert' | 'renew' | 'reboot' | 'drain' | 'recover'
-
-/** Whether a permit covers the whole host. A layer may neither use nor release such a permit. */
-export const isHostPermit = ({ kind }: Pick<Permit, 'kind'>): boolean => kind === 'reboot' || kind === 'drain'
-
-/** A host's right to be down. It never expires: a holder that vanished is unavailable, so it must keep counting. */
-export interface Permit {
-  /** A fencing token: increasing, and never reused within a ledger. */
-  readonly token: number
-  readonly node: NodeId
-  readonly zone: string
-  readonly kind: PermitKind
-  readonly generation: number
-  /** The proposer's wall clock at the grant. For display only. */
-  readonly since: Millis
-  /** For a `reboot`: the client on the host that holds the permit. Only that client may release it. */
-  readonly holder?: string | undefined
-  /** The roster entry that the node stands in for, if not its own. See `Seated`. */
-  readonly seat?: NodeId | undefined
-}
+export * from './state.ts'
 
 /** A replacement host takes over the roster entry of the host it replaced, until a plan names the new host. */
 interface Seated {
@@ -35,93 +13,16 @@ interface Seated {
 export interface UnavailableMember {
   readonly node: NodeId
   readonly zone: string
+  /** The apps that it should serve and does not. Without this it counts for all. */
+  readonly apps?: readonly string[] | undefined
 }
 
-/** One generation in the ledger's history. */
-export interface HistoryEntry {
-  readonly generation: number
-  readonly plan: Digest
-  readonly layer: string
-  readonly image: Digest
-  /** `name:version`, for display. */
-  readonly version: string
-  readonly since: Millis
-  /** Null for the latest generation, whose state is in the value itself. */
-  readonly end: {
-    readonly phase: RolloutPhase
-    readonly reason: string
-    readonly ok: number
-    readonly failed: number
-    readonly at: Millis
-  } | null
-}
+/** The value of a group's CASPaxos register. Read the state of its apps through read.ts, which takes either format. */
+export type LedgerValue = AppLedger | LegacyValue
 
-/** What decides a layer's target: a generation, and the phase that it is in or ended in. */
-export interface Generation extends Pick<HistoryEntry, 'generation' | 'plan' | 'layer' | 'image'> {
-  readonly phase: RolloutPhase
-}
+export const isPerApp = (value: LedgerValue): value is AppLedger => 'format' in value && value.format === 3
 
-/** The value of a group's CASPaxos register. It refers to the plan and its roster by digest, to stay small. */
-export interface LedgerValue {
-  readonly group: string
-  /** Incremented by every transition. Orders values that arrive by gossip. */
-  readonly version: number
-  /**
-   * Numbers the set of voters. Each epoch is a separate register that starts from the last value of the previous one.
-   */
-  readonly epoch: number
-  readonly voters: readonly NodeId[]
-  /** Set when this epoch is closed: the voters of epoch + 1. A closed value is final in its epoch. */
-  readonly successors: readonly NodeId[] | null
-  /** The newest plan's generation; 0 before the first. */
-  readonly generation: number
-  readonly plan: Digest | null
-  readonly phase: RolloutPhase
-  /**
-   * The latest plan has `coordination: local`: its nodes get no permits here, and the next plan does not wait for those
-   * that are offline.
-   */
-  readonly local: boolean
-  /** Where `resume` goes back to; null unless paused. */
-  readonly resumeTo: 'canary' | 'rolling' | 'soaking' | 'reversing' | null
-  /** The index of the current stage (see `stagesOf`). */
-  readonly wave: number
-  /** When the soak ends, by the proposer's clock. Clock skew only makes the next stage start early or late. */
-  readonly soakUntil: Millis
-  /** Why the rollout is in this phase. Voters compare this text, so the reducer's wording is fixed (see `apply`). */
-  readonly reason: string
-  readonly nextToken: number
-  readonly permits: readonly Permit[]
-  /** One bit per roster index of the plan. */
-  readonly ok: Uint8Array
-  readonly failed: Uint8Array
-  /** Roster entries that the rollout does not wait for: written off, or skipped because the node is gone. */
-  readonly writtenOff: Uint8Array
-  /** Each layer's target image, from the last generation that finished and was not rolled back. */
-  readonly targets: Readonly<Record<string, Digest>>
-  /** Images that failed here; not activated again without `force`. */
-  readonly denied: readonly Digest[]
-  /** Written-off nodes, which never get a permit again. */
-  readonly fenced: readonly NodeId[]
-  /**
-   * Fingerprints of the entries that no longer fit `denied` and `fenced`, so test with `isDenied` and `isFenced`. fleetd
-   * 0.1 drops this field when it writes.
-   */
-  readonly overflow?: { readonly denied: Uint8Array; readonly fenced: Uint8Array } | undefined
-  /** Recent generations, oldest first. The last entry is the current one and has no `end`. */
-  readonly history: readonly HistoryEntry[]
-  /**
-   * Generations that have dropped out of `history` but still decide a layer's target, oldest first. fleetd 0.1 drops
-   * this field when it writes, after which those layers hold still until their next plan.
-   */
-  readonly older?: readonly Generation[] | undefined
-  /** When the orders were signed that took effect in this generation, so that none does so twice. 0.1 drops this too. */
-  readonly orders?: readonly Millis[] | undefined
-  /** Features that a daemon must have to change this value. A later release lists what must not be ignored. */
-  readonly requires?: readonly string[] | undefined
-  /** Wall clock of the last grant, release or phase change, for the progress deadline. */
-  readonly progressAt: Millis
-}
+export type PlanLookup = (id: Digest) => Statement<Plan> | undefined
 
 /** What shows a voter that an operator ordered the action. fleetd 0.1 sends neither field. */
 interface Signed {
@@ -143,8 +44,14 @@ interface OperatorCommand extends Signed {
 
 /** Every transition of a ledger. `apply` defines what each one does. */
 export type LedgerAction =
-  /** A new plan begins. Refused while another generation is active. */
-  | { readonly type: 'start'; readonly plan: Statement<Plan>; readonly now: Millis }
+  /** A new plan begins. Refused while its app has an active rollout. */
+  | {
+      readonly type: 'start'
+      readonly plan: Statement<Plan>
+      /** Set by the proposing voter to convert a ledger of 0.1 or 0.2 in the same write. */
+      readonly convert?: readonly PlanSummary[] | undefined
+      readonly now: Millis
+    }
   /**
    * A node requests a permit. `unavailable` lists the group members that it sees as down, which use up the budget.
    * Repeating the request yields the same permit.
@@ -154,6 +61,11 @@ export type LedgerAction =
       readonly node: NodeId
       readonly zone: string
       readonly unavailable: readonly UnavailableMember[]
+      /** The app that goes down or, for a drain or reboot, all that the host runs. */
+      readonly app?: string | undefined
+      readonly apps?: readonly string[] | undefined
+      /** Set by the proposing voter: how many hosts of the group the policy allows to hold permits. */
+      readonly cap?: number | undefined
       /** The layer in which the node will converge to the target or reinstall its image. It need not be in the plan. */
       readonly converge?: string | undefined
       /** The layer fails its checks, so the node need not wait for its stage, and `unavailable` is ignored. */
@@ -200,9 +112,17 @@ export type LedgerAction =
   /** The rollout stops waiting for roster members that are gone. One that returns catches up. Voters propose it. */
   | { readonly type: 'skip'; readonly nodes: readonly NodeId[]; readonly generation: number; readonly now: Millis }
   /** Ends the soak. Any node may propose it once `soakUntil` has passed. */
-  | { readonly type: 'soaked'; readonly now: Millis }
+  | { readonly type: 'soaked'; readonly generation?: number | undefined; readonly now: Millis }
   /** Pauses a rollout that missed its progress deadline. Any node may propose it. */
-  | { readonly type: 'stall'; readonly reason: string; readonly now: Millis }
+  | { readonly type: 'stall'; readonly generation?: number | undefined; readonly reason: string; readonly now: Millis }
+  /** Moves an app's replicas. Voters propose it. It is refused unless `generation` and `from` are still current. */
+  | {
+      readonly type: 'assign'
+      readonly app: string
+      readonly generation: number
+      readonly from: readonly NodeId[]
+      readonly to: readonly NodeId[]
+    }
   /** Operator commands. */
   | ({ readonly type: 'pause' } & OperatorCommand)
   | ({ readonly type: 'resume' } & OperatorCommand)
@@ -212,6 +132,8 @@ export type LedgerAction =
   | (Signed & { readonly type: 'write-off'; readonly node: NodeId; readonly reason: string; readonly now: Millis })
   /** Closes this epoch and names the next voters. `of` is the epoch they were chosen in; any other refuses it. */
   | { readonly type: 'reconfigure'; readonly voters: readonly NodeId[]; readonly of?: number | undefined }
+
+export type ActionOf<Type extends LedgerAction['type']> = Extract<LedgerAction, { type: Type }>
 
 /** Why an action does not apply. */
 export const REFUSALS = [

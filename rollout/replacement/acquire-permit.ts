@@ -1,6 +1,6 @@
 import { type Digest, type Millis, millis } from '../../protocol/index.ts'
-import { countSettled } from '../ledger/stages.ts'
-import type { LedgerValue, Permit, Refusal } from '../ledger/value.ts'
+import { activePhase, countSettled, isForward } from '../ledger/stages.ts'
+import type { AppState, Permit, Refusal } from '../ledger/value.ts'
 import { FAR } from './gates.ts'
 import { backoff, becomeIdle, type ReplacementState, save, setStatus } from './state.ts'
 import { type Move, nextMove, type ReplacementTarget } from './target.ts'
@@ -30,18 +30,19 @@ const RECHECK_MS = 5_000
 
 // Copies only the needed fields: this runs on every ledger update, and spreading `m` cost more than the decision.
 export const moveOf = (
-  { node, seat, layer, current, plan, plans, mark, consent, health, dateOf }: ReplacementState,
+  { node, seat, host, removable, current, newestPlan, plans, mark, consent, health, dateOf }: ReplacementState,
   now: Millis,
-  value: LedgerValue,
+  value: AppState,
 ): Move =>
   nextMove({
     now: dateOf(now),
     node,
     seat,
-    layer,
+    host,
+    removable,
     current,
     value,
-    plan,
+    newestPlan,
     plans,
     mark,
     consent,
@@ -52,6 +53,7 @@ export const moveOf = (
 export function reconcile(m: ReplacementState, now: Millis): void {
   // Once the first image has started, a change of target needs a permit.
   if (m.ledger === null || (m.stage.at === 'installing' && m.stage.flips === true)) return
+  if (m.stage.at === 'removing' && m.stage.stops) return
   const move = moveOf(m, now, m.ledger)
   switch (move.type) {
     case 'nothing':
@@ -59,9 +61,9 @@ export function reconcile(m: ReplacementState, now: Millis): void {
       setStatus(m, m.current === null ? 'empty' : 'running', move.reason)
       return
     case 'already':
-      becomeIdle(m)
-      m.effects.push({ type: 'already', generation: m.ledger.generation, image: m.current! })
-      setStatus(m, 'running', 'already running the target image')
+      return reportAlready(m, now, m.ledger, move.image)
+    case 'remove':
+      if (m.stage.at !== 'removing') confirmRemoval(m, now)
       return
     case 'install':
       if (m.surges) {
@@ -71,7 +73,7 @@ export function reconcile(m: ReplacementState, now: Millis): void {
       }
       if (m.stage.at === 'installing' && m.stage.image === move.image) return
       m.stage = { at: 'installing', image: move.image, again: null }
-      m.effects.push({ type: 'stage', image: move.image, plan: m.ledger.plan })
+      m.effects.push({ type: 'stage', image: move.image, plan: planToInstall(m, move.image) })
       setStatus(m, 'fetching', "slot is empty; fetching the group's current image")
       return
     case 'replace': {
@@ -111,9 +113,31 @@ export function reconcile(m: ReplacementState, now: Millis): void {
   }
 }
 
+/** A program that is still starting, or waits for its peers, gets the plan's deadline before it counts as failed. */
+function reportAlready(m: ReplacementState, now: Millis, value: AppState, image: Digest): void {
+  const { id, body } = m.plan!
+  if (m.health.state === 'passing' || !isForward(activePhase(value))) becomeIdle(m)
+  else if (m.stage.at !== 'awaiting-health' || m.stage.plan !== id)
+    m.stage = { at: 'awaiting-health', plan: id, again: millis(now + body.deadline) }
+  if (m.stage.at === 'awaiting-health' && m.stage.again !== null)
+    return setStatus(m, 'running', `already running the target image; waiting for it to be healthy: ${m.health.reason}`)
+  m.effects.push({ type: 'already', generation: value.generation, image })
+  if (m.current !== null) setStatus(m, 'running', 'already running the target image')
+}
+
+/** A cached value may be stale, and must not stop an app. remove.ts takes the answer. */
+export function confirmRemoval(m: ReplacementState, now: Millis): void {
+  m.stage = { at: 'removing', since: now, stops: false, again: null }
+  m.effects.push({ type: 'reread', asked: now })
+}
+
+/** The plan that asked for an image, if the ledger remembers one. */
+export const planToInstall = ({ ledger }: ReplacementState, image: Digest): Digest | null =>
+  ledger?.history.findLast(past => past.image === image)?.plan ?? null
+
 function headStartOfOthers(
   { plan, seat }: ReplacementState,
-  value: LedgerValue,
+  value: AppState,
   { kind, converges, failing, minHealthy }: ReplacementTarget,
 ): number {
   if (plan === undefined || kind !== 'replace' || converges || failing || value.local) return 0

@@ -1,142 +1,148 @@
-import type { Digest, Millis, Plan, Statement } from '../../protocol/index.ts'
-import { generationsOf } from '../ledger/history.ts'
-import { isDenied } from '../ledger/index.ts'
-import { activePhase, hasFailed, isOver, settled } from '../ledger/stages.ts'
-import type { Generation, LedgerValue } from '../ledger/value.ts'
-
-/** A plan that a host has, and whether its `select` matches that host. A plan without `select` matches none. */
-export interface KnownPlan {
-  readonly plan: Statement<Plan>
-  readonly selects: boolean
-}
-export type KnownPlans = (id: Digest) => KnownPlan | undefined
+import type { Digest, Millis, NodeId, Plan, Selector, Statement } from '../../protocol/index.ts'
+import { settled } from '../ledger/apps/target.ts'
+import { isDenied } from '../ledger/exclusions.ts'
+import { activePhase, hasFailed, isForward, isOver } from '../ledger/stages.ts'
+import type { AppState, Hold, PlanLookup, Target, Terms } from '../ledger/value.ts'
+import { type HostLabels, isPlaced, selectorsOf } from '../placement/index.ts'
 
 /** One layer of one host. */
 export interface DesiredInput {
   readonly now: Millis
-  readonly value: LedgerValue
-  readonly plans: KnownPlans
-  readonly layer: string
+  readonly value: AppState
+  readonly plans: PlanLookup
+  readonly node: NodeId
+  readonly host: HostLabels
   readonly current: Digest | null
   /** The layer fails its checks. */
   readonly failing: boolean
 }
 
 /**
- * Why a host stays on its image. `on-target` and `unselected` are as the operator wants it, `rollout` ends by itself,
- * and `held` needs an operator.
+ * Why a host stays on its image. `on-target` and `unselected` are as the operator wants it, `rollout` and `undecided`
+ * end by themselves, and `held` needs an operator.
  */
-export type StayCause = 'on-target' | 'unselected' | 'rollout' | 'held'
+export type StayCause = 'on-target' | 'unselected' | 'rollout' | 'undecided' | 'held'
 
 export type Desired =
-  /** `plan` sets the pace, the windows and the barriers. `revert` leaves an image whose rollout was undone. */
+  /** `plan` authorizes the image, and sets the pace, windows and barriers. `revert` leaves an image that was undone. */
   | {
       readonly type: 'move'
       readonly kind: 'replace' | 'revert'
       readonly image: Digest
       readonly plan: Statement<Plan>
     }
+  | { readonly type: 'stop'; readonly cause: 'unplaced' | 'undeployed' | 'failed'; readonly reason: string }
   | { readonly type: 'stay'; readonly cause: StayCause; readonly reason: string }
 
 const stay = (cause: StayCause, reason: string): Desired => ({ type: 'stay', cause, reason })
-const missing = ({ generation }: Pick<Generation, 'generation'>): Desired =>
-  stay('held', `plan ${generation} has not reached this node yet`)
+const missing = (generation: number): Desired => stay('held', `plan ${generation} has not reached this node yet`)
 const REMEDY = 'start a rollout to update it'
 
+const selects = (host: HostLabels, select: Selector | null): boolean => select !== null && host.matches(select) === true
+
 /**
- * The image that a layer should move to, or why it stays. It depends only on the ledger and the signed plans, so it holds
- * for every member, whenever it joined and whatever it missed. Rosters play no part here: see target.ts.
+ * What should run in a layer: another image, nothing, or what runs. The ledger's value decides that for every member,
+ * whenever it joined and whatever it missed. Rosters only order a rollout: see target.ts.
  */
-export function desiredImage(input: DesiredInput): Desired {
-  const value = settled(input.value)
-  const { layer, current } = input
-  const generations = generationsOf(value)
-    .filter(each => each.layer === layer)
-    .toReversed()
-  const [newest] = generations
-  if (newest !== undefined && !isOver(newest.phase)) return duringRollout(input, value, newest)
-  const target = value.targets[layer]
-  if (target === undefined) return stay('on-target', `no rollout of layer ${layer} has completed`)
-  if (current === target) return stay('on-target', "it runs the group's target")
-  return towardsTarget(input, value, generations, target)
+export function desiredImage(given: DesiredInput): Desired {
+  const input = { ...given, value: settled(given.value) }
+  const { value, plans, host, current } = input
+  const { layer, target } = value
+  if (selectorsOf(value).some(selector => host.matches(selector) === undefined))
+    return stay('undecided', "matching the host's tags")
+  const plan = isOver(value.phase) ? undefined : plans(value.plan!)
+  if (!isOver(value.phase) && plan === undefined) return missing(value.generation)
+  const stop = reasonToStop(input, plan?.body)
+  if (stop !== undefined) return stop
+  if (plan !== undefined) return duringRollout(input, plan)
+  if (target === null) return stay('on-target', `no rollout of layer ${layer} has completed`)
+  return current === target.image ? stay('on-target', "it runs the group's target") : towardsTarget(input, target)
+}
+
+function reasonToStop({ value, node, host, current }: DesiredInput, active: Plan | undefined): Desired | undefined {
+  if (value.isRemoved) return { type: 'stop', cause: 'undeployed', reason: 'the app was undeployed' }
+  if (value.stopped && (current === null || current === value.terms?.image))
+    return { type: 'stop', cause: 'failed', reason: 'its first release failed' }
+  // A rollout that changes the placement starts the app on its new hosts first.
+  if (isPlaced(value, node, host) || (isForward(activePhase(value)) && active?.roster.includes(node))) return undefined
+  return { type: 'stop', cause: 'unplaced', reason: 'the app is placed on other hosts' }
 }
 
 /** A serving host waits for the outcome. A failing one has nothing to lose, and would use up the rollout's budget. */
-function duringRollout(
-  { now, plans, current, failing }: DesiredInput,
-  value: LedgerValue,
-  newest: Generation,
-): Desired {
-  const known = plans(newest.plan)
-  if (known === undefined) return missing(newest)
-  const { plan, selects } = known
-  const { image, previous, select, notAfter } = plan.body
+function duringRollout({ now, value, host, current, failing }: DesiredInput, plan: Statement<Plan>): Desired {
+  const { image, previous, select = null, notAfter } = plan.body
+  const isSelected = selects(host, select)
   if (activePhase(value) === 'reversing') {
-    const goesBack = current === image ? select !== undefined : selects && failing
+    const goesBack = current === image ? select !== null : isSelected && failing
     if (goesBack && previous !== null && previous !== current)
       return { type: 'move', kind: 'revert', image: previous, plan }
-  } else if (selects && failing && current !== image && now <= notAfter && !hasFailed(value, plan.body))
+  } else if (isSelected && failing && current !== image && now <= notAfter && !hasFailed(value, plan.body))
     return { type: 'move', kind: 'replace', image, plan }
-  const follows = selects ? '; this node is not in its roster, and follows when it has finished' : ''
+  const follows = isSelected ? '; this node is not in its roster, and follows when it has finished' : ''
   return stay('rollout', `generation ${value.generation} is ${value.phase}${follows}`)
 }
 
-/** Walks back through the layer's generations, newest first, to the one that wants this host on the target. */
-function towardsTarget(
-  input: DesiredInput,
-  value: LedgerValue,
-  generations: readonly Generation[],
-  target: Digest,
-): Desired {
-  const { plans, current } = input
-  /** A later plan for this host ends the hold of an abort, even if that plan was rolled back. */
-  let isSuperseded = false
-  let excluded: Desired | undefined
-  for (const past of generations) {
-    const { generation, phase, image } = past
-    if (phase === 'done' && image !== target) break
-    const known = plans(past.plan)
-    if (phase === 'aborted') {
-      if (!isSuperseded) return excluded ?? stay('held', `generation ${generation} was aborted; undo it or ${REMEDY}`)
-      if (current === image && known?.plan.body.reversible !== true)
-        return stay('held', `it runs the irreversible image of the aborted generation ${generation}; ${REMEDY}`)
-      continue
-    }
-    if (known === undefined) return missing(past)
-    const { plan, selects } = known
-    if (phase === 'done' && selects) return forwardTo(plan, input, value)
-    if (phase === 'done') excluded ??= exclusion(plan.body)
-    else if (current === image && plan.body.select !== undefined)
-      return { type: 'move', kind: 'revert', image: target, plan }
-    isSuperseded ||= selects
+/** Of the plan that selects this host, the undone plan whose image it runs, and the hold, the newest decides. */
+function towardsTarget(input: DesiredInput, { image, scopes, undone, hold }: Target): Desired {
+  const { plans, host, current } = input
+  const scope = scopes.findLast(({ select }) => selects(host, select))
+  const back = undone.find(each => each.image === current && each.generation > (scope?.generation ?? 0))
+  const newest = back ?? scope
+  if (hold !== null && hold.generation > (newest?.generation ?? 0)) {
+    const later = scopes.findLast(({ generation }) => generation > hold.generation)
+    if (!hold.lifted.some(select => selects(host, select)))
+      return later === undefined ? heldBy(hold) : excludedBy(later)
+    if (current !== null && hold.irreversible.includes(current))
+      return stay('held', `it runs the irreversible image of an aborted generation; ${REMEDY}`)
   }
-  return excluded ?? stay('held', `the ledger no longer says which hosts its target is for; ${REMEDY}`)
+  if (newest === undefined) return excludedBy(scopes.at(-1))
+  const plan = plans(newest.plan)
+  if (plan === undefined) return missing(newest.generation)
+  return back === undefined ? forwardTo(input, scope!, plan) : { type: 'move', kind: 'revert', image, plan }
 }
 
-/** Why a completed plan does not bind this host. A restart says nothing about that. */
-function exclusion({ generation, select, purpose }: Plan): Desired | undefined {
-  if (select !== undefined) return stay('unselected', `plan ${generation} does not select this node`)
-  return purpose === 'restart'
-    ? undefined
-    : stay('held', `plan ${generation} binds only the hosts of its roster; ${REMEDY}`)
+function heldBy({ cause, generation }: Hold): Desired {
+  if (cause === 'plan-unknown') return missing(generation)
+  return stay(
+    'held',
+    cause === 'aborted'
+      ? `generation ${generation} was aborted; undo it or ${REMEDY}`
+      : `the ledger was recovered, so its target may be out of date; ${REMEDY}`,
+  )
 }
 
-function forwardTo(plan: Statement<Plan>, { now }: DesiredInput, value: LedgerValue): Desired {
-  const { generation, image, version, force, coordination, notAfter } = plan.body
+function excludedBy(scope: Terms | undefined): Desired {
+  if (scope === undefined) return stay('held', `the ledger no longer says which hosts its target is for; ${REMEDY}`)
+  return scope.select === null
+    ? stay('held', `plan ${scope.generation} binds only the hosts of its roster; ${REMEDY}`)
+    : stay('unselected', `plan ${scope.generation} does not select this node`)
+}
+
+function forwardTo(
+  { now, value }: DesiredInput,
+  { generation, image, force, expires }: Terms,
+  plan: Statement<Plan>,
+): Desired {
   if ((isDenied(value, image) && !force) || (value.plan === plan.id && hasFailed(value, plan.body)))
-    return stay('held', `the target ${version} has failed in this group; roll it out with --force, or another image`)
-  // A local plan counts as done before any host has run it, so its expiry keeps applying.
-  if (coordination === 'local' && now > notAfter)
-    return stay('held', `plan ${generation} expired on ${new Date(notAfter).toISOString()}; ${REMEDY}`)
+    return stay(
+      'held',
+      `the target ${plan.body.version} has failed in this group; roll it out with --force, or another image`,
+    )
+  if (expires !== null && now > expires)
+    return stay('held', `plan ${generation} expired on ${new Date(expires).toISOString()}; ${REMEDY}`)
   return { type: 'move', kind: 'replace', image, plan }
 }
+
+/** Whether every plan for the target has a selector, and none selects this host. */
+export const isLeftOut = ({ scopes }: Target, host: HostLabels): boolean =>
+  scopes.length > 0 && scopes.every(({ select }) => select !== null && !selects(host, select))
 
 /**
  * Where a host stands on a plan's upgrade path. The image of a generation that did not complete is in no lineage, so it
  * counts as the image before it.
  */
-export function positionOf({ value, plans, layer, current }: DesiredInput, { lineage }: Plan): Digest | null {
+export function positionOf({ value, plans, current }: DesiredInput, { lineage }: Plan): Digest | null {
   if (lineage.some(({ image }) => image === current)) return current
-  const origin = generationsOf(value).findLast(past => past.layer === layer && past.image === current)
-  return (origin && plans(origin.plan)?.plan.body.previous) ?? current
+  const origin = value.history.findLast(past => past.image === current)
+  return (origin && plans(origin.plan)?.body.previous) ?? current
 }

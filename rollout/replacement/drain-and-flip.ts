@@ -1,9 +1,9 @@
 import { type Millis, millis, windowsAt } from '../../protocol/index.ts'
 import { activePhase, hasFailed } from '../ledger/stages.ts'
-import type { LedgerValue } from '../ledger/value.ts'
+import type { AppState, LedgerValue } from '../ledger/value.ts'
 import { moveOf } from './acquire-permit.ts'
 import { hasConsent } from './gates.ts'
-import { backoff, heldPermit, type ReplacementState, setStatus } from './state.ts'
+import { backoff, heldPermit, type ReplacementState, setLedger, setStatus } from './state.ts'
 import type { ReplaceIntent } from './types.ts'
 
 // Takes a layer down under its permit: drain, confirm the permit with a quorum read, flip.
@@ -39,11 +39,11 @@ export function onReread(m: ReplacementState, now: Millis, asked: Millis, value:
       setStatus(m, 'draining', 'drained, but no ledger quorum; waiting to confirm the permit before switching images')
     return
   }
-  m.ledger = value
+  const state = setLedger(m, value)
   // The node was written off, or a recovery replaced its permit with one that it releases once back in service.
   if (heldPermit(m, value, intent) === undefined)
     return returnToService(m, intent, "the ledger no longer holds this node's permit")
-  const over = reasonToCancel(m, now, intent, value)
+  const over = reasonToCancel(m, now, intent, state)
   if (over !== undefined) return returnToService(m, intent, over)
   if (now - asked > PERMIT_READ_VALID_MS) return reread(m, now, intent)
   flip(m, intent, millis(asked + PERMIT_READ_VALID_MS))
@@ -58,19 +58,13 @@ export function returnToService(m: ReplacementState, intent: ReplaceIntent, reas
 }
 
 /** Why the replacement must not proceed, if so. A permit outlives its rollout, the window and the plan's expiry. */
-function reasonToCancel(
-  m: ReplacementState,
-  now: Millis,
-  intent: ReplaceIntent,
-  value: LedgerValue,
-): string | undefined {
+function reasonToCancel(m: ReplacementState, now: Millis, intent: ReplaceIntent, value: AppState): string | undefined {
   if (intent.converges === true) return reasonNotToConverge(m, now, intent, value)
-  if (value.plan !== intent.plan) return `generation ${value.generation} started before this node was updated`
+  if (value.plan !== intent.plan) return 'another generation started before this node was updated'
   if (value.phase === 'aborted') return 'the rollout was aborted before this node was updated'
   if (intent.kind !== 'replace') return undefined
   if (activePhase(value) === 'reversing') return 'the rollout is rolling back'
-  // A newer plan arrived after the read was sent. The checks below need the permit's own plan.
-  if (m.plan?.id !== intent.plan) return 'a newer plan has superseded this one'
+  if (m.plan === undefined) return 'the plan is no longer known here'
   if (hasFailed(value, m.plan.body)) return 'the rollout has reached its failure limit'
   const date = m.dateOf(now)
   if (!hasConsent(m.consent, intent.plan, date)) return 'operator consent expired before this node was updated'
@@ -85,7 +79,7 @@ function reasonNotToConverge(
   m: ReplacementState,
   now: Millis,
   intent: ReplaceIntent,
-  value: LedgerValue,
+  value: AppState,
 ): string | undefined {
   const move = moveOf(m, now, value)
   if (move.type === 'nothing') return move.reason

@@ -1,9 +1,10 @@
 import { type Digest, type Millis, type NodeId, type Plan, type Statement, windowsAt } from '../../protocol/index.ts'
 import { hasBit } from '../ledger/bits.ts'
-import { MAX_PERMITS, zoneIn } from '../ledger/budget.ts'
+import { disrupts, zoneIn } from '../ledger/budget.ts'
+import { describePhase } from '../ledger/reasons.ts'
 import { seatOf } from '../ledger/seat.ts'
 import { stageEnd, stagesOf } from '../ledger/stages.ts'
-import type { LedgerValue, PermitKind } from '../ledger/value.ts'
+import type { AppState, PermitKind } from '../ledger/value.ts'
 import type { Consent } from './types.ts'
 
 // What a node waits for before it asks for a permit, judged by the last known ledger value.
@@ -45,8 +46,9 @@ export function windowGate({ windows }: Plan, now: Millis): Gate | undefined {
 }
 
 /** A soak, or an earlier stage. A failing node does not wait for its stage. */
-export function stageGate(value: LedgerValue, plan: Plan, index: number, failing: boolean): Gate | undefined {
-  if (value.phase === 'soaking') return gate(`${value.reason}, until ${new Date(value.soakUntil).toISOString()}`)
+export function stageGate(value: AppState, plan: Plan, index: number, failing: boolean): Gate | undefined {
+  if (value.phase === 'soaking')
+    return gate(`${describePhase(value, plan)}, until ${new Date(value.soakUntil).toISOString()}`)
   if (failing || index < stageEnd(value, plan)) return undefined
   if (plan.canary > 0)
     return gate(`waiting for ${plan.canary === 1 ? 'the canary' : `${plan.canary} canaries`} to be healthy`)
@@ -54,22 +56,22 @@ export function stageGate(value: LedgerValue, plan: Plan, index: number, failing
   return gate(`this node is in wave ${own + 1} of ${plan.waves.length}; wave ${value.wave + 1} is in progress`)
 }
 
-/** Why no permit is available for this node, if so. `plan` is the ledger's current one. */
+/** Why no permit is available for this node, if so. `plan` is that of the app's rollout. */
 export function noPermitFree(
-  { permits }: LedgerValue,
-  plan: Plan,
+  value: AppState,
+  plan: Plan | undefined,
   { node, seat }: { readonly node: NodeId; readonly seat: NodeId },
   budget: number,
 ): string | undefined {
-  const { zones } = plan
+  const zones = plan?.zones ?? null
   // A permit granted just before the daemon was killed is still this node's. Asking again returns the same one.
-  const own = permits.find(permit => permit.node === node)
+  const own = value.permits.find(permit => permit.node === node)
   if (own?.kind === 'reboot') return `waiting for the host to reboot under permit ${own.token}`
   if (own?.kind === 'drain')
     return `the host is drained under permit ${own.token}; run "fleetctl node undrain" to continue`
   if (own !== undefined) return undefined
-  const most = Math.min(budget, MAX_PERMITS)
-  if (permits.length >= most) return `${permits.length} of ${most} permits are held; waiting for one to be released`
+  const permits = value.permits.filter(permit => disrupts(value, permit))
+  if (permits.length >= budget) return `${permits.length} of ${budget} permits are held; waiting for one to be released`
   if (zones === null) return undefined
   const zone = zoneIn(plan, seat)
   const beside = permits.filter(permit => (zoneIn(plan, permit.node) ?? permit.zone) === zone).length
@@ -82,7 +84,7 @@ export function noPermitFree(
  * A node's position among the pending nodes whose zones have room. Counting stops `FAR` places beyond the free permits.
  */
 export function queuePosition(
-  value: LedgerValue,
+  value: AppState,
   plan: Plan,
   seat: NodeId,
   kind: PermitKind,
@@ -92,7 +94,7 @@ export function queuePosition(
   const room = zones?.names.map(
     name => zones.cap - value.permits.filter(permit => (zoneIn(plan, permit.node) ?? permit.zone) === name).length,
   )
-  const free = Math.max(1, Math.min(plan.maxUnavailable, MAX_PERMITS) - value.permits.length)
+  const free = Math.max(1, plan.maxUnavailable - value.permits.length)
   let before = 0
   for (const [index, other] of plan.roster.entries()) {
     if (other === seat || before + 1 - free >= FAR) break

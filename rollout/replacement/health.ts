@@ -11,7 +11,8 @@ export function onHealth(m: ReplacementState, now: Millis, state: Health, reason
   const wasFailing = m.health.state === 'failing'
   m.health = { state, reason }
   // A failing node goes first, so its place in the queue has changed.
-  if (wasFailing !== (state === 'failing') && holdsNothing(m.stage.at)) reconcile(m, now)
+  if (m.stage.at === 'awaiting-health' || (wasFailing !== (state === 'failing') && holdsNothing(m.stage.at)))
+    reconcile(m, now)
   if (m.stage.at === 'verifying') {
     if (state === 'passing' && m.stage.healthySince === null) {
       m.stage = { ...m.stage, healthySince: now }
@@ -28,8 +29,8 @@ export function onHealth(m: ReplacementState, now: Millis, state: Health, reason
 
 /** Reports a node that became unhealthy after its update in the current generation. The ledger counts it as failed. */
 export function reportIfUnhealthy(m: ReplacementState): void {
-  if (m.stage.at !== 'idle' || m.ledger === null || m.plan === undefined || m.plan.id !== m.ledger.plan) return
-  if (m.health.state !== 'failing' || m.plan.body.layer !== m.layer || m.current !== m.plan.body.image) return
+  if (m.stage.at !== 'idle' || m.ledger === null || m.plan === undefined) return
+  if (m.health.state !== 'failing' || m.current !== m.plan.body.image) return
   const index = m.plan.body.roster.indexOf(m.seat)
   const phase = activePhase(m.ledger)
   if (phase !== 'canary' && phase !== 'rolling' && phase !== 'soaking') return

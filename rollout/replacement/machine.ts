@@ -1,5 +1,6 @@
 import { type Digest, type Millis, millis, type NodeId, type Random } from '../../protocol/index.ts'
 import type { Permit } from '../ledger/value.ts'
+import type { HostLabels } from '../placement/index.ts'
 import {
   askReady,
   install,
@@ -8,10 +9,10 @@ import {
   reconcile,
   schedulePermitRequest,
 } from './acquire-permit.ts'
-import type { KnownPlans } from './desired.ts'
 import { drain, onReread, reread, returnToService } from './drain-and-flip.ts'
 import { onHealth, reportIfUnhealthy } from './health.ts'
 import { leave, proposeRelease, release, released } from './release-permit.ts'
+import { onRemovalRead, onRemoved, onRemoveFailed } from './remove.ts'
 import { hasBegun, onResumeRead } from './resume.ts'
 import {
   backoff,
@@ -22,6 +23,7 @@ import {
   POLL_MS,
   type ReplacementState,
   type Stage,
+  setLedger,
   setStatus,
 } from './state.ts'
 import { drained, handOver, readBeforeDrain } from './surge.ts'
@@ -42,7 +44,7 @@ import {
 /** The default conditions: no requirements, reversible. */
 const NO_CONDITIONS: Conditions = { requires: {}, reversible: true }
 
-const NO_PLANS: KnownPlans = () => undefined
+const UNSELECTED: HostLabels = { name: '', matches: () => false }
 
 /** The layer reverts after this many failed flips. */
 const FLIP_ATTEMPTS = 5
@@ -52,6 +54,8 @@ export interface ReplacementInit {
   readonly layer: string
   /** The layer is the host itself, and is replaced by launching a new host first. */
   readonly surges?: boolean
+  /** The layer runs releases, and is emptied when its app is not wanted on this host. */
+  readonly removable?: boolean
   /** What the current slot holds at start. */
   readonly current: Digest | null
   /** The persisted intent at start. */
@@ -99,6 +103,7 @@ export function createReplacement(init: ReplacementInit): Replacement {
     node: init.node,
     layer: init.layer,
     surges: init.surges === true,
+    removable: init.removable === true,
     seat: init.node,
     random: init.random,
     dateOf: init.dateOf ?? (now => now),
@@ -106,7 +111,9 @@ export function createReplacement(init: ReplacementInit): Replacement {
     current: init.current,
     ledger: null,
     plan: undefined,
-    plans: NO_PLANS,
+    newestPlan: undefined,
+    plans: () => undefined,
+    host: UNSELECTED,
     mark: init.mark ?? null,
     consent: null,
     conditions: NO_CONDITIONS,
@@ -159,6 +166,58 @@ function releaseRecoveryPermit(m: ReplacementState, permit: Permit): void {
   if (holdsNothing(m.stage.at)) release(m, permit, 'skipped', 'the node is in service after the ledger recovery')
 }
 
+type Input<Type extends ReplacementInput['type']> = Extract<ReplacementInput, { type: Type }>
+
+function onLedger(m: ReplacementState, now: Millis, { value, plans, host, seat }: Input<'ledger'>): void {
+  m.plans = plans
+  m.host = host ?? UNSELECTED
+  m.seat = seat ?? m.node
+  // Clear the backoff on pause, so that resume retries at once.
+  if (setLedger(m, value).phase === 'paused') m.setback = null
+  if (m.stage.at === 'resuming' && m.stage.again === null) {
+    m.stage = { ...m.stage, again: now }
+    return runDue(m, now)
+  }
+  if (!holdsNothing(m.stage.at)) return checkVerification(m, now)
+  reconcile(m, now)
+  reportIfUnhealthy(m)
+}
+
+function onGranted(m: ReplacementState, now: Millis, permit: Permit): void {
+  // A `recover` permit allows nothing and is only released.
+  if (permit.kind === 'recover') return releaseRecoveryPermit(m, permit)
+  if (m.stage.at !== 'asking') return
+  // A late reply to a duplicate request can name a permit that has since been released.
+  if (permit.token === m.givenBack)
+    return onPermitRefused(m, now, 'no-quorum', 'ignored a stale grant of a permit that was already released')
+  if (m.isLeaving) return release(m, permit, 'skipped', 'the host leaves the fleet')
+  // Granted to an earlier request of another kind. The kinds are not interchangeable: only the result of a roster's
+  // step is recorded.
+  if ((permit.kind === 'renew') !== m.stage.wanted.converges)
+    return release(m, permit, 'skipped', `the permit was granted for another operation (${permit.kind})`)
+  if (permit.kind !== 'renew' && permit.generation !== m.stage.wanted.generation)
+    return release(m, permit, 'skipped', `the permit was granted for generation ${permit.generation}`)
+  onPermitGranted(m, permit, m.stage.wanted)
+}
+
+function onFlipFailed(m: ReplacementState, now: Millis, input: Input<'flip-failed'>): void {
+  if (m.stage.at === 'flipping') {
+    // The flip never started, so the old image is still running with its previous health.
+    if (input.why !== 'failed') m.health = m.stage.before
+    if (input.why === 'late') return reread(m, now, m.stage.intent)
+    if (input.why === 'failed') m.flipFailures += 1
+    if (input.why === 'refused' || m.flipFailures >= FLIP_ATTEMPTS) return revert(m, m.stage.intent, input.reason)
+    m.stage = { ...m.stage, again: input.why === 'busy' ? millis(now + POLL_MS.busy) : backoff(m, now) }
+    setStatus(m, 'starting', input.reason)
+  } else if (m.stage.at === 'reverting') {
+    m.stage = { ...m.stage, again: backoff(m, now) }
+    setStatus(m, 'reverting', input.reason)
+  } else if (m.stage.at === 'installing') {
+    m.stage = { at: 'installing', image: m.stage.image, again: backoff(m, now) }
+    setStatus(m, 'starting', input.reason)
+  }
+}
+
 function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void {
   if (input.type === 'granted' || input.type === 'not-granted') m.isAsking = false
   switch (input.type) {
@@ -167,34 +226,13 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
     case 'clock-jumped':
       return onClockJump(m, input.by)
     case 'ledger':
-      // Clear the backoff on pause, so that resume retries at once.
-      if (input.value.phase === 'paused') m.setback = null
-      m.ledger = input.value
-      m.plan = input.plan
-      m.plans = input.plans ?? NO_PLANS
-      m.seat = input.seat ?? m.node
-      if (m.stage.at === 'resuming' && m.stage.again === null) {
-        m.stage = { ...m.stage, again: now }
-        return runDue(m, now)
-      }
-      if (
-        m.stage.at === 'idle' ||
-        m.stage.at === 'staging' ||
-        m.stage.at === 'readying' ||
-        m.stage.at === 'asking' ||
-        m.stage.at === 'installing'
-      ) {
-        reconcile(m, now)
-        return reportIfUnhealthy(m)
-      }
-      return checkVerification(m, now)
+      return onLedger(m, now, input)
     case 'marked':
     case 'consent':
       if (input.type === 'marked' && input.mark?.ordered === true && m.mark?.ordered !== true) m.setback = null
       if (input.type === 'marked') m.mark = input.mark
       else m.consent = input.consent
-      if (m.stage.at === 'idle' || m.stage.at === 'staging' || m.stage.at === 'readying' || m.stage.at === 'asking')
-        reconcile(m, now)
+      if (holdsNothing(m.stage.at) && m.stage.at !== 'installing') reconcile(m, now)
       return
     case 'staged':
       m.conditions = input.conditions ?? NO_CONDITIONS
@@ -230,24 +268,7 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
       )
       return
     case 'granted':
-      // A `recover` permit allows nothing and is only released.
-      if (input.permit.kind === 'recover') return releaseRecoveryPermit(m, input.permit)
-      if (m.stage.at !== 'asking') return
-      // A late reply to a duplicate request can name a permit that has since been released.
-      if (input.permit.token === m.givenBack)
-        return onPermitRefused(m, now, 'no-quorum', 'ignored a stale grant of a permit that was already released')
-      if (m.isLeaving) return release(m, input.permit, 'skipped', 'the host leaves the fleet')
-      // Granted to an earlier request of another kind. The kinds are not interchangeable: only the result of a roster's
-      // step is recorded.
-      if ((input.permit.kind === 'renew') !== m.stage.wanted.converges)
-        return release(
-          m,
-          input.permit,
-          'skipped',
-          `the permit was granted for another operation (${input.permit.kind})`,
-        )
-      onPermitGranted(m, input.permit, m.stage.wanted)
-      return
+      return onGranted(m, now, input.permit)
     case 'not-granted':
       return onPermitRefused(m, now, input.refusal, input.reason)
     case 'intent-persisted':
@@ -296,6 +317,7 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
     case 'reread':
       if (m.stage.at === 'resuming') return onResumeRead(m, now, m.stage.intent, input.value)
       if (m.stage.at === 'handing-over') return readBeforeDrain(m, now, input.asked, input.value)
+      if (m.stage.at === 'removing') return onRemovalRead(m, now, input.asked, input.value)
       return onReread(m, now, input.asked, input.value)
     case 'flipped':
       if (!m.surges) m.current = input.image
@@ -307,22 +329,11 @@ function handle(m: ReplacementState, now: Millis, input: ReplacementInput): void
       }
       return
     case 'flip-failed':
-      if (m.stage.at === 'flipping') {
-        // The flip never started, so the old image is still running with its previous health.
-        if (input.why !== 'failed') m.health = m.stage.before
-        if (input.why === 'late') return reread(m, now, m.stage.intent)
-        if (input.why === 'failed') m.flipFailures += 1
-        if (input.why === 'refused' || m.flipFailures >= FLIP_ATTEMPTS) return revert(m, m.stage.intent, input.reason)
-        m.stage = { ...m.stage, again: input.why === 'busy' ? millis(now + POLL_MS.busy) : backoff(m, now) }
-        setStatus(m, 'starting', input.reason)
-      } else if (m.stage.at === 'reverting') {
-        m.stage = { ...m.stage, again: backoff(m, now) }
-        setStatus(m, 'reverting', input.reason)
-      } else if (m.stage.at === 'installing') {
-        m.stage = { at: 'installing', image: m.stage.image, again: backoff(m, now) }
-        setStatus(m, 'starting', input.reason)
-      }
-      return
+      return onFlipFailed(m, now, input)
+    case 'removed':
+      return onRemoved(m, now)
+    case 'remove-failed':
+      return onRemoveFailed(m, now, input.reason)
     case 'health':
       return onHealth(m, now, input.health, input.reason)
     case 'confirmed':

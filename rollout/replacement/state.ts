@@ -9,8 +9,9 @@ import {
   type Random,
   type Statement,
 } from '../../protocol/index.ts'
-import type { LedgerValue, Permit } from '../ledger/value.ts'
-import type { KnownPlans } from './desired.ts'
+import { appState } from '../ledger/read.ts'
+import type { AppState, LedgerValue, Permit, PlanLookup } from '../ledger/value.ts'
+import type { HostLabels } from '../placement/index.ts'
 import type { ReplacementTarget } from './target.ts'
 import type { Conditions, Consent, Intent, Mark, ReleaseIntent, ReplaceIntent, ReplacementEffect } from './types.ts'
 
@@ -93,6 +94,10 @@ export type Stage =
   | { readonly at: 'retiring'; readonly intent: ReleaseIntent; readonly again: Millis | null }
   /** Restarted with an intent on disk; reading the ledger to see whether the permit is still held. */
   | { readonly at: 'resuming'; readonly intent: Intent; readonly again: Millis | null }
+  /** It ran the plan's image already, but is not healthy. It has until `again`, as if it had just flipped. */
+  | { readonly at: 'awaiting-health'; readonly plan: Digest; readonly again: Millis | null }
+  /** The app is not wanted here. A quorum read, sent at `since`, must confirm that before it `stops`. */
+  | { readonly at: 'removing'; readonly since: Millis; readonly stops: boolean; readonly again: Millis | null }
   /** An empty slot serves nothing, so it installs the group's image without a permit. */
   | { readonly at: 'installing'; readonly image: Digest; readonly again: Millis | null; readonly flips?: true }
 
@@ -102,15 +107,19 @@ export interface ReplacementState {
   readonly layer: string
   /** The layer is the host itself: a new host is launched, and this one leaves once that has taken over. */
   readonly surges: boolean
+  readonly removable: boolean
   readonly random: Random
   readonly dateOf: (now: Millis) => Millis
   stage: Stage
   /** The roster entry that this node stands for. */
   seat: NodeId
   current: Digest | null
-  ledger: LedgerValue | null
+  /** The last known state of the layer's app, and the plan of its rollout. */
+  ledger: AppState | null
   plan: Statement<Plan> | undefined
-  plans: KnownPlans
+  newestPlan: Statement<Plan> | undefined
+  plans: PlanLookup
+  host: HostLabels
   mark: Mark | null
   consent: Consent | null
   /** The conditions of the most recently staged image. */
@@ -134,6 +143,13 @@ export interface ReplacementState {
   waitingFor: string
   announced: string | null
   effects: ReplacementEffect[]
+}
+
+export function setLedger(m: ReplacementState, value: LedgerValue): AppState {
+  m.ledger = appState(value, m.layer, m.plans)
+  m.plan = m.ledger.plan === null ? undefined : m.plans(m.ledger.plan)
+  m.newestPlan = value.plan === null ? undefined : m.plans(value.plan)
+  return m.ledger
 }
 
 export function setStatus(m: ReplacementState, said: LayerState, reason: string): void {
@@ -171,7 +187,13 @@ export function save(m: ReplacementState, intent: Intent): void {
 
 /** Whether the stage comes before any permit or intent is held. */
 export const holdsNothing = (at: Stage['at']): boolean =>
-  at === 'idle' || at === 'staging' || at === 'readying' || at === 'asking' || at === 'installing'
+  at === 'idle' ||
+  at === 'staging' ||
+  at === 'readying' ||
+  at === 'asking' ||
+  at === 'installing' ||
+  at === 'awaiting-health' ||
+  at === 'removing'
 
 /**
  * Whether the layer neither holds a permit nor is about to ask for one, so that it can release one that was granted
@@ -179,11 +201,12 @@ export const holdsNothing = (at: Stage['at']): boolean =>
  */
 export function needsNoPermit({ stage, isLeaving, setback }: ReplacementState): boolean {
   if (stage.at === 'installing') return isLeaving || stage.flips !== true
+  if (stage.at === 'removing') return isLeaving || !stage.stops
   if (stage.at !== 'asking') return holdsNothing(stage.at)
   const isHeldBack = !stage.wanted.open || stage.again === null || stage.again === setback?.until
   return stage.asked === null && (isLeaving || isHeldBack)
 }
 
 /** The intent's permit, if the ledger still holds it. */
-export const heldPermit = (m: ReplacementState, value: LedgerValue, intent: Intent): Permit | undefined =>
+export const heldPermit = (m: ReplacementState, value: Pick<AppState, 'permits'>, intent: Intent): Permit | undefined =>
   value.permits.find(permit => permit.node === m.node && permit.token === intent.token)

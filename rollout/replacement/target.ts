@@ -1,10 +1,9 @@
 import type { Digest, Millis, NodeId, Plan, Statement } from '../../protocol/index.ts'
 import { hasBit } from '../ledger/bits.ts'
-import { budgetOutsideRollout } from '../ledger/budget.ts'
-import { generationsOf } from '../ledger/history.ts'
-import { isFenced } from '../ledger/index.ts'
-import { activePhase, isBehind, isForward, isOver, settled } from '../ledger/stages.ts'
-import { type Desired, type DesiredInput, desiredImage, positionOf } from './desired.ts'
+import { describePhase, isFenced, settled } from '../ledger/index.ts'
+import { activePhase, isBehind, isForward, isOver } from '../ledger/stages.ts'
+import { isPlaced } from '../placement/index.ts'
+import { type Desired, type DesiredInput, desiredImage, isLeftOut, positionOf } from './desired.ts'
 import { consentGate, type Gate, gate, noPermitFree, queuePosition, stageGate, windowGate } from './gates.ts'
 import type { Consent, Mark } from './types.ts'
 import { nextOnUpgradePath } from './upgrade-path.ts'
@@ -12,6 +11,7 @@ import { nextOnUpgradePath } from './upgrade-path.ts'
 /** The image that the ledger wants on this layer, and whether the node may request a permit now. */
 export interface ReplacementTarget {
   readonly plan: Digest
+  readonly generation: number
   readonly image: Digest
   readonly version: string
   /** The image is a barrier on the path to the plan's image. */
@@ -42,66 +42,95 @@ export interface ReplacementTarget {
 
 export type Move =
   | { readonly type: 'nothing'; readonly reason: string }
-  | { readonly type: 'already' }
+  /** The rollout's step towards `image` is not needed here. */
+  | { readonly type: 'already'; readonly image: Digest }
   | { readonly type: 'install'; readonly image: Digest }
+  | { readonly type: 'remove'; readonly reason: string }
   | { readonly type: 'replace'; readonly wanted: ReplacementTarget }
 
 export interface TargetInput extends DesiredInput {
-  readonly node: NodeId
   /** The node's roster entry: itself, or the host that it replaces or stands in for. */
   readonly seat: NodeId
-  /** The ledger's current plan. */
-  readonly plan: Statement<Plan> | undefined
+  /** The layer runs releases, so it exists only because the ledger asks for it. A configured layer is never emptied. */
+  readonly removable: boolean
+  /** The group's newest plan. It paces the reinstall of a layer whose own plans are forgotten. */
+  readonly newestPlan?: Statement<Plan> | undefined
   readonly mark: Mark | null
   readonly consent: Consent | null
 }
 
-type Situation = TargetInput & { readonly plan: Statement<Plan> }
+/** `plan` is that of the app's rollout. */
+type Situation = TargetInput & { readonly plan: Statement<Plan> | undefined }
+type InRollout = TargetInput & { readonly plan: Statement<Plan> }
 
 const nothing = (reason: string): Move => ({ type: 'nothing', reason })
 
 /**
- * Decides what this node should do, given the last known ledger value: its step in the current rollout, or else
- * converge to the target, or else reinstall a tainted slot. `fleetctl rollout explain` prints the reasons.
+ * Decides what this node should do, given the last known ledger value: stop the app, or else its step in the app's
+ * rollout, or else converge to the target, or else reinstall a tainted slot. `fleetctl rollout explain` prints the reasons.
  */
 export function nextMove(input: TargetInput): Move {
-  const { node, layer, current, value, plan } = input
-  if (isFenced(value, node)) return nothing('the node was written off; it must rejoin as a new node')
-  if (value.plan !== null && plan?.id !== value.plan)
-    return nothing(`plan ${value.generation} has not reached this node yet`)
-  const situation = value.plan === null ? undefined : (input as Situation)
-  const step = situation && rosterStep(situation)
-  if (step !== undefined && step.type !== 'nothing') return step
+  const { node, value } = input
+  const plan = value.plan === null ? undefined : input.plans(value.plan)
+  const situation = { ...input, plan }
   const desired = desiredImage(input)
-  // Filling an empty slot disrupts nothing, so it needs no permit and waits for no rollout.
-  const first = desired.type === 'move' ? desired.image : value.targets[layer]
-  if (current === null && first !== undefined) return { type: 'install', image: first }
-  if (situation === undefined)
-    return nothing(value.phase === 'idle' ? 'this group has had no rollout yet' : (heldReason(desired) ?? value.reason))
+  if (desired.type === 'stop' && input.removable) return stop(situation, desired)
+  if (isFenced(value, node)) return nothing('the node was written off; it must rejoin as a new node')
+  if (value.plan !== null && plan === undefined)
+    return nothing(`plan ${value.generation} has not reached this node yet`)
+  if (desired.type === 'stay' && desired.cause === 'undecided') return nothing(desired.reason)
+  const step = plan && rosterStep(situation as InRollout)
+  if (step !== undefined && step.type !== 'nothing') return step
+  const first = firstImage(input, desired)
+  if (first !== undefined) return { type: 'install', image: first }
   if (desired.type === 'move' && !isBoundByRoster(situation, desired)) return converge(situation, desired)
   return reinstall(situation) ?? nothing(heldReason(desired) ?? step?.reason ?? idleReason(situation, desired))
+}
+
+/** Stopping takes no permit: the app is not wanted here, so the host is not part of its capacity. */
+function stop(
+  { now, value, plan, seat, current, consent }: Situation,
+  { cause, reason }: Extract<Desired, { type: 'stop' }>,
+): Move {
+  if (current !== null)
+    return consent === null || now < consent.until || cause === 'failed'
+      ? { type: 'remove', reason }
+      : nothing(`${reason}, but its group is protected: waiting for an operator's consent (${consent.ask})`)
+  const index = plan?.body.roster.indexOf(seat) ?? -1
+  const isAwaited = index >= 0 && activePhase(value) === 'reversing' && hasBit(value.ok, index)
+  return isAwaited ? { type: 'already', image: plan!.body.previous! } : nothing(reason)
+}
+
+/** The image for an empty slot. Filling one disrupts nothing, so it needs no permit and waits for no rollout. */
+function firstImage({ value, node, host, current, removable }: TargetInput, desired: Desired): Digest | undefined {
+  if (current !== null || !isPlaced(value, node, host)) return undefined
+  if (desired.type === 'move') return desired.image
+  return value.target === null || (removable && isLeftOut(value.target, host)) ? undefined : value.target.image
 }
 
 const heldReason = (desired: Desired): string | undefined =>
   desired.type === 'stay' && (desired.cause === 'held' || desired.cause === 'unselected') ? desired.reason : undefined
 
-function idleReason({ layer, value, plan }: Situation, desired: Desired): string {
-  if (plan.body.layer !== layer) return `plan ${value.generation} is for layer ${plan.body.layer}`
-  if (desired.type === 'stay' && desired.cause === 'rollout') return desired.reason
-  return (value.phase !== 'done' && value.reason) || `generation ${value.generation} is ${value.phase}`
+function idleReason({ value, plan }: Situation, desired: Desired): string {
+  if (desired.type === 'stop') return `${desired.reason}, but the layer is in this host's configuration`
+  if (value.generation === 0 && value.target === null) return `layer ${value.layer} has had no rollout yet`
+  if (desired.type === 'stay' && (desired.cause === 'rollout' || plan === undefined)) return desired.reason
+  return (
+    (value.phase !== 'done' && describePhase(value, plan?.body)) || `generation ${value.generation} is ${value.phase}`
+  )
 }
 
 /** The roster has the last word on a node that failed with the plan's image, and on all nodes of a running plan. */
 function isBoundByRoster({ seat, value, plan }: Situation, move: Extract<Desired, { type: 'move' }>): boolean {
-  const index = plan.body.roster.indexOf(seat)
-  if (index < 0 || move.plan.id !== plan.id || move.kind === 'revert') return false
+  const index = plan?.body.roster.indexOf(seat) ?? -1
+  if (index < 0 || move.plan.id !== plan?.id || move.kind === 'revert') return false
   return hasBit(value.failed, index) || !isOver(value.phase)
 }
 
 /** What the current plan asks of this node as a member of its roster. Undefined if it has no part in the plan. */
-function rosterStep(situation: Situation): Move | undefined {
-  const { seat, layer, current, value, plan } = situation
-  const index = plan.body.layer === layer ? plan.body.roster.indexOf(seat) : -1
+function rosterStep(situation: InRollout): Move | undefined {
+  const { seat, current, value, plan } = situation
+  const index = plan.body.roster.indexOf(seat)
   if (index < 0) return undefined
   const phase = activePhase(value)
   if (isForward(phase)) return forward(situation, index)
@@ -119,24 +148,24 @@ const failedBefore = ({ value }: Situation, index: number): Move =>
       : `failed in generation ${value.generation} and rolled back to the previous image, or a stand-in for it did`,
   )
 
-function forward(situation: Situation, index: number): Move {
+function forward(situation: InRollout, index: number): Move {
   const { now, current, value, plan, mark, failing } = situation
   const { body } = plan
   if (hasBit(value.failed, index)) return failedBefore(situation, index)
   if (now > body.notAfter) return nothing(`plan ${body.generation} expired on ${new Date(body.notAfter).toISOString()}`)
   if (hasBit(value.ok, index)) return nothing(`already updated in generation ${body.generation}`)
-  if (current === body.image && mark === null) return { type: 'already' }
+  if (current === body.image && mark === null) return { type: 'already', image: current }
   const blocked = stageGate(value, body, index, failing) ?? windowGate(body, now) ?? consentGate(situation, plan)
   return replace(situation, { plan, kind: 'replace', converges: false, ...nextOnUpgradePath(body, current) }, blocked)
 }
 
-function backward(situation: Situation, index: number): Move {
+function backward(situation: InRollout, index: number): Move {
   const { current, value, plan } = situation
   const { previous, generation } = plan.body
   if (!hasBit(value.ok, index))
     return nothing(`generation ${generation} is rolling back; this node has nothing to roll back`)
   if (previous === null) return nothing(`generation ${generation} has no previous image to roll back to`)
-  if (current === previous) return { type: 'already' }
+  if (current === previous) return { type: 'already', image: current }
   const to = { image: previous, version: previous.slice(0, 12) }
   return replace(situation, { plan, kind: 'revert', converges: false, ...to }, undefined)
 }
@@ -146,26 +175,29 @@ function converge(situation: Situation, { plan, kind, image }: Extract<Desired, 
   const isBack = kind === 'revert'
   const to = isBack ? { image, version: image.slice(0, 12) } : nextOnUpgradePath(body, positionOf(situation, body))
   const blocked =
-    rollbackGate(situation) ?? (isBack ? undefined : windowGate(body, situation.now)) ?? consentGate(situation, plan)
+    otherLayerGate(situation) ?? (isBack ? undefined : windowGate(body, situation.now)) ?? consentGate(situation, plan)
   return replace(situation, { plan, kind, converges: true, ...to }, blocked)
 }
 
-/** While another layer rolls back, serving hosts are taken down for nothing else. */
-const rollbackGate = ({ value, plan, layer, failing }: Situation): Gate | undefined =>
-  value.phase === 'reversing' && plan.body.layer !== layer && !failing
-    ? gate(`waiting for generation ${value.generation} to roll back`)
-    : undefined
+/** In a ledger of 0.1 or 0.2, a pause holds up every layer, and a rollback all that serve. */
+const otherLayerGate = ({ value: { blockedBy }, failing }: Situation): Gate | undefined =>
+  blockedBy === undefined || (blockedBy.phase === 'reversing' && failing)
+    ? undefined
+    : gate(
+        `waiting for generation ${blockedBy.generation}${blockedBy.phase === 'paused' ? ', which is paused' : ' to roll back'}`,
+      )
 
 /** Reinstalls the image of a tainted slot. A rollout of the layer goes first, and after an abort an operator must ask. */
 function reinstall(situation: Situation): Move | undefined {
-  const { now, layer, current, value, plans, mark } = situation
+  const { now, current, value, plans, mark } = situation
   if (mark?.due !== true || current === null) return undefined
   const { phase } = settled(value)
-  if (situation.plan.body.layer === layer && (phase === 'aborted' ? !mark.ordered : !isOver(phase))) return undefined
-  const last = generationsOf(value).findLast(past => past.layer === layer)
-  const plan = (last && plans(last.plan)?.plan) ?? situation.plan
+  if (phase === 'aborted' ? !mark.ordered : !isOver(phase)) return undefined
+  const last = value.history.at(-1)
+  const plan = (last && plans(last.plan)) ?? situation.newestPlan
+  if (plan === undefined) return undefined
   const blocked =
-    rollbackGate(situation) ?? windowGate(plan.body, now) ?? (mark.ordered ? undefined : consentGate(situation, plan))
+    otherLayerGate(situation) ?? windowGate(plan.body, now) ?? (mark.ordered ? undefined : consentGate(situation, plan))
   const to = { image: current, version: `${current.slice(0, 12)} (reinstall)` }
   return replace(situation, { plan, kind: 'renew', converges: true, ...to }, blocked)
 }
@@ -175,23 +207,28 @@ type Change = Pick<ReplacementTarget, 'image' | 'version' | 'kind' | 'converges'
 function replace(situation: Situation, change: Change, blocked: Gate | undefined): Move {
   const { value, seat, failing } = situation
   const { plan, image, version, kind, converges } = change
-  const newest = situation.plan.body
-  const full = noPermitFree(value, newest, situation, converges ? budgetOutsideRollout(newest) : newest.maxUnavailable)
+  const full = noPermitFree(
+    value,
+    situation.plan?.body,
+    situation,
+    converges ? value.budget.hosts : plan.body.maxUnavailable,
+  )
   const paused = value.phase === 'paused'
   const passing = kind === 'replace' && image !== plan.body.image
   const waitingFor = paused
-    ? `the rollout is paused: ${value.reason}`
+    ? `the rollout is paused: ${describePhase(value, situation.plan?.body)}`
     : (blocked?.reason ?? full ?? 'asking for a permit')
   return {
     type: 'replace',
     wanted: {
       ...{ plan: plan.id, image, version, passing, kind, converges, failing },
+      generation: plan.body.generation,
       surge: plan.body.strategy === 'surge',
       minHealthy: plan.body.minHealthy,
       deadline: plan.body.deadline,
       open: blocked === undefined && full === undefined && !paused,
       opens: paused ? null : (blocked?.opens ?? null),
-      ...(converges || failing ? { before: 0, behind: 0 } : queuePosition(value, newest, seat, kind)),
+      ...(converges || failing ? { before: 0, behind: 0 } : queuePosition(value, plan.body, seat, kind)),
       waitingFor: passing ? `${waitingFor}; ${version} is a required step before ${plan.body.version}` : waitingFor,
     },
   }

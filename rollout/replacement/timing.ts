@@ -1,5 +1,5 @@
 import { type Millis, millis } from '../../protocol/index.ts'
-import { askReady, requestPermit, stage } from './acquire-permit.ts'
+import { askReady, confirmRemoval, planToInstall, reconcile, requestPermit, stage } from './acquire-permit.ts'
 import { drain, reread } from './drain-and-flip.ts'
 import { proposeRelease, retire } from './release-permit.ts'
 import { type ReplacementState, save } from './state.ts'
@@ -51,9 +51,17 @@ export function runDue(m: ReplacementState, now: Millis): void {
       m.stage = { ...at, again: null }
       m.effects.push({ type: 'reread', asked: now })
       return
+    case 'awaiting-health':
+      m.stage = { ...at, again: null }
+      return reconcile(m, now)
+    case 'removing':
+      if (!at.stops) return confirmRemoval(m, now)
+      m.stage = { ...at, again: null }
+      m.effects.push({ type: 'remove', reason: 'the last attempt to stop it failed' })
+      return
     case 'installing':
       m.stage = { ...at, again: null }
-      m.effects.push({ type: 'stage', image: at.image, plan: m.ledger?.plan ?? null })
+      m.effects.push({ type: 'stage', image: at.image, plan: planToInstall(m, at.image) })
       return
     default:
       return at satisfies never

@@ -1,6 +1,6 @@
-import type { Digest, Health, LayerState, Millis, NodeId, Plan, Statement } from '../../protocol/index.ts'
-import type { LedgerValue, Permit, PermitKind, Refusal } from '../ledger/value.ts'
-import type { KnownPlans } from './desired.ts'
+import type { Digest, Health, LayerState, Millis, NodeId } from '../../protocol/index.ts'
+import type { LedgerValue, Permit, PermitKind, PlanLookup, Refusal } from '../ledger/value.ts'
+import type { HostLabels } from '../placement/index.ts'
 
 /**
  * A write-ahead record of what the node is about to do. A daemon that is killed during a replacement reads it on
@@ -87,13 +87,13 @@ export type ReplacementInput =
   | { readonly type: 'wake' }
   /** The clock jumped forward by this many milliseconds, because it was set or the host slept. */
   | { readonly type: 'clock-jumped'; readonly by: number }
-  /** The last known ledger value and its plan, if known. Only a hint: it can start work but never grants a permit. */
+  /** The last known ledger value. Only a hint: it can start work but never grants a permit. */
   | {
       readonly type: 'ledger'
       readonly value: LedgerValue
-      readonly plan: Statement<Plan> | undefined
-      /** The plans of the ledger's generations. Without them, the node follows only the current plan's roster. */
-      readonly plans?: KnownPlans | undefined
+      readonly plans: PlanLookup
+      /** Without it no selector matches, and the node follows only rosters. */
+      readonly host?: HostLabels | undefined
       /** The roster entry of the host that this node was launched to replace or stands in for, if any. */
       readonly seat?: NodeId | undefined
     }
@@ -122,6 +122,8 @@ export type ReplacementInput =
   | { readonly type: 'reread'; readonly asked: Millis; readonly value: LedgerValue | null }
   | { readonly type: 'flipped'; readonly image: Digest }
   | { readonly type: 'flip-failed'; readonly image: Digest; readonly why: FlipFailure; readonly reason: string }
+  | { readonly type: 'removed' }
+  | { readonly type: 'remove-failed'; readonly reason: string }
   | { readonly type: 'health'; readonly health: Health; readonly reason: string }
   /** Whether enough peers see this node alive and passing. */
   | { readonly type: 'confirmed'; readonly enough: boolean; readonly reason: string }
@@ -155,6 +157,8 @@ export type ReplacementEffect =
    * launches one host with the image, however often it is asked; `health` and `confirm` then refer to that host.
    */
   | { readonly type: 'flip'; readonly image: Digest; readonly actBy: Millis | null }
+  /** Withdraw the services, stop the program and leave the layer empty. Its data and logs stay. */
+  | { readonly type: 'remove'; readonly reason: string }
   | { readonly type: 'confirm' }
   | {
       readonly type: 'release'

@@ -25,6 +25,7 @@ export function verify(m: ReplacementState, now: Millis, intent: ReplaceIntent):
 export function onClockJump(m: ReplacementState, by: number): void {
   const later = (at: Millis): Millis => millis(at + by)
   if (m.stage.at === 'recovering') m.stage = { ...m.stage, since: later(m.stage.since) }
+  if (m.stage.at === 'awaiting-health' && m.stage.again !== null) m.stage = { ...m.stage, again: later(m.stage.again) }
   if (m.stage.at !== 'verifying') return
   const { flippedAt, healthySince } = m.stage
   m.stage = {
@@ -44,6 +45,8 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
   const { intent, flippedAt, healthySince, confirm } = m.stage
   if (m.ledger?.plan === intent.plan && activePhase(m.ledger) === 'reversing' && intent.kind === 'replace')
     return revert(m, intent, 'the rollout is rolling back')
+  if (m.ledger?.plan === intent.plan && m.ledger.stopped && intent.from === null)
+    return release(m, intent, 'skipped', 'the rollout failed on another host')
   if (now - flippedAt >= intent.deadline) {
     const isWrittenOff = m.surges && m.ledger !== null && isFenced(m.ledger, m.node)
     if (intent.kind === 'replace' || isWrittenOff)
@@ -54,12 +57,7 @@ export function checkVerification(m: ReplacementState, now: Millis): void {
     // Otherwise keep the permit until the node is healthy or a new plan
     // starts, which may be the fix and needs its own permit.
     if (m.ledger !== null && m.ledger.plan !== intent.plan)
-      return release(
-        m,
-        intent,
-        'rolledback',
-        `still unhealthy when generation ${m.ledger.generation} started: ${m.health.reason}`,
-      )
+      return release(m, intent, 'rolledback', `still unhealthy when another generation started: ${m.health.reason}`)
   }
   if (healthySince === null || now - healthySince < intent.minHealthy) return
   if (confirm === 'not-yet' || (confirm !== 'asked' && now >= confirm)) {

@@ -1,4 +1,5 @@
 import type { Digest } from '../../../protocol/index.ts'
+import { targetsOf } from '../../../rollout/index.ts'
 import type { ClusterDeps, ImageDeps, RolloutDeps } from '../deps.ts'
 
 export interface InUseDeps {
@@ -23,7 +24,9 @@ export async function imagesInUse(
   const isKeptHere = (image: Digest): boolean => images.retention.why(image).some(reason => reason !== 'copy')
   const all = new Set([
     ...members.flatMap(({ layers }) => layers.map(({ digest }) => digest)),
-    ...[...groups].flatMap(group => Object.values(rollouts.groups.known(group)?.targets ?? {})),
+    ...[...groups]
+      .flatMap(group => rollouts.groups.known(group) ?? [])
+      .flatMap(value => Object.values(targetsOf(value))),
     ...plans.flatMap(({ image, previous, lineage }) => [image, previous, ...lineage.map(past => past.image)]),
     ...images.copyOrders.all().flatMap(({ body }) => (body.copies === 0 ? [] : [body.image])),
   ])

@@ -13,10 +13,9 @@ import {
   toFleetError,
 } from '../../../protocol/index.ts'
 import { filterInTurns } from '../../../protocol/patterns/index.ts'
-import { hasBit, isFenced, type LedgerValue } from '../../../rollout/index.ts'
+import { type AppState, appState, hasBit, isFenced, newestRollout } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { appStatuses, canBeAsked, isReachable, selectorOf, sharedUsersOn } from '../../rollout/apps/index.ts'
-import { statusOf } from '../../rollout/index.ts'
 import type { ClusterDeps, RolloutDeps } from '../deps.ts'
 import type { Handlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
@@ -43,7 +42,7 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
     members()
       .members()
       .filter(({ status }) => status !== 'left')
-  const planOf = ({ plan }: LedgerValue) => (plan === null ? undefined : plans.get(plan))
+  const planOf = ({ plan }: AppState) => (plan === null ? undefined : plans.get(plan))
 
   async function askHost(member: MemberSnapshot, question: Preflight, signal: AbortSignal): Promise<HostVerdict> {
     const verdict = await appPeers.preflight(member.id, question, signal)
@@ -80,10 +79,9 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
             (await groups.read(name, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => null)) ?? groups.known(name)
           if (value === undefined) return undefined
           const inGroup = listed.filter(each => each.group === name && (isReachable(each) || !isFenced(value, each.id)))
-          const { reason } = statusOf(value, planOf(value), nameOf)
-          const blocked = rollouts.rollouts.list().find(({ group }) => group === name)?.blocked
+          const statusOf = (app: string) => rollouts.rollouts.statusIn(value, app)
           return appStatuses(
-            { value, members: inGroup, reason, blocked, plan: plans.get, blockersOf: rollouts.rollouts.blockersOf },
+            { value, members: inGroup, statusOf, plan: plans.get, blockersOf: rollouts.rollouts.blockersOf },
             { app: query.app, undeployed: query.undeployed === 'true' },
             appPeers,
             signal,
@@ -110,7 +108,7 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
       return manifest
     },
 
-    async 'POST /v1/rollouts/:group/preflight'({ params, body }, update, signal) {
+    async 'POST /v1/rollouts/:group/preflight'({ params, query, body }, update, signal) {
       const { release, layer } = body
       const isUndeploy = release?.undeploy !== undefined
       const selects = release === undefined || isUndeploy ? undefined : await selectorOf(release)
@@ -118,12 +116,13 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
       const isInvolved = (member: MemberSnapshot): boolean =>
         selects?.(member.tags) ??
         (member.layers.some(each => each.layer === layer) || (isUndeploy && canBeAsked(member)))
-      const value = groups.known(params.group) ?? { fenced: [] }
-      const involved = await filterInTurns(
-        present(),
-        member => member.group === params.group && !isFenced(value, member.id) && isInvolved(member),
-        signal,
-      )
+      const value =
+        (await groups.read(params.group, timeLimit(LEDGER_TIMEOUT_MS, signal)).catch(() => null)) ??
+        groups.known(params.group)
+      const placed = value && (await rollouts.rollouts.place(value, layer, isUndeploy ? null : query.placement)).hosts
+      const isEligible = ({ id, group }: MemberSnapshot): boolean =>
+        value === undefined ? group === params.group : placed!.has(id) && !isFenced(value, id)
+      const involved = await filterInTurns(present(), member => isEligible(member) && isInvolved(member), signal)
       const limit = pLimit(CONCURRENCY)
       let asked = 0
       const ask = async (member: MemberSnapshot): Promise<HostVerdict & { node: NodeId; name: string }> => {
@@ -134,9 +133,10 @@ export function appHandlers({ cluster, rollouts }: Deps): Handlers<keyof typeof 
       return { hosts: await Promise.all(involved.map(member => limit(ask, member))) }
     },
 
-    async 'GET /v1/rollouts/:group/hosts'({ params }, signal) {
+    async 'GET /v1/rollouts/:group/hosts'({ params, query }, signal) {
       const known = members()
-      const value = groups.known(params.group)
+      const whole = groups.known(params.group)
+      const value = whole && (query.app === undefined ? newestRollout(whole) : appState(whole, query.app))
       const plan = value && planOf(value)
       if (value === undefined || plan === undefined) return { generation: value?.generation ?? 0, hosts: [] }
       const hosts = plan.body.roster.map(
@@ -168,7 +168,7 @@ function fewOfEachKind(members: readonly MemberSnapshot[]): MemberSnapshot[] {
   })
 }
 
-function outcomeOf(value: LedgerValue, node: NodeId, index: number): Pick<RolloutHost, 'outcome' | 'passedOver'> {
+function outcomeOf(value: AppState, node: NodeId, index: number): Pick<RolloutHost, 'outcome' | 'passedOver'> {
   if (hasBit(value.failed, index)) return { outcome: 'failed' }
   const outcome = hasBit(value.ok, index) ? 'ok' : 'pending'
   if (!hasBit(value.writtenOff, index)) return { outcome }

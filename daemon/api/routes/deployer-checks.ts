@@ -1,4 +1,5 @@
 // Checks for deployer keys. Submissions that hosts would reject later are rejected here, before they block a group.
+
 import {
   assertMayRun,
   assertPolicyUnderstood,
@@ -9,6 +10,7 @@ import {
   openPlan,
   POLICY,
 } from '../../../protocol/index.ts'
+import { layerOf } from '../../../rollout/index.ts'
 import { planRefused } from '../../ledger/index.ts'
 import { findImage } from '../../rollout/index.ts'
 import type { ClusterDeps, ImageDeps, RolloutDeps } from '../deps.ts'
@@ -24,8 +26,10 @@ export const createDeployers = (deps: {
     const policy = deps.cluster.trust.authority()?.policy
     return policy === undefined ? [] : grantsOf(policy, [key])
   },
-  layerOf: (group, generation) =>
-    deps.rollouts.groups.known(group)?.history.find(past => past.generation === generation)?.layer,
+  layerOf(group, generation) {
+    const value = deps.rollouts.groups.known(group)
+    return value && layerOf(value, generation)
+  },
   resolve: reference => deps.images.images.resolve(reference).digest,
 })
 

@@ -1,5 +1,5 @@
 import type { DriftReport, DriftReportView, NodeId } from '../../../protocol/index.ts'
-import { divergenceOf, type LayerDivergence, type LedgerValue } from '../../../rollout/index.ts'
+import { divergenceOf, type LayerDivergence, type LedgerValue, targetsOf } from '../../../rollout/index.ts'
 import { observeLayer } from '../../rollout/apps/index.ts'
 import type { ClusterDeps, HostDeps, RolloutDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
@@ -30,9 +30,12 @@ export function driftHandlers({ cluster, host, rollouts }: Deps) {
     const group = { value, members, plan: rollouts.plans.get, blockersOf: rollouts.rollouts.blockersOf }
     const reported = members.flatMap(member => member.layers.map(({ layer }) => layer))
     return Promise.all(
-      [...new Set([...Object.keys(value.targets), ...reported])].sort().map(async layer => {
-        const { involved } = await observeLayer(layer, group, rollouts.appPeers, { asks: 'off-target', signal })
-        return divergenceOf(value, layer, involved)
+      [...new Set([...Object.keys(targetsOf(value)), ...reported])].sort().map(async layer => {
+        const { value: app, involved } = await observeLayer(layer, group, rollouts.appPeers, {
+          asks: 'off-target',
+          signal,
+        })
+        return divergenceOf(app, involved)
       }),
     )
   }

@@ -1,5 +1,6 @@
 import { FleetError, NO_NODE, type NodeId, openRecovery, toDocument } from '../../../protocol/index.ts'
-import { countOverflow } from '../../../rollout/index.ts'
+import { countOverflow, isPerApp, targetsOf } from '../../../rollout/index.ts'
+import { permitView } from '../../rollout/index.ts'
 import type { ClusterDeps, RolloutDeps } from '../deps.ts'
 import type { ApiHandlers } from '../http/index.ts'
 import { memberFinder } from './member-finder.ts'
@@ -7,7 +8,7 @@ import { auditRefusal } from './refusals.ts'
 
 interface Deps {
   readonly cluster: Pick<ClusterDeps, 'trust' | 'members' | 'audit' | 'spread'>
-  readonly rollouts: Pick<RolloutDeps, 'groups' | 'recoveries' | 'reportVoters'>
+  readonly rollouts: Pick<RolloutDeps, 'groups' | 'rollouts' | 'recoveries' | 'reportVoters'>
 }
 
 /** Routes that read a group's ledger and recover it after it has lost its quorum. */
@@ -21,18 +22,20 @@ export function ledgerHandlers({ cluster, rollouts }: Deps) {
       if (value === null)
         throw new FleetError('no-quorum', `cannot read the ledger of group ${group}: too few voters answer`)
       const named = (node: NodeId) => ({ node, name: nameOf(node) })
+      const { phase, reason } = rollouts.rollouts.statusIn(value)
       return {
         group,
+        perApp: isPerApp(value),
         version: value.version,
         epoch: value.epoch,
         voters: value.voters.map(named),
         generation: value.generation,
         plan: value.plan,
-        phase: value.phase,
-        reason: value.reason,
+        phase,
+        reason,
         nextToken: value.nextToken,
-        permits: value.permits.map(({ token, node, kind, since }) => ({ token, kind, since, ...named(node) })),
-        targets: { ...value.targets },
+        permits: value.permits.map(permit => permitView(permit, nameOf)),
+        targets: targetsOf(value),
         denied: value.denied,
         fenced: value.fenced.filter(node => node !== NO_NODE),
         ...(value.overflow === undefined ? {} : { unlisted: countOverflow(value) }),

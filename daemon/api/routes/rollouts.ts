@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { FleetError, type RolloutStatusView, toFleetError } from '../../../protocol/index.ts'
+import { isOver } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { lastOfRepacked } from '../../images/index.ts'
 import { planSelectOf, selectorOf } from '../../rollout/apps/index.ts'
@@ -48,7 +49,12 @@ export function rolloutHandlers(deps: Deps) {
       const selection = createsLayer ? { selects: await selectorOf(release) } : undefined
       const { past, roster, ...draft } = await rollouts.draft(
         group,
-        { ...scope, image: stored.digest, release: selection },
+        {
+          ...scope,
+          image: stored.digest,
+          release: selection,
+          ...(release?.undeploy === undefined ? {} : { placement: null }),
+        },
         signal,
       )
       const select = await planSelectOf(scope.select, createsLayer ? release.select : {})
@@ -69,18 +75,19 @@ export function rolloutHandlers(deps: Deps) {
     'POST /v1/orders': ({ body }, signal) => rollouts.order(body.statement, signal),
     async 'GET /v1/rollouts'(_request, signal) {
       await rollouts.survey(signal)
-      return { rollouts: rollouts.list() }
+      const concurrent = rollouts.concurrent()
+      return { rollouts: rollouts.list(), ...(concurrent.length === 0 ? {} : { concurrent }) }
     },
-    async 'GET /v1/rollouts/:group'({ params }, signal) {
+    async 'GET /v1/rollouts/:group'({ params, query }, signal) {
       trust.demand()
-      return rollouts.status(params.group, signal)
+      return rollouts.status(params.group, signal, query.app)
     },
-    async 'GET /v1/rollouts/:group/history'({ params }, signal) {
+    async 'GET /v1/rollouts/:group/history'({ params, query }, signal) {
       trust.demand()
-      return rollouts.history(params.group, signal)
+      return rollouts.history(params.group, signal, query.app)
     },
-    async 'GET /v1/rollouts/:group/watch'({ params }, update, signal) {
-      for await (const status of watchRollout(deps.rollouts, params.group, signal)) void update(status)
+    async 'GET /v1/rollouts/:group/watch'({ params, query }, update, signal) {
+      for await (const status of watchRollout(deps.rollouts, params.group, query.app, signal)) void update(status)
       return undefined
     },
     async 'GET /v1/rollouts/:group/explain/:node'({ params }, signal) {
@@ -90,15 +97,21 @@ export function rolloutHandlers(deps: Deps) {
   } satisfies Partial<ApiHandlers>
 }
 
-/** Yields the current status of a group's rollout, then every change, until the signal aborts. */
+/**
+ * Yields the current status of a rollout, then every change, until the signal aborts. Without `app` it follows the
+ * group's newest rollout to its end, even if another app starts one meanwhile.
+ */
 async function* watchRollout(
   { groups, rollouts }: Deps['rollouts'],
   group: string,
+  app: string | undefined,
   signal: AbortSignal,
 ): AsyncGenerator<RolloutStatusView> {
   let sent = ''
   // The cached status is the fallback while there is no quorum.
-  let last = rollouts.list().find(each => each.group === group)
+  const cached = groups.known(group)
+  let last = cached === undefined || cached.generation === 0 ? undefined : rollouts.statusIn(cached, app)
+  let followed = app
   const began = performance.now()
   let readAt = Number.NEGATIVE_INFINITY
   let seen: unknown
@@ -107,8 +120,9 @@ async function* watchRollout(
     readAt = performance.now()
     let status: RolloutStatusView
     try {
-      status = await rollouts.status(group, timeLimit(QUORUM_TIMEOUT_MS, signal))
+      status = await rollouts.status(group, timeLimit(QUORUM_TIMEOUT_MS, signal), followed)
       last = status
+      followed = app ?? (isOver(status.phase) ? undefined : status.app)
     } catch (error) {
       if (signal.aborted) return
       const { code, message } = toFleetError(error)

@@ -8,7 +8,7 @@ import {
   type SecretView,
   type Statement,
 } from '../../../protocol/index.ts'
-import { isOver, type LedgerValue } from '../../../rollout/index.ts'
+import { type App, appsOf, isOver } from '../../../rollout/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { isByOperator, openNewEntry, type SecretEntry, versionsToKeep } from '../../host/secrets/index.ts'
 import type { ClusterDeps, HostDeps, NodeDeps, RolloutDeps } from '../deps.ts'
@@ -42,11 +42,11 @@ interface Usage {
   readonly lookupError: FleetError | undefined
 }
 
-function usesIn({ targets, history, phase }: LedgerValue): Use[] {
+function usesOf({ layer, target, history, phase, stopped }: App): Use[] {
   // After an abort, some hosts stay on the newest release.
-  const unfinished = !isOver(phase) || phase === 'aborted' ? history.at(-1) : undefined
+  const unfinished = !isOver(phase) || (phase === 'aborted' && !stopped) ? history.at(-1) : undefined
   return [
-    ...Object.entries(targets).map(([app, image]) => ({ app, image, isCurrent: true })),
+    ...(target === null ? [] : [{ app: layer, image: target.image, isCurrent: true }]),
     ...history.map(past => ({ app: past.layer, image: past.image, isCurrent: past === unfinished })),
   ]
 }
@@ -61,7 +61,7 @@ async function usageOf(
   const ledger = await groups.read(group, signal).catch(() => null)
   const known = ledger ?? groups.known(group)
   const releases = await Promise.all(
-    (known === undefined ? [] : usesIn(known)).map(async use => {
+    (known === undefined ? [] : appsOf(known).flatMap(usesOf)).map(async use => {
       const manifest = await appPeers.manifest(use.image, signal)
       return { ...use, isKnown: manifest !== undefined, version: manifest?.release?.secrets[name] }
     }),

@@ -1,4 +1,4 @@
-import { AGENT_LAYER } from '../../../protocol/index.ts'
+import { AGENT_LAYER, RUNS_RELEASES } from '../../../protocol/index.ts'
 import { wallClock } from '../../base/clock.ts'
 import { createLogs, type Logs } from '../../host/logs/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
@@ -46,6 +46,7 @@ export interface HostParts {
   readonly drains: Drains
   readonly reboots: Reboots
   readonly hostLock: HostLock
+  readonly name: string
   /** What the host announces beside the features of its version. */
   readonly features: readonly string[]
   start(): void
@@ -129,7 +130,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
     create: name => factory.create(name, name === AGENT_LAYER ? agent.config : undefined),
     log,
   })
-  layers.subscribe(({ value, plan }) => releaseLayers.observe(value, plan))
+  layers.subscribe(releaseLayers.observe)
   const logs = createLogs({
     network: memberNetwork,
     roster: directory,
@@ -149,7 +150,8 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   layers.markLoaded()
   return {
     ...{ shared, logs, appPeers, consents, hostLock, ...maintenance },
-    features: agentFeatures(config, agent),
+    name: config.name,
+    features: [...agentFeatures(config, agent), ...(acceptsReleases ? [RUNS_RELEASES] : [])],
     start() {
       for (const layer of layers.all) factory.start(layer)
       secrets.start()
@@ -220,9 +222,19 @@ async function createMaintenance(
   const { note } = node.audit
   const layers = init.layers.all
   const group = (): string => node.labels().group
-  const down = () => directory.notServing(group(), self)
+  const down = () => directory.notServingByApp(group(), self)
   const quiesce = (signal: AbortSignal) => shared.services.quiesce(null, signal)
-  const permits = createHostPermits({ node: self, zone: config.zone, group, groups, down, note, now: wallClock, log })
+  const permits = createHostPermits({
+    node: self,
+    zone: config.zone,
+    group,
+    groups,
+    down,
+    layers,
+    note,
+    now: wallClock,
+    log,
+  })
   const common = { node: self, store, permits, hostLock, layers, now }
   return {
     drains: await createDrains({ ...common, quiesce, onChange, note, random, log }),

@@ -4,7 +4,7 @@ import { lastAudited } from '../../cluster/audit/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Holders } from '../../images/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
-import { createNodeOrders, createRollouts, type LayerSet, withMissingImages } from '../../rollout/index.ts'
+import { createNodeOrders, createRollouts, type LayerSet } from '../../rollout/index.ts'
 import type { HostParts } from './host.ts'
 
 /** What takes operators' plans and orders. */
@@ -24,12 +24,20 @@ export async function createRolloutServices(
     note: audit.note,
     now: wallClock,
   })
-  const rollouts = createRollouts(node, { ledger, layers, drains, hostLock, audited: await lastAudited(audit) })
+  const rollouts = createRollouts(node, {
+    ledger,
+    layers,
+    drains,
+    hostLock,
+    hostName: host.name,
+    holders,
+    audited: await lastAudited(audit),
+  })
   documents.subscribe('plan', rollouts.acceptPlan)
   return {
     groups: ledger,
     plans: ledger.plans,
-    rollouts: withMissingImages(rollouts, holders, node.directory),
+    rollouts,
     reboots: host.reboots,
     nodeOrders,
     appPeers: host.appPeers,

@@ -6,17 +6,16 @@ const SEARCH_ENTRIES = 2_000
 /** How many refused documents are remembered, so that one that keeps arriving is logged once. */
 const MAX_REMEMBERED = 256
 
-/** The last plan and rollout phase in the audit log, so that a restart does not log them again. */
-export async function lastAudited(audit: Audit): Promise<{ plan: string | undefined; phase: string | undefined }> {
-  let plan: string | undefined
-  let phase: string | undefined
+/** By plan, the last phase in the recent entries of the log. */
+export async function lastAudited(audit: Audit): Promise<Map<string, string>> {
+  const phases = new Map<string, string>()
   const from = { entry: Math.max(1, audit.tail().seq - SEARCH_ENTRIES), line: 0 }
   for await (const { line } of audit.read(from)) {
     const { entry } = readLine(line)
-    if (entry?.kind === 'plan-accepted') plan = entry.detail.plan
-    if (entry?.kind === 'rollout-phase') phase = `${entry.detail.generation} ${entry.detail.phase}`
+    if (entry?.kind === 'plan-accepted' || entry?.kind === 'rollout-phase')
+      phases.set(entry.detail.plan ?? '', entry.detail.phase ?? '')
   }
-  return { plan, phase }
+  return phases
 }
 
 const REFUSED = {

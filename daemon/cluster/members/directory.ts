@@ -31,6 +31,8 @@ export interface MemberDirectory {
    * that layer counts, because replacing an app leaves the host's other layers running.
    */
   notServing(group: string, asker: NodeId, app?: string): readonly UnavailableMember[]
+  /** Like `notServing`, for a ledger that has a budget per app: each member counts only for the apps that it lists. */
+  notServingByApp(group: string, asker: NodeId): readonly UnavailableMember[]
   /** Stores a document and gossips it to all members. Throws `unclaimed`. */
   spread(kind: DocumentKind, statement: Uint8Array): Promise<void>
 }
@@ -72,6 +74,18 @@ export function createMemberDirectory(random: Random): MemberDirectory {
       const isOut = (member: MemberSnapshot): boolean =>
         (member.drained !== null && member.id !== asker) || failingLayers(member).some(counts)
       return unavailable(membersOf(group).filter(member => isDown(member) || (isUp(member) && isOut(member))))
+    },
+    notServingByApp(group, asker) {
+      const self = roster.find(asker)
+      const exempt = self === undefined ? [] : failingLayers(self)
+      return roster.notServing(group, asker).map(({ node, zone }) => {
+        const member = roster.find(node)!
+        const isOut = !isUp(member) || member.drained !== null
+        const apps = isOut
+          ? member.layers.map(({ layer }) => layer)
+          : failingLayers(member).filter(layer => !exempt.includes(layer))
+        return { node, zone, apps }
+      })
     },
     async spread(kind, statement) {
       if (members === undefined) throw new FleetError('unclaimed', 'this daemon belongs to no fleet yet')

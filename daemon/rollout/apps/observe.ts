@@ -11,9 +11,19 @@ import type {
   Standing,
   Statement,
 } from '../../../protocol/index.ts'
-import { convergenceOf, generationsOf, isOver, type KnownPlans, type LedgerValue } from '../../../rollout/index.ts'
-import { type AppPeers, canBeAsked, type LayerReport } from './peers.ts'
-import { compileSelector, type Selector, selectorOf } from './selector.ts'
+import {
+  type AppState,
+  appState,
+  convergenceOf,
+  isOver,
+  isPlaced,
+  type LedgerValue,
+  placementAfter,
+  selectorsOf,
+} from '../../../rollout/index.ts'
+import { compileSelectors, labelsOf } from '../host-labels.ts'
+import { type AppPeers, canBeAsked, isReachable, type LayerReport } from './peers.ts'
+import { selectorOf, type TagMatcher } from './selector.ts'
 
 /** How many hosts of one layer are asked directly. The status of the others comes from gossip. */
 const MAX_ASKED = 64
@@ -42,29 +52,37 @@ export async function observeLayer(
   group: ObservedGroup,
   peers: AppPeers,
   { asks, signal }: { readonly asks: 'all' | 'off-target'; readonly signal: AbortSignal },
-): Promise<{ manifest: Manifest | undefined; involved: Observed[] }> {
-  const { value, members } = group
-  const newest = value.history.at(-1)
-  const target = value.targets[name]
-  const expected = target ?? (newest?.layer === name && value.phase !== 'done' ? newest.image : undefined)
+): Promise<{ value: AppState; manifest: Manifest | undefined; involved: Observed[] }> {
+  const { members } = group
+  const value = appState(group.value, name, group.plan)
+  const plan = value.plan === null ? undefined : group.plan(value.plan)?.body
+  const target = value.target?.image
+  const expected = target ?? (value.plan === null ? undefined : value.history.at(-1)?.image)
+  // Until its first rollout is done, only the plan says where an app belongs.
+  const placed = target === undefined && plan !== undefined ? placementAfter(value, plan) : value
+  await compileSelectors([...selectorsOf(value), placed.placement?.tags ?? []])
   const manifest = expected && (await peers.manifest(expected, signal))
   const release = manifest?.release
   const isUndeployed = release?.undeploy !== undefined
-  const selects: Selector = release === undefined || isUndeployed ? () => false : await selectorOf(release)
+  const selects: TagMatcher = release === undefined || isUndeployed ? () => false : await selectorOf(release)
+  const belongs = (member: MemberSnapshot): boolean => isPlaced(placed, member.id, labelsOf(member))
+  const isWanted = (member: MemberSnapshot): boolean => selects(member.tags) && belongs(member)
 
   const gossiped = members
+    // The last report of a host that is down may list a replica that has moved since.
+    .filter(member => isReachable(member) || belongs(member))
     .map((member): Observed => ({ member, layer: member.layers.find(({ layer }) => layer === name) }))
-    .filter(({ member, layer }) => layer !== undefined || selects(member.tags))
+    .filter(({ member, layer }) => layer !== undefined || isWanted(member))
   const seemsFine = ({ member, layer }: Observed): boolean =>
     layer?.digest === (target ?? layer?.digest) &&
     (asks === 'off-target' || (layer?.health ?? member.health) === 'passing')
   const chosen = [...gossiped.filter(seen => !seemsFine(seen)), ...(asks === 'all' ? gossiped.filter(seemsFine) : [])]
   const involved = (await ask(gossiped, chosen, name, peers, signal))
     .filter(({ member, layer }) =>
-      isUndeployed ? layer !== undefined && layer.digest !== target : layer !== undefined || selects(member.tags),
+      isUndeployed ? layer !== undefined && layer.digest !== target : layer !== undefined || isWanted(member),
     )
     .sort((a, b) => a.member.name.localeCompare(b.member.name, 'en', { numeric: true }))
-  return { manifest, involved: await withStandings(involved, name, group) }
+  return { value, manifest, involved: withConvergence(involved, value, group) }
 }
 
 /** Asks the first of `chosen` directly, because gossip lags by a second or more and has no per-layer reason. */
@@ -87,28 +105,16 @@ function ask(
   )
 }
 
-async function withStandings(hosts: readonly Observed[], layer: string, group: ObservedGroup): Promise<Observed[]> {
-  const { value } = group
-  const plansFor = await compilePlans(group)
+function withConvergence(hosts: readonly Observed[], value: AppState, group: ObservedGroup): Observed[] {
   const now = Date.now() as Millis
   return hosts.map(seen => {
     const { member, layer: status, report } = seen
     const waits = report !== undefined && status?.state === 'waiting' && isOver(value.phase)
-    const blocked = waits ? group.blockersOf(member.id, layer) : undefined
-    const plans = plansFor(member.tags)
-    return { ...seen, standing: convergenceOf({ now, value, plans, member, layer, status, report, blocked }) }
+    const blocked = waits ? group.blockersOf(member.id, value.layer) : undefined
+    const host = labelsOf(member)
+    return {
+      ...seen,
+      standing: convergenceOf({ now, value, plans: group.plan, host, member, status, report, blocked }),
+    }
   })
-}
-
-/** Matches the ledger's plans against any member's tags, as that member does. */
-async function compilePlans({ value, plan }: ObservedGroup): Promise<(tags: MemberSnapshot['tags']) => KnownPlans> {
-  const selectors = new Map<Digest, Selector | undefined>()
-  for (const past of generationsOf(value)) {
-    const select = plan(past.plan)?.body.select
-    if (select !== undefined) selectors.set(past.plan, await compileSelector(select).catch(() => undefined))
-  }
-  return tags => id => {
-    const known = plan(id)
-    return known && { plan: known, selects: selectors.get(id)?.(tags) ?? false }
-  }
 }

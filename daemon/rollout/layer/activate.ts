@@ -11,12 +11,14 @@ const EVIDENCE_TIMEOUT_MS = 2_000
 /** Time limit for collecting evidence of a slot that was marked after staging. The host is still in service then. */
 const MARKED_EVIDENCE_TIMEOUT_MS = 30_000
 
-/** The steps of a replacement that run under a permit. */
+/** The steps that take a layer out of service. */
 export interface Activation {
   /** Withdraws the layer's services and drains its program. `token` identifies the permit. */
   drain(image: Digest, token: number | null): Promise<ReplacementInput>
   undrain(): Promise<ReplacementInput>
   flip(image: Digest, actBy: Millis | null): Promise<ReplacementInput>
+  /** Withdraws the layer's services, stops its program and leaves it empty. */
+  remove(reason: string): Promise<ReplacementInput>
   /** Asks peers whether they see this host, or its successor, healthy. */
   confirm(): Promise<ReplacementInput>
   /** Leaves the fleet and terminates this host. Idempotent, since a restarted daemon repeats it. */
@@ -72,6 +74,19 @@ export function createActivation(
         return { type: 'flipped', image }
       } catch (error) {
         return { type: 'flip-failed', image, ...flipFailure(error) }
+      }
+    },
+    async remove(reason) {
+      try {
+        const { digest } = driver.current()
+        await keepMarked(timeLimit(MARKED_EVIDENCE_TIMEOUT_MS, signal))
+        await init.host.quiesce(signal)
+        await driver.remove(signal)
+        if (digest !== undefined) audit.removed(digest, reason)
+        onFlipped()
+        return { type: 'removed' }
+      } catch (error) {
+        return { type: 'remove-failed', reason: toFleetError(error).message }
       }
     },
     async confirm() {

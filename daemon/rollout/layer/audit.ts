@@ -9,6 +9,7 @@ export interface LayerAudit {
   permitReturned(release: Extract<ReplacementEffect, { type: 'release' }>): void
   /** The driver has replaced `from` with `image`, or launched a successor host with it. */
   flipped(image: Digest, from: Digest | null): void
+  removed(image: Digest, reason: string): void
   /** The slot that had these marks has been replaced. */
   unmarked(marks: readonly SlotMark[]): void
   /** At startup, records a flip that the previous daemon process made and may not have recorded. */
@@ -69,6 +70,7 @@ export function createLayerAudit(init: LayerInit, shared: Readonly<SharedLayerSt
         note('rolled-back', `rolled back from ${name(from)} to ${name(image)}: ${intent.failure}`, detail)
       else note('activated', activatedText(image, from), detail)
     },
+    removed: (image, reason) => note('activated', `stopped ${name(image)}: ${reason}`, { image: '', from: image }),
     unmarked(marks) {
       for (const { why } of marks)
         note(why === 'drift' || why === 'hotfix' ? why : 'taint', `replaced the slot that was marked (${why})`, {

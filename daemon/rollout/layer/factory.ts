@@ -57,7 +57,6 @@ export interface LayerFactoryInit {
 export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): LayerFactory {
   const { dataDir, network, directory, audit, latest, random, log } = node
   const { config, launched, layers, directories, ledger, shared, consents, hostLock, requestStop } = init
-  const position = createRosterPosition(network.self, launched, directory)
 
   /** The drift monitor recognizes a layer by the identity of its entry. */
   const monitored = new Map<string, MonitoredLayer>()
@@ -70,6 +69,7 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
   async function add(name: string, layerConfig?: LayerConfig): Promise<Layer> {
     await directories.shareIfNeeded(name, layerConfig)
     const images = createLayerImages(node, init.images, init.holders, name, layerConfig?.driver === 'agent')
+    const position = createRosterPosition(network.self, launched, directory)
     const bare = createDriver(layerConfig, {
       host: init.programHost,
       layer: name,
@@ -86,6 +86,8 @@ export function createLayerFactory(node: NodeContext, init: LayerFactoryInit): L
     await driver.start()
     const layer: Layer = createLayer({
       layer: name,
+      removable: layerConfig === undefined,
+      isExclusive: layerConfig?.driver === 'agent' || driver.surge !== undefined,
       isBuiltIn: layerConfig !== undefined && config.layers[name] === undefined,
       node: network.self,
       driver,

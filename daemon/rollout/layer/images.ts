@@ -7,7 +7,7 @@ import {
   type Plan,
   type Statement,
 } from '../../../protocol/index.ts'
-import { type Conditions, type Donor, isOver } from '../../../rollout/index.ts'
+import { type Conditions, type Donor, isOver, phaseOfPlan } from '../../../rollout/index.ts'
 import type { NodeContext } from '../../cluster/node-context.ts'
 import type { Holders, Images } from '../../images/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
@@ -99,7 +99,7 @@ export function isBeingRolledOut(ledger: Pick<Ledger, 'known' | 'plans'>, image:
   const isFinished = ({ id, body }: Statement<Plan>): boolean => {
     const value = ledger.known(body.group)
     if (body.coordination === 'local' || value === undefined || value.generation < body.generation) return false
-    return value.plan !== id || isOver(value.phase)
+    return isOver(phaseOfPlan(value, id) ?? 'aborted')
   }
   return ledger.plans.newest().some(plan => {
     const { body } = plan

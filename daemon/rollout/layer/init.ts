@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
-import type { Digest, Millis, NodeId, Plan, Random, Statement } from '../../../protocol/index.ts'
-import type { Intent, KnownPlans } from '../../../rollout/index.ts'
+import type { Digest, LayerState, Millis, NodeId, Plan, Random, Statement } from '../../../protocol/index.ts'
+import type { AppState, HostLabels, Intent, LedgerValue } from '../../../rollout/index.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'
 import type { Driver } from '../../host/drivers/index.ts'
 import type { EffectiveLedger, HostLedger } from '../../ledger/index.ts'
@@ -15,6 +15,10 @@ import type { LayerMembers } from './members.ts'
 export interface LayerInit {
   /** The built-in agent layer. The host does not report it while it has no image. */
   readonly isBuiltIn?: boolean
+  /** It runs releases, and has no configuration on this host. */
+  readonly removable?: boolean
+  /** Replacing it restarts the daemon or ends the host, so no other layer may be replaced meanwhile. */
+  readonly isExclusive?: boolean
   readonly layer: string
   readonly node: NodeId
   readonly driver: Driver
@@ -53,16 +57,19 @@ export interface LayerHost {
 /** The ledger that a host follows, as its layers get it. */
 export interface ObservedLedger extends EffectiveLedger {
   /** Absent for a local ledger, under which the host follows only the current plan. */
-  readonly plans?: KnownPlans
+  readonly host?: HostLabels
   /** The roster entry of a host that is gone, if this one is to try the image in its place. */
-  readonly standsIn?: NodeId | undefined
+  standIn?(app: AppState, plan: Plan): NodeId | undefined
 }
 
 /** State that the parts of a layer share. Only layer.ts writes it. */
 export interface SharedLayerState {
+  state: LayerState
   /** The stored intent: what the layer does under its permit. */
   intent: Intent | null
-  /** The ledger's current plan. */
+  /** The last known value of the ledger. */
+  value: LedgerValue | undefined
+  /** The plan of its app's rollout. */
   plan: Statement<Plan> | undefined
   /** Looks up a plan of the ledger's generations. */
   planOf(id: Digest): Statement<Plan> | undefined

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
-import { type Digest, type Health, type HostProgress, type LayerStatus, toFleetError } from '../../../protocol/index.ts'
+import { toFleetError } from '../../../protocol/index.ts'
 import {
+  appState,
   type Consent,
   createReplacement,
   type Intent,
@@ -11,36 +12,20 @@ import {
 } from '../../../rollout/index.ts'
 import { createWakeTimer } from '../../base/wake-timer.ts'
 import type { HookAnswer } from '../../host/drivers/index.ts'
+import { createEffectRunner } from '../effect-runner.ts'
 import { createActivation, forced } from './activate.ts'
 import { createLayerAudit } from './audit.ts'
 import type { LayerInit, ObservedLedger, SharedLayerState } from './init.ts'
-import { createLayerLedger, type PermitRequest } from './ledger.ts'
+import { createLayerLedger } from './ledger.ts'
 import { createMarkedSlot, markOfLayer, restartPlanOf } from './mark.ts'
 import { createLayerProgress } from './progress.ts'
 import { createStaging } from './staging.ts'
+import { createLayerView, type LayerView } from './view.ts'
 
 /** If the wall clock gains this much on the monotonic clock, it was set or the host was suspended. */
 const CLOCK_JUMP_MS = 1_000
 
-/** The read-only state of a layer. */
-export interface LayerView {
-  readonly name: string
-  status(): LayerStatus
-  health(): { health: Health; reason: string }
-  /** What the layer is waiting for, or why it has nothing to do. */
-  explain(): string
-  /** What the layer has done for its group's newest plan. */
-  progress(): { readonly plan: Digest | null; readonly progress: HostProgress }
-  /** The image that it ran before, if a slot still holds it. */
-  previous(): { readonly digest: Digest; readonly version: string | null } | null
-  /** The layer was created on demand and has nothing to run, so the host no longer reports it. */
-  isGone(): boolean
-  /** No replacement is in progress or about to start, so no permit belongs to this layer. */
-  idle(): boolean
-  holdsPermit(): boolean
-  /** The image being staged, which must not be garbage-collected. */
-  wanted(): Digest | null
-}
+export type { LayerView }
 
 /** One layer of this host: runs its replacement machine and performs the effects through its driver. */
 export interface Layer extends LayerView {
@@ -65,28 +50,29 @@ export interface Layer extends LayerView {
 }
 
 export function createLayer(init: LayerInit): Layer {
-  const { layer, driver, hostLock, images, host, intents, now, steady = now, log } = init
+  const { layer, driver, hostLock, host, intents, now, steady = now, log } = init
   const machine = createReplacement({
     node: init.node,
     layer,
     surges: driver.surge !== undefined,
+    removable: init.removable === true,
     current: driver.current().digest ?? null,
     intent: intents.initial,
     mark: markOfLayer(driver, undefined, now()),
     dateOf: now,
     random: init.random,
   })
-  const stopping = new AbortController()
-  const { signal } = stopping
-  const running = new Set<Promise<void>>()
+  const { signal, spawn, stop } = createEffectRunner(
+    (next: ReplacementInput) => input(next),
+    err => log.error({ layer, err }, 'unexpected error in a replacement step'),
+  )
   const wakeTimer = createWakeTimer(steady, () => input({ type: 'wake' }))
   const markTimer = createWakeTimer(now, () => checkMarks(), { unref: true })
-  let state: LayerStatus['state'] = driver.current().digest === undefined ? 'empty' : 'running'
-  let reason = ''
   let consent: Consent | null = null
   /** A permit request is in flight. */
   let asking = false
-  if (intents.initial !== null) hostLock.resume(layer)
+  if (intents.initial !== null)
+    hostLock.resume(layer, init.isExclusive === true || intents.initial.act === 'release' ? 'exclusive' : 'shared')
   let ahead = steady() - performance.now()
 
   const input = (next: ReplacementInput): void => {
@@ -119,7 +105,10 @@ export function createLayer(init: LayerInit): Layer {
   }
   const siblingsChanged = (): void => input({ type: 'beside', layers: host.siblings() })
 
-  const shared: SharedLayerState = { intent: intents.initial, plan: undefined, planOf: () => undefined, position: {} }
+  const shared: SharedLayerState = {
+    state: driver.current().digest === undefined ? 'empty' : 'running',
+    ...{ intent: intents.initial, value: undefined, plan: undefined, planOf: () => undefined, position: {} },
+  }
   const audit = createLayerAudit(init, shared)
   const keepMarked = createMarkedSlot(init)
   const progress = createLayerProgress(driver, now)
@@ -134,31 +123,17 @@ export function createLayer(init: LayerInit): Layer {
   /** The slot that the driver was last told to keep. */
   let settled: string | undefined
 
-  /** Runs one effect, feeds its result to the machine, and tracks it so that `stop` can wait for it. */
-  const spawn = (work: () => Promise<ReplacementInput | undefined>): void => {
-    const task = work().then(
-      result => {
-        if (result !== undefined) input(result)
-      },
-      error => {
-        if (!signal.aborted) log.error({ layer, err: error }, 'unexpected error in a replacement step')
-      },
-    )
-    const owned = task.finally(() => running.delete(owned))
-    running.add(owned)
-  }
-
   const perform = (effect: ReplacementEffect): void => {
     switch (effect.type) {
       case 'wakeAt':
         return wakeTimer.set(effect.at)
-      case 'state':
-        state = effect.state
-        reason = effect.reason
+      case 'state': {
+        const { state, reason } = effect
+        shared.state = state
         progress.entered(state, reason)
         log.info({ layer, state, token: machine.view().token ?? undefined, reason }, `layer ${layer}: ${reason}`)
-        host.onChange()
-        return
+        return host.onChange()
+      }
       case 'stage':
         return spawn(async () => {
           const result = await staging.stage(
@@ -175,7 +150,8 @@ export function createLayer(init: LayerInit): Layer {
           ...forced(await driver.ready(effect.image, signal), driver, shared),
         }))
       case 'ask-permit':
-        return spawn(() => askPermit(effect))
+        asking = true
+        return spawn(() => ledger.askPermit(effect))
       case 'persist-intent':
         return spawn(() => persist(effect.intent))
       case 'drain':
@@ -189,6 +165,8 @@ export function createLayer(init: LayerInit): Layer {
           await progress.flipping()
           return activation.flip(effect.image, effect.actBy)
         })
+      case 'remove':
+        return spawn(() => activation.remove(effect.reason))
       case 'confirm':
         return spawn(activation.confirm)
       case 'release':
@@ -208,13 +186,6 @@ export function createLayer(init: LayerInit): Layer {
     }
   }
 
-  const askPermit = async (request: PermitRequest): Promise<ReplacementInput> => {
-    const reason = hostLock.take(layer)
-    if (reason !== undefined) return { type: 'not-granted', refusal: { refused: 'turn', reason }, reason }
-    asking = true
-    return ledger.askPermit(request)
-  }
-
   const persist = async (intent: Intent | null): Promise<ReplacementInput | undefined> => {
     try {
       if (intent === null) await driver.settle()
@@ -230,7 +201,7 @@ export function createLayer(init: LayerInit): Layer {
   }
 
   return {
-    name: layer,
+    ...createLayerView(init, shared, { machine, staging, progress }),
     start() {
       driver.onHealth(() => {
         // During a surge, the successor's health is what is being verified.
@@ -251,64 +222,37 @@ export function createLayer(init: LayerInit): Layer {
       checkMarks()
     },
     async stop() {
-      stopping.abort()
       wakeTimer.cancel()
       markTimer.cancel()
-      await Promise.allSettled(running)
+      await stop()
     },
     leave: () => input({ type: 'leaving' }),
-    observe({ value, plan, plans, standsIn }) {
+    observe({ value, plans, host: labels, standIn }) {
+      const app = appState(value, layer, plans)
+      const plan = app.plan === null ? undefined : plans(app.plan)
       const isNew = plan?.id !== shared.plan?.id
-      shared.plan = plan
-      shared.planOf = id => (id === plan?.id ? plan : plans?.(id)?.plan)
+      Object.assign(shared, { value, plan, planOf: plans })
       if (isNew) {
         progress.reset()
         input({ type: 'marked', mark: markOfLayer(driver, restartPlanOf(plan, layer), now()) })
       }
       consentChanged()
-      const seat = init.members.inheritedPosition(plan) ?? standsIn
+      const seat = init.members.inheritedPosition(plan) ?? (plan && standIn?.(app, plan.body))
       shared.position = seat === undefined ? {} : { seat }
-      input({ type: 'ledger', value, plan, plans, seat })
+      input({ type: 'ledger', value, plans, host: labels, seat })
     },
-    status() {
-      const digest = driver.current().digest ?? null
-      return {
-        ...{ layer, digest, state, progress: staging.progress(), health: driver.health().health },
-        version: digest === null ? null : images.labelOf(digest),
-        ...(driver.surge === undefined ? {} : { surges: true }),
-        ...(driver.settings().changed ? { settingsChanged: true } : {}),
-      }
-    },
-    progress: () => ({ plan: shared.plan?.id ?? null, progress: progress.report() }),
-    previous() {
-      const { previous: digest } = driver.current()
-      return digest === undefined ? null : { digest, version: images.labelOf(digest) }
-    },
-    isGone() {
-      const { fromRelease, undeployed } = driver.settings()
-      const isOnDemand = fromRelease || init.isBuiltIn === true
-      return isOnDemand && (undeployed || driver.current().digest === undefined) && machine.view().stage === 'idle'
-    },
-    // Until the built-in agent layer has an image, the packaged fleetd runs in its place.
-    health: () =>
-      init.isBuiltIn === true && driver.current().digest === undefined
-        ? { health: 'passing', reason: 'the packaged fleetd is running' }
-        : driver.health(),
     marksChanged: checkMarks,
     consentChanged,
     siblingsChanged,
-    idle: () => machine.view().needsNoPermit,
-    holdsPermit: () => machine.view().token !== null,
     releaseOrphaned(permit) {
-      if (hostLock.take(layer) === undefined) input({ type: 'forgotten', permit })
+      if (hostLock.take(layer, permit.app === undefined ? 'exclusive' : 'shared') === undefined)
+        input({ type: 'forgotten', permit })
     },
-    explain: () => progress.report().problem ?? (machine.view().waitingFor || reason),
     async drain(signal) {
       const { digest } = driver.current()
       return digest === undefined ? { answer: 'ok', reason: 'nothing is installed yet' } : driver.drain(digest, signal)
     },
     undrain: signal => driver.undrain(signal),
-    wanted: () => machine.view().wanted,
   }
 }
 

@@ -1,12 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import { LIMITS, type Millis, toFleetError } from '../../../protocol/index.ts'
-import {
-  isHostPermit,
-  type LedgerAction,
-  type ReplacementEffect,
-  type ReplacementInput,
-} from '../../../rollout/index.ts'
+import type { LedgerAction, ReplacementEffect, ReplacementInput } from '../../../rollout/index.ts'
 import { pause } from '../../base/time-limit.ts'
+import { lockModeFor, permitOfLayer } from '../host-lock.ts'
 import type { LayerAudit } from './audit.ts'
 import type { LayerInit, SharedLayerState } from './init.ts'
 
@@ -19,6 +15,7 @@ const REPORT_RETRY_MS = 30_000
 
 /** Turns a replacement machine's effects into ledger proposals, and their outcomes into inputs. */
 export interface LayerLedger {
+  /** Takes the host's lock, which the caller ends. */
   askPermit(request: PermitRequest): Promise<ReplacementInput>
   /** Reads the permit by quorum, to check that it is still held. */
   reread(token: number | null, asked: Millis): Promise<ReplacementInput>
@@ -40,9 +37,12 @@ export function createLayerLedger(
   let pending: Report | undefined
   return {
     async askPermit({ converges, failing }) {
+      const mode = init.isExclusive === true ? 'exclusive' : lockModeFor(shared.value, node)
+      const reason = init.hostLock.take(layer, mode)
+      if (reason !== undefined) return { type: 'not-granted', refusal: { refused: 'turn', reason }, reason }
       const grant: LedgerAction = {
-        ...{ type: 'grant', node, zone, now: now() },
-        unavailable: failing ? [] : init.members.unavailable(driver),
+        ...{ type: 'grant', node, zone, app: layer, now: now() },
+        unavailable: failing ? [] : init.members.unavailable(driver, mode === 'shared'),
         ...(converges ? { converge: layer } : shared.position),
         ...(failing ? { failing } : {}),
       }
@@ -51,7 +51,7 @@ export function createLayerLedger(
         .propose(grant, signal)
         .catch(error => ({ type: 'no-quorum', reason: toFleetError(error).message }) as const)
       if (answer.type === 'no-quorum') return { type: 'not-granted', refusal: 'no-quorum', reason: answer.reason }
-      const permit = answer.value.permits.find(held => held.node === node && !isHostPermit(held))
+      const permit = permitOfLayer(answer.value, node, layer, mode)
       // A refusal carries a committed value too. A permit in it was granted to an earlier attempt, or before a restart.
       if (permit !== undefined) {
         audit.permitTaken(permit, answer.value.group)

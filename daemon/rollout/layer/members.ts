@@ -9,7 +9,7 @@ import type { RosterPosition } from './roster-position.ts'
 /** What one layer needs from the other members. */
 export interface LayerMembers {
   /** The members that count against the budget when this layer is replaced. */
-  unavailable(driver: Pick<Driver, 'surge' | 'settings'>): readonly UnavailableMember[]
+  unavailable(driver: Pick<Driver, 'surge' | 'settings'>, byApp: boolean): readonly UnavailableMember[]
   /** Asks peers whether they see this node, or its successor, alive and healthy. */
   confirm(node: NodeId, signal: AbortSignal): Promise<{ enough: boolean; reason: string }>
   /** The predecessor whose position in the plan's roster this node has inherited, if any. */
@@ -26,9 +26,10 @@ export function createLayerMembers(
 ): LayerMembers {
   const isKnownTo = (peer: NodeId): boolean => directory.find(peer)?.features.includes('releases') === true
   return {
-    unavailable(driver) {
+    unavailable(driver, byApp) {
       // A surge takes no host down before its successor serves.
       if (driver.surge !== undefined) return directory.down(labels().group)
+      if (byApp) return directory.notServingByApp(labels().group, network.self)
       return directory.notServing(labels().group, network.self, driver.settings().fromRelease ? layer : undefined)
     },
     confirm: (node, signal) =>

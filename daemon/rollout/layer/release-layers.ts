@@ -1,27 +1,21 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
-import {
-  AGENT_LAYER,
-  agentImageProblem,
-  type Digest,
-  type NodeId,
-  type Plan,
-  type Statement,
-} from '../../../protocol/index.ts'
-import { isOver, type LedgerValue } from '../../../rollout/index.ts'
+import { AGENT_LAYER, agentImageProblem, type Digest, type NodeId } from '../../../protocol/index.ts'
+import { appsOf, isOver, isPlaced } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import { pause } from '../../base/time-limit.ts'
 import { PINNED_SETTINGS, readPins } from '../../host/drivers/index.ts'
 import type { AppPeers } from '../apps/peers.ts'
 import { selectorOf } from '../apps/selector.ts'
+import type { ObservedLedger } from './init.ts'
 
 /** Between attempts to get a manifest. Gossip about who has a new image takes a moment. */
 const RETRY_MS = { first: 50, last: 10_000 }
 
 /** Creates a layer when the group's ledger wants a release, or a fleetd, in it that is for this host. */
 export interface ReleaseLayers {
-  observe(value: LedgerValue, plan: Statement<Plan> | undefined): void
+  observe(ledger: ObservedLedger): void
   stop(): Promise<void>
 }
 
@@ -86,10 +80,14 @@ export function createReleaseLayers(init: ReleaseLayersInit): ReleaseLayers {
   }
 
   return {
-    observe(value, plan) {
-      const images = new Map(Object.entries(value.targets))
-      if (plan !== undefined && !isOver(value.phase) && plan.body.roster.includes(node))
-        images.set(plan.body.layer, plan.body.image)
+    observe({ value, plans, host }) {
+      const images = new Map<string, Digest>()
+      for (const app of appsOf(value, plans)) {
+        const plan = isOver(app.phase) ? undefined : plans(app.plan!)?.body
+        if (plan?.roster.includes(node)) images.set(app.layer, plan.image)
+        else if (app.target !== null && (host === undefined || isPlaced(app, node, host)))
+          images.set(app.layer, app.target.image)
+      }
       if (!isStopped) want(images)
     },
     async stop() {

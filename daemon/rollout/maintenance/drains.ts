@@ -19,6 +19,7 @@ import {
   type DrainIntent,
   isFenced,
   type LedgerValue,
+  newestRollout,
 } from '../../../rollout/index.ts'
 import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { DataDir } from '../../base/state/index.ts'
@@ -27,6 +28,7 @@ import { createWakeTimer } from '../../base/wake-timer.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'
 import type { HookAnswer } from '../../host/drivers/index.ts'
 import { refusalError } from '../../ledger/refusal-error.ts'
+import { createEffectRunner } from '../effect-runner.ts'
 import { HOST, type HostLock } from '../host-lock.ts'
 import type { Layer } from '../layer/layer.ts'
 import { type HostPermits, unhealthyLayer } from './host-permits.ts'
@@ -89,8 +91,11 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
   const bytes = await store.readFile(FILE)
   const before = bytes === undefined ? null : intentSchema.parse(decode(bytes, LIMITS.record))
   const machine = createDrain({ node, intent: before, random: init.random })
-  const stopping = new AbortController()
-  const running = new Set<Promise<void>>()
+  const effects = createEffectRunner(
+    (next: DrainInput) => input(next),
+    err => log.error({ err }, 'unexpected error in a drain step'),
+  )
+  const { spawn } = effects
   const wakeTimer = createWakeTimer(now, () => input({ type: 'wake' }))
   const enqueueWrite = createSerialQueue()
   let reported = 'false undefined'
@@ -101,7 +106,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
   if (before !== null) hostLock.resume(HOST)
 
   const input = (next: DrainInput): void => {
-    if (stopping.signal.aborted) return
+    if (effects.signal.aborted) return
     for (const effect of machine.step(now(), next)) perform(effect)
     const { intent, asking, quiet } = machine.view()
     if (intent === null && !asking) hostLock.end(HOST)
@@ -110,19 +115,6 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
     const summary = `${quiet} ${intent?.reason}`
     if (summary !== reported) init.onChange()
     reported = summary
-  }
-  /** Runs one effect, feeds its result to the machine, and tracks it so that `stop` can wait for it. */
-  const spawn = (work: () => Promise<DrainInput | undefined>): void => {
-    const task = work().then(
-      result => {
-        if (result !== undefined) input(result)
-      },
-      error => {
-        if (!stopping.signal.aborted) log.error({ err: error }, 'unexpected error in a drain step')
-      },
-    )
-    const owned = task.finally(() => running.delete(owned))
-    running.add(owned)
   }
 
   const perform = (effect: DrainEffect): void => {
@@ -166,8 +158,8 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
     back.clear()
     const { token, reason } = machine.view().intent!
     log.info({ token, event: 'disrupt-begin' }, `the host is drained: ${reason}`)
-    await init.quiesce(stopping.signal)
-    const answers = await Promise.all(layers.map(layer => layer.drain(stopping.signal)))
+    await init.quiesce(effects.signal)
+    const answers = await Promise.all(layers.map(layer => layer.drain(effects.signal)))
     const bad = answers.findIndex(({ answer }) => answer === 'failed')
     const at = bad >= 0 ? bad : answers.findIndex(({ answer }) => answer === 'busy')
     if (at < 0) return { answer: 'ok', reason: '' }
@@ -178,7 +170,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
     try {
       const returning = layers.map(async layer => {
         if (back.has(layer)) return
-        await layer.undrain(stopping.signal)
+        await layer.undrain(effects.signal)
         back.add(layer)
       })
       await Promise.all(returning)
@@ -190,7 +182,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
 
   const release = async (token: number): Promise<DrainInput> => {
     log.info({ token, event: 'disrupt-end' }, `the host is in service again, releasing permit ${token}`)
-    const { gone, answer } = await permits.release(token, 'the host is in service again', stopping.signal)
+    const { gone, answer } = await permits.release(token, 'the host is in service again', effects.signal)
     const reason = answer.type === 'no-quorum' ? answer.reason : answer.type === 'refused' ? answer.refusal.reason : ''
     return { type: 'released', gone, reason }
   }
@@ -214,7 +206,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
       if (other !== undefined) throw new FleetError('conflict', `the host cannot be drained now: ${other}; try again`)
       input({ type: 'drain', reason, by })
       try {
-        const limit = timeLimit(LEDGER_TIMEOUT_MS, signal, stopping.signal)
+        const limit = timeLimit(LEDGER_TIMEOUT_MS, signal, effects.signal)
         const { permit, answer } = await permits.take({ drain: true }, limit)
         if (permit !== undefined) {
           input({ type: 'granted', permit })
@@ -222,7 +214,8 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
         }
         if (answer.type === 'no-quorum')
           throw new FleetError('no-quorum', `the host cannot be drained: ${answer.reason}`)
-        if (answer.type === 'refused') throw refusalError('the host cannot be drained', answer.refusal, answer.value)
+        if (answer.type === 'refused')
+          throw refusalError('the host cannot be drained', answer.refusal, newestRollout(answer.value))
         throw new FleetError('conflict', 'the host cannot be drained: no permit was granted; try again')
       } finally {
         input({ type: 'not-granted' })
@@ -258,7 +251,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
       // The ledger was recovered, or this host had left. Have the drain recorded again, or rollouts would wait for it.
       renewing = true
       spawn(async () => {
-        await permits.take({ drain: true, renew: true }, timeLimit(LEDGER_TIMEOUT_MS, stopping.signal)).finally(() => {
+        await permits.take({ drain: true, renew: true }, timeLimit(LEDGER_TIMEOUT_MS, effects.signal)).finally(() => {
           renewing = false
         })
         return undefined
@@ -270,9 +263,8 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
       if (intent !== null) await permits.release(intent.token, 'the host leaves the fleet', signal)
     },
     async stop() {
-      stopping.abort()
       wakeTimer.cancel()
-      await Promise.allSettled(running)
+      await effects.stop()
     },
   }
 }

@@ -40,8 +40,8 @@ export async function giveUpPermit(init: GiveUpInit): Promise<void> {
 /** A request that timed out may have been granted all the same. */
 async function releaseUnknown({ node, layers, ledger, now }: GiveUpInit, signal: AbortSignal): Promise<void> {
   if (layers.every(layer => layer.idle()) || layers.some(layer => layer.holdsPermit())) return
-  const permit = (await ledger.read(null, signal))?.permits.find(held => held.node === node && !isHostPermit(held))
-  if (permit === undefined) return
+  const permits = (await ledger.read(null, signal))?.permits.filter(held => held.node === node && !isHostPermit(held))
   const reason = 'the host leaves the fleet'
-  await ledger.propose({ type: 'release', node, token: permit.token, outcome: 'skipped', reason, now: now() }, signal)
+  for (const { token } of permits ?? [])
+    await ledger.propose({ type: 'release', node, token, outcome: 'skipped', reason, now: now() }, signal)
 }

@@ -1,5 +1,6 @@
 import type { Logger } from 'pino'
 import type { Millis, NodeId } from '../../../protocol/index.ts'
+import { AGENT_LAYER, LIMITS } from '../../../protocol/index.ts'
 import type { LedgerValue, Permit, ProposerOutcome, UnavailableMember } from '../../../rollout/index.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'
 import type { GroupLedgers } from '../../ledger/index.ts'
@@ -8,7 +9,7 @@ import type { LayerView } from '../layer/layer.ts'
 /** Why the whole host goes out of service: a reboot, or a drain. `renew`: the drain began before a ledger recovery. */
 export type HostPermitPurpose = { readonly reboot: string } | { readonly drain: true; readonly renew?: true }
 
-/** Permits for the whole host. They share the group's ledger and budget with rollouts, and outlive the daemon. */
+/** Permits for the whole host. They count against the budget of each of its apps, and outlive the daemon. */
 export interface HostPermits {
   /** Idempotent. If no permit was granted, `answer` says why. */
   take(
@@ -26,6 +27,7 @@ export interface HostPermitsInit {
   readonly groups: Pick<GroupLedgers, 'propose'>
   /** The members that count against the group's budget. */
   readonly down: () => readonly UnavailableMember[]
+  readonly layers: readonly Pick<LayerView, 'name' | 'isGone'>[]
   readonly note: AuditWriter
   readonly now: () => Millis
   readonly log: Logger
@@ -43,14 +45,21 @@ export const permitFor = (value: LedgerValue, node: NodeId, purpose: HostPermitP
       ('reboot' in purpose ? held.kind === 'reboot' && held.holder === purpose.reboot : held.kind === 'drain'),
   )
 
-export function createHostPermits({ node, zone, group, groups, down, note, now, log }: HostPermitsInit): HostPermits {
+export function createHostPermits(init: HostPermitsInit): HostPermits {
+  const { node, zone, group, groups, down, layers, note, now, log } = init
+  /** fleetd itself serves nobody, so the pace of its last upgrade is no budget. */
+  const apps = (): string[] =>
+    layers
+      .filter(layer => layer.name !== AGENT_LAYER && !layer.isGone())
+      .map(({ name }) => name)
+      .slice(0, LIMITS.layers)
   const logAndAudit = (kind: 'permit-taken' | 'permit-returned', token: number, text: string): void => {
     log.info({ token, event: kind }, text)
     note({ kind, subject: 'host', text, detail: { token: `${token}` } })
   }
   return {
     async take(purpose, signal) {
-      const asked = { type: 'grant', node, zone, unavailable: down(), ...purpose, now: now() } as const
+      const asked = { type: 'grant', node, zone, apps: apps(), unavailable: down(), ...purpose, now: now() } as const
       const answer = await groups.propose(group(), asked, signal)
       const permit = answer.type === 'no-quorum' ? undefined : permitFor(answer.value, node, purpose)
       if (permit !== undefined && answer.type === 'committed')

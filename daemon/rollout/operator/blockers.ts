@@ -1,13 +1,13 @@
 import type { Blocked, LayerState, NodeId, Plan } from '../../../protocol/index.ts'
 import {
+  type AppState,
   activePhase,
   awaited,
-  budgetOutsideRollout,
+  disrupts,
   isFenced,
   isHostPermit,
   isOver,
-  type LedgerValue,
-  overBudget,
+  overAppBudget,
   type Permit,
   type UnavailableMember,
 } from '../../../rollout/index.ts'
@@ -17,11 +17,11 @@ import { failingLayers, type MemberDirectory } from '../../cluster/members/direc
 const MAX_NAMED = 3
 const MAX_LISTED = 64
 
-export type BlockerLookup = Pick<MemberDirectory, 'all' | 'find' | 'down' | 'notServing'>
+export type BlockerLookup = Pick<MemberDirectory, 'all' | 'find' | 'down' | 'notServing' | 'notServingByApp'>
 type Blocker = Blocked['hosts'][number]
 
 export interface BlockerScope {
-  readonly value: LedgerValue
+  readonly value: AppState
   readonly plan: Plan
   readonly members: BlockerLookup
   /** Whether hosts that fail the checks of other layers count too. If that is unknown here, none is blamed. */
@@ -47,35 +47,37 @@ export function rolloutBlockers(scope: BlockerScope): Blocked | undefined {
   if (value.permits.some(permit => isBusy(members, permit))) return undefined
   const waiting = awaited(value, plan)
   const live = waiting.filter(node => isLive(members, node) && !value.permits.some(permit => permit.node === node))
-  if (live.length > 0) return budgetBlockers(scope, live, plan.layer, plan.maxUnavailable)
+  if (live.length > 0) return budgetBlockers(scope, live, plan.maxUnavailable)
   // The budget is not the obstacle: the remaining hosts are down, or are drained and may not be skipped.
   const drained = value.permits.filter(({ node }) => plan.roster.includes(node)).map(({ node }) => node)
   return describe('it waits for hosts that do not serve', waiting.length > 0 ? waiting : drained, value, members)
 }
 
 /** The hosts that keep one member from getting a permit for a layer, during a rollout or between rollouts. */
-export function memberBlockers(scope: BlockerScope, node: NodeId, layer: string): Blocked | undefined {
-  const { value, plan, members } = scope
-  if (!isOver(value.phase) && layer === plan.layer) return rolloutBlockers(scope)
+export function memberBlockers(scope: BlockerScope, node: NodeId): Blocked | undefined {
+  const { value, members } = scope
+  if (!isOver(value.phase)) return rolloutBlockers(scope)
   if (value.permits.some(permit => permit.node === node || isBusy(members, permit))) return undefined
-  return budgetBlockers(scope, [node], layer, budgetOutsideRollout(plan))
+  return budgetBlockers(scope, [node], value.budget.hosts)
 }
 
 /** Undefined if the ledger would give a permit to one of `candidates`, or to a failing host that goes before them. */
 function budgetBlockers(
   { value, plan, members, countsAllLayers }: BlockerScope,
   candidates: readonly NodeId[],
-  layer: string,
   budget: number,
 ): Blocked | undefined {
+  const { layer } = value
   const zoneOf = (node: NodeId): string => members.find(node)?.zone ?? ''
   const refusalOf = (node: NodeId, unavailable: readonly UnavailableMember[]) =>
-    overBudget(value, plan, { node, zone: zoneOf(node), unavailable }, budget)
+    overAppBudget(value, plan, { node, zone: zoneOf(node), unavailable }, budget)
   const unavailableFor = (node: NodeId): readonly UnavailableMember[] =>
     (plan.strategy === 'surge'
       ? members.down(value.group)
-      : members.notServing(value.group, node, countsAllLayers?.(layer) === true ? undefined : layer)
-    ).filter(other => !isFenced(value, other.node))
+      : value.hasOwnBudget
+        ? members.notServingByApp(value.group, node)
+        : members.notServing(value.group, node, countsAllLayers?.(layer) === true ? undefined : layer)
+    ).filter(other => !isFenced(value, other.node) && disrupts(value, other))
   const goesFirst = (node: NodeId): boolean => {
     const member = members.find(node)
     if (member === undefined || !isLive(members, node) || !failingLayers(member).includes(layer)) return false
@@ -91,12 +93,16 @@ function budgetBlockers(
   if (refusals.includes(undefined)) return undefined
   const unavailable = unavailableFor(askers[0]!).map(({ node }) => node)
   if (unavailable.some(goesFirst)) return undefined
-  const limit = refusals[0]?.refused === 'zone' ? `the limit of ${plan.zones?.cap} per zone` : `the budget of ${budget}`
-  const blockers = new Set([...value.permits.map(({ node }) => node), ...unavailable])
+  const limit =
+    refusals[0]?.refused === 'zone' ? `the limit of ${value.budget.perZone} per zone` : `the budget of ${budget}`
+  const blockers = new Set([
+    ...value.permits.filter(permit => disrupts(value, permit)).map(({ node }) => node),
+    ...unavailable,
+  ])
   return describe(`${limit} is used up`, [...blockers], value, members)
 }
 
-function describe(lead: string, nodes: readonly NodeId[], value: LedgerValue, members: BlockerLookup) {
+function describe(lead: string, nodes: readonly NodeId[], value: AppState, members: BlockerLookup) {
   if (nodes.length === 0) return undefined
   const hosts = nodes.slice(0, MAX_LISTED).map(node => blockerOf(node, value, members))
   const named = hosts.slice(0, MAX_NAMED).map(({ name, problem, remedy }) => `${name} ${problem} (${remedy})`)
@@ -104,7 +110,7 @@ function describe(lead: string, nodes: readonly NodeId[], value: LedgerValue, me
   return { hosts, message: `${lead}: ${named.join(', ')}${more}` }
 }
 
-function blockerOf(node: NodeId, { permits }: LedgerValue, members: BlockerLookup): Blocker {
+function blockerOf(node: NodeId, { permits }: AppState, members: BlockerLookup): Blocker {
   const member = members.find(node)
   const name = member?.name ?? node
   // A rebuilt host may bear the name of the one that is gone.

@@ -5,20 +5,33 @@ import {
   type Digest,
   type LayerStatus,
   type NodeId,
+  type Plan,
 } from '../../../protocol/index.ts'
 import { compileFilter, filterInTurns, tagConditions } from '../../../protocol/patterns/index.ts'
-import { isDenied, isFenced, type LedgerValue, settled } from '../../../rollout/index.ts'
+import {
+  type AppState,
+  appState,
+  isDenied,
+  isFenced,
+  isPerApp,
+  rolloutBefore,
+  settled,
+} from '../../../rollout/index.ts'
 import { failingLayers } from '../../cluster/members/directory.ts'
 import type { MemberLookup } from '../../cluster/members/lookup.ts'
+import { type EffectiveLedger, mayConvert, readsAppLedger } from '../../ledger/index.ts'
+import type { PlacementDraft } from '../placement/draft.ts'
 
 export type Member = ReturnType<MemberLookup['all']>[number]
 
-export interface Draft {
+export interface Draft extends Pick<Plan, 'placement' | 'assignment'> {
   readonly group: string
   readonly layer: string
   readonly generation: number
   readonly previous: Digest | null
-  readonly phase: LedgerValue['phase']
+  readonly phase: AppState['phase']
+  readonly waitsFor?: { app: string; generation: number }
+  readonly stopping?: readonly { node: NodeId; name: string }[]
   readonly denied: readonly Digest[]
   /** What the layer has run in this group, oldest first. */
   readonly past: readonly { image: Digest; version: string }[]
@@ -57,6 +70,8 @@ export interface DraftScope {
   readonly coordination: Coordination
   /** The image of the plan. The draft lists it if it is denied, however long ago. */
   readonly image?: Digest
+  /** The default is the placement that the app has. */
+  readonly placement?: Plan['placement']
   /** Set for a release, for which a selected host creates the layer if it lacks it. */
   readonly release?: { selects(tags: Member['tags']): boolean } | undefined
 }
@@ -65,19 +80,24 @@ const EMPTY_LAYER: Pick<LayerStatus, 'digest' | 'version' | 'surges'> = { digest
 
 /** Computes the roster and generation that a plan for this layer would have if it were signed now. */
 export function draftOf(
-  ledger: LedgerValue,
+  { value: ledger, plans }: EffectiveLedger,
   { layer, coordination, image, release }: DraftScope,
   members: readonly Member[],
   selected: ReadonlySet<NodeId>,
+  placed: PlacementDraft,
 ): Draft {
-  const value = settled(ledger)
+  const value = settled(appState(ledger, layer, plans))
+  const perApp = isPerApp(ledger) || mayConvert(ledger, layer, members)
+  const active = rolloutBefore(ledger, { layer, coordination }, perApp, plans)
+  const hasLayer = (member: Member): boolean =>
+    member.group === group && member.layers.some(each => each.layer === layer)
   const { group } = value
   const isDrained = (id: NodeId): boolean => value.permits.some(({ node, kind }) => node === id && kind === 'drain')
   const roster: Draft['roster'][number][] = []
   const excluded: Draft['excluded'][number][] = []
   let unselected = 0
   for (const member of members) {
-    if (member.group !== group || member.status === 'left') continue
+    if (member.group !== group || member.status === 'left' || !placed.hosts.has(member.id)) continue
     const hasAgent = layer === AGENT_LAYER && agentArchitectureOf(member.features) !== undefined
     const canCreate = release === undefined ? hasAgent : member.features.includes('releases')
     const running = member.layers.find(status => status.layer === layer) ?? (canCreate ? EMPTY_LAYER : undefined)
@@ -90,11 +110,13 @@ export function draftOf(
     const reason =
       running === undefined
         ? `it has no layer ${layer}`
-        : isFenced(value, member.id)
-          ? 'it was written off; it has to join again as a new node'
-          : drained || ELIGIBLE_STATUSES[coordination].includes(member.status)
-            ? surgeExclusion(member, members)
-            : `it is ${member.status}`
+        : perApp && !readsAppLedger(member)
+          ? "its fleetd is too old for the group's ledger; upgrade it"
+          : isFenced(value, member.id)
+            ? 'it was written off; it has to join again as a new node'
+            : drained || ELIGIBLE_STATUSES[coordination].includes(member.status)
+              ? surgeExclusion(member, members)
+              : `it is ${member.status}`
     if (reason !== undefined) excluded.push({ node: member.id, name: member.name, reason })
     else
       roster.push({
@@ -110,20 +132,26 @@ export function draftOf(
         layers: Object.fromEntries(member.layers.map(status => [status.layer, status.digest])),
       })
   }
+  const stopping = members
+    .filter(member => member.status !== 'left' && hasLayer(member) && !placed.hosts.has(member.id))
+    .map(({ id, name }) => ({ node: id, name }))
   return {
     group,
     layer,
-    generation: value.generation + 1,
-    previous: value.targets[layer] ?? null,
-    phase: value.phase,
+    generation: ledger.generation + 1,
+    previous: value.target?.image ?? null,
+    phase: (active ?? value).phase,
+    ...(active === undefined ? {} : { waitsFor: { app: active.layer, generation: active.generation } }),
+    ...placed.change,
+    ...(stopping.length === 0 ? {} : { stopping }),
     denied: image !== undefined && isDenied(value, image) ? [...new Set([image, ...value.denied])] : value.denied,
-    past: pastOf(value, layer),
+    past: pastOf(value),
     roster,
     excluded,
     unselected,
     down: members
       .filter(({ id, group: of, status }) => of === group && (status === 'failed' || isDrained(id)))
-      .filter(({ id }) => !isFenced(value, id))
+      .filter(member => !isFenced(value, member.id) && (!perApp || (hasLayer(member) && placed.hosts.has(member.id))))
       .map(({ id, name }) => ({ node: id, name })),
   }
 }
@@ -140,8 +168,8 @@ function surgeExclusion(member: Member, members: readonly Member[]): string | un
 }
 
 /** The images of the layer's completed generations. An image that was rolled out twice has its later position. */
-function pastOf({ history, phase }: LedgerValue, layer: string): Draft['past'] {
-  const kept = history.filter(past => past.layer === layer && (past.end?.phase ?? phase) === 'done')
+function pastOf({ history, phase }: AppState): Draft['past'] {
+  const kept = history.filter(past => (past.end?.phase ?? phase) === 'done')
   return kept
     .filter(({ image }, at) => kept.findLastIndex(other => other.image === image) === at)
     .map(({ image, version }) => ({ image, version }))

@@ -1,18 +1,31 @@
-import type { NodeId, Plan, RolloutHistory, RolloutStatusView, Statement, WaveView } from '../../../protocol/index.ts'
+import type {
+  NodeId,
+  PermitView,
+  Plan,
+  RolloutHistory,
+  RolloutStatusView,
+  Statement,
+  WaveView,
+} from '../../../protocol/index.ts'
 import {
+  type App,
+  type AppState,
   activePhase,
+  causeOf,
   countSettled,
+  describePhase,
+  describeReason,
   endOf,
   hasBit,
   isFenced,
-  type LedgerValue,
+  type Permit,
   stageStart,
   stagesOf,
 } from '../../../rollout/index.ts'
 
-/** A ledger value as the API shows it. `plan` is its current plan, if this node has it. */
+/** An app's rollout as the API shows it. `plan` is its plan, if this node has it. */
 export function statusOf(
-  value: LedgerValue,
+  value: AppState,
   plan: Statement<Plan> | undefined,
   nameOf: (node: NodeId) => string,
 ): RolloutStatusView {
@@ -21,55 +34,42 @@ export function statusOf(
   const skipped = (plan?.body.roster ?? []).filter((_, at) => isSkipped(value, at))
   const writtenOff = skipped.filter(node => isFenced(value, node)).length
   const passedOver = skipped.length - writtenOff
+  const { code, node, detail } = causeOf(value, plan?.body)
   return {
     group: value.group,
+    ...(value.layer === '' ? {} : { app: value.layer }),
     generation: value.generation,
     phase: value.phase,
     image: plan === undefined ? null : { digest: plan.body.image, version: plan.body.version },
-    target: plan === undefined ? null : (value.targets[plan.body.layer] ?? null),
+    target: plan === undefined ? null : (value.target?.image ?? null),
     total,
     ok,
     failed,
     pending: Math.max(0, total - ok - failed - skipped.length),
     ...(passedOver === 0 ? {} : { passedOver }),
     ...(writtenOff === 0 ? {} : { writtenOff }),
-    permits: value.permits.map(permit => ({
-      token: permit.token,
-      node: permit.node,
-      name: nameOf(permit.node),
-      kind: permit.kind,
-      since: permit.since,
-    })),
+    permits: value.permits.map(permit => permitView(permit, nameOf)),
     ...(plan === undefined ? {} : { strategy: plan.body.strategy, repeat: repeatOf(value, plan.body) }),
     waves: plan === undefined ? [] : wavesOf(value, plan.body),
-    reason: plan === undefined ? value.reason : withHostName(value, plan.body, nameOf),
+    reason: describePhase(value, plan?.body, nameOf),
+    cause: { code, detail, ...(node === undefined ? {} : { node, name: nameOf(node) }) },
+    ...(value.stopped ? { stopped: true } : {}),
   }
 }
 
 /** Whether the rollout went on without a host. One that left after its update still counts as updated or failed. */
-const isSkipped = ({ ok, failed, writtenOff }: LedgerValue, index: number): boolean =>
+const isSkipped = ({ ok, failed, writtenOff }: AppState, index: number): boolean =>
   hasBit(writtenOff, index) && !hasBit(ok, index) && !hasBit(failed, index)
 
 /** Null unless an undo order would leave the plan's image in place. For an unfinished restart, that is its purpose. */
-export function repeatOf({ phase }: LedgerValue, plan: Plan): NonNullable<RolloutStatusView['repeat']> | null {
+export function repeatOf({ phase }: AppState, plan: Plan): NonNullable<RolloutStatusView['repeat']> | null {
   const { image, previous, purpose, layer, coordination, maxUnavailable, zones, minHealthy, deadline } = plan
   if (image !== previous || (purpose === 'restart' && phase !== 'done' && phase !== 'aborted')) return null
   return { layer, coordination, maxUnavailable, maxPerZone: zones?.cap ?? null, minHealthy, deadline }
 }
 
-/**
- * The ledger names a failed host by its roster position, since all voters must write the same text. This inserts its
- * name.
- */
-function withHostName({ reason, failed }: LedgerValue, { roster }: Plan, nameOf: (node: NodeId) => string): string {
-  return reason.replace(/^(?:node (\d+) of the roster|the canary) failed/, (text, position: string | undefined) => {
-    const node = position === undefined ? roster.find((_, at) => hasBit(failed, at)) : roster[Number(position) - 1]
-    return node === undefined ? text : `${position === undefined ? 'the canary ' : ''}${nameOf(node)} failed`
-  })
-}
-
 /** The stages of a plan that has several: its canaries and the rest, or its waves. */
-function wavesOf(value: LedgerValue, plan: Plan): WaveView[] {
+function wavesOf(value: AppState, plan: Plan): WaveView[] {
   const ends = stagesOf(plan)
   if (ends.length < 2) return []
   const phase = activePhase(value)
@@ -94,24 +94,52 @@ function wavesOf(value: LedgerValue, plan: Plan): WaveView[] {
   })
 }
 
-/** The generations in the ledger's history, newest first. */
-export function historyOf(value: LedgerValue): RolloutHistory {
-  return {
-    group: value.group,
-    generations: value.history.toReversed().map(past => {
-      const end = past.end ?? endOf(value)
+/** The generations of these apps, newest first. */
+export function historyOf(group: string, apps: readonly App[], nameOf: (node: NodeId) => string): RolloutHistory {
+  const generations = apps.flatMap(app =>
+    app.history.map(({ generation, plan, layer, image, version, since, end }) => {
+      const { phase, reason, ok, failed, at } = end ?? endOf(app)
       return {
-        generation: past.generation,
-        plan: past.plan,
-        layer: past.layer,
-        image: { digest: past.image, version: past.version },
-        since: past.since,
-        phase: end.phase,
-        reason: end.reason,
-        ok: end.ok,
-        failed: end.failed,
-        at: end.at,
+        generation,
+        plan,
+        layer,
+        image: { digest: image, version },
+        since,
+        phase,
+        reason: describeReason(reason, nameOf),
+        ok,
+        failed,
+        at,
       }
     }),
+  )
+  return { group, generations: generations.sort((a, b) => b.generation - a.generation) }
+}
+
+export const permitView = (
+  { token, node, kind, since, app }: Permit,
+  nameOf: (node: NodeId) => string,
+): PermitView => ({
+  ...{ token, node, name: nameOf(node), kind, since },
+  ...(app === undefined ? {} : { app }),
+})
+
+/** How an app's last rollout ended, if only its history has it. A client may still be following it. */
+export function archivedOutcome(
+  { history, target }: App,
+  nameOf: (node: NodeId) => string,
+): Partial<RolloutStatusView> {
+  const last = history.at(-1)
+  if (last?.end == null) return {}
+  const { phase, ok, failed, reason } = last.end
+  const image = { digest: last.image, version: last.version }
+  return {
+    phase,
+    image,
+    target: target?.image ?? null,
+    total: ok + failed,
+    ok,
+    failed,
+    reason: describeReason(reason, nameOf),
   }
 }

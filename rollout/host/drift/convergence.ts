@@ -1,24 +1,21 @@
 import type { Blocked, Digest, HostProgress, LayerStatus, Millis, NodeId, Standing } from '../../../protocol/index.ts'
 import { hasBit } from '../../ledger/bits.ts'
-import { generationsOf } from '../../ledger/history.ts'
-import { isDenied, isFenced } from '../../ledger/index.ts'
-import { isBehind, isOver, settled } from '../../ledger/stages.ts'
-import type { LedgerValue } from '../../ledger/value.ts'
-import { type Desired, desiredImage, type KnownPlans } from '../../replacement/desired.ts'
+import { type AppState, isBehind, isDenied, isFenced, isOver, type PlanLookup, settled } from '../../ledger/index.ts'
+import type { HostLabels } from '../../placement/index.ts'
+import { type Desired, desiredImage } from '../../replacement/desired.ts'
 
 /** What is known of one layer of one member. */
 export interface ConvergenceInput {
   readonly now: Millis
-  readonly value: LedgerValue
-  /** The group's plans, matched against this member's tags. */
-  readonly plans: KnownPlans
+  readonly value: AppState
+  readonly plans: PlanLookup
+  readonly host: HostLabels
   readonly member: {
     readonly id: NodeId
     readonly name: string
     readonly status: string
     readonly features: readonly string[]
   }
-  readonly layer: string
   /** Undefined if a release is for this member, which has not created the layer yet. */
   readonly status: Pick<LayerStatus, 'digest' | 'state'> | undefined
   /** The member's own account, if it was asked and answered. */
@@ -32,8 +29,10 @@ const IDLE: readonly LayerStatus['state'][] = ['running', 'empty', 'failed']
 
 /** Why a member does not run its layer's target, and what to do about it. Undefined if it does, or there is none. */
 export function convergenceOf(input: ConvergenceInput): Standing | undefined {
-  const { value, member, layer, status } = input
-  const target = settled(value).targets[layer]
+  const { value, member, status } = input
+  const target = settled(value).target?.image
+  const desired = desiredOf(input)
+  if (desired.type === 'stop' && desired.cause !== 'failed') return { state: 'unselected', reason: desired.reason }
   if (target === undefined || status?.digest === target) return undefined
   if (isUnselected(input)) return { state: 'unselected', reason: "the target's plan does not select it" }
   if (isFenced(value, member.id)) return { state: 'held', reason: 'it was written off; it must rejoin as a new node' }
@@ -41,31 +40,26 @@ export function convergenceOf(input: ConvergenceInput): Standing | undefined {
     return { state: 'down', reason: `it is ${member.status}` }
   if (value.permits.some(({ node, kind }) => node === member.id && kind === 'drain'))
     return { state: 'held', reason: 'it is drained', remedy: `fleetctl node undrain ${member.name}` }
-  if (isRollingOut(input))
+  if (!isOver(value.phase))
     return { state: 'rollout', reason: input.report?.explanation || `generation ${value.generation} is ${value.phase}` }
   if (status === undefined) return { state: 'converging', reason: 'it has not created the layer yet' }
   return whyHeld(input, target) ?? progressOf(input, status)
 }
 
-const isRollingOut = ({ value, layer }: ConvergenceInput): boolean =>
-  value.history.at(-1)?.layer === layer && !isOver(value.phase)
+const desiredOf = ({ now, value, plans, host, member, status }: ConvergenceInput): Desired =>
+  desiredImage({ now, value, plans, host, node: member.id, current: status?.digest ?? null, failing: false })
 
-const desiredOf = ({ now, value, plans, layer, status }: ConvergenceInput): Desired =>
-  desiredImage({ now, value, plans, layer, current: status?.digest ?? null, failing: false })
+/** The member's position in the roster of the app's rollout, or -1. */
+const rosterIndex = ({ value, plans, member }: ConvergenceInput): number =>
+  (value.plan === null ? undefined : plans(value.plan))?.body.roster.indexOf(member.id) ?? -1
 
-/** The member's position in the newest plan's roster, or -1 if that plan does not name this layer of it. */
-function rosterIndex({ value, plans, member, layer }: ConvergenceInput): number {
-  const plan = value.plan === null ? undefined : plans(value.plan)?.plan.body
-  return plan?.layer === layer ? plan.roster.indexOf(member.id) : -1
-}
-
-/** During a rollout that leaves the member out, the generations before it decide. */
+/** During a rollout that leaves the member out, the target decides. */
 function isUnselected(input: ConvergenceInput): boolean {
-  const { value, plans } = input
-  const isRunning = isRollingOut(input)
-  if (isRunning && (rosterIndex(input) >= 0 || plans(value.plan!)?.selects === true)) return false
-  const before: LedgerValue = isRunning ? { ...value, phase: 'done', history: value.history.slice(0, -1) } : value
-  const desired = desiredOf({ ...input, value: before })
+  const { value, host } = input
+  const isRunning = !isOver(value.phase)
+  if (isRunning && (rosterIndex(input) >= 0 || (value.terms?.select != null && host.matches(value.terms.select))))
+    return false
+  const desired = desiredOf(isRunning ? { ...input, value: { ...value, phase: 'done' } } : input)
   return desired.type === 'stay' && desired.cause === 'unselected' && !catchesUp(input)
 }
 
@@ -73,7 +67,7 @@ function isUnselected(input: ConvergenceInput): boolean {
 function catchesUp(input: ConvergenceInput): boolean {
   const { value, plans } = input
   const index = rosterIndex(input)
-  return index >= 0 && isBehind(value, plans(value.plan!)!.plan.body, index)
+  return index >= 0 && isBehind(value, plans(value.plan!)!.body, index)
 }
 
 /** Undefined unless the member stays on its image until an operator acts. */
@@ -107,12 +101,13 @@ function progressOf(input: ConvergenceInput, { state }: Pick<LayerStatus, 'state
 }
 
 /** The command that brings a held member and its group's target together. */
-function remedyFor({ value, plans, layer, status }: ConvergenceInput, target: Digest): string {
-  const last = generationsOf(value).findLast(past => past.layer === layer)
-  const isOnAborted = last?.phase === 'aborted' && last.image === status?.digest
-  const isReversible = last !== undefined && plans(last.plan)?.plan.body.reversible === true
-  if (isOnAborted && isReversible && last.generation === value.generation)
-    return `fleetctl rollout undo --group ${value.group}`
+function remedyFor({ value, plans, status }: ConvergenceInput, target: Digest): string {
+  const { layer } = value
+  const last = value.history.at(-1)
+  const isOnAborted = last !== undefined && (last.end ?? value).phase === 'aborted' && last.image === status?.digest
+  const isReversible = last !== undefined && plans(last.plan)?.body.reversible === true
+  if (isOnAborted && isReversible && last.end === null)
+    return `fleetctl rollout undo --group ${value.group} --app ${layer}`
   // There is no way back from an irreversible image, so the others have to follow it.
   const image = isOnAborted && !isReversible ? last.image : target
   const force = isDenied(value, image) ? ' --force' : ''

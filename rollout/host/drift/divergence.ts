@@ -1,6 +1,6 @@
 import type { Digest, LayerStatus, Millis, NodeId, Standing } from '../../../protocol/index.ts'
 import { isOver } from '../../ledger/stages.ts'
-import type { LedgerValue } from '../../ledger/value.ts'
+import type { AppState } from '../../ledger/value.ts'
 
 /** A member that has a layer or should have it. */
 export interface LayerHost {
@@ -44,13 +44,14 @@ export interface LayerDivergence {
  * Compares the images that members report with a layer's target. During a rollout both the old and the new image are
  * accepted. Failed members are compared by their last report.
  */
-export function divergenceOf(value: LedgerValue, layer: string, hosts: readonly LayerHost[]): LayerDivergence {
-  const wanted = value.targets[layer] ?? null
+export function divergenceOf(value: AppState, hosts: readonly LayerHost[]): LayerDivergence {
+  const { layer } = value
+  const wanted = value.target?.image ?? null
   const targetRollout = value.history.findLast(
-    past => past.layer === layer && past.image === wanted && (past.end === null || past.end.phase === 'done'),
+    past => past.image === wanted && (past.end === null || past.end.phase === 'done'),
   )
   const newest = value.history.at(-1)
-  const accepted = [wanted, ...(newest?.layer === layer && !isOver(value.phase) ? [newest.image] : [])]
+  const accepted = [wanted, ...(newest !== undefined && !isOver(value.phase) ? [newest.image] : [])]
   const since = targetRollout === undefined ? null : (targetRollout.end?.at ?? value.progressAt)
   const stragglers = hosts.flatMap(({ member, layer: status, standing }): Straggler[] => {
     const host = {
@@ -67,20 +68,19 @@ export function divergenceOf(value: LedgerValue, layer: string, hosts: readonly 
   return {
     ...{ group: value.group, layer },
     wanted: wanted === null ? null : { digest: wanted, version: targetRollout?.version ?? null },
-    running: runningOf(value, layer, hosts),
+    running: runningOf(value, hosts),
     stragglers,
     unselected: hosts.filter(({ standing }) => standing?.state === 'unselected').length,
   }
 }
 
-function runningOf({ history }: LedgerValue, name: string, hosts: readonly LayerHost[]): LayerDivergence['running'] {
+function runningOf({ history }: AppState, hosts: readonly LayerHost[]): LayerDivergence['running'] {
   const counts = new Map<Digest | null, { version: string | null; nodes: number }>()
   for (const { digest, version } of hosts.flatMap(({ layer }) => layer ?? [])) {
     const count = counts.get(digest)
     counts.set(digest, { version: version ?? count?.version ?? null, nodes: (count?.nodes ?? 0) + 1 })
   }
-  const since = (image: Digest | null): Millis | null =>
-    history.findLast(past => past.layer === name && past.image === image)?.since ?? null
+  const since = (image: Digest | null): Millis | null => history.findLast(past => past.image === image)?.since ?? null
   return [...counts]
     .map(([digest, { version, nodes }]) => ({ digest, version, nodes, since: since(digest) }))
     .sort((a, b) => b.nodes - a.nodes || ((a.digest ?? '') < (b.digest ?? '') ? -1 : 1))

@@ -1,17 +1,19 @@
 import { decode, encode, FleetError, LIMITS, type NodeId, type Plan, type Statement } from '../../../protocol/index.ts'
-import { apply, genesis } from '../apply.ts'
+import { applyLegacy, genesis } from '../legacy/apply.ts'
+import type { LegacyValue } from '../legacy/value.ts'
 import { decodeValue, encodeValue } from '../messages.ts'
-import { isRefusal } from '../refusal.ts'
+import { isRefusal, refuse } from '../refusal.ts'
 import { isOver } from '../stages.ts'
 import type { LedgerAction, LedgerValue, Refusal } from '../value.ts'
+import { isPerApp } from '../value.ts'
 import { singleNodePlan } from './single-node-plan.ts'
 
 /**
- * A node's local ledger. The node is its only voter and proposer, so its own disk is the quorum. It uses the same
- * reducer as a group's ledger, with one permit at a time.
+ * A node's local ledger. The node is its only voter and proposer, so its own disk is the quorum. It has one rollout
+ * and one permit at a time, so it keeps the format and the reducer of fleetd 0.1.
  */
 export interface LocalLedger {
-  readonly value: LedgerValue
+  readonly value: LegacyValue
   /** The whole plan that `value` names. */
   readonly plan: Statement<Plan> | null
 }
@@ -29,9 +31,10 @@ export const localGenesis = (group: string, node: NodeId): LocalLedger => ({
 export function applyLocally(ledger: LocalLedger, action: LedgerAction, node: NodeId): LocalLedger | Refusal {
   const { value, plan } = ledger
   if (action.type === 'start') return begin(ledger, action, node)
+  if (action.type === 'reconfigure') return refuse('phase', 'a local ledger has no other voters')
   // The local ledger ignores which other members are down.
   const alone = action.type === 'grant' ? { ...action, unavailable: [] } : action
-  const result = apply(value, alone, plan === null ? undefined : singleNodePlan(plan, node).body)
+  const result = applyLegacy(value, alone, plan === null ? undefined : singleNodePlan(plan, node).body)
   return isRefusal(result) ? result : { value: result, plan }
 }
 
@@ -46,13 +49,17 @@ function begin(
   const over =
     isOver(value.phase) || value.plan === plan.id || generation <= value.generation
       ? value
-      : apply(value, { type: 'abort', reason, now }, before === null ? undefined : singleNodePlan(before, node).body)
+      : applyLegacy(
+          value,
+          { type: 'abort', reason, now },
+          before === null ? undefined : singleNodePlan(before, node).body,
+        )
   if (isRefusal(over)) return over
   // Trust the signed plan about the previous image: this node may have missed that rollout too.
   const { [layer]: _, ...others } = over.targets
   const targets = previous === null ? others : { ...others, [layer]: previous }
   const part = singleNodePlan(plan, node)
-  const result = apply({ ...over, targets }, { type: 'start', plan: part, now }, part.body)
+  const result = applyLegacy({ ...over, targets }, { type: 'start', plan: part, now }, part.body)
   return isRefusal(result) ? result : { value: result, plan }
 }
 
@@ -77,7 +84,9 @@ export const encodeLocal = ({ value, plan }: LocalLedger): Uint8Array =>
 export function decodeLocal(bytes: Uint8Array, open: (plan: Uint8Array) => Statement<Plan>): LocalLedger {
   try {
     const [value, plan] = decode(bytes, LIMITS.ledgerValue + LIMITS.plan + 1024) as [Uint8Array, Uint8Array | null]
-    return { value: decodeValue(value), plan: plan === null ? null : open(plan) }
+    const decoded = decodeValue(value)
+    if (isPerApp(decoded)) throw new TypeError("it has the format of a group's ledger")
+    return { value: decoded, plan: plan === null ? null : open(plan) }
   } catch (cause) {
     throw new FleetError('corrupt', "cannot decode this node's local ledger", { cause })
   }

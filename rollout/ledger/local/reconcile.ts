@@ -1,10 +1,12 @@
 import type { Millis, NodeId, Plan, RolloutPhase, Statement } from '../../../protocol/index.ts'
 import { hasBit } from '../bits.ts'
 import { isFenced } from '../exclusions.ts'
+import { appState, phaseOfPlan } from '../read.ts'
+import { describeReason } from '../reasons.ts'
 import { refuse } from '../refusal.ts'
 import { activePhase, isOver } from '../stages.ts'
 import { stalled } from '../stall.ts'
-import type { LedgerAction, LedgerValue, Refusal } from '../value.ts'
+import type { AppState, LedgerAction, LedgerValue, Refusal } from '../value.ts'
 import type { LocalLedger } from './ledger.ts'
 
 // Keeps the local ledger in sync with the group's: starts plans, applies operator commands and reports results.
@@ -46,7 +48,8 @@ export function nextReconcileStep(input: ReconcileInput): ReconcileStep | undefi
   if (!hasQuorum || group === undefined || own.plan === null) return undefined
   const phase = phaseIn(group, own.plan)
   if (phase === undefined) return now <= own.plan.body.notAfter ? { type: 'announce', plan: own.plan } : undefined
-  return orderToApply(own, phase, group) ?? report(node, own, group, own.plan.body)
+  const rollout = appState(group, own.plan.body.layer)
+  return orderToApply(own, phase, describeReason(rollout.reason)) ?? report(node, own, rollout, own.plan.body)
 }
 
 /** Why this node will not start a local plan, if there is a reason. The signatures have already been verified. */
@@ -108,11 +111,10 @@ function mustFinishFirst(
  */
 function phaseIn(group: LedgerValue | undefined, { id, body }: Statement<Plan>): RolloutPhase | undefined {
   if (group === undefined || group.generation < body.generation) return undefined
-  if (group.plan === id) return group.phase
-  return group.history.find(({ plan }) => plan === id)?.end?.phase ?? 'aborted'
+  return phaseOfPlan(group, id) ?? 'aborted'
 }
 
-function orderToApply({ value }: LocalLedger, phase: RolloutPhase, { reason }: LedgerValue): ReconcileStep | undefined {
+function orderToApply({ value }: LocalLedger, phase: RolloutPhase, reason: string): ReconcileStep | undefined {
   const order = (action: Extract<ReconcileStep, { type: 'apply-order' }>['action']): ReconcileStep => ({
     type: 'apply-order',
     action,
@@ -137,7 +139,7 @@ function orderToApply({ value }: LocalLedger, phase: RolloutPhase, { reason }: L
 }
 
 /** This node's result, if the group's ledger does not have it yet. */
-function report(node: NodeId, { value }: LocalLedger, group: LedgerValue, plan: Plan): ReconcileStep | undefined {
+function report(node: NodeId, { value }: LocalLedger, group: AppState, plan: Plan): ReconcileStep | undefined {
   const index = plan.roster.indexOf(node)
   if (group.plan !== value.plan || index < 0) return undefined
   const { generation } = plan

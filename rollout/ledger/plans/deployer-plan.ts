@@ -1,10 +1,11 @@
 import type { NodeId, Plan } from '../../../protocol/index.ts'
+import { appState } from '../read.ts'
 import type { LedgerValue } from '../value.ts'
 
 const HOUR_MS = 3_600_000
 /** A host keeps its permit until the deadline, also after an abort. */
 const MAX_DEADLINE_MS = HOUR_MS
-/** No other rollout starts in the group meanwhile. */
+/** Its hosts may not reboot meanwhile. */
 const MAX_SOAK_MS = 24 * HOUR_MS
 
 /** What a deployer's plan may not ask for, whatever the ledger says: it would hold up the group's other apps. */
@@ -21,7 +22,7 @@ export function unlikeDraft(plan: Plan, value: LedgerValue, members: readonly No
   const stranger = plan.roster.find(node => !known.has(node))
   if (stranger !== undefined) return `name ${stranger}, which is not a member of the group`
   // Hosts that are behind run the barriers of the lineage.
-  const past = value.history.filter(({ layer }) => layer === plan.layer)
+  const past = appState(value, plan.layer).history
   const foreign = plan.lineage.find(({ image }) => !past.some(each => each.image === image))
   return foreign && `list ${foreign.image.slice(0, 12)} as an earlier image of layer ${plan.layer}`
 }

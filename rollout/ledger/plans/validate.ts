@@ -8,6 +8,8 @@ import {
   type Policy,
   type Statement,
 } from '../../../protocol/index.ts'
+import { phaseOfPlan } from '../read.ts'
+import { isOver } from '../stages.ts'
 import type { LedgerValue } from '../value.ts'
 import { overDeployerLimits, unlikeDraft } from './deployer-plan.ts'
 
@@ -38,14 +40,13 @@ export interface PlanValidationContext {
 
 /**
  * Returns why a plan may not start, or undefined. `openPlan` has already verified the signatures, and the reducer
- * checks for conflicts such as another active generation. The ledger's active plan always passes.
+ * checks for conflicts such as another active generation. An active plan always passes.
  */
 export function validatePlan(plan: Statement<Plan>, around: PlanValidationContext): PlanRejection | undefined {
   const { generation, group, notAfter } = plan.body
   const { value, now } = around
-  const underWay = value?.plan === plan.id
-  if (underWay && value.phase !== 'done' && value.phase !== 'rolled-back' && value.phase !== 'aborted') return undefined
-  const begun = underWay ? value.phase : value?.history.find(past => past.plan === plan.id)?.end?.phase
+  const begun = value && phaseOfPlan(value, plan.id)
+  if (begun !== undefined && !isOver(begun)) return undefined
   if (begun !== undefined)
     return {
       refused: 'replayed',

@@ -1,28 +1,30 @@
-import type { Plan } from '../../protocol/index.ts'
-import { hasBit } from './bits.ts'
-import { budgetOutsideRollout, overBudget } from './budget.ts'
-import { isFenced } from './exclusions.ts'
-import { refuse } from './refusal.ts'
-import { seatOf } from './seat.ts'
-import { advance, hasFailed, isBehind, isForward, isOver, limitReached, settled, stageEnd, stagesOf } from './stages.ts'
-import { isHostPermit, type LedgerAction, type LedgerValue, type Permit, type Refusal } from './value.ts'
+import type { Plan } from '../../../protocol/index.ts'
+import { type BudgetRequest, budgetOutsideRollout, overBudget } from '../budget.ts'
+import { isFenced } from '../exclusions.ts'
+import { refuse } from '../refusal.ts'
+import { seatOf } from '../seat.ts'
+import { hasFailed, isForward, isOver, limitReached } from '../stages.ts'
+import { permitKindFor } from '../turn.ts'
+import { isHostPermit, type LedgerAction, type Permit, type Refusal } from '../value.ts'
+import { advance, settled } from './stages.ts'
+import type { LegacyValue } from './value.ts'
 
 /**
  * Grants a permit or refuses it. This is the only place where a request for a permit is decided. Each request is
  * checked on its own: releasing a permit never picks the next holder.
  */
 export function grantPermit(
-  value: LedgerValue,
+  value: LegacyValue,
   action: Extract<LedgerAction, { type: 'grant' }>,
   plan: Plan | undefined,
-): LedgerValue | Refusal {
+): LegacyValue | Refusal {
   const { node, seat = node, zone, now } = action
   const held = value.permits.find(permit => permit.node === node)
   const whole = hostPermitOf(action)
   // The host was drained when the ledger was recovered. Turn its `recover` permit back into a `drain` permit, so that
   // rollouts skip the host.
   if (held?.kind === 'recover' && whole?.kind === 'drain' && action.renew === true) {
-    const known: LedgerValue = {
+    const known: LegacyValue = {
       ...value,
       permits: value.permits.map(permit => (permit === held ? { ...held, kind: 'drain' } : permit)),
       progressAt: now,
@@ -57,7 +59,7 @@ export function grantPermit(
   if (kind === 'replace' && hasFailed(value, plan)) return refuse('denied', limitReached(plan))
   if (kind === 'replace' && now > plan.notAfter)
     return refuse('expired', `plan ${plan.generation} expired on ${new Date(plan.notAfter).toISOString()}`)
-  const over = overBudget(value, plan, request, kind === 'renew' ? budgetOutsideRollout(plan) : plan.maxUnavailable)
+  const over = overLimit(value, plan, request, kind === 'renew' ? budgetOutsideRollout(plan) : plan.maxUnavailable)
   return over ?? withPermit(value, { node, zone, kind, since: now, ...(seat === node ? {} : { seat }) })
 }
 
@@ -75,14 +77,14 @@ function hostPermitOf({
  * new image. A drain need not wait: the rollout skips drained hosts (see `forward` in stages.ts).
  */
 function grantHost(
-  value: LedgerValue,
+  value: LegacyValue,
   { node, zone, unavailable, now }: Extract<LedgerAction, { type: 'grant' }>,
   whole: Pick<Permit, 'kind' | 'holder'>,
   plan: Plan | undefined,
-): LedgerValue | Refusal {
+): LegacyValue | Refusal {
   if (whole.kind === 'reboot' && !isOver(settled(value).phase))
     return refuse('phase', `generation ${value.generation} is ${value.phase}: reboots wait until the rollout ends`)
-  const over = overBudget(value, plan, { node, zone, unavailable }, budgetOutsideRollout(plan))
+  const over = overLimit(value, plan, { node, zone, unavailable }, budgetOutsideRollout(plan))
   return over ?? withPermit(value, { node, zone, since: now, ...whole })
 }
 
@@ -91,20 +93,20 @@ function grantHost(
  * finish, and for a rollback of any other. The host itself checks the target, its selector and its windows.
  */
 function grantConvergence(
-  value: LedgerValue,
+  value: LegacyValue,
   action: Extract<LedgerAction, { type: 'grant' }>,
   plan: Plan,
-): LedgerValue | Refusal {
+): LegacyValue | Refusal {
   const { node, zone, converge, failing, now } = action
   const { phase } = settled(value)
   if (phase === 'paused') return refuse('phase', `the rollout is paused: ${value.reason}`)
   const waits = converge === plan.layer ? isForward(phase) : phase === 'reversing'
   if (waits && failing !== true) return refuse('turn', `waiting for generation ${value.generation}, which is ${phase}`)
-  const over = overBudget(value, plan, action, budgetOutsideRollout(plan))
+  const over = overLimit(value, plan, action, budgetOutsideRollout(plan))
   return over ?? withPermit(value, { node, zone, kind: 'renew', since: now })
 }
 
-const withPermit = (value: LedgerValue, permit: Omit<Permit, 'token' | 'generation'>): LedgerValue => ({
+const withPermit = (value: LegacyValue, permit: Omit<Permit, 'token' | 'generation'>): LegacyValue => ({
   ...value,
   nextToken: value.nextToken + 1,
   permits: [...value.permits, { token: value.nextToken, generation: value.generation, ...permit }],
@@ -112,34 +114,21 @@ const withPermit = (value: LedgerValue, permit: Omit<Permit, 'token' | 'generati
 })
 
 /** fleetd 0.1 reinstalls a tainted slot only between generations. */
-function renewal(value: LedgerValue): 'renew' | Refusal {
+function renewal(value: LegacyValue): 'renew' | Refusal {
   return value.phase === 'done' || value.phase === 'rolled-back'
     ? 'renew'
     : refuse('phase', `generation ${value.generation} is ${value.phase}`)
 }
 
-/** The kind of permit that this roster member may have in the current phase, or the refusal. */
-function permitKindFor(value: LedgerValue, plan: Plan, index: number, failing: boolean): Permit['kind'] | Refusal {
-  switch (value.phase) {
-    case 'canary':
-    case 'rolling':
-      if (hasBit(value.ok, index)) return refuse('unchanged', 'the node is already updated in this generation')
-      if (hasBit(value.failed, index)) return refuse('turn', 'the node failed in this generation')
-      if (failing || index < stageEnd(value, plan)) return 'replace'
-      return refuse(
-        'turn',
-        value.phase === 'canary'
-          ? 'the canaries go first'
-          : `wave ${value.wave + 1} of ${stagesOf(plan).length} is in progress, and this node is in a later wave`,
-      )
-    case 'soaking':
-      return refuse('turn', value.reason)
-    case 'reversing':
-      return hasBit(value.ok, index) ? 'revert' : refuse('unchanged', 'the node has nothing to roll back')
-    case 'paused':
-      return refuse('phase', `the rollout is paused: ${value.reason}`)
-    default:
-      if (isBehind(value, plan, index)) return value.phase === 'done' ? 'replace' : 'revert'
-      return refuse('phase', `generation ${value.generation} is ${value.phase}`)
-  }
-}
+/** The most permits held at once, whatever the budget. Each takes up to 150 bytes of the value. */
+export const MAX_PERMITS = 250
+
+const overLimit = (
+  value: LegacyValue,
+  plan: Plan | undefined,
+  request: BudgetRequest,
+  budget: number,
+): Refusal | undefined =>
+  value.permits.length >= MAX_PERMITS
+    ? refuse('budget', `${MAX_PERMITS} permits are held, which is the ledger's limit`)
+    : overBudget(value, plan, request, budget)

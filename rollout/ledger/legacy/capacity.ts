@@ -1,6 +1,10 @@
-import { encode, LIMITS } from '../../protocol/index.ts'
-import { refuse } from './refusal.ts'
-import type { LedgerAction, LedgerValue, Refusal } from './value.ts'
+import { encode } from '../../../protocol/index.ts'
+import { refuse } from '../refusal.ts'
+import type { LedgerAction, Refusal } from '../value.ts'
+import type { LegacyValue } from './value.ts'
+
+/** The largest value that fleetd 0.1 and 0.2 read. */
+export const MAX_LEGACY_BYTES = 64 * 1024
 
 /** The most layers that a group can ever have had plans for. */
 export const MAX_TARGETS = 256
@@ -9,14 +13,14 @@ export const MAX_TARGETS = 256
  * Permits are refused beyond this size. The rest is room for what must never be refused: a release that denies an
  * image, an operator's order with the longest reason, and a change of voters.
  */
-const MAX_BYTES_TO_GRANT = LIMITS.ledgerValue - 5 * 1024
+const MAX_BYTES_TO_GRANT = MAX_LEGACY_BYTES - 5 * 1024
 /** Plans and write-offs are refused sooner, so that a rollout that has started still gets permits. */
 const MAX_BYTES_TO_ADD = MAX_BYTES_TO_GRANT - 2 * 1024
 
 const REMEDY = 'wait for permits to be released, or move the hosts to a new group'
 
 /** Refuses an action whose result would leave the ledger too full to go on, rather than forget anything. */
-export function refuseIfFull(before: LedgerValue, action: LedgerAction, after: LedgerValue): Refusal | undefined {
+export function refuseIfFull(before: LegacyValue, action: LedgerAction, after: LegacyValue): Refusal | undefined {
   if (action.type === 'start') {
     const layers = new Set([...Object.keys(after.targets), action.plan.body.layer])
     if (layers.size > MAX_TARGETS)
@@ -35,7 +39,7 @@ export function refuseIfFull(before: LedgerValue, action: LedgerAction, after: L
   )
 }
 
-function sizeLimitOf(before: LedgerValue, { type }: LedgerAction, after: LedgerValue): number | undefined {
+function sizeLimitOf(before: LegacyValue, { type }: LedgerAction, after: LegacyValue): number | undefined {
   if (type === 'grant') return after.permits.length > before.permits.length ? MAX_BYTES_TO_GRANT : undefined
   // Writing off a host that holds a permit frees more than it takes.
   if (type === 'write-off') return after.permits.length < before.permits.length ? undefined : MAX_BYTES_TO_ADD

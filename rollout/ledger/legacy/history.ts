@@ -1,6 +1,7 @@
-import type { Digest, Millis, Plan, Statement } from '../../protocol/index.ts'
-import { countSettled } from './stages.ts'
-import type { Generation, HistoryEntry, LedgerValue } from './value.ts'
+import type { Millis, Plan, Statement } from '../../../protocol/index.ts'
+import { countSettled } from '../stages.ts'
+import type { HistoryEntry } from '../value.ts'
+import type { Generation, LegacyValue } from './value.ts'
 
 /** How many generations a ledger remembers. The oldest is dropped first. */
 export const MAX_HISTORY = 16
@@ -12,20 +13,20 @@ export const MAX_OLDER = 48
 
 /** The history after `plan` starts: closes the previous generation's entry and appends a new one. */
 export function appendHistory(
-  value: LedgerValue,
+  value: LegacyValue,
   plan: Statement<Plan>,
   now: Millis,
-): Pick<LedgerValue, 'history' | 'older'> {
+): Pick<LegacyValue, 'history' | 'older'> {
   const { generation, layer, image, version } = plan.body
   const before = value.history.map(past => (past.end === null ? { ...past, end: endOf(value) } : past))
-  const next: HistoryEntry = { generation, plan: plan.id, layer, image, version, since: now, end: null }
+  const next: HistoryEntry<string> = { generation, plan: plan.id, layer, image, version, since: now, end: null }
   const history = [...before, next].slice(-MAX_HISTORY)
   const older = decisive(value).filter(past => past.generation < history[0]!.generation)
   return older.length === 0 && value.older === undefined ? { history } : { history, older: older.slice(-MAX_OLDER) }
 }
 
 /** Every generation that the value remembers, oldest first. */
-export const generationsOf = ({ older = [], history, phase }: LedgerValue): Generation[] => [
+export const generationsOf = ({ older = [], history, phase }: LegacyValue): Generation[] => [
   ...older,
   ...history.map(({ generation, plan, layer, image, end }) => ({
     ...{ generation, plan, layer, image },
@@ -33,12 +34,8 @@ export const generationsOf = ({ older = [], history, phase }: LedgerValue): Gene
   })),
 ]
 
-/** Whether hosts may need this plan to follow the ledger. */
-export const refersTo = ({ plan, history, older = [] }: LedgerValue, id: Digest): boolean =>
-  plan === id || history.some(past => past.plan === id) || older.some(past => past.plan === id)
-
 /** For each layer: its last generation, and the first and last that completed its target. Those between are repeats. */
-function decisive(value: LedgerValue): Generation[] {
+function decisive(value: LegacyValue): Generation[] {
   const all = generationsOf(value)
   const kept = Object.entries(value.targets).flatMap(([layer, target]) => {
     const own = all.filter(past => past.layer === layer)
@@ -50,7 +47,7 @@ function decisive(value: LedgerValue): Generation[] {
 }
 
 /** Summarizes the latest generation for its history entry. */
-export function endOf(value: LedgerValue): NonNullable<HistoryEntry['end']> {
+function endOf(value: LegacyValue): NonNullable<HistoryEntry<string>['end']> {
   const { ok, failed } = countSettled(value)
   return { phase: value.phase, reason: value.reason.slice(0, MAX_REASON), ok, failed, at: value.progressAt }
 }

@@ -1,0 +1,29 @@
+import type { MemberSnapshot } from '../../../membership/index.ts'
+import { AGENT_LAYER } from '../../../protocol/index.ts'
+import { isFenced, type LedgerValue } from '../../../rollout/index.ts'
+
+// When a group's ledger leaves the format of fleetd 0.1 and 0.2.
+
+type Member = Pick<MemberSnapshot, 'id' | 'name' | 'group' | 'features'> & { readonly status: string }
+
+export const readsAppLedger = ({ features }: Pick<Member, 'features'>): boolean => features.includes('app-ledger')
+
+/**
+ * The names of the hosts that still need the old format: the group's members and voters, and any live member of the
+ * fleet, through which an operator may deploy to the group.
+ */
+export function hostsTooOld(value: LedgerValue, members: readonly Member[]): string[] {
+  const needsLedger = ({ id, group, status }: Member): boolean =>
+    value.voters.includes(id) ||
+    (!isFenced(value, id) &&
+      (status === 'alive' || status === 'suspect' || (group === value.group && status !== 'left')))
+  const unlisted = value.voters.filter(voter => !members.some(({ id }) => id === voter))
+  return [
+    ...members.filter(member => !readsAppLedger(member) && needsLedger(member)).map(({ name }) => name),
+    ...unlisted,
+  ]
+}
+
+/** An upgrade of fleetd itself never converts, so that it can go back. */
+export const mayConvert = (value: LedgerValue, layer: string, members: readonly Member[]): boolean =>
+  layer !== AGENT_LAYER && hostsTooOld(value, members).length === 0

@@ -1,0 +1,68 @@
+import type { Digest, Health, HostProgress, LayerStatus } from '../../../protocol/index.ts'
+import type { Replacement } from '../../../rollout/index.ts'
+import type { LayerInit, SharedLayerState } from './init.ts'
+import type { LayerProgress } from './progress.ts'
+import type { LayerStaging } from './staging.ts'
+
+/** The read-only state of a layer. */
+export interface LayerView {
+  readonly name: string
+  status(): LayerStatus
+  health(): { health: Health; reason: string }
+  /** What the layer is waiting for, or why it has nothing to do. */
+  explain(): string
+  /** What the layer has done for its app's newest plan. */
+  progress(): { readonly plan: Digest | null; readonly progress: HostProgress }
+  /** The image that it ran before, if a slot still holds it. */
+  previous(): { readonly digest: Digest; readonly version: string | null } | null
+  /** The layer was created on demand and has nothing to run, so the host no longer reports it. */
+  isGone(): boolean
+  /** No replacement is in progress or about to start, so no permit belongs to this layer. */
+  idle(): boolean
+  holdsPermit(): boolean
+  /** The image being staged, which must not be garbage-collected. */
+  wanted(): Digest | null
+}
+
+export function createLayerView(
+  init: LayerInit,
+  shared: Readonly<SharedLayerState>,
+  {
+    machine,
+    staging,
+    progress,
+  }: { machine: Pick<Replacement, 'view'>; staging: LayerStaging; progress: LayerProgress },
+): LayerView {
+  const { layer, driver, images } = init
+  return {
+    name: layer,
+    status() {
+      const digest = driver.current().digest ?? null
+      return {
+        ...{ layer, digest, state: shared.state, progress: staging.progress(), health: driver.health().health },
+        version: digest === null ? null : images.labelOf(digest),
+        ...(driver.surge === undefined ? {} : { surges: true }),
+        ...(driver.settings().changed ? { settingsChanged: true } : {}),
+      }
+    },
+    progress: () => ({ plan: shared.plan?.id ?? null, progress: progress.report() }),
+    previous() {
+      const { previous: digest } = driver.current()
+      return digest === undefined ? null : { digest, version: images.labelOf(digest) }
+    },
+    isGone() {
+      const { fromRelease, undeployed } = driver.settings()
+      const isOnDemand = fromRelease || init.isBuiltIn === true
+      return isOnDemand && (undeployed || driver.current().digest === undefined) && machine.view().stage === 'idle'
+    },
+    // Until the built-in agent layer has an image, the packaged fleetd runs in its place.
+    health: () =>
+      init.isBuiltIn === true && driver.current().digest === undefined
+        ? { health: 'passing', reason: 'the packaged fleetd is running' }
+        : driver.health(),
+    idle: () => machine.view().needsNoPermit,
+    holdsPermit: () => machine.view().token !== null,
+    explain: () => progress.report().problem ?? machine.view().waitingFor,
+    wanted: () => machine.view().wanted,
+  }
+}

@@ -1,0 +1,156 @@
+import {
+  type Blocked,
+  FleetError,
+  NO_HOLDER,
+  type NodeId,
+  type RolloutHistory,
+  type RolloutStatusView,
+} from '../../../protocol/index.ts'
+import {
+  type AppState,
+  appState,
+  appsOf,
+  isForward,
+  isOver,
+  type LedgerValue,
+  newestRollout,
+  rolloutsIn,
+} from '../../../rollout/index.ts'
+import { timeLimit } from '../../base/time-limit.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
+import type { Holders } from '../../images/index.ts'
+import type { EffectiveLedger, Ledger } from '../../ledger/index.ts'
+import type { LedgerObserverInit } from '../observer.ts'
+import { memberBlockers, rolloutBlockers } from './blockers.ts'
+import { createExplanations } from './explain.ts'
+import { archivedOutcome, historyOf, statusOf } from './status.ts'
+
+/** How long to wait for the voters when this node can continue without them. */
+export const OPTIONAL_READ_TIMEOUT_MS = 5_000
+
+/** What operators read about rollouts. Without `app`, each means the group's newest. */
+export interface RolloutReports {
+  status(group: string, signal: AbortSignal, app?: string): Promise<RolloutStatusView>
+  statusIn(value: LedgerValue, app?: string): RolloutStatusView
+  /** The last known status of the newest rollout of each group whose ledger this node has cached. */
+  list(): readonly RolloutStatusView[]
+  /** Like `list`, for the older rollouts that have not ended. */
+  concurrent(): readonly RolloutStatusView[]
+  /** Starts to follow the ledgers of all groups, and tries to read those that are not cached yet. */
+  survey(signal: AbortSignal): Promise<void>
+  history(group: string, signal: AbortSignal, app?: string): Promise<RolloutHistory>
+  explain(node: NodeId, signal: AbortSignal): Promise<string>
+  /** The hosts that keep a member from getting a permit for a layer, by the last known ledger value. */
+  blockersOf(node: NodeId, layer: string): Blocked | undefined
+}
+
+export interface RolloutReportsInit extends Pick<LedgerObserverInit, 'ledger' | 'layers' | 'drains'> {
+  readonly holders: Pick<Holders, 'whyMissing'>
+}
+
+export async function readOrThrow(
+  ledger: Pick<Ledger, 'read'>,
+  group: string,
+  signal: AbortSignal,
+): Promise<LedgerValue> {
+  const value = await ledger.read(group, signal)
+  if (value !== null) return value
+  throw new FleetError(
+    'no-quorum',
+    `too few voters of the ledger of group ${group} answer; see "fleetctl ledger show ${group}" and bring their hosts back`,
+  )
+}
+
+const joined = (...texts: (string | undefined)[]): string => texts.filter(Boolean).join('; ')
+
+export function createRolloutReports(
+  node: NodeContext,
+  { ledger, layers, drains, holders }: RolloutReportsInit,
+): RolloutReports {
+  const { network, directory: members } = node
+  const plans = ledger.plans.get
+  const nameOf = (id: NodeId): string => members.find(id)?.name ?? id
+  const groups = (): string[] => [...new Set(members.all().map(member => member.group))]
+  const cached = (): LedgerValue[] => groups().flatMap(group => ledger.known(group) ?? [])
+  const countsAllLayers = (layer: string): boolean => layers.drivers.get(layer)?.settings().fromRelease === false
+  const activeIn = (value: LedgerValue): AppState[] => rolloutsIn(value, plans).filter(({ phase }) => !isOver(phase))
+
+  /** A host says so itself while it fetches, but one that lacks even the manifest of a new app has no layer that could. */
+  const whyMissing = ({ phase, pending, image }: RolloutStatusView): string | undefined =>
+    isForward(phase) && pending > 0 && image !== null ? holders.whyMissing(image.digest, image.version) : undefined
+
+  function viewOf({ value: whole, plans }: EffectiveLedger, app?: string): RolloutStatusView {
+    const value = app === undefined ? newestRollout(whole, plans) : appState(whole, app, plans)
+    const plan = value.plan === null ? undefined : plans(value.plan)
+    const status = { ...statusOf(value, plan, nameOf), ...archivedOutcome(value, nameOf) }
+    const blocked = plan && rolloutBlockers({ value, plan: plan.body, members, countsAllLayers })
+    const otherActive = activeIn(whole)
+      .map(({ layer }) => layer)
+      .filter(layer => layer !== value.layer)
+    return {
+      ...status,
+      reason: joined(status.reason, whyMissing(status)),
+      ...(blocked === undefined ? {} : { blocked }),
+      ...(otherActive.length === 0 ? {} : { otherActive }),
+    }
+  }
+  const statusIn: RolloutReports['statusIn'] = (value, app) => viewOf({ value, plans }, app)
+
+  /** Reads the group's ledger. Falls back to the local one if that is effective and no voter can be reached. */
+  async function readEffective(group: string, signal: AbortSignal): Promise<EffectiveLedger & { note?: string }> {
+    const own = group === node.labels().group ? ledger.host.local() : undefined
+    if (own === undefined) return { value: await readOrThrow(ledger, group, signal), plans }
+    const value = await ledger.read(group, timeLimit(OPTIONAL_READ_TIMEOUT_MS, signal))
+    const note = "no voter of the group can be reached; this is the status in this host's local ledger"
+    return value === null ? { ...own, note } : { value, plans }
+  }
+
+  function blockersOf(id: NodeId, layer: string): Blocked | undefined {
+    const whole = ledger.known(members.find(id)?.group ?? '')
+    const value = whole && appState(whole, layer, plans)
+    const last = value?.history.at(-1)?.plan ?? whole?.plan
+    const plan = last == null ? undefined : plans(last)?.body
+    return value && plan && memberBlockers({ value, plan, members, countsAllLayers }, id)
+  }
+
+  const explain = createExplanations({ network, groups: ledger, blockersOf, members, layers: layers.all, drains })
+
+  return {
+    statusIn,
+    blockersOf,
+    async status(group, signal, app) {
+      const effective = await readEffective(group, signal)
+      const status = viewOf(effective, app)
+      return { ...status, reason: joined(status.reason, effective.note) }
+    },
+    list: () =>
+      cached()
+        .filter(({ generation }) => generation > 0)
+        .map(value => statusIn(value)),
+    concurrent: () =>
+      cached().flatMap(value =>
+        activeIn(value)
+          .filter(({ plan }) => plan !== value.plan)
+          .map(({ layer }) => statusIn(value, layer)),
+      ),
+    async survey(signal) {
+      const limit = timeLimit(OPTIONAL_READ_TIMEOUT_MS, signal)
+      const uncached = groups().filter(group => ledger.follow(group) && ledger.known(group) === undefined)
+      await Promise.allSettled(uncached.map(group => ledger.read(group, limit)))
+    },
+    async history(group, signal, app) {
+      const { value, plans } = await readEffective(group, signal)
+      return historyOf(
+        group,
+        appsOf(value, plans).filter(({ layer }) => layer === (app ?? layer)),
+        nameOf,
+      )
+    },
+    async explain(id, signal) {
+      const text = await explain(id, signal)
+      const value = ledger.known(members.find(id)?.group ?? '')
+      if (value === undefined || text.includes(NO_HOLDER)) return text
+      return joined(text, ...activeIn(value).map(({ layer }) => whyMissing(statusIn(value, layer))))
+    },
+  }
+}

@@ -1,0 +1,91 @@
+import type { Millis, NodeId } from '../../../protocol/index.ts'
+import { appsOf, type LedgerValue, majorityOf } from '../../../rollout/index.ts'
+import { pause, timeLimit } from '../../base/time-limit.ts'
+import type { NodeContext } from '../../cluster/node-context.ts'
+import type { Ledger } from '../../ledger/index.ts'
+import { compileSelectors, labelsOf } from '../host-labels.ts'
+import { reassignment } from './hosts.ts'
+
+const INTERVAL_MS = 500
+const PROPOSE_TIMEOUT_MS = 5_000
+/** Each voter waits this much longer than the live one before it, so that two member lists do not compete. */
+const TURN_MS = 2_000
+
+/** As a voter, moves the replicas of hosts that are lost, drained or no longer match. */
+export interface Failover {
+  observe(value: LedgerValue): void
+  stop(): void
+}
+
+export function createFailover(
+  { network, directory, now, log }: Pick<NodeContext, 'network' | 'directory' | 'now' | 'log'>,
+  ledger: Pick<Ledger, 'known' | 'propose'>,
+): Failover {
+  const stopping = new AbortController()
+  const { signal } = stopping
+  const watched = new Set<string>()
+  const isResponsible = (value: LedgerValue | undefined): value is LedgerValue =>
+    value?.voters.includes(network.self) === true && appsOf(value).some(({ assignment }) => assignment !== null)
+  const namesOf = (nodes: readonly NodeId[]): string =>
+    nodes.map(node => directory.find(node)?.name ?? node).join(', ') || 'no host'
+
+  /** Proposes the moves that have been due for `delayMs`. `dueSince` is by app. */
+  async function moveReplicas(
+    value: LedgerValue,
+    watchingSince: Millis,
+    delayMs: number,
+    dueSince: Map<string, Millis>,
+  ): Promise<void> {
+    const { group } = value
+    await compileSelectors(appsOf(value).map(({ placement }) => placement?.tags ?? []))
+    let latest = value
+    for (const app of appsOf(value)) {
+      const { layer, generation, assignment: from } = app
+      const to = reassignment({ value: latest, members: directory.all(), labelsOf, now: now(), watchingSince }, app)
+      if (to === undefined || from === null) {
+        dueSince.delete(layer)
+        continue
+      }
+      if (!dueSince.has(layer)) dueSince.set(layer, now())
+      if (now() - dueSince.get(layer)! < delayMs) continue
+      dueSince.delete(layer)
+      const outcome = await ledger.propose(
+        group,
+        { type: 'assign', app: layer, generation, from, to },
+        timeLimit(PROPOSE_TIMEOUT_MS, signal),
+      )
+      if (outcome.type !== 'committed') continue
+      latest = outcome.value
+      log.info(
+        { group, app: layer, event: 'reassigned' },
+        `${layer} is now assigned to ${namesOf(to)}, instead of ${namesOf(from)}`,
+      )
+    }
+  }
+
+  async function watch(group: string): Promise<void> {
+    const dueSince = new Map<string, Millis>()
+    let watchingSince = now()
+    for (; !signal.aborted; await pause(INTERVAL_MS, signal)) {
+      const value = ledger.known(group)
+      if (!isResponsible(value)) break
+      const live = value.voters.filter(voter => directory.find(voter)?.status === 'alive')
+      // To a voter that is cut off, every other host looks down.
+      if (live.length < majorityOf(value.voters.length)) watchingSince = now()
+      else
+        await moveReplicas(value, watchingSince, TURN_MS * live.indexOf(network.self), dueSince).catch(error =>
+          log.debug({ group, err: error }, 'failed to move replicas; will retry'),
+        )
+    }
+    watched.delete(group)
+  }
+
+  return {
+    observe(value) {
+      if (watched.has(value.group) || !isResponsible(value)) return
+      watched.add(value.group)
+      void watch(value.group)
+    },
+    stop: () => stopping.abort(),
+  }
+}

@@ -1,0 +1,76 @@
+import type { MemberSnapshot } from '../../../membership/index.ts'
+import { type Millis, type NodeId, type Placement, RUNS_RELEASES } from '../../../protocol/index.ts'
+import {
+  type App,
+  appsOf,
+  assignReplicas,
+  type HostLabels,
+  isFenced,
+  type LedgerValue,
+  matchesPlacement,
+  type ReplicaHost,
+} from '../../../rollout/index.ts'
+
+/** A group as one node sees it. */
+export interface PlacementView {
+  readonly value: LedgerValue
+  readonly members: readonly MemberSnapshot[]
+  labelsOf(member: MemberSnapshot): HostLabels
+  readonly now: Millis
+  /** Since when this node has been able to tell who is down. */
+  readonly watchingSince: Millis
+}
+
+/** Every host that has a replica of an app or could get one. */
+export function replicaHosts(view: PlacementView, { layer, assignment }: App, placement: Placement): ReplicaHost[] {
+  const { value, members } = view
+  const others = appsOf(value).filter(app => app.layer !== layer)
+  const listed = members
+    .filter(({ id, group }) => group === value.group || assignment?.includes(id))
+    .map((member): ReplicaHost => {
+      const { id: node, zone, group, features, layers } = member
+      const own = layers.find(status => status.layer === layer && status.digest !== null)
+      const isServing = own?.health === 'passing' && member.status !== 'failed'
+      const assigned = others.filter(app => app.assignment?.includes(node))
+      return {
+        ...{ node, zone, state: stateOf(view, member, placement) },
+        matches:
+          group === value.group &&
+          features.includes(RUNS_RELEASES) &&
+          matchesPlacement(placement, view.labelsOf(member)),
+        replica: isServing ? 'serving' : own === undefined ? 'none' : 'present',
+        load: new Set([...layers, ...assigned].map(each => each.layer).filter(name => name !== layer)).size,
+      }
+    })
+  const state = isOverdue(view, view.watchingSince, placement) ? 'lost' : 'down'
+  const unlisted = (assignment ?? []).filter(node => !listed.some(host => host.node === node))
+  return [
+    ...listed,
+    ...unlisted.map((node): ReplicaHost => ({ node, zone: '', matches: true, state, replica: 'none', load: 0 })),
+  ]
+}
+
+const isOverdue = ({ now, watchingSince }: PlacementView, since: Millis, { failover }: Placement): boolean =>
+  failover !== null && now - Math.max(since, watchingSince) >= failover
+
+function stateOf(
+  view: PlacementView,
+  { id, status, since, drained }: MemberSnapshot,
+  placement: Placement,
+): ReplicaHost['state'] {
+  if (status === 'left' || isFenced(view.value, id)) return 'lost'
+  if (status !== 'alive' && status !== 'suspect') return isOverdue(view, since, placement) ? 'lost' : 'down'
+  const whole = view.value.permits.find(({ node, app }) => node === id && app === undefined)
+  if (drained !== null || whole?.kind === 'drain') return 'vacating'
+  return status === 'alive' && whole === undefined ? 'up' : 'down'
+}
+
+/** The assignment that the voters should commit for an app, if it differs from the one that it has. */
+export function reassignment(view: PlacementView, app: App): NodeId[] | undefined {
+  const { placement, assignment: current } = app
+  if (placement?.replicas == null || current === null) return undefined
+  const wanted = { replicas: placement.replicas, pinned: placement.failover === null }
+  const { assignment, outgoing } = assignReplicas(wanted, current, replicaHosts(view, app, placement))
+  const next = [...assignment, ...outgoing].sort()
+  return next.join() === current.toSorted().join() ? undefined : next
+}

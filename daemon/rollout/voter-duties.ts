@@ -1,0 +1,88 @@
+import type { NodeId, Plan } from '../../protocol/index.ts'
+import { type AppState, isOver, type LedgerValue, type Presence, rolloutsIn, skippable } from '../../rollout/index.ts'
+import { wallClock } from '../base/clock.ts'
+import { timeLimit } from '../base/time-limit.ts'
+import type { NodeContext } from '../cluster/node-context.ts'
+import type { Ledger } from '../ledger/index.ts'
+import { createFailover } from './placement/failover.ts'
+import { createRolloutTimers, type RolloutTimers } from './rollout-timers.ts'
+
+const PROPOSE_TIMEOUT_MS = 5_000
+/** How many skipped hosts a log entry names. */
+const MAX_NAMED = 20
+
+/** What voters do with nobody watching: end soaks, pause stalled rollouts, skip hosts that are gone, move replicas. */
+export interface VoterDuties {
+  observe(value: LedgerValue): void
+  stop(): void
+}
+
+export function createVoterDuties(node: NodeContext, ledger: Ledger, presence: (plan: Plan) => Presence): VoterDuties {
+  const { network, directory: members, random, log } = node
+  const failover = createFailover(node, ledger)
+  /** By group and app, for each active rollout. */
+  const timers = new Map<string, Map<string, RolloutTimers>>()
+  /** The plans for which a `skip` is being proposed. */
+  const skipping = new Set<Plan>()
+  let isStopped = false
+
+  /** Voters of fleetd 0.1 run timers only for their own group, so members help. */
+  function runsTimers({ group, voters }: LedgerValue): boolean {
+    const isOld = (voter: NodeId): boolean => members.find(voter)?.features.includes('signed-orders') === false
+    return voters.includes(network.self) || (group === node.labels().group && voters.some(isOld))
+  }
+
+  function runTimers(group: string, rollouts: readonly AppState[]): void {
+    const before = timers.get(group)
+    const running = new Map<string, RolloutTimers>()
+    for (const app of rollouts) {
+      const init = { groups: ledger, members, now: wallClock, random, log, isWatching: before !== undefined }
+      running.set(app.layer, before?.get(app.layer) ?? createRolloutTimers(init))
+      running.get(app.layer)!.observe(app, ledger.plans.get(app.plan!))
+    }
+    for (const [layer, ended] of before ?? []) if (!running.has(layer)) ended.stop()
+    timers.set(group, running)
+  }
+
+  /** The ledger's value is repeated every few seconds during a rollout, so this needs no timer. */
+  function skipAbsent(app: AppState): void {
+    const { group, generation } = app
+    const plan = ledger.plans.get(app.plan!)?.body
+    if (plan === undefined || skipping.has(plan)) return
+    const nodes = skippable(app, plan).filter(presence(plan).isGone)
+    if (nodes.length === 0) return
+    skipping.add(plan)
+    ledger
+      .propose(group, { type: 'skip', nodes, generation, now: wallClock() }, timeLimit(PROPOSE_TIMEOUT_MS))
+      .then(({ type }) => {
+        const names = nodes.slice(0, MAX_NAMED).map(id => members.find(id)?.name ?? id)
+        if (type === 'committed')
+          log.info(
+            { group, generation, nodes: names },
+            `generation ${generation} no longer waits for hosts that are gone`,
+          )
+      })
+      .catch(error => log.debug({ group, err: error }, 'failed to skip hosts that are gone; will retry'))
+      .finally(() => skipping.delete(plan))
+  }
+
+  function stopTimers(group: string): void {
+    for (const each of timers.get(group)?.values() ?? []) each.stop()
+    timers.delete(group)
+  }
+
+  return {
+    observe(value) {
+      if (isStopped || !runsTimers(value)) return stopTimers(value.group)
+      const active = rolloutsIn(value, ledger.plans.get).filter(({ phase }) => !isOver(phase))
+      if (value.voters.includes(network.self)) active.forEach(skipAbsent)
+      runTimers(value.group, active)
+      failover.observe(value)
+    },
+    stop() {
+      isStopped = true
+      failover.stop()
+      for (const group of timers.keys()) stopTimers(group)
+    },
+  }
+}

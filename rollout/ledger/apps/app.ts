@@ -1,0 +1,51 @@
+import { createHash } from 'node:crypto'
+import type { Millis } from '../../../protocol/index.ts'
+import { emptyBits } from '../bits.ts'
+import { disrupts } from '../budget.ts'
+import type { App, AppLedger, AppState, Reason } from '../state.ts'
+
+export const operatorReason = (detail: string): Reason => ({ code: 'operator', detail })
+
+/** The fields of an app that has no rollout. */
+export const NO_ROLLOUT = {
+  phase: 'idle',
+  ...{ plan: null, local: false, resumeTo: null, wave: 0, soakUntil: 0 as Millis },
+  ...{ ok: emptyBits(0), failed: emptyBits(0), writtenOff: emptyBits(0), orders: [] },
+  ...{ reason: operatorReason(''), terms: null, before: null, stopped: false },
+} as const
+
+export const newApp = (layer: string): App => ({
+  ...NO_ROLLOUT,
+  ...{ layer, generation: 0, progressAt: 0 as Millis, history: [] },
+  ...{ target: null, budget: { hosts: 1, perZone: null }, placement: null, assignment: null },
+})
+
+export const fingerprintOf = (layer: string): number => createHash('sha256').update(layer).digest().readUIntBE(0, 6)
+
+/** The ledger as it concerns one app, which it need not list. */
+export function stateOf(ledger: AppLedger, layer: string): AppState {
+  const { group, version, denied, fenced, overflow, removed } = ledger
+  const listed = ledger.apps.find(each => each.layer === layer)
+  const app = listed ?? newApp(layer)
+  const permits = ledger.permits.filter(permit => permit.kind === 'drain' || disrupts(app, permit))
+  const isRemoved = listed === undefined && removed.length > 0 && removed.includes(fingerprintOf(layer))
+  return { ...app, group, version, permits, denied, fenced, overflow, isRemoved, hasOwnBudget: true }
+}
+
+/** Stores an app's state, with the images that it has denied. Permits and write-offs are changed on the ledger itself. */
+export function withState(ledger: AppLedger, state: AppState): AppLedger {
+  const {
+    group: _g,
+    version: _v,
+    permits: _p,
+    fenced: _f,
+    isRemoved: _r,
+    hasOwnBudget: _b,
+    denied,
+    overflow,
+    ...app
+  } = state
+  const at = ledger.apps.findIndex(({ layer }) => layer === app.layer)
+  const apps = at < 0 ? [...ledger.apps, app] : ledger.apps.with(at, app)
+  return { ...ledger, apps, denied, ...(overflow === undefined ? {} : { overflow }) }
+}

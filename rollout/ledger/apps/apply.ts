@@ -1,0 +1,165 @@
+import { type Digest, encode, LIMITS, type Millis, type Plan } from '../../../protocol/index.ts'
+import { fence, isFenced } from '../exclusions.ts'
+import { isRefusal, refuse } from '../refusal.ts'
+import { refuseIfStale, refuseIfUsed, withOrderUsed } from '../replay.ts'
+import { isOver } from '../stages.ts'
+import { stalled } from '../stall.ts'
+import type { ActionOf, App, AppLedger, AppState, LedgerAction, PlanLookup, Refusal } from '../value.ts'
+import { operatorReason, stateOf, withState } from './app.ts'
+import { isForHost, permitFor } from './grant.ts'
+import { abort, pause, promote, resume, undo } from './orders.ts'
+import { advance, endSoak, recordAlreadyUpdated, recordUnhealthy, released, skip, writtenOff } from './progress.ts'
+import { start } from './start.ts'
+
+// The reducer of a ledger that keeps its state per app. It writes no sentence into the value, so wording may change.
+
+type Action = Exclude<LedgerAction, { type: 'reconfigure' }>
+/** The actions that concern one rollout, which they name by its generation. */
+type RolloutAction = Exclude<Action, { type: 'start' | 'grant' | 'release' | 'write-off' | 'assign' }>
+
+/**
+ * Permits are refused beyond the first size. The rest is room for what must never be refused: results, orders and
+ * changes of voters. Plans are refused sooner, so that a rollout that has started still gets permits.
+ */
+const MAX_BYTES_TO_GRANT = LIMITS.ledgerValue - 24 * 1024
+const MAX_BYTES_TO_START = MAX_BYTES_TO_GRANT - 8 * 1024
+
+export function applyToApps(ledger: AppLedger, action: Action, plans: PlanLookup): AppLedger | Refusal {
+  if (plansForApps(ledger, action).some(id => id !== null && plans(id) === undefined))
+    return refuse('turn', 'a plan has not reached this node yet')
+  const result = transition(ledger, action, plans)
+  if (isRefusal(result)) return result
+  const progressAt = 'now' in action ? action.now : ledger.progressAt
+  return refuseIfFull(result, action) ?? { ...result, version: ledger.version + 1, progressAt }
+}
+
+/** Stopping a rollout needs no plan, so that one whose plan is lost can be ended. */
+export const plansForApps = (ledger: AppLedger, action: LedgerAction): (Digest | null)[] =>
+  action.type === 'abort' || action.type === 'pause' ? [] : rolloutsOf(ledger, action).map(({ plan }) => plan)
+
+/** The apps whose rollouts an action may move. */
+function rolloutsOf(ledger: AppLedger, action: LedgerAction): App[] {
+  const rollouts = ledger.apps.filter(({ plan }) => plan !== null)
+  const ofApp = (app: string | undefined): App[] =>
+    rollouts.filter(({ layer, phase }) => (app === undefined ? !isOver(phase) : layer === app))
+  switch (action.type) {
+    case 'start':
+    case 'assign':
+    case 'reconfigure':
+      return []
+    case 'grant':
+      return ofApp(isForHost(action) ? undefined : action.app)
+    case 'release':
+      return ofApp(ledger.permits.find(({ token }) => token === action.token)?.app)
+    case 'write-off':
+      return rollouts.filter(({ phase, plan }) => !isOver(phase) || plan === ledger.plan)
+    default:
+      return rollouts.filter(({ generation }) => generation === generationOf(ledger, action))
+  }
+}
+
+const generationOf = (ledger: AppLedger, action: RolloutAction): number =>
+  ('generation' in action ? action.generation : 'meant' in action ? action.meant?.generation : undefined) ??
+  ledger.generation
+
+function transition(ledger: AppLedger, action: Action, plans: PlanLookup): AppLedger | Refusal {
+  const rollouts = rolloutsOf(ledger, action).map(({ layer, plan }) => ({ layer, plan: plans(plan!)?.body }))
+  const moveAll = (from: AppLedger, now: Millis, move: (app: AppState, plan: Plan) => AppState): AppLedger =>
+    rollouts.reduce(
+      (next, { layer, plan }) => withState(next, move({ ...stateOf(next, layer), progressAt: now }, plan!)),
+      from,
+    )
+  switch (action.type) {
+    case 'start':
+      return start(ledger, action)
+    case 'assign':
+      return assign(ledger, action)
+    case 'grant': {
+      const permit = permitFor(ledger, action, rollouts[0]?.plan)
+      if (isRefusal(permit)) return permit
+      const permits = [...ledger.permits.filter(({ token }) => token !== permit.token), permit]
+      return moveAll(
+        { ...ledger, permits, nextToken: Math.max(ledger.nextToken, permit.token + 1) },
+        action.now,
+        advance,
+      )
+    }
+    case 'release': {
+      const permit = ledger.permits.find(({ node, token }) => node === action.node && token === action.token)
+      if (permit === undefined) return refuse('stale', `token ${action.token} is not held by this node`)
+      const permits = ledger.permits.filter(held => held !== permit)
+      return moveAll({ ...ledger, permits }, action.now, (app, plan) => released(app, plan, permit, action))
+    }
+    case 'write-off': {
+      if (isFenced(ledger, action.node)) return refuse('unchanged', 'this node is written off already')
+      const held = ledger.permits.filter(({ node }) => node === action.node)
+      const freed = {
+        ...ledger,
+        ...fence(ledger, [action.node]),
+        permits: ledger.permits.filter(each => !held.includes(each)),
+      }
+      return moveAll(freed, action.now, (app, plan) => writtenOff(app, plan, held, action))
+    }
+    default: {
+      const [rollout] = rollouts
+      if (rollout === undefined)
+        return refuse('stale', `generation ${generationOf(ledger, action)} is not the newest rollout of any app`)
+      const app = stateOf(ledger, rollout.layer)
+      const result = refuseIfStale(app, action) ?? refuseIfUsed(app, action) ?? step(app, action, rollout.plan!)
+      return isRefusal(result) ? result : withState(ledger, withOrderUsed(result, action))
+    }
+  }
+}
+
+function step(before: AppState, action: RolloutAction, plan: Plan): AppState | Refusal {
+  const app = { ...before, progressAt: action.now }
+  switch (action.type) {
+    case 'already':
+      return recordAlreadyUpdated(app, plan, action)
+    case 'unwell':
+      return recordUnhealthy(app, plan, action)
+    case 'skip':
+      return skip(app, plan, action.nodes)
+    case 'soaked':
+      return endSoak(app, plan)
+    case 'stall':
+      // Check again: a proposer that was partitioned may have seen the stall long ago.
+      return stalled(before, plan, action.now) === undefined
+        ? refuse('unchanged', 'the rollout is not stalled')
+        : pause(app, { code: 'stalled', detail: action.reason })
+    case 'pause':
+      return pause(app, operatorReason(action.reason))
+    case 'resume':
+      return resume(app, plan, operatorReason(action.reason))
+    case 'promote':
+      return promote(app, plan, operatorReason(action.reason))
+    case 'abort':
+      return abort(app, operatorReason(action.reason))
+    case 'undo':
+      return undo(app, plan, operatorReason(action.reason))
+    default:
+      return action satisfies never
+  }
+}
+
+function assign(ledger: AppLedger, { app: layer, generation, from, to }: ActionOf<'assign'>): AppLedger | Refusal {
+  const app = stateOf(ledger, layer)
+  if (app.generation !== generation || app.assignment?.join() !== from.join())
+    return refuse('stale', `the replicas of ${layer} have changed meanwhile`)
+  const isUnfit = (node: (typeof to)[number]): boolean =>
+    isFenced(ledger, node) || ledger.permits.some(permit => permit.node === node && permit.app === undefined)
+  if (new Set(to).size !== to.length || to.some(node => !from.includes(node) && isUnfit(node)))
+    return refuse('conflict', 'a new host is named twice, is out of service or was written off')
+  return withState(ledger, { ...app, assignment: to })
+}
+
+function refuseIfFull(after: AppLedger, { type }: Action): Refusal | undefined {
+  if (type !== 'grant' && type !== 'start') return undefined
+  const limit = type === 'grant' ? MAX_BYTES_TO_GRANT : MAX_BYTES_TO_START
+  const bytes = encode(after).byteLength
+  if (bytes <= limit) return undefined
+  return refuse(
+    type === 'grant' ? 'budget' : 'conflict',
+    `the ledger of group ${after.group} is full (${bytes} of ${limit} bytes, with ${after.apps.length} apps and ${after.permits.length} permits); wait for permits to be released, or deploy to a new group`,
+  )
+}

@@ -1,0 +1,116 @@
+import type { Plan } from '../../../protocol/index.ts'
+import { disrupts, overAppBudget, overBudget } from '../budget.ts'
+import { isFenced } from '../exclusions.ts'
+import { isRefusal, refuse } from '../refusal.ts'
+import { seatOf } from '../seat.ts'
+import { hasFailed, isForward, isOver, limitReached } from '../stages.ts'
+import { permitKindFor } from '../turn.ts'
+import type { ActionOf, AppLedger, AppState, Permit, Refusal } from '../value.ts'
+import { stateOf } from './app.ts'
+import { notInRoster } from './progress.ts'
+import { settled } from './target.ts'
+
+type Request = ActionOf<'grant'>
+type Grant = Pick<Permit, 'kind' | 'generation' | 'holder' | 'seat' | 'app' | 'apps'>
+
+export const isForHost = ({ drain, reboot }: Request): boolean => drain === true || reboot !== undefined
+
+/**
+ * The permit for a request, or why there is none. Each request is checked on its own: releasing a permit never picks
+ * the next holder. `plan` is that of the requested app's rollout.
+ */
+export function permitFor(ledger: AppLedger, request: Request, plan: Plan | undefined): Permit | Refusal {
+  const { node, zone, app, apps, cap, now } = request
+  const isWhole = isForHost(request)
+  if ((isWhole ? apps : app) === undefined)
+    return refuse('phase', "this host's fleetd is too old for the group's ledger; upgrade it")
+  if (isFenced(ledger, node)) return refuse('fenced', 'this node was written off; it must rejoin as a new node')
+  const held = ledger.permits.find(
+    each => each.node === node && (isWhole || each.app === undefined || each.app === app),
+  )
+  if (held !== undefined) return withHeld(held, request)
+  const grant = isWhole ? forHost(ledger, request, apps!) : forApp(stateOf(ledger, app!), request, plan)
+  if (isRefusal(grant)) return grant
+  if (cap !== undefined && new Set([node, ...ledger.permits.map(permit => permit.node)]).size > cap)
+    return refuse(
+      'budget',
+      `disruption budget exhausted: the policy allows ${cap} of the group's hosts to hold permits`,
+    )
+  return { token: ledger.nextToken, node, zone, since: now, ...grant }
+}
+
+function withHeld(held: Permit, { app, apps, drain, reboot, renew }: Request): Permit | Refusal {
+  const { token, kind, holder } = held
+  // The host was drained when the ledger was recovered. Rollouts must skip it again.
+  if (kind === 'recover' && drain === true && renew === true) return { ...held, kind: 'drain', apps }
+  const isSame = reboot !== undefined ? holder === reboot : drain === true ? kind === 'drain' : held.app === app
+  if (isSame) return refuse('unchanged', 'the node already holds a permit')
+  const client = holder === undefined ? '' : ` for client ${JSON.stringify(holder)}`
+  return refuse('turn', `the host holds permit ${token} for another operation (${kind}${client}) until it finishes`)
+}
+
+/**
+ * A drain or reboot needs room in the budget of every app on the host. A reboot also waits for their rollouts, because
+ * it would look like a failure of the new image. A drain need not wait: rollouts skip drained hosts.
+ */
+function forHost(ledger: AppLedger, request: Request, apps: readonly string[]): Grant | Refusal {
+  const { node, reboot } = request
+  for (const app of apps.map(layer => stateOf(ledger, layer))) {
+    if (reboot !== undefined && !isOver(settled(app).phase))
+      return refuse('phase', `generation ${app.generation} is ${app.phase}: reboots wait until the rollout ends`)
+    const over = disrupts(app, { node, apps }) ? overAppBudget(app, undefined, request, app.budget.hosts) : undefined
+    if (over !== undefined) return { ...over, reason: `${app.layer}: ${over.reason}` }
+  }
+  const kind = reboot === undefined ? ({ kind: 'drain' } as const) : ({ kind: 'reboot', holder: reboot } as const)
+  return (
+    (apps.length === 0 ? overBareBudget(ledger, request) : undefined) ?? {
+      ...kind,
+      generation: ledger.generation,
+      apps,
+    }
+  )
+}
+
+/** A host without apps may serve something that fleetd does not know of, so it has the budget of the newest plan. */
+function overBareBudget(ledger: AppLedger, request: Request): Refusal | undefined {
+  const budget = ledger.apps.find(({ generation }) => generation === ledger.generation)?.budget
+  return overBudget(ledger, undefined, request, budget?.hosts ?? 1, budget?.perZone ?? null)
+}
+
+function forApp(app: AppState, request: Request, plan: Plan | undefined): Grant | Refusal {
+  const { node, seat = node, converge, failing } = request
+  const kind = converge === undefined ? stepKind(app, request, plan) : convergenceKind(app, request)
+  if (typeof kind !== 'string') return kind
+  const counted = failing === true ? { ...request, unavailable: [] } : request
+  const over = overAppBudget(app, plan, counted, kind === 'renew' ? app.budget.hosts : plan!.maxUnavailable)
+  return (
+    over ?? { kind, generation: app.generation, app: app.layer, ...(kind === 'renew' || seat === node ? {} : { seat }) }
+  )
+}
+
+/** Any member may converge or reinstall. The host itself checks the target, its selector and its windows. */
+function convergenceKind(app: AppState, { failing }: Request): 'renew' | Refusal {
+  const { generation, phase, target } = settled(app)
+  if (phase === 'idle' && target === null) return refuse('phase', `${app.layer} has had no rollout`)
+  if (phase === 'paused') return refuse('phase', 'the rollout is paused')
+  return isForward(phase) && failing !== true
+    ? refuse('turn', `waiting for generation ${generation}, which is ${phase}`)
+    : 'renew'
+}
+
+function stepKind(app: AppState, request: Request, plan: Plan | undefined): Permit['kind'] | Refusal {
+  if (plan === undefined) return refuse('phase', `${app.layer} has no rollout`)
+  const seat = seatOf(request)
+  const index = plan.roster.indexOf(seat)
+  if (index < 0) return notInRoster(plan)
+  const other = app.permits.find(permit => seatOf(permit) === seat)
+  if (other !== undefined) return refuse('turn', `another host holds permit ${other.token} for this roster position`)
+  if (app.local)
+    return refuse('turn', `plan ${plan.generation} uses local coordination: each node grants its own permit`)
+  const kind = permitKindFor(app, plan, index, request.failing === true)
+  if (kind !== 'replace') return kind
+  if (hasFailed(app, plan)) return refuse('denied', limitReached(plan))
+  return request.now > plan.notAfter
+    ? refuse('expired', `plan ${plan.generation} expired on ${new Date(plan.notAfter).toISOString()}`)
+    : kind
+}

@@ -1,0 +1,37 @@
+import { isUndeployment } from '../../../protocol/index.ts'
+import { countSettled, isOver } from '../stages.ts'
+import type { App, HistoryEntry } from '../state.ts'
+import { NO_ROLLOUT } from './app.ts'
+
+/** How many generations an app remembers. */
+export const MAX_APP_HISTORY = 16
+/** How many images that completed stay in the history, however many restarts and failures follow. */
+const KEPT_IMAGES = 8
+/** Characters kept of a finished generation's reason. */
+const MAX_DETAIL = 200
+
+/** Summarizes the current rollout for its history entry. */
+export function endOf(app: App): NonNullable<HistoryEntry['end']> {
+  const reason = { ...app.reason, detail: [...app.reason.detail].slice(0, MAX_DETAIL).join('') }
+  return { phase: app.phase, reason, ...countSettled(app), at: app.progressAt }
+}
+
+/** Moves the current rollout into the history, after which no order reaches it. */
+export const archived = <T extends App>(app: T): T => ({
+  ...app,
+  ...NO_ROLLOUT,
+  history: app.history.map(past => (past.end === null ? { ...past, end: endOf(app) } : past)),
+})
+
+export function trimmed(history: readonly HistoryEntry[]): readonly HistoryEntry[] {
+  const done = history.filter(({ end }) => end?.phase === 'done')
+  const kept = done.filter(past => done.findLast(({ image }) => image === past.image) === past).slice(-KEPT_IMAGES)
+  const dropped = history.filter(past => !kept.includes(past)).slice(0, Math.max(0, history.length - MAX_APP_HISTORY))
+  return history.filter(past => !dropped.includes(past))
+}
+
+/** Whether the app was undeployed, or has never run since its first rollout failed. */
+export function isGone({ phase, target, stopped, history }: App): boolean {
+  if (!isOver(phase) || target?.hold != null) return false
+  return target === null ? stopped : history.some(past => past.image === target.image && isUndeployment(past.version))
+}

@@ -1,0 +1,60 @@
+import type { Plan } from '../../../protocol/index.ts'
+import { refuse } from '../refusal.ts'
+import {
+  activePhase,
+  cannotRollBack,
+  hasFailed,
+  isForward,
+  isLastStage,
+  isOver,
+  limitReached,
+  rollbackImage,
+} from '../stages.ts'
+import type { AppState, Reason, Refusal } from '../value.ts'
+import { advance, nextStage, withoutFenced, wrongPhase } from './progress.ts'
+import { held } from './target.ts'
+
+// What operators' orders do to a rollout.
+
+const already = ({ generation, phase }: AppState): Refusal =>
+  refuse('unchanged', `generation ${generation} is ${phase} already`)
+
+export function pause(app: AppState, reason: Reason): AppState | Refusal {
+  const { phase } = app
+  if (phase === 'canary' || phase === 'rolling' || phase === 'soaking' || phase === 'reversing')
+    return { ...app, phase: 'paused', resumeTo: phase, reason }
+  return phase === 'paused' ? already(app) : wrongPhase(app)
+}
+
+export function resume(app: AppState, plan: Plan, reason: Reason): AppState | Refusal {
+  const { generation, phase, resumeTo } = app
+  if (resumeTo === null)
+    return refuse(isOver(phase) ? 'phase' : 'unchanged', `generation ${generation} is ${phase}, not paused`)
+  if (isForward(resumeTo) && hasFailed(app, plan)) return refuse('denied', limitReached(plan))
+  // The stage may have finished during the pause, and no later action would advance it.
+  return advance({ ...app, phase: resumeTo, resumeTo: null, reason }, plan)
+}
+
+/** Skips the rest of the current stage or soak. */
+export function promote(app: AppState, plan: Plan, reason: Reason): AppState | Refusal {
+  const phase = activePhase(app)
+  if (phase !== 'soaking' && (!isForward(phase) || isLastStage(app, plan)))
+    return refuse(
+      'phase',
+      `generation ${app.generation} is ${app.phase}; only a canary, a wave or a soak can be promoted`,
+    )
+  if (hasFailed(app, plan)) return refuse('denied', limitReached(plan))
+  const promoted = nextStage(app, plan)
+  return promoted.phase === 'done' || reason.detail === '' ? promoted : { ...promoted, reason }
+}
+
+export function abort(app: AppState, reason: Reason): AppState | Refusal {
+  if (isOver(app.phase)) return app.phase === 'aborted' ? already(app) : wrongPhase(app)
+  return { ...app, phase: 'aborted', resumeTo: null, reason, target: held(app.target, 'aborted', app.terms!) }
+}
+
+export function undo(app: AppState, plan: Plan, reason: Reason): AppState | Refusal {
+  if (app.phase === 'rolled-back' || app.phase === 'reversing') return already(app)
+  if (rollbackImage(plan) === null) return refuse('denied', `generation ${app.generation}: ${cannotRollBack(plan)}`)
+  return advance(withoutFenced({ ...app, phase: 'reversing', resumeTo: null, reason }, plan), plan)
+}

@@ -1,0 +1,151 @@
+import { isUndeployment, type Millis, millis, type NodeId, type Plan } from '../../../protocol/index.ts'
+import { clearBit, hasBit, setBit } from '../bits.ts'
+import { skippable } from '../departures.ts'
+import { deny, isFenced } from '../exclusions.ts'
+import { refuse } from '../refusal.ts'
+import { seatOf } from '../seat.ts'
+import {
+  activePhase,
+  hasFailed,
+  isBehind,
+  isForward,
+  isLastStage,
+  isReversed,
+  phaseOf,
+  rollbackImage,
+  soakAfterStage,
+} from '../stages.ts'
+import { type ActionOf, type AppState, isHostPermit, type Permit, type Refusal } from '../value.ts'
+import { operatorReason } from './app.ts'
+import { completed, rolledBack } from './target.ts'
+
+// How hosts' results move a rollout. `progressAt` is the time of the action that is being applied.
+
+/** Characters kept of a host's reason for its failure. */
+const MAX_DETAIL = 512
+
+/** Advances the phase if its condition is met. */
+export function advance(app: AppState, plan: Plan): AppState {
+  if (app.phase === 'reversing')
+    return isReversed(app, plan) ? { ...app, phase: 'rolled-back', target: rolledBack(app.before, app.terms!) } : app
+  const wait = app.phase === 'canary' || app.phase === 'rolling' ? soakAfterStage(app, plan) : undefined
+  if (wait === undefined) return app
+  if (wait === 0) return nextStage(app, plan)
+  return { ...app, phase: 'soaking', soakUntil: millis(app.progressAt + wait), reason: { code: 'soaking', detail: '' } }
+}
+
+/** Moves to the next stage, or to `done` after the last one. */
+export function nextStage(app: AppState, plan: Plan): AppState {
+  const going = { ...app, soakUntil: 0 as Millis, resumeTo: null, reason: operatorReason(plan.reason) }
+  if (!isLastStage(app, plan))
+    return advance({ ...going, wave: app.wave + 1, phase: phaseOf(plan, app.wave + 1) }, plan)
+  return { ...going, ...placementAfter(app, plan), phase: 'done', target: completed(app.target, app.terms!) }
+}
+
+/** A placement takes effect when its plan is done, so the new hosts serve before the old ones stop. */
+export function placementAfter(app: AppState, plan: Plan): Pick<AppState, 'placement' | 'assignment'> {
+  if (isUndeployment(plan.version)) return { placement: null, assignment: null }
+  if (plan.placement === undefined) return { placement: app.placement, assignment: app.assignment }
+  return { placement: plan.placement, assignment: plan.assignment ?? null }
+}
+
+/** Written-off nodes never get a permit again, so a rollout must not wait for them. */
+export const withoutFenced = (app: AppState, { roster }: Plan): AppState => ({
+  ...app,
+  writtenOff: roster.reduce((bits, node, index) => (isFenced(app, node) ? setBit(bits, index) : bits), app.writtenOff),
+})
+
+/** Records a failed host. At the failure limit the rollout goes back; if it cannot, it stops the app or pauses. */
+function fail(app: AppState, plan: Plan, host: Pick<Permit, 'node' | 'seat'>, detail: string): AppState {
+  const failed = { ...app, failed: setBit(app.failed, plan.roster.indexOf(seatOf(host))) }
+  const phase = activePhase(failed)
+  if ((phase !== 'canary' && phase !== 'rolling' && phase !== 'soaking') || !hasFailed(failed, plan))
+    return advance(failed, plan)
+  // An image that goes on serving on its old hosts is not denied because a new one could not run it.
+  const onlyMoves = plan.image === plan.previous && plan.placement !== undefined
+  const ended: AppState = {
+    ...failed,
+    ...(onlyMoves ? {} : deny(failed, plan.image)),
+    resumeTo: null,
+    reason: { code: 'host-failed', node: host.node, detail: [...detail].slice(0, MAX_DETAIL).join('') },
+  }
+  if (rollbackImage(plan) !== null) return advance({ ...ended, phase: 'reversing' }, plan)
+  if (plan.previous === null && plan.onFailure === 'stop') return { ...ended, phase: 'aborted', stopped: true }
+  return { ...ended, phase: 'paused', resumeTo: phase }
+}
+
+const isStepOf = (app: AppState, { kind, generation }: Permit): boolean =>
+  (kind === 'replace' || kind === 'revert') && generation === app.generation
+
+/** `permit` has been removed from the ledger. One of an earlier generation records nothing. */
+export function released(
+  app: AppState,
+  plan: Plan,
+  permit: Permit,
+  { outcome, reason }: ActionOf<'release'>,
+): AppState {
+  if (!isStepOf(app, permit) || outcome === 'skipped') return advance(app, plan)
+  const isForwardStep = permit.kind === 'replace'
+  if (outcome === 'rolledback') return isForwardStep ? fail(app, plan, permit, reason) : advance(app, plan)
+  return advance({ ...app, ok: (isForwardStep ? setBit : clearBit)(app.ok, plan.roster.indexOf(seatOf(permit))) }, plan)
+}
+
+/** `permits` are those that the node held. A canary that went down to try the image and never came back has failed. */
+export function writtenOff(
+  app: AppState,
+  plan: Plan,
+  permits: readonly Permit[],
+  { node, reason }: ActionOf<'write-off'>,
+): AppState {
+  const step = permits.find(permit => isStepOf(app, permit))
+  const index = plan.roster.indexOf(step === undefined ? node : seatOf(step))
+  if (index < 0) return advance(app, plan)
+  const without = withoutFenced({ ...app, writtenOff: setBit(app.writtenOff, index) }, plan)
+  return step?.kind === 'replace' && index < plan.canary ? fail(without, plan, step, reason) : advance(without, plan)
+}
+
+const RECORDED = refuse('unchanged', 'the ledger has already recorded this')
+export const notInRoster = ({ generation }: Plan): Refusal =>
+  refuse('not-in-roster', `plan ${generation} does not name this node`)
+export const wrongPhase = ({ generation, phase }: AppState): Refusal =>
+  refuse('phase', `generation ${generation} is ${phase}`)
+
+export function recordUnhealthy(app: AppState, plan: Plan, action: ActionOf<'unwell'>): AppState | Refusal {
+  if (!isForward(activePhase(app))) return wrongPhase(app)
+  const index = plan.roster.indexOf(seatOf(action))
+  if (index < 0) return notInRoster(plan)
+  // In a local rollout a node may report a failure without having reported `ok` first.
+  if (!app.local && !hasBit(app.ok, index)) return refuse('turn', 'the node has not been replaced in this generation')
+  if (hasBit(app.failed, index)) return RECORDED
+  if (app.permits.some(permit => permit.node === action.node && isHostPermit(permit)))
+    return refuse('turn', 'the node is drained or rebooting, so its health does not count against the image')
+  return fail(app, plan, action, action.reason)
+}
+
+export function recordAlreadyUpdated(app: AppState, plan: Plan, action: ActionOf<'already'>): AppState | Refusal {
+  const index = plan.roster.indexOf(seatOf(action))
+  if (index < 0) return notInRoster(plan)
+  if (app.permits.some(permit => permit.node === action.node || seatOf(permit) === seatOf(action)))
+    return refuse('unchanged', 'a permit is held for this roster position; the result is recorded on its release')
+  const phase = activePhase(app)
+  const isBack = phase === 'reversing' || phase === 'rolled-back'
+  if (action.image !== (isBack ? plan.previous : plan.image))
+    return refuse('stale', `the reported image is not the target of generation ${app.generation}`)
+  const isOpen = isForward(phase) || phase === 'reversing' || isBehind(app, plan, index)
+  if (!isOpen || hasBit(app.ok, index) !== isBack) return RECORDED
+  return advance({ ...app, ok: (isBack ? clearBit : setBit)(app.ok, index) }, plan)
+}
+
+export function skip(app: AppState, plan: Plan, nodes: readonly NodeId[]): AppState | Refusal {
+  const named = new Set(nodes)
+  const indexes = skippable(app, plan).flatMap(node => (named.has(node) ? plan.roster.indexOf(node) : []))
+  if (indexes.length === 0) return refuse('unchanged', 'the rollout does not wait for these nodes, or cannot skip them')
+  return advance({ ...app, writtenOff: indexes.reduce((bits, index) => setBit(bits, index), app.writtenOff) }, plan)
+}
+
+export function endSoak(app: AppState, plan: Plan): AppState | Refusal {
+  if (app.phase !== 'soaking') return wrongPhase(app)
+  return app.progressAt < app.soakUntil
+    ? refuse('turn', `the rollout is soaking until ${new Date(app.soakUntil).toISOString()}`)
+    : nextStage(app, plan)
+}

@@ -1,0 +1,92 @@
+import { LIMITS, type Millis, type Plan } from '../../../protocol/index.ts'
+import { emptyBits } from '../bits.ts'
+import { budgetAfter } from '../budget.ts'
+import { isDenied, isFenced } from '../exclusions.ts'
+import { refuse } from '../refusal.ts'
+import { isOver, phaseOf } from '../stages.ts'
+import type { ActionOf, App, AppLedger, AppState, Refusal } from '../value.ts'
+import { fingerprintOf, operatorReason, stateOf, withState } from './app.ts'
+import { archived, isGone, trimmed } from './history.ts'
+import { advance, withoutFenced } from './progress.ts'
+import { settled, termsOf } from './target.ts'
+
+/** How many undeployed apps stay listed, so that they can be rolled back and late hosts purge their data. */
+const KEPT_UNDEPLOYED = 8
+/** How many more are remembered by name, so that a host that was away stops them. */
+export const MAX_REMOVED = 1024
+
+/**
+ * The rollout that must end before this plan can start: its app's own. A host that runs a local plan follows nothing
+ * else meanwhile, so such a plan has the group to itself.
+ */
+export const rolloutInTheWay = (
+  apps: readonly App[],
+  { layer, coordination }: Pick<Plan, 'layer' | 'coordination'>,
+): App | undefined =>
+  apps.find(app => !isOver(settled(app).phase) && (app.layer === layer || app.local || coordination === 'local'))
+
+export function start(before: AppLedger, { plan, now }: ActionOf<'start'>): AppLedger | Refusal {
+  const { id, body } = plan
+  const { generation, layer, image, version, roster } = body
+  if (before.apps.some(app => app.plan === id))
+    return refuse('unchanged', `generation ${generation} has been started already`)
+  const active = rolloutInTheWay(before.apps, body)
+  if (active !== undefined)
+    return refuse(
+      'conflict',
+      `generation ${active.generation} of ${active.layer} is active (${active.phase}); wait for it, or abort or undo it first`,
+    )
+  const local = body.coordination === 'local'
+  const apps = before.apps.map(app => (app.layer === layer || app.local || local ? archived(settled(app)) : app))
+  const ledger = withoutUndeployed({ ...before, apps }, layer)
+  const app = stateOf(ledger, layer)
+  const refusal = refusePlan(ledger, app, body, now)
+  if (refusal !== undefined) return refusal
+  const none = emptyBits(roster.length)
+  const begun: AppState = {
+    ...app,
+    ...{ generation, plan: id, phase: phaseOf(body, 0), local, reason: operatorReason(body.reason), progressAt: now },
+    ...{ ok: none, failed: none, writtenOff: none },
+    ...{ terms: termsOf(plan), before: app.target, budget: budgetAfter(body) },
+    history: trimmed([...app.history, { generation, plan: id, layer, image, version, since: now, end: null }]),
+  }
+  // The canaries may all have been written off.
+  return withState({ ...ledger, generation, plan: id }, advance(withoutFenced(begun, body), body))
+}
+
+function refusePlan(ledger: AppLedger, app: AppState, plan: Plan, now: Millis): Refusal | undefined {
+  const { group, generation, layer, image, version, notAfter } = plan
+  if (group !== ledger.group) return refuse('conflict', `the plan is for group ${group}`)
+  if (generation <= ledger.generation)
+    return refuse(
+      'stale',
+      `generation ${generation} is not newer than generation ${ledger.generation}; draft the plan again`,
+    )
+  if (now > notAfter)
+    return refuse('expired', `the plan expired on ${new Date(notAfter).toISOString()}; draft it again`)
+  if (isDenied(ledger, image) && !plan.force)
+    return refuse('denied', `image ${version} (${image.slice(0, 12)}) failed in this group before; --force overrides`)
+  if ((app.target?.image ?? null) !== plan.previous)
+    return refuse('conflict', `the plan was drafted when layer ${layer} ran another image; draft it again`)
+  if (plan.roster.every(node => isFenced(ledger, node)))
+    return refuse('fenced', 'every node in the plan has been written off')
+  if (plan.coordination === 'local' && [plan, ...ledger.apps].some(({ placement }) => placement != null))
+    return refuse('conflict', 'local coordination cannot be used in a group whose apps have a placement')
+  return ledger.apps.filter(other => other.layer !== layer).length < LIMITS.apps
+    ? undefined
+    : refuse('conflict', `group ${group} has ${LIMITS.apps} apps, which is the limit; undeploy one, or use a new group`)
+}
+
+/** Forgets the undeployed apps that are oldest, or that take the place which `layer` needs. */
+function withoutUndeployed(ledger: AppLedger, layer: string): AppLedger {
+  const others = ledger.apps.filter(app => app.layer !== layer)
+  const gone = others
+    .filter(app => isGone(app) && !ledger.permits.some(permit => permit.app === app.layer))
+    .sort((a, b) => a.generation - b.generation)
+  const dropped = gone.slice(0, Math.max(0, gone.length - KEPT_UNDEPLOYED, others.length + 1 - LIMITS.apps))
+  return {
+    ...ledger,
+    apps: ledger.apps.filter(app => !dropped.includes(app)),
+    removed: [...new Set([...ledger.removed, ...dropped.map(app => fingerprintOf(app.layer))])].slice(-MAX_REMOVED),
+  }
+}

@@ -1,0 +1,371 @@
+import type { Millis, NodeId, Plan } from '../../../protocol/index.ts'
+import { clearBit, countBits, emptyBits, hasBit, setBit } from '../bits.ts'
+import { skippable } from '../departures.ts'
+import { deny, fence, isDenied, isFenced } from '../exclusions.ts'
+import { isRefusal, refuse } from '../refusal.ts'
+import { refuseIfStale, refuseIfUsed, withOrderUsed } from '../replay.ts'
+import { seatOf } from '../seat.ts'
+import {
+  activePhase,
+  cannotRollBack,
+  hasFailed,
+  isBehind,
+  isForward,
+  isOver,
+  limitReached,
+  phaseOf,
+  rollbackImage,
+  stagesOf,
+} from '../stages.ts'
+import { stalled } from '../stall.ts'
+import { isHostPermit, type LedgerAction, type Permit, type Refusal } from '../value.ts'
+import { refuseIfFull } from './capacity.ts'
+import { grantPermit } from './grant-permit.ts'
+import { appendHistory } from './history.ts'
+import { advance, nextStage, settled, storedNoRollbackText } from './stages.ts'
+import type { LegacyValue } from './value.ts'
+
+/** The first value of a group's ledger: no plan, no permits, and the voters that the policy names. */
+export function genesis(group: string, voters: readonly NodeId[]): LegacyValue {
+  return {
+    group,
+    version: 0,
+    epoch: 1,
+    voters,
+    successors: null,
+    generation: 0,
+    plan: null,
+    phase: 'idle',
+    local: false,
+    resumeTo: null,
+    wave: 0,
+    soakUntil: 0 as Millis,
+    reason: '',
+    nextToken: 1,
+    permits: [],
+    ok: emptyBits(0),
+    failed: emptyBits(0),
+    writtenOff: emptyBits(0),
+    targets: {},
+    denied: [],
+    fenced: [],
+    history: [],
+    progressAt: 0 as Millis,
+  }
+}
+
+/**
+ * The reducer of fleetd 0.1 and 0.2, whose daemons may be among the voters. It is frozen.
+ *
+ * A voter accepts only if its own result is deeply equal to the proposed value. Any `reason` text that the reducer puts
+ * into a value is therefore part of the protocol: rewording it makes voters of different versions reject each other's
+ * proposals. The text of a refusal is not stored and may change.
+ *
+ * `plan` is the plan that the value names, or for `start` the new plan. Actions that need it are refused without it.
+ */
+export function applyLegacy(
+  value: LegacyValue,
+  action: Exclude<LedgerAction, { type: 'reconfigure' }>,
+  plan: Plan | undefined,
+): LegacyValue | Refusal {
+  const result = refuseIfStale(value, action) ?? refuseIfUsed(value, action) ?? transition(value, action, plan)
+  if (isRefusal(result)) return result
+  return refuseIfFull(value, action, result) ?? { ...withOrderUsed(result, action), version: value.version + 1 }
+}
+
+function transition(
+  value: LegacyValue,
+  action: Exclude<LedgerAction, { type: 'reconfigure' }>,
+  plan: Plan | undefined,
+): LegacyValue | Refusal {
+  switch (action.type) {
+    case 'start':
+      return start(value, action)
+    case 'grant':
+      return grantPermit(value, action, plan)
+    case 'release':
+      return release(value, action, plan)
+    case 'already':
+      return recordAlreadyUpdated(value, action, plan)
+    case 'unwell':
+      return recordUnhealthy(value, action, plan)
+    case 'skip':
+      return skip(value, action, plan)
+    case 'soaked':
+      return endSoak(value, action.now, plan)
+    case 'stall':
+      // Check again: a proposer that was partitioned may have seen the stall long ago.
+      return plan === undefined || stalled(value, plan, action.now) === undefined
+        ? refuse('unchanged', 'the rollout is not stalled')
+        : pause(value, action.reason, action.now)
+    case 'pause':
+      return pause(value, action.reason, action.now)
+    case 'resume':
+      return resume(value, action.reason, action.now, plan)
+    case 'promote':
+      return promote(value, action.reason, action.now, plan)
+    case 'abort':
+      return abort(value, action.reason, action.now)
+    case 'undo':
+      return undo(value, action.reason, action.now, plan)
+    case 'write-off':
+      return writeOff(value, action, plan)
+    case 'assign':
+      return refuse('phase', 'this ledger has no placement')
+    default:
+      return action satisfies never
+  }
+}
+
+function start(before: LegacyValue, { plan, now }: Extract<LedgerAction, { type: 'start' }>): LegacyValue | Refusal {
+  const { body } = plan
+  const value = settled(before)
+  if (value.plan === plan.id) return refuse('unchanged', `generation ${body.generation} has been started already`)
+  if (!isOver(value.phase))
+    return refuse(
+      'conflict',
+      `generation ${value.generation} is active (${value.phase}); wait for it, or abort or undo it first`,
+    )
+  if (body.group !== value.group) return refuse('conflict', `the plan is for group ${body.group}`)
+  if (body.generation <= value.generation)
+    return refuse(
+      'stale',
+      `generation ${body.generation} is not newer than generation ${value.generation}; draft the plan again`,
+    )
+  if (now > body.notAfter)
+    return refuse('expired', `the plan expired on ${new Date(body.notAfter).toISOString()}; draft it again`)
+  if (body.placement != null) return refuse('conflict', 'placement needs every member of the group to be upgraded')
+  if (isDenied(value, body.image) && !body.force)
+    return refuse(
+      'denied',
+      `image ${body.version} (${body.image.slice(0, 12)}) failed in this group before; --force overrides`,
+    )
+  const running = value.targets[body.layer] ?? null
+  if (running !== body.previous)
+    return refuse('conflict', `the plan was drafted when layer ${body.layer} ran another image; draft it again`)
+  // fleetd 0.1 does not read the overflow, so it would compute other bits below.
+  const longGone = body.roster.find(node => isFenced(value, node) && !value.fenced.includes(node))
+  if (longGone !== undefined) return refuse('fenced', `node ${longGone} was written off; draft the plan again`)
+  const count = body.roster.length
+  // Written-off nodes never get a permit again, so the rollout must not wait for them.
+  const writtenOff = body.roster.reduce(
+    (bits, node, index) => (value.fenced.includes(node) ? setBit(bits, index) : bits),
+    emptyBits(count),
+  )
+  if (countBits(writtenOff) === count) return refuse('fenced', 'every node in the plan has been written off')
+  const begun: LegacyValue = {
+    ...value,
+    generation: body.generation,
+    plan: plan.id,
+    phase: phaseOf(body, 0),
+    local: body.coordination === 'local',
+    resumeTo: null,
+    wave: 0,
+    soakUntil: 0 as Millis,
+    reason: body.reason,
+    ok: emptyBits(count),
+    failed: emptyBits(count),
+    writtenOff,
+    ...appendHistory(value, plan, now),
+    progressAt: now,
+  }
+  // The canaries may all have been written off.
+  return advance(begun, body)
+}
+
+function release(
+  value: LegacyValue,
+  action: Extract<LedgerAction, { type: 'release' }>,
+  plan: Plan | undefined,
+): LegacyValue | Refusal {
+  const permit = value.permits.find(held => held.node === action.node && held.token === action.token)
+  if (permit === undefined) return refuse('stale', `token ${action.token} is not held by this node`)
+  const freed: LegacyValue = {
+    ...value,
+    permits: value.permits.filter(held => held !== permit),
+    progressAt: action.now,
+  }
+  // A permit from an older, aborted generation does not count toward this one.
+  if (plan === undefined) return freed
+  if (permit.generation !== value.generation || !isOfRollout(permit)) return advance(freed, plan)
+  const index = plan.roster.indexOf(seatOf(permit))
+  switch (action.outcome) {
+    case 'skipped':
+      return advance(freed, plan)
+    case 'ok':
+      return advance(
+        { ...freed, ok: permit.kind === 'replace' ? setBit(freed.ok, index) : clearBit(freed.ok, index) },
+        plan,
+      )
+    case 'rolledback':
+      return permit.kind === 'replace' ? fail(freed, plan, index, action.reason) : advance(freed, plan)
+    default:
+      return action.outcome satisfies never
+  }
+}
+
+/** Whether a permit is for a step of its generation. */
+const isOfRollout = ({ kind }: Permit): boolean => kind === 'replace' || kind === 'revert'
+
+/** Records a failed node, and starts the rollback if the failure limit is reached. */
+function fail(value: LegacyValue, plan: Plan, index: number, reason: string): LegacyValue {
+  const failed: LegacyValue = { ...value, failed: setBit(value.failed, index) }
+  const phase = activePhase(failed)
+  if (phase !== 'canary' && phase !== 'rolling' && phase !== 'soaking') return advance(failed, plan)
+  const canary = index < plan.canary
+  if (!hasFailed(failed, plan)) return advance(failed, plan)
+  const denial = deny(failed, plan.image)
+  // Stored in the value and compared by voters: do not reword (see `applyLegacy`).
+  const why = `${canary ? 'the canary' : `node ${index + 1} of the roster`} failed: ${reason}`.slice(0, 512)
+  if (rollbackImage(plan) === null) {
+    return {
+      ...failed,
+      ...denial,
+      phase: 'paused',
+      resumeTo: phase,
+      reason: `${why}; ${storedNoRollbackText(plan)}`,
+    }
+  }
+  return advance({ ...failed, ...denial, phase: 'reversing', resumeTo: null, reason: why }, plan)
+}
+
+function recordUnhealthy(
+  value: LegacyValue,
+  { node, seat = node, generation, reason, now }: Extract<LedgerAction, { type: 'unwell' }>,
+  plan: Plan | undefined,
+): LegacyValue | Refusal {
+  if (plan === undefined || !isForward(activePhase(value)))
+    return refuse('phase', `generation ${value.generation} is ${value.phase}`)
+  const index = plan.roster.indexOf(seat)
+  if (index < 0) return refuse('not-in-roster', `plan ${plan.generation} does not name this node`)
+  // In a local rollout a node may report a failure without having reported `ok` first.
+  if (generation !== value.generation || !(value.local || hasBit(value.ok, index)))
+    return refuse('turn', 'the node has not been replaced in this generation')
+  if (hasBit(value.failed, index)) return refuse('unchanged', 'the ledger has already recorded this')
+  if (value.permits.some(permit => permit.node === node && isHostPermit(permit)))
+    return refuse('turn', 'the node is drained or rebooting, so its health does not count against the image')
+  return fail({ ...value, progressAt: now }, plan, index, reason)
+}
+
+function endSoak(value: LegacyValue, now: Millis, plan: Plan | undefined): LegacyValue | Refusal {
+  if (plan === undefined || value.phase !== 'soaking')
+    return refuse('phase', `generation ${value.generation} is ${value.phase}`)
+  if (now < value.soakUntil)
+    return refuse('turn', `the rollout is soaking until ${new Date(value.soakUntil).toISOString()}`)
+  return nextStage({ ...value, progressAt: now }, plan)
+}
+
+function recordAlreadyUpdated(
+  value: LegacyValue,
+  { node, seat = node, generation, image, now }: Extract<LedgerAction, { type: 'already' }>,
+  plan: Plan | undefined,
+): LegacyValue | Refusal {
+  if (plan === undefined) return refuse('phase', 'the ledger has no plan')
+  const index = plan.roster.indexOf(seat)
+  if (index < 0) return refuse('not-in-roster', `plan ${plan.generation} does not name this node`)
+  if (value.permits.some(permit => permit.node === node || seatOf(permit) === seat))
+    return refuse('unchanged', 'a permit is held for this roster position; the result is recorded on its release')
+  const phase = activePhase(value)
+  const ok = hasBit(value.ok, index)
+  const behind = isBehind(value, plan, index)
+  const back = phase === 'reversing' || phase === 'rolled-back'
+  if (generation !== value.generation || image !== (back ? plan.previous : plan.image))
+    return refuse('stale', `the reported image is not the target of generation ${value.generation}`)
+  if (!ok && (isForward(phase) || behind))
+    return advance({ ...value, ok: setBit(value.ok, index), progressAt: now }, plan)
+  if (ok && (phase === 'reversing' || behind))
+    return advance({ ...value, ok: clearBit(value.ok, index), progressAt: now }, plan)
+  return refuse('unchanged', 'the ledger has already recorded this')
+}
+
+function pause(value: LegacyValue, reason: string, now: Millis): LegacyValue | Refusal {
+  const { phase } = value
+  if (phase !== 'canary' && phase !== 'rolling' && phase !== 'soaking' && phase !== 'reversing') {
+    return refuse(phase === 'paused' ? 'unchanged' : 'phase', `generation ${value.generation} is ${phase}`)
+  }
+  return { ...value, phase: 'paused', resumeTo: phase, reason, progressAt: now }
+}
+
+function resume(value: LegacyValue, reason: string, now: Millis, plan: Plan | undefined): LegacyValue | Refusal {
+  if (value.phase !== 'paused' || value.resumeTo === null)
+    return refuse(
+      isOver(value.phase) ? 'phase' : 'unchanged',
+      `generation ${value.generation} is ${value.phase}, not paused`,
+    )
+  if (plan !== undefined && isForward(value.resumeTo) && hasFailed(value, plan))
+    return refuse('denied', limitReached(plan))
+  const resumed: LegacyValue = { ...value, phase: value.resumeTo, resumeTo: null, reason, progressAt: now }
+  // The stage may have finished during the pause, and no later action would advance it.
+  return plan === undefined ? resumed : advance(resumed, plan)
+}
+
+/** Skips the rest of the current stage or soak. */
+function promote(value: LegacyValue, reason: string, now: Millis, plan: Plan | undefined): LegacyValue | Refusal {
+  const phase = activePhase(value)
+  const waits =
+    phase === 'soaking' || (isForward(phase) && plan !== undefined && value.wave < stagesOf(plan).length - 1)
+  if (plan === undefined || !waits)
+    return refuse(
+      'phase',
+      `generation ${value.generation} is ${value.phase}; only a canary, a wave or a soak can be promoted`,
+    )
+  if (hasFailed(value, plan)) return refuse('denied', limitReached(plan))
+  const promoted = nextStage({ ...value, progressAt: now }, plan)
+  return promoted.phase === 'done' || reason === '' ? promoted : { ...promoted, reason }
+}
+
+function abort(value: LegacyValue, reason: string, now: Millis): LegacyValue | Refusal {
+  if (isOver(value.phase))
+    return refuse(
+      value.phase === 'aborted' ? 'unchanged' : 'phase',
+      `generation ${value.generation} is ${value.phase} already`,
+    )
+  return { ...value, phase: 'aborted', resumeTo: null, reason, progressAt: now }
+}
+
+function undo(value: LegacyValue, reason: string, now: Millis, plan: Plan | undefined): LegacyValue | Refusal {
+  if (plan === undefined || value.phase === 'idle') return refuse('phase', 'there is no generation to undo')
+  if (value.phase === 'rolled-back') return refuse('unchanged', `generation ${value.generation} is already rolled back`)
+  if (value.phase === 'reversing') return refuse('unchanged', `generation ${value.generation} is already rolling back`)
+  if (rollbackImage(plan) === null) return refuse('denied', `generation ${value.generation}: ${cannotRollBack(plan)}`)
+  return advance({ ...value, phase: 'reversing', resumeTo: null, reason, progressAt: now }, plan)
+}
+
+function writeOff(
+  value: LegacyValue,
+  { node, reason, now }: Extract<LedgerAction, { type: 'write-off' }>,
+  plan: Plan | undefined,
+): LegacyValue | Refusal {
+  if (isFenced(value, node)) return refuse('unchanged', 'this node is written off already')
+  const held = value.permits.find(permit => permit.node === node)
+  const index = plan?.roster.indexOf(held === undefined ? node : seatOf(held)) ?? -1
+  // The node went down to try the new image and never came back.
+  const wasTrying = held?.kind === 'replace' && held.generation === value.generation
+  const freed: LegacyValue = {
+    ...value,
+    permits: value.permits.filter(permit => permit.node !== node),
+    ...fence(value, [node]),
+    writtenOff: index < 0 ? value.writtenOff : setBit(value.writtenOff, index),
+    reason,
+    progressAt: now,
+  }
+  if (plan === undefined) return freed
+  // The text is stored in the value and compared by voters: do not reword (see `applyLegacy`).
+  return wasTrying && index >= 0 && index < plan.canary
+    ? fail(freed, plan, index, `it was written off while it was being replaced: ${reason}`)
+    : advance(freed, plan)
+}
+
+function skip(
+  value: LegacyValue,
+  { nodes, generation, now }: Extract<LedgerAction, { type: 'skip' }>,
+  plan: Plan | undefined,
+): LegacyValue | Refusal {
+  if (plan === undefined || generation !== value.generation)
+    return refuse('stale', `the latest generation is ${value.generation}, not ${generation}`)
+  const named = new Set(nodes)
+  const skipped = skippable(value, plan).filter(node => named.has(node))
+  if (skipped.length === 0) return refuse('unchanged', 'the rollout does not wait for these nodes, or cannot skip them')
+  const writtenOff = skipped.reduce((bits, node) => setBit(bits, plan.roster.indexOf(node)), value.writtenOff)
+  return advance({ ...value, writtenOff, progressAt: now }, plan)
+}

@@ -1,0 +1,102 @@
+import type { Digest, Millis, NodeId, Plan } from '../../../protocol/index.ts'
+import { newApp, operatorReason } from '../apps/app.ts'
+import { trimmed } from '../apps/history.ts'
+import { completed, held, rolledBack, termsOf } from '../apps/target.ts'
+import { hasBit } from '../bits.ts'
+import { budgetAfter } from '../budget.ts'
+import type { App, AppLedger, HistoryEntry, Permit, PlanLookup, Reason, Target } from '../value.ts'
+import { generationsOf } from './history.ts'
+import type { Generation, LegacyValue, PlanSummary } from './value.ts'
+
+// Converts a ledger of 0.1 or 0.2: whenever it is read, and once in the write that changes its format.
+
+type Summaries = ReadonlyMap<Digest, PlanSummary>
+
+export function summariesOf(value: LegacyValue, plans: PlanLookup): { summaries: PlanSummary[]; isComplete: boolean } {
+  const generations = generationsOf(value)
+  const summaries = generations
+    .flatMap(({ plan }) => plans(plan) ?? [])
+    .map(plan => ({
+      ...{ terms: termsOf(plan), budget: budgetAfter(plan.body) },
+      ...{ previous: plan.body.previous, version: plan.body.version, signedAt: plan.clock },
+    }))
+  return { summaries, isComplete: summaries.length === generations.length }
+}
+
+/** Fields of a newer release are carried over. */
+export function convert(value: LegacyValue, summaries: readonly PlanSummary[]): AppLedger {
+  const { phase, local, resumeTo, wave, soakUntil, ok, failed, writtenOff, orders = [], ...rest } = value
+  const { reason, targets, history, older: _, ...register } = rest
+  const { generation, plan, progressAt } = value
+  const byPlan = new Map(summaries.map(summary => [summary.terms.plan, summary]))
+  const generations = generationsOf(value)
+  const images = new Map(Object.entries(targets))
+  const layers = new Set([...images.keys(), ...generations.map(({ layer }) => layer)])
+  const apps = [...layers].map((layer): App => {
+    const own = generations.filter(past => past.layer === layer)
+    const last = own.at(-1)
+    const summary = last && byPlan.get(last.plan)
+    const app: App = {
+      ...newApp(layer),
+      generation: last?.generation ?? 0,
+      target: targetOf(images.get(layer) ?? null, own, byPlan),
+      history: trimmed(own.map(past => entryOf(past, history, byPlan))),
+      ...(summary === undefined ? {} : { budget: summary.budget }),
+    }
+    if (last?.plan !== plan) return app
+    return {
+      ...app,
+      ...{ generation, plan, phase, local, resumeTo, wave, soakUntil, ok, failed, writtenOff, orders, progressAt },
+      reason: phase === 'soaking' ? { code: 'soaking', detail: '' } : operatorReason(reason),
+      terms: summary?.terms ?? null,
+      before: targetOf(summary?.previous ?? null, own.slice(0, -1), byPlan),
+    }
+  })
+  const permits = value.permits.map(permit => withApp(permit, generations))
+  return { ...register, format: 3, permits, apps, removed: [], recovery: plan === null ? reason : '' }
+}
+
+/** Replays the generations since another image was the target. */
+function targetOf(image: Digest | null, generations: readonly Generation[], summaries: Summaries): Target | null {
+  if (image === null) return null
+  const since = generations.slice(generations.findLastIndex(past => past.phase === 'done' && past.image !== image) + 1)
+  return since.reduce<Target | null>(
+    (target, past) => {
+      const terms = summaries.get(past.plan)?.terms
+      if (past.phase === 'aborted') return held(target, 'aborted', terms ?? { ...past, reversible: false })
+      if (past.phase !== 'done' && past.phase !== 'rolled-back') return target
+      if (terms === undefined) return held(target, 'plan-unknown', { ...past, reversible: true })
+      return past.phase === 'done' ? completed(target, terms) : rolledBack(target, terms)
+    },
+    { image, scopes: [], undone: [], hold: null },
+  )
+}
+
+function entryOf({ phase, ...past }: Generation, history: LegacyValue['history'], summaries: Summaries): HistoryEntry {
+  const entry = history.find(({ generation }) => generation === past.generation)
+  if (entry !== undefined)
+    return { ...entry, end: entry.end && { ...entry.end, reason: operatorReason(entry.end.reason) } }
+  const { version = past.image.slice(0, 12), signedAt = 0 as Millis } = summaries.get(past.plan) ?? {}
+  return {
+    ...past,
+    version,
+    since: signedAt,
+    end: { phase, reason: operatorReason(''), ok: 0, failed: 0, at: signedAt },
+  }
+}
+
+/** Only a step of a rollout tells which layer it is for. Any other permit goes on covering the whole host. */
+function withApp(permit: Permit, generations: readonly Generation[]): Permit {
+  const app = generations.find(({ generation }) => generation === permit.generation)?.layer
+  return app !== undefined && (permit.kind === 'replace' || permit.kind === 'revert') ? { ...permit, app } : permit
+}
+
+/** The old reducer names a failed host by its roster position, in a frozen text. This is for display only. */
+export function withFailedHost({ reason, failed }: Pick<App, 'reason' | 'failed'>, { roster }: Plan): Reason {
+  const [lead, position] = /^(?:node (\d+) of the roster|the canary) failed: /.exec(reason.detail) ?? []
+  if (reason.code !== 'operator' || lead === undefined) return reason
+  const node: NodeId | undefined =
+    position === undefined ? roster.find((_, at) => hasBit(failed, at)) : roster[Number(position) - 1]
+  const detail = reason.detail.slice(lead.length).replace(/; there is no (image before it|way back past) .*$/, '')
+  return node === undefined ? reason : { code: 'host-failed', node, detail }
+}

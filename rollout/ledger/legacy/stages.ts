@@ -1,0 +1,64 @@
+import { type Millis, millis, type Plan } from '../../../protocol/index.ts'
+import { isLastStage, isReversed, phaseOf, soakAfterStage } from '../stages.ts'
+import type { LegacyValue } from './value.ts'
+
+/** Stored in the value and compared by voters: do not reword (see `applyLegacy`). Refusals use `cannotRollBack`. */
+export const storedNoRollbackText = ({ reversible, version }: Plan): string =>
+  reversible
+    ? 'there is no image before it to go back to'
+    : `there is no way back past ${version}, which says so of itself`
+
+/** Advances the phase if its condition is met. `progressAt` must be the time of the action being applied. */
+export function advance(value: LegacyValue, plan: Plan): LegacyValue {
+  switch (value.phase) {
+    case 'canary':
+    case 'rolling':
+      return forward(value, plan)
+    case 'reversing':
+      return backward(value, plan)
+    default:
+      return value
+  }
+}
+
+/** Moves to the next stage, or to `done` after the last one. */
+export function nextStage(value: LegacyValue, plan: Plan): LegacyValue {
+  const going = { ...value, soakUntil: 0 as Millis, resumeTo: null, reason: plan.reason }
+  if (isLastStage(value, plan)) {
+    return { ...going, phase: 'done', targets: { ...value.targets, [plan.layer]: plan.image } }
+  }
+  return advance({ ...going, wave: value.wave + 1, phase: phaseOf(plan, value.wave + 1) }, plan)
+}
+
+function forward(value: LegacyValue, plan: Plan): LegacyValue {
+  const wait = soakAfterStage(value, plan)
+  if (wait === undefined) return value
+  if (wait === 0) return nextStage(value, plan)
+  const last = isLastStage(value, plan)
+  // `who` and the reason below are stored in the value and compared by voters: do not reword (see `applyLegacy`).
+  const who = last ? 'all nodes' : plan.canary > 0 ? 'the canaries' : `wave ${value.wave + 1} of ${plan.waves.length}`
+  return {
+    ...value,
+    phase: 'soaking',
+    soakUntil: millis(value.progressAt + wait),
+    reason: `${who} must stay well for ${wait / 1000} s`,
+  }
+}
+
+function backward(value: LegacyValue, plan: Plan): LegacyValue {
+  if (!isReversed(value, plan)) return value
+  const { [plan.layer]: _, ...others } = value.targets
+  const targets = plan.previous === null ? others : { ...others, [plan.layer]: plan.previous }
+  return { ...value, phase: 'rolled-back', targets }
+}
+
+/**
+ * The value as the next plan sees it. A running local rollout counts as done, because it does not wait for offline
+ * nodes: its image becomes the group's target, and they catch up when they return.
+ */
+export function settled(value: LegacyValue): LegacyValue {
+  const newest = value.history.at(-1)
+  if (!value.local || newest === undefined || (value.phase !== 'rolling' && value.phase !== 'soaking')) return value
+  const targets = { ...value.targets, [newest.layer]: newest.image }
+  return { ...value, phase: 'done', soakUntil: 0 as Millis, targets }
+}

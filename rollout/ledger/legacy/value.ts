@@ -1,0 +1,31 @@
+import type { Digest, Millis, RolloutPhase } from '../../../protocol/index.ts'
+import type { Budget, HistoryEntry, Progress, Register, Terms } from '../state.ts'
+
+/** The ledger of fleetd 0.1 and 0.2, which has one rollout for the whole group. */
+export interface LegacyValue extends Register, Progress {
+  /** Why the rollout is in this phase. Voters compare this text, so the reducer's wording is fixed. */
+  readonly reason: string
+  /** Each layer's target image, from the last generation that finished and was not rolled back. */
+  readonly targets: Readonly<Record<string, Digest>>
+  /** Recent generations of all layers, oldest first. */
+  readonly history: readonly HistoryEntry<string>[]
+  /**
+   * Generations that have dropped out of `history` but still decide a layer's target, oldest first. fleetd 0.1 drops
+   * this field when it writes, after which those layers hold still until their next plan.
+   */
+  readonly older?: readonly Generation[] | undefined
+}
+
+/** A generation, and the phase that it is in or ended in. */
+export interface Generation extends Pick<HistoryEntry, 'generation' | 'plan' | 'layer' | 'image'> {
+  readonly phase: RolloutPhase
+}
+
+/** What the conversion of a value needs from each plan that it refers to. */
+export interface PlanSummary {
+  readonly terms: Terms
+  readonly budget: Budget
+  readonly previous: Digest | null
+  readonly version: string
+  readonly signedAt: Millis
+}

@@ -1,0 +1,107 @@
+import type { Digest, Plan } from '../../protocol/index.ts'
+import { operatorReason, stateOf } from './apps/app.ts'
+import { rolloutInTheWay } from './apps/start.ts'
+import { settled } from './apps/target.ts'
+import { convert, summariesOf } from './legacy/convert.ts'
+import { generationsOf } from './legacy/history.ts'
+import { isOver } from './stages.ts'
+import { type App, type AppLedger, type AppState, isPerApp, type LedgerValue, type PlanLookup } from './value.ts'
+
+// Everything outside the reducer reads a ledger through these functions, which convert a value of 0.1 or 0.2. For that
+// they need its plans. Without them images, phases and histories are right, but not which hosts a target is for.
+
+const NO_PLANS: PlanLookup = () => undefined
+const converted = new WeakMap<LedgerValue, AppLedger>()
+
+function read(value: LedgerValue, plans: PlanLookup): AppLedger {
+  if (isPerApp(value)) return value
+  const known = converted.get(value)
+  if (known !== undefined && generationsOf(value).every(({ plan }) => plans(plan) !== undefined)) return known
+  const { summaries, isComplete } = summariesOf(value, plans)
+  // Until the format changes, a permit counts for every layer.
+  const ledger = { ...convert(value, summaries), permits: value.permits }
+  if (isComplete) converted.set(value, ledger)
+  return ledger
+}
+
+export const appsOf = (value: LedgerValue, plans: PlanLookup = NO_PLANS): readonly App[] => read(value, plans).apps
+
+export function appState(value: LedgerValue, layer: string, plans: PlanLookup = NO_PLANS): AppState {
+  const ledger = read(value, plans)
+  if (isPerApp(value)) return stateOf(ledger, layer)
+  const state = { ...stateOf(ledger, layer), hasOwnBudget: false }
+  if (state.plan === value.plan) return state
+  const { generation, phase } = value
+  const budget = ledger.apps.find(({ plan }) => plan === value.plan)?.budget ?? state.budget
+  return {
+    ...state,
+    budget,
+    blockedBy: phase === 'paused' || phase === 'reversing' ? { generation, phase } : undefined,
+  }
+}
+
+/** The rollouts that orders can still reach, oldest first. */
+export const rolloutsIn = (value: LedgerValue, plans: PlanLookup = NO_PLANS): AppState[] =>
+  appsOf(value, plans)
+    .filter(({ plan }) => plan !== null)
+    .sort((a, b) => a.generation - b.generation)
+    .map(({ layer }) => appState(value, layer, plans))
+
+/** The group's newest rollout. Its `layer` is empty before the first, and after a recovery, which counts as aborted. */
+export function newestRollout(value: LedgerValue, plans: PlanLookup = NO_PLANS): AppState {
+  const ledger = read(value, plans)
+  const { generation, permits, progressAt, recovery } = ledger
+  const app = ledger.apps.find(({ plan }) => plan !== null && plan === ledger.plan)
+  if (app !== undefined) return appState(value, app.layer, plans)
+  const phase = generation === 0 ? 'idle' : 'aborted'
+  return { ...stateOf(ledger, ''), generation, permits, progressAt, phase, reason: operatorReason(recovery) }
+}
+
+/** The rollout that must end before such a plan can start. In a ledger that is not `perApp` by then, that is any. */
+export function rolloutBefore(
+  value: LedgerValue,
+  plan: Pick<Plan, 'layer' | 'coordination'>,
+  perApp: boolean,
+  plans: PlanLookup,
+): App | undefined {
+  const apps = appsOf(value, plans)
+  return perApp ? rolloutInTheWay(apps, plan) : apps.find(app => !isOver(settled(app).phase))
+}
+
+export const targetsOf = (value: LedgerValue): Record<string, Digest> =>
+  Object.fromEntries(appsOf(value).flatMap(({ layer, target }) => (target === null ? [] : [[layer, target.image]])))
+
+export const layerOf = (value: LedgerValue, generation: number): string | undefined =>
+  appsOf(value).find(({ history }) => history.some(past => past.generation === generation))?.layer
+
+/** The phase that a plan is in or ended in. Undefined if the ledger does not remember it. */
+export function phaseOfPlan(value: LedgerValue, id: Digest): App['phase'] | undefined {
+  for (const { history, phase } of appsOf(value)) {
+    const entry = history.find(({ plan }) => plan === id)
+    if (entry !== undefined) return entry.end?.phase ?? phase
+  }
+  return undefined
+}
+
+/** The plans that hosts may need to follow the ledger. */
+export function plansIn(value: LedgerValue): Digest[] {
+  if (!isPerApp(value)) return generationsOf(value).map(({ plan }) => plan)
+  const targets = value.apps.flatMap(({ target, before }) => [target, before]).filter(target => target !== null)
+  const entries = [
+    ...value.apps.flatMap(({ history }) => history),
+    ...targets.flatMap(({ scopes, undone }) => [...scopes, ...undone]),
+  ]
+  return entries.map(({ plan }) => plan)
+}
+
+export const refersTo = (value: LedgerValue, id: Digest): boolean => value.plan === id || plansIn(value).includes(id)
+
+/** Whether hosts expect the value to change. A local plan grants no permits, and may wait months for absent hosts. */
+export const isActive = (value: LedgerValue): boolean =>
+  appsOf(value).some(({ phase, local, assignment }) => assignment !== null || !(local || isOver(phase)))
+
+/** The hosts that the newest rollout and the active ones name. */
+export const rostersOf = (value: LedgerValue, plans: PlanLookup): Plan['roster'] =>
+  rolloutsIn(value, plans)
+    .filter(({ phase, plan }) => !isOver(phase) || plan === value.plan)
+    .flatMap(({ plan }) => plans(plan!)?.body.roster ?? [])

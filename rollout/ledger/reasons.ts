@@ -1,0 +1,34 @@
+import type { NodeId, Plan } from '../../protocol/index.ts'
+import { withFailedHost } from './legacy/convert.ts'
+import { cannotRollBack, isLastStage, rollbackImage, soakOf } from './stages.ts'
+import type { AppState, Reason } from './value.ts'
+
+// Puts the ledger's reasons into words.
+
+type NameOf = (node: NodeId) => string
+const UNNAMED: NameOf = () => 'a host'
+
+/** Why a rollout is in its phase. */
+export const causeOf = (app: AppState, plan: Plan | undefined): Reason =>
+  plan === undefined ? app.reason : withFailedHost(app, plan)
+
+export function describeReason({ code, node, detail }: Reason, nameOf: NameOf = UNNAMED): string {
+  if (code === 'soaking') return 'the hosts that were updated must stay healthy'
+  return code === 'host-failed' && node !== undefined ? `${nameOf(node)} failed: ${detail}` : detail
+}
+
+/** Like `describeReason` for a current rollout, with what its plan adds. */
+export function describePhase(app: AppState, plan: Plan | undefined, nameOf: NameOf = UNNAMED): string {
+  const cause = causeOf(app, plan)
+  const text = describeReason(cause, nameOf)
+  if (plan === undefined) return text
+  if (cause.code === 'soaking') {
+    const wave = plan.canary > 0 ? 'the canaries' : `wave ${app.wave + 1} of ${plan.waves.length}`
+    return `${isLastStage(app, plan) ? 'all nodes' : wave} must stay healthy for ${soakOf(app, plan) / 1000} s`
+  }
+  if (cause.code !== 'host-failed' || cause.node === undefined) return text
+  const isCanary = nameOf !== UNNAMED && plan.roster.slice(0, plan.canary).includes(cause.node)
+  const outcome =
+    rollbackImage(plan) === null ? `; ${cannotRollBack(plan)}${app.stopped ? ', so the app is stopped' : ''}` : ''
+  return `${isCanary ? 'the canary ' : ''}${text}${outcome}`
+}

@@ -1,0 +1,36 @@
+import type { Plan } from '../../protocol/index.ts'
+import { hasBit } from './bits.ts'
+import { refuse } from './refusal.ts'
+import { isBehind, stageEnd, stagesOf } from './stages.ts'
+import type { Permit, Refusal, RolloutState } from './value.ts'
+
+/** The kind of permit that this roster member may have in the current phase, or the refusal. */
+export function permitKindFor(
+  value: RolloutState,
+  plan: Plan,
+  index: number,
+  failing: boolean,
+): Permit['kind'] | Refusal {
+  switch (value.phase) {
+    case 'canary':
+    case 'rolling':
+      if (hasBit(value.ok, index)) return refuse('unchanged', 'the node is already updated in this generation')
+      if (hasBit(value.failed, index)) return refuse('turn', 'the node failed in this generation')
+      if (failing || index < stageEnd(value, plan)) return 'replace'
+      return refuse(
+        'turn',
+        value.phase === 'canary'
+          ? 'the canaries go first'
+          : `wave ${value.wave + 1} of ${stagesOf(plan).length} is in progress, and this node is in a later wave`,
+      )
+    case 'soaking':
+      return refuse('turn', 'the hosts that were updated must stay healthy first')
+    case 'reversing':
+      return hasBit(value.ok, index) ? 'revert' : refuse('unchanged', 'the node has nothing to roll back')
+    case 'paused':
+      return refuse('phase', 'the rollout is paused')
+    default:
+      if (isBehind(value, plan, index)) return value.phase === 'done' ? 'replace' : 'revert'
+      return refuse('phase', `generation ${value.generation} is ${value.phase}`)
+  }
+}

@@ -1,0 +1,159 @@
+import * as z from 'zod'
+import { fields, LIMITS, type Millis, openEnum, PHASES, placementSchema, selectorSchema } from '../../protocol/index.ts'
+import { MAX_APP_HISTORY } from './apps/history.ts'
+import { MAX_REMOVED } from './apps/start.ts'
+import { MAX_TARGET_ENTRIES } from './apps/target.ts'
+import { MAX_LISTED } from './exclusions.ts'
+import { MAX_TARGETS } from './legacy/capacity.ts'
+import { MAX_HISTORY, MAX_OLDER } from './legacy/history.ts'
+import { MAX_ORDERS } from './replay.ts'
+import type { LedgerValue, PermitKind } from './value.ts'
+
+// Objects are loose: the fields of a newer release are kept, and the reducer carries them over.
+
+const { counter: count, digest, label, nodeId: node, reason: text, time } = fields
+// Copy into a plain Uint8Array: decoding yields a Buffer, which is not deeply equal to the reducer's output.
+const bits = z
+  .custom<Uint8Array>(value => value instanceof Uint8Array && value.byteLength <= LIMITS.roster / 8)
+  .transform(value => Uint8Array.from(value))
+const fingerprints = z
+  .custom<Uint8Array>(value => value instanceof Uint8Array)
+  .transform(value => Uint8Array.from(value))
+export const voters = z.array(node).min(1).max(7)
+/** A permit of a kind from a newer release counts against the budget like any other. */
+const kind = z
+  .string()
+  .max(32)
+  .transform(name => name as PermitKind)
+export const holder = z.string().min(1).max(LIMITS.name)
+export const appNames = z.array(label).max(LIMITS.layers)
+const permit = z.looseObject({
+  token: count,
+  node,
+  zone: label,
+  kind,
+  generation: count,
+  since: time,
+  holder: holder.optional(),
+  seat: node.optional(),
+  app: label.optional(),
+  apps: appNames.optional(),
+})
+
+const phase = z.enum(PHASES)
+const version = z.string().max(2 * LIMITS.name)
+const generation = { generation: count, plan: digest, image: digest }
+
+const historyOf = <R extends z.ZodType>(reason: R) =>
+  z.array(
+    z.looseObject({
+      ...generation,
+      layer: label,
+      version,
+      since: time,
+      end: z.looseObject({ phase, reason, ok: count, failed: count, at: time }).nullable(),
+    }),
+  )
+
+const register = {
+  group: label,
+  version: count,
+  epoch: count,
+  voters,
+  successors: voters.nullable(),
+  generation: count,
+  plan: digest.nullable(),
+  nextToken: count,
+  permits: z.array(permit).max(LIMITS.roster),
+  denied: z.array(digest).max(MAX_LISTED.denied),
+  fenced: z.array(node).max(MAX_LISTED.fenced),
+  overflow: z.looseObject({ denied: fingerprints, fenced: fingerprints }).optional(),
+  requires: z.array(z.string().max(32)).max(32).optional(),
+  progressAt: time,
+}
+
+/** The defaults let values from before waves and soaks still decode. */
+const progress = {
+  generation: count,
+  plan: digest.nullable(),
+  phase,
+  resumeTo: z.enum(['canary', 'rolling', 'soaking', 'reversing']).nullable(),
+  local: z.boolean().default(false),
+  wave: count.default(0),
+  soakUntil: time.default(0 as Millis),
+  ok: bits,
+  failed: bits,
+  writtenOff: bits,
+  orders: z.array(time).max(MAX_ORDERS).optional(),
+  progressAt: time,
+}
+
+const terms = z.looseObject({
+  ...generation,
+  select: selectorSchema.nullable(),
+  force: z.boolean(),
+  reversible: z.boolean(),
+  isRestart: z.boolean(),
+  expires: time.nullable(),
+})
+const hold = z.looseObject({
+  cause: z.enum(['aborted', 'recovered', 'plan-unknown']),
+  generation: count,
+  lifted: z.array(selectorSchema).max(MAX_TARGET_ENTRIES),
+  irreversible: z.array(digest).max(MAX_TARGET_ENTRIES),
+})
+const target = z.looseObject({
+  image: digest,
+  scopes: z.array(terms).max(MAX_TARGET_ENTRIES),
+  undone: z.array(z.looseObject(generation)).max(MAX_TARGET_ENTRIES),
+  hold: hold.nullable(),
+})
+const budget = z.looseObject({ hosts: count, perZone: count.nullable() })
+const reason = z.looseObject({
+  code: openEnum(z.enum(['operator', 'soaking', 'stalled', 'host-failed'])),
+  node: node.optional(),
+  detail: text,
+})
+export const assignment = z.array(node).max(2 * LIMITS.replicas)
+
+const app = z
+  .looseObject({
+    ...progress,
+    layer: label,
+    target: target.nullable(),
+    budget,
+    placement: placementSchema.loose().nullable(),
+    assignment: assignment.nullable(),
+    reason,
+    terms: terms.nullable(),
+    before: target.nullable(),
+    stopped: z.boolean(),
+    history: historyOf(reason).max(MAX_APP_HISTORY),
+  })
+  .refine(({ plan, terms }) => plan === (terms?.plan ?? null), 'a rollout needs the terms of its plan')
+
+/** A converted ledger also lists the layers of its history that have no target. */
+export const appsSchema = z.object({
+  apps: z.array(app).max(LIMITS.apps + MAX_HISTORY),
+  removed: z.array(count).max(MAX_REMOVED),
+})
+
+export const planSummaries = z
+  .array(z.object({ terms, budget, previous: digest.nullable(), version, signedAt: time }))
+  .max(MAX_HISTORY + MAX_OLDER)
+
+export const valueSchema: z.ZodType<LedgerValue> = z.discriminatedUnion('format', [
+  z.looseObject({ ...register, ...appsSchema.shape, format: z.literal(3), recovery: text }),
+  z.looseObject({
+    ...register,
+    ...progress,
+    format: z.undefined().optional(),
+    reason: text,
+    targets: fields.recordOf(label, digest, MAX_TARGETS),
+    history: historyOf(text).max(MAX_HISTORY).default([]),
+    older: z
+      .array(z.looseObject({ ...generation, layer: label, phase }))
+      .max(MAX_OLDER)
+      .optional(),
+  }),
+])

@@ -1,0 +1,31 @@
+import type { Millis } from '../../protocol/index.ts'
+import type { LedgerValue } from '../ledger/value.ts'
+import { moveOf, reconcile } from './acquire-permit.ts'
+import { backoff, becomeIdle, type ReplacementState, setLedger, setStatus } from './state.ts'
+
+// Stops an app that is no longer wanted on this host. A host that is cut off from the voters goes on running it.
+
+export function onRemovalRead(m: ReplacementState, now: Millis, asked: Millis, value: LedgerValue | null): void {
+  if (m.stage.at !== 'removing' || m.stage.stops || asked < m.stage.since) return
+  if (value === null) return onRemoveFailed(m, now, 'no ledger quorum confirms that it should stop')
+  const move = moveOf(m, now, setLedger(m, value))
+  if (move.type !== 'remove') return reconcile(m, now)
+  m.stage = { ...m.stage, stops: true, again: null }
+  setStatus(m, 'draining', `stopping: ${move.reason}`)
+  m.effects.push({ type: 'remove', reason: move.reason })
+}
+
+export function onRemoveFailed(m: ReplacementState, now: Millis, reason: string): void {
+  if (m.stage.at !== 'removing') return
+  m.stage = { ...m.stage, again: backoff(m, now) }
+  setStatus(m, m.stage.stops ? 'draining' : 'running', `cannot stop the app yet: ${reason}`)
+}
+
+export function onRemoved(m: ReplacementState, now: Millis): void {
+  m.current = null
+  m.health = { state: 'unknown', reason: 'nothing is installed' }
+  if (m.stage.at !== 'removing') return
+  becomeIdle(m)
+  setStatus(m, 'empty', 'the app is stopped')
+  reconcile(m, now)
+}
