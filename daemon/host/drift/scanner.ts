@@ -68,7 +68,7 @@ export function createScanner(init: ScannerInit, tainter: Tainter): Scanner {
           due: millis(0),
         })
       } catch (error) {
-        if (signal.aborted) return
+        if (signal.aborted || slot.driver.current().slot !== name) return
         const { message } = toFleetError(error)
         log.warn({ layer: slot.name, reason: message }, `failed to scan layer ${slot.name} for drift`)
         const none = { files: 0, bytes: 0, differences: [], total: 0 }

@@ -13,14 +13,17 @@ import {
 import { type Donor, makeWritable } from '../../../rollout/index.ts'
 import type { Shell } from '../../base/command.ts'
 import { type SparedFiles, writeDurably } from '../../base/state/index.ts'
+import { pause, timeLimit } from '../../base/time-limit.ts'
 import { type Checks, createChecks } from './checks/checks.ts'
 import type { CommonConfig } from './config.ts'
 import type { ActiveSettings, Driver, FlipOptions, HookAnswer, ProgramState } from './driver.ts'
-import { fixedSettings } from './driver.ts'
+import { fixedSettings, notRemovable } from './driver.ts'
 import { runLayerHook } from './hooks.ts'
 import type { Sharing } from './slots/slot-writer.ts'
 import { createSlots, type Slots } from './slots/slots.ts'
 import { createStepQueues } from './step-queues.ts'
+
+const BUSY_RETRY_MS = 1_000
 
 export interface DriverInit {
   readonly layer: string
@@ -77,6 +80,8 @@ export interface DriverRunner {
   restart(): Promise<void>
   /** Makes the image's slot current, with `slots.use`, and runs it. The image is already staged. */
   flip(image: Digest, signal: AbortSignal, options: FlipOptions): Promise<void>
+  /** Calls `drain`, then stops the program and empties the slots. */
+  remove?(drain: () => Promise<void>): Promise<void>
   /** For a runner whose settings depend on the image. Without it, the layer's configuration always applies. */
   readonly perImage?: PerImageSettings
   settle?(failed: boolean): Promise<void>
@@ -152,7 +157,7 @@ export function createBaseDriver(
 
   const running: RunningLayer = { slots, runner, active, shellFor }
   const monitor = createHealthMonitor(running)
-  const { hook, undrain } = createHooks(running, log)
+  const { hook, drainForRemoval, undrain } = createHooks(running, log)
 
   return {
     start: () =>
@@ -222,6 +227,11 @@ export function createBaseDriver(
         if (restartFor === undefined || restartFor === restartedFor) return
         await writeDurably(restartFile, restartFor)
         restartedFor = restartFor
+      }),
+    remove: signal =>
+      inTurn(signal, async () => {
+        if (runner.remove === undefined) throw notRemovable(layer)
+        await runner.remove(() => drainForRemoval(signal))
       }),
     restoreSettings: () => inTurn(undefined, async () => runner.perImage?.restore()),
     settings: active,
@@ -308,6 +318,15 @@ function createHooks({ slots, runner, active, shellFor }: RunningLayer, log: Log
     return runLayerHook(name, active().hooks, { ...shell, signal }, log)
   }
 
+  /** A busy hook is repeated, and all of its runs share one time limit. */
+  const drainForRemoval = async (signal: AbortSignal): Promise<void> => {
+    const { digest } = slots.current()
+    if (digest === undefined || runner.state().state !== 'running') return
+    const limit = timeLimit(active().hooks.timeout, signal)
+    while (!limit.aborted && (await hook('drain', digest, limit)).answer === 'busy') await pause(BUSY_RETRY_MS, limit)
+    signal.throwIfAborted()
+  }
+
   const undrain = async (isRestarted: boolean, signal: AbortSignal): Promise<void> => {
     const { digest } = slots.current()
     if (digest === undefined) return
@@ -318,5 +337,5 @@ function createHooks({ slots, runner, active, shellFor }: RunningLayer, log: Log
     } else if (hooks.drain !== undefined && !isRestarted) await runner.restart()
   }
 
-  return { hook, undrain }
+  return { hook, drainForRemoval, undrain }
 }

@@ -112,6 +112,11 @@ export interface DriverSteps {
    * Throws `not-found` if no slot holds the image, `refused` if a retry cannot help, and `busy()` to be retried later.
    */
   flip(image: Digest, signal: AbortSignal, options?: FlipOptions): Promise<void>
+  /**
+   * Runs the drain hook, stops the program whatever the hook answers, and empties the slots. Data and logs stay. The
+   * next daemon completes an interrupted removal. Throws `refused` unless fleetd runs the program itself.
+   */
+  remove(signal: AbortSignal): Promise<void>
   /** Undoes a flip that changed only the run settings. */
   restoreSettings(): Promise<void>
   /**
@@ -182,6 +187,9 @@ export interface Surge {
 
 /** The error that a driver throws to be retried later, with no limit on the retries. */
 export const busy = (reason: string): FleetError => new FleetError('unavailable', reason, { detail: { busy: true } })
+
+export const notRemovable = (layer: string): FleetError =>
+  new FleetError('refused', `cannot empty layer ${layer}: fleetd does not run its program`)
 
 /** Classifies a failed flip for the replacement machine. */
 export function flipFailure(error: unknown): { why: 'busy' | 'refused' | 'failed'; reason: string } {

@@ -6,7 +6,7 @@ import type { DriverInit, Succession } from './base-driver.ts'
 import { createChecks } from './checks/checks.ts'
 import type { InstanceConfig } from './config.ts'
 import type { Driver, HookAnswer } from './driver.ts'
-import { fixedSettings } from './driver.ts'
+import { fixedSettings, notRemovable } from './driver.ts'
 import { createHandover } from './handover.ts'
 import { runLayerHook } from './hooks.ts'
 import { type InstanceFile, openInstanceFile } from './instance-record.ts'
@@ -121,6 +121,7 @@ export function createInstanceDriver(config: InstanceConfig, init: DriverInit): 
           )
         await handover.launch(image, cwd)
       }),
+    remove: () => Promise.reject(notRemovable(layer)),
     settle: async () => undefined,
     restoreSettings: async () => undefined,
     settings: () => fixedSettings(config),

@@ -1,7 +1,10 @@
+import { existsSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
 import { join, posix } from 'node:path'
 import { type Digest, FleetError, type Health } from '../../../protocol/index.ts'
 import { erase } from '../../../rollout/index.ts'
 import type { Shell } from '../../base/command.ts'
+import { syncDirectory, writeDurably } from '../../base/state/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import {
   createBaseDriver,
@@ -21,6 +24,8 @@ import { DEFAULT_RUN, isSameWorkload, releaseWorkload, type Workload, withImmedi
 /** After this long in good health, a program's settings count as proven. */
 const PROVEN_AFTER_MS = 10_000
 const SECRETS_TIMEOUT_MS = 10_000
+/** Exists during a removal, so that the next daemon neither adopts a drained program nor starts a stopped one. */
+const REMOVAL_FILE = 'removing'
 
 export interface SupervisedInit extends DriverInit {
   readonly host: ProgramHost
@@ -56,6 +61,10 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   async start(): Promise<void> {
     await this.pins.load()
     await this.pinMissing()
+    if (existsSync(join(this.init.directory, REMOVAL_FILE))) {
+      await this.program.endLeftover(this.active().stopTimeout)
+      return this.empty()
+    }
     const spec = this.spec()
     const { stopTimeout } = this.active()
     if (spec === undefined) {
@@ -108,6 +117,15 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     return this.switchTo(image, isSame ? pin : { workload, proven: false, before: had })
   }
 
+  async remove(drain: () => Promise<void>): Promise<void> {
+    // A full disk must not keep the program running.
+    await writeDurably(join(this.init.directory, REMOVAL_FILE), '').catch(error =>
+      this.init.log.warn({ err: error }, 'cannot record that the program is being removed'),
+    )
+    await drain()
+    await this.empty()
+  }
+
   async restore(): Promise<void> {
     const { digest } = this.context.slots.current()
     const before = digest && this.pins.get(digest)?.before
@@ -115,6 +133,8 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
   }
 
   async settle(): Promise<void> {
+    // An emptied layer keeps its pinned settings, by which the next daemon finds the layer with its data and logs.
+    if (this.context.slots.current().digest === undefined) return
     const workload = this.current()
     if (workload?.runtime === 'nothing') await this.context.slots.clearOthers()
     if (workload?.purge === true) await erase(this.init.host.dataDirectory(this.init.layer))
@@ -268,6 +288,20 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     await this.program.stop(this.active().stopTimeout)
     if (workload !== undefined) await this.runtimes.of(workload)?.stopped()
     this.started = undefined
+  }
+
+  private async empty(): Promise<void> {
+    const { slots } = this.context
+    await this.stopProgram()
+    await slots.correct(null)
+    this.context.changed()
+    for (const image of slots.list().flatMap(({ digest }) => digest ?? [])) {
+      const pin = this.pins.get(image)
+      if (pin !== undefined) await this.runtimes.of(pin.workload)?.unload(image)
+    }
+    await slots.clearOthers()
+    await rm(join(this.init.directory, REMOVAL_FILE), { force: true })
+    await syncDirectory(this.init.directory)
   }
 
   private async switchTo(image: Digest, pin: Pin): Promise<void> {

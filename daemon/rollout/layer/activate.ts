@@ -78,11 +78,12 @@ export function createActivation(
     },
     async remove(reason) {
       try {
-        const { digest } = driver.current()
+        const { digest, marks } = driver.current()
         await keepMarked(timeLimit(MARKED_EVIDENCE_TIMEOUT_MS, signal))
         await init.host.quiesce(signal)
         await driver.remove(signal)
         if (digest !== undefined) audit.removed(digest, reason)
+        audit.unmarked(marks)
         onFlipped()
         return { type: 'removed' }
       } catch (error) {
