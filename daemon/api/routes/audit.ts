@@ -53,8 +53,11 @@ export function auditHandlers({ cluster }: Deps) {
       const node = nodeOf(params.node)
       const entries = []
       for await (const entry of auditor.entries(node, { entry: 1, line: 0 }, signal)) entries.push(entry)
-      const member = cluster.members()?.find(node)
-      return { node, name: nameOf(node), causes: causesOf(entries, member?.layers.map(({ layer }) => layer) ?? []) }
+      const reported = cluster.members()?.find(node)?.layers ?? []
+      // A host no longer reports the layer of an app that it has stopped.
+      const stops = entries.filter(({ kind, detail }) => kind === 'activated' && detail.image === '')
+      const layers = new Set([...reported.map(({ layer }) => layer), ...stops.map(({ subject }) => subject)])
+      return { node, name: nameOf(node), causes: causesOf(entries, [...layers]) }
     },
   } satisfies Partial<ApiHandlers>
 }

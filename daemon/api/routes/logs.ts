@@ -16,12 +16,16 @@ export function logHandlers({ cluster, host }: Deps): Handlers<keyof typeof LOG_
       const only = query.node === undefined ? undefined : find(query.node)
       if (only !== undefined && only.group !== group)
         throw new FleetError('not-found', `${only.name} is in group ${only.group}, not in ${group}`)
-      const hasApp = (member: MemberSnapshot): boolean =>
-        member.group === group && member.status !== 'left' && member.layers.some(({ layer }) => layer === app)
-      const hosts = (): MemberSnapshot[] =>
+      const candidates = (): MemberSnapshot[] =>
         members()
           .members()
-          .filter(member => hasApp(member) && member.id === (only?.id ?? member.id))
+          .filter(member => member.group === group && member.status !== 'left' && member.id === (only?.id ?? member.id))
+      const hasApp = ({ layers }: MemberSnapshot): boolean => layers.some(({ layer }) => layer === app)
+      const alive = candidates().flatMap(({ id, status }) => (status === 'alive' ? [id] : []))
+      const stoppedOn = new Set(candidates().some(hasApp) ? [] : await host.logs.search(app, alive, signal))
+      const hosts = (): MemberSnapshot[] =>
+        candidates()
+          .filter(member => hasApp(member) || stoppedOn.has(member.id))
           .sort((a, b) => (a.name < b.name ? -1 : 1))
       if (hosts().length === 0) {
         const subject = only === undefined ? `no host of group ${group} has` : `${only.name} does not have`

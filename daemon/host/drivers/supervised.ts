@@ -295,11 +295,12 @@ class SupervisedRunner implements DriverRunner, PerImageSettings {
     await this.stopProgram()
     await slots.correct(null)
     this.context.changed()
-    for (const image of slots.list().flatMap(({ digest }) => digest ?? [])) {
+    const held = slots.list().flatMap(({ digest }) => digest ?? [])
+    await slots.clearOthers()
+    for (const image of held) {
       const pin = this.pins.get(image)
       if (pin !== undefined) await this.runtimes.of(pin.workload)?.unload(image)
     }
-    await slots.clearOthers()
     await rm(join(this.init.directory, REMOVAL_FILE), { force: true })
     await syncDirectory(this.init.directory)
   }

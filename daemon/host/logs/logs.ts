@@ -20,12 +20,14 @@ import type { Network } from '../../network/index.ts'
 import { type Driver, LOG_FILE, unitIn, withLog } from '../drivers/index.ts'
 import type { LogHost, LogSelection } from './host-reader.ts'
 import { mergeLogs } from './merge.ts'
-import { type LogPage, type PageRequest, pageRequestSchema, pageSchema, readPage } from './page.ts'
+import { type LogPage, MIN_PAGE_BYTES, type PageRequest, pageRequestSchema, pageSchema, readPage } from './page.ts'
 
 const SERVICE = 'log-page'
 const PAGE_TIMEOUT_MS = 5_000
 /** Each stream buffers a few MiB and polls its hosts. */
 const MAX_STREAMS = 32
+/** How many hosts are asked at once whether they have a log. */
+const SEARCH_BATCH = 64
 
 export interface LogQuery extends LogSelection {
   /** The hosts to read. Called repeatedly in follow mode. */
@@ -35,6 +37,8 @@ export interface LogQuery extends LogSelection {
 export interface Logs {
   /** Sends a layer's output from many hosts, merged by time. Following lasts until the client or daemon stops. */
   stream(query: LogQuery, send: (update: LogUpdate) => Promise<void>, signal: AbortSignal): Promise<LogTotals>
+  /** Which of these hosts have output of a layer. A host keeps it after it has stopped the app. */
+  search(layer: string, hosts: readonly NodeId[], signal: AbortSignal): Promise<NodeId[]>
   stop(): Promise<void>
 }
 
@@ -91,6 +95,25 @@ export function createLogs({ network, layer: layerOf, redact, now }: LogsInit): 
       } finally {
         streams.delete(stream)
       }
+    },
+    async search(layer, hosts, caller) {
+      const signal = AbortSignal.any([caller])
+      setMaxListeners(0, signal)
+      const request = {
+        layer,
+        since: null,
+        tail: 1,
+        follow: false,
+        cursor: null,
+        until: null,
+        maxBytes: MIN_PAGE_BYTES,
+      }
+      const found: NodeId[] = []
+      for (let at = 0; at < hosts.length && !signal.aborted; at += SEARCH_BATCH)
+        await Promise.allSettled(
+          hosts.slice(at, at + SEARCH_BATCH).map(node => fetch(node, request, signal).then(() => found.push(node))),
+        )
+      return found
     },
     async stop() {
       for (const stream of streams) stream.abort()
