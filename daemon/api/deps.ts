@@ -42,6 +42,8 @@ export interface NodeDeps {
   requestStop(options: { leave: boolean }): void
   /** The first step of leaving: gives up this host's permit and votes. Returns the votes that could not be handed on. */
   prepareToLeave(): Promise<readonly KeptVote[]>
+  /** The apps whose replicas `prepareToLeave` waits for. */
+  movingApps(): string[]
   /** Drains the host, stops its programs and then the daemon. Resolves, before that, with what went wrong. */
   shutDown(onStep: (step: string) => void): Promise<readonly string[]>
 }

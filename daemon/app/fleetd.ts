@@ -64,12 +64,14 @@ export async function startFleetd(
   const rolloutServices = await createRolloutServices(node, { ledger, layers, host, holders: imageServices.holders })
   const cluster = createCluster(context, { handlers, imageServices, ledger, host })
   let prepared: ReturnType<NodeDeps['prepareToLeave']> | undefined
-  const prepareToLeave: NodeDeps['prepareToLeave'] = () => (prepared ??= host.giveUpPermit().then(ledger.voters.leave))
+  const prepareToLeave: NodeDeps['prepareToLeave'] = () =>
+    (prepared ??= host.evacuation.beforeLeave().then(host.giveUpPermit).then(ledger.voters.leave))
   const nodeDeps: NodeDeps = {
     ...{ config, version, dataDir, logTap, now, requestStop, shutDown },
     startedAt: now(),
     labels: node.labels,
     prepareToLeave,
+    movingApps: host.evacuation.pending,
     api: () => servers?.api() ?? [],
     apiFingerprint: () => servers?.apiFingerprint(),
   }

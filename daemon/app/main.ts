@@ -107,7 +107,8 @@ async function main(): Promise<void> {
     // A second signal exits at once. A signal during a leave that was requested through the API counts as the first.
     if (signalledAt !== undefined) process.exit(1)
     signalledAt = performance.now()
-    if (stopping === 'leave') notify(`EXTEND_TIMEOUT_USEC=${LEAVE_TIMEOUT_MS * 1_000}`, log)
+    if (stopping === 'leave' || (stopping === undefined && latest.leavesOn[signal]))
+      notify(`EXTEND_TIMEOUT_USEC=${LEAVE_TIMEOUT_MS * 1_000}`, log)
     stop({ leave: latest.leavesOn[signal] })
   }
   process.on('SIGINT', onSignal)

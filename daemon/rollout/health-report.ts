@@ -9,6 +9,7 @@ import type { Images } from '../images/index.ts'
 import type { Replicator } from '../images/replicas/index.ts'
 import type { LayerView } from './layer/layer.ts'
 import type { Drains } from './maintenance/drains.ts'
+import type { Evacuation } from './placement/evacuation.ts'
 
 /** The sources of this node's health report. */
 export interface HealthSources {
@@ -19,6 +20,7 @@ export interface HealthSources {
   readonly promises: Pick<HostPromises, 'states'>
   readonly drift: Pick<DriftMonitor, 'taints'>
   readonly drains: Pick<Drains, 'report'>
+  readonly evacuation: Pick<Evacuation, 'reason'>
 }
 
 /** Builds this node's health report and gossips it. */
@@ -82,7 +84,7 @@ const withoutDelayedStates = (vitals: SelfVitals): unknown => ({
 })
 
 function vitalsOf(sources: HealthSources): SelfVitals {
-  const { images, replicator, services, promises, drift, drains } = sources
+  const { images, replicator, services, promises, drift, drains, evacuation } = sources
   const layers = sources.layers.filter(layer => !layer.isGone()).slice(0, LIMITS.layers)
   const states = layers.map(layer => layer.health())
   const failing = states.find(state => state.health === 'failing')
@@ -104,7 +106,7 @@ function vitalsOf(sources: HealthSources): SelfVitals {
   const inventory = replicator.inventory()
   const serviceStates = services.states()
   const promiseStates = promises.states()
-  const drain = drains.report()
+  const drained = drains.report()?.reason ?? evacuation.reason()
   return {
     ...(serviceStates === undefined ? {} : { services: serviceStates }),
     ...(promiseStates === undefined ? {} : { promises: promiseStates }),
@@ -116,6 +118,6 @@ function vitalsOf(sources: HealthSources): SelfVitals {
     ...(inventory === undefined ? {} : { inventory }),
     full: replicator.isFull(),
     taint: drift.taints(),
-    ...(drain === null ? {} : { drained: drain.reason.slice(0, 512) }),
+    ...(drained === undefined ? {} : { drained: drained.slice(0, 512) }),
   }
 }

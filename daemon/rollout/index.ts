@@ -4,6 +4,7 @@
 //   layer/        one layer's replacement, and the creation of layers
 //   maintenance/  drains, reboots and shutdowns of the whole host
 //   operator/     the plans and orders that operators submit, and the status that they read
+//   placement/    which hosts run an app's replicas, and moving them
 //   apps/         what hosts report about their apps
 
 export { createHealthReporter, type HealthReporter } from './health-report.ts'
@@ -31,3 +32,4 @@ export { findImage, lackingOf, lineageOf } from './operator/lineage.ts'
 export { createNodeOrders, type NodeOrders } from './operator/node-orders.ts'
 export { createRollouts, type Rollouts } from './operator/rollouts.ts'
 export { permitView } from './operator/status.ts'
+export { createEvacuation, type Evacuation } from './placement/evacuation.ts'

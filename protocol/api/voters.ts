@@ -28,6 +28,8 @@ export const leftSchema = z.object({
   keptVotes: list(keptVoteSchema).optional(),
   /** The daemon is still trying, and logs the outcome. */
   handingOff: z.boolean().optional(),
+  /** The node has not left yet: it serves these apps until their replicas run on other hosts. */
+  moving: list(z.string()).optional(),
 })
 
 export const VOTER_ROUTES = {

@@ -57,8 +57,9 @@ export function nodeHandlers({ node, cluster, host }: Deps) {
     async 'POST /v1/leave'() {
       node.requestStop({ leave: true })
       const kept = await Promise.race([node.prepareToLeave(), sleep(HAND_OFF_WAIT_MS, undefined, { ref: false })])
-      if (kept === undefined) return { handingOff: true }
-      return kept.length === 0 ? {} : { keptVotes: kept }
+      if (kept !== undefined) return kept.length === 0 ? {} : { keptVotes: kept }
+      const moving = node.movingApps()
+      return moving.length === 0 ? { handingOff: true } : { moving }
     },
     // A shutdown is not cancelled when its caller goes away.
     'POST /v1/shutdown': async (_request, update) => ({ problems: await node.shutDown(step => void update({ step })) }),

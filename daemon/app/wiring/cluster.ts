@@ -7,7 +7,6 @@ import { withNamesakeFilter } from '../../cluster/members/namesake-filter.ts'
 import { createQueries } from '../../cluster/queries/index.ts'
 import type { EventHandlers } from '../../host/handlers/index.ts'
 import type { Ledger } from '../../ledger/index.ts'
-import { enterGroup } from '../../rollout/index.ts'
 import type { DaemonContext } from './context.ts'
 import type { HostParts } from './host.ts'
 import type { ImageServices } from './images.ts'
@@ -64,7 +63,7 @@ export function createCluster(
     labels: live,
     plans: { isCurrent: ledger.isCurrent, auditForged: ledger.validator.auditForged },
     hooks: {
-      enterGroup: group => enterGroup(dataDir, group, host.hostLock.reason()),
+      enterGroup: host.enterGroup,
       services: host.shared.services.offered,
       followEvents: handlers.follow,
       joined(group) {

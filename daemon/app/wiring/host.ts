@@ -16,6 +16,7 @@ import {
   createConsents,
   createDowntime,
   createDrains,
+  createEvacuation,
   createHostAvailability,
   createHostLock,
   createHostPermits,
@@ -24,6 +25,8 @@ import {
   createReleaseLayers,
   type Downtime,
   type Drains,
+  type Evacuation,
+  enterGroup,
   giveUpPermit,
   type HostLock,
   type LayerSet,
@@ -44,12 +47,15 @@ export interface HostParts {
   readonly appPeers: AppPeers
   readonly consents: Consents
   readonly drains: Drains
+  readonly evacuation: Evacuation
   readonly reboots: Reboots
   readonly hostLock: HostLock
   readonly name: string
   /** What the host announces beside the features of its version. */
   readonly features: readonly string[]
   start(): void
+  /** Call before the host joins its fleet as a member of this group. */
+  enterGroup(group: string): Promise<void>
   /** Drains the host and stops its programs. Only `stop` may follow. Resolves with what went wrong. */
   shutDown(onStep: (step: string) => void): Promise<readonly string[]>
   /** Call before the host leaves the fleet. */
@@ -146,7 +152,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
   const maintenance = await createMaintenance(context, { ledger, layers, hostLock, downtime, shared, onChange })
   drains = maintenance.drains
   const replicator = imageServices.keeper
-  health.setSources({ layers: layers.all, images, replicator, services, promises, drift, drains })
+  health.setSources({ layers: layers.all, images, replicator, services, promises, drift, ...maintenance })
   layers.markLoaded()
   return {
     ...{ shared, logs, appPeers, consents, hostLock, ...maintenance },
@@ -160,6 +166,7 @@ export async function createHost(context: DaemonContext, init: HostInit): Promis
       services.start()
       promises.start()
     },
+    enterGroup: group => enterGroup(dataDir, group, hostLock.reason(), layers.all),
     shutDown(onStep) {
       // Nothing may judge, replace or undrain a program from here on. These stop taking steps at once, and `stop` waits
       // for the steps in progress.
@@ -215,7 +222,7 @@ async function createMaintenance(
     shared: HostServices
     onChange(): void
   },
-): Promise<Pick<HostParts, 'drains' | 'reboots'>> {
+): Promise<Pick<HostParts, 'drains' | 'evacuation' | 'reboots'>> {
   const { dataDir: store, directory, now, random, log } = node
   const { ledger: groups, hostLock, shared, onChange } = init
   const { self } = node.network
@@ -236,8 +243,10 @@ async function createMaintenance(
     log,
   })
   const common = { node: self, store, permits, hostLock, layers, now }
+  const evacuation = createEvacuation(node, { value: () => groups.known(group()), layers, onChange })
   return {
-    drains: await createDrains({ ...common, quiesce, onChange, note, random, log }),
+    evacuation,
+    drains: await createDrains({ ...common, evacuation, quiesce, onChange, note, random, log }),
     reboots: await createReboots({ ...common, group, groups, downtime: init.downtime }),
   }
 }

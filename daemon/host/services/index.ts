@@ -3,4 +3,4 @@
 // This folder opens sockets only for checks. DNS and the API serve what it knows.
 export { hostsOf, instancesOf, isAvailable, scrapeTargets } from './catalog.ts'
 export { type ServicesConfig, servicesSchema } from './config.ts'
-export { createServices, type Services } from './services.ts'
+export { createServices, GOING_DOWN, type Services } from './services.ts'

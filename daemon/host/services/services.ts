@@ -106,6 +106,6 @@ export function createServices({ config, layer, drained, setting, onChange }: Se
 }
 
 /** The states between taking the permit and running the new program. Services have weight 0 in them. */
-const GOING_DOWN: readonly LayerStatus['state'][] = ['draining', 'starting', 'reverting']
+export const GOING_DOWN: readonly LayerStatus['state'][] = ['draining', 'starting', 'reverting']
 const BY_SEVERITY: readonly Health[] = ['passing', 'unknown', 'failing']
 const worse = (a: Health, b: Health): Health => (BY_SEVERITY.indexOf(a) > BY_SEVERITY.indexOf(b) ? a : b)

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { toFleetError } from '../../../protocol/index.ts'
+import { FleetError, toFleetError } from '../../../protocol/index.ts'
 import {
   appState,
   type Consent,
@@ -43,6 +43,8 @@ export interface Layer extends LayerView {
   siblingsChanged(): void
   /** Releases a permit that no layer of this host knows about. Call only while the layer is idle. */
   releaseOrphaned(permit: Permit): void
+  /** Stops the release that the layer runs, before any ledger is observed. Leaves a configured layer as it is. */
+  evict(reason: string): Promise<void>
   /** Runs the driver's drain step. Gives `ok` if nothing is installed. */
   drain(signal: AbortSignal): Promise<HookAnswer>
   /** Puts the program back into service, restarting it if necessary. */
@@ -247,6 +249,13 @@ export function createLayer(init: LayerInit): Layer {
     releaseOrphaned(permit) {
       if (hostLock.take(layer, permit.app === undefined ? 'exclusive' : 'shared') === undefined)
         input({ type: 'forgotten', permit })
+    },
+    async evict(reason) {
+      if (init.removable !== true || driver.current().digest === undefined) return
+      const result = await activation.remove(reason)
+      if (result.type === 'remove-failed') throw new FleetError('unavailable', `cannot stop ${layer}: ${result.reason}`)
+      input(result)
+      perform({ type: 'state', state: 'empty', reason: `stopped: ${reason}` })
     },
     async drain(signal) {
       const { digest } = driver.current()

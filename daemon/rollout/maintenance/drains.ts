@@ -1,52 +1,25 @@
-import type { Logger } from 'pino'
-import * as z from 'zod'
-import {
-  type DrainView,
-  decode,
-  encode,
-  FleetError,
-  fields,
-  LIMITS,
-  type Millis,
-  type NodeId,
-  type Random,
-  toFleetError,
-} from '../../../protocol/index.ts'
+import { type DrainView, FleetError, type Millis, type NodeId, type Random } from '../../../protocol/index.ts'
 import {
   createDrain,
   type DrainEffect,
   type DrainInput,
-  type DrainIntent,
   isFenced,
   type LedgerValue,
   newestRollout,
 } from '../../../rollout/index.ts'
-import { createSerialQueue } from '../../base/serial-queue.ts'
 import type { DataDir } from '../../base/state/index.ts'
 import { timeLimit } from '../../base/time-limit.ts'
 import { createWakeTimer } from '../../base/wake-timer.ts'
 import type { AuditWriter } from '../../cluster/audit/index.ts'
-import type { HookAnswer } from '../../host/drivers/index.ts'
 import { refusalError } from '../../ledger/refusal-error.ts'
 import { createEffectRunner } from '../effect-runner.ts'
 import { HOST, type HostLock } from '../host-lock.ts'
 import type { Layer } from '../layer/layer.ts'
+import { DRAIN_FILE, type DrainStepsInit, openDrainSteps } from './drain-steps.ts'
 import { type HostPermits, unhealthyLayer } from './host-permits.ts'
 
-const FILE = 'drain'
 /** How long an operator's request waits for the ledger. */
 const LEDGER_TIMEOUT_MS = 8_000
-
-const intentSchema: z.ZodType<DrainIntent | null> = z
-  .object({
-    act: z.enum(['leave', 'stay', 'return', 'release']),
-    token: fields.counter,
-    since: fields.time,
-    reason: z.string(),
-    by: z.string(),
-    failure: z.string(),
-  })
-  .nullable()
 
 /** Takes the whole host out of service on an operator's order (`fleetctl node drain`). */
 export interface Drains {
@@ -69,27 +42,24 @@ export interface Drains {
   stop(): Promise<void>
 }
 
-export interface DrainsInit {
+export interface DrainsInit extends DrainStepsInit {
   readonly node: NodeId
   readonly store: Pick<DataDir, 'readFile' | 'writeDurably'> & Partial<Pick<DataDir, 'damage'>>
   readonly permits: HostPermits
   readonly hostLock: HostLock
   readonly layers: readonly Layer[]
-  /** Resolves when no client is directed to the host's services any more. */
-  readonly quiesce: (signal: AbortSignal) => Promise<void>
   /** Called when the result of `report` or `isQuiet` has changed. */
   readonly onChange: () => void
   readonly note: AuditWriter
   readonly now: () => Millis
   readonly random: Random
-  readonly log: Logger
 }
 
 /** Throws `corrupt` if the stored drain state cannot be read. */
 export async function createDrains(init: DrainsInit): Promise<Drains> {
   const { node, store, permits, hostLock, layers, note, now, log } = init
-  const bytes = await store.readFile(FILE)
-  const before = bytes === undefined ? null : intentSchema.parse(decode(bytes, LIMITS.record))
+  const steps = await openDrainSteps(init)
+  const before = steps.stored
   const machine = createDrain({ node, intent: before, random: init.random })
   const effects = createEffectRunner(
     (next: DrainInput) => input(next),
@@ -97,12 +67,11 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
   )
   const { spawn } = effects
   const wakeTimer = createWakeTimer(now, () => input({ type: 'wake' }))
-  const enqueueWrite = createSerialQueue()
   let reported = 'false undefined'
   let failure = ''
   let renewing = false
   let isLeaving = false
-  let isForgotten = store.damage?.hasLost(`state/${FILE}`) === true
+  let isForgotten = store.damage?.hasLost(`state/${DRAIN_FILE}`) === true
   if (before !== null) hostLock.resume(HOST)
 
   const input = (next: DrainInput): void => {
@@ -125,11 +94,11 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
         // `drain` requests the permit itself, so that it can return the outcome to the operator.
         return
       case 'persist':
-        return spawn(() => persist(effect.intent))
+        return spawn(() => steps.persist(effect.intent))
       case 'leave':
-        return spawn(async () => ({ type: 'left', ...(await leave()) }))
+        return spawn(() => steps.leave(effects.signal))
       case 'return':
-        return spawn(comeBack)
+        return spawn(() => steps.comeBack(effects.signal))
       case 'check-health': {
         const unhealthy = unhealthyLayer(layers)
         const reason = unhealthy === undefined ? '' : `layer ${unhealthy.name}: ${unhealthy.health().reason}`
@@ -139,44 +108,6 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
         return spawn(() => release(effect.token))
       default:
         return effect satisfies never
-    }
-  }
-
-  const persist = async (intent: DrainIntent | null): Promise<DrainInput | undefined> => {
-    try {
-      await enqueueWrite(() => store.writeDurably(FILE, encode(intent)))
-      return intent === null ? undefined : { type: 'persisted' }
-    } catch (error) {
-      log.error({ err: error }, 'failed to store the drain state')
-      return intent === null ? undefined : { type: 'not-persisted', reason: toFleetError(error).message }
-    }
-  }
-
-  /** Layers that are already back in service, so that a retry for the others does not restart their programs. */
-  const back = new Set<Layer>()
-  const leave = async (): Promise<HookAnswer> => {
-    back.clear()
-    const { token, reason } = machine.view().intent!
-    log.info({ token, event: 'disrupt-begin' }, `the host is drained: ${reason}`)
-    await init.quiesce(effects.signal)
-    const answers = await Promise.all(layers.map(layer => layer.drain(effects.signal)))
-    const bad = answers.findIndex(({ answer }) => answer === 'failed')
-    const at = bad >= 0 ? bad : answers.findIndex(({ answer }) => answer === 'busy')
-    if (at < 0) return { answer: 'ok', reason: '' }
-    return { answer: answers[at]!.answer, reason: `layer ${layers[at]!.name}: ${answers[at]!.reason}` }
-  }
-
-  const comeBack = async (): Promise<DrainInput> => {
-    try {
-      const returning = layers.map(async layer => {
-        if (back.has(layer)) return
-        await layer.undrain(effects.signal)
-        back.add(layer)
-      })
-      await Promise.all(returning)
-      return { type: 'returned' }
-    } catch (error) {
-      return { type: 'return-failed', reason: toFleetError(error).message }
     }
   }
 
@@ -209,6 +140,7 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
         const limit = timeLimit(LEDGER_TIMEOUT_MS, signal, effects.signal)
         const { permit, answer } = await permits.take({ drain: true }, limit)
         if (permit !== undefined) {
+          steps.begin()
           input({ type: 'granted', permit })
           return logAndAudit(by, `the host is drained: ${reason}`, 'on')
         }
@@ -230,10 +162,10 @@ export async function createDrains(init: DrainsInit): Promise<Drains> {
     },
     report() {
       const { intent, waitingFor } = machine.view()
-      return intent === null ? null : { ...intent, waitingFor }
+      return intent === null ? null : { ...intent, waitingFor: waitingFor || steps.waitingFor() }
     },
     failure: () => failure,
-    isQuiet: () => machine.view().quiet,
+    isQuiet: () => machine.view().quiet && !steps.isServing(),
     observe(value) {
       const held = value.permits.find(permit => permit.node === node)
       // The permit is all that is left of a lost drain. Releasing it would count a drained host as serving.

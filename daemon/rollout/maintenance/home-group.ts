@@ -1,17 +1,19 @@
 import * as z from 'zod'
 import { decode, encode, FleetError, LIMITS } from '../../../protocol/index.ts'
 import type { DataDir } from '../../base/state/index.ts'
+import type { Layer } from '../layer/layer.ts'
 
 const FILE = 'group'
 
 /**
- * Stores this host's group. Throws `conflict` if the group has changed while the host is out of service for `busyWith`,
- * because a permit must be released in the ledger that granted it.
+ * Stores this host's group, and stops the apps of the group that it was in. Throws `conflict` if the group has changed
+ * while the host is out of service for `busyWith`, because a permit must be released in the ledger that granted it.
  */
 export async function enterGroup(
   store: Pick<DataDir, 'readFile' | 'writeDurably'>,
   group: string,
   busyWith: string | undefined,
+  layers: readonly Pick<Layer, 'evict'>[],
 ): Promise<void> {
   const bytes = await store.readFile(FILE)
   const before = bytes === undefined ? undefined : z.string().parse(decode(bytes, LIMITS.record))
@@ -21,5 +23,8 @@ export async function enterGroup(
       'conflict',
       `cannot move to group ${group}: ${busyWith}, under a permit of group ${before}; start fleetd in group ${before}, put the host back into service, and then change its group`,
     )
+  // The apps stop first, so that a daemon that is killed meanwhile still sees the change of group.
+  if (before !== undefined)
+    await Promise.all(layers.map(layer => layer.evict(`the host has moved from group ${before} to ${group}`)))
   await store.writeDurably(FILE, encode(group))
 }

@@ -10,6 +10,7 @@ import {
   matchesPlacement,
   type ReplicaHost,
 } from '../../../rollout/index.ts'
+import { GOING_DOWN } from '../../host/services/index.ts'
 
 /** A group as one node sees it. */
 export interface PlacementView {
@@ -30,7 +31,7 @@ export function replicaHosts(view: PlacementView, { layer, assignment }: App, pl
     .map((member): ReplicaHost => {
       const { id: node, zone, group, features, layers } = member
       const own = layers.find(status => status.layer === layer && status.digest !== null)
-      const isServing = own?.health === 'passing' && member.status !== 'failed'
+      const isServing = own?.health === 'passing' && !GOING_DOWN.includes(own.state) && member.status !== 'failed'
       const assigned = others.filter(app => app.assignment?.includes(node))
       return {
         ...{ node, zone, state: stateOf(view, member, placement) },
@@ -73,4 +74,15 @@ export function reassignment(view: PlacementView, app: App): NodeId[] | undefine
   const { assignment, outgoing } = assignReplicas(wanted, current, replicaHosts(view, app, placement))
   const next = [...assignment, ...outgoing].sort()
   return next.join() === current.toSorted().join() ? undefined : next
+}
+
+/** Whether the voters would find another host for a node's replica, if the node were drained. */
+export function canVacate(view: PlacementView, app: App, node: NodeId): boolean {
+  const { placement, assignment } = app
+  if (placement?.replicas == null || assignment === null) return false
+  const wanted = { replicas: placement.replicas, pinned: placement.failover === null }
+  const hosts = replicaHosts(view, app, placement).map(
+    (host): ReplicaHost => (host.node === node ? { ...host, state: 'vacating' } : host),
+  )
+  return !assignReplicas(wanted, assignment, hosts).assignment.includes(node)
 }

@@ -31,6 +31,7 @@ test("a layer's steps up to its permit are told with what comes next, everything
     services: { states: () => undefined, offered: () => undefined },
     promises: { states: () => undefined },
     drift: { taints: none },
+    evacuation: { reason: () => undefined },
     drains: { report: () => null },
   } as unknown as HealthSources)
   const change = async (to: string, well = 'passing'): Promise<void> => {
