@@ -62,6 +62,7 @@ export async function startFleetd(
   })
   const host = await createHost(context, { imageServices, ledger, layers, requestStop })
   const rolloutServices = await createRolloutServices(node, { ledger, layers, host, holders: imageServices.holders })
+  live.onTagsChanged(rolloutServices.rollouts.tagsChanged)
   const cluster = createCluster(context, { handlers, imageServices, ledger, host })
   let prepared: ReturnType<NodeDeps['prepareToLeave']> | undefined
   const prepareToLeave: NodeDeps['prepareToLeave'] = () =>

@@ -40,6 +40,7 @@ export interface LiveConfig extends LabelBinder {
   onReload(listener: (next: Config) => void): void
   /** Replaces this node's tags, across restarts too. Throws `unauthorized` if the invite forbids them. */
   changeTags(tags: Tags): Promise<void>
+  onTagsChanged(listener: () => void): void
 }
 
 export function createLiveConfig(
@@ -48,6 +49,7 @@ export function createLiveConfig(
 ): LiveConfig {
   const { store, trust, directory, log } = init
   const reloads = createListeners<[Config]>()
+  const tagChanges = createListeners<[]>()
   let settings = config
   let labels = configuredLabels(config)
   const boundWith = (tags: Tags): NodeLabels => trust.bound({ ...labels, tags }, DEFAULT_LABELS)
@@ -78,6 +80,7 @@ export function createLiveConfig(
       if (!isDeepStrictEqual(settings.tag, next.tag)) {
         members?.changeRecord({ tags: bound.tags })
         labels = bound
+        tagChanges.emit()
         loadTags(store, next.tag).catch(error =>
           log.warn({ err: error }, 'failed to store the reloaded tags; they may differ after the next start'),
         )
@@ -89,8 +92,10 @@ export function createLiveConfig(
     async changeTags(tags) {
       directory.members()!.changeRecord({ tags })
       labels = { ...labels, tags }
+      tagChanges.emit()
       await saveTags(store, settings.tag, tags)
     },
+    onTagsChanged: tagChanges.subscribe,
   }
 }
 

@@ -33,6 +33,7 @@ const PROPOSE_TIMEOUT_MS = 5_000
 /** Subscribes to the ledger, and passes its values to the layers, the drain, the voter's duties and the audit log. */
 export interface LedgerObserver {
   observe(value: LedgerValue): void
+  tagsChanged(): void
   stop(): void
 }
 
@@ -166,6 +167,7 @@ export function createLedgerObserver(node: NodeContext, init: LedgerObserverInit
   host.subscribe(observeLocal)
   return {
     observe,
+    tagsChanged: updateLayers,
     stop() {
       duties.stop()
       localTimers.stop()

@@ -64,6 +64,8 @@ export interface Rollouts extends RolloutReports {
   acceptPlan(bytes: Uint8Array, fromDisk: boolean): Statement<Plan>
   /** Throws `refused` for a plan that this node would have to run locally and may not, whatever the ledger says. */
   assertPossible(plan: Statement<Plan>): void
+  /** Call when this host's tags have changed, since they decide which apps it runs. */
+  tagsChanged(): void
   stop(): void
 }
 
@@ -189,6 +191,7 @@ export function createRollouts(node: NodeContext, init: RolloutsInit): Rollouts 
   return {
     ...reports,
     place,
+    tagsChanged: observer.tagsChanged,
     stop: observer.stop,
     acceptPlan,
     assertPossible(plan) {
