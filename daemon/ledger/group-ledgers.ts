@@ -33,6 +33,7 @@ export interface GroupLedgers {
 /** Holds the `GroupLedger` of each group. */
 export interface LedgerTable extends GroupLedgers {
   of(group: string): GroupLedger
+  has(group: string): boolean
   /** The groups whose voters this node has needed. */
   used(): readonly string[]
   /** Handles a gossiped notice of a new value. */
@@ -88,6 +89,7 @@ export function createLedgerTable(init: LedgerTableInit): LedgerTable {
 
   return {
     of,
+    has: group => ledgers.has(group),
     known,
     propose: (group, action, signal) => of(group).propose(action, signal),
     read: (group, signal) => of(group).read(signal),

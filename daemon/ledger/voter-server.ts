@@ -113,13 +113,19 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
     return reply
   }
 
+  const isKnown = (group: string): boolean => groups.has(group) || members.isGroup(group)
+
+  /** What a node keeps for a group is never freed, in memory or on disk, so a peer must not make groups up. */
+  function refuseGroup(from: NodeId, group: string): never {
+    log.warn({ from, group }, `refused node ${from}'s request to vote for an unknown group`)
+    throw new FleetError('refused', `unknown group ${group}: it has no members, and no policy names it`)
+  }
+
   network.serve(VOTER_SERVICE, async (from, body, signal) => {
     const request = decodeRequest(body, openPlan)
-    // Voter state is never deleted, so do not let a peer create it for made-up groups.
-    if (request.type === 'install' && (request.first.group !== request.group || !members.isGroup(request.group))) {
-      log.warn({ from, group: request.group }, `refused node ${from}'s request to vote for an unknown group`)
-      throw new FleetError('refused', `unknown group ${request.group}: it has no members, and no policy names it`)
-    }
+    const { group } = request
+    if (request.type === 'install' ? request.first.group !== group || !members.isGroup(group) : !isKnown(group))
+      refuseGroup(from, group)
     const verdict = await admission(from, request)
     if (verdict === 'vote') return encodeReply(await vote(request))
     if (verdict === 'verify') return encodeReply(await verify(from, request))
@@ -130,6 +136,7 @@ export function serveVoter(groups: LedgerTable, init: VoterServerInit): void {
 
   network.serve(PROPOSE_SERVICE, async (from, body, signal) => {
     const { group, action } = decodeProposal(body, openPlan)
+    if (!isKnown(group)) refuseGroup(from, group)
     return encodeOutcome(await proposeFor(from, { group, action: action && withVoterTime(action, now(), 0) }, signal))
   })
 }

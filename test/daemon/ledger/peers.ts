@@ -63,7 +63,13 @@ export function ledgerPeers(policy = {}) {
     const init: LedgerTableInit & VoterServerInit = {
       ...{ network, trust, plans, now, latest: now, random: seededRandom(at), log: quiet },
       members: {
-        ...{ isGroup: () => true, addresses: () => [], neighbours: others, alive: others, isAlive: isUp },
+        ...{
+          isGroup: group => group !== 'made-up',
+          addresses: () => [],
+          neighbours: others,
+          alive: others,
+          isAlive: isUp,
+        },
         isDown: node => !isUp(node),
         isMember: node => ids.includes(node),
         isOldRelease: node => old.announced.has(node),
