@@ -102,8 +102,10 @@ const ROLLOUTS: DeployerRoutes = {
   'GET /v1/rollouts':
     ({ all, scope }) =>
     async (received, signal) => {
-      const { rollouts } = await all['GET /v1/rollouts'](received, signal)
-      return { rollouts: rollouts.filter(({ group }) => scope.allows({ group })).map(scope.status) }
+      const { rollouts, concurrent } = await all['GET /v1/rollouts'](received, signal)
+      const visible = (list: typeof rollouts): typeof rollouts =>
+        list.filter(({ group }) => scope.allows({ group })).map(scope.status)
+      return { rollouts: visible(rollouts), ...(concurrent === undefined ? {} : { concurrent: visible(concurrent) }) }
     },
   'GET /v1/rollouts/:group':
     ({ all, scope }) =>

@@ -49,7 +49,11 @@ export function scopeOf(key: PublicKey, deployers: Deployers): DeployerScope {
     demandImage({ name, release }) {
       if (!allows({ app: name, layer: release?.layer ?? name })) throw refusal('this image')
     },
-    status: status => ({ ...status, reason: reason(status.reason, ownsGeneration(status.group, status.generation)) }),
+    status({ cause, ...status }) {
+      const isOwn = ownsGeneration(status.group, status.generation)
+      const visible = cause === undefined ? {} : { cause: { ...cause, detail: reason(cause.detail, isOwn) } }
+      return { ...status, ...visible, reason: reason(status.reason, isOwn) }
+    },
     member(member) {
       const { group, layers } = member
       const isOwn = allows({ group }) && layers.every(({ layer }) => allows({ group, layer }))
