@@ -52,7 +52,7 @@ export function fromRuns(runs: unknown): number[] {
   return positions
 }
 
-const INVALID = 'invalid image patch: '
-export const invalidPatch = (why: string): FleetError => new FleetError('corrupt', INVALID + why)
+export const invalidPatch = (why: string): FleetError =>
+  new FleetError('corrupt', `invalid image patch: ${why}`, { detail: { invalidPatch: true } })
 /** Tells a bad patch from a damaged chunk in the store. A subclass would not survive the way through a job's thread. */
-export const isInvalidPatch = ({ message }: FleetError): boolean => message.startsWith(INVALID)
+export const isInvalidPatch = ({ detail }: FleetError): boolean => detail?.invalidPatch === true
